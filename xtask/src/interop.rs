@@ -4,10 +4,9 @@ mod ctl;
 mod go;
 mod normalise;
 mod patroni;
-mod rollback;
 mod server;
 
-use std::{path::Path, time::Duration};
+use std::{env, path::Path, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 
@@ -25,6 +24,8 @@ use {
 const DIFFERENTIAL_OPS: &str = "6000";
 /// The number of calls by users with random permissions. It is run manually with `--calls 100000`.
 const PERMISSION_CALLS: &str = "8000";
+/// Requests per second during a rollback. Three unoptimized members must keep up with them on two cores.
+const ROLLBACK_RATE: &str = "150";
 
 /// Runs the named parts, or all, on a release build or on `OXETCD_BIN`. It stops at the first part
 /// that fails.
@@ -54,7 +55,7 @@ pub(crate) fn run(parts: &[String]) -> Result<()> {
         compare_servers(&peers, &oxetcd, "rights", &["--calls", PERMISSION_CALLS])?;
     }
     if wanted("way-back") {
-        rollback::run(&peers.etcd_35.join("etcd"), &oxetcd)?;
+        way_back(&peers, &oxetcd)?;
     }
     // This runs only if it is named, because it needs PostgreSQL.
     if parts.iter().any(|part| part == "patroni") {
@@ -189,6 +190,19 @@ fn server_v2(peers: &Peers, oxetcd: &Path, pause: Duration) -> Result<()> {
     test.args(["test", "--quiet", "--workspace", "--test", "v2", "transcript"]);
     sh(test.env("OXETCD_BIN", peers.etcd_34.join("etcd")))
         .context("the recorded v2 responses, compared with etcd 3.4")
+}
+
+/// Tests a migration from etcd to oxetcd and the rollback, with etcd 3.5 and with the binaries that
+/// `LATER_ETCD` lists in the format of `PATH`. Debian has no later release.
+fn way_back(peers: &Peers, oxetcd: &Path) -> Result<()> {
+    let later = env::var_os("LATER_ETCD").filter(|list| !list.is_empty());
+    let later = later.iter().flat_map(env::split_paths);
+    for etcd in [peers.etcd_35.join("etcd")].into_iter().chain(later) {
+        let mut program = test_program("way_back")?;
+        program.args(["--rate", ROLLBACK_RATE, "--etcd"]).arg(etcd);
+        sh(program.arg("--oxetcd").arg(oxetcd))?;
+    }
+    Ok(())
 }
 
 /// Runs a program of the `conformance` package, which sends the same random requests to oxetcd and

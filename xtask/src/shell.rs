@@ -5,7 +5,7 @@ use std::{
     process::Command,
 };
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 
 pub(crate) fn root() -> PathBuf {
@@ -56,9 +56,7 @@ pub(crate) fn oxetcd_under_test() -> Result<PathBuf> {
 pub(crate) fn run(command: &mut Command) -> Result<()> {
     println!("$ {}", display(command));
     let status = command.status().with_context(|| format!("start {}", display(command)))?;
-    if !status.success() {
-        bail!("{} ended with {status}", display(command));
-    }
+    ensure!(status.success(), "{} ended with {status}", display(command));
     Ok(())
 }
 

@@ -38,8 +38,7 @@ fn an_export_can_be_repeated_lowered_and_taken_back() {
 fn an_examination_accounts_for_the_writes_that_a_crash_left_in_the_wal() {
     let mut member = with_a_key();
     member.terminate();
-    member.respawn(&["--backend-batch-interval=1h"]);
-    member.wait_for("ready to serve client requests");
+    member.restart_with(&["--backend-batch-interval=1h"]);
     member.check("ctl put b kept", 0, "OK");
     member.kill();
     // A copy is locked, because a process that another test is just starting inherits the lock for a moment.
@@ -59,11 +58,8 @@ fn a_member_that_stops_during_a_downgrade_leaves_a_data_dir_of_etcd() {
             "{}",
             member.log()
         );
-        member.check(
-            "utl export --data-dir data",
-            0,
-            &format!("already in the format of etcd {target}"),
-        );
+        let exported = format!("already in the format of etcd {target}");
+        member.check("utl export --data-dir data", 0, &exported);
         member.restart();
         member.check("ctl get a", 0, "kept");
     }

@@ -32,8 +32,7 @@ fn crashed(flags: &[&str]) -> Process {
     member.wait_for("cluster version is updated");
     run(&member, "ctl put a 1", true);
     member.terminate();
-    member.respawn(&["--backend-batch-interval=1h"]);
-    member.wait_for("ready to serve client requests");
+    member.restart_with(&["--backend-batch-interval=1h"]);
     run(&member, "ctl put b 1", true);
     run(&member, "ctl put c 1", true);
     member.kill();
@@ -102,8 +101,7 @@ fn every_refusal_for_a_lost_or_corrupt_wal_names_a_restore_that_works() {
         let report = run(&member, &advice, true);
         assert!(report.contains("only the backend was restored"), "{report}");
         assert!(report.contains("up to revision 2 "), "{report}");
-        member.respawn(&dirs.split(' ').collect::<Vec<_>>());
-        member.wait_for("ready to serve client requests");
+        member.restart_with(&dirs.split(' ').collect::<Vec<_>>());
         assert_eq!(run(&member, "ctl get a z", true), "a\n1\n");
     }
 }

@@ -16,6 +16,10 @@ use tempfile::TempDir;
 /// The message that a member logs when it is ready.
 const SERVES: &str = "ready to serve client requests";
 
+/// The arguments of a member that serves clients with TLS on its first port.
+pub(crate) const HTTPS_URLS: [&str; 2] =
+    ["--listen-client-urls=https://127.0.0.1:{0}", "--advertise-client-urls=https://127.0.0.1:{0}"];
+
 /// Reserves loopback ports.
 pub(crate) fn free_ports<const N: usize>() -> [u16; N] {
     std::array::from_fn(|_| test_ports::reserve().unwrap().port())
@@ -87,9 +91,8 @@ pub(crate) struct Process {
 impl Process {
     /// Starts the process without waiting for it. In the arguments, `{0}`, `{1}` and `{2}` are
     /// replaced by its ports, and `{dir}` by its directory.
-    pub(crate) fn begin(arguments: Vec<String>, ready: &'static str) -> Process {
+    pub(crate) fn begin(mut arguments: Vec<String>, ready: &'static str) -> Process {
         let (ports, dir) = (free_ports(), tempfile::tempdir().unwrap());
-        let mut arguments = arguments;
         for argument in &mut arguments {
             *argument = argument.replace("{dir}", dir.path().to_str().unwrap());
             for (at, port) in ports.iter().enumerate() {
@@ -121,6 +124,13 @@ impl Process {
         Process::listening(&[&urls, extra].concat())
     }
 
+    /// Like [`Process::member`], but with TLS and the server certificate of this name from [`testdata`].
+    pub(crate) fn secure(certificate: &str, extra: &[&str]) -> Process {
+        let cert = format!("--cert-file={}", testdata(&format!("{certificate}.crt")));
+        let key = format!("--key-file={}", testdata(&format!("{certificate}.key")));
+        Process::listening(&[&HTTPS_URLS[..], &[cert.as_str(), &key], extra].concat())
+    }
+
     /// Starts a cluster of two members. They do not sync, so that a slow disk causes no election.
     pub(crate) fn pair() -> [Process; 2] {
         Process::pair_with("http", &["--unsafe-no-fsync"])
@@ -150,11 +160,16 @@ impl Process {
 
     /// Kills the process if it is running, starts it again, and waits until it is ready.
     pub(crate) fn restart(&mut self) {
-        self.respawn(&[]);
+        self.restart_with(&[]);
+    }
+
+    /// Like [`Process::restart`], but adds arguments for this one start.
+    pub(crate) fn restart_with(&mut self, extra: &[&str]) {
+        self.respawn(extra);
         self.wait_for(self.ready);
     }
 
-    /// Like [`Process::restart`], but adds arguments for this one start and does not wait.
+    /// Like [`Process::restart_with`], but does not wait.
     pub(crate) fn respawn(&mut self, extra: &[&str]) {
         self.child.kill();
         let mut arguments = self.arguments.clone();

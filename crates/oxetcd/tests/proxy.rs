@@ -11,9 +11,9 @@ use client::{
     client::Client,
     config::{Config, Credentials},
     endpoint::Endpoint,
-    watch::Watcher,
+    watch::{WatchResponse, Watcher},
 };
-use cluster::process::PATIENCE;
+use cluster::{process::PATIENCE, requests::put_request};
 
 use crate::process::{Process, await_text, free_ports, get, oxetcd, poll, testdata};
 
@@ -49,11 +49,6 @@ async fn enable_auth(client: &Client) {
     client.auth_enable(AuthEnableRequest {}).await.unwrap();
 }
 
-fn put(key: &str, value: &str) -> PutRequest {
-    let (key, value) = (key.to_owned().into(), value.to_owned().into());
-    PutRequest { key, value, ..PutRequest::default() }
-}
-
 fn read(key: &str, serializable: bool) -> RangeRequest {
     RangeRequest { serializable, ..client::kv::get(key.to_owned()) }
 }
@@ -64,12 +59,21 @@ async fn value(client: &Client, key: &str, serializable: bool) -> String {
     String::from_utf8(kv.map(|kv| kv.value.to_vec()).unwrap_or_default()).unwrap()
 }
 
+async fn receive(watcher: &mut Watcher) -> WatchResponse {
+    let response = tokio::time::timeout(PATIENCE, watcher.next()).await;
+    response.expect("a response arrives").expect("the watch stays open")
+}
+
+/// Returns a request to watch one key from `start_revision` on, or from now on for 0.
+fn watch_key(key: &'static str, start_revision: i64) -> WatchCreateRequest {
+    WatchCreateRequest { key: key.into(), start_revision, ..Default::default() }
+}
+
 /// Receives the events of revisions `first..=last`, and checks that each arrives exactly once.
 async fn follow(watcher: &mut Watcher, first: i64, last: i64) {
     let mut next = first;
     while next <= last {
-        let response = tokio::time::timeout(PATIENCE, watcher.next()).await;
-        let response = response.expect("events come").expect("the watch stays open");
+        let response = receive(watcher).await;
         assert_eq!(response.error(), None);
         for event in &response.events {
             assert_eq!(event.kv.as_ref().unwrap().decode().unwrap().mod_revision, next);
@@ -115,7 +119,7 @@ async fn a_gateway_forwards_connections_and_skips_failed_endpoints() {
     let gateway = Process::start(arguments, "ready to proxy client requests");
     for at in 0..4 {
         let client = client_of(&gateway).await;
-        client.put(put("a", &at.to_string())).await.unwrap();
+        client.put(put_request("a", at.to_string())).await.unwrap();
         assert_eq!(value(&client, "a", false).await, at.to_string());
     }
     gateway.wait_for("deactivated endpoint");
@@ -129,13 +133,13 @@ async fn serializable_reads_are_cached_until_a_write_through_the_proxy() {
     let member = Process::member(&[]);
     let proxy = proxy_of(&member.address(), &[]);
     let (direct, proxied) = (client_of(&member).await, client_of(&proxy).await);
-    proxied.put(put("a", "1")).await.unwrap();
+    proxied.put(put_request("a", "1")).await.unwrap();
     assert_eq!(value(&proxied, "a", false).await, "1");
-    direct.put(put("a", "2")).await.unwrap();
+    direct.put(put_request("a", "2")).await.unwrap();
     assert_eq!(value(&proxied, "a", true).await, "1");
     assert_eq!(value(&proxied, "a", false).await, "2");
     assert_eq!(value(&proxied, "a", true).await, "2");
-    proxied.put(put("a", "3")).await.unwrap();
+    proxied.put(put_request("a", "3")).await.unwrap();
     assert_eq!(value(&proxied, "a", true).await, "3");
     wait_for_series(proxy.port(), "/proxy/metrics", "etcd_grpc_proxy_cache_hits_total 2");
     wait_for_series(proxy.port(), "/proxy/metrics", "etcd_grpc_proxy_cache_misses_total 1");
@@ -152,33 +156,20 @@ async fn watchers_of_one_range_share_one_watch_of_the_member() {
     let member = Process::member(&[]);
     let proxy = proxy_of(&member.address(), &[]);
     let client = client_of(&proxy).await;
-    let first = client.put(put("w/0", "")).await.unwrap().header.unwrap().revision;
-    let request = WatchCreateRequest {
-        key: "w/".into(),
-        range_end: "w0".into(),
-        start_revision: first,
-        ..WatchCreateRequest::default()
-    };
+    let first = client.put(put_request("w/0", "")).await.unwrap().header.unwrap().revision;
+    let request = WatchCreateRequest { range_end: "w0".into(), ..watch_key("w/", first) };
     let mut watchers = Vec::new();
     for _ in 0..10 {
         watchers.push(client.watch(request.clone()).await);
     }
     for at in 1..=50 {
-        client.put(put(&format!("w/{at}"), "")).await.unwrap();
+        client.put(put_request(&format!("w/{at}"), "")).await.unwrap();
     }
-    for (number, watcher) in watchers.iter_mut().enumerate() {
-        let mut revisions = Vec::new();
-        while revisions.len() < 51 {
-            let next = tokio::time::timeout(PATIENCE, watcher.next()).await;
-            let response = next.expect("events come").expect("the watch stays open");
-            assert_eq!(response.error(), None);
-            let kvs = response.events.iter().map(|event| event.kv.as_ref().unwrap());
-            revisions.extend(kvs.map(|kv| kv.decode().unwrap().mod_revision));
-        }
-        assert_eq!(revisions, (first..=first + 50).collect::<Vec<_>>(), "watcher {number}");
+    for watcher in &mut watchers {
+        follow(watcher, first, first + 50).await;
     }
     // Apart from the proxy's own watch for the leader, the member has a single watcher.
-    client.put(put("w/51", "")).await.unwrap();
+    client.put(put_request("w/51", "")).await.unwrap();
     wait_for_series(proxy.port(), "/proxy/metrics", "etcd_grpc_proxy_watchers_coalescing_total 9");
     drop(watchers);
     wait_for_series(proxy.port(), "/proxy/metrics", "etcd_grpc_proxy_watchers_coalescing_total 0");
@@ -190,7 +181,7 @@ async fn requested_progress_is_current_and_follows_all_events() {
     let member = Process::member(&[]);
     let proxy = proxy_of(&member.address(), &[]);
     let (direct, client) = (client_of(&member).await, client_of(&proxy).await);
-    let request = WatchCreateRequest { key: "p".into(), ..WatchCreateRequest::default() };
+    let request = watch_key("p", 0);
     let mut watcher = client.watch(request.clone()).await;
     let from_now = watcher.header().revision + 1;
     let request = WatchCreateRequest { start_revision: from_now, progress_notify: true, ..request };
@@ -199,12 +190,12 @@ async fn requested_progress_is_current_and_follows_all_events() {
         // The last revision changes another key, so the proxy has to ask the member for it.
         let mut revision = 0;
         for key in ["p", "p", "other"] {
-            revision = direct.put(put(key, "v")).await.unwrap().header.unwrap().revision;
+            revision = direct.put(put_request(key, "v")).await.unwrap().header.unwrap().revision;
         }
         watcher.progress_handle().request().await;
         let mut events = 0;
         let progress = loop {
-            let response = tokio::time::timeout(PATIENCE, watcher.next()).await.unwrap().unwrap();
+            let response = receive(&mut watcher).await;
             if response.is_progress() {
                 break response;
             }
@@ -214,7 +205,7 @@ async fn requested_progress_is_current_and_follows_all_events() {
     }
     let mut events = 0;
     while events < 40 {
-        let response = tokio::time::timeout(PATIENCE, bystander.next()).await.unwrap().unwrap();
+        let response = receive(&mut bystander).await;
         assert!(!response.is_progress(), "another client's request was answered here");
         events += response.events.len();
     }
@@ -228,7 +219,7 @@ async fn a_large_revision_is_fragmented_for_watchers_that_ask() {
     let config = Config { max_recv_bytes: 4 << 20, ..Config::new(endpoints) };
     let client = Client::new(config).await.unwrap();
     for key in 0..5 {
-        client.put(put(&format!("f/{key}"), &"v".repeat(1 << 20))).await.unwrap();
+        client.put(put_request(&format!("f/{key}"), "v".repeat(1 << 20))).await.unwrap();
     }
     let (key, range_end) = ("f/".into(), "f0".into());
     let request = WatchCreateRequest { key, range_end, prev_kv: true, ..Default::default() };
@@ -237,9 +228,9 @@ async fn a_large_revision_is_fragmented_for_watchers_that_ask() {
     let (key, range_end) = (request.key, request.range_end);
     client.delete_range(DeleteRangeRequest { key, range_end, prev_kv: false }).await.unwrap();
     // The client joins the fragments.
-    let response = tokio::time::timeout(PATIENCE, split.next()).await.unwrap().unwrap();
+    let response = receive(&mut split).await;
     assert_eq!((response.error(), response.events.len()), (None, 5));
-    let response = tokio::time::timeout(PATIENCE, whole.next()).await.unwrap().unwrap();
+    let response = receive(&mut whole).await;
     assert!(response.error().is_some(), "5 MiB in one message exceed the client's limit");
 }
 
@@ -249,9 +240,8 @@ async fn a_client_that_does_not_read_delays_no_other_client_and_loses_no_events(
     let member = Process::member(&[]);
     let proxy = proxy_of(&member.address(), &["--debug"]);
     let client = client_of(&proxy).await;
-    let first = client.put(put("s", "")).await.unwrap().header.unwrap().revision + 1;
-    let request =
-        WatchCreateRequest { key: "s".into(), start_revision: first, ..Default::default() };
+    let first = client.put(put_request("s", "")).await.unwrap().header.unwrap().revision + 1;
+    let request = watch_key("s", first);
     let mut slow = client.watch(request.clone()).await;
     let mut fast = client.watch(request.clone()).await;
     let writing = tokio::spawn(async move {
@@ -261,7 +251,7 @@ async fn a_client_that_does_not_read_delays_no_other_client_and_loses_no_events(
             let puts: Vec<_> = (0..50)
                 .map(|_| {
                     let (direct, value) = (direct.clone(), value.clone());
-                    tokio::spawn(async move { direct.put(put("s", &value)).await.unwrap() })
+                    tokio::spawn(async move { direct.put(put_request("s", value)).await.unwrap() })
                 })
                 .collect();
             for put in puts {
@@ -285,14 +275,13 @@ async fn watches_and_calls_resume_when_the_member_restarts() {
     let mut member = Process::member(&[]);
     let proxy = proxy_of(&member.address(), &[]);
     let client = client_of(&proxy).await;
-    let first = client.put(put("r", "0")).await.unwrap().header.unwrap().revision;
-    let request =
-        WatchCreateRequest { key: "r".into(), start_revision: first, ..Default::default() };
+    let first = client.put(put_request("r", "0")).await.unwrap().header.unwrap().revision;
+    let request = watch_key("r", first);
     let mut watchers = [client.watch(request.clone()).await, client.watch(request).await];
     for restarts in 0..3 {
         member.restart();
         let waiting = client.with_timeout(PATIENCE);
-        while waiting.put(put("r", &restarts.to_string())).await.is_err() {}
+        while waiting.put(put_request("r", restarts.to_string())).await.is_err() {}
     }
     let last = client.range(read("r", false)).await.unwrap().kvs[0].decode().unwrap().mod_revision;
     for watcher in &mut watchers {
@@ -305,20 +294,15 @@ async fn streams_that_require_a_leader_close_without_one() {
     let [one, other] = Process::pair();
     let proxy = proxy_of(&one.address(), &[]);
     let client = client_of(&proxy).await;
-    let request = WatchCreateRequest { key: "a".into(), ..WatchCreateRequest::default() };
+    let request = watch_key("a", 0);
     let mut wanting = watch_with_leader(&client, &request).await;
     let mut patient = client.watch(request).await;
-    client.put(put("a", "1")).await.unwrap();
+    client.put(put_request("a", "1")).await.unwrap();
     for watcher in [&mut wanting, &mut patient] {
-        let response = tokio::time::timeout(PATIENCE, watcher.next()).await;
-        assert_eq!(
-            response.expect("an event comes").expect("the watch stays open").events.len(),
-            1
-        );
+        assert_eq!(receive(watcher).await.events.len(), 1);
     }
     drop(other);
-    let end = tokio::time::timeout(PATIENCE, wanting.next()).await.expect("the watch ends");
-    let end = end.expect("the watch is cancelled");
+    let end = receive(&mut wanting).await;
     assert!(end.failure.is_some_and(|failure| failure.is(api::error::Error::NoLeader)));
     let more = tokio::time::timeout(Duration::from_millis(300), patient.next()).await;
     assert!(more.is_err(), "{more:?}");
@@ -332,15 +316,13 @@ async fn a_proxy_started_with_authentication_enabled_knows_the_leader() {
     enable_auth(&client_of(&one).await).await;
     let proxy = proxy_of(&one.address(), &[]);
     let client = root_of(&proxy).await;
-    let request = WatchCreateRequest { key: "a".into(), ..WatchCreateRequest::default() };
+    let request = watch_key("a", 0);
     let mut watcher = watch_with_leader(&client, &request).await;
-    client.put(put("a", "1")).await.unwrap();
-    let response = tokio::time::timeout(PATIENCE, watcher.next()).await;
-    let response = response.expect("an event comes").expect("the watch stays open");
+    client.put(put_request("a", "1")).await.unwrap();
+    let response = receive(&mut watcher).await;
     assert_eq!((response.error(), response.events.len()), (None, 1));
     drop(other);
-    let end = tokio::time::timeout(PATIENCE, watcher.next()).await.expect("the watch ends");
-    let failure = end.expect("the watch is cancelled").failure;
+    let failure = receive(&mut watcher).await.failure;
     assert!(
         failure.as_ref().is_some_and(|failure| failure.is(api::error::Error::NoLeader)),
         "{failure:?}"
@@ -359,19 +341,18 @@ async fn a_namespace_is_not_seen_by_its_clients() {
     let proxy = proxy_of(&member.address(), &flags);
     let (direct, proxied) = (client_of(&member).await, client_of(&proxy).await);
     let lease = proxied.lease_grant(LeaseGrantRequest { ttl: 600, id: 0 }).await.unwrap().id;
-    proxied.put(PutRequest { lease, ..put("a", "1") }).await.unwrap();
-    direct.put(PutRequest { lease, ..put("other", "x") }).await.unwrap();
+    proxied.put(PutRequest { lease, ..put_request("a", "1") }).await.unwrap();
+    direct.put(PutRequest { lease, ..put_request("other", "x") }).await.unwrap();
     assert_eq!(value(&direct, "ns/a", false).await, "1");
     let all = RangeRequest { range_end: "\0".into(), ..read("\0", false) };
     let all = proxied.range(all).await.unwrap();
     assert_eq!(all.kvs.iter().map(|kv| kv.decode().unwrap().key).collect::<Vec<_>>(), ["a"]);
     let left = LeaseTimeToLiveRequest { id: lease, keys: true };
     assert_eq!(proxied.lease_time_to_live(left).await.unwrap().keys, ["a"]);
-    let request =
-        WatchCreateRequest { key: "a".into(), start_revision: 2, ..WatchCreateRequest::default() };
+    let request = watch_key("a", 2);
     let response = proxied.watch(request).await.next().await.unwrap();
     assert_eq!(response.events[0].kv.as_ref().unwrap().decode().unwrap().key, "a");
-    let refused = proxied.put(put("", "x")).await.unwrap_err();
+    let refused = proxied.put(put_request("", "x")).await.unwrap_err();
     assert!(refused.is(api::error::Error::EmptyKey), "{refused}");
     proxy.wait_for(r#""grpc.method":"Put","grpc.code":"InvalidArgument""#);
 }
@@ -432,7 +413,7 @@ async fn tokens_are_forwarded_and_responses_are_not_shared_between_users() {
     let member = Process::member(&[]);
     let proxy = proxy_of(&member.address(), &[]);
     let direct = client_of(&member).await;
-    direct.put(put("a", "secret")).await.unwrap();
+    direct.put(put_request("a", "secret")).await.unwrap();
     enable_auth(&direct).await;
     let root = root_of(&proxy).await;
     assert_eq!(value(&root, "a", true).await, "secret");
@@ -440,7 +421,7 @@ async fn tokens_are_forwarded_and_responses_are_not_shared_between_users() {
     let stranger = client_of(&proxy).await;
     let refused = stranger.range(read("a", true)).await.unwrap_err();
     assert!(refused.is(api::error::Error::UserEmpty), "{refused}");
-    let request = WatchCreateRequest { key: "a".into(), ..WatchCreateRequest::default() };
+    let request = watch_key("a", 0);
     let refused = stranger.watch(request).await.next().await.unwrap();
     assert!(refused.canceled && refused.failure.is_some(), "{refused:?}");
 }
@@ -448,12 +429,7 @@ async fn tokens_are_forwarded_and_responses_are_not_shared_between_users() {
 #[tokio::test(flavor = "multi_thread")]
 async fn both_sides_may_have_tls() {
     let (cert, key) = (testdata("kubeadm-server.crt"), testdata("kubeadm-server.key"));
-    let urls = [
-        "--listen-client-urls=https://127.0.0.1:{0}",
-        "--advertise-client-urls=https://127.0.0.1:{0}",
-    ];
-    let member =
-        Process::listening(&[&urls[..], &["--cert-file", &cert, "--key-file", &key]].concat());
+    let member = Process::secure("kubeadm-server", &[]);
     let ca = testdata("bundle.crt");
     let flags = [
         ["--cacert", &ca],
@@ -469,7 +445,7 @@ async fn both_sides_may_have_tls() {
         ..Config::new(vec![Endpoint::parse(&format!("https://{}", proxy.address()))])
     };
     let client = Client::new(config).await.unwrap();
-    client.put(put("a", "1")).await.unwrap();
+    client.put(put_request("a", "1")).await.unwrap();
     assert_eq!(value(&client, "a", false).await, "1");
     assert_eq!(healthy(proxy.ports[1], "/health").0, 200);
     wait_for_series(proxy.ports[1], "/proxy/metrics", "etcd_grpc_proxy_cache_keys_total 1");

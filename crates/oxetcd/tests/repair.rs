@@ -190,12 +190,8 @@ fn a_rebuild_that_is_killed_at_any_step_is_completed_by_running_it_again() {
     kill_everywhere(&mut member, &rebuild, 6, |member, step| {
         check(member, &rebuild, true, "was rebuilt");
         if step == 0 {
-            check(
-                member,
-                "etcdutl export --data-dir data",
-                false,
-                "has not loaded its new snapshot",
-            );
+            let export = "etcdutl export --data-dir data";
+            check(member, export, false, "has not loaded its new snapshot");
         }
         member.restart();
         eventually(member, "etcdctl get a", "kept");
@@ -313,12 +309,8 @@ fn a_restore_from_a_stopped_member_names_the_export_that_makes_it_work() {
     let restore = "etcdutl snapshot restore data/member/snap/db --skip-hash-check --data-dir new";
     let refusal = check(&member, restore, false, "no such file or directory");
     for path in ["oxetcd", "oxetcd/data.mdb"] {
-        check(
-            &member,
-            &format!("etcdutl snapshot status data/member/snap/{path}"),
-            false,
-            "etcdutl export",
-        );
+        let status = format!("etcdutl snapshot status data/member/snap/{path}");
+        check(&member, &status, false, "etcdutl export");
     }
     check(&member, remedy(&refusal, "export"), true, "Exported");
     check(&member, "etcdutl migrate --data-dir data --target-version 3.6 --force", true, "");
@@ -353,12 +345,8 @@ fn with_mutual_tls_and_authentication_the_data_dir_and_a_password_are_enough() {
     fs::rename(&record, &hidden).unwrap();
     let bare = format!("{REPLACE} --wal-dir wal {endpoint}");
     check(&old, &format!("{bare} --cacert={ca}"), false, "rejected the client certificate");
-    check(
-        &old,
-        &format!("{bare} --cacert={}", testdata("ca-p521.crt")),
-        false,
-        "unknown authority",
-    );
+    let other_ca = testdata("ca-p521.crt");
+    check(&old, &format!("{bare} --cacert={other_ca}"), false, "unknown authority");
     fs::rename(hidden, record).unwrap();
 
     let refusal = check(&old, REPLACE, false, "needs the root role");

@@ -22,8 +22,7 @@ fn a_reversible_member_holds_the_cluster_version_until_it_is_finalized() {
     member.check("ctl finalize-migration", 0, "Finalized the migration");
     member.wait_for(r#""to":"3.7""#);
     member.terminate();
-    member.respawn(&["--reversible-to=3.5"]);
-    member.wait_for("ready to serve client requests");
+    member.restart_with(&["--reversible-to=3.5"]);
     member.check("ctl finalize-migration", 0, "Nothing to do");
     assert!(!member.path("data/member/snap/db").exists());
 }

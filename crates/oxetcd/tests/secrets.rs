@@ -7,6 +7,8 @@ use crate::{
     reference::{output, subcommands},
 };
 
+use cluster::process::all_output;
+
 #[test]
 fn a_running_member_logs_no_credentials() {
     let member = Process::member(&[
@@ -79,7 +81,7 @@ fn no_flag_of_any_program_repeats_a_secret_that_was_given_in_place_of_a_path() {
         let mut command = oxetcd();
         command.arg0(words.next().unwrap()).args(words).args(extra).stdin(Stdio::null());
         let output = command.envs(variables.iter().copied()).current_dir(&dir).output().unwrap();
-        let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        let text = all_output(&output);
         assert!(!text.contains(HIDDEN) && !output.status.success(), "{command:?}: {text}");
     };
     // A flag that names a key gets every kind of contents, and the others get one kind each.
@@ -99,11 +101,8 @@ fn no_flag_of_any_program_repeats_a_secret_that_was_given_in_place_of_a_path() {
             run(server, &[&format!("--{flag}={secret}")], &[]);
             run(server, &[&format!("--{flag}"), secret], &[]);
             run(server, &[], &[(&variable("ETCD", flag), secret)]);
-            fs::write(
-                dir.path().join("file"),
-                format!("election-timeout: 0\n{flag}: {secret:?}\n"),
-            )
-            .unwrap();
+            let file = format!("election-timeout: 0\n{flag}: {secret:?}\n");
+            fs::write(dir.path().join("file"), file).unwrap();
             run("etcd --config-file=file", &[], &[]);
         }
     }

@@ -5,21 +5,29 @@ use std::{
     time::{Duration, Instant},
 };
 
-use cluster::{http::Exchange, process::PATIENCE};
+use client::{
+    client::Client,
+    config::{Config, Credentials},
+    endpoint::Endpoint,
+};
+use cluster::{http::Exchange, process::PATIENCE, requests::put_request};
 use tls::{ClientOptions, Connector, Scheme, Stream};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::process::{Process, lone_member, oxetcd, testdata};
+use crate::process::{HTTPS_URLS, Process, lone_member, oxetcd, testdata};
 
-/// Returns a connector that trusts the test CAs and presents the certificate `name`.
-fn client(name: Option<&str>) -> Connector {
+/// Returns the options of a client that trusts the test CAs and presents the certificate `name`.
+fn options(name: Option<&str>) -> ClientOptions {
     let file = |end: &str| name.map(|name| testdata(&format!("{name}.{end}")).into());
-    let options = ClientOptions {
+    ClientOptions {
         trusted_ca_file: Some(testdata("bundle.crt").into()),
         key_pair: file("crt").zip(file("key")),
         ..ClientOptions::default()
-    };
-    Connector::new(options).unwrap()
+    }
+}
+
+fn client(name: Option<&str>) -> Connector {
+    Connector::new(options(name)).unwrap()
 }
 
 /// Sends a GET request and leaves the connection open. Returns the status and the body.
@@ -43,12 +51,7 @@ async fn get(
 
 #[test]
 fn without_a_ca_file_a_client_trusts_the_cas_of_the_system() {
-    let member = Process::listening(&[
-        "--listen-client-urls=https://127.0.0.1:{0}",
-        "--advertise-client-urls=https://127.0.0.1:{0}",
-        &format!("--cert-file={}", testdata("kubeadm-server.crt")),
-        &format!("--key-file={}", testdata("kubeadm-server.key")),
-    ]);
+    let member = Process::secure("kubeadm-server", &[]);
     let succeeds = |system_cas: &str, timeout: &str| {
         let mut command = oxetcd();
         command.args(["ctl", "get", "a", &format!("--endpoints=https://{}", member.address())]);
@@ -108,16 +111,13 @@ async fn clients_need_a_certificate_that_is_not_revoked() {
     let crl = tempfile::NamedTempFile::new().unwrap();
     // The revocation list is empty at first.
     fs::copy(testdata("nobody.crl"), crl.path()).unwrap();
-    let member = Process::listening(&[
-        "--listen-client-urls=https://127.0.0.1:{0}",
-        "--advertise-client-urls=https://127.0.0.1:{0}",
+    let flags = [
         "--listen-metrics-urls=https://127.0.0.1:{1}",
-        &format!("--cert-file={}", testdata("kubeadm-server.crt")),
-        &format!("--key-file={}", testdata("kubeadm-server.key")),
         &format!("--trusted-ca-file={}", testdata("bundle.crt")),
         "--client-cert-auth",
         &format!("--client-crl-file={}", crl.path().display()),
-    ]);
+    ];
+    let member = Process::secure("kubeadm-server", &flags);
     let (good, other) = (client(Some("kubeadm-client")), client(Some("v1-client")));
     for port in [member.ports[0], member.ports[1]] {
         for connector in [&good, &other] {
@@ -151,16 +151,13 @@ async fn clients_need_a_certificate_that_is_not_revoked() {
 /// GHSA-3wh4-j44w-pg92: a separate HTTP listener did not check the revocation list.
 #[tokio::test]
 async fn ghsa_3wh4_j44w_pg92_revocation_holds_where_http_has_its_own_listener() {
-    let member = Process::listening(&[
-        "--listen-client-urls=https://127.0.0.1:{0}",
-        "--advertise-client-urls=https://127.0.0.1:{0}",
+    let flags = [
         "--listen-client-http-urls=https://127.0.0.1:{1}",
-        &format!("--cert-file={}", testdata("kubeadm-server.crt")),
-        &format!("--key-file={}", testdata("kubeadm-server.key")),
         &format!("--trusted-ca-file={}", testdata("bundle.crt")),
         "--client-cert-auth",
         &format!("--client-crl-file={}", testdata("revoked.crl")),
-    ]);
+    ];
+    let member = Process::secure("kubeadm-server", &flags);
     let [grpc, http, _] = member.ports;
     let (revoked, other) = (client(Some("kubeadm-client")), client(Some("v1-client")));
     let response = get(&other, Scheme::Tls, http, "/health").await;
@@ -262,11 +259,7 @@ async fn pings_are_limited_except_on_https_ports_that_also_serve_http() {
 
 #[tokio::test]
 async fn certificates_are_generated_at_startup() {
-    let member = Process::listening(&[
-        "--listen-client-urls=https://127.0.0.1:{0}",
-        "--advertise-client-urls=https://127.0.0.1:{0}",
-        "--auto-tls",
-    ]);
+    let member = Process::listening(&[&HTTPS_URLS[..], &["--auto-tls"]].concat());
     let cert = member.path("data/fixtures/client/cert.pem");
     let options = ClientOptions { trusted_ca_file: Some(cert), ..ClientOptions::default() };
     let trusting = Connector::new(options).unwrap();
@@ -283,37 +276,24 @@ fn invalid_certificates_prevent_startup() {
         assert_eq!(status.code(), Some(1), "{}", member.log());
         member.log()
     };
-    let secure = [
-        "--listen-client-urls=https://127.0.0.1:{0}",
-        "--advertise-client-urls=https://127.0.0.1:{0}",
-    ];
-    let log = ends(&secure);
+    let log = ends(&HTTPS_URLS);
     assert!(log.contains("TLS key/cert (--cert-file, --key-file) must be provided"), "{log}");
     let (cert, key) = (testdata("ec-server.crt"), testdata("pkcs8-client.key"));
     let (cert, key) = (format!("--cert-file={cert}"), format!("--key-file={key}"));
-    let log = ends(&[secure[0], secure[1], &cert, &key]);
+    let log = ends(&[HTTPS_URLS[0], HTTPS_URLS[1], &cert, &key]);
     assert!(log.contains("tls: private key does not match public key"), "{log}");
     let log = ends(&["--tls-min-version=TLS1.3", "--cipher-suites=TLS_AES_128_GCM_SHA256"]);
     assert!(log.contains("cipher suites cannot be configured when only TLS1.3 is enabled"));
 }
 
 /// Returns a client that presents this certificate, and logs in as root if it has a password.
-async fn user(port: u16, certificate: &str, password: Option<&str>) -> client::client::Client {
-    let options = ClientOptions {
-        trusted_ca_file: Some(testdata("bundle.crt").into()),
-        key_pair: Some(testdata(&format!("{certificate}.crt")).into())
-            .zip(Some(testdata(&format!("{certificate}.key")).into())),
-        ..ClientOptions::default()
-    };
-    let endpoint = client::endpoint::Endpoint::parse(&format!("https://127.0.0.1:{port}"));
-    let credentials = password.map(|password| client::config::Credentials::Password {
-        name: "root".to_owned(),
-        password: password.to_owned(),
-    });
-    let tls = Some(client::config::connector(options).unwrap());
-    let config =
-        client::config::Config { tls, credentials, ..client::config::Config::new(vec![endpoint]) };
-    client::client::Client::new(config).await.unwrap()
+async fn user(port: u16, certificate: &str, password: Option<&str>) -> Client {
+    let endpoint = Endpoint::parse(&format!("https://127.0.0.1:{port}"));
+    let login =
+        |password: &str| Credentials::Password { name: "root".into(), password: password.into() };
+    let tls = Some(client::config::connector(options(Some(certificate))).unwrap());
+    let config = Config { tls, credentials: password.map(login), ..Config::new(vec![endpoint]) };
+    Client::new(config).await.unwrap()
 }
 
 /// With `--client-cert-auth`, the certificate's common name is the user, unless the request has a
@@ -327,15 +307,12 @@ async fn certificates_identify_users() {
     let cas = tempfile::NamedTempFile::new().unwrap();
     let each = ["bundle.crt", "nameless-client.crt"].map(|name| fs::read(testdata(name)).unwrap());
     fs::write(&cas, each.concat()).unwrap();
-    let member = Process::listening(&[
-        "--listen-client-urls=https://127.0.0.1:{0}",
-        "--advertise-client-urls=https://127.0.0.1:{0}",
-        &format!("--cert-file={}", testdata("kubeadm-server.crt")),
-        &format!("--key-file={}", testdata("kubeadm-server.key")),
+    let flags = [
         &format!("--trusted-ca-file={}", cas.path().display()),
         "--client-cert-auth",
         "--bcrypt-cost=4",
-    ]);
+    ];
+    let member = Process::secure("kubeadm-server", &flags);
     // The first certificate's common name belongs to a user, and the second one's does not.
     let (known, unknown) = ("v1-client", "kubeadm-client");
     let port = member.ports[0];
@@ -360,9 +337,8 @@ async fn certificates_identify_users() {
     }
     admin.auth_enable(pb::AuthEnableRequest {}).await.unwrap();
 
-    let put = async |user: &client::client::Client, key: &str| {
-        let put = pb::PutRequest { key: key.to_owned().into(), ..Default::default() };
-        user.put(put).await.map(drop).map_err(|error| error.to_string())
+    let put = async |user: &Client, key: &str| {
+        user.put(put_request(key, "")).await.map(drop).map_err(|error| error.to_string())
     };
     let denied = Err("etcdserver: permission denied".to_owned());
     let old = user(port, known, None).await;

@@ -17,18 +17,19 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use api::etcdserverpb::{self as pb, watch_request::RequestUnion};
+use api::etcdserverpb as pb;
 use tokio::task::JoinSet;
+use tokio_stream::StreamExt as _;
 
 use crate::{
     cluster::{Cluster, READY_LIMIT, until},
     connection::{Connection, Server},
     http,
     process::{Process, command, stdout_of},
+    requests::{put_request, range_request, watch_request},
 };
 
-/// The request timeout of the clients.
-const PATIENCE: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// The page size for listing all keys.
 const PAGE: i64 = 5000;
 /// The TTL in seconds of the lease that must survive the restore.
@@ -138,10 +139,7 @@ pub async fn run(cluster: &mut Cluster, plan: &Plan) -> Result<Summary> {
         printed = restore(cluster, slot, &["--from", &plan.url, "--at", &at])?;
     }
     let restore = began.elapsed();
-    for &slot in &slots {
-        cluster.member(slot).start()?;
-    }
-    cluster.wait_ready(READY_LIMIT).await?;
+    cluster.start_members(&slots).await?;
     let connection = cluster.connection(slots[0]);
     let mut summary = Summary { lag, restore, printed, ..Summary::default() };
     let (keys, listed) = list_all(&connection).await?;
@@ -156,8 +154,7 @@ async fn grant(cluster: &Cluster) -> Result<i64> {
     let mut connection = cluster.connection(0);
     let request = pb::LeaseGrantRequest { ttl: TTL, id: 0 };
     let lease = connection.lease.lease_grant(request).await?.into_inner().id;
-    let (key, value) = ("leased".into(), "1".into());
-    connection.kv.put(pb::PutRequest { key, value, lease, ..Default::default() }).await?;
+    connection.kv.put(pb::PutRequest { lease, ..put_request("leased", "1") }).await?;
     Ok(lease)
 }
 
@@ -169,7 +166,7 @@ async fn write(
     stop: Arc<AtomicBool>,
 ) -> Writes {
     let connections: Result<Vec<Connection>> =
-        servers.iter().map(|server| Connection::to(server, PATIENCE)).collect();
+        servers.iter().map(|server| Connection::to(server, REQUEST_TIMEOUT)).collect();
     let connections = connections.expect("members have addresses");
     let mut writes = Writes::new();
     let mut at = client;
@@ -189,9 +186,7 @@ async fn write(
 
 async fn kill_leader(cluster: &mut Cluster) -> Result<()> {
     let leader = cluster.wait_leader(READY_LIMIT).await?;
-    cluster.member(leader).kill();
-    cluster.member(leader).start()?;
-    cluster.wait_member(leader, Instant::now() + READY_LIMIT).await
+    cluster.restart(leader).await
 }
 
 /// Returns the value of the metric `oxetcd_backup_{name}`.
@@ -245,13 +240,7 @@ async fn list_all(connection: &Connection) -> Result<(Vec<String>, i64)> {
     let mut kv = connection.kv.clone();
     loop {
         let from = keys.last().map_or("k/".to_owned(), |last| format!("{last}\0"));
-        let request = pb::RangeRequest {
-            key: from.into(),
-            range_end: "k0".into(),
-            limit: PAGE,
-            revision,
-            ..Default::default()
-        };
+        let request = pb::RangeRequest { limit: PAGE, revision, ..range_request(&from, "k0") };
         let response = kv.range(request).await?.into_inner();
         if revision == 0 {
             revision = response.header.unwrap_or_default().revision;
@@ -338,11 +327,7 @@ async fn watch_after(connection: &Connection, revision: i64) -> Result<pb::Watch
         start_revision: revision + 1,
         ..Default::default()
     };
-    let request = pb::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
-    let requests = tokio_stream::StreamExt::chain(
-        tokio_stream::once(request),
-        tokio_stream::pending::<pb::WatchRequest>(),
-    );
+    let requests = tokio_stream::once(watch_request(create)).chain(tokio_stream::pending());
     let mut responses = connection.watch.clone().watch(requests).await?.into_inner();
     let first = tokio::time::timeout(READY_LIMIT, async {
         while let Some(response) = responses.message().await? {

@@ -28,7 +28,7 @@ use crate::{
     load::{self, Clock, Load},
 };
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Plan {
     /// The number of voters.
     pub members: usize,
@@ -73,9 +73,8 @@ impl Plan {
 
 /// Runs the chaos test and checks its history.
 pub fn run(plan: &Plan) -> Result<Summary> {
-    let of = plan.clone();
     let (mut summary, evidence) =
-        Cluster::with(plan.options(), async move |cluster| run_on(cluster, &of).await)?;
+        Cluster::with(plan.options(), async |cluster| run_on(cluster, plan).await)?;
     summary.judgement = evidence.judge(plan.directory.as_deref())?;
     Ok(summary)
 }

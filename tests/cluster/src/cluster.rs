@@ -26,6 +26,7 @@ use crate::{
     kept,
     network::{CLIENT, Network},
     process::{command, stdout_of},
+    requests::put_request,
     volatile::Volatile,
 };
 
@@ -37,10 +38,9 @@ pub use self::{member::Member, patient::patiently, tool::Output};
 pub const READY_LIMIT: Duration = Duration::from_secs(60);
 /// The timeout of administrative calls, which matches etcd's request timeout.
 const CALL_LIMIT: Duration = Duration::from_secs(8);
-/// The polling interval.
 const POLL: Duration = Duration::from_millis(50);
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Options {
     /// The number of founding members.
     pub members: usize,
@@ -74,22 +74,12 @@ pub struct Options {
 impl Options {
     /// Returns the options for `members` members that run `binary` on loopback with default flags.
     pub fn of(binary: Binary, members: usize) -> Options {
-        Options {
-            members,
-            spare: 0,
-            binaries: vec![binary],
-            wired: false,
-            seed: 1,
-            disks: false,
-            volatile: false,
-            tls: false,
-            wal_dirs: false,
-            user: None,
-            memory_limit: None,
-            flags: Vec::new(),
-            directory: None,
-            kept: None,
-        }
+        Options { members, binaries: vec![binary], seed: 1, ..Options::default() }
+    }
+
+    /// Like [`Options::of`], for the binary under test.
+    pub fn under_test(members: usize) -> Result<Options> {
+        Ok(Options::of(Binary::under_test()?, members))
     }
 
     pub fn flag(mut self, flag: &str) -> Options {
@@ -309,6 +299,11 @@ impl Cluster {
         best.map(|(_, slot)| slot)
     }
 
+    /// Returns the first running member other than `leader`.
+    pub fn follower(&self, leader: usize) -> Result<usize> {
+        self.running().into_iter().find(|&slot| slot != leader).context("no follower is running")
+    }
+
     /// Waits until a running member reports that it is the leader.
     pub async fn wait_leader(&self, limit: Duration) -> Result<usize> {
         let deadline = Instant::now() + limit;
@@ -352,11 +347,28 @@ impl Cluster {
         bail!("{name} does not serve in time: {last}\n{}", self.members[slot].log_tail(20))
     }
 
+    /// Starts a member, and waits until it serves.
+    pub async fn start(&mut self, slot: usize) -> Result<()> {
+        self.members[slot].start()?;
+        self.wait_member(slot, Instant::now() + READY_LIMIT).await
+    }
+
+    /// Starts members, and waits until every running member serves.
+    pub async fn start_members(&mut self, slots: &[usize]) -> Result<()> {
+        slots.iter().try_for_each(|&slot| self.members[slot].start())?;
+        self.wait_ready(READY_LIMIT).await
+    }
+
     /// Kills a member, starts it again, and waits until it serves.
     pub async fn restart(&mut self, slot: usize) -> Result<()> {
         self.members[slot].kill();
-        self.members[slot].start()?;
-        self.wait_member(slot, Instant::now() + READY_LIMIT).await
+        self.start(slot).await
+    }
+
+    /// Kills all members before it starts any of them again, and waits until they serve.
+    pub async fn restart_all(&mut self) -> Result<()> {
+        self.members.iter_mut().for_each(Member::kill);
+        self.start_members(&self.configured()).await
     }
 
     /// Waits until all running members have the same revision and `HashKV`, and returns both.
@@ -420,8 +432,7 @@ impl Cluster {
         for slot in self.running().repeat(3) {
             let commit = async || {
                 let mut connection = self.connection(slot);
-                let put = pb::PutRequest { key: "trim".into(), ..Default::default() };
-                connection.kv.put(request(put, token)).await?;
+                connection.kv.put(request(put_request("trim", ""), token)).await?;
                 // A hash commits the backend.
                 connection.maintenance.hash(request(pb::HashRequest {}, token)).await?;
                 Ok(())

@@ -12,6 +12,8 @@ use tonic::{
     transport::{Channel, Endpoint},
 };
 
+use crate::requests::{put_request, range_request};
+
 const CONNECT_LIMIT: Duration = Duration::from_secs(3);
 /// A connection whose call timeout is at most this long is probed with frequent pings.
 const SHORT_LIMIT: Duration = Duration::from_secs(5);
@@ -92,22 +94,24 @@ impl Connection {
 
     /// Puts a key, and returns the revision.
     pub async fn put(&self, key: &str, value: &str) -> Result<i64, Status> {
-        let request = pb::PutRequest {
-            key: key.to_owned().into(),
-            value: value.to_owned().into(),
-            ..Default::default()
-        };
+        let request = put_request(key, value.to_owned());
         let response = self.kv.clone().put(request).await?.into_inner();
         Ok(response.header.map_or(0, |header| header.revision))
     }
 
     /// Returns the value of a key. The read is linearizable unless `serializable` is set.
     pub async fn get(&self, key: &str, serializable: bool) -> Result<Option<String>, Status> {
-        let request =
-            pb::RangeRequest { key: key.to_owned().into(), serializable, ..Default::default() };
+        let request = pb::RangeRequest { serializable, ..range_request(key, "") };
         let response = self.kv.clone().range(request).await?.into_inner();
         let kv = response.kvs.first().map(|kv| kv.decode().expect("the server sends whole pairs"));
         Ok(kv.map(|kv| String::from_utf8_lossy(&kv.value).into_owned()))
+    }
+
+    /// Renews a lease once, on a new stream, and returns the TTL in the response.
+    pub async fn renew(&self, id: i64) -> Result<i64> {
+        let requests = tokio_stream::once(pb::LeaseKeepAliveRequest { id });
+        let mut responses = self.lease.clone().lease_keep_alive(requests).await?.into_inner();
+        Ok(responses.message().await?.context("no response to a renewal")?.ttl)
     }
 
     /// Returns the `HashKV` at a revision, or at the current one for 0.

@@ -7,6 +7,7 @@
 //! | [`network`] | Loopback ports, or one network namespace per member with faulty links |
 //! | [`certificates`] | CAs and certificates for mutual TLS |
 //! | [`connection`], [`http`] | gRPC and HTTP clients |
+//! | [`requests`] | Builders for requests |
 //! | [`disk`] | A disk that can stall |
 //! | [`volatile`] | A disk that can lose unsynced data, or be full, slow or failing |
 //! | [`cgroup`] | A memory limit for a member |
@@ -44,6 +45,7 @@ pub mod measure;
 pub mod network;
 pub mod process;
 pub mod recovery;
+pub mod requests;
 pub mod rollback;
 pub mod torture;
 pub mod upgrade;

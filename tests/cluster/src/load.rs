@@ -14,8 +14,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::history::operations::{
-    Consistency, History, Kv, Operation, Outcome, Request, Response, Step, StepResult,
+use crate::{
+    history::operations::{
+        Consistency, History, Kv, Operation, Outcome, Request, Response, Step, StepResult,
+    },
+    requests::range_request,
 };
 use anyhow::{Context, Result, ensure};
 use api::etcdserverpb as pb;
@@ -47,7 +50,7 @@ pub struct Plan {
     /// Determines the requests.
     pub seed: u64,
     /// The request timeout of the clients.
-    pub patience: Duration,
+    pub timeout: Duration,
     /// The number of revisions that periodic compaction retains. 0 disables it.
     pub keep: i64,
     /// The revision of the cluster when the load starts.
@@ -67,7 +70,7 @@ impl Default for Plan {
             kept_leases: 0,
             watchers: 4,
             seed: 1,
-            patience: Duration::from_secs(4),
+            timeout: Duration::from_secs(4),
             keep: 20_000,
             origin: 1,
             epoch: 0,
@@ -217,9 +220,7 @@ impl Load {
         for &slot in slots {
             let mut connection = Connection::to(&self.shared.servers[slot], SLOW_CALL_LIMIT)?;
             connection.lease.lease_grant(pb::LeaseGrantRequest { ttl: 2, id: 0 }).await?;
-            let (key, range_end) = ("l/".into(), "l0".into());
-            let request =
-                pb::RangeRequest { key, range_end, count_only: true, ..Default::default() };
+            let request = pb::RangeRequest { count_only: true, ..range_request("l/", "l0") };
             let left = connection.kv.range(request).await?.into_inner().count;
             ensure!(left == 0, "{left} keys with a lease are left");
         }

@@ -5,12 +5,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-use api::etcdserverpb as pb;
 use bytes::Bytes;
 use tokio::{sync::watch, task::JoinSet};
 use tonic::Status;
 
-use crate::{cluster::READY_LIMIT, connection::Connection};
+use crate::{cluster::READY_LIMIT, connection::Connection, requests::put_request};
 
 /// A set of measured latencies.
 #[derive(Clone, Debug, Default)]
@@ -18,7 +17,6 @@ pub struct Samples {
     sorted: Vec<Duration>,
     /// The scheduled time of each request, relative to the start, and its latency.
     points: Vec<(Duration, Duration)>,
-    /// The number of failed requests.
     pub failed: usize,
 }
 
@@ -94,8 +92,7 @@ pub async fn steady(
         }
         let (mut kv, value) = (connection.kv.clone(), value.clone());
         in_flight.spawn(async move {
-            let key = format!("steady/{}", number % 1000).into();
-            let request = pb::PutRequest { key, value, ..Default::default() };
+            let request = put_request(&format!("steady/{}", number % 1000), value);
             kv.put(request).await.map(|_| (due - began, due.elapsed()))
         });
         while let Some(ended) = in_flight.try_join_next() {
@@ -150,8 +147,7 @@ pub async fn fill(
                 if number >= count {
                     return Ok(());
                 }
-                let key = format!("fill/{number:08}").into();
-                let request = pb::PutRequest { key, value: value.clone(), ..Default::default() };
+                let request = put_request(&format!("fill/{number:08}"), value.clone());
                 let deadline = Instant::now() + 5 * READY_LIMIT;
                 while let Err(status) = kv.put(request.clone()).await {
                     let is_busy = status.message() == "etcdserver: too many requests";

@@ -76,7 +76,6 @@ pub async fn drill(
     Ok((survivor, took))
 }
 
-/// Returns whether this process runs as root.
 pub fn is_root() -> bool {
     rustix::process::geteuid().is_root()
 }
@@ -145,14 +144,7 @@ pub async fn drill_to_three_voters(
         cluster.member(slot).wipe()?;
         if !stopped {
             cluster.member(slot).start()?;
-            let waits = async || {
-                ensure!(
-                    cluster.member(slot).log().contains("waiting to rejoin"),
-                    "it does not wait"
-                );
-                Ok(())
-            };
-            until(waits, READY_LIMIT).await?;
+            cluster.wait_logged(slot, "waiting to rejoin").await?;
         }
     }
 

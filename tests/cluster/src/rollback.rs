@@ -161,8 +161,7 @@ impl Programs {
             self.export(cluster, slot, false)?;
         }
         cluster.member(slot).install(by);
-        cluster.member(slot).start()?;
-        cluster.wait_member(slot, Instant::now() + READY_LIMIT).await?;
+        cluster.start(slot).await?;
         let away = began.elapsed();
         tokio::time::sleep(STEP_PAUSE).await;
         // The load compacts a revision within seconds, so each attempt takes a new one.

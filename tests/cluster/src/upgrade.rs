@@ -64,7 +64,6 @@ pub struct Summary {
     pub pause: Duration,
     /// The problems that were found outside the history.
     pub faults: Vec<String>,
-    /// The results of the history checks.
     pub judgement: Judgement,
 }
 
@@ -156,12 +155,12 @@ impl Run<'_> {
         for &follower in followers {
             self.step("a follower", follower, to, false).await?;
         }
-        self.lead_by(leader).await?;
+        self.cluster.make_leader(leader, READY_LIMIT).await?;
         self.step("a follower, which got a snapshot", behind, to, true).await?;
-        self.lead_by(followers[0]).await?;
+        self.cluster.make_leader(followers[0], READY_LIMIT).await?;
         self.step("the leader before, left as it is, which got a snapshot", leader, from, true)
             .await?;
-        self.lead_by(leader).await?;
+        self.cluster.make_leader(leader, READY_LIMIT).await?;
         self.step("the leader", leader, to, false).await
     }
 
@@ -177,8 +176,7 @@ impl Run<'_> {
             self.leave_behind().await?;
         }
         self.cluster.member(slot).install(binary);
-        self.cluster.member(slot).start()?;
-        self.cluster.wait_member(slot, Instant::now() + READY_LIMIT).await?;
+        self.cluster.start(slot).await?;
         let took = began.elapsed();
         if late {
             let log = self.cluster.member(slot).log().split_off(log);
@@ -205,26 +203,12 @@ impl Run<'_> {
     /// need.
     async fn leave_behind(&mut self) -> Result<()> {
         let goal = applied(self.cluster).await? + SNAPSHOT.0 + SNAPSHOT.1 + 200;
-        until(
-            async || {
-                let applied = applied(self.cluster).await?;
-                ensure!(applied > goal, "the log is at {applied}, not at {goal}");
-                Ok(())
-            },
-            READY_LIMIT * 2,
-        )
-        .await
-    }
-
-    async fn lead_by(&mut self, slot: usize) -> Result<()> {
-        let lead = async || {
-            if self.cluster.leader().await != Some(slot) {
-                self.cluster.move_leader(slot).await?;
-                ensure!(self.cluster.leader().await == Some(slot), "{slot} does not lead");
-            }
+        let has_passed = async || {
+            let applied = applied(self.cluster).await?;
+            ensure!(applied > goal, "the log is at {applied}, not at {goal}");
             Ok(())
         };
-        until(lead, READY_LIMIT).await
+        until(has_passed, READY_LIMIT * 2).await
     }
 }
 
@@ -251,13 +235,13 @@ async fn check_http(cluster: &mut Cluster, slot: usize) -> Result<()> {
         ("/version", format!(r#""etcdserver":"{version}","etcdcluster":"{minor}"#)),
     ];
     for (path, wanted) in wanted {
-        let asked = async || {
+        let check = async || {
             let http::Response { status, body, .. } =
                 http::ask(&address, &format!("GET {path}"), &[], "").await?;
             ensure!(status == 200 && body.contains(&wanted), "{path} of {slot}: {status} {body}");
             Ok(())
         };
-        until(asked, READY_LIMIT).await?;
+        until(check, READY_LIMIT).await?;
     }
     Ok(())
 }
@@ -300,8 +284,7 @@ async fn downgrade_with_newer_data(cluster: &mut Cluster, plan: &Plan) -> Result
         cluster.member(slot).terminate().await?;
     }
     cluster.member(slot).install(&plan.to);
-    cluster.member(slot).start()?;
-    cluster.wait_member(slot, Instant::now() + READY_LIMIT).await?;
+    cluster.start(slot).await?;
     let equal = cluster.wait_equal(READY_LIMIT).await?;
     ensure!(equal == before, "{before:?} before, {equal:?} after");
     let read = cluster.connection(slot).get("large", true).await?;
@@ -324,8 +307,7 @@ async fn restore(cluster: &mut Cluster, slot: usize, of: &Binary, snapshot: &Pat
     let mut arguments = vec!["utl", "snapshot", "restore"];
     arguments.extend(flags.iter().map(String::as_str));
     tool(of, &arguments, snapshot)?;
-    member.start()?;
-    cluster.wait_member(slot, Instant::now() + READY_LIMIT).await?;
+    cluster.start(slot).await?;
     println!("  {slot}: the older release starts from a snapshot");
     Ok(())
 }
@@ -335,8 +317,7 @@ async fn join_empty(cluster: &mut Cluster, slot: usize) -> Result<()> {
     until(async || cluster.remove(slot).await, READY_LIMIT).await?;
     cluster.member(slot).replace()?;
     until(async || cluster.add(slot, false).await, READY_LIMIT).await?;
-    cluster.member(slot).start()?;
-    cluster.wait_member(slot, Instant::now() + READY_LIMIT).await?;
+    cluster.start(slot).await?;
     println!("  {slot}: an empty member of the older release takes its place");
     Ok(())
 }

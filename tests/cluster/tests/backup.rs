@@ -5,16 +5,14 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use cluster::{
     backup::{self, Plan},
-    binary::Binary,
     cluster::{Cluster, Options},
 };
 
 #[test]
 fn a_lost_cluster_is_restored_to_a_given_second() -> Result<()> {
-    let binary = Binary::under_test()?;
     let bucket = tempfile::tempdir()?;
     let url = format!("file://{}/backups", bucket.path().display());
-    let options = Options::of(binary, 3).flag(&format!("--backup-url={url}"));
+    let options = Options::under_test(3)?.flag(&format!("--backup-url={url}"));
     let plan =
         Plan { url, clients: 8, pause: Duration::from_millis(10), calm: Duration::from_secs(2) };
     let summary = Cluster::with(options, async move |cluster| backup::run(cluster, &plan).await)?;

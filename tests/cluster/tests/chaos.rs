@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use clap::ValueEnum;
 use cluster::{
     binary::Binary,
     chaos::{self, plant, summary::Summary},
@@ -17,14 +18,9 @@ fn plan(members: usize, seconds: u64, seed: u64) -> Result<chaos::Plan> {
         binaries: vec![Binary::under_test()?],
         duration: Duration::from_secs(seconds),
         seed,
-        wired: false,
-        tls: false,
-        power_loss: false,
-        disks: false,
         load: load::Plan { rate: 200, ..load::Plan::default() },
-        flags: Vec::new(),
-        directory: None,
         verbose: true,
+        ..chaos::Plan::default()
     })
 }
 
@@ -60,7 +56,7 @@ fn a_single_member_loses_no_acknowledged_write() -> Result<()> {
 
 /// Plants each kind of fault into the recorded history, and checks that it is detected.
 fn planted_faults_are_found(summary: &Summary) -> Result<()> {
-    for &what in plant::ALL {
+    for &what in plant::Planted::value_variants() {
         // On a busy machine, the history may have no suitable place for the first random choice.
         let planted = (1..=20).find_map(|seed| {
             let mut history = summary.judgement.history.clone();

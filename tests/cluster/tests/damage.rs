@@ -22,7 +22,10 @@ use cluster::{
     recovery::{enable_auth_without_passwords, etcdutl},
 };
 
-use crate::advice::{as_root, operator, secured};
+use crate::{
+    advice::{as_root, operator, secured},
+    recovery::expect,
+};
 
 /// These tests write less than this. The rest of a WAL segment is zeros, which a debug build would
 /// take seconds to search.
@@ -68,8 +71,7 @@ fn a_corrupt_member_is_detected_and_rebuilt() -> Result<()> {
         let member = cluster.member(victim);
         member.terminate().await?;
         let data_dir = member.data_dir();
-        let (is_intact, output) = etcdutl(cluster, "check", &[victim], "")?;
-        ensure!(is_intact, "{output}");
+        expect(etcdutl(cluster, "check", &[victim], "")?, true, &[])?;
         corrupt_backend(&data_dir, "<VALUE 007>")?;
         corrupt_backend(&data_dir, "<VALUE 030>")?;
         let (is_intact, output) = etcdutl(cluster, "check", &[victim], "")?;
@@ -78,8 +80,7 @@ fn a_corrupt_member_is_detected_and_rebuilt() -> Result<()> {
 
         // The member starts, logs the corrupt rows before any client reads them, and serves all
         // other keys.
-        cluster.member(victim).start()?;
-        cluster.wait_ready(READY_LIMIT).await?;
+        cluster.start_members(&[victim]).await?;
         let began = Instant::now();
         let is_reported = |log: &str| {
             let count = log.matches("a row in the backend is corrupt").count();
@@ -106,16 +107,13 @@ fn a_corrupt_member_is_detected_and_rebuilt() -> Result<()> {
         for rebuild in [checked, logged] {
             as_root(&operator(cluster)?, &rebuild).await?.success()?;
         }
-        cluster.member(victim).start()?;
-        cluster.wait_ready(READY_LIMIT).await?;
+        cluster.start_members(&[victim]).await?;
         let read = cluster.connection(victim).get("key007", true).await?;
         ensure!(read.is_some_and(|value| value.starts_with("<VALUE 007>")));
         cluster.wait_equal(READY_LIMIT).await?;
         cluster.member(victim).terminate().await?;
-        let (is_intact, output) = etcdutl(cluster, "check", &[victim], "")?;
-        ensure!(is_intact, "{output}");
-        cluster.member(victim).start()?;
-        cluster.wait_ready(READY_LIMIT).await?;
+        expect(etcdutl(cluster, "check", &[victim], "")?, true, &[])?;
+        cluster.start_members(&[victim]).await?;
         cluster.put_patiently(victim, "last", "1").await?;
         cluster.wait_equal(READY_LIMIT).await?;
         Ok(())
@@ -140,8 +138,8 @@ fn a_member_with_a_corrupt_wal_rejoins_as_a_new_member() -> Result<()> {
         let log = member.wal_dir().context("no WAL directory")?;
         let log = log.join("0000000000000000-0000000000000000.wal");
         flip(&log, "<VALUE 007>")?;
-        let (is_intact, output) = etcdutl(cluster, "check", &[victim], "")?;
-        ensure!(!is_intact && output.contains("FAULT: WAL: walpb: crc mismatch"), "{output}");
+        let checked = etcdutl(cluster, "check", &[victim], "")?;
+        expect(checked, false, &["FAULT: WAL: walpb: crc mismatch"])?;
 
         // Corruption before the end of the WAL has destroyed acknowledged entries, so the member
         // must not start.
@@ -162,17 +160,14 @@ fn a_member_with_a_corrupt_wal_rejoins_as_a_new_member() -> Result<()> {
         as_root(&operator(cluster)?, &command(&output, "--replace")?).await?.success()?;
         let id = cluster.id_of(victim).await?;
         ensure!(id != old_id, "the id is the old one");
-        cluster.member(victim).start()?;
-        cluster.wait_ready(READY_LIMIT).await?;
+        cluster.start_members(&[victim]).await?;
         let read = cluster.connection(victim).get("key007", true).await?;
         ensure!(read.as_deref() == Some("<VALUE 007>"), "{read:?}");
         cluster.put_patiently(victim, "last", "1").await?;
         cluster.wait_equal(READY_LIMIT).await?;
         cluster.member(victim).terminate().await?;
-        let (is_intact, output) = etcdutl(cluster, "check", &[victim], "")?;
-        ensure!(is_intact, "{output}");
-        cluster.member(victim).start()?;
-        cluster.wait_ready(READY_LIMIT).await?;
+        expect(etcdutl(cluster, "check", &[victim], "")?, true, &[])?;
+        cluster.start_members(&[victim]).await?;
         cluster.wait_equal(READY_LIMIT).await?;
         Ok(())
     })

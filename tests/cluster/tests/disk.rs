@@ -3,16 +3,12 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use cluster::{
-    binary::Binary,
-    cluster::{Cluster, Options, READY_LIMIT},
-};
+use cluster::cluster::{Cluster, Options, READY_LIMIT};
 
 #[test]
 #[ignore = "needs loop devices"]
 fn a_leader_whose_disk_stalls_is_replaced() -> Result<()> {
-    let binary = Binary::under_test()?;
-    Cluster::with(Options::of(binary, 3).disks(), async |cluster| {
+    Cluster::with(Options::under_test(3)?.disks(), async |cluster| {
         let old = cluster.wait_leader(READY_LIMIT).await?;
         let survivor = cluster.connection((old + 1) % 3);
         cluster.put_patiently((old + 1) % 3, "before", "1").await?;
@@ -54,7 +50,7 @@ async fn hang_until(cluster: &mut Cluster, text: &str) -> Result<()> {
 #[test]
 #[ignore = "needs loop devices"]
 fn a_member_reports_a_stalled_disk_and_recovers_or_exits_at_its_limit() -> Result<()> {
-    Cluster::with(Options::of(Binary::under_test()?, 1).disks(), async |cluster| {
+    Cluster::with(Options::under_test(1)?.disks(), async |cluster| {
         hang_until(cluster, "disk write is stalled").await?;
         let errors = cluster.connection(0).status().await?.errors;
         ensure!(errors.concat().contains("has not answered for"), "{errors:?}");

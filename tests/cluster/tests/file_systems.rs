@@ -14,7 +14,7 @@ use cluster::{
 #[test]
 #[ignore = "needs root and loop devices"]
 fn root_writes_to_the_reserved_blocks_of_ext4() -> Result<()> {
-    Cluster::with(Options::of(Binary::under_test()?, 1).disks(), async |cluster| {
+    Cluster::with(Options::under_test(1)?.disks(), async |cluster| {
         cluster.member(0).terminate().await?;
         let ballast = cluster.member(0).data_dir().with_file_name("ballast");
         fs::write(&ballast, "")?;
@@ -56,10 +56,8 @@ fn an_empty_mount_point_serves_as_the_wal_directory_of_a_new_and_a_restored_memb
             format!("--initial-cluster={}", cluster.initial_cluster(&[0])),
             format!("--initial-advertise-peer-urls={}", cluster.member(0).peer_url()),
         ];
-        cluster
-            .tool(&binary, &format!("utl snapshot restore {snapshot}"), &flags)
-            .await?
-            .success()?;
+        let restore = format!("utl snapshot restore {snapshot}");
+        cluster.tool(&binary, &restore, &flags).await?.success()?;
         cluster.restart(0).await?;
         ensure!(cluster.connection(0).get("key", true).await?.as_deref() == Some("value"));
         Ok(())

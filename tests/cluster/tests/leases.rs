@@ -5,24 +5,20 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use api::etcdserverpb as pb;
 use cluster::{
-    binary::Binary,
-    cluster::{Cluster, Options, READY_LIMIT, until},
-    connection::Connection,
+    cluster::{Cluster, Options, READY_LIMIT, patiently},
     network::Rule,
+    requests::put_request,
 };
 use tokio::task::JoinSet;
 
 /// The TTL of the leases in seconds.
 const TTL: u64 = 3;
 
-/// Renews a lease once, and returns the TTL in the response.
-async fn renew(connection: &Connection, id: i64) -> Result<i64> {
-    let requests = tokio_stream::once(pb::LeaseKeepAliveRequest { id });
-    let mut responses = connection.lease.clone().lease_keep_alive(requests).await?.into_inner();
-    Ok(responses.message().await?.context("no answer")?.ttl)
+fn options() -> Result<Options> {
+    Ok(Options::under_test(3)?.wired().flag("--unsafe-no-fsync"))
 }
 
 /// A leader is paused, is replaced, and resumes without knowing that. Any renewal that it
@@ -31,26 +27,20 @@ async fn renew(connection: &Connection, id: i64) -> Result<i64> {
 #[test]
 #[ignore = "needs network namespaces"]
 fn a_replaced_leader_does_not_renew_leases() -> Result<()> {
-    let binary = Binary::under_test()?;
-    Cluster::with(Options::of(binary, 3).wired().flag("--unsafe-no-fsync"), async |cluster| {
+    Cluster::with(options()?, async |cluster| {
         let old = cluster.wait_leader(READY_LIMIT).await?;
         let (stale, survivor) = (cluster.connection(old), cluster.connection((old + 1) % 3));
         // On a slow machine, the lease can expire before it is renewed.
         let prepare = async || {
             let request = pb::LeaseGrantRequest { ttl: TTL as i64, id: 7 };
             stale.lease.clone().lease_grant(request).await?;
-            let request = pb::PutRequest {
-                key: "leased".into(),
-                value: "value".into(),
-                lease: 7,
-                ..Default::default()
-            };
+            let request = pb::PutRequest { lease: 7, ..put_request("leased", "value") };
             stale.kv.clone().put(request).await?;
             ensure!(survivor.get("leased", false).await?.is_some(), "the lease has expired");
-            ensure!(renew(&stale, 7).await? == TTL as i64);
+            ensure!(stale.renew(7).await? == TTL as i64);
             Ok(())
         };
-        until(prepare, READY_LIMIT).await?;
+        patiently(prepare).await?;
         cluster.member(old).pause()?;
         let wire = cluster.network.wire()?;
         let rule = Rule { delay: Duration::from_millis(250), ..Rule::default() };
@@ -68,7 +58,7 @@ fn a_replaced_leader_does_not_renew_leases() -> Result<()> {
             let stale = stale.clone();
             renewals.spawn(async move {
                 let sent = Instant::now();
-                let response = tokio::time::timeout(Duration::from_secs(2), renew(&stale, 7)).await;
+                let response = tokio::time::timeout(Duration::from_secs(2), stale.renew(7)).await;
                 matches!(response, Ok(Ok(ttl)) if ttl > 0).then_some((sent, sent.elapsed()))
             });
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -95,63 +85,58 @@ fn a_replaced_leader_does_not_renew_leases() -> Result<()> {
 #[test]
 #[ignore = "needs network namespaces"]
 fn a_replaced_leader_does_not_expire_leases() -> Result<()> {
-    Cluster::with(
-        Options::of(Binary::under_test()?, 3).wired().flag("--unsafe-no-fsync"),
-        async |cluster| {
-            let old = cluster.wait_leader(READY_LIMIT).await?;
-            let (stale, survivor) = (cluster.connection(old), cluster.connection((old + 1) % 3));
-            // For each lease, a time before its last renewal, or before its grant.
-            let mut renewed = BTreeMap::new();
-            for id in 1..=40 {
-                renewed.insert(id, Instant::now());
-                let request = pb::LeaseGrantRequest { ttl: TTL as i64, id };
-                let grant = async || match stale.lease.clone().lease_grant(request).await {
-                    Err(status) if !status.message().contains("already exists") => {
-                        Err(status.into())
-                    }
-                    _ => Ok(()),
-                };
-                until(grant, READY_LIMIT).await?;
-            }
-            // A renewal that is forwarded to the suspended leader gets no response, and is sent again.
-            let mut renew_all = async || -> Result<()> {
-                let sent = Instant::now();
-                let renewals = (1..=40).map(|id| {
-                    let survivor = survivor.clone();
-                    tokio::time::timeout(Duration::from_millis(700), async move {
-                        (id, renew(&survivor, id).await, Instant::now())
-                    })
-                });
-                for (id, ttl, at) in
-                    renewals.collect::<JoinSet<_>>().join_all().await.into_iter().flatten()
-                {
-                    match ttl {
-                        // On a slow machine, a lease can expire because its renewal is late.
-                        Ok(0) => {
-                            let age = at - renewed[&id] + Duration::from_millis(100);
-                            ensure!(age.as_secs() >= TTL, "lease {id} is gone after {age:?}");
-                        }
-                        Ok(_) => drop(renewed.insert(id, sent)),
-                        Err(_) => {}
-                    }
-                }
-                Ok(())
+    Cluster::with(options()?, async |cluster| {
+        let old = cluster.wait_leader(READY_LIMIT).await?;
+        let (stale, survivor) = (cluster.connection(old), cluster.connection((old + 1) % 3));
+        // For each lease, a time before its last renewal, or before its grant.
+        let mut renewed = BTreeMap::new();
+        for id in 1..=40 {
+            renewed.insert(id, Instant::now());
+            let request = pb::LeaseGrantRequest { ttl: TTL as i64, id };
+            let grant = async || match stale.lease.clone().lease_grant(request).await {
+                Err(status) if !status.message().contains("already exists") => Err(status.into()),
+                _ => Ok(()),
             };
-            renew_all().await?;
-            cluster.member(old).pause()?;
-            let paused = Instant::now();
-            while paused.elapsed() < Duration::from_secs(TTL + 3) {
-                renew_all().await?;
-                tokio::time::sleep(Duration::from_millis(300)).await;
+            patiently(grant).await?;
+        }
+        // A renewal that is forwarded to the suspended leader gets no response, and is sent again.
+        let mut renew_all = async || -> Result<()> {
+            let sent = Instant::now();
+            let renewals = (1..=40).map(|id| {
+                let survivor = survivor.clone();
+                tokio::time::timeout(Duration::from_millis(700), async move {
+                    (id, survivor.renew(id).await, Instant::now())
+                })
+            });
+            for (id, ttl, at) in
+                renewals.collect::<JoinSet<_>>().join_all().await.into_iter().flatten()
+            {
+                match ttl {
+                    // On a slow machine, a lease can expire because its renewal is late.
+                    Ok(0) => {
+                        let age = at - renewed[&id] + Duration::from_millis(100);
+                        ensure!(age.as_secs() >= TTL, "lease {id} is gone after {age:?}");
+                    }
+                    Ok(_) => drop(renewed.insert(id, sent)),
+                    Err(_) => {}
+                }
             }
-            cluster.member(old).resume()?;
-            let resumed = Instant::now();
-            while resumed.elapsed() < Duration::from_secs(2) {
-                renew_all().await?;
-            }
-            cluster.wait_ready(READY_LIMIT).await?;
-            cluster.wait_equal(READY_LIMIT).await?;
             Ok(())
-        },
-    )
+        };
+        renew_all().await?;
+        cluster.member(old).pause()?;
+        let paused = Instant::now();
+        while paused.elapsed() < Duration::from_secs(TTL + 3) {
+            renew_all().await?;
+            tokio::time::sleep(Duration::from_millis(300)).await;
+        }
+        cluster.member(old).resume()?;
+        let resumed = Instant::now();
+        while resumed.elapsed() < Duration::from_secs(2) {
+            renew_all().await?;
+        }
+        cluster.wait_ready(READY_LIMIT).await?;
+        cluster.wait_equal(READY_LIMIT).await?;
+        Ok(())
+    })
 }

@@ -2,17 +2,8 @@
 //!
 //! Every test must also pass if `OXETCD_BIN` names a real etcd.
 
-use std::time::Instant;
-
 use anyhow::{Context, Result, ensure};
-use cluster::{
-    binary::Binary,
-    cluster::{Cluster, Options, READY_LIMIT, patiently, until},
-};
-
-fn options(members: usize) -> Options {
-    Options::of(Binary::under_test().expect("the binary under test is built"), members)
-}
+use cluster::cluster::{Cluster, Options, READY_LIMIT, patiently};
 
 /// Checks the value of a key with a linearizable read on every running member.
 async fn expect(cluster: &Cluster, key: &str, value: &str) -> Result<()> {
@@ -24,18 +15,13 @@ async fn expect(cluster: &Cluster, key: &str, value: &str) -> Result<()> {
     Ok(())
 }
 
-fn follower(cluster: &Cluster, leader: usize) -> usize {
-    let others: Vec<usize> = cluster.running().into_iter().filter(|&s| s != leader).collect();
-    others[0]
-}
-
 #[test]
 fn the_survivors_of_a_killed_leader_accept_writes_and_it_comes_back() -> Result<()> {
-    Cluster::with(options(3), async |cluster| {
+    Cluster::with(Options::under_test(3)?, async |cluster| {
         let first = cluster.wait_leader(READY_LIMIT).await?;
         cluster.put_patiently(first, "before", "1").await?;
         cluster.member(first).kill();
-        let survivor = follower(cluster, first);
+        let survivor = cluster.follower(first)?;
         cluster.put_patiently(survivor, "while", "2").await?;
         let second = cluster.wait_leader(READY_LIMIT).await?;
         ensure!(second != first, "a dead member leads");
@@ -49,18 +35,12 @@ fn the_survivors_of_a_killed_leader_accept_writes_and_it_comes_back() -> Result<
 
 #[test]
 fn all_data_survives_when_all_members_are_killed() -> Result<()> {
-    Cluster::with(options(3), async |cluster| {
+    Cluster::with(Options::under_test(3)?, async |cluster| {
         for i in 0..50 {
             cluster.put_patiently(0, &format!("key{i}"), &format!("value{i}")).await?;
         }
         let before = cluster.wait_equal(READY_LIMIT).await?;
-        for slot in 0..3 {
-            cluster.member(slot).kill();
-        }
-        for slot in 0..3 {
-            cluster.member(slot).start()?;
-        }
-        cluster.wait_ready(READY_LIMIT).await?;
+        cluster.restart_all().await?;
         ensure!(cluster.wait_equal(READY_LIMIT).await? == before, "something changed");
         expect(cluster, "key49", "value49").await
     })
@@ -68,9 +48,9 @@ fn all_data_survives_when_all_members_are_killed() -> Result<()> {
 
 #[test]
 fn five_members_tolerate_the_loss_of_two() -> Result<()> {
-    Cluster::with(options(5), async |cluster| {
+    Cluster::with(Options::under_test(5)?, async |cluster| {
         let leader = cluster.wait_leader(READY_LIMIT).await?;
-        let other = follower(cluster, leader);
+        let other = cluster.follower(leader)?;
         cluster.member(leader).kill();
         cluster.member(other).kill();
         let survivor = cluster.running()[0];
@@ -80,10 +60,7 @@ fn five_members_tolerate_the_loss_of_two() -> Result<()> {
         cluster.member(third).kill();
         let refused = cluster.connection(survivor).put("key", "never").await;
         ensure!(refused.is_err(), "a minority accepted a write: {refused:?}");
-        for slot in [leader, other, third] {
-            cluster.member(slot).start()?;
-        }
-        cluster.wait_ready(READY_LIMIT).await?;
+        cluster.start_members(&[leader, other, third]).await?;
         // The write without a quorum may or may not have taken effect by now, but all members must
         // agree.
         cluster.wait_equal(READY_LIMIT).await?;
@@ -94,28 +71,27 @@ fn five_members_tolerate_the_loss_of_two() -> Result<()> {
 #[test]
 fn a_stopping_leader_transfers_leadership() -> Result<()> {
     // A slow disk must not take the leadership away first.
-    Cluster::with(options(3).steady().flag("--unsafe-no-fsync"), async |cluster| {
+    Cluster::with(Options::under_test(3)?.steady().flag("--unsafe-no-fsync"), async |cluster| {
         let first = cluster.wait_leader(READY_LIMIT).await?;
         // A leader only transfers leadership to a member that it has been connected to for a
         // moment.
         cluster.put_patiently(first, "key", "1").await?;
-        let survivor = follower(cluster, first);
+        let survivor = cluster.follower(first)?;
         cluster.member(first).terminate().await?;
         let log = cluster.member(first).log();
         ensure!(log.contains("leadership transfer"), "the log tells of no transfer");
         cluster.put_patiently(survivor, "key", "2").await?;
-        cluster.member(first).start()?;
-        cluster.wait_ready(READY_LIMIT).await?;
+        cluster.start_members(&[first]).await?;
         expect(cluster, "key", "2").await
     })
 }
 
 #[test]
 fn the_leadership_moves_on_request() -> Result<()> {
-    Cluster::with(options(3).steady(), async |cluster| {
+    Cluster::with(Options::under_test(3)?.steady(), async |cluster| {
         let first = cluster.wait_leader(READY_LIMIT).await?;
-        let wanted = follower(cluster, first);
-        until(async || cluster.move_leader(wanted).await, READY_LIMIT).await?;
+        let wanted = cluster.follower(first)?;
+        patiently(async || cluster.move_leader(wanted).await).await?;
         let second = cluster.wait_leader(READY_LIMIT).await?;
         ensure!(second == wanted, "{second} leads, {wanted} should");
         cluster.put_patiently(first, "key", "value").await?;
@@ -125,18 +101,17 @@ fn the_leadership_moves_on_request() -> Result<()> {
 
 #[test]
 fn a_learner_joins_and_is_promoted_and_a_removed_member_exits() -> Result<()> {
-    Cluster::with(options(3).spare(1), async |cluster| {
+    Cluster::with(Options::under_test(3)?.spare(1), async |cluster| {
         cluster.put_patiently(0, "key", "value").await?;
-        until(async || cluster.add(3, true).await, READY_LIMIT).await?;
-        cluster.member(3).start()?;
-        cluster.wait_member(3, Instant::now() + READY_LIMIT).await?;
+        patiently(async || cluster.add(3, true).await).await?;
+        cluster.start(3).await?;
         let learner = cluster.connection(3);
         let refused = learner.put("key", "never").await.expect_err("a learner takes no writes");
         ensure!(refused.message() == "etcdserver: rpc not supported for learner", "{refused}");
         cluster.promote(3, READY_LIMIT).await?;
         cluster.put_patiently(3, "key", "written at the newcomer").await?;
         let leaving = cluster.wait_leader(READY_LIMIT).await?;
-        until(async || cluster.remove(leaving).await, READY_LIMIT).await?;
+        patiently(async || cluster.remove(leaving).await).await?;
         cluster.member(leaving).wait_exit(READY_LIMIT).await?;
         let log = cluster.member(leaving).log();
         ensure!(log.contains("the member has been permanently removed from the cluster"), "{log}");
@@ -150,15 +125,14 @@ fn a_learner_joins_and_is_promoted_and_a_removed_member_exits() -> Result<()> {
 
 #[test]
 fn a_wiped_member_is_replaced() -> Result<()> {
-    Cluster::with(options(3), async |cluster| {
+    Cluster::with(Options::under_test(3)?, async |cluster| {
         cluster.put_patiently(0, "key", "value").await?;
         let old = cluster.id_of(2).await?;
         cluster.member(2).kill();
-        until(async || cluster.remove(2).await, READY_LIMIT).await?;
+        patiently(async || cluster.remove(2).await).await?;
         cluster.member(2).replace()?;
-        until(async || cluster.add(2, false).await, READY_LIMIT).await?;
-        cluster.member(2).start()?;
-        cluster.wait_member(2, Instant::now() + READY_LIMIT).await?;
+        patiently(async || cluster.add(2, false).await).await?;
+        cluster.start(2).await?;
         ensure!(cluster.id_of(2).await? != old, "the wiped member has its old id");
         expect(cluster, "key", "value").await?;
         cluster.wait_equal(READY_LIMIT).await?;
@@ -168,11 +142,11 @@ fn a_wiped_member_is_replaced() -> Result<()> {
 
 #[test]
 fn a_member_that_is_too_far_behind_gets_a_snapshot() -> Result<()> {
-    let mut options = options(3);
+    let mut options = Options::under_test(3)?;
     options.flags = options.binaries[0].short_log_flags(100, 50);
     Cluster::with(options, async |cluster| {
         let leader = cluster.wait_leader(READY_LIMIT).await?;
-        let away = follower(cluster, leader);
+        let away = cluster.follower(leader)?;
         cluster.put_patiently(leader, "before", "1").await?;
         cluster.member(away).kill();
 
@@ -180,8 +154,7 @@ fn a_member_that_is_too_far_behind_gets_a_snapshot() -> Result<()> {
             cluster.put_patiently(leader, &format!("key{}", i % 100), &format!("{i}")).await?;
         }
         cluster.trim_raft_logs(None).await?;
-        cluster.member(away).start()?;
-        cluster.wait_member(away, Instant::now() + READY_LIMIT).await?;
+        cluster.start(away).await?;
         cluster.wait_equal(READY_LIMIT).await?;
         cluster.wait_logged(away, "applied snapshot").await?;
         // The member can also restart from the snapshot that it has received.

@@ -9,6 +9,7 @@ use cluster::{
     cluster::{Cluster, Options, READY_LIMIT},
     connection::Connection,
     measure::noise,
+    requests::{put_op, put_request, success},
 };
 
 const LIMIT: u64 = 128 << 20;
@@ -22,15 +23,9 @@ async fn write(cluster: &mut Cluster, slots: &[usize], effective: bool) -> Resul
     let mut clients = tokio::task::JoinSet::new();
     for (client, slot) in (0..CLIENTS).zip(slots.iter().cycle()) {
         let mut kv = Connection::to(&cluster.server(*slot), READY_LIMIT)?.kv;
-        let (key, value) = (format!("k{client}").into(), noise(1_000_000));
-        let put = pb::request_op::Request::RequestPut(pb::PutRequest {
-            key,
-            value,
-            ..Default::default()
-        });
-        let put = vec![pb::RequestOp { request: Some(put) }];
+        let put = vec![put_op(put_request(&format!("k{client}"), noise(1_000_000)))];
         let txn = match effective {
-            true => pb::TxnRequest { success: put, ..Default::default() },
+            true => success(put),
             false => pb::TxnRequest { failure: put, ..Default::default() },
         };
         clients.spawn(async move {
@@ -70,7 +65,7 @@ async fn continue_within_the_limit(cluster: &mut Cluster) -> Result<()> {
 #[test]
 #[ignore = "needs root and memory cgroups"]
 fn a_member_starts_from_a_wal_above_its_memory_limit_and_runs_within_it() -> Result<()> {
-    Cluster::with(Options::of(Binary::under_test()?, 1), async |cluster| {
+    Cluster::with(Options::under_test(1)?, async |cluster| {
         write(cluster, &[0], true).await?;
         let before = cluster.wait_equal(READY_LIMIT).await?;
         continue_within_the_limit(cluster).await?;
@@ -96,7 +91,7 @@ fn a_takeover_of_a_wal_and_a_database_above_the_memory_limit_succeeds() -> Resul
 #[test]
 #[ignore = "needs root and memory cgroups"]
 fn three_members_stay_within_the_limit_while_a_follower_stalls_and_catches_up() -> Result<()> {
-    let options = Options::of(Binary::under_test()?, 3).steady();
+    let options = Options::under_test(3)?.steady();
     Cluster::with(Options { memory_limit: Some(LIMIT), ..options }, async |cluster| {
         let leader = cluster.wait_leader(READY_LIMIT).await?;
         let [follower, stalled] = [1, 2].map(|offset| (leader + offset) % 3);

@@ -4,13 +4,12 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use cluster::{
-    binary::Binary,
     cluster::{Cluster, Options, READY_LIMIT},
     network::Rule,
 };
 
 fn options(members: usize) -> Result<Options> {
-    Ok(Options::of(Binary::under_test()?, members).wired())
+    Ok(Options::under_test(members)?.wired())
 }
 
 #[test]

@@ -9,7 +9,6 @@ use api::etcdserverpb::{
     range_request::{SortOrder, SortTarget},
     request_op::Request as Op,
     response_op::Response as OpResponse,
-    watch_request::RequestUnion,
 };
 use cluster::{
     binary::{Binary, Kind},
@@ -17,6 +16,7 @@ use cluster::{
     connection::{Connection, Server},
     http,
     measure::noise,
+    requests::{delete_request, op, put_op, put_request, range_request, success, watch_request},
 };
 use tokio::task::JoinSet;
 use tokio_stream::StreamExt as _;
@@ -26,7 +26,7 @@ const LIMIT: u64 = 256 << 20;
 /// Without this, Go's garbage collector does not know the limit, and etcd serves much less.
 const GOMEMLIMIT: &str = "200MiB";
 /// Close to its limit, etcd may collect garbage for minutes instead of dying.
-const ETCD_PATIENCE: Duration = Duration::from_secs(20);
+const ETCD_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The number of keys in a member, and the size of their values.
 #[derive(Clone, Copy)]
@@ -91,27 +91,15 @@ impl fmt::Display for Outcome {
     }
 }
 
-fn all() -> pb::RangeRequest {
-    pb::RangeRequest { key: "k".into(), range_end: "l".into(), ..Default::default() }
-}
-
-fn txn(ops: impl IntoIterator<Item = Op>) -> pb::TxnRequest {
-    let success = ops.into_iter().map(|op| pb::RequestOp { request: Some(op) }).collect();
-    pb::TxnRequest { success, ..Default::default() }
-}
-
 fn connect(server: &Server) -> Result<Connection> {
     Connection::to(server, 5 * READY_LIMIT)
 }
 
 async fn fill(server: &Server, Data(keys, bytes): Data) -> Result<()> {
     let (mut kv, value) = (connect(server)?.kv, noise(bytes));
-    let put = |number: &usize| {
-        let key = format!("k{number:06}").into();
-        Op::RequestPut(pb::PutRequest { key, value: value.clone(), ..Default::default() })
-    };
+    let put = |number: &usize| put_op(put_request(&format!("k{number:06}"), value.clone()));
     for numbers in Vec::from_iter(0..keys).chunks((1_000_000 / bytes).min(128)) {
-        kv.txn(txn(numbers.iter().map(put))).await?;
+        kv.txn(success(numbers.iter().map(put).collect())).await?;
     }
     Ok(())
 }
@@ -122,8 +110,7 @@ async fn watch(
     create: pb::WatchCreateRequest,
     watchers: usize,
 ) -> Result<Streaming<pb::WatchResponse>> {
-    let create = pb::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
-    let requests = tokio_stream::iter(std::iter::repeat_n(create, watchers));
+    let requests = tokio_stream::iter(std::iter::repeat_n(watch_request(create), watchers));
     let mut client = connection.watch.clone();
     let mut stream = client.watch(requests.chain(tokio_stream::pending())).await?.into_inner();
     for _ in 0..watchers {
@@ -154,9 +141,9 @@ impl Case {
 
     async fn run(self, server: &Server, Data(keys, _): Data) -> Result<()> {
         let mut connection = connect(server)?;
-        let delete =
-            |prev_kv| pb::DeleteRangeRequest { key: "k".into(), range_end: "l".into(), prev_kv };
-        let put = pb::PutRequest { key: "other".into(), ..Default::default() };
+        let delete = |prev_kv| pb::DeleteRangeRequest { prev_kv, ..delete_request("k", "l") };
+        let put = put_request("other", "");
+        let all = || range_request("k", "l");
         let mut tasks = JoinSet::new();
         let returned = match self {
             Case::List(clients) => {
@@ -182,8 +169,9 @@ impl Case {
                 memchr::memmem::find_iter(response.body.as_bytes(), "\"mod_revision\"").count()
             }
             Case::ReadOnlyTxn | Case::PutAndList => {
-                let put = matches!(self, Case::PutAndList).then_some(Op::RequestPut(put));
-                let request = txn(put.into_iter().chain([Op::RequestRange(all())]));
+                let put = matches!(self, Case::PutAndList).then_some(put_op(put));
+                let request =
+                    success(put.into_iter().chain([op(Op::RequestRange(all()))]).collect());
                 let last = connection.kv.txn(request).await?.into_inner().responses.pop();
                 match last.and_then(|op| op.response) {
                     Some(OpResponse::ResponseRange(range)) => range.kvs.len(),
@@ -193,10 +181,8 @@ impl Case {
             Case::Watch(streams, watchers) => {
                 let create = pb::WatchCreateRequest { key: put.key.clone(), ..Default::default() };
                 for _ in 0..streams {
-                    tasks.spawn(receive(
-                        watch(&connection, create.clone(), watchers).await?,
-                        watchers,
-                    ));
+                    let stream = watch(&connection, create.clone(), watchers).await?;
+                    tasks.spawn(receive(stream, watchers));
                 }
                 // All events together have 50 MB.
                 let value = noise(50_000_000 / (streams * watchers));
@@ -222,8 +208,8 @@ impl Case {
 /// Runs one step, and finds out whether the member has survived it.
 async fn attempt(cluster: &mut Cluster, step: impl Future<Output = Result<()>>) -> Outcome {
     let is_etcd = cluster.member(0).binary.kind() != Kind::Oxetcd;
-    let patience = if is_etcd { ETCD_PATIENCE } else { 5 * READY_LIMIT };
-    let result = tokio::time::timeout(patience, step).await.context("no response in time");
+    let limit = if is_etcd { ETCD_TIMEOUT } else { 5 * READY_LIMIT };
+    let result = tokio::time::timeout(limit, step).await.context("no response in time");
     let result = result.and_then(|result| result);
     if result.is_err() {
         // A process that is killed closes its connections before it has exited.

@@ -7,14 +7,13 @@ use cluster::{
     binary::Binary,
     cluster::{Cluster, Options, READY_LIMIT, patiently},
     connection::{Connection, Server},
-    process,
 };
 
 const LIMIT: Duration = Duration::from_secs(5);
 
 #[test]
 fn members_and_clients_present_certificates() -> Result<()> {
-    let options = Options::of(Binary::under_test()?, 3).tls();
+    let options = Options::under_test(3)?.tls();
     Cluster::with(options, async |cluster| {
         cluster.put_patiently(0, "key", "value").await?;
         let members = patiently(async || Ok(cluster.connection(1).members().await?)).await?;
@@ -52,38 +51,21 @@ async fn strangers_are_refused(cluster: &mut Cluster) -> Result<()> {
 #[test]
 fn the_tool_lists_members_over_tls() -> Result<()> {
     let binary = Binary::under_test()?;
-    let options = Options::of(binary.clone(), 3).tls();
-    Cluster::with(options, async move |cluster| {
-        let certificates = cluster.certificates().expect("the cluster has TLS").clone();
-        let user = certificates.pair("user");
-        let run = async |with_certificate: bool| {
-            let mut command = process::command(binary.path());
-            command.args(["ctl", "--dial-timeout=60s"]);
-            // Without a certificate, the command retries until its timeout.
-            command.arg(if with_certificate {
-                "--command-timeout=60s"
-            } else {
-                "--command-timeout=2s"
-            });
-            command.arg(format!("--endpoints=https://{}", cluster.server(0).address));
-            command.arg(format!("--cacert={}", certificates.ca("client").display()));
-            if with_certificate {
-                command.arg(format!("--cert={}", user.cert.display()));
-                command.arg(format!("--key={}", user.key.display()));
-            }
-            command.args(["member", "list"]);
-            process::run_async(command, b"").await
-        };
-        let output = run(true).await?;
-        let text = String::from_utf8_lossy(&output.stdout);
-        ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    Cluster::with(Options::under_test(3)?.tls(), async move |cluster| {
+        let (list, mut flags) = ("ctl --dial-timeout=60s member list", cluster.client_flags(&[0]));
+        let output =
+            cluster.tool(&binary, &format!("{list} --command-timeout=60s"), &flags).await?;
+        let text = output.success()?.stdout;
         ensure!(text.lines().count() == 3, "{text}");
         for line in text.lines() {
             // ID, status, name, peer URLs, client URLs, and whether it is a learner.
             let columns: Vec<&str> = line.split(", ").collect();
             ensure!(columns.len() == 6 && columns[1] == "started", "{line}");
         }
-        ensure!(!run(false).await?.status.success(), "a client without a certificate was served");
+        // Without a certificate, the command retries until its timeout.
+        flags.retain(|flag| !flag.starts_with("--cert=") && !flag.starts_with("--key="));
+        let output = cluster.tool(&binary, &format!("{list} --command-timeout=2s"), &flags).await?;
+        ensure!(!output.succeeded, "a client without a certificate was served");
         Ok(())
     })
 }

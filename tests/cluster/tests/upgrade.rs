@@ -5,19 +5,15 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use api::etcdserverpb as pb;
-use cluster::{
-    binary::Binary,
-    cluster::{Cluster, Options, READY_LIMIT},
-};
+use cluster::cluster::{Cluster, Options, READY_LIMIT};
 
 #[test]
 fn a_cluster_of_an_earlier_release_starts_with_all_its_data() -> Result<()> {
-    let binary = Binary::under_test()?;
     let kept = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/30cf536");
     let expected = std::fs::read_to_string(kept.join("expected"))?;
     let (revision, hash) = expected.trim().split_once(' ').context("a revision and a hash")?;
     let (revision, hash) = (revision.parse::<i64>()?, hash.parse::<u32>()?);
-    let mut options = Options::of(binary, 3);
+    let mut options = Options::under_test(3)?;
     options.kept = Some(kept);
     Cluster::with(options, async |cluster| {
         // In the fixture, one member was killed with the last write only in its WAL, and another

@@ -4,12 +4,13 @@
 use anyhow::{Context, Result, ensure};
 use api::{
     authpb::{Permission, permission::Type},
-    etcdserverpb::{self as pb, auth_client::AuthClient},
+    etcdserverpb::{self as pb, auth_client::AuthClient, request_op::Request as Op},
 };
 use cluster::{
     binary::Binary,
     cluster::{Cluster, Options, READY_LIMIT, patiently},
     connection::with_token,
+    requests::{self, put_op, put_request, range_request, success},
 };
 use tonic::{
     Code, Status,
@@ -19,10 +20,12 @@ use tonic::{
 /// Returns three members with cheap hashes. They keep their leader and do not sync, because an election or a slow
 /// disk would fail a request that cannot be repeated.
 fn options() -> Result<Options> {
-    Ok(Options::of(Binary::under_test()?, 3)
-        .steady()
-        .flag("--bcrypt-cost=4")
-        .flag("--unsafe-no-fsync"))
+    Ok(Options::under_test(3)?.steady().flag("--bcrypt-cost=4").flag("--unsafe-no-fsync"))
+}
+
+fn with_one_etcd() -> Result<Options> {
+    let binaries = vec![Binary::under_test()?, Binary::reference()?];
+    Ok(Options { binaries, ..options()? })
 }
 
 fn auth(cluster: &Cluster, slot: usize) -> Result<AuthClient<Channel>> {
@@ -62,13 +65,11 @@ async fn login(cluster: &Cluster, slot: usize, name: &str) -> Result<String> {
 }
 
 async fn put(cluster: &Cluster, slot: usize, token: &str, key: &str) -> Result<(), Status> {
-    let put = pb::PutRequest { key: key.to_owned().into(), ..Default::default() };
-    cluster.connection(slot).kv.put(with_token(put, token)).await.map(drop)
+    cluster.connection(slot).kv.put(with_token(put_request(key, ""), token)).await.map(drop)
 }
 
 async fn get(cluster: &Cluster, slot: usize, token: &str, key: &str) -> Result<(), Status> {
-    let range =
-        pb::RangeRequest { key: key.to_owned().into(), serializable: true, ..Default::default() };
+    let range = pb::RangeRequest { serializable: true, ..range_request(key, "") };
     cluster.connection(slot).kv.range(with_token(range, token)).await.map(drop)
 }
 
@@ -89,8 +90,7 @@ async fn tokens_are_good_everywhere(cluster: &Cluster) -> Result<()> {
 
 #[test]
 fn a_token_is_valid_at_every_member() -> Result<()> {
-    let options = options()?;
-    Cluster::with(options, async |cluster| {
+    Cluster::with(options()?, async |cluster| {
         set_up(cluster).await?;
         tokens_are_good_everywhere(cluster).await?;
         // A change through one member applies on all of them.
@@ -113,10 +113,7 @@ fn a_token_is_valid_at_every_member() -> Result<()> {
 #[test]
 #[ignore = "needs etcd"]
 fn a_token_is_valid_at_members_that_are_real_etcd() -> Result<()> {
-    let (ours, theirs) = (Binary::under_test()?, Binary::reference()?);
-    let mut options = options()?;
-    options.binaries = vec![ours.clone(), theirs, ours];
-    Cluster::with(options, async |cluster| {
+    Cluster::with(with_one_etcd()?, async |cluster| {
         set_up(cluster).await?;
         tokens_are_good_everywhere(cluster).await
     })
@@ -126,28 +123,19 @@ fn a_token_is_valid_at_members_that_are_real_etcd() -> Result<()> {
 #[test]
 #[ignore = "needs etcd"]
 fn a_rejected_request_has_no_effect_on_members_that_are_real_etcd() -> Result<()> {
-    use pb::request_op::Request as Op;
-    let op = |request| pb::RequestOp { request: Some(request) };
-    let txn = |success| pb::TxnRequest { success, ..Default::default() };
-    let put_a = pb::PutRequest { key: "a".into(), ..Default::default() };
-    let write = op(Op::RequestPut(put_a.clone()));
-    let keep = op(Op::RequestPut(pb::PutRequest { ignore_value: true, ..put_a }));
-    let read = |key: &'static str, revision| {
-        op(Op::RequestRange(pb::RangeRequest { key: key.into(), revision, ..Default::default() }))
+    let write = requests::put("a");
+    let keep = put_op(pb::PutRequest { ignore_value: true, ..put_request("a", "") });
+    let read = |key, revision| {
+        requests::op(Op::RequestRange(pb::RangeRequest { revision, ..range_request(key, "") }))
     };
-    let everything =
-        pb::DeleteRangeRequest { key: "a".into(), range_end: "\0".into(), prev_kv: false };
-    let delete = op(Op::RequestDeleteRange(everything));
+    let delete = requests::delete("a", "\0");
     let alarm = |alarm| pb::AlarmRequest {
         action: pb::alarm_request::AlarmAction::Activate as i32,
         member_id: 1,
         alarm,
     };
 
-    let (ours, theirs) = (Binary::under_test()?, Binary::reference()?);
-    let mut options = options()?;
-    options.binaries = vec![ours.clone(), theirs, ours];
-    Cluster::with(options, async |cluster| {
+    Cluster::with(with_one_etcd()?, async |cluster| {
         set_up(cluster).await?;
         let (root, alice) = (login(cluster, 0, "root").await?, login(cluster, 0, "alice").await?);
         for _ in 0..3 {
@@ -157,10 +145,10 @@ fn a_rejected_request_has_no_effect_on_members_that_are_real_etcd() -> Result<()
         let compaction = pb::CompactionRequest { revision: 3, physical: false };
         own.kv.compact(with_token(compaction, &root)).await?;
         let kv = own.kv.clone();
-        let rejected = async |token: &str, success, expected: &str| {
-            let status = kv.clone().txn(with_token(txn(success), token)).await.err();
+        let rejected = async |token: &str, ops, expected: &str| {
+            let status = kv.clone().txn(with_token(success(ops), token)).await.err();
             ensure!(status.is_some_and(|it| it.message().contains(expected)), "not {expected}");
-            let range = pb::RangeRequest { key: "a".into(), ..Default::default() };
+            let range = range_request("a", "");
             let found = etcd.kv.clone().range(with_token(range, &root)).await?.into_inner();
             let revision = found.header.map(|header| header.revision);
             ensure!(revision == Some(4), "{expected}: etcd is at revision {revision:?}");
@@ -172,7 +160,7 @@ fn a_rejected_request_has_no_effect_on_members_that_are_real_etcd() -> Result<()
         rejected(&root, vec![delete.clone(), keep], "key not found").await?;
         ensure!(own.maintenance.alarm(with_token(alarm(77), &root)).await.is_err());
         own.maintenance.alarm(with_token(alarm(pb::AlarmType::Nospace as i32), &root)).await?;
-        let nested = op(Op::RequestTxn(txn(vec![write.clone()])));
+        let nested = requests::nested(success(vec![write.clone()]));
         rejected(&alice, vec![nested], "database space exceeded").await?;
         rejected(&alice, vec![delete.clone()], "permission denied").await
     })

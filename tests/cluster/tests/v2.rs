@@ -3,17 +3,16 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use cluster::{
     binary::Binary,
-    cluster::{Cluster, Options, READY_LIMIT, patiently, until},
+    cluster::{Cluster, Options, READY_LIMIT, patiently},
     http,
     recovery::etcdutl,
 };
 
-fn options(members: usize) -> Options {
-    let binary = Binary::under_test().expect("the binary under test is built");
-    Options::of(binary, members).flag("--enable-v2")
+fn options(members: usize) -> Result<Options> {
+    Ok(Options::under_test(members)?.flag("--enable-v2"))
 }
 
 /// Sends a request such as `GET /v2/keys` to a member, and returns the status and the body.
@@ -70,15 +69,11 @@ async fn wait_gone(cluster: &Cluster, slot: usize, key: &str) -> Result<()> {
     Ok(())
 }
 
-fn follower(cluster: &Cluster, leader: usize) -> Result<usize> {
-    cluster.running().into_iter().find(|slot| *slot != leader).context("a follower")
-}
-
 #[test]
 fn writes_through_a_follower_survive_its_crash() -> Result<()> {
-    Cluster::with(options(3), async |cluster| {
+    Cluster::with(options(3)?, async |cluster| {
         let leader = cluster.wait_leader(READY_LIMIT).await?;
-        let follower = follower(cluster, leader)?;
+        let follower = cluster.follower(leader)?;
         for i in 0..20 {
             put(cluster, follower, &format!("a/{i}"), &format!("value={i}")).await?;
         }
@@ -89,23 +84,15 @@ fn writes_through_a_follower_survive_its_crash() -> Result<()> {
         cluster.restart(follower).await?;
         let request = "GET /v2/keys/meanwhile?quorum=true";
         let read = async || {
-            ensure!(
-                ask(cluster, follower, request, "").await?.0 == 200,
-                "the entry is not applied"
-            );
+            let (status, _) = ask(cluster, follower, request, "").await?;
+            ensure!(status == 200, "the entry is not applied");
             Ok(())
         };
-        until(read, READY_LIMIT).await?;
+        patiently(read).await?;
         wait_gone(cluster, follower, "soon").await?;
         let before = equal_keys(cluster).await?;
         ensure!(before.contains(r#""key":"/a/19","value":"19""#), "{before}");
-        for slot in 0..3 {
-            cluster.member(slot).kill();
-        }
-        for slot in 0..3 {
-            cluster.member(slot).start()?;
-        }
-        cluster.wait_ready(READY_LIMIT).await?;
+        cluster.restart_all().await?;
         ensure!(equal_keys(cluster).await? == before, "something changed");
         // The event history has survived too.
         let request = "GET /v2/keys/a/7?wait=true&waitIndex=1";
@@ -118,9 +105,9 @@ fn writes_through_a_follower_survive_its_crash() -> Result<()> {
 /// `etcdutl rebuild` copies the v2 keys from the same peer as the backend.
 #[test]
 fn a_member_that_is_rebuilt_has_the_keys() -> Result<()> {
-    Cluster::with(options(3).steady(), async |cluster| {
+    Cluster::with(options(3)?.steady(), async |cluster| {
         let leader = cluster.wait_leader(READY_LIMIT).await?;
-        let follower = follower(cluster, leader)?;
+        let follower = cluster.follower(leader)?;
         for i in 0..20 {
             put(cluster, follower, &format!("a/{i}"), &format!("value={i}")).await?;
         }
@@ -133,8 +120,7 @@ fn a_member_that_is_rebuilt_has_the_keys() -> Result<()> {
             let rebuild = format!("rebuild --endpoints {endpoint} {more}");
             let (succeeded, output) = etcdutl(cluster, &rebuild, &[follower], "")?;
             ensure!(succeeded, "{output}");
-            cluster.member(follower).start()?;
-            cluster.wait_ready(READY_LIMIT).await?;
+            cluster.start_members(&[follower]).await?;
             // Later changes get the same indexes on all members.
             put(cluster, follower, "after", "value=1").await?;
             let keys = equal_keys(cluster).await?;
@@ -148,7 +134,7 @@ fn a_member_that_is_rebuilt_has_the_keys() -> Result<()> {
 /// Writes while the member `behind` is down, so that it needs a snapshot when it restarts. Returns
 /// the keys.
 async fn leave_behind(cluster: &mut Cluster, behind: usize) -> Result<String> {
-    let writer = cluster.running().into_iter().find(|slot| *slot != behind).context("a writer")?;
+    let writer = cluster.follower(behind)?;
     put(cluster, writer, "gone/x", "value=1").await?;
     put(cluster, writer, "kept", "value=1&ttl=1000").await?;
     equal_keys(cluster).await?;
@@ -165,11 +151,11 @@ async fn leave_behind(cluster: &mut Cluster, behind: usize) -> Result<String> {
 
 #[test]
 fn a_snapshot_from_the_leader_includes_the_keys() -> Result<()> {
-    let mut options = options(3);
+    let mut options = options(3)?;
     options.flags.extend(options.binaries[0].short_log_flags(100, 20));
     Cluster::with(options, async |cluster| {
         let leader = cluster.wait_leader(READY_LIMIT).await?;
-        let behind = follower(cluster, leader)?;
+        let behind = cluster.follower(leader)?;
         let keys_then = leave_behind(cluster, behind).await?;
         cluster.wait_logged(behind, "applied snapshot").await?;
         ensure!(!keys_then.contains("gone") && keys_then.contains("/kept"), "{keys_then}");
@@ -185,7 +171,7 @@ fn a_snapshot_from_the_leader_includes_the_keys() -> Result<()> {
 #[ignore = "needs etcd"]
 fn keys_are_shared_with_members_of_etcd() -> Result<()> {
     let reference = Binary::reference()?;
-    let mut options = options(3);
+    let mut options = options(3)?;
     options.flags.extend(reference.short_log_flags(100, 20));
     let own = options.binaries[0].clone();
     options.binaries = vec![reference.clone(), own, reference];

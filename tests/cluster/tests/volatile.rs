@@ -5,7 +5,6 @@ use std::{fs::File, io::Write, os::unix::fs::FileExt, sync::RwLock};
 use anyhow::{Result, ensure};
 use api::etcdserverpb::DefragmentRequest;
 use cluster::{
-    binary::Binary,
     cluster::{Cluster, Options, READY_LIMIT},
     connection::Connection,
     volatile::Volatile,
@@ -54,8 +53,7 @@ fn programs_see_their_writes_until_a_power_loss() -> Result<()> {
 #[ignore = "needs FUSE"]
 fn acknowledged_writes_survive_power_losses_of_all_members() -> Result<()> {
     let _shared = CHILDREN.read();
-    let binary = Binary::under_test()?;
-    Cluster::with(Options::of(binary, 3).volatile(), async |cluster| {
+    Cluster::with(Options::under_test(3)?.volatile(), async |cluster| {
         let mut unsynced = 0;
         for round in 0..4 {
             for number in 0..10 {
@@ -66,10 +64,7 @@ fn acknowledged_writes_survive_power_losses_of_all_members() -> Result<()> {
             for slot in 0..3 {
                 unsynced += cluster.member(slot).lose_power()?.unsynced;
             }
-            for slot in 0..3 {
-                cluster.member(slot).start()?;
-            }
-            cluster.wait_ready(READY_LIMIT).await?;
+            cluster.start_members(&[0, 1, 2]).await?;
             for earlier in 0..=round {
                 for number in 0..10 {
                     let key = format!("{earlier}-{number}");
@@ -130,7 +125,7 @@ fn data_left_in_the_page_cache_by_a_failed_sync_is_not_trusted() -> Result<()> {
 fn acknowledged_writes_survive_power_losses_during_defragmentations() -> Result<()> {
     let _shared = CHILDREN.read();
     // The WAL is truncated early, so that replaying it cannot hide a loss in the backend.
-    let options = Options::of(Binary::under_test()?, 1).volatile().flag("--snapshot-count=5");
+    let options = Options::under_test(1)?.volatile().flag("--snapshot-count=5");
     Cluster::with(options, async |cluster| {
         // The value is compressible, but still large enough to be stored in pieces.
         let value = format!("{:x}{}", cluster::measure::noise(10_000), "v".repeat(20_000));

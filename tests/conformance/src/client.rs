@@ -16,7 +16,7 @@ use tonic::{
     transport::{Channel, Endpoint},
 };
 
-use crate::PATIENCE;
+use crate::{PATIENCE, requests::range_request};
 
 /// The clients of all services. Watches use a second HTTP/2 connection without a timeout, because
 /// their first response may take arbitrarily long. Clones share both connections.
@@ -55,6 +55,10 @@ impl Client {
         Ok(self.maintenance.status(pb::StatusRequest {}).await?.into_inner())
     }
 
+    pub async fn revision(&mut self) -> Result<i64, Status> {
+        Ok(revision(&self.status().await?.header))
+    }
+
     /// Puts a key, and returns the revision.
     pub async fn put(
         &mut self,
@@ -83,11 +87,8 @@ impl Client {
     /// Returns all key-values with this prefix, which may be empty.
     pub async fn list(&mut self, prefix: &str) -> Result<Vec<KeyValue>, Status> {
         let start = if prefix.is_empty() { "\0" } else { prefix };
-        let request = pb::RangeRequest {
-            key: start.to_owned().into(),
-            range_end: prefix_end(prefix.as_bytes()),
-            ..Default::default()
-        };
+        let range_end = prefix_end(prefix.as_bytes());
+        let request = pb::RangeRequest { range_end, ..range_request(start, "") };
         Ok(decode(&self.range(request).await?.kvs))
     }
 

@@ -8,12 +8,12 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, bail, ensure};
-use api::etcdserverpb::{self as pb, request_op::Request};
-use bytes::Bytes;
+use api::etcdserverpb as pb;
 use tonic::Status;
 
 use crate::{
     client::{Client, decode_one, revision},
+    requests::{delete, put_op, put_request, success},
     watching::{WatchStream, watch_prefix},
 };
 
@@ -75,8 +75,7 @@ impl Writer {
             ([key], Some(number)) => client.put(key.clone(), number.to_string()).await?,
             ([key], None) => client.delete(key.clone()).await?,
             (keys, content) => {
-                let success = keys.iter().map(|key| operation(key, content)).collect();
-                let request = pb::TxnRequest { success, ..Default::default() };
+                let request = success(keys.iter().map(|key| operation(key, content)).collect());
                 revision(&client.txn(request).await?.header)
             }
         };
@@ -119,8 +118,7 @@ impl Writer {
 /// Checks a restarted server against the acknowledged writes. `since` is the revision at which this
 /// round began. Returns the revision at which the next one begins.
 pub async fn verify(client: &mut Client, writers: &mut [Writer], since: i64) -> Result<i64> {
-    let status = client.status().await?;
-    let now = revision(&status.header);
+    let now = client.revision().await?;
     let acknowledged = writers.iter().flat_map(|writer| &writer.acknowledged);
     let newest = acknowledged.map(|(at, _)| *at).max().unwrap_or(since);
     ensure!(now >= newest, "revision went back from {newest} to {now}");
@@ -182,16 +180,10 @@ async fn history(
 }
 
 fn operation(key: &str, content: Content) -> pb::RequestOp {
-    let key = Bytes::from(key.to_owned());
-    let request = match content {
-        Some(number) => Request::RequestPut(pb::PutRequest {
-            key,
-            value: number.to_string().into(),
-            ..Default::default()
-        }),
-        None => Request::RequestDeleteRange(pb::DeleteRangeRequest { key, ..Default::default() }),
-    };
-    pb::RequestOp { request: Some(request) }
+    match content {
+        Some(number) => put_op(put_request(key, number.to_string())),
+        None => delete(key, ""),
+    }
 }
 
 fn number(value: &[u8]) -> Result<u64> {

@@ -47,6 +47,13 @@ impl Member {
         started.unwrap_or_else(|error| panic!("{error:#}"))
     }
 
+    /// Like [`Member::under_test`], and also connects a client.
+    pub async fn with_client(extra: &[&str]) -> (Member, Client) {
+        let member = Member::under_test(extra).await;
+        let client = member.client().await;
+        (member, client)
+    }
+
     /// Starts `binary` with additional arguments, and waits until it serves.
     pub async fn start(binary: &Binary, extra: &[&str]) -> Result<Member> {
         Member::start_on(binary, extra, |_| Ok(())).await
@@ -77,6 +84,13 @@ impl Member {
     pub async fn restart(&mut self) -> Result<()> {
         ensure!(self.process.is_none(), "restart of a member that still runs");
         self.spawn().await
+    }
+
+    /// Kills the process, starts it again, and returns a new connection to it.
+    pub async fn crash_and_restart(&mut self) -> Result<Client> {
+        self.kill();
+        self.restart().await?;
+        Ok(self.client().await)
     }
 
     /// Kills the process with SIGKILL.

@@ -1,6 +1,7 @@
 //! Makes raw gRPC calls, with arbitrary bytes as the message and an arbitrary method path.
 
 use bytes::{Buf, BufMut, Bytes};
+use cluster::connection::with_token;
 use http::uri::PathAndQuery;
 use tonic::{
     Request, Status,
@@ -10,43 +11,31 @@ use tonic::{
 
 /// Sends `body` as the single message of a unary call to `path` (`/package.Service/Method`).
 pub async fn unary(channel: Channel, path: &str, body: Bytes) -> Result<Bytes, Status> {
-    unary_with(channel, path, Request::new(body)).await
+    call(channel, path, body, false, None).await.map(Option::unwrap_or_default)
 }
 
-/// Like [`unary`], with metadata.
-pub async fn unary_with(
+/// Sends `body` as the single message of a unary or streaming call, with an authentication token, if any.
+/// Returns the first response message, or `None` if a stream closes without one.
+pub async fn call(
     channel: Channel,
     path: &str,
-    request: Request<Bytes>,
-) -> Result<Bytes, Status> {
+    body: Bytes,
+    streams: bool,
+    token: Option<&str>,
+) -> Result<Option<Bytes>, Status> {
     let mut grpc = tonic::client::Grpc::new(channel).max_decoding_message_size(usize::MAX);
     grpc.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
     let path = PathAndQuery::try_from(path).expect("the caller gives a path");
-    let response = grpc.unary(request, path, Plain).await?;
-    Ok(response.into_inner())
-}
-
-/// Sends `bodies` as the messages of a streaming call. Returns the first response message, or
-/// `None` if the stream closes without one.
-pub async fn streaming(
-    channel: Channel,
-    path: &str,
-    bodies: Vec<Bytes>,
-) -> Result<Option<Bytes>, Status> {
-    streaming_with(channel, path, Request::new(bodies)).await
-}
-
-/// Like [`streaming`], with metadata.
-pub async fn streaming_with(
-    channel: Channel,
-    path: &str,
-    request: Request<Vec<Bytes>>,
-) -> Result<Option<Bytes>, Status> {
-    let mut grpc = tonic::client::Grpc::new(channel);
-    grpc.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
-    let path = PathAndQuery::try_from(path).expect("the caller gives a path");
-    let messages = request.map(tokio_stream::iter);
-    grpc.streaming(messages, path, Plain).await?.into_inner().message().await
+    let request = match token {
+        Some(token) => with_token(body, token),
+        None => Request::new(body),
+    };
+    if streams {
+        let messages = request.map(tokio_stream::once);
+        grpc.streaming(messages, path, Plain).await?.into_inner().message().await
+    } else {
+        Ok(Some(grpc.unary(request, path, Plain).await?.into_inner()))
+    }
 }
 
 /// A codec that passes bytes through unchanged.

@@ -1,9 +1,6 @@
 //! Tests logins, tokens, the persistence of users, and that passwords are never stored.
 
-use std::{
-    path::Path,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use api::{
@@ -14,24 +11,20 @@ use conformance::{
     authentication::{add_user, allow, enable, login, login_with, with_token},
     client::Client,
     member::Member,
-    watching::WatchStream,
+    requests::{assert_error, put_request, range_request, watch_request},
+    watching::{WatchStream, watch_key},
 };
 use tonic::{Code, Request, Status};
 
 /// Makes password hashes cheap, for tests in which their cost is irrelevant.
 const CHEAP: &str = "--bcrypt-cost=4";
 
-fn range(key: &str) -> pb::RangeRequest {
-    pb::RangeRequest { key: key.to_owned().into(), ..Default::default() }
-}
-
 async fn get_as(client: &mut Client, token: &str, key: &str) -> Result<(), Status> {
-    client.kv.range(with_token(range(key), token)).await.map(drop)
+    client.kv.range(with_token(range_request(key, ""), token)).await.map(drop)
 }
 
 async fn put_as(client: &mut Client, token: &str, key: &str) -> Result<(), Status> {
-    let put = pb::PutRequest { key: key.to_owned().into(), ..Default::default() };
-    client.kv.put(with_token(put, token)).await.map(drop)
+    client.kv.put(with_token(put_request(key, ""), token)).await.map(drop)
 }
 
 #[track_caller]
@@ -43,8 +36,7 @@ fn refused<T>(result: Result<T, Status>) -> (Code, String) {
 /// Starts a member with authentication enabled, and the users root and `alice`, who may read and
 /// write `a`.
 async fn member_with_auth(extra: &[&str]) -> Result<(Member, Client)> {
-    let member = Member::under_test(extra).await;
-    let mut client = member.client().await;
+    let (member, mut client) = Member::with_client(extra).await;
     add_user(&mut client, "alice").await?;
     allow(&mut client, "alice", Type::Readwrite, "a", "").await?;
     enable(&mut client).await?;
@@ -53,7 +45,7 @@ async fn member_with_auth(extra: &[&str]) -> Result<(Member, Client)> {
 
 #[tokio::test]
 async fn a_simple_token_is_letters_and_the_index_of_its_entry() -> Result<()> {
-    let (member, mut client) = member_with_auth(&[CHEAP]).await?;
+    let (_member, mut client) = member_with_auth(&[CHEAP]).await?;
     let token = login(&mut client, "alice").await?;
     let (letters, index) = token.split_once('.').expect("two parts");
     assert!(letters.len() == 16 && letters.chars().all(|c| c.is_ascii_alphabetic()), "{token}");
@@ -62,9 +54,8 @@ async fn a_simple_token_is_letters_and_the_index_of_its_entry() -> Result<()> {
     let (index, applied) = (index.parse::<u64>()?, status.into_inner().raft_applied_index);
     assert!(index > 8 && index < applied, "{index} before {applied}");
     put_as(&mut client, &token, "a").await?;
-    let (code, text) = refused(get_as(&mut client, &token, "b").await);
-    assert_eq!((code, &text[..]), (Code::PermissionDenied, "etcdserver: permission denied"));
-    drop(member);
+    let denied = get_as(&mut client, &token, "b").await;
+    assert_error(denied, Code::PermissionDenied, "etcdserver: permission denied");
     Ok(())
 }
 
@@ -73,7 +64,7 @@ async fn tokens_are_accepted_in_two_headers() -> Result<()> {
     let (_member, mut client) = member_with_auth(&[CHEAP]).await?;
     let token = login(&mut client, "alice").await?;
     for value in [token.clone(), format!("Bearer {token}")] {
-        let mut request = Request::new(range("a"));
+        let mut request = Request::new(range_request("a", ""));
         request.metadata_mut().insert("authorization", value.parse()?);
         client.kv.range(request).await?;
     }
@@ -122,11 +113,10 @@ async fn watch_and_revoke_role(
 ) -> Result<Option<pb::WatchResponse>> {
     let (_member, mut client) = member_with_auth(&[&[CHEAP], extra].concat()).await?;
     let (root, alice) = (login(&mut client, "root").await?, login(&mut client, "alice").await?);
-    let create = pb::WatchCreateRequest { key: "a".into(), ..Default::default() };
-    let mut stream =
-        WatchStream::open_with(&client, RequestUnion::CreateRequest(create), |call| {
-            call.metadata_mut().insert("token", alice.parse().expect("tokens are ASCII"));
-        })?;
+    let create = RequestUnion::CreateRequest(watch_key("a"));
+    let mut stream = WatchStream::open_with(&client, create, |call| {
+        call.metadata_mut().insert("token", alice.parse().expect("tokens are ASCII"));
+    })?;
     assert!(stream.next().await?.created);
     // This change does not affect her permissions.
     let role = pb::AuthRoleAddRequest { name: "other".into() };
@@ -174,9 +164,7 @@ async fn users_outlive_a_crash_and_simple_tokens_do_not() -> Result<()> {
     let (mut member, mut client) = member_with_auth(&[CHEAP]).await?;
     let token = login(&mut client, "alice").await?;
     put_as(&mut client, &token, "a").await?;
-    member.kill();
-    member.restart().await?;
-    let mut client = member.client().await;
+    let mut client = member.crash_and_restart().await?;
     // Entries that the backend had not committed are replayed, including logins, so the token may
     // still be valid.
     let replayed = get_as(&mut client, &token, "a").await;
@@ -209,12 +197,8 @@ async fn tokens_from_the_future_are_refused() -> Result<()> {
 }
 
 fn testdata(name: &str) -> String {
-    let repository = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    repository
-        .join("crates/server/member-runtime/src/auth/jwt/testdata")
-        .join(name)
-        .display()
-        .to_string()
+    let directory = "../../crates/server/member-runtime/src/auth/jwt/testdata";
+    format!("{}/{directory}/{name}", env!("CARGO_MANIFEST_DIR"))
 }
 
 #[tokio::test]
@@ -249,9 +233,8 @@ async fn signed_tokens_outlive_a_restart_but_not_a_change() -> Result<()> {
 async fn a_public_key_alone_gives_no_tokens() -> Result<()> {
     let flag = format!("--auth-token=jwt,sign-method=RS256,pub-key={}", testdata("rsa_pub.pem"));
     let (_member, mut client) = member_with_auth(&[CHEAP, &flag]).await?;
-    let refusal = refused(login(&mut client, "alice").await);
-    let text = "auth: token signing attempted with verify-only key".to_owned();
-    assert_eq!(refusal, (Code::Unknown, text));
+    let text = "auth: token signing attempted with verify-only key";
+    assert_error(login(&mut client, "alice").await, Code::Unknown, text);
     assert_eq!(refused(login_with(&mut client, "alice", "x").await).0, Code::InvalidArgument);
     Ok(())
 }
@@ -259,38 +242,33 @@ async fn a_public_key_alone_gives_no_tokens() -> Result<()> {
 #[tokio::test]
 async fn without_a_token_provider_logins_fail() -> Result<()> {
     let (_member, mut client) = member_with_auth(&[CHEAP, "--auth-token="]).await?;
-    let refusal = refused(login(&mut client, "alice").await);
-    let text = "etcdserver: authentication failed, invalid user ID or password".to_owned();
-    assert_eq!(refusal, (Code::InvalidArgument, text));
+    let text = "etcdserver: authentication failed, invalid user ID or password";
+    assert_error(login(&mut client, "alice").await, Code::InvalidArgument, text);
     Ok(())
 }
 
 #[tokio::test]
 async fn users_without_password_do_not_log_in() -> Result<()> {
-    let member = Member::under_test(&[CHEAP]).await;
-    let mut client = member.client().await;
+    let (_member, mut client) = Member::with_client(&[CHEAP]).await;
     let options = Some(UserAddOptions { no_password: true });
     let request = pb::AuthUserAddRequest { name: "cert".into(), options, ..Default::default() };
     client.auth.user_add(request).await?;
     enable(&mut client).await?;
-    let refusal = refused(login_with(&mut client, "cert", "").await);
-    let text = "auth: authentication failed, password was given for no password user".to_owned();
-    assert_eq!(refusal, (Code::Unknown, text));
+    let text = "auth: authentication failed, password was given for no password user";
+    assert_error(login_with(&mut client, "cert", "").await, Code::Unknown, text);
     Ok(())
 }
 
 #[tokio::test]
 async fn passwords_have_72_bytes_at_most() -> Result<()> {
-    let member = Member::under_test(&[CHEAP]).await;
-    let mut client = member.client().await;
+    let (_member, mut client) = Member::with_client(&[CHEAP]).await;
     let mut request = pb::AuthUserAddRequest {
         name: "long".into(),
         password: "p".repeat(73),
         ..Default::default()
     };
-    let refusal = refused(client.auth.user_add(request.clone()).await);
-    let text = "bcrypt: password length exceeds 72 bytes".to_owned();
-    assert_eq!(refusal, (Code::Unknown, text));
+    let text = "bcrypt: password length exceeds 72 bytes";
+    assert_error(client.auth.user_add(request.clone()).await, Code::Unknown, text);
     request.password.pop();
     client.auth.user_add(request).await?;
     enable(&mut client).await?;
@@ -443,17 +421,11 @@ async fn cve_2023_32082_keys_of_a_lease_require_read_permission() -> Result<()> 
 /// GHSA-xg4h-6gfc-h4m8: permission for one key allowed a watch of all keys after it.
 #[tokio::test]
 async fn ghsa_xg4h_6gfc_h4m8_permission_for_one_key_excludes_the_following_keys() -> Result<()> {
-    use pb::watch_request::RequestUnion;
     let (_member, mut client) = member_with_auth(&[CHEAP]).await?;
     let alice = login(&mut client, "alice").await?;
     for (range_end, allowed) in [("", true), ("\0", false), ("b", false), ("a\0", true)] {
-        let create = pb::WatchCreateRequest {
-            key: "a".into(),
-            range_end: range_end.into(),
-            ..Default::default()
-        };
-        let create = pb::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
-        let requests = with_token(tokio_stream::once(create), &alice);
+        let create = pb::WatchCreateRequest { range_end: range_end.into(), ..watch_key("a") };
+        let requests = with_token(tokio_stream::once(watch_request(create)), &alice);
         let mut responses = client.watch.watch(requests).await?.into_inner();
         let response = responses.message().await?.expect("a response");
         assert_eq!(response.canceled, !allowed, "{range_end:?}: {response:?}");

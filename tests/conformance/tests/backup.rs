@@ -26,6 +26,11 @@ use conformance::{
 use serde_json::Value;
 use tempfile::TempDir;
 
+const TESTDATA: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/../../crates/recovery/object-storage/src/envelope/testdata"
+);
+
 /// A member with a continuous backup, and the directory of that backup.
 struct Shipped {
     member: Member,
@@ -128,6 +133,14 @@ impl Shipped {
     }
 }
 
+/// Writes the public key of the secret key in the file `secret` to the file `to`, and returns it.
+fn install_public_key(secret: &str, to: &Path) -> Result<String> {
+    let text = fs::read_to_string(secret)?;
+    let public = text.split_whitespace().find(|word| word.starts_with("age1")).context("a key")?;
+    fs::write(to, public)?;
+    Ok(public.to_owned())
+}
+
 async fn client_of(member: &Member) -> Result<Client> {
     let endpoint = Endpoint::parse(&member.client_url());
     Ok(Client::new(Config::new(vec![endpoint])).await?)
@@ -216,9 +229,9 @@ async fn keys_are_returned_unchanged() -> Result<()> {
 #[tokio::test]
 async fn impossible_commands_report_the_reason() -> Result<()> {
     let member = Member::under_test(&[]).await;
-    let printed_text = |words: &[&str]| anyhow::Ok(printed(&etcdctl(&member, words, b"")?));
+    let output = |words: &[&str]| anyhow::Ok(printed(&etcdctl(&member, words, b"")?));
     for command in ["status", "now"] {
-        let text = printed_text(&["backup", command])?;
+        let text = output(&["backup", command])?;
         ensure!(
             text.contains("start it with --backup-url") && text.ends_with("exit 1\n"),
             "{text}"
@@ -234,7 +247,7 @@ async fn impossible_commands_report_the_reason() -> Result<()> {
         (&["backup", "get-back", "a", "--yes", "--from", &url], "use --at or --revision"),
         (&["backup", "get-back", "a", "--yes", "--at", "noon"], "invalid --at"),
     ] {
-        let text = printed_text(words)?;
+        let text = output(words)?;
         ensure!(text.contains(expected) && text.contains("exit "), "{words:?}: {text}");
     }
     Ok(())
@@ -296,15 +309,8 @@ async fn a_member_verifies_its_backup_by_restoring_it() -> Result<()> {
 
 #[tokio::test]
 async fn a_member_with_only_a_public_key_merges_and_verifies_backups() -> Result<()> {
-    let secret = concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/../../crates/recovery/object-storage/src/envelope/testdata/key.txt"
-    );
-    let (text, public) = (fs::read_to_string(secret)?, tempfile::NamedTempFile::new()?);
-    fs::write(
-        &public,
-        text.split_whitespace().find(|word| word.starts_with("age1")).context("a key")?,
-    )?;
+    let (secret, public) = (&format!("{TESTDATA}/key.txt"), tempfile::NamedTempFile::new()?);
+    install_public_key(secret, public.path())?;
     let key = format!("--backup-encryption-key={}", public.path().display());
     let shipped = Shipped::with(&[&key, "--backup-verify-interval=1s"]).await?;
     let status = shipped
@@ -330,10 +336,10 @@ async fn a_restore_skips_a_corrupt_base_and_restores_v2_keys() -> Result<()> {
     // The path has a trailing slash, as after shell completion.
     let data_dir = shipped.member.data_dir().join("");
     fs::remove_dir_all(&data_dir)?;
-    let printed_text = shipped.restore(&data_dir, &["--revision", "9999"])?;
+    let output = shipped.restore(&data_dir, &["--revision", "9999"])?;
     ensure!(
-        printed_text.contains("revision 9999: the backup ends before it") && !data_dir.exists(),
-        "{printed_text}"
+        output.contains("revision 9999: the backup ends before it") && !data_dir.exists(),
+        "{output}"
     );
 
     fs::write(shipped.newest("base")?.join("db"), "")?;
@@ -346,19 +352,13 @@ async fn a_restore_skips_a_corrupt_base_and_restores_v2_keys() -> Result<()> {
     last.retain(|name| name[17..33] == end);
     // Add an empty object that claims to be the merge of all segments.
     fs::write(newest.with_file_name(format!("{:016x}{}", 1, &last[0][16..])), "")?;
-    let printed_text = shipped.restore(&data_dir, &[])?;
-    ensure!(
-        printed_text.matches("skipped: ").count() == 2 && !printed_text.contains("exit "),
-        "{printed_text}"
-    );
+    let output = shipped.restore(&data_dir, &[])?;
+    ensure!(output.matches("skipped: ").count() == 2 && !output.contains("exit "), "{output}");
     assert_eq!(fs::read_dir(&data_dir)?.count(), 1);
 
     last.iter().try_for_each(|name| fs::write(newest.with_file_name(name), ""))?;
-    let printed_text = shipped.any(&["backup", "verify", "--from", &shipped.url])?;
-    ensure!(
-        printed_text.contains("is truncated. To accept a nearby restore point"),
-        "{printed_text}"
-    );
+    let output = shipped.any(&["backup", "verify", "--from", &shipped.url])?;
+    ensure!(output.contains("is truncated. To accept a nearby restore point"), "{output}");
 
     shipped.member.restart().await?;
     let keys = shipped.http("GET /v2/keys").await?;

@@ -13,7 +13,10 @@ use bytes::Bytes;
 use conformance::{
     client::{decode_one, revision},
     member::{Kind, Member},
-    requests::{assert_alive, assert_error, delete, nested, put, range, success},
+    requests::{
+        assert_alive, assert_error, delete, nested, put, put_op, put_request, range, range_request,
+        success,
+    },
     watching::{WatchStream, watch_prefix},
 };
 use prost::Message;
@@ -28,8 +31,7 @@ const FUTURE: &str = "etcdserver: mvcc: required revision is a future revision";
 
 #[tokio::test]
 async fn empty_keys() -> Result<()> {
-    let mut member = Member::under_test(&[]).await;
-    let mut client = member.client().await;
+    let (mut member, mut client) = Member::with_client(&[]).await;
     let code = Code::InvalidArgument;
     assert_error(client.put("", "v").await, code, EMPTY_KEY);
     assert_error(client.get("").await, code, EMPTY_KEY);
@@ -49,8 +51,7 @@ async fn empty_keys() -> Result<()> {
 
 #[tokio::test]
 async fn contradictory_puts() -> Result<()> {
-    let mut member = Member::under_test(&[]).await;
-    let mut client = member.client().await;
+    let (mut member, mut client) = Member::with_client(&[]).await;
     let code = Code::InvalidArgument;
     let base = pb::PutRequest { key: "k".into(), ..Default::default() };
     let request = pb::PutRequest { ignore_value: true, value: "v".into(), ..base.clone() };
@@ -71,13 +72,11 @@ async fn contradictory_puts() -> Result<()> {
 
 #[tokio::test]
 async fn the_size_of_requests_is_limited() -> Result<()> {
-    let mut member = Member::under_test(&[]).await;
-    let mut client = member.client().await;
+    let (mut member, mut client) = Member::with_client(&[]).await;
     // This fits in a gRPC message, but exceeds the limit for a proposal.
     let value = Bytes::from(vec![b'v'; 1_600_000]);
     assert_error(client.put("k", value.clone()).await, Code::InvalidArgument, TOO_LARGE);
-    let big = pb::PutRequest { key: "k".into(), value, ..Default::default() };
-    let op = pb::RequestOp { request: Some(Request::RequestPut(big)) };
+    let op = put_op(put_request("k", value));
     assert_error(client.txn(success(vec![op])).await, Code::InvalidArgument, TOO_LARGE);
     let long_key = Bytes::from(vec![b'k'; 1_600_000]);
     assert_error(client.delete(long_key.clone()).await, Code::InvalidArgument, TOO_LARGE);
@@ -85,8 +84,7 @@ async fn the_size_of_requests_is_limited() -> Result<()> {
     assert!(client.get(long_key).await?.is_none());
 
     // This exceeds even the limit for a gRPC message.
-    let request =
-        pb::PutRequest { key: "k".into(), value: vec![b'v'; 3 << 20].into(), ..Default::default() };
+    let request = put_request("k", vec![b'v'; 3 << 20]);
     let length = request.encoded_len();
     let message = format!("grpc: received message larger than max ({length} vs. 2097152)");
     assert_error(client.put_with(request).await, Code::ResourceExhausted, &message);
@@ -103,8 +101,7 @@ async fn the_size_of_requests_is_limited() -> Result<()> {
 
 #[tokio::test]
 async fn the_length_of_transactions_is_limited() -> Result<()> {
-    let mut member = Member::under_test(&[]).await;
-    let mut client = member.client().await;
+    let (mut member, mut client) = Member::with_client(&[]).await;
     let code = Code::InvalidArgument;
     let ops = |count: usize| -> Vec<_> { (0..count).map(|i| range(&i.to_string())).collect() };
     let compares =
@@ -143,8 +140,7 @@ async fn the_length_of_transactions_is_limited() -> Result<()> {
 
 #[tokio::test]
 async fn a_transaction_may_change_a_key_only_once() -> Result<()> {
-    let mut member = Member::under_test(&[]).await;
-    let mut client = member.client().await;
+    let (mut member, mut client) = Member::with_client(&[]).await;
     let code = Code::InvalidArgument;
     let either = |then: &str, otherwise: &str| {
         let (success, failure) = (vec![put(then)], vec![put(otherwise)]);
@@ -186,16 +182,10 @@ async fn a_transaction_may_change_a_key_only_once() -> Result<()> {
 
 #[tokio::test]
 async fn inverted_and_zero_length_ranges_are_empty() -> Result<()> {
-    let mut member = Member::under_test(&[]).await;
-    let mut client = member.client().await;
+    let (mut member, mut client) = Member::with_client(&[]).await;
     client.put("k", "v").await?;
     for (key, range_end) in [("z", "a"), ("k", "k"), ("k\0", "k"), ("\u{7f}", "\u{1}")] {
-        let request = pb::RangeRequest {
-            key: key.to_owned().into(),
-            range_end: range_end.to_owned().into(),
-            ..Default::default()
-        };
-        let response = client.range(request).await?;
+        let response = client.range(range_request(key, range_end)).await?;
         assert_eq!((response.count, response.kvs.len(), response.more), (0, 0, false), "{key:?}");
         let response = client.txn(success(vec![delete(key, range_end)])).await?;
         assert_eq!(revision(&response.header), 2);
@@ -214,20 +204,15 @@ async fn inverted_and_zero_length_ranges_are_empty() -> Result<()> {
         let request = pb::RangeRequest { revision, ..all.clone() };
         assert_error(client.range(request).await, Code::OutOfRange, FUTURE);
     }
-    let prefix_of_last = prefix_end(b"\xff\xff");
-    let request = pb::RangeRequest {
-        key: Bytes::from_static(b"\xff\xff"),
-        range_end: prefix_of_last,
-        ..Default::default()
-    };
+    let key = Bytes::from_static(b"\xff\xff");
+    let request = pb::RangeRequest { range_end: prefix_end(&key), key, ..Default::default() };
     assert_eq!(client.range(request).await?.count, 0);
     assert_alive(&mut member, 3).await
 }
 
 #[tokio::test]
 async fn compactions_out_of_range() -> Result<()> {
-    let mut member = Member::under_test(&[]).await;
-    let mut client = member.client().await;
+    let (mut member, mut client) = Member::with_client(&[]).await;
     for _ in 0..5 {
         client.put("k", "v").await?;
     }
@@ -291,8 +276,7 @@ async fn unknown_enum_values_are_handled_as_in_etcd() -> Result<()> {
 /// A real etcd crashes on an unknown alarm action, so this test is only for oxetcd.
 #[tokio::test]
 async fn an_unknown_alarm_action_does_no_harm() -> Result<()> {
-    let mut member = Member::under_test(&[]).await;
-    let mut client = member.client().await;
+    let (mut member, mut client) = Member::with_client(&[]).await;
     for action in [3, -1, i32::MAX] {
         for alarm in [0, 1, 7] {
             let request = pb::AlarmRequest { action, member_id: 1, alarm };
@@ -316,8 +300,7 @@ async fn an_unknown_alarm_action_does_no_harm() -> Result<()> {
 /// no put. Both take effect, in order, within one revision.
 #[tokio::test]
 async fn a_put_and_an_open_ended_deletion_of_one_key_both_apply() -> Result<()> {
-    let mut member = Member::under_test(&[]).await;
-    let mut client = member.client().await;
+    let (mut member, mut client) = Member::with_client(&[]).await;
     client.put("b", "old").await?;
     client.put("c", "old").await?;
     let response = client.txn(success(vec![put("b"), put("d"), delete("b", "\0")])).await?;
@@ -366,9 +349,7 @@ async fn a_put_and_an_open_ended_deletion_of_one_key_both_apply() -> Result<()> 
     let revisions = if member.binary.kind() == Kind::Etcd { &[4, 5][..] } else { &[4, 5, 6] };
     for &revision in revisions {
         client.compact(revision).await?;
-        member.kill();
-        member.restart().await?;
-        client = member.client().await;
+        client = member.crash_and_restart().await?;
         assert_eq!(client.list("").await?, kvs, "after a compaction at {revision}");
     }
     assert_alive(&mut member, 7).await
@@ -378,22 +359,17 @@ async fn a_put_and_an_open_ended_deletion_of_one_key_both_apply() -> Result<()> 
 /// after the deletion and crashes, so this test is only for oxetcd.
 #[tokio::test]
 async fn keeping_the_value_of_a_key_that_is_just_deleted() -> Result<()> {
-    let mut member = Member::under_test(&[]).await;
-    let mut client = member.client().await;
+    let (mut member, mut client) = Member::with_client(&[]).await;
     for (ignore_value, ignore_lease) in [(true, false), (false, true), (true, true)] {
         client.put("b", "old").await?;
-        let key = "b".into();
-        let keep = pb::PutRequest { key, ignore_value, ignore_lease, ..Default::default() };
-        let keep = pb::RequestOp { request: Some(Request::RequestPut(keep)) };
+        let keep = put_op(pb::PutRequest { ignore_value, ignore_lease, ..put_request("b", "") });
         // The request may succeed or be rejected, but the result must survive a restart.
         if let Err(status) = client.txn(success(vec![delete("a", "\0"), keep])).await {
             assert_eq!(status.code(), Code::InvalidArgument, "{status}");
         }
     }
     let before = client.list("").await?;
-    member.kill();
-    member.restart().await?;
-    client = member.client().await;
+    client = member.crash_and_restart().await?;
     assert_eq!(client.list("").await?, before, "the log tells another story");
     client.put("alive", "yes").await?;
     member.assert_no_crash();

@@ -149,11 +149,7 @@ async fn garbage_in_place_of_messages() -> Result<()> {
     for round in 0..20 {
         for (path, streams) in METHODS {
             let body = broken(&mut rng);
-            let result = if *streams {
-                wire::streaming(channel.clone(), path, vec![body.clone()]).await.map(|_| ())
-            } else {
-                wire::unary(channel.clone(), path, body.clone()).await.map(|_| ())
-            };
+            let result = wire::call(channel.clone(), path, body.clone(), *streams, None).await;
             let status = result.expect_err("no message is encoded like this");
             assert_eq!(status.code(), Code::Internal, "{round} {path} {body:?}: {status}");
         }

@@ -3,13 +3,14 @@
 use std::{future::poll_fn, time::Duration};
 
 use anyhow::{Context as _, Result, ensure};
-use api::etcdserverpb::{self as pb, watch_request::RequestUnion};
+use api::etcdserverpb as pb;
 use bytes::Bytes;
 use conformance::{
     PATIENCE,
     client::{Client, decode_one},
     member::Member,
     plain,
+    requests::{delete_request, put_request, watch_request},
     tool::{etcdctl, printed},
     watching::{WatchStream, watch_key, watch_prefix},
 };
@@ -30,17 +31,12 @@ const KEYS: usize = 180;
 const VALUE_BYTES: usize = 100_000;
 const LEASE: i64 = 7;
 
-async fn filled() -> Result<(Member, Client)> {
-    filled_with(&[]).await
-}
-
-async fn filled_with(flags: &[&str]) -> Result<(Member, Client)> {
-    let member = Member::under_test(&[&[FLAG], flags].concat()).await;
-    let mut client = member.client().await;
+async fn filled(flags: &[&str]) -> Result<(Member, Client)> {
+    let (member, mut client) = Member::with_client(&[&[FLAG], flags].concat()).await;
     client.grant(LEASE, 3600).await?;
     for number in 0..KEYS {
-        let (key, value) = (format!("k{number:03}").into(), vec![b'v'; VALUE_BYTES].into());
-        client.put_with(pb::PutRequest { key, value, lease: LEASE, ..Default::default() }).await?;
+        let put = put_request(&format!("k{number:03}"), vec![b'v'; VALUE_BYTES]);
+        client.put_with(pb::PutRequest { lease: LEASE, ..put }).await?;
     }
     Ok((member, client))
 }
@@ -85,8 +81,7 @@ async fn used(member: &Member, least: usize) -> Result<usize> {
 }
 
 fn framed(create: pb::WatchCreateRequest) -> Bytes {
-    let request = pb::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
-    let message = request.encode_to_vec();
+    let message = watch_request(create).encode_to_vec();
     [&[0], &(message.len() as u32).to_be_bytes()[..], &message].concat().into()
 }
 
@@ -106,7 +101,7 @@ fn watch_call() -> http::Request<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_revision_above_the_budget_is_sent_whole_within_the_budget() -> Result<()> {
-    let (mut member, mut client) = filled().await?;
+    let (mut member, mut client) = filled(&[]).await?;
     let (mut live, _) = WatchStream::create(&client, with_previous()).await?;
     let (response, mut requests) =
         connect(&member, 1000).await?.send_request(watch_call(), false)?;
@@ -149,9 +144,8 @@ async fn a_revision_above_the_budget_is_sent_whole_within_the_budget() -> Result
 
 #[tokio::test(flavor = "multi_thread")]
 async fn watchers_resume_at_a_large_revision_or_are_advised_to_skip_it() -> Result<()> {
-    let (mut member, mut client) = filled().await?;
-    let all = pb::DeleteRangeRequest { key: "k".into(), range_end: "l".into(), prev_kv: false };
-    client.kv.delete_range(all).await?;
+    let (mut member, mut client) = filled(&[]).await?;
+    client.kv.delete_range(delete_request("k", "l")).await?;
     client.put("k-later", "v").await?;
     member.terminate().await?;
     member.restart().await?;
@@ -185,7 +179,7 @@ async fn watchers_resume_at_a_large_revision_or_are_advised_to_skip_it() -> Resu
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_gateway_sends_a_large_revision_as_one_line_or_message() -> Result<()> {
-    let (member, mut client) = filled().await?;
+    let (member, mut client) = filled(&[]).await?;
     client.revoke(LEASE).await?;
     client.put("k-later", "v").await?;
     let create =
@@ -221,7 +215,7 @@ async fn the_gateway_sends_a_large_revision_as_one_line_or_message() -> Result<(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn previous_values_of_many_small_revisions_arrive_in_short_responses() -> Result<()> {
-    let (_member, mut client) = filled().await?;
+    let (_member, mut client) = filled(&[]).await?;
     for number in 0..KEYS {
         client.delete(format!("k{number:03}")).await?;
     }
@@ -297,7 +291,7 @@ async fn a_request_that_never_fits_names_the_flag_and_reaches_the_operator() -> 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_write_is_audited_although_its_client_does_not_read_the_response() -> Result<()> {
-    let (member, _) = filled_with(&["--audit-log-path=/dev/stderr"]).await?;
+    let (member, _) = filled(&["--audit-log-path=/dev/stderr"]).await?;
     let request = json!({"key": "aw==", "range_end": "bA==", "prev_kv": true}).to_string();
     let _unread = plain::open(&member, "POST /v3/kv/deleterange", &[], Some(&request)).await?;
     let log = member.log_with(&format!(r#""deleted":{KEYS}"#)).await;

@@ -4,7 +4,13 @@
 use anyhow::Result;
 use api::etcdserverpb::{self as pb, kv_client::KvClient, watch_client::WatchClient};
 use bytes::Bytes;
-use conformance::member::Member;
+use conformance::{
+    member::Member,
+    plain,
+    requests::{assert_error, watch_request},
+    watching::watch_key,
+};
+use tokio_stream::StreamExt as _;
 use tonic::{Code, codec::CompressionEncoding::Gzip};
 
 #[tokio::test]
@@ -26,23 +32,11 @@ async fn gzip_requests_get_gzip_responses() -> Result<()> {
     assert_eq!(got.into_inner().kvs[0].decode()?.value, value);
     // The size limit applies after decompression.
     let refused = kv.put(pb::PutRequest { value: vec![0; 3_000_000].into(), ..put }).await;
-    let refused = refused.expect_err("the message is too large");
-    assert_eq!(
-        (refused.code(), refused.message()),
-        (
-            Code::ResourceExhausted,
-            "grpc: received message after decompression larger than max 2097152"
-        )
-    );
-    let create =
-        pb::WatchCreateRequest { key: "k".into(), start_revision: 1, ..Default::default() };
-    let create = pb::watch_request::RequestUnion::CreateRequest(create);
-    let create = pb::WatchRequest { request_union: Some(create) };
+    let message = "grpc: received message after decompression larger than max 2097152";
+    assert_error(refused, Code::ResourceExhausted, message);
+    let create = watch_request(pb::WatchCreateRequest { start_revision: 1, ..watch_key("k") });
     let mut watch = WatchClient::new(channel).send_compressed(Gzip).accept_compressed(Gzip);
-    let requests = tokio_stream::StreamExt::chain(
-        tokio_stream::once(create),
-        tokio_stream::pending::<pb::WatchRequest>(),
-    );
+    let requests = tokio_stream::once(create).chain(tokio_stream::pending());
     let mut responses = watch.watch(requests).await?.into_inner();
     assert!(responses.message().await?.expect("a response").created);
     let events = responses.message().await?.expect("an event").events;
@@ -93,13 +87,8 @@ async fn malformed_grpc_requests_write_nothing() -> Result<()> {
     let message = text(&headers, "grpc-message");
     assert_eq!(message, "grpc: Decompressor is not installed for grpc-encoding \"snappy\"");
     // gRPC is not served over HTTP/1.
-    let response = conformance::plain::ask(
-        &member,
-        "POST /etcdserverpb.KV/Put",
-        &[GRPC],
-        std::str::from_utf8(PUT)?,
-    )
-    .await?;
+    let body = std::str::from_utf8(PUT)?;
+    let response = plain::ask(&member, "POST /etcdserverpb.KV/Put", &[GRPC], body).await?;
     assert_eq!((response.status, response.body.as_str()), (404, "404 page not found\n"));
     let range = pb::RangeRequest { key: "k".into(), ..Default::default() };
     assert_eq!(member.client().await.kv.range(range).await?.into_inner().count, 0);

@@ -17,13 +17,30 @@ use conformance::{
     authentication::{add_user, allow, enable, login, with_token},
     client::{Client, decode_one, revision},
     member::Member,
+    requests::{assert_error, range_request},
 };
+use tokio::task::JoinHandle;
 use tonic::{Code, Status};
+
+/// Starts a member, and grants these leases for longer than a test takes.
+async fn with_leases(flags: &[&str], leases: &[i64]) -> Result<(Member, Client)> {
+    let (member, mut client) = Member::with_client(flags).await;
+    for &lease in leases {
+        client.grant(lease, 600).await?;
+    }
+    Ok((member, client))
+}
 
 async fn lock(client: &Client, name: &str, lease: i64) -> Result<Bytes, Status> {
     let mut locks = LockClient::new(client.channel.clone());
     let request = LockRequest { name: name.to_owned().into(), lease };
     Ok(locks.lock(request).await?.into_inner().key)
+}
+
+/// Waits for the lock `door` in the background.
+fn queue(client: &Client, lease: i64) -> JoinHandle<Result<Bytes, Status>> {
+    let client = client.clone();
+    tokio::spawn(async move { lock(&client, "door", lease).await })
 }
 
 async fn unlock(client: &Client, key: Bytes) -> Result<(), Status> {
@@ -66,22 +83,14 @@ async fn keys_below(client: &mut Client, prefix: &str, wanted: usize) -> Result<
 
 #[tokio::test]
 async fn waiters_acquire_a_lock_in_order() -> Result<()> {
-    let member = Member::under_test(&[]).await;
-    let mut client = member.client().await;
-    for lease in [0x10, 0x11, 0x12] {
-        client.grant(lease, 600).await?;
-    }
+    let (_member, mut client) = with_leases(&[], &[0x10, 0x11, 0x12]).await?;
     let first = lock(&client, "door", 0x10).await?;
     assert_eq!(first, "door/10");
     assert_eq!(lock(&client, "door", 0x10).await?, first, "its holder has it");
-    let waiting = |lease| {
-        let client = client.clone();
-        tokio::spawn(async move { lock(&client, "door", lease).await })
-    };
-    let second = waiting(0x12);
-    keys_below(&mut client.clone(), "door/", 2).await?;
-    let third = waiting(0x11);
-    keys_below(&mut client.clone(), "door/", 3).await?;
+    let second = queue(&client, 0x12);
+    keys_below(&mut client, "door/", 2).await?;
+    let third = queue(&client, 0x11);
+    keys_below(&mut client, "door/", 3).await?;
     assert!(!second.is_finished() && !third.is_finished());
     unlock(&client, first).await?;
     assert_eq!(second.await??, "door/12");
@@ -94,8 +103,7 @@ async fn waiters_acquire_a_lock_in_order() -> Result<()> {
 
 #[tokio::test]
 async fn a_lock_creates_its_own_lease() -> Result<()> {
-    let member = Member::under_test(&[]).await;
-    let mut client = member.client().await;
+    let (_member, mut client) = Member::with_client(&[]).await;
     let key = lock(&client, "", 0).await?;
     let lease = client.get(key.clone()).await?.expect("the key is there").lease;
     assert_eq!(String::from_utf8_lossy(&key), format!("/{lease:x}"));
@@ -111,14 +119,9 @@ async fn a_lock_creates_its_own_lease() -> Result<()> {
 
 #[tokio::test]
 async fn a_cancelled_waiter_leaves_no_key() -> Result<()> {
-    let member = Member::under_test(&[]).await;
-    let mut client = member.client().await;
-    for lease in [1, 2, 3] {
-        client.grant(lease, 600).await?;
-    }
+    let (_member, mut client) = with_leases(&[], &[1, 2, 3]).await?;
     lock(&client, "door", 1).await?;
-    let other = client.clone();
-    let waiting = tokio::spawn(async move { lock(&other, "door", 2).await });
+    let waiting = queue(&client, 2);
     keys_below(&mut client, "door/", 2).await?;
     waiting.abort();
     assert_eq!(keys_below(&mut client, "door/", 1).await?, ["door/1"]);
@@ -133,45 +136,30 @@ async fn a_cancelled_waiter_leaves_no_key() -> Result<()> {
 
 #[tokio::test]
 async fn a_waiter_that_loses_its_key_does_not_get_the_lock() -> Result<()> {
-    let member = Member::under_test(&[]).await;
-    let mut client = member.client().await;
-    for lease in [1, 2] {
-        client.grant(lease, 600).await?;
-    }
+    let (_member, mut client) = with_leases(&[], &[1, 2]).await?;
     let held = lock(&client, "door", 1).await?;
-    let other = client.clone();
-    let waiting = tokio::spawn(async move { lock(&other, "door", 2).await });
+    let waiting = queue(&client, 2);
     keys_below(&mut client, "door/", 2).await?;
     client.revoke(2).await?;
     unlock(&client, held).await?;
-    let status = waiting.await?.expect_err("the session has expired");
-    assert_eq!((status.code(), status.message()), (Code::Unknown, "mutex: session is expired"));
+    assert_error(waiting.await?, Code::Unknown, "mutex: session is expired");
     Ok(())
 }
 
 #[tokio::test]
 async fn a_waiter_whose_key_was_created_again_does_not_get_the_lock() -> Result<()> {
-    let member = Member::under_test(&[]).await;
-    let mut client = member.client().await;
-    for lease in [1, 2, 3] {
-        client.grant(lease, 600).await?;
-    }
+    let (_member, mut client) = with_leases(&[], &[1, 2, 3]).await?;
     let held = lock(&client, "door", 1).await?;
-    let waiting = |lease| {
-        let client = client.clone();
-        tokio::spawn(async move { lock(&client, "door", lease).await })
-    };
-    let stale = waiting(2);
-    keys_below(&mut client.clone(), "door/", 2).await?;
-    let next = waiting(3);
-    keys_below(&mut client.clone(), "door/", 3).await?;
+    let stale = queue(&client, 2);
+    keys_below(&mut client, "door/", 2).await?;
+    let next = queue(&client, 3);
+    keys_below(&mut client, "door/", 3).await?;
     unlock(&client, "door/2".into()).await?;
-    let last = waiting(2);
-    keys_below(&mut client.clone(), "door/", 3).await?;
+    let last = queue(&client, 2);
+    keys_below(&mut client, "door/", 3).await?;
     unlock(&client, held).await?;
     let held = next.await??;
-    let status = stale.await?.expect_err("another session holds the lock");
-    assert_eq!((status.code(), status.message()), (Code::Unknown, "mutex: session is expired"));
+    assert_error(stale.await?, Code::Unknown, "mutex: session is expired");
     unlock(&client, held).await?;
     assert_eq!(last.await??, "door/2");
     Ok(())
@@ -179,31 +167,21 @@ async fn a_waiter_whose_key_was_created_again_does_not_get_the_lock() -> Result<
 
 #[tokio::test]
 async fn a_candidate_whose_lease_ended_is_not_elected() -> Result<()> {
-    let member = Member::under_test(&[]).await;
-    let mut client = member.client().await;
-    for lease in [1, 2] {
-        client.grant(lease, 600).await?;
-    }
+    let (_member, mut client) = with_leases(&[], &[1, 2]).await?;
     campaign(&client, "crown", 1, "one").await?;
     let other = client.clone();
     let waiting = tokio::spawn(async move { campaign(&other, "crown", 2, "two").await });
     keys_below(&mut client, "crown/", 2).await?;
     client.revoke(2).await?;
     client.revoke(1).await?;
-    let status = waiting.await?.expect_err("the candidate has lost its key");
-    assert_eq!((status.code(), status.message()), (Code::Unknown, "election: not leader"));
+    assert_error(waiting.await?, Code::Unknown, "election: not leader");
     Ok(())
 }
 
 #[tokio::test]
 async fn candidates_become_leader_in_turn() -> Result<()> {
-    let member = Member::under_test(&[]).await;
-    let mut client = member.client().await;
-    for lease in [1, 2] {
-        client.grant(lease, 600).await?;
-    }
-    let nobody = leader(&client, "crown").await.expect_err("there is no candidate");
-    assert_eq!((nobody.code(), nobody.message()), (Code::Unknown, "election: no leader"));
+    let (_member, mut client) = with_leases(&[], &[1, 2]).await?;
+    assert_error(leader(&client, "crown").await, Code::Unknown, "election: no leader");
     let first = campaign(&client, "crown", 1, "one").await?;
     assert_eq!((&first.name[..], &first.key[..], first.lease), (&b"crown"[..], &b"crown/1"[..], 1));
     assert_eq!(leader(&client, "crown").await?, ("crown/1".into(), "one".into()));
@@ -222,8 +200,7 @@ async fn candidates_become_leader_in_turn() -> Result<()> {
     elections.resign(ResignRequest { leader: Some(first) }).await?;
     let second = second.await??;
     assert_eq!(leader(&client, "crown").await?, ("crown/2".into(), "two".into()));
-    let late = elections.proclaim(proclaim).await.expect_err("the leader has resigned");
-    assert_eq!((late.code(), late.message()), (Code::Unknown, "election: not leader"));
+    assert_error(elections.proclaim(proclaim).await, Code::Unknown, "election: not leader");
     // Resigning succeeds even for a caller that is not the leader.
     let other = LeaderKey { rev: second.rev + 1, ..second };
     elections.resign(ResignRequest { leader: Some(other) }).await?;
@@ -233,11 +210,7 @@ async fn candidates_become_leader_in_turn() -> Result<()> {
 
 #[tokio::test]
 async fn observers_see_each_leader_and_its_proclamations() -> Result<()> {
-    let member = Member::under_test(&[]).await;
-    let mut client = member.client().await;
-    for lease in [1, 2] {
-        client.grant(lease, 600).await?;
-    }
+    let (_member, mut client) = with_leases(&[], &[1, 2]).await?;
     let mut elections = ElectionClient::new(client.channel.clone());
     let request = LeaderRequest { name: "crown".into() };
     // A server may delay the response headers until there is a leader.
@@ -270,11 +243,7 @@ async fn observers_see_each_leader_and_its_proclamations() -> Result<()> {
 #[tokio::test]
 async fn locks_are_acquired_with_the_permissions_of_the_caller() -> Result<()> {
     use api::authpb::permission::Type;
-    let member = Member::under_test(&["--bcrypt-cost=4"]).await;
-    let mut client = member.client().await;
-    for lease in [1, 2] {
-        client.grant(lease, 600).await?;
-    }
+    let (_member, mut client) = with_leases(&["--bcrypt-cost=4"], &[1, 2]).await?;
     add_user(&mut client, "alice").await?;
     allow(&mut client, "alice", Type::Readwrite, "door/", "door0").await?;
     enable(&mut client).await?;
@@ -282,22 +251,13 @@ async fn locks_are_acquired_with_the_permissions_of_the_caller() -> Result<()> {
     let alice = login(&mut client, "alice").await?;
     let mut locks = LockClient::new(client.channel.clone());
     let request = |lease| LockRequest { name: "door".into(), lease };
-    let nobody = locks.lock(request(1)).await.expect_err("permission is denied");
-    assert_eq!(
-        (nobody.code(), nobody.message()),
-        (Code::Unknown, "etcdserver: user name is empty")
-    );
+    assert_error(locks.lock(request(1)).await, Code::Unknown, "etcdserver: user name is empty");
     let held = locks.lock(with_token(request(1), &root)).await?.into_inner().key;
     let mut others = locks.clone();
     let token = alice.clone();
     let waiting = tokio::spawn(async move { others.lock(with_token(request(2), &token)).await });
     let count = async |client: &mut Client| -> Result<i64> {
-        let range = pb::RangeRequest {
-            key: "door/".into(),
-            range_end: "door0".into(),
-            count_only: true,
-            ..Default::default()
-        };
+        let range = pb::RangeRequest { count_only: true, ..range_request("door/", "door0") };
         Ok(client.kv.range(with_token(range, &alice)).await?.into_inner().count)
     };
     while count(&mut client).await? != 2 {

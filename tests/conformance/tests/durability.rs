@@ -90,8 +90,7 @@ async fn a_crash_during_recovery_loses_nothing() -> Result<()> {
 /// Tests the check itself, which must detect a server that has lost acknowledged writes.
 #[tokio::test]
 async fn lost_writes_are_noticed() -> Result<()> {
-    let mut member = Member::under_test(&[]).await;
-    let mut client = member.client().await;
+    let (mut member, mut client) = Member::with_client(&[]).await;
     client.put("before", "x").await?;
     let mut writers = vec![Writer::new(1)];
     writers[0].write(&mut client).await?;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::Result;
 use conformance::{
     member::{Binary, Kind, Member},
-    plain::{Exchange, Response, ask, call, open},
+    plain::{Exchange, Response, WEBSOCKET_UPGRADE, ask, call, open},
 };
 use futures_util::{SinkExt, StreamExt};
 use serde_json::{Value, json};
@@ -120,13 +120,8 @@ async fn a_watch_accepts_requests_while_it_streams_responses() -> Result<()> {
 #[tokio::test]
 async fn a_websocket_carries_a_watch() -> Result<()> {
     let member = Member::under_test(&[]).await;
-    let headers = [
-        ("Connection", "Upgrade"),
-        ("Upgrade", "websocket"),
-        ("Sec-WebSocket-Version", "13"),
-        ("Sec-WebSocket-Key", "dGhlIHNhbXBsZSBub25jZQ=="),
-        ("Sec-WebSocket-Protocol", "Bearer, nothing.1"),
-    ];
+    let protocol = [("Sec-WebSocket-Protocol", "Bearer, nothing.1")];
+    let headers = [&WEBSOCKET_UPGRADE[..], &protocol].concat();
     let mut exchange = open(&member, "GET /v3/watch", &headers, Some("")).await?;
     let head = exchange.head().await?;
     assert_eq!(head.status, 101);

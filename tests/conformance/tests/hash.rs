@@ -4,10 +4,7 @@
 
 use anyhow::Result;
 use api::etcdserverpb as pb;
-use conformance::{
-    client::{Client, revision},
-    member::Member,
-};
+use conformance::{client::Client, member::Member};
 use tonic::{Code, Status};
 
 /// Returns the hash and the compacted revision at a revision.
@@ -24,8 +21,7 @@ async fn compact(client: &mut Client, revision: i64, physical: bool) -> Result<(
 
 #[tokio::test]
 async fn the_hash_of_a_past_revision_does_not_change() -> Result<()> {
-    let mut member = Member::under_test(&[]).await;
-    let mut client = member.client().await;
+    let (mut member, mut client) = Member::with_client(&[]).await;
     for i in 0..20 {
         client.put(format!("k/{}", i % 3), i.to_string()).await?;
     }
@@ -39,9 +35,7 @@ async fn the_hash_of_a_past_revision_does_not_change() -> Result<()> {
     assert_ne!(hash(&mut client, -1).await?, at_end);
     client.put("k/0", "later").await?;
     assert_eq!(hash(&mut client, 10).await?, at_ten);
-    member.kill();
-    member.restart().await?;
-    client = member.client().await;
+    client = member.crash_and_restart().await?;
     assert_eq!(hash(&mut client, 10).await?, at_ten);
     assert_eq!(hash(&mut client, 21).await?, at_end);
     Ok(())
@@ -51,8 +45,7 @@ async fn the_hash_of_a_past_revision_does_not_change() -> Result<()> {
 /// compactions.
 #[tokio::test]
 async fn compactions_leave_their_hashes() -> Result<()> {
-    let member = Member::under_test(&[]).await;
-    let mut client = member.client().await;
+    let (_member, mut client) = Member::with_client(&[]).await;
     for i in 0..60 {
         client.put(format!("k/{}", i % 7), i.to_string()).await?;
     }
@@ -80,8 +73,7 @@ async fn compactions_leave_their_hashes() -> Result<()> {
 /// hashes.
 #[tokio::test]
 async fn a_refused_physical_compaction_waits() -> Result<()> {
-    let member = Member::under_test(&[]).await;
-    let mut client = member.client().await;
+    let (_member, mut client) = Member::with_client(&[]).await;
     for round in 0..5 {
         let mut last = 0;
         for i in 0..40 {
@@ -95,8 +87,7 @@ async fn a_refused_physical_compaction_waits() -> Result<()> {
         assert_eq!((refused.code(), refused.message()), (Code::OutOfRange, text));
         compact(&mut client, last, true).await?;
         assert_eq!(hash(&mut client, first).await?, expected, "round {round}");
-        let header = client.status().await?.header;
-        assert_eq!(revision(&header), last);
+        assert_eq!(client.revision().await?, last);
     }
     Ok(())
 }

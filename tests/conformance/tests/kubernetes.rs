@@ -9,14 +9,12 @@ use conformance::{
 #[tokio::test]
 async fn cluster_lifecycle() -> Result<()> {
     let flag = Binary::under_test()?.progress_notify_flag("500ms");
-    let member = Member::under_test(&[&flag]).await;
-    let client = member.client().await;
+    let (_member, client) = Member::with_client(&[&flag]).await;
     replay(&client, Scale { pods: 1700, page: 500, changes: 800 }, true).await
 }
 
 #[tokio::test]
 async fn lists_that_fill_their_pages_exactly() -> Result<()> {
-    let member = Member::under_test(&[]).await;
-    let client = member.client().await;
+    let (_member, client) = Member::with_client(&[]).await;
     replay(&client, Scale { pods: 60, page: 10, changes: 40 }, false).await
 }

@@ -11,6 +11,7 @@ use conformance::{
     PATIENCE,
     client::{Client, decode_one, revision},
     member::Member,
+    requests::{assert_error, put_op, put_request, success},
     watching::{WatchStream, watch_prefix},
 };
 use tonic::Code;
@@ -21,21 +22,17 @@ const SHORTEST_TERM: Duration = Duration::from_millis(1900);
 
 /// Puts a key that is attached to a lease.
 async fn attach(client: &mut Client, key: &str, lease: i64) -> Result<i64, tonic::Status> {
-    let key = key.to_owned().into();
-    client.put_with(pb::PutRequest { key, value: "v".into(), lease, ..Default::default() }).await
+    client.put_with(pb::PutRequest { lease, ..put_request(key, "v") }).await
 }
 
 /// Grants a short lease and attaches keys in one transaction. Starts over if the lease expires in between.
 /// Returns a time before the grant.
 async fn grant_with(client: &mut Client, lease: i64, keys: &[&str]) -> Result<Instant> {
-    let put = |key: &&str| {
-        let put = pb::PutRequest { key: key.to_string().into(), lease, ..Default::default() };
-        pb::RequestOp { request: Some(pb::request_op::Request::RequestPut(put)) }
-    };
+    let put = |key: &&str| put_op(pb::PutRequest { lease, ..put_request(key, "") });
     loop {
         let before = Instant::now();
         client.grant(lease, 2).await?;
-        match client.txn(conformance::requests::success(keys.iter().map(put).collect())).await {
+        match client.txn(success(keys.iter().map(put).collect())).await {
             Err(status) if status.code() == Code::NotFound && before.elapsed() > SHORTEST_TERM => {}
             attached => return Ok(attached.map(|_| before)?),
         }
@@ -65,8 +62,7 @@ async fn gone(client: &mut Client, lease: i64) -> Result<()> {
 
 #[tokio::test]
 async fn granted_ttls_are_bounded() -> Result<()> {
-    let member = Member::under_test(&[]).await;
-    let mut client = member.client().await;
+    let (_member, mut client) = Member::with_client(&[]).await;
     for (asked, granted) in [(0, 2), (-5, 2), (1, 2), (2, 2), (3, 3), (i64::MIN, 2)] {
         let response = client.grant(0, asked).await?;
         assert_eq!(response.ttl, granted, "asked for {asked}");
@@ -76,24 +72,21 @@ async fn granted_ttls_are_bounded() -> Result<()> {
     let longest = client.grant(1, 9_000_000_000).await?;
     assert_eq!((longest.id, longest.ttl), (1, 9_000_000_000));
     for ttl in [9_000_000_001, i64::MAX] {
-        let error = client.grant(2, ttl).await.unwrap_err();
-        assert_eq!(error.code(), Code::OutOfRange);
-        assert_eq!(error.message(), "etcdserver: too large lease TTL");
+        let result = client.grant(2, ttl).await;
+        assert_error(result, Code::OutOfRange, "etcdserver: too large lease TTL");
     }
     Ok(())
 }
 
 #[tokio::test]
 async fn ids_are_unique_and_may_be_negative() -> Result<()> {
-    let member = Member::under_test(&[]).await;
-    let mut client = member.client().await;
+    let (_member, mut client) = Member::with_client(&[]).await;
     for id in [1, -1, i64::MAX, i64::MIN] {
         let response = client.grant(id, 600).await?;
         assert_eq!((response.id, response.ttl), (id, 600));
         assert_eq!(revision(&response.header), 1, "a lease makes no revision");
-        let error = client.grant(id, 600).await.unwrap_err();
-        assert_eq!(error.code(), Code::FailedPrecondition);
-        assert_eq!(error.message(), "etcdserver: lease already exists");
+        let result = client.grant(id, 600).await;
+        assert_error(result, Code::FailedPrecondition, "etcdserver: lease already exists");
     }
     let listed = client.lease.lease_leases(pb::LeaseLeasesRequest {}).await?.into_inner();
     let mut ids: Vec<i64> = listed.leases.iter().map(|lease| lease.id).collect();
@@ -104,8 +97,7 @@ async fn ids_are_unique_and_may_be_negative() -> Result<()> {
 
 #[tokio::test]
 async fn leases_are_listed_by_remaining_time() -> Result<()> {
-    let member = Member::under_test(&[]).await;
-    let mut client = member.client().await;
+    let (_member, mut client) = Member::with_client(&[]).await;
     for (id, ttl) in [(1, 5000), (2, 1000), (3, 9000), (4, 3000)] {
         client.grant(id, ttl).await?;
     }
@@ -117,15 +109,12 @@ async fn leases_are_listed_by_remaining_time() -> Result<()> {
 
 #[tokio::test]
 async fn unknown_leases() -> Result<()> {
-    let member = Member::under_test(&[]).await;
-    let mut client = member.client().await;
-    let error = client.revoke(42).await.unwrap_err();
-    assert_eq!(error.code(), Code::NotFound);
-    assert_eq!(error.message(), "etcdserver: requested lease not found");
+    let (_member, mut client) = Member::with_client(&[]).await;
+    let result = client.revoke(42).await;
+    assert_error(result, Code::NotFound, "etcdserver: requested lease not found");
 
-    let error = attach(&mut client, "k", 42).await.unwrap_err();
-    assert_eq!(error.code(), Code::NotFound);
-    assert_eq!(error.message(), "etcdserver: requested lease not found");
+    let result = attach(&mut client, "k", 42).await;
+    assert_error(result, Code::NotFound, "etcdserver: requested lease not found");
     assert!(client.get("k").await?.is_none());
 
     let response = client.time_to_live(42).await?;
@@ -141,8 +130,7 @@ async fn unknown_leases() -> Result<()> {
 
 #[tokio::test]
 async fn keepalive_restores_the_full_ttl() -> Result<()> {
-    let member = Member::under_test(&[]).await;
-    let mut client = member.client().await;
+    let (_member, mut client) = Member::with_client(&[]).await;
     client.grant(7, 600).await?;
     while client.time_to_live(7).await?.ttl > 597 {
         tokio::time::sleep(Duration::from_millis(100)).await;
@@ -159,8 +147,7 @@ async fn keepalive_restores_the_full_ttl() -> Result<()> {
 
 #[tokio::test]
 async fn a_renewal_postpones_the_expiry() -> Result<()> {
-    let member = Member::under_test(&[]).await;
-    let mut client = member.client().await;
+    let (_member, mut client) = Member::with_client(&[]).await;
     let mut renewed = grant_with(&mut client, 7, &["k"]).await?;
     // The renewals outlast the first TTL. On a slow machine one can come too late, but the lease
     // must never expire early.
@@ -179,8 +166,7 @@ async fn a_renewal_postpones_the_expiry() -> Result<()> {
 
 #[tokio::test]
 async fn one_stream_renews_many_leases_in_order() -> Result<()> {
-    let member = Member::under_test(&[]).await;
-    let mut client = member.client().await;
+    let (_member, mut client) = Member::with_client(&[]).await;
     client.grant(1, 100).await?;
     client.grant(2, 200).await?;
     let wanted = [2, 1, 99, 2, 1];
@@ -198,8 +184,7 @@ async fn one_stream_renews_many_leases_in_order() -> Result<()> {
 
 #[tokio::test]
 async fn expiry_deletes_the_keys_in_one_revision() -> Result<()> {
-    let member = Member::under_test(&[]).await;
-    let mut client = member.client().await;
+    let (_member, mut client) = Member::with_client(&[]).await;
     let (mut stream, _) = WatchStream::create(&client, watch_prefix("")).await?;
     client.put("free", "v").await?;
     stream.until_event(2).await?;
@@ -225,8 +210,7 @@ async fn expiry_deletes_the_keys_in_one_revision() -> Result<()> {
 
 #[tokio::test]
 async fn an_empty_lease_expires_without_a_revision() -> Result<()> {
-    let member = Member::under_test(&[]).await;
-    let mut client = member.client().await;
+    let (_member, mut client) = Member::with_client(&[]).await;
     client.grant(5, 2).await?;
     gone(&mut client, 5).await?;
     assert_eq!(client.put("a", "1").await?, 2);
@@ -235,8 +219,7 @@ async fn an_empty_lease_expires_without_a_revision() -> Result<()> {
 
 #[tokio::test]
 async fn revoke_deletes_the_keys_in_one_revision() -> Result<()> {
-    let member = Member::under_test(&[]).await;
-    let mut client = member.client().await;
+    let (_member, mut client) = Member::with_client(&[]).await;
     let (mut stream, _) = WatchStream::create(&client, watch_prefix("")).await?;
     client.grant(5, 600).await?;
     attach(&mut client, "y", 5).await?;
@@ -258,8 +241,7 @@ async fn revoke_deletes_the_keys_in_one_revision() -> Result<()> {
 
 #[tokio::test]
 async fn a_key_has_the_lease_of_its_last_put() -> Result<()> {
-    let member = Member::under_test(&[]).await;
-    let mut client = member.client().await;
+    let (_member, mut client) = Member::with_client(&[]).await;
     client.grant(1, 600).await?;
     client.grant(2, 600).await?;
     attach(&mut client, "moved", 1).await?;
@@ -271,12 +253,7 @@ async fn a_key_has_the_lease_of_its_last_put() -> Result<()> {
     attach(&mut client, "moved", 2).await?;
     client.put("detached", "v").await?;
     client.delete("deleted").await?;
-    let ignore = pb::PutRequest {
-        key: "kept".into(),
-        value: "w".into(),
-        ignore_lease: true,
-        ..Default::default()
-    };
+    let ignore = pb::PutRequest { ignore_lease: true, ..put_request("kept", "w") };
     client.put_with(ignore).await?;
     assert_eq!(attached(&mut client, 1).await?, ["kept"]);
     assert_eq!(attached(&mut client, 2).await?, ["moved"]);
@@ -296,8 +273,7 @@ async fn a_key_has_the_lease_of_its_last_put() -> Result<()> {
 
 #[tokio::test]
 async fn leases_survive_restarts() -> Result<()> {
-    let mut member = Member::under_test(&[]).await;
-    let mut client = member.client().await;
+    let (mut member, mut client) = Member::with_client(&[]).await;
     client.grant(1, 600).await?;
     client.grant(-2, 600).await?;
     client.grant(3, 600).await?;
@@ -330,8 +306,7 @@ async fn leases_survive_restarts() -> Result<()> {
 
 #[tokio::test]
 async fn a_lease_whose_ttl_passes_while_the_server_is_down_still_expires() -> Result<()> {
-    let mut member = Member::under_test(&[]).await;
-    let mut client = member.client().await;
+    let (mut member, mut client) = Member::with_client(&[]).await;
     let granted = grant_with(&mut client, 1, &["k"]).await?;
     member.kill();
     let was_alive = granted.elapsed() < SHORTEST_TERM;
@@ -349,8 +324,7 @@ async fn a_lease_whose_ttl_passes_while_the_server_is_down_still_expires() -> Re
 #[tokio::test]
 async fn many_leases_expire_together() -> Result<()> {
     const LEASES: i64 = 300;
-    let member = Member::under_test(&["--unsafe-no-fsync"]).await;
-    let mut client = member.client().await;
+    let (_member, mut client) = Member::with_client(&["--unsafe-no-fsync"]).await;
     for id in 1..=LEASES {
         grant_with(&mut client, id, &[&format!("k/{id}")]).await?;
     }

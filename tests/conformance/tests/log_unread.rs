@@ -29,8 +29,8 @@ async fn a_member_serves_while_its_log_is_not_read() -> Result<()> {
     let unread = pipe(&path);
     let outputs = format!("--log-outputs={}", path.display());
     // Every put causes a warning that contains its key.
-    let mut member = Member::under_test(&[&outputs, "--warning-apply-duration=1ns"]).await;
-    let mut client = member.client().await;
+    let (mut member, mut client) =
+        Member::with_client(&[&outputs, "--warning-apply-duration=1ns"]).await;
     for number in 0..120 {
         client.put(format!("{number}{}", "x".repeat(KEY_BYTES)), "value").await?;
     }

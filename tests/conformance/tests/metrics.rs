@@ -8,7 +8,7 @@ use api::etcdserverpb as pb;
 use conformance::{
     member::Member,
     plain::{Exchange, ask, call, open},
-    requests::put,
+    requests::{put, success},
 };
 
 const PAGE: &str = include_str!("../../../docs/reference/metrics.md");
@@ -79,8 +79,7 @@ async fn load(member: &Member) -> Result<Exchange> {
     client.get("k1").await?;
     client.delete("k1").await?;
 
-    let success = vec![put("ka"), put("kb")];
-    client.txn(pb::TxnRequest { success, ..Default::default() }).await?;
+    client.txn(success(vec![put("ka"), put("kb")])).await?;
     client.grant(7, 60).await?;
     client.keep_alive(7).await?;
     client.revoke(7).await?;
@@ -262,8 +261,7 @@ async fn the_metrics_of_dashboards_and_alerts_exist() -> Result<()> {
 #[tokio::test]
 async fn the_heap_metric_reflects_the_memory_in_use() -> Result<()> {
     const MIB: usize = 1 << 20;
-    let member = Member::under_test(&[]).await;
-    let mut client = member.client().await;
+    let (member, mut client) = Member::with_client(&[]).await;
     let allocated = async || scrape(&member).await.map(|all| all["go_memstats_alloc_bytes"].sum());
     let before = allocated().await?;
     // The latest entries of the Raft log stay in memory.

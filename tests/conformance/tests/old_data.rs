@@ -44,11 +44,8 @@ impl Kept {
     }
 
     fn number(&self, what: &str) -> Result<i64> {
-        Ok(self
-            .expected_values
-            .get(what)
-            .with_context(|| format!("no {what} is expected"))?
-            .parse()?)
+        let value = self.expected_values.get(what);
+        Ok(value.with_context(|| format!("no {what} is expected"))?.parse()?)
     }
 
     fn unpack(&self, to: &Path) -> Result<()> {
@@ -78,14 +75,10 @@ async fn compare(kept: &Kept, member: &Member) -> Result<()> {
     // The old keys can be overwritten, deleted and compacted.
     client.put("large", "small").await?;
     client.delete("k0").await?;
-    let revision = revision_of(&mut client).await?;
+    let revision = client.revision().await?;
     client.compact(revision).await?;
     assert_eq!(value(&mut client, "large").await?, b"small");
     Ok(())
-}
-
-async fn revision_of(client: &mut Client) -> Result<i64> {
-    Ok(client.status().await?.header.context("a header")?.revision)
 }
 
 async fn value(client: &mut Client, key: &str) -> Result<Vec<u8>> {
@@ -98,7 +91,7 @@ async fn a_store_of_format_2_that_was_stopped_opens_intact() -> Result<()> {
     let kept = Kept::open("store-format-2/stopped")?;
     let mut member = start(&kept).await?;
     let mut client = member.client().await;
-    assert_eq!(revision_of(&mut client).await?, kept.number("revision")?);
+    assert_eq!(client.revision().await?, kept.number("revision")?);
     let v2 = ask(&member, "GET /v2/keys/dir?recursive=true&sorted=true", &[], "").await?;
     assert_eq!(v2.body.trim_end(), kept.expected_values["v2"]);
     compare(&kept, &member).await?;
@@ -111,7 +104,7 @@ async fn a_store_of_format_2_that_was_killed_opens_intact() -> Result<()> {
     let kept = Kept::open("store-format-2/killed")?;
     let member = start(&kept).await?;
     let mut client = member.client().await;
-    assert_eq!(revision_of(&mut client).await?, kept.number("revision")? + 1);
+    assert_eq!(client.revision().await?, kept.number("revision")? + 1);
     assert_eq!(value(&mut client, "last").await?, b"only in the log");
     assert_eq!(value(&mut client, "after-large").await?.len(), 150_000);
     compare(&kept, &member).await
@@ -122,7 +115,7 @@ async fn a_store_of_format_4_opens_intact() -> Result<()> {
     let kept = Kept::open("store-format-4")?;
     let member = start(&kept).await?;
     let mut client = member.client().await;
-    assert_eq!(revision_of(&mut client).await?, kept.number("revision")?);
+    assert_eq!(client.revision().await?, kept.number("revision")?);
     // The release that wrote it counted whole pages. The logical size is a little lower.
     let (size, pages) = (client.status().await?.db_size, kept.number("size")?);
     assert!((pages * 3 / 4..pages).contains(&size), "{size}");

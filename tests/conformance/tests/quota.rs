@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use api::etcdserverpb::{self as pb, alarm_request::AlarmAction};
 use cluster::measure::noise;
-use conformance::{PATIENCE, client::Client, member::Member};
+use conformance::{PATIENCE, client::Client, member::Member, requests::delete_request};
 use tonic::Code;
 
 const FULL: &str = "etcdserver: mvcc: database space exceeded";
@@ -26,8 +26,7 @@ async fn alarms(client: &mut Client) -> Result<Vec<pb::AlarmMember>> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_member_rejects_writes_until_space_is_freed() -> Result<()> {
-    let member = Member::under_test(&["--quota-backend-bytes", "2000000"]).await;
-    let mut client = member.client().await;
+    let (_member, mut client) = Member::with_client(&["--quota-backend-bytes", "2000000"]).await;
     let mut count = 0;
     let refused = loop {
         match client.put(format!("k{count}"), vec![b'x'; 60_000]).await {
@@ -47,12 +46,7 @@ async fn a_full_member_rejects_writes_until_space_is_freed() -> Result<()> {
     assert_eq!(client.put("small", "x").await.unwrap_err().message(), FULL);
     assert_eq!(client.grant(0, 60).await.unwrap_err().message(), FULL);
     assert!(client.get("k1").await?.is_some());
-    let range = pb::DeleteRangeRequest {
-        key: "k".into(),
-        range_end: "l".into(),
-        ..pb::DeleteRangeRequest::default()
-    };
-    let deleted = client.kv.delete_range(range).await?.into_inner();
+    let deleted = client.kv.delete_range(delete_request("k", "l")).await?.into_inner();
     assert!(deleted.deleted >= count);
     let revision = deleted.header.expect("a header").revision;
     client.compact(revision).await?;
@@ -69,20 +63,16 @@ fn file_bytes(member: &Member) -> u64 {
     std::fs::metadata(path).expect("the store").len()
 }
 
-async fn gauge(member: &Member, name: &str) -> Result<f64> {
-    member.metric(name).await
-}
-
 /// Follows the procedure for etcd's alert "database running full": compact, defragment and disarm.
 #[tokio::test(flavor = "multi_thread")]
 async fn freed_space_is_available_immediately() -> Result<()> {
     // The first two quotas are the smallest in etcd's own tests.
     for (quota, bytes) in [(65_536, 4_000), (200_000, 20_000), (3_000_000, 100_000)] {
-        let member = Member::under_test(&["--quota-backend-bytes", &quota.to_string()]).await;
-        let mut client = member.client().await;
+        let (member, mut client) =
+            Member::with_client(&["--quota-backend-bytes", &quota.to_string()]).await;
         for defragment in [false, true] {
             while client.put("k", noise(bytes)).await.is_ok() {}
-            let revision = client.status().await?.header.expect("a header").revision;
+            let revision = client.revision().await?;
             // Neither this request nor the following ones wait for the compaction to finish.
             let request = pb::CompactionRequest { revision, physical: false };
             client.kv.compact(request).await?;
@@ -93,10 +83,8 @@ async fn freed_space_is_available_immediately() -> Result<()> {
             loop {
                 let began = Instant::now();
                 for raised in alarms(&mut client).await? {
-                    client
-                        .maintenance
-                        .alarm(alarm(AlarmAction::Deactivate, raised.member_id))
-                        .await?;
+                    let disarm = alarm(AlarmAction::Deactivate, raised.member_id);
+                    client.maintenance.alarm(disarm).await?;
                 }
                 let Err(status) = client.put("k", noise(bytes)).await else { break };
                 assert!(began.elapsed() >= COMPACTION_WAIT && began < deadline, "{status}");
@@ -105,10 +93,10 @@ async fn freed_space_is_available_immediately() -> Result<()> {
         }
         // This commits everything, so the sizes are stable afterwards.
         client.maintenance.defragment(pb::DefragmentRequest {}).await?;
-        let used = gauge(&member, "etcd_mvcc_db_total_size_in_bytes").await?;
-        let share = used / gauge(&member, "etcd_server_quota_backend_bytes").await?;
+        let used = member.metric::<f64>("etcd_mvcc_db_total_size_in_bytes").await?;
+        let share = used / member.metric::<f64>("etcd_server_quota_backend_bytes").await?;
         assert!(share < 0.95, "the alert stays on: {share}");
-        let file = gauge(&member, "oxetcd_store_file_size_bytes").await?;
+        let file = member.metric::<f64>("oxetcd_store_file_size_bytes").await?;
         assert_eq!(file, file_bytes(&member) as f64);
         let status = client.status().await?;
         assert_eq!((status.db_size as f64, status.db_size_in_use as f64), (used, used));
@@ -118,8 +106,7 @@ async fn freed_space_is_available_immediately() -> Result<()> {
 
 #[tokio::test]
 async fn an_almost_empty_store_counts_little() -> Result<()> {
-    let member = Member::under_test(&[]).await;
-    let mut client = member.client().await;
+    let (_member, mut client) = Member::with_client(&[]).await;
     client.put("a", "b").await?;
     client.maintenance.defragment(pb::DefragmentRequest {}).await?;
     // etcd reports 20 to 25 kB.
@@ -132,14 +119,14 @@ async fn an_almost_empty_store_counts_little() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_snapshot_that_is_read_too_slowly_is_aborted() -> Result<()> {
     const QUOTA: u64 = 20_000_000;
-    let member = Member::under_test(&["--quota-backend-bytes", &QUOTA.to_string()]).await;
-    let mut client = member.client().await;
+    let (member, mut client) =
+        Member::with_client(&["--quota-backend-bytes", &QUOTA.to_string()]).await;
     let fill = async |client: &mut Client, rounds: usize| -> Result<()> {
         for _ in 0..rounds {
             for key in 0..8 {
                 client.put(format!("k{key}"), noise(1_000_000)).await?;
             }
-            let revision = client.status().await?.header.expect("a header").revision;
+            let revision = client.revision().await?;
             client.compact(revision).await?;
         }
         Ok(())
@@ -170,8 +157,7 @@ async fn a_snapshot_that_is_read_too_slowly_is_aborted() -> Result<()> {
 
 /// Starts a member, writes `megabytes` values of 1 MB to `kept` keys, and starts a compaction.
 async fn sparse(flags: &[&str], megabytes: u8, kept: u8) -> Result<(Member, Client)> {
-    let member = Member::under_test(flags).await;
-    let mut client = member.client().await;
+    let (member, mut client) = Member::with_client(flags).await;
     let mut revision = 0;
     for number in 0..megabytes {
         revision = client.put(format!("k{}", number % kept), noise(1_000_000)).await?;
@@ -190,12 +176,11 @@ async fn a_defragmentation_waits_for_the_compaction_and_shrinks_the_file() -> Re
     let (mut member, mut client) = sparse(&slowly, 12, 3).await?;
     client.maintenance.defragment(pb::DefragmentRequest {}).await?;
     assert!(file_bytes(&member) < 4_000_000, "{}", file_bytes(&member));
-    assert_eq!(gauge(&member, "etcd_disk_defrag_inflight").await?, 0.0);
+    assert_eq!(member.metric::<f64>("etcd_disk_defrag_inflight").await?, 0.0);
     client.put("k", "afterwards").await?;
     let keys = client.list("k").await?;
-    member.kill();
-    member.restart().await?;
-    assert!(keys.len() == 4 && member.client().await.list("k").await? == keys);
+    let mut client = member.crash_and_restart().await?;
+    assert!(keys.len() == 4 && client.list("k").await? == keys);
     Ok(())
 }
 
@@ -208,7 +193,7 @@ async fn a_defragmentation_blocked_by_a_snapshot_responds_before_the_deadline() 
     let mut request = tonic::Request::new(pb::DefragmentRequest {});
     request.set_timeout(Duration::from_secs(10));
     client.maintenance.defragment(request).await?;
-    assert_eq!(gauge(&member, "etcd_disk_defrag_inflight").await?, 1.0);
+    assert_eq!(member.metric::<f64>("etcd_disk_defrag_inflight").await?, 1.0);
     while snapshot.message().await?.is_some() {}
     member.log_with(DEFRAGMENTED).await;
     assert!(file_bytes(&member) < 9_000_000, "{}", file_bytes(&member));

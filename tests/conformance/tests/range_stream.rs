@@ -26,8 +26,7 @@ fn everything() -> pb::RangeRequest {
 
 #[tokio::test]
 async fn chunks_join_to_the_range() -> Result<()> {
-    let member = Member::under_test(&[]).await;
-    let mut client = member.client().await;
+    let (_member, mut client) = Member::with_client(&[]).await;
     for i in 0..700 {
         client.put(format!("k/{i:04}"), vec![b'v'; i * 7 % 3000]).await?;
     }
@@ -64,8 +63,7 @@ async fn chunks_join_to_the_range() -> Result<()> {
 
 #[tokio::test]
 async fn all_chunks_are_of_one_revision() -> Result<()> {
-    let member = Member::under_test(&[]).await;
-    let mut client = member.client().await;
+    let (member, mut client) = Member::with_client(&[]).await;
     for i in 0..200 {
         client.put(format!("k/{i:03}"), vec![b'0'; 20_000]).await?;
     }
@@ -89,8 +87,7 @@ async fn all_chunks_are_of_one_revision() -> Result<()> {
 
 #[tokio::test]
 async fn unsupported_options_are_rejected() -> Result<()> {
-    let mut member = Member::under_test(&[]).await;
-    let mut client = member.client().await;
+    let (mut member, mut client) = Member::with_client(&[]).await;
     client.put("k", "v").await?;
     let base = everything();
     let sorts = "RangeStream does not support custom sort orders";

@@ -22,19 +22,21 @@ const LONG: Duration = conformance::PATIENCE;
 /// Long enough to show that something does not happen.
 const SHORT: Duration = Duration::from_millis(300);
 
-async fn client(member: &Member) -> Client {
-    Client::new(Config::new(vec![Endpoint::parse(&member.client_url())])).await.unwrap()
+async fn start() -> (Member, Client) {
+    let member = Member::under_test(&[]).await;
+    let config = Config::new(vec![Endpoint::parse(&member.client_url())]);
+    (member, Client::new(config).await.unwrap())
+}
+
+/// Returns a session that outlasts the test.
+async fn session(client: &Client) -> Session {
+    Session::new(client, 600).await.unwrap()
 }
 
 #[tokio::test]
 async fn a_lock_has_one_owner_and_a_queue() {
-    let member = Member::under_test(&[]).await;
-    let client = client(&member).await;
-    let sessions = [
-        Session::new(&client, 600).await.unwrap(),
-        Session::new(&client, 600).await.unwrap(),
-        Session::new(&client, 600).await.unwrap(),
-    ];
+    let (_member, client) = start().await;
+    let sessions = [session(&client).await, session(&client).await, session(&client).await];
     let mut first = Mutex::new(&sessions[0], "l");
     first.lock().await.unwrap();
     assert_eq!(first.key(), format!("l/{:x}", sessions[0].lease()));
@@ -66,9 +68,8 @@ async fn a_lock_has_one_owner_and_a_queue() {
 
 #[tokio::test]
 async fn a_lock_is_released_when_its_session_ends() {
-    let member = Member::under_test(&[]).await;
-    let client = client(&member).await;
-    let lost = Session::new(&client, 600).await.unwrap();
+    let (_member, client) = start().await;
+    let lost = session(&client).await;
     Mutex::new(&lost, "l").lock().await.unwrap();
     // The session detects its revocation at its next renewal, after a third of its TTL.
     let successor = Session::new(&client, 20).await.unwrap();
@@ -79,7 +80,7 @@ async fn a_lock_is_released_when_its_session_ends() {
     locked.unwrap().unwrap();
 
     // A waiter whose lease has been revoked does not get the lock.
-    let owner = Session::new(&client, 600).await.unwrap();
+    let owner = session(&client).await;
     Mutex::new(&owner, "m").lock().await.unwrap();
     let mut late = Mutex::new(&successor, "m");
     let (locked, ()) = tokio::join!(timeout(LONG, late.lock()), async {
@@ -95,8 +96,7 @@ async fn a_lock_is_released_when_its_session_ends() {
 
 #[tokio::test]
 async fn an_election_has_one_leader_at_a_time() {
-    let member = Member::under_test(&[]).await;
-    let client = client(&member).await;
+    let (_member, client) = start().await;
     let (leaders, mut seen) = mpsc::channel(8);
     let observer = client.clone();
     tokio::spawn(async move { election::observe(&observer, "e", leaders).await });
@@ -105,8 +105,7 @@ async fn an_election_has_one_leader_at_a_time() {
         String::from_utf8(response.kvs[0].decode().unwrap().value.to_vec()).unwrap()
     };
 
-    let (one, two) =
-        (Session::new(&client, 600).await.unwrap(), Session::new(&client, 600).await.unwrap());
+    let (one, two) = (session(&client).await, session(&client).await);
     let mut first = Election::new(&one, "e");
     let mut second = Election::new(&two, "e");
     first.campaign("first").await.unwrap();
@@ -137,10 +136,8 @@ async fn replace_waiting_key(client: &Client, name: &str, first: Session, second
 
 #[tokio::test]
 async fn a_mutex_whose_key_was_created_again_is_not_acquired() {
-    let member = Member::under_test(&[]).await;
-    let client = client(&member).await;
-    let (one, two) =
-        (Session::new(&client, 600).await.unwrap(), Session::new(&client, 600).await.unwrap());
+    let (_member, client) = start().await;
+    let (one, two) = (session(&client).await, session(&client).await);
     Mutex::new(&one, "l").lock().await.unwrap();
     let mut mutex = Mutex::new(&two, "l");
     let (locked, ()) =
@@ -150,10 +147,8 @@ async fn a_mutex_whose_key_was_created_again_is_not_acquired() {
 
 #[tokio::test]
 async fn a_candidate_that_lost_its_key_is_not_elected() {
-    let member = Member::under_test(&[]).await;
-    let client = client(&member).await;
-    let (one, two) =
-        (Session::new(&client, 600).await.unwrap(), Session::new(&client, 600).await.unwrap());
+    let (_member, client) = start().await;
+    let (one, two) = (session(&client).await, session(&client).await);
     Election::new(&one, "e").campaign("one").await.unwrap();
     let mut late = Election::new(&two, "e");
     let (elected, ()) = tokio::join!(
@@ -165,8 +160,7 @@ async fn a_candidate_that_lost_its_key_is_not_elected() {
 
 #[tokio::test]
 async fn a_watch_outlives_the_member() {
-    let mut member = Member::under_test(&[]).await;
-    let client = client(&member).await;
+    let (mut member, client) = start().await;
     let put = async |value: &'static str| {
         let put = PutRequest { key: "k".into(), value: value.into(), ..PutRequest::default() };
         timeout(LONG, client.put(put)).await.unwrap()

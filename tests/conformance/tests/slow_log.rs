@@ -3,7 +3,11 @@
 
 use anyhow::{Context as _, Result};
 use api::etcdserverpb as pb;
-use conformance::{client::Client, member::Member};
+use conformance::{
+    client::Client,
+    member::Member,
+    requests::{put_request, range_request},
+};
 use serde_json::Value;
 
 /// The fields that differ from run to run.
@@ -38,30 +42,14 @@ fn without_id(request: &Value) -> String {
 
 #[tokio::test]
 async fn slow_requests_are_logged_as_etcd_does() -> Result<()> {
-    let member = Member::under_test(&[
-        "--warning-apply-duration=1ns",
-        "--warning-unary-request-duration=1ns",
-    ])
-    .await;
-    let mut client = member.client().await;
+    let flags = ["--warning-apply-duration=1ns", "--warning-unary-request-duration=1ns"];
+    let (member, mut client) = Member::with_client(&flags).await;
     client.grant(7, 300).await?;
-    let put = |key: &'static str, lease| pb::PutRequest {
-        key: key.into(),
-        value: "b".into(),
-        lease,
-        ..pb::PutRequest::default()
-    };
+    let put = |key, lease| pb::PutRequest { lease, ..put_request(key, "b") };
     client.put_with(put("a", 7)).await?;
     let refused = client.put_with(put("nolease", 119)).await.unwrap_err();
     assert_eq!(refused.message(), "etcdserver: requested lease not found");
-    let range = pb::RangeRequest {
-        key: "a".into(),
-        range_end: "b".into(),
-        limit: 3,
-        revision: 2,
-        ..pb::RangeRequest::default()
-    };
-    client.range(range).await?;
+    client.range(pb::RangeRequest { limit: 3, revision: 2, ..range_request("a", "b") }).await?;
 
     let log = whole_log(&member, &mut client).await?;
     let applied = warnings(&log, "apply request took too long");
@@ -117,10 +105,8 @@ async fn slow_requests_are_logged_as_etcd_does() -> Result<()> {
 
 #[tokio::test]
 async fn fast_requests_are_not_logged() -> Result<()> {
-    let member =
-        Member::under_test(&["--warning-apply-duration=1h", "--warning-unary-request-duration=1h"])
-            .await;
-    let mut client = member.client().await;
+    let flags = ["--warning-apply-duration=1h", "--warning-unary-request-duration=1h"];
+    let (member, mut client) = Member::with_client(&flags).await;
     client.put("a", "b").await?;
     client.get("a").await?;
     let log = whole_log(&member, &mut client).await?;

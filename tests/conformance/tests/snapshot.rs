@@ -5,7 +5,11 @@ use anyhow::{Result, ensure};
 use api::etcdserverpb as pb;
 use aws_lc_rs::digest;
 use backend::bbolt::Db;
-use conformance::{client::Client, member::Member, watching::WatchStream};
+use conformance::{
+    client::Client,
+    member::Member,
+    watching::{WatchStream, watch_key},
+};
 use tonic::Streaming;
 
 /// The size of every chunk of the file except the last.
@@ -61,12 +65,10 @@ async fn fill(client: &mut Client, megabytes: usize) -> Result<()> {
 /// header.
 #[tokio::test]
 async fn every_header_names_the_leader() -> Result<()> {
-    let member = Member::under_test(&[]).await;
-    let mut client = member.client().await;
+    let (_member, mut client) = Member::with_client(&[]).await;
     let leader = client.status().await?.leader;
     let put = client.kv.put(pb::PutRequest { key: "k".into(), ..Default::default() }).await?;
-    let create = pb::WatchCreateRequest { key: "k".into(), ..Default::default() };
-    let (_stream, created) = WatchStream::create(&client, create).await?;
+    let (_stream, created) = WatchStream::create(&client, watch_key("k")).await?;
     let defragment = client.maintenance.defragment(pb::DefragmentRequest {}).await?;
     let piece = begin(&mut client).await?.message().await?.expect("a piece");
     let headers = [
@@ -87,8 +89,7 @@ async fn every_header_names_the_leader() -> Result<()> {
 
 #[tokio::test]
 async fn a_snapshot_is_a_database_and_its_hash() -> Result<()> {
-    let member = Member::under_test(&[]).await;
-    let mut client = member.client().await;
+    let (_member, mut client) = Member::with_client(&[]).await;
     for number in 0..3000 {
         client.put(format!("k/{number}"), format!("value-{number}-")).await?;
     }
@@ -110,8 +111,7 @@ async fn a_snapshot_is_a_database_and_its_hash() -> Result<()> {
 
 #[tokio::test]
 async fn writes_do_not_wait_for_a_stalled_reader() -> Result<()> {
-    let member = Member::under_test(&[]).await;
-    let mut client = member.client().await;
+    let (member, mut client) = Member::with_client(&[]).await;
     fill(&mut client, 12).await?;
     let mut stream = begin(&mut client).await?;
     let first = stream.message().await?.expect("a first piece");
@@ -127,8 +127,7 @@ async fn writes_do_not_wait_for_a_stalled_reader() -> Result<()> {
 
 #[tokio::test]
 async fn abandoned_streams_do_not_block_other_requests() -> Result<()> {
-    let member = Member::under_test(&[]).await;
-    let mut client = member.client().await;
+    let (member, mut client) = Member::with_client(&[]).await;
     fill(&mut client, 12).await?;
     // Each gets its own connection, because unread data fills a connection's flow control window.
     let mut abandoned = Vec::new();

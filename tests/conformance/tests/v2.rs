@@ -11,7 +11,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use conformance::{
     PATIENCE,
     member::Member,
@@ -61,7 +61,9 @@ impl Session {
         let (word, rest) = line.split_once(' ').unwrap_or((line, ""));
         let text = match word {
             "as" => {
-                self.authorization = (rest != "nobody").then(|| format!("Basic {}", base64(rest)));
+                let mut basic = "Basic ".to_owned();
+                go_text::json::base64(&mut basic, rest.as_bytes());
+                self.authorization = (rest != "nobody").then_some(basic);
                 return Ok(None);
             }
             "watch:" => {
@@ -175,19 +177,6 @@ fn show(response: &Response, whole: bool) -> String {
     text
 }
 
-fn base64(text: &str) -> String {
-    const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let digit = |bits: u32| char::from(DIGITS[bits as usize & 63]);
-    let encode = |chunk: &[u8]| -> String {
-        let bits = chunk.iter().fold(0, |bits, byte| bits << 8 | u32::from(*byte));
-        let bits = bits << (8 * (3 - chunk.len()));
-        let all = [bits >> 18, bits >> 12, bits >> 6, bits].map(digit);
-        let shown = all.iter().take(chunk.len() + 1).collect::<String>();
-        format!("{shown:=<4}")
-    };
-    text.as_bytes().chunks(3).map(encode).collect()
-}
-
 #[tokio::test]
 async fn the_transcript_is_that_of_etcd_3_4() -> Result<()> {
     // Some keys live for three seconds, in which the next requests must arrive, so nothing waits for the disk.
@@ -259,9 +248,7 @@ async fn without_the_flag_there_is_no_v2_api() -> Result<()> {
         assert_eq!((response.status, &*response.body), (404, "404 page not found\n"), "{path}");
     }
     let refused = put(&member, "a", "1").await?;
-    if refused.status != 404 {
-        bail!("{refused:?}");
-    }
+    ensure!(refused.status == 404, "{refused:?}");
     Ok(())
 }
 

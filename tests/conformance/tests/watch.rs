@@ -10,7 +10,8 @@ use api::{
 use bytes::Bytes;
 use conformance::{
     client::{decode_one, revision},
-    member::Member,
+    member::{Binary, Member},
+    requests::{delete, put_op, put_request, success},
     watching::{WatchStream, mod_revision, watch_key, watch_prefix},
 };
 
@@ -42,8 +43,7 @@ fn assert_refused(response: &pb::WatchResponse, reason: &str) {
 
 #[tokio::test]
 async fn watch_ids_are_sequential_or_chosen_by_the_client() -> Result<()> {
-    let member = Member::under_test(&[]).await;
-    let client = member.client().await;
+    let (_member, client) = Member::with_client(&[]).await;
     let (mut stream, created) = WatchStream::create(&client, watch_key("a")).await?;
     assert_eq!((created.watch_id, created.canceled), (0, false));
     assert_eq!(revision(&created.header), 1);
@@ -73,8 +73,7 @@ async fn watch_ids_are_sequential_or_chosen_by_the_client() -> Result<()> {
 
 #[tokio::test]
 async fn refused_watchers_leave_the_stream_alive() -> Result<()> {
-    let member = Member::under_test(&[]).await;
-    let mut client = member.client().await;
+    let (_member, mut client) = Member::with_client(&[]).await;
     let first = pb::WatchCreateRequest { watch_id: 5, ..watch_key("a") };
     let (mut stream, _) = WatchStream::create(&client, first).await?;
 
@@ -86,10 +85,8 @@ async fn refused_watchers_leave_the_stream_alive() -> Result<()> {
     assert_refused(&stream.next().await?, COMPACTED);
 
     for range_end in ["a", "A"] {
-        stream.send_create(pb::WatchCreateRequest {
-            range_end: range_end.into(),
-            ..watch_key("a")
-        })?;
+        let empty = pb::WatchCreateRequest { range_end: range_end.into(), ..watch_key("a") };
+        stream.send_create(empty)?;
         assert_refused(&stream.next().await?, "mvcc: watcher range is empty");
     }
 
@@ -101,8 +98,7 @@ async fn refused_watchers_leave_the_stream_alive() -> Result<()> {
 
 #[tokio::test]
 async fn a_compacted_start_is_cancelled_with_the_compact_revision() -> Result<()> {
-    let member = Member::under_test(&[]).await;
-    let mut client = member.client().await;
+    let (_member, mut client) = Member::with_client(&[]).await;
     for value in ["1", "2", "3", "4", "5"] {
         client.put("a", value).await?;
     }
@@ -130,8 +126,7 @@ async fn a_compacted_start_is_cancelled_with_the_compact_revision() -> Result<()
 
 #[tokio::test]
 async fn history_is_replayed_in_order_and_followed_by_the_present() -> Result<()> {
-    let member = Member::under_test(&[]).await;
-    let mut client = member.client().await;
+    let (_member, mut client) = Member::with_client(&[]).await;
     for i in 0..20 {
         client.put(format!("p/{}", i % 3), i.to_string()).await?;
         client.put("other", "x").await?;
@@ -158,8 +153,7 @@ async fn history_is_replayed_in_order_and_followed_by_the_present() -> Result<()
 
 #[tokio::test]
 async fn a_future_start_waits_for_its_revision() -> Result<()> {
-    let member = Member::under_test(&[]).await;
-    let mut client = member.client().await;
+    let (_member, mut client) = Member::with_client(&[]).await;
     let future = pb::WatchCreateRequest { start_revision: 4, ..watch_key("a") };
     let (mut stream, created) = WatchStream::create(&client, future).await?;
     assert!(!created.canceled);
@@ -175,27 +169,11 @@ async fn a_future_start_waits_for_its_revision() -> Result<()> {
 
 #[tokio::test]
 async fn a_transaction_is_one_message_in_execution_order() -> Result<()> {
-    let member = Member::under_test(&[]).await;
-    let mut client = member.client().await;
+    let (_member, mut client) = Member::with_client(&[]).await;
     client.put("k/3", "old").await?;
     let (mut stream, _) = WatchStream::create(&client, watch_prefix("k/")).await?;
-    let put = |key: &'static str| pb::RequestOp {
-        request: Some(pb::request_op::Request::RequestPut(pb::PutRequest {
-            key: key.into(),
-            value: "v".into(),
-            ..Default::default()
-        })),
-    };
-    let delete = pb::RequestOp {
-        request: Some(pb::request_op::Request::RequestDeleteRange(pb::DeleteRangeRequest {
-            key: "k/3".into(),
-            ..Default::default()
-        })),
-    };
-    let txn = pb::TxnRequest {
-        success: vec![put("k/2"), delete, put("outside"), put("k/1")],
-        ..Default::default()
-    };
+    let put = |key| put_op(put_request(key, "v"));
+    let txn = success(vec![put("k/2"), delete("k/3", ""), put("outside"), put("k/1")]);
     let at = revision(&client.txn(txn).await?.header);
     let response = stream.next().await?;
     let got: Vec<_> = response.events.iter().map(brief).collect();
@@ -211,13 +189,11 @@ async fn a_transaction_is_one_message_in_execution_order() -> Result<()> {
 
 #[tokio::test]
 async fn prev_kv_and_the_shape_of_events() -> Result<()> {
-    let member = Member::under_test(&[]).await;
-    let mut client = member.client().await;
+    let (_member, mut client) = Member::with_client(&[]).await;
     client.grant(77, 600).await?;
     let with_prev = pb::WatchCreateRequest { prev_kv: true, ..watch_key("a") };
     let (mut stream, _) = WatchStream::create(&client, with_prev).await?;
-    let leased =
-        pb::PutRequest { key: "a".into(), value: "1".into(), lease: 77, ..Default::default() };
+    let leased = pb::PutRequest { lease: 77, ..put_request("a", "1") };
     client.put_with(leased).await?;
     client.put("a", "2").await?;
     client.delete("a").await?;
@@ -252,8 +228,7 @@ async fn prev_kv_and_the_shape_of_events() -> Result<()> {
 
 #[tokio::test]
 async fn prev_kv_is_absent_once_compacted() -> Result<()> {
-    let member = Member::under_test(&[]).await;
-    let mut client = member.client().await;
+    let (_member, mut client) = Member::with_client(&[]).await;
     client.put("a", "1").await?;
     client.put("a", "2").await?;
     client.put("a", "3").await?;
@@ -268,8 +243,7 @@ async fn prev_kv_is_absent_once_compacted() -> Result<()> {
 
 #[tokio::test]
 async fn filters_drop_events_and_empty_messages() -> Result<()> {
-    let member = Member::under_test(&[]).await;
-    let mut client = member.client().await;
+    let (_member, mut client) = Member::with_client(&[]).await;
     let filtered = |filters: &[FilterType]| pb::WatchCreateRequest {
         filters: filters.iter().map(|filter| *filter as i32).collect(),
         ..watch_key("a")
@@ -305,8 +279,7 @@ async fn filters_drop_events_and_empty_messages() -> Result<()> {
 
 #[tokio::test]
 async fn the_empty_key_means_the_zero_byte() -> Result<()> {
-    let member = Member::under_test(&[]).await;
-    let mut client = member.client().await;
+    let (_member, mut client) = Member::with_client(&[]).await;
     let (mut single, _) = WatchStream::create(&client, watch_key("")).await?;
     let everything = pb::WatchCreateRequest { range_end: "\0".into(), ..watch_key("") };
     let (mut all, _) = WatchStream::create(&client, everything).await?;
@@ -319,8 +292,7 @@ async fn the_empty_key_means_the_zero_byte() -> Result<()> {
 
 #[tokio::test]
 async fn cancel_responds_only_to_known_ids() -> Result<()> {
-    let member = Member::under_test(&[]).await;
-    let mut client = member.client().await;
+    let (_member, mut client) = Member::with_client(&[]).await;
     let (mut stream, _) = WatchStream::create(&client, watch_key("a")).await?;
     stream.send_create(watch_key("b"))?;
     assert_eq!(stream.next().await?.watch_id, 1);
@@ -344,8 +316,7 @@ async fn cancel_responds_only_to_known_ids() -> Result<()> {
 
 #[tokio::test]
 async fn manual_progress() -> Result<()> {
-    let member = Member::under_test(&[]).await;
-    let mut client = member.client().await;
+    let (_member, mut client) = Member::with_client(&[]).await;
     let progress = RequestUnion::ProgressRequest(pb::WatchProgressRequest {});
     let mut stream = WatchStream::open(&client, progress)?;
     stream.expect_silence().await?;
@@ -377,14 +348,10 @@ async fn manual_progress() -> Result<()> {
 
 #[tokio::test]
 async fn periodic_progress_is_sent_to_idle_watchers_that_asked() -> Result<()> {
-    let flag = {
-        let binary = conformance::member::Binary::under_test()?;
-        binary.progress_notify_flag("200ms")
-    };
-    let member = Member::under_test(&[&flag]).await;
-    let mut client = member.client().await;
-    let asked = pb::WatchCreateRequest { progress_notify: true, watch_id: 3, ..watch_key("a") };
-    let (mut stream, _) = WatchStream::create(&client, asked).await?;
+    let flag = Binary::under_test()?.progress_notify_flag("200ms");
+    let (_member, mut client) = Member::with_client(&[&flag]).await;
+    let notified = pb::WatchCreateRequest { progress_notify: true, watch_id: 3, ..watch_key("a") };
+    let (mut stream, _) = WatchStream::create(&client, notified).await?;
     let (mut silent, _) = WatchStream::create(&client, watch_key("a")).await?;
     let at = client.put("other", "1").await?;
     // Some may have been sent before the put.
@@ -403,17 +370,10 @@ async fn periodic_progress_is_sent_to_idle_watchers_that_asked() -> Result<()> {
     Ok(())
 }
 
-/// Returns a put operation for a transaction.
-fn put_op(key: &str, value: Bytes) -> pb::RequestOp {
-    let put = pb::PutRequest { key: key.to_owned().into(), value, ..Default::default() };
-    pb::RequestOp { request: Some(pb::request_op::Request::RequestPut(put)) }
-}
-
 #[tokio::test]
 async fn large_messages_are_fragmented_when_asked() -> Result<()> {
     const LIMIT: usize = 2 << 20;
-    let member = Member::under_test(&[]).await;
-    let mut client = member.client().await;
+    let (_member, mut client) = Member::with_client(&[]).await;
     let watch = |fragment, start_revision| pb::WatchCreateRequest {
         start_revision,
         fragment,
@@ -425,8 +385,8 @@ async fn large_messages_are_fragmented_when_asked() -> Result<()> {
     // With the previous values the second revision alone is 2.8 MB.
     let value = Bytes::from(vec![b'x'; 100_000]);
     for _ in 0..2 {
-        let success = (0..14).map(|i| put_op(&format!("k/{i:02}"), value.clone())).collect();
-        client.txn(pb::TxnRequest { success, ..Default::default() }).await?;
+        let puts = (0..14).map(|i| put_op(put_request(&format!("k/{i:02}"), value.clone())));
+        client.txn(success(puts.collect())).await?;
     }
     for i in 0..20 {
         client.put(format!("k/{i:02}"), value.clone()).await?;
@@ -462,8 +422,7 @@ async fn large_messages_are_fragmented_when_asked() -> Result<()> {
 
 #[tokio::test]
 async fn a_half_closed_stream_keeps_sending_events() -> Result<()> {
-    let member = Member::under_test(&[]).await;
-    let mut client = member.client().await;
+    let (_member, mut client) = Member::with_client(&[]).await;
     let (mut stream, _) = WatchStream::create(&client, watch_key("a")).await?;
     stream.half_close();
     stream.expect_silence().await?;
@@ -476,8 +435,7 @@ async fn a_half_closed_stream_keeps_sending_events() -> Result<()> {
 
 #[tokio::test]
 async fn a_watch_that_requires_a_leader_is_served() -> Result<()> {
-    let member = Member::under_test(&[]).await;
-    let mut client = member.client().await;
+    let (_member, mut client) = Member::with_client(&[]).await;
     let create = RequestUnion::CreateRequest(watch_key("a"));
     let mut stream = WatchStream::open_with(&client, create, |request| {
         request.metadata_mut().insert("hasleader", "true".parse().unwrap());
@@ -490,8 +448,7 @@ async fn a_watch_that_requires_a_leader_is_served() -> Result<()> {
 
 #[tokio::test]
 async fn closing_streams_removes_their_watchers() -> Result<()> {
-    let member = Member::under_test(&[]).await;
-    let mut client = member.client().await;
+    let (_member, mut client) = Member::with_client(&[]).await;
     // Open and close many streams. A server that leaked their watchers would grow and slow down.
     for round in 0..300 {
         let (stream, _) = WatchStream::create(&client, watch_key("a")).await?;

@@ -37,8 +37,7 @@ async fn receive_all(mut stream: WatchStream, first: i64, count: i64) -> Result<
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_thousand_watchers_do_not_wait_for_one_that_never_reads() -> Result<()> {
     const EVENTS: i64 = 100;
-    let member = Member::under_test(&[]).await;
-    let mut client = member.client().await;
+    let (member, mut client) = Member::with_client(&[]).await;
 
     // It gets its own connection, so that its full flow control window blocks no other stream.
     let unread_client = member.client().await;

@@ -19,7 +19,6 @@ pub(super) struct Arch {
     elf_machine: u16,
 }
 
-/// The architectures of a release.
 pub(super) const ARCHES: [Arch; 2] = [
     Arch { name: "amd64", cpu: "x86_64", elf_machine: 62 },
     Arch { name: "arm64", cpu: "aarch64", elf_machine: 183 },

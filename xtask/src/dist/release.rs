@@ -74,7 +74,6 @@ fn repository(name: &str) -> Result<String> {
 pub(super) struct Release {
     /// One binary for each architecture.
     pub(super) binaries: Vec<Binary>,
-    /// The output directory.
     pub(super) out: PathBuf,
     /// The version of etcd that the binaries report.
     pub(super) etcd: &'static str,
@@ -85,7 +84,6 @@ pub(super) struct Release {
     /// Whether the files are only for tests. Any binary and size is then accepted, and compression
     /// is fast.
     pub(super) trial: bool,
-    /// The third-party licence notices.
     pub(super) notices: String,
 }
 

@@ -23,11 +23,9 @@ pub(super) fn run(oxetcd: &Path) -> Result<()> {
     check(&program, &[], &three.iter().collect::<Vec<_>>()).context("Go client, three members")?;
     drop(three);
     let secure = Server::start_as(oxetcd, &["server"], true)?;
-    let flags = secure.etcdctl_flags();
     // The names of etcdctl's flags, with one dash.
-    let flags: Vec<&str> = flags.iter().map(|flag| flag.trim_start_matches('-')).collect();
-    let flags: Vec<String> =
-        flags.chunks(2).map(|pair| format!("-{}={}", pair[0], pair[1])).collect();
+    let flag = |pair: &[String]| format!("{}={}", &pair[0][1..], pair[1]);
+    let flags: Vec<String> = secure.etcdctl_flags().chunks(2).map(flag).collect();
     let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
     check(&program, &flags, &[&secure]).context("Go client, TLS")
 }

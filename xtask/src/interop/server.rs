@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, ensure};
 
 use crate::shell::{command, root};
 
@@ -79,7 +79,7 @@ impl Server {
         proxy.args(["grpc-proxy", "start", "--endpoints", &self.endpoint()]);
         // Without an address to advertise, the proxy returns the real member list.
         proxy.args(["--listen-addr", &address, "--advertise-client-url="]);
-        let proxy = Server::run(proxy, program, port, false)?;
+        let proxy = Server::run(proxy, port, false)?;
         proxy.wait_ready("started gRPC proxy")?;
         Ok(proxy)
     }
@@ -115,15 +115,16 @@ impl Server {
             member.args(["--key-file", &testdata("kubeadm-server.key")]);
             member.args(["--trusted-ca-file", &testdata("bundle.crt"), "--client-cert-auth"]);
         }
-        Server::run(member, program, port, tls)
+        Server::run(member, port, tls)
     }
 
-    fn run(mut member: Command, program: &Path, port: u16, tls: bool) -> Result<Server> {
+    fn run(mut member: Command, port: u16, tls: bool) -> Result<Server> {
         let dir = dir_of(port);
         fs::create_dir_all(&dir).context("create a folder for the member")?;
         let log = File::create(dir.join("log")).context("create the log file")?;
         member.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
-        let child = member.spawn().with_context(|| format!("start {}", program.display()))?;
+        let child =
+            member.spawn().with_context(|| format!("start {}", member.get_program().display()))?;
         Ok(Server { child, dir, port, tls })
     }
 
@@ -152,15 +153,14 @@ impl Server {
 
     fn wait_ready(&self, line: &str) -> Result<()> {
         let until = Instant::now() + Duration::from_secs(120);
-        while Instant::now() < until {
+        loop {
             let log = fs::read_to_string(self.dir.join("log")).unwrap_or_default();
             if log.contains(line) {
                 return Ok(());
             }
+            ensure!(Instant::now() < until, "the member did not become ready; its log:\n{log}");
             std::thread::sleep(Duration::from_millis(50));
         }
-        let log = fs::read_to_string(self.dir.join("log")).unwrap_or_default();
-        bail!("the member did not become ready; its log:\n{log}")
     }
 }
 

@@ -144,8 +144,7 @@ fn a_copy_by_the_v2_backup_command_starts_with_the_keys_of_both_apis() {
     v2(&member, "backup --data-dir data --backup-dir copy --with-v3");
     fs::remove_dir_all(member.path("data")).unwrap();
     rename(&member, "copy", "data");
-    member.respawn(&["--force-new-cluster"]);
-    member.wait_for("ready to serve client requests");
+    member.restart_with(&["--force-new-cluster"]);
     eventually(&member, "etcdctl put new 3", "OK");
     assert_eq!(eventually(&member, "etcdctl get --from-key !", ""), "early\n1\nlate\n2\nnew\n3\n");
     assert_eq!(v2(&member, "ls --sort /"), "/early\n/late\n");

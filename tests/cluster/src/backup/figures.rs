@@ -19,6 +19,7 @@ use crate::{
     connection::Connection,
     measure::{self, Samples},
     process::{anonymous_memory, command, stdout_of},
+    requests::{put_request, range_request},
 };
 
 /// The size of the values that fill the backend, which is that of a pod. A quarter of each value is
@@ -68,8 +69,7 @@ pub async fn restore(cluster: &mut Cluster, url: &str, megabytes: usize) -> Resu
             for number in 0..each {
                 let mut value = vec![b' '; VALUE_BYTES];
                 rng.fill_bytes(&mut value[..VALUE_BYTES / 4]);
-                let (key, value) = (format!("k/{client}/{number}").into(), value.into());
-                kv.put(pb::PutRequest { key, value, ..Default::default() }).await?;
+                kv.put(put_request(&format!("k/{client}/{number}"), value)).await?;
             }
             anyhow::Ok(())
         });
@@ -92,8 +92,7 @@ pub async fn restore(cluster: &mut Cluster, url: &str, megabytes: usize) -> Resu
     let (took, reads) = (began.elapsed(), segments(&printed)?);
     cluster.member(0).start()?;
     cluster.wait_ready(FILLED_LIMIT).await?;
-    let (key, range_end) = ("k/".into(), "k0".into());
-    let request = pb::RangeRequest { key, range_end, count_only: true, ..Default::default() };
+    let request = pb::RangeRequest { count_only: true, ..range_request("k/", "k0") };
     let keys = cluster.connection(0).kv.range(request).await?.into_inner().count as usize;
     ensure!(keys == each * CLIENTS, "{keys} keys of {}", each * CLIENTS);
     println!(

@@ -9,7 +9,7 @@
 use std::{path::PathBuf, process::ExitCode, time::Duration};
 
 use anyhow::Result;
-use clap::Parser;
+use clap::{Parser, ValueEnum};
 use cluster::{
     binary::Binary,
     chaos::{self, plant, summary::Summary},
@@ -133,7 +133,7 @@ fn wired(arguments: &Arguments) -> Result<bool> {
 fn plant_all(summary: &Summary, seed: u64) -> bool {
     println!("planted faults:");
     let mut all = true;
-    for &what in plant::ALL {
+    for &what in plant::Planted::value_variants() {
         let mut copy = summary.judgement.history.clone();
         let mut rng = SmallRng::seed_from_u64(seed);
         let name = format!("{what:?}");

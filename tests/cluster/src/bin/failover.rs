@@ -96,8 +96,7 @@ async fn one(cluster: &mut Cluster) -> Result<Duration> {
     let killed = Instant::now();
     cluster.member(leader).kill();
     let gap = first_write(survivors, killed).await?;
-    cluster.member(leader).start()?;
-    cluster.wait_ready(READY_LIMIT).await?;
+    cluster.start_members(&[leader]).await?;
     // Let replication to the restarted member settle before the next election.
     tokio::time::sleep(Duration::from_millis(500)).await;
     Ok(gap)

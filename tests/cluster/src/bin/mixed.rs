@@ -16,8 +16,9 @@ use api::etcdserverpb as pb;
 use clap::Parser;
 use cluster::{
     binary::Binary,
-    cluster::{Cluster, Options, READY_LIMIT, until},
+    cluster::{Cluster, Options, until},
     connection::Connection,
+    requests::{delete_request, put_op, put_request, success},
 };
 
 /// A cluster of two members of etcd and one of oxetcd.
@@ -93,7 +94,7 @@ impl Run<'_> {
         step!(self, "leases through it: grant, keep alive, revoke", self.leases());
         step!(self, "transactions, deletions, compaction; equal HashKV", self.transactions());
         step!(self, "its vote: an etcd becomes leader with it", self.vote());
-        step!(self, "move-leader to it; it leads", self.lead());
+        step!(self, "move-leader to it; it leads", self.lead_by(OURS));
         step!(self, "etcd follows it: writes at every member", self.led_by_us());
         step!(self, "leases while it leads", self.leases());
         step!(self, "a snapshot from it to etcd", self.snapshot(OURS, 0));
@@ -154,11 +155,9 @@ impl Run<'_> {
         for i in 0..20 {
             self.put(0, &format!("before/{i}"), "value").await?;
         }
-        until(async || self.cluster.add(OURS, false).await, CHANGE_LIMIT)
-            .await
-            .context("member add")?;
-        self.cluster.member(OURS).start()?;
-        self.cluster.wait_member(OURS, Instant::now() + READY_LIMIT).await
+        let change = async || self.cluster.add(OURS, false).await;
+        until(change, CHANGE_LIMIT).await.context("member add")?;
+        self.cluster.start(OURS).await
     }
 
     async fn replication(&mut self) -> Result<()> {
@@ -200,21 +199,14 @@ impl Run<'_> {
         let granted = lease.lease_grant(pb::LeaseGrantRequest { ttl: 30, id: 0 }).await?;
         let id = granted.into_inner().id;
         for slot in [0, 1, OURS] {
+            let ttl = self.cluster.connection(slot).renew(id).await?;
+            ensure!(ttl == 30, "renewed at {slot} for {ttl} s");
             let mut lease = self.cluster.connection(slot).lease;
-            let request = tokio_stream::once(pb::LeaseKeepAliveRequest { id });
-            let mut responses = lease.lease_keep_alive(request).await?.into_inner();
-            let response = responses.message().await?.context("no answer to a renewal")?;
-            ensure!(response.ttl == 30, "renewed at {slot}: {response:?}");
             let request = pb::LeaseTimeToLiveRequest { id, keys: true };
             let response = lease.lease_time_to_live(request).await?.into_inner();
             ensure!(response.granted_ttl == 30, "asked at {slot}: {response:?}");
         }
-        let request = pb::PutRequest {
-            key: "leased".into(),
-            value: "value".into(),
-            lease: id,
-            ..Default::default()
-        };
+        let request = pb::PutRequest { lease: id, ..put_request("leased", "value") };
         self.ours().kv.put(request).await?;
         lease.lease_revoke(pb::LeaseRevokeRequest { id }).await?;
         self.equal().await?;
@@ -227,22 +219,10 @@ impl Run<'_> {
         for slot in [0, OURS] {
             let mut kv = self.cluster.connection(slot).kv;
             for i in 0..30 {
-                let key = format!("txn/{}", i % 5);
-                let put = pb::PutRequest {
-                    key: key.clone().into(),
-                    value: i.to_string().into(),
-                    ..Default::default()
-                };
-                let op = pb::request_op::Request::RequestPut(put);
-                let success = vec![pb::RequestOp { request: Some(op) }];
-                kv.txn(pb::TxnRequest { success, ..Default::default() }).await?;
+                let put = put_request(&format!("txn/{}", i % 5), i.to_string());
+                kv.txn(success(vec![put_op(put)])).await?;
             }
-            let request = pb::DeleteRangeRequest {
-                key: "txn/3".into(),
-                range_end: "txn/5".into(),
-                ..Default::default()
-            };
-            kv.delete_range(request).await?;
+            kv.delete_range(delete_request("txn/3", "txn/5")).await?;
             let revision = self.ours().put("compact", "here").await?;
             kv.compact(pb::CompactionRequest { revision, physical: true }).await?;
         }
@@ -254,24 +234,13 @@ impl Run<'_> {
         for killed in [0, 1] {
             self.cluster.member(killed).kill();
             self.put(1 - killed, "vote", &killed.to_string()).await?;
-            self.cluster.member(killed).start()?;
-            self.cluster.wait_ready(READY_LIMIT).await?;
+            self.cluster.start_members(&[killed]).await?;
         }
         self.equal().await
     }
 
     async fn lead_by(&mut self, slot: usize) -> Result<()> {
-        let deadline = Instant::now() + Duration::from_secs(20);
-        while self.cluster.leader().await != Some(slot) {
-            let moved = self.cluster.move_leader(slot).await;
-            ensure!(Instant::now() < deadline, "not the leader yet: {moved:?}");
-            tokio::time::sleep(Duration::from_millis(300)).await;
-        }
-        Ok(())
-    }
-
-    async fn lead(&mut self) -> Result<()> {
-        self.lead_by(OURS).await
+        self.cluster.make_leader(slot, Duration::from_secs(20)).await
     }
 
     async fn led_by_us(&mut self) -> Result<()> {
@@ -311,16 +280,14 @@ impl Run<'_> {
 
     async fn learner(&mut self) -> Result<()> {
         self.lead_by(OURS).await?;
-        until(async || self.cluster.add(LEARNER, true).await, CHANGE_LIMIT)
-            .await
-            .context("member add --learner")?;
+        let change = async || self.cluster.add(LEARNER, true).await;
+        until(change, CHANGE_LIMIT).await.context("member add --learner")?;
         self.cluster.member(LEARNER).start()?;
         self.cluster.promote(LEARNER, Duration::from_secs(30)).await?;
         self.put(LEARNER, "learner", "voter").await?;
         self.equal().await?;
-        until(async || self.cluster.remove(LEARNER).await, CHANGE_LIMIT)
-            .await
-            .context("member remove")?;
+        let change = async || self.cluster.remove(LEARNER).await;
+        until(change, CHANGE_LIMIT).await.context("member remove")?;
         self.cluster.member(LEARNER).wait_exit(Duration::from_secs(20)).await?;
         self.cluster.member(LEARNER).replace()
     }
@@ -329,8 +296,7 @@ impl Run<'_> {
         self.lead_by(OURS).await?;
         self.cluster.member(OURS).kill();
         self.put(0, "killed", "value").await?;
-        self.cluster.member(OURS).start()?;
-        self.cluster.wait_ready(READY_LIMIT).await?;
+        self.cluster.start_members(&[OURS]).await?;
         let read = self.ours().get("killed", false).await?;
         ensure!(read.as_deref() == Some("value"), "read {read:?}");
         self.equal().await
@@ -338,20 +304,13 @@ impl Run<'_> {
 
     async fn all_killed(&mut self) -> Result<()> {
         self.equal().await?;
-        for slot in [0, 1, OURS] {
-            self.cluster.member(slot).kill();
-        }
-        for slot in [0, 1, OURS] {
-            self.cluster.member(slot).start()?;
-        }
-        self.cluster.wait_ready(READY_LIMIT).await?;
+        self.cluster.restart_all().await?;
         self.equal().await
     }
 
     async fn removed(&mut self) -> Result<()> {
-        until(async || self.cluster.remove(OURS).await, CHANGE_LIMIT)
-            .await
-            .context("member remove")?;
+        let change = async || self.cluster.remove(OURS).await;
+        until(change, CHANGE_LIMIT).await.context("member remove")?;
         self.cluster.member(OURS).wait_exit(Duration::from_secs(20)).await?;
         self.cluster.member(OURS).replace()?;
         self.put(0, "without", "it").await?;

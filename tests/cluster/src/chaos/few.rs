@@ -69,14 +69,12 @@ impl Nemesis<'_> {
     /// Returns the slot of the learner in the linearizable member list.
     async fn learner(&mut self, cluster: &mut Cluster) -> Result<Option<usize>> {
         let members = self.member_list(cluster).await?;
-        let Some(learner) = members.iter().find(|member| member.is_learner) else {
+        if members.iter().all(|member| !member.is_learner) {
             return Ok(None);
-        };
-        let mut slots = cluster.configured().into_iter();
-        let slot = slots.find(|&slot| {
-            let own = cluster.member(slot).peer_url();
-            learner.peer_urls.iter().any(|url| url == own)
-        });
+        }
+        let is_learner =
+            |slot: &usize| cluster.find(&members, *slot).is_some_and(|it| it.is_learner);
+        let slot = cluster.configured().into_iter().find(is_learner);
         slot.context("a learner is in no slot").map(Some)
     }
 

@@ -129,8 +129,7 @@ impl Change {
             Change::Promote(slot) => cluster.promote(slot, Duration::from_secs(10)).await,
             Change::Remove(slot) => {
                 let members = cluster.members().await?;
-                let url = cluster.member(slot).peer_url().to_owned();
-                if !members.iter().any(|member| member.peer_urls.contains(&url)) {
+                if cluster.find(&members, slot).is_none() {
                     return Ok(());
                 }
                 cluster.remove(slot).await

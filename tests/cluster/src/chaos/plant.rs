@@ -7,7 +7,7 @@ use crate::history::{
 use rand::{Rng, rngs::SmallRng};
 
 /// A server bug, as it would appear in a history.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Planted {
     /// A read returns an outdated version.
     StaleRead,
@@ -29,20 +29,6 @@ pub enum Planted {
     /// The keys of a lease are deleted before it expires.
     EarlyExpiry,
 }
-
-pub const ALL: &[Planted] = &[
-    Planted::StaleRead,
-    Planted::LostWrite,
-    Planted::WrongRevision,
-    Planted::WrongBranch,
-    Planted::Corruption,
-    Planted::LostEvent,
-    Planted::RepeatedEvent,
-    Planted::SwappedMessages,
-    Planted::TornRevision,
-    Planted::EarlyBookmark,
-    Planted::EarlyExpiry,
-];
 
 /// Plants a fault at a random place. Returns false if the history has no suitable place.
 pub fn plant(what: Planted, history: &mut History, rng: &mut SmallRng) -> bool {

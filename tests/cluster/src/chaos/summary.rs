@@ -30,7 +30,6 @@ pub struct Summary {
     pub packets: Option<(u64, u64)>,
     /// Panics and unexpected exits.
     pub crashes: Vec<String>,
-    /// The results of the history checks.
     pub judgement: Judgement,
 }
 

@@ -3,11 +3,11 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use api::etcdserverpb as pb;
 use tonic::Status;
 
-use super::Cluster;
+use super::{Cluster, until};
 use crate::connection::Connection;
 
 impl Cluster {
@@ -130,6 +130,18 @@ impl Cluster {
         let mut maintenance = self.connection(leader).maintenance;
         maintenance.move_leader(pb::MoveLeaderRequest { target_id }).await?;
         Ok(())
+    }
+
+    /// Moves the leadership to a member unless it leads, and retries for up to `limit`.
+    pub async fn make_leader(&mut self, slot: usize, limit: Duration) -> Result<()> {
+        let lead = async || {
+            if self.leader().await != Some(slot) {
+                self.move_leader(slot).await?;
+                ensure!(self.leader().await == Some(slot), "{slot} does not lead");
+            }
+            Ok(())
+        };
+        until(lead, limit).await
     }
 
     /// Tries the running members in turn, and returns the first response or the last error.

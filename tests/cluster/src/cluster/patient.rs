@@ -1,10 +1,11 @@
 //! Requests that are repeated until they succeed. On a busy machine, an election can fail any single one.
 
 use anyhow::{Result, ensure};
-use api::etcdserverpb::{self as pb, request_op::Request};
+use api::etcdserverpb as pb;
 use bytes::Bytes;
 
 use super::{Cluster, READY_LIMIT, until};
+use crate::requests::put_op;
 
 impl Cluster {
     /// Puts a key through the member in `slot`, exactly once, and returns a revision that has it.
@@ -20,8 +21,7 @@ impl Cluster {
             target_union: Some(pb::compare::TargetUnion::Value(value.clone())),
             ..Default::default()
         };
-        let put = Request::RequestPut(pb::PutRequest { key, value, ..Default::default() });
-        let failure = vec![pb::RequestOp { request: Some(put) }];
+        let failure = vec![put_op(pb::PutRequest { key, value, ..Default::default() })];
         let txn = pb::TxnRequest { compare: vec![has_value], success: Vec::new(), failure };
         let response =
             patiently(async || Ok(self.connection(slot).kv.txn(txn.clone()).await?)).await?;

@@ -7,7 +7,6 @@ use anyhow::{Context, Result, ensure};
 use super::Cluster;
 use crate::{binary::Binary, process};
 
-/// The result of a command.
 #[derive(Clone, Debug)]
 pub struct Output {
     /// Whether it exited with 0.

@@ -68,6 +68,11 @@ impl Builder {
     }
 }
 
+/// Returns a history that begins with a put of `a=1` at revision 2.
+fn after_first_put() -> Builder {
+    Builder::default().done(0, 1, put("a", "1"), ok(2))
+}
+
 const MS: u64 = 1_000_000;
 
 fn everything() -> watch::Record {
@@ -118,6 +123,11 @@ fn succeeded(revision: i64, result: StepResult) -> Response {
 /// Returns the response to a put.
 fn ok(revision: i64) -> Response {
     succeeded(revision, StepResult::Put { prev: None })
+}
+
+/// Returns the response to [`put_both`].
+fn both_ok(revision: i64) -> Response {
+    Response { revision, succeeded: true, results: vec![StepResult::Put { prev: None }; 2] }
 }
 
 fn deleted(revision: i64, deleted: i64) -> Response {

@@ -61,7 +61,7 @@ impl Client {
     pub(super) fn connection(&mut self) -> Connection {
         let Client { shared, endpoint, connections, .. } = self;
         let connect = || {
-            Connection::to(&shared.servers[*endpoint], shared.plan.patience)
+            Connection::to(&shared.servers[*endpoint], shared.plan.timeout)
                 .expect("an endpoint of a network is a valid one")
         };
         connections[*endpoint].get_or_insert_with(connect).clone()

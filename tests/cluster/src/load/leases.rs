@@ -130,14 +130,14 @@ impl Life<'_> {
 
     /// Renews the lease once. Returns false if it no longer exists.
     async fn renew(&mut self, ttl: i64) -> bool {
-        let lease = self.client.connection().lease;
+        let connection = self.client.connection();
         let invoked = self.shared.clock.now();
-        let response = keep_alive(lease, self.record.id);
-        let response = tokio::time::timeout(self.shared.plan.patience, response).await;
+        let response = connection.renew(self.record.id);
+        let response = tokio::time::timeout(self.shared.plan.timeout, response).await;
         let kind = match response {
-            Ok(Some(ttl)) if ttl > 0 => lives(ttl),
-            Ok(Some(_)) => Kind::Gone,
-            Ok(None) | Err(_) => Kind::MayLive { ttl: ttl as u64 * SECOND },
+            Ok(Ok(ttl)) if ttl > 0 => lives(ttl),
+            Ok(Ok(_)) => Kind::Gone,
+            Ok(Err(_)) | Err(_) => Kind::MayLive { ttl: ttl as u64 * SECOND },
         };
         self.add(invoked, kind);
         if matches!(kind, Kind::MayLive { .. }) {
@@ -167,14 +167,4 @@ const SECOND: u64 = 1_000_000_000;
 
 fn lives(seconds: i64) -> Kind {
     Kind::Lives { ttl: seconds.max(0) as u64 * SECOND }
-}
-
-/// Sends one renewal on a new stream, and returns the TTL in the response.
-async fn keep_alive(
-    mut lease: pb::lease_client::LeaseClient<tonic::transport::Channel>,
-    id: i64,
-) -> Option<i64> {
-    let requests = tokio_stream::once(pb::LeaseKeepAliveRequest { id });
-    let mut responses = lease.lease_keep_alive(requests).await.ok()?.into_inner();
-    Some(responses.message().await.ok()??.ttl)
 }

@@ -3,9 +3,12 @@
 
 use std::{sync::Arc, sync::atomic::Ordering, time::Duration};
 
-use crate::history::operations::{
-    History,
-    watch::{Kind, Record},
+use crate::{
+    history::operations::{
+        History,
+        watch::{Kind, Record},
+    },
+    requests::watch_request,
 };
 use api::etcdserverpb::{self as pb, watch_request::RequestUnion};
 use bytes::Bytes;
@@ -39,14 +42,8 @@ pub(super) async fn everything(shared: Arc<Shared>, slot: usize) -> History {
     let mut next = shared.plan.origin + 1;
     let mut final_deadline = None;
     loop {
-        let mut record = Record {
-            name: format!("watcher of everything at {}", shared.servers[slot].address),
-            key: Bytes::from_static(b"\0"),
-            end: Bytes::from_static(b"\0"),
-            start_revision: next,
-            prev_kv: slot.is_multiple_of(2),
-            ..Record::default()
-        };
+        let prev_kv = slot.is_multiple_of(2);
+        let mut record = Record { prev_kv, ..of_everything(&shared, slot, next) };
         let fragment = slot.is_multiple_of(3);
         let end = follow(&shared, slot, &mut record, fragment, None).await;
         next = resume_at(&record, next);
@@ -67,7 +64,10 @@ pub(super) async fn everything(shared: Arc<Shared>, slot: usize) -> History {
             }
             if Instant::now() > final_deadline {
                 // An empty record that is marked as complete fails the check.
-                history.watches.push(overdue(&shared, slot, next));
+                let mut overdue = of_everything(&shared, slot, next);
+                overdue.name += ", given up";
+                overdue.complete_to = shared.target.load(Ordering::Relaxed);
+                history.watches.push(overdue);
                 return history;
             }
         }
@@ -75,14 +75,13 @@ pub(super) async fn everything(shared: Arc<Shared>, slot: usize) -> History {
     }
 }
 
-/// Returns a record that shows that the events from revision `next` on never arrived.
-fn overdue(shared: &Shared, slot: usize, next: i64) -> Record {
+/// Returns the empty record of a watcher of all keys from revision `next` on.
+fn of_everything(shared: &Shared, slot: usize, next: i64) -> Record {
     Record {
-        name: format!("watcher of everything at {}, given up", shared.servers[slot].address),
+        name: format!("watcher of everything at {}", shared.servers[slot].address),
         key: Bytes::from_static(b"\0"),
         end: Bytes::from_static(b"\0"),
         start_revision: next,
-        complete_to: shared.target.load(Ordering::Relaxed),
         ..Record::default()
     }
 }
@@ -158,14 +157,14 @@ async fn follow(
     fragment: bool,
     until: Option<Instant>,
 ) -> End {
-    let Ok(connection) = Connection::to(&shared.servers[slot], shared.plan.patience) else {
+    let Ok(connection) = Connection::to(&shared.servers[slot], shared.plan.timeout) else {
         return End::Left;
     };
     let (requests, receiver) = mpsc::unbounded_channel();
     let _ = requests.send(create(record, fragment));
     let mut watch = connection.watch.clone();
     let call = watch.watch(UnboundedReceiverStream::new(receiver));
-    let Ok(Ok(opened)) = tokio::time::timeout(shared.plan.patience, call).await else {
+    let Ok(Ok(opened)) = tokio::time::timeout(shared.plan.timeout, call).await else {
         return End::Left;
     };
     let mut stream = opened.into_inner();
@@ -232,5 +231,5 @@ fn create(record: &Record, fragment: bool) -> pb::WatchRequest {
         fragment,
         watch_id: 0,
     };
-    pb::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) }
+    watch_request(create)
 }

@@ -109,8 +109,7 @@ impl Run<'_> {
         member.start()?;
         let observed = self.observe_restored(slot, &restored).await?;
         self.restored.push((observed, restored.output));
-        self.cluster.member(slot).kill();
-        self.cluster.member(slot).replace()
+        self.retire(slot)
     }
 
     fn draw_target(&mut self, point: &Point) -> Target {

@@ -211,12 +211,8 @@ impl<'a> Run<'a> {
         self.close_epoch().await?;
         for slot in self.cluster.configured() {
             let look = async || {
-                let status = self
-                    .cluster
-                    .connection(slot)
-                    .auth
-                    .auth_status(pb::AuthStatusRequest {})
-                    .await?;
+                let mut auth = self.cluster.connection(slot).auth;
+                let status = auth.auth_status(pb::AuthStatusRequest {}).await?;
                 let is_enabled = status.into_inner().enabled;
                 ensure!(
                     is_enabled == self.scenario.config.auth,

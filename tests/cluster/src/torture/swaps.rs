@@ -10,7 +10,13 @@ use super::{
     run::{PATIENCE, PAUSE, Run},
     tally::Claim,
 };
-use crate::{binary::Kind, chaos::fault::Fault, cluster::until, connection::Connection};
+use crate::{
+    binary::Kind,
+    chaos::fault::Fault,
+    cluster::until,
+    connection::Connection,
+    requests::{put_op, put_request},
+};
 
 /// The polling interval for states that last only milliseconds.
 const FAST_POLL: Duration = Duration::from_millis(2);
@@ -22,9 +28,7 @@ const MARKER: &str = "oxetcd.reversible";
 
 /// Appends an entry of this size to the Raft log that changes nothing, and so needs no place in the history.
 async fn pad(connection: &Connection, bytes: usize) -> Result<()> {
-    let put =
-        pb::PutRequest { key: "padding".into(), value: vec![b'.'; bytes].into(), ..<_>::default() };
-    let never = pb::RequestOp { request: Some(pb::request_op::Request::RequestPut(put)) };
+    let never = put_op(put_request("padding", vec![b'.'; bytes]));
     let request = pb::TxnRequest { failure: vec![never], ..Default::default() };
     Ok(connection.kv.clone().txn(request).await.map(drop)?)
 }

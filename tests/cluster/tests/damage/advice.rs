@@ -10,7 +10,7 @@ use anyhow::{Context, Result, ensure};
 use cluster::{
     advice::{Shell, command},
     binary::Binary,
-    cluster::{Cluster, Options, Output, READY_LIMIT, patiently, until},
+    cluster::{Cluster, Options, Output, READY_LIMIT, patiently},
     recovery::{enable_auth_without_passwords, etcdutl, wait_for_voters},
 };
 use tempfile::TempDir;
@@ -20,7 +20,7 @@ use super::recovery::{VALUE, expect, has, spread};
 /// Returns members with mutual TLS and `--wal-dir`, in a directory whose name needs quoting.
 pub(super) fn secured(members: usize) -> Result<(Options, TempDir)> {
     let directory = TempDir::with_prefix("the cluster's $files ")?;
-    let options = Options::of(Binary::under_test()?, members).tls();
+    let options = Options::under_test(members)?.tls();
     let path = Some(directory.path().to_owned());
     Ok((Options { wal_dirs: true, directory: path, ..options }, directory))
 }
@@ -61,7 +61,7 @@ fn printed_commands_lead_from_a_lost_quorum_to_three_voters_without_a_password()
         for slot in [1, 2] {
             let dir = cluster.member(slot).data_dir();
             let roster = dir.join("member/oxetcd.members");
-            until(async || Ok(fs::metadata(&roster).map(drop)?), READY_LIMIT).await?;
+            patiently(async || Ok(fs::metadata(&roster).map(drop)?)).await?;
             cluster.member(slot).terminate().await?;
             dirs.push(quoted("data-dir", &dir));
         }
@@ -178,6 +178,6 @@ fn peers_that_run_etcd_3_5_are_refused_before_anything_changes() -> Result<()> {
             ensure!(cluster.connection(1).members().await?.len() == 2);
             Ok(())
         };
-        until(remove, READY_LIMIT).await
+        patiently(remove).await
     })
 }

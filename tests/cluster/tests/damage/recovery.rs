@@ -2,8 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use cluster::{
-    binary::Binary,
-    cluster::{Cluster, Options, READY_LIMIT, patiently, until},
+    cluster::{Cluster, Options, READY_LIMIT, patiently},
     recovery::{drill, etcdutl},
 };
 
@@ -13,7 +12,7 @@ pub(super) const VALUE: &str = "<a value to be damaged>";
 pub(super) const LOG: &str = "member/wal/0000000000000000-0000000000000000.wal";
 
 fn members(count: usize) -> Result<Options> {
-    Ok(Options::of(Binary::under_test()?, count).flag("--strict-reconfig-check=false"))
+    Ok(Options::under_test(count)?.flag("--strict-reconfig-check=false"))
 }
 
 /// Checks whether a command has succeeded, and that its output contains all of `texts`.
@@ -45,7 +44,7 @@ pub(super) async fn has(cluster: &Cluster, slot: usize, key: &str, value: &str) 
         ensure!(read.as_deref() == Some(value), "slot {slot} has {read:?} for {key}");
         Ok(())
     };
-    until(look, READY_LIMIT).await
+    patiently(look).await
 }
 
 async fn is_refused(cluster: &mut Cluster, slot: usize) -> Result<()> {
@@ -77,11 +76,8 @@ fn a_running_survivor_of_three_is_recovered_and_the_old_members_are_refused() ->
         cluster.member(survivor).kill();
         cluster.member(old[0]).start()?;
         is_refused(cluster, old[0]).await?;
-        expect(
-            etcdutl(cluster, "recover --yes", &old[..1], "")?,
-            false,
-            &["already been recovered"],
-        )?;
+        let refusal = etcdutl(cluster, "recover --yes", &old[..1], "")?;
+        expect(refusal, false, &["already been recovered"])?;
         cluster.restart(survivor).await?;
 
         for slot in old {
@@ -98,7 +94,7 @@ fn a_running_survivor_of_three_is_recovered_and_the_old_members_are_refused() ->
 #[test]
 fn a_learner_is_recovered_when_the_five_voters_are_lost_corrupt_or_behind() -> Result<()> {
     Cluster::with(members(5)?.spare(1), async |cluster| {
-        until(async || cluster.add(5, true).await, READY_LIMIT).await?;
+        patiently(async || cluster.add(5, true).await).await?;
         cluster.member(5).start()?;
         spread(cluster, "first", VALUE).await?;
         cluster.member(0).terminate().await?;
@@ -155,17 +151,11 @@ fn of_two_running_survivors_of_five_with_tls_the_better_is_recovered_and_the_oth
         std::fs::remove_file(cluster.member(0).data_dir().join("member/oxetcd.config"))?;
         let blind =
             async || expect(etcdutl(cluster, "recover --dry-run", &[0], "")?, true, &["https://"]);
-        until(blind, READY_LIMIT).await?;
-        expect(
-            etcdutl(cluster, "recover --yes", &[0], "")?,
-            false,
-            &["did not report its Raft state"],
-        )?;
-        expect(
-            etcdutl(cluster, &recover, &[0], "")?,
-            false,
-            &["data directory of m2-0 was not specified"],
-        )?;
+        patiently(blind).await?;
+        let refusal = etcdutl(cluster, "recover --yes", &[0], "")?;
+        expect(refusal, false, &["did not report its Raft state"])?;
+        let refusal = etcdutl(cluster, &recover, &[0], "")?;
+        expect(refusal, false, &["data directory of m2-0 was not specified"])?;
         cluster.member(0).start()?;
         expect(etcdutl(cluster, &recover, &[1], "")?, true, &["It accepts writes"])?;
         is_refused(cluster, 0).await?;
@@ -180,14 +170,14 @@ async fn is_healed(cluster: &mut Cluster, slot: usize, old: u64) -> Result<()> {
         ensure!(all.len() == 3 && all.iter().all(|m| m.id != old && !m.is_learner), "{all:?}");
         Ok(())
     };
-    until(look, READY_LIMIT).await?;
+    patiently(look).await?;
     ensure!(cluster.member(slot).data_dir().join("member.damaged/wal").is_dir());
     has(cluster, slot, "key", VALUE).await
 }
 
 #[test]
 fn corrupt_members_heal_but_not_while_the_quorum_needs_them() -> Result<()> {
-    let options = Options::of(Binary::under_test()?, 3).flag("--self-heal");
+    let options = Options::under_test(3)?.flag("--self-heal");
     Cluster::with(options, async |cluster| {
         spread(cluster, "key", VALUE).await?;
         spread(cluster, "later", "1").await?;
@@ -196,11 +186,7 @@ fn corrupt_members_heal_but_not_while_the_quorum_needs_them() -> Result<()> {
         corrupt_backend(&cluster.member(0).data_dir(), VALUE)?;
         cluster.member(2).kill();
         cluster.member(0).start()?;
-        let waits = async || {
-            ensure!(cluster.member(0).log().contains("which is not a quorum"), "it does not wait");
-            Ok(())
-        };
-        until(waits, READY_LIMIT).await?;
+        cluster.wait_logged(0, "which is not a quorum").await?;
         spread(cluster, "later", "with the vote of the damaged member").await?;
         cluster.member(2).start()?;
         is_healed(cluster, 0, old[0]).await?;
@@ -219,11 +205,11 @@ fn a_replacement_resumes_after_the_removal_and_after_the_addition() -> Result<()
         spread(cluster, "key", VALUE).await?;
         for (slot, was_added) in [(1, false), (2, true)] {
             let roster = cluster.member(slot).data_dir().join("member/oxetcd.members");
-            until(async || Ok(std::fs::metadata(&roster).map(drop)?), READY_LIMIT).await?;
+            patiently(async || Ok(std::fs::metadata(&roster).map(drop)?)).await?;
             cluster.member(slot).terminate().await?;
-            until(async || cluster.remove(slot).await, READY_LIMIT).await?;
+            patiently(async || cluster.remove(slot).await).await?;
             if was_added {
-                until(async || cluster.add(slot, false).await, READY_LIMIT).await?;
+                patiently(async || cluster.add(slot, false).await).await?;
             }
             expect(replace(cluster, slot, 0)?, true, &["Start it."])?;
             cluster.restart(slot).await?;

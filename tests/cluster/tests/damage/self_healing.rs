@@ -8,7 +8,7 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use cluster::{
     binary::Binary,
-    cluster::{Cluster, Options, READY_LIMIT, patiently, until},
+    cluster::{Cluster, Options, READY_LIMIT, patiently},
     recovery::{drill_to_three_voters, etcdutl, is_root, production, wait_for_voters},
 };
 
@@ -18,7 +18,7 @@ use super::{
 };
 
 fn healing() -> Result<Options> {
-    Ok(Options::of(Binary::under_test()?, 3).flag("--self-heal"))
+    Ok(Options::under_test(3)?.flag("--self-heal"))
 }
 
 /// Waits until a member exits with an error that contains all of these texts, and returns the error.
@@ -99,7 +99,7 @@ fn healing_and_rejoining_continue_after_a_kill_at_each_step() -> Result<()> {
             ensure!(cluster.id_of(2).await? != old, "the member has its old ID");
             Ok(())
         };
-        until(is_replaced, READY_LIMIT).await?;
+        patiently(is_replaced).await?;
         wait_for_voters(cluster, 2, 3).await?;
         has(cluster, 2, "key", VALUE).await?;
 
@@ -232,7 +232,7 @@ fn a_member_that_cannot_heal_keeps_serving_and_one_that_waits_blocks_no_recovery
 #[test]
 #[ignore = "needs etcd"]
 fn old_members_are_fenced_by_a_survivor_that_was_exported_to_etcd() -> Result<()> {
-    Cluster::with(Options::of(Binary::under_test()?, 3), async |cluster| {
+    Cluster::with(Options::under_test(3)?, async |cluster| {
         spread(cluster, "key", VALUE).await?;
         for slot in 0..3 {
             cluster.member(slot).terminate().await?;

@@ -6,16 +6,16 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use api::{
     etcdserverpb::{
-        CompactionRequest, Compare, DeleteRangeRequest, PutRequest, RequestOp, TxnRequest,
+        CompactionRequest, Compare, TxnRequest,
         compare::{CompareResult, CompareTarget, TargetUnion},
-        request_op::Request as Op,
     },
     oxetcdpb::{Quota, QuotasRequest, SetQuotaRequest, usage_client::UsageClient},
 };
 use cluster::{
     binary::Binary,
-    cluster::{Cluster, READY_LIMIT, until},
+    cluster::{Cluster, READY_LIMIT, patiently},
     connection::Connection,
+    requests::{delete, put, put_op, put_request, success},
 };
 use tonic::{Code, Status};
 
@@ -24,26 +24,11 @@ use crate::{
     usage::{channel, fill, is_full},
 };
 
-fn put(key: &str, value: &[u8]) -> Op {
-    let (key, value) = (key.to_owned().into(), value.to_vec().into());
-    Op::RequestPut(PutRequest { key, value, ..Default::default() })
-}
-
-fn delete(key: String, end: String) -> Op {
-    let (key, range_end) = (key.into(), end.into());
-    Op::RequestDeleteRange(DeleteRangeRequest { key, range_end, prev_kv: false })
-}
-
-fn txn(compare: Vec<Compare>, ops: impl IntoIterator<Item = Op>) -> TxnRequest {
-    let success = ops.into_iter().map(|op| RequestOp { request: Some(op) }).collect();
-    TxnRequest { compare, success, failure: Vec::new() }
-}
-
 /// Creates a hundred keys under each of the prefixes `/d/000/` and following.
 async fn create_keys(connection: &mut Connection, hundreds: usize) -> Result<()> {
     for hundred in 0..hundreds {
-        let puts = (0..100).map(|key| put(&format!("/d/{hundred:03}/{key}"), b"v"));
-        connection.kv.txn(txn(Vec::new(), puts)).await?;
+        let puts = (0..100).map(|key| put_op(put_request(&format!("/d/{hundred:03}/{key}"), "v")));
+        connection.kv.txn(success(puts.collect())).await?;
     }
     Ok(())
 }
@@ -79,7 +64,7 @@ fn only_transactions_with_many_different_overlapping_ranges_are_refused() -> Res
     Cluster::with(options(1)?.steady(), async |cluster| {
         let c = &mut cluster.connection(0);
         create_keys(c, 100).await?;
-        let comparing = |compares: Vec<_>| txn(compares, [put("/mine", b"")]);
+        let comparing = |compare| TxnRequest { compare, ..success(vec![put("/mine")]) };
         let equal = (0..128).map(|number| differs("/d0", number));
         ensure!(!is_refused(c, comparing(equal.collect())).await?);
         let different = |count| (0..count).map(|n| differs(&format!("/d0{n}"), n)).collect();
@@ -87,11 +72,10 @@ fn only_transactions_with_many_different_overlapping_ranges_are_refused() -> Res
         ensure!(is_refused(c, comparing(different(128))).await?);
         logged(cluster, &["would delay all other writes"]).await?;
 
-        let overlapping =
-            || txn(Vec::new(), (0..128).map(|n| delete("/d/".into(), format!("/d0{n}"))));
+        let overlapping = || success((0..128).map(|n| delete("/d/", &format!("/d0{n}"))).collect());
         ensure!(is_refused(c, overlapping()).await?);
-        let disjoint = (0..128).map(|n| delete(format!("/d/{n:03}/"), format!("/d/{n:03}0")));
-        ensure!(!is_refused(c, txn(Vec::new(), disjoint)).await?);
+        let disjoint = (0..128).map(|n| delete(&format!("/d/{n:03}/"), &format!("/d/{n:03}0")));
+        ensure!(!is_refused(c, success(disjoint.collect())).await?);
         ensure!(is_refused(c, overlapping()).await?, "deleted keys are visited too");
         let revision = c.put("/mine", "").await?;
         c.kv.compact(CompactionRequest { revision, physical: true }).await?;
@@ -133,7 +117,7 @@ async fn rejects_first_put(connection: &Connection, key: &str) -> Result<()> {
         Err(status) => Err(status.into()),
         Ok(_) => panic!("the full prefix accepted a put to {key}"),
     };
-    until(put, READY_LIMIT).await
+    patiently(put).await
 }
 
 #[test]
@@ -170,7 +154,8 @@ async fn update(c: &mut Connection, key: &str, revision: i64, value: &str) -> Re
         target_union: Some(TargetUnion::ModRevision(revision)),
         ..Compare::default()
     };
-    let response = c.kv.txn(txn(vec![compare], [put(key, value.as_bytes())])).await?.into_inner();
+    let put = success(vec![put_op(put_request(key, value.to_owned()))]);
+    let response = c.kv.txn(TxnRequest { compare: vec![compare], ..put }).await?.into_inner();
     assert!(response.succeeded);
     Ok(response.header.unwrap_or_default().revision)
 }

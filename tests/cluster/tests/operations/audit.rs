@@ -4,15 +4,13 @@ use std::{fs, os::unix::fs::PermissionsExt, path::Path};
 
 use anyhow::{Context, Result, ensure};
 use api::{
-    etcdserverpb::{
-        self as pb, Compare, PutRequest, RequestOp, TxnRequest, compare::TargetUnion,
-        request_op::Request as Op,
-    },
+    etcdserverpb::{self as pb, Compare, PutRequest, TxnRequest, compare::TargetUnion},
     v3electionpb::{CampaignRequest, LeaderKey, ProclaimRequest, election_client::ElectionClient},
 };
 use cluster::{
-    cluster::{Cluster, READY_LIMIT, until},
+    cluster::{Cluster, patiently},
     http,
+    requests::{nested, put_op, put_request, range_request, success},
 };
 use prost::Message as _;
 use serde_json::{Value, json};
@@ -88,35 +86,25 @@ fn no_value_password_or_token_is_logged_through_grpc_the_gateway_or_v2() -> Resu
                 expected.push(fields);
             };
         }
-        let put = PutRequest {
-            key: "/k\n\x1b\"é".into(),
-            value: SECRET.into(),
-            prev_kv: true,
-            ..Default::default()
-        };
+        let put = PutRequest { prev_kv: true, ..put_request("/k\n\x1b\"é", SECRET) };
         let keys = json!([{"op": "put", "key": r#"/k\n\x1b"é"#}]);
         both!(c.kv, put, "/etcdserverpb.KV/Put", "kv/put", put.clone(), {"client": "user:root", "keys": keys, "code": "OK"});
         let leased = PutRequest { lease: 99, ..put.clone() };
         both!(c.kv, put, "/etcdserverpb.KV/Put", "kv/put", leased, {"error": "etcdserver: requested lease not found"});
         let invalid = PutRequest { ignore_value: true, ..put.clone() };
         both!(c.kv, put, "/etcdserverpb.KV/Put", "kv/put", invalid, {"code": "InvalidArgument"});
-        let range =
-            pb::RangeRequest { key: "/".into(), range_end: "0".into(), ..Default::default() };
+        let range = range_request("/", "0");
         both!(c.kv, range, "/etcdserverpb.KV/Range", "kv/range", range, {"keys": [{"op": "get", "key": "/", "range_end": "0"}]});
         let target_union = Some(TargetUnion::Value(SECRET.into()));
         let compare =
             vec![Compare { key: "/c".into(), target: 3, target_union, ..Default::default() }];
-        let ops = |op| vec![RequestOp { request: Some(op) }];
         let reads = TxnRequest { compare, ..Default::default() };
         let compared = json!({"op": "compare", "key": "/c"});
         both!(c.kv, txn, "/etcdserverpb.KV/Txn", "kv/txn", reads.clone(), {"keys": [compared]});
-        let inner = TxnRequest { success: ops(Op::RequestPut(put.clone())), ..Default::default() };
+        let inner = success(vec![put_op(put.clone())]);
         let untaken = PutRequest { key: "/untaken".into(), ..put.clone() };
-        let writes = TxnRequest {
-            success: ops(Op::RequestPut(untaken)),
-            failure: ops(Op::RequestTxn(inner)),
-            ..reads
-        };
+        let writes =
+            TxnRequest { success: vec![put_op(untaken)], failure: vec![nested(inner)], ..reads };
         both!(c.kv, txn, "/etcdserverpb.KV/Txn", "kv/txn", writes, {"succeeded": false, "keys": [compared, keys[0]]});
         let delete =
             pb::DeleteRangeRequest { key: put.key.clone(), prev_kv: true, ..Default::default() };
@@ -190,15 +178,13 @@ fn filters_select_records_and_rotation_loses_none() -> Result<()> {
         let (c, mut revisions) = (cluster.connection(0), Vec::new());
         let put = |number| {
             let key = [format!("/a/{number}").as_bytes(), &[0xff; 1000]].concat().into();
-            RequestOp { request: Some(Op::RequestPut(PutRequest { key, ..Default::default() })) }
+            put_op(PutRequest { key, ..Default::default() })
         };
         // The request of the v2 API has no revision.
         revisions.push(0);
         for _ in 0..12 {
-            let txn = TxnRequest { success: (0..24).map(put).collect(), ..Default::default() };
-            revisions.push(
-                c.kv.clone().txn(txn).await?.into_inner().header.context("a header")?.revision,
-            );
+            let response = c.kv.clone().txn(success((0..24).map(put).collect())).await?;
+            revisions.push(response.into_inner().header.context("a header")?.revision);
         }
         c.put("/a/quiet/k", "").await?;
         for key in ["%61/k", "b"] {
@@ -230,30 +216,26 @@ fn a_log_that_cannot_be_written_rejects_audited_requests_only_if_that_is_the_pol
         let options = options(1)?
             .flag("--audit-log-exclude-prefixes=/leases/")
             .flag(&format!("--audit-log-path={}", path.display()));
-        Cluster::with(
-            options.flag(&format!("--audit-log-on-failure={policy}")),
-            async |cluster| {
-                let c = cluster.connection(0);
-                until(async || Ok(c.put("k", "first").await.map(drop)?), READY_LIMIT).await?;
-                measured(&[cluster.server(0).address], &["oxetcd_audit_failing 1"]).await?;
-                let rejected =
-                    c.put("k", "second").await.is_err_and(|it| it.message().contains("audit log"));
-                ensure!(rejected == (policy == "reject"));
-                if rejected {
-                    let refused = c.maintenance.clone().snapshot(pb::SnapshotRequest {}).await;
-                    ensure!(refused.is_err_and(|it| it.code() == tonic::Code::FailedPrecondition));
-                }
-                c.put("/leases/k", "").await?;
-                Ctl::at(cluster, 0)?.prints("endpoint health", 0, &[]).await?;
-                ensure!(
-                    c.get("k", false).await?.as_deref()
-                        == Some(if rejected { "first" } else { "second" })
-                );
-                Ctl::at(cluster, 0)?
-                    .prints("doctor", 10, &["cannot write its audit log: No space left"])
-                    .await
-            },
-        )?;
+        let options = options.flag(&format!("--audit-log-on-failure={policy}"));
+        Cluster::with(options, async |cluster| {
+            let (ctl, c) = (Ctl::at(cluster, 0)?, cluster.connection(0));
+            patiently(async || Ok(c.put("k", "first").await.map(drop)?)).await?;
+            measured(&[cluster.server(0).address], &["oxetcd_audit_failing 1"]).await?;
+            let rejected =
+                c.put("k", "second").await.is_err_and(|it| it.message().contains("audit log"));
+            ensure!(rejected == (policy == "reject"));
+            if rejected {
+                let refused = c.maintenance.clone().snapshot(pb::SnapshotRequest {}).await;
+                ensure!(refused.is_err_and(|it| it.code() == tonic::Code::FailedPrecondition));
+            }
+            c.put("/leases/k", "").await?;
+            ctl.prints("endpoint health", 0, &[]).await?;
+            ensure!(
+                c.get("k", false).await?.as_deref()
+                    == Some(if rejected { "first" } else { "second" })
+            );
+            ctl.prints("doctor", 10, &["cannot write its audit log: No space left"]).await
+        })?;
     }
     Ok(())
 }

@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use cluster::{
     binary::Binary,
-    cluster::{Cluster, Options, READY_LIMIT, until},
+    cluster::{Cluster, Options, READY_LIMIT, patiently},
 };
 
 use crate::{Ctl, add_learner, logged, measured, options};
@@ -50,7 +50,7 @@ fn etcd_members_tolerate_the_settings_and_are_replaced() -> Result<()> {
     let etcd = Binary::reference()?;
     let binaries = vec![Binary::under_test()?, etcd.clone(), etcd.clone(), etcd];
     Cluster::with(Options { binaries, ..options(3)?.steady().spare(1) }, async |cluster| {
-        until(async || cluster.move_leader(0).await, READY_LIMIT).await?;
+        patiently(async || cluster.move_leader(0).await).await?;
         Ctl::at(cluster, 1)?.prints("autopilot enable", 1, &["it is etcd"]).await?;
         Ctl::at(cluster, 0)?.prints("autopilot enable --dead-after=5s", 0, &["is on"]).await?;
         replace_the_third(cluster).await?;

@@ -9,7 +9,7 @@ use std::{
 use anyhow::{Result, ensure};
 use cluster::{
     certificates::Pair,
-    cluster::{Cluster, READY_LIMIT, until},
+    cluster::{Cluster, patiently},
 };
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 
@@ -88,7 +88,7 @@ fn auto_tls_renews_its_certificate_at_the_start_and_while_it_serves() -> Result<
             ensure!(member.log().matches("renewed the self-signed certificate").count() >= 2);
             Ok(())
         };
-        until(renewed_again, READY_LIMIT).await?;
+        patiently(renewed_again).await?;
         ctl.prints("doctor", 0, &["healthy"]).await
     })
 }

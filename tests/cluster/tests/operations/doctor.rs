@@ -7,7 +7,7 @@ use anyhow::{Context, Result, ensure};
 use api::etcdserverpb::{AlarmRequest, AlarmType, CompactionRequest, alarm_request::AlarmAction};
 use cluster::{
     binary::Binary,
-    cluster::{Cluster, Options, READY_LIMIT, patiently, until},
+    cluster::{Cluster, Options, READY_LIMIT, patiently},
 };
 
 use crate::{Ctl, add_learner, options, remedy::PASSWORD};
@@ -81,7 +81,7 @@ fn a_suspended_member_is_not_reported_as_down_and_the_wait_is_announced() -> Res
 #[test]
 #[ignore = "needs loop devices"]
 fn a_stalled_disk_is_never_reported_as_a_dead_member() -> Result<()> {
-    Cluster::with(Options::of(Binary::under_test()?, 3).disks(), async |cluster| {
+    Cluster::with(Options::under_test(3)?.disks(), async |cluster| {
         let leader = cluster.wait_leader(READY_LIMIT).await?;
         let (ctl, follower) = (Ctl::at(cluster, leader)?, (leader + 1) % 3);
         cluster.member(follower).freeze_disk()?;
@@ -159,7 +159,7 @@ fn a_corrupt_row_that_only_hashing_detects_is_reported_in_the_same_run() -> Resu
             ensure!(text.contains("corrupt"), "{text}");
             Ok(text)
         };
-        let printed = until(first_mention, READY_LIMIT).await?;
+        let printed = patiently(first_mention).await?;
         ensure!(
             printed.starts_with("critical: ") && printed.contains("`etcdutl rebuild "),
             "{printed}"

@@ -10,10 +10,13 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use api::{
-    etcdserverpb::{self as pb, RequestOp, TxnRequest, request_op::Request as Op},
+    etcdserverpb::{self as pb, TxnRequest},
     oxetcdpb::{WritersRequest, usage_client::UsageClient},
 };
-use cluster::cluster::{Cluster, Options, READY_LIMIT, until};
+use cluster::{
+    cluster::{Cluster, Options, READY_LIMIT, patiently},
+    requests::{delete, nested, success},
+};
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
 use serde_json::{Value, json};
 
@@ -28,15 +31,6 @@ fn audited(members: usize, path: &Path) -> Result<Options> {
     Ok(options(members)?.flag(&format!("--audit-log-path={}", path.display())))
 }
 
-fn op(request: Op) -> RequestOp {
-    RequestOp { request: Some(request) }
-}
-
-fn delete(key: &str) -> RequestOp {
-    let key = key.to_owned().into();
-    op(Op::RequestDeleteRange(pb::DeleteRangeRequest { key, ..Default::default() }))
-}
-
 /// Waits for a record that has all fields of `expected`, and returns its revision.
 async fn recorded(path: &Path, expected: Value) -> Result<i64> {
     let look = async || {
@@ -45,7 +39,7 @@ async fn recorded(path: &Path, expected: Value) -> Result<i64> {
         let found = found.with_context(|| format!("no record has {expected}: {all:#?}"))?;
         Ok(found[0]["revision"].as_i64().unwrap_or(0))
     };
-    until(look, READY_LIMIT).await
+    patiently(look).await
 }
 
 async fn writer(cluster: &mut Cluster, slot: usize, revision: i64) -> Result<String> {
@@ -62,9 +56,8 @@ fn records_have_the_branches_that_were_taken_and_the_keys_of_leases() -> Result<
     Cluster::with(audited(1, &path)?.flag("--audit-log-prefixes=/a/"), async |cluster| {
         let mut c = cluster.connection(0);
         c.put("/a/old", "").await?;
-        let (success, failure) = (vec![delete("/a/old"), delete("/a/none")], vec![delete("/a/x")]);
-        let inner = op(Op::RequestTxn(TxnRequest { compare: vec![], success, failure }));
-        let txn = TxnRequest { success: vec![inner], ..Default::default() };
+        let taken = success(vec![delete("/a/old", ""), delete("/a/none", "")]);
+        let txn = success(vec![nested(TxnRequest { failure: vec![delete("/a/x", "")], ..taken })]);
         let revision = c.kv.txn(txn).await?.into_inner().header.context("a header")?.revision;
         let taken = [("/a/old", 1), ("/a/none", 0)]
             .map(|(key, deleted)| json!({"op": "delete", "key": key, "deleted": deleted}));
@@ -80,7 +73,7 @@ fn records_have_the_branches_that_were_taken_and_the_keys_of_leases() -> Result<
                 c.lease.lease_grant(grant).await?;
                 Ok(c.kv.put(put.clone()).await.map(drop)?)
             };
-            until(attach, READY_LIMIT).await?;
+            patiently(attach).await?;
             if id == 26 {
                 c.lease.lease_revoke(pb::LeaseRevokeRequest { id }).await?;
             }
@@ -116,7 +109,7 @@ fn a_write_whose_client_has_left_is_attributed_when_it_is_applied() -> Result<()
             ensure!(count(&records(&path)?, &json!({"method": "v2/PUT", "uncertain": true})) > 0);
             Ok(())
         };
-        until(abandon_v2, READY_LIMIT).await?;
+        patiently(abandon_v2).await?;
         cluster.member(1 - leader).resume()?;
         let keys = json!([{"op": "put", "key": "/hidden"}]);
         let applied = json!({"method": "Audit/Applied", "request": "KV/Put", "keys": keys});
@@ -135,8 +128,7 @@ fn unauthenticated_calls_are_counted_and_add_few_audit_records() -> Result<()> {
         for line in ["user add root:pw", "user grant-role root root", "auth enable"] {
             ctl.prints(line, 0, &[]).await?;
         }
-        let txn =
-            TxnRequest { success: vec![delete(&"\x01".repeat(1024)); 4], ..Default::default() };
+        let txn = success(vec![delete(&"\x01".repeat(1024), ""); 4]);
         for _ in 0..200 {
             ensure!(c.kv.txn(txn.clone()).await.is_err());
         }
@@ -180,8 +172,7 @@ fn after_a_full_disk_or_a_crash_every_line_is_whole_and_the_gap_is_marked() -> R
         let end = fs::metadata(&server)?.len() + 10;
         let pid = Pid::from_raw(cluster.member(0).pid().context("a process")?.try_into()?);
         prlimit(pid, Resource::Fsize, Rlimit { current: Some(end), maximum: Some(end) })?;
-        let long =
-            TxnRequest { success: vec![delete(&"k".repeat(1000)); 128], ..Default::default() };
+        let long = success(vec![delete(&"k".repeat(1000), ""); 128]);
         cluster.connection(0).kv.txn(long).await?;
         cluster.connection(0).put("/lost", "").await?;
         measured(&[cluster.server(0).address], &["oxetcd_audit_failing 1"]).await?;

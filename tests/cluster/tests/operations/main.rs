@@ -19,14 +19,14 @@ use std::{process::Output, time::Instant};
 use anyhow::{Result, ensure};
 use cluster::{
     binary::Binary,
-    cluster::{Cluster, Options, READY_LIMIT, until},
+    cluster::{Cluster, Options, patiently},
     process,
 };
 
 /// Returns members that do not sync, because the doctor would report the disk of a busy machine as
 /// slow.
 fn options(members: usize) -> Result<Options> {
-    Ok(Options::of(Binary::under_test()?, members).flag("--unsafe-no-fsync"))
+    Ok(Options::under_test(members)?.flag("--unsafe-no-fsync"))
 }
 
 /// etcdctl, with the flags that connect it to one member.
@@ -66,7 +66,7 @@ impl Ctl {
             println!("{transcript}");
             Ok(())
         };
-        until(attempt, READY_LIMIT).await
+        patiently(attempt).await
     }
 }
 
@@ -79,7 +79,7 @@ async fn logged(cluster: &mut Cluster, texts: &[&str]) -> Result<()> {
         ensure!(found, "no line with {texts:?}");
         Ok(())
     };
-    until(look, READY_LIMIT).await
+    patiently(look).await
 }
 
 /// Waits until the metrics at one of `addresses` have all of `texts`.
@@ -96,10 +96,10 @@ async fn measured(addresses: &[String], texts: &[&str]) -> Result<()> {
         ensure!(texts.iter().all(|text| has(*text)), "no {texts:?} in {ours:#?}");
         Ok(())
     };
-    until(look, READY_LIMIT).await
+    patiently(look).await
 }
 
 /// Adds a learner, once the cluster allows it, and does not start it.
 async fn add_learner(cluster: &mut Cluster, slot: usize) -> Result<()> {
-    until(async || cluster.add(slot, true).await, READY_LIMIT).await
+    patiently(async || cluster.add(slot, true).await).await
 }

@@ -1,7 +1,7 @@
 //! `--leader-priority` with real processes. `member_core::priority` tests the rule itself.
 
 use anyhow::{Result, bail, ensure};
-use cluster::cluster::{Cluster, READY_LIMIT, until};
+use cluster::cluster::{Cluster, READY_LIMIT, patiently};
 
 use crate::{logged, options};
 
@@ -11,7 +11,7 @@ fn a_member_with_a_low_priority_gives_up_leadership_but_still_votes() -> Result<
     Cluster::with(options, async |cluster| {
         cluster.member(0).once = vec!["--leader-priority=-1".to_owned()];
         cluster.restart(0).await?;
-        until(async || cluster.move_leader(0).await, READY_LIMIT).await?;
+        patiently(async || cluster.move_leader(0).await).await?;
         let moved = async || {
             // An election on a busy machine can take leadership away first.
             if !cluster.member(0).log().contains("has a higher priority") {
@@ -21,11 +21,10 @@ fn a_member_with_a_low_priority_gives_up_leadership_but_still_votes() -> Result<
             ensure!(cluster.leader().await.is_some_and(|leader| leader != 0));
             Ok(())
         };
-        until(moved, READY_LIMIT).await?;
+        patiently(moved).await?;
         logged(cluster, &["transferring leadership", "has a higher priority"]).await?;
         let leader = cluster.wait_leader(READY_LIMIT).await?;
         cluster.member(leader.max(1)).kill();
-        until(async || Ok(cluster.connection(0).put("key", "value").await.map(drop)?), READY_LIMIT)
-            .await
+        patiently(async || Ok(cluster.connection(0).put("key", "value").await.map(drop)?)).await
     })
 }

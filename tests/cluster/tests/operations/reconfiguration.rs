@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use api::etcdserverpb as pb;
 use cluster::{
-    cluster::{Cluster, READY_LIMIT, patiently, until},
+    cluster::{Cluster, READY_LIMIT, patiently},
     recovery::enable_auth,
 };
 
@@ -86,7 +86,7 @@ fn a_certificate_promotes_a_learner_through_a_follower() -> Result<()> {
     let options = options(2)?.steady().tls().spare(1).flag("--strict-reconfig-check=false");
     Cluster::with(options, async |cluster| {
         enable_auth(cluster).await?;
-        until(async || cluster.add(2, true).await, READY_LIMIT).await?;
+        patiently(async || cluster.add(2, true).await).await?;
         let request = pb::MemberPromoteRequest { id: cluster.id_of(2).await? };
         let mut follower = cluster.connection(1 - cluster.wait_leader(READY_LIMIT).await?).cluster;
         let refused =

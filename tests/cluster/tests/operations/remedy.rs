@@ -3,7 +3,7 @@
 use anyhow::{Context, Result, ensure};
 use cluster::{
     advice::{self, Shell},
-    cluster::{READY_LIMIT, until},
+    cluster::patiently,
 };
 
 use crate::Ctl;
@@ -51,7 +51,7 @@ impl Ctl {
             ensure!(!commands.is_empty(), "no command in {finding}");
             Ok(commands)
         };
-        Ok(Remedy { commands: until(attempt, READY_LIMIT).await?, shell })
+        Ok(Remedy { commands: patiently(attempt).await?, shell })
     }
 }
 
@@ -62,7 +62,7 @@ impl Remedy {
         let mut printed = String::new();
         for line in &self.commands {
             let attempt = async || self.shell.run(line, typed).await?.success();
-            printed += &until(attempt, READY_LIMIT).await?.stdout;
+            printed += &patiently(attempt).await?.stdout;
         }
         Ok(printed)
     }

@@ -5,7 +5,7 @@ use std::{fs, path::Path};
 
 use anyhow::{Context, Result, ensure};
 use cluster::{
-    cluster::{Cluster, READY_LIMIT, until},
+    cluster::{Cluster, READY_LIMIT, patiently},
     recovery::etcdutl,
 };
 
@@ -133,7 +133,7 @@ fn an_old_wal_dir_does_not_undo_a_restore() -> Result<()> {
 #[test]
 fn a_removed_member_refuses_to_force_a_new_cluster_or_serves() -> Result<()> {
     Cluster::with(options(3)?, async |cluster| {
-        until(async || cluster.remove(2).await, READY_LIMIT).await?;
+        patiently(async || cluster.remove(2).await).await?;
         cluster.member(2).wait_exit(READY_LIMIT).await?;
         // Otherwise they could notify it of its removal again, before it has applied theirs.
         (0..2).for_each(|slot| cluster.member(slot).kill());
@@ -147,6 +147,6 @@ fn a_removed_member_refuses_to_force_a_new_cluster_or_serves() -> Result<()> {
             }
             Ok(())
         };
-        until(settled, READY_LIMIT).await
+        patiently(settled).await
     })
 }

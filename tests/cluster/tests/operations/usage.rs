@@ -3,17 +3,17 @@
 use anyhow::{Context, Result, ensure};
 use api::{
     etcdserverpb::{
-        AlarmRequest, CompactionRequest, Compare, DeleteRangeRequest, LeaseGrantRequest,
-        PutRequest, RequestOp, TxnRequest, WatchCreateRequest, WatchRequest,
-        request_op::Request as Op, watch_request::RequestUnion,
+        AlarmRequest, CompactionRequest, Compare, LeaseGrantRequest, PutRequest, RequestOp,
+        TxnRequest, WatchCreateRequest,
     },
     oxetcdpb::{TopRequest, WatchersRequest, WritersRequest, usage_client::UsageClient},
 };
 use cluster::{
     advice::Shell,
     binary::Binary,
-    cluster::{Cluster, Options, READY_LIMIT, until},
+    cluster::{Cluster, Options, READY_LIMIT, patiently},
     connection::Connection,
+    requests::{self, put_op, put_request, watch_request},
 };
 use tonic::transport::{Channel, Endpoint};
 
@@ -47,9 +47,9 @@ async fn rejects(cluster: &mut Cluster, slot: usize, key: &str) -> Result<()> {
     Ok(())
 }
 
-fn txn(op: Op) -> TxnRequest {
+fn txn(op: RequestOp) -> TxnRequest {
     let compare = vec![Compare { key: "/absent".into(), ..Compare::default() }];
-    TxnRequest { compare, success: vec![RequestOp { request: Some(op) }], failure: Vec::new() }
+    TxnRequest { compare, success: vec![op], failure: Vec::new() }
 }
 
 #[test]
@@ -60,9 +60,7 @@ fn a_full_prefix_rejects_only_its_own_puts_until_it_is_compacted() -> Result<()>
         let filled =
             [fill(&c, "/t/a/k").await?, fill(&c, "/t/b/k").await?, fill(&c, "/t/big/k").await?];
         ensure!(filled == [4, 4, 19], "{filled:?}");
-        let put =
-            PutRequest { key: "/t/a/x".into(), value: vec![0; 1000].into(), ..Default::default() };
-        let nested = txn(Op::RequestTxn(txn(Op::RequestPut(put))));
+        let nested = txn(requests::nested(txn(put_op(put_request("/t/a/x", vec![0; 1000])))));
         ensure!(c.kv.txn(nested).await.is_err_and(|status| is_full(&status)));
         c.put("/other", &"v".repeat(50_000)).await?;
         ensure!(c.maintenance.alarm(AlarmRequest::default()).await?.into_inner().alarms.is_empty());
@@ -73,8 +71,7 @@ fn a_full_prefix_rejects_only_its_own_puts_until_it_is_compacted() -> Result<()>
         measured(&[cluster.server(0).address], &series).await?;
         logged(cluster, &["rejecting writes that exceed a prefix quota", "/t/b/"]).await?;
 
-        let delete = DeleteRangeRequest { key: "/t/a/k".into(), ..Default::default() };
-        let deleted = c.kv.txn(txn(Op::RequestDeleteRange(delete))).await?.into_inner();
+        let deleted = c.kv.txn(txn(requests::delete("/t/a/k", ""))).await?.into_inner();
         ensure!(deleted.succeeded && fill(&c, "/t/a/k").await? == 0, "history still counts");
         let revision = c.put("/other", "").await?;
         c.kv.compact(CompactionRequest { revision, physical: true }).await?;
@@ -88,8 +85,7 @@ fn a_full_prefix_rejects_only_its_own_puts_until_it_is_compacted() -> Result<()>
         let accepted = flood.join_all().await.into_iter().filter(|is_ok| *is_ok).count();
         ensure!((1..=4).contains(&accepted), "writes in flight count: {accepted}");
         c.put("/t/copy/k", &"v".repeat(3000)).await?;
-        let again =
-            PutRequest { key: "/t/copy/k".into(), ignore_value: true, ..Default::default() };
+        let again = PutRequest { ignore_value: true, ..put_request("/t/copy/k", "") };
         ensure!(c.kv.put(again).await.is_err_and(|status| is_full(&status)));
 
         ctl.prints("quota set /t/a 1x", 128, &["not a valid size"]).await?;
@@ -133,12 +129,8 @@ fn a_quota_set_at_run_time_counts_existing_data_and_survives_restarts_and_snapsh
         ensure!(top.contains("REFUSED CLIENT") && top.contains("addr:127.0.0.1"), "{top}");
         ctl.prints("put /events/new v", 0, &["OK"]).await?;
         cluster.member(1).kill();
-        ctl.prints(
-            "top --command-timeout=3s",
-            0,
-            &["1 of 2 members", "is not included (unreachable)", "/events/"],
-        )
-        .await
+        let texts = ["1 of 2 members", "is not included (unreachable)", "/events/"];
+        ctl.prints("top --command-timeout=3s", 0, &texts).await
     })
 }
 
@@ -166,8 +158,8 @@ fn top_attributes_load_watchers_leases_and_writes_and_requires_root() -> Result<
         let (ctl, mut c) = (Ctl::at(cluster, 0)?, cluster.connection(0));
         let mut usage = UsageClient::new(channel(cluster, 0)?);
         let create = WatchCreateRequest { key: "/registry/pods/a".into(), ..Default::default() };
-        let create = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
-        let mut events = c.watch.watch(tokio_stream::iter([create])).await?.into_inner();
+        let mut events =
+            c.watch.watch(tokio_stream::iter([watch_request(create)])).await?.into_inner();
         events.message().await?;
         let lease =
             c.lease.lease_grant(LeaseGrantRequest { ttl: 600, id: 7 }).await?.into_inner().id;
@@ -196,7 +188,7 @@ fn top_attributes_load_watchers_leases_and_writes_and_requires_root() -> Result<
             ensure!(sizes.iter().any(|it| it.prefix == prefix && it.versions == 20), "{sizes:?}");
             Ok(())
         };
-        until(exact, READY_LIMIT).await?;
+        patiently(exact).await?;
         let watchers = usage.watchers(WatchersRequest::default()).await?.into_inner().watchers;
         ensure!(watchers[0].client == "addr:127.0.0.1" && watchers[0].key == "/registry/pods/a");
         let writers = usage.writers(WritersRequest { revisions: vec![1, revision] }).await?;
@@ -207,12 +199,8 @@ fn top_attributes_load_watchers_leases_and_writes_and_requires_root() -> Result<
         c.put("/\x1b[2J\n/x/y", "").await?;
         ctl.prints("top --limit=99", 0, &["1 of 1 members", r"/\x1b[2J\n/x/", "SLOW REQUEST"])
             .await?;
-        ctl.prints(
-            "top -w json --sort-by=leases",
-            0,
-            &[r#""prefixes":[{"name":"/registry/pods/""#],
-        )
-        .await?;
+        let first = r#""prefixes":[{"name":"/registry/pods/""#;
+        ctl.prints("top -w json --sort-by=leases", 0, &[first]).await?;
         ctl.prints("quota set /full/ 1", 0, &[]).await?;
         ensure!(fill(&c, "/full/k").await? == 0);
         for line in ["user add root:r", "user add u:u", "user grant-role root root", "auth enable"]

@@ -6,20 +6,19 @@ use std::{collections::BTreeMap, fmt::Write as _};
 use anyhow::Result;
 use api::{
     authpb::permission::Type,
-    etcdserverpb::{
-        self as pb, compare::CompareTarget, request_op::Request as Op, watch_request::RequestUnion,
-    },
+    etcdserverpb::{self as pb, compare::CompareTarget},
     v3electionpb, v3lockpb,
 };
 use bytes::Bytes;
 use prost::Message;
-use tonic::{Request, Status};
 
 use super::{add_user, allow, enable, login};
 use crate::{
     client::Client,
     member::Member,
-    requests::{nested, op},
+    requests::{
+        delete, delete_request, nested, put_op, put_request, range, range_request, watch_request,
+    },
     wire,
 };
 
@@ -93,8 +92,7 @@ async fn set_up(client: &mut Client) -> Result<()> {
     ];
     for (lease, key) in leases {
         client.grant(lease, 600).await?;
-        let (key, value) = (key.into(), "v".into());
-        client.put_with(pb::PutRequest { key, value, lease, ..Default::default() }).await?;
+        client.put_with(pb::PutRequest { lease, ..put(key) }).await?;
     }
     client.put("work/k", "v").await?;
     client.put("secret/k", "v").await?;
@@ -109,18 +107,8 @@ async fn set_up(client: &mut Client) -> Result<()> {
 
 async fn call(client: &Client, row: &Row, token: Option<&str>) -> String {
     let channel = client.channel.clone();
-    let mut request = Request::new(row.body.clone());
-    if let Some(token) = token {
-        let token = token.parse().expect("tokens are ASCII");
-        request.metadata_mut().insert("token", token);
-    }
-    let result = if row.streams {
-        wire::streaming_with(channel, &row.path, request.map(|body| vec![body])).await
-    } else {
-        wire::unary_with(channel, &row.path, request).await.map(Some)
-    };
-    match result {
-        Err(status) => shown(&status),
+    match wire::call(channel, &row.path, row.body.clone(), row.streams, token).await {
+        Err(status) => format!("{:?}: {}", status.code(), status.message()),
         Ok(None) => "end of stream".to_owned(),
         Ok(Some(body)) if row.path.ends_with("/Watch") => {
             let result = pb::WatchResponse::decode(body).expect("a watch response");
@@ -132,10 +120,6 @@ async fn call(client: &Client, row: &Row, token: Option<&str>) -> String {
         }
         Ok(Some(_)) => "ok".to_owned(),
     }
-}
-
-fn shown(status: &Status) -> String {
-    format!("{:?}: {}", status.code(), status.message())
 }
 
 fn row(path: &str, name: &'static str, message: &impl Message) -> Row {
@@ -157,31 +141,22 @@ fn rows() -> Vec<Row> {
     groups.into_iter().flatten().chain([disable]).collect()
 }
 
-fn range(key: &str, range_end: &str) -> pb::RangeRequest {
-    let (key, range_end) = (key.to_owned().into(), range_end.to_owned().into());
-    pb::RangeRequest { key, range_end, ..Default::default() }
-}
-
 fn put(key: &str) -> pb::PutRequest {
-    pb::PutRequest { key: key.to_owned().into(), value: "v".into(), ..Default::default() }
-}
-
-fn delete(key: &str) -> pb::DeleteRangeRequest {
-    pb::DeleteRangeRequest { key: key.to_owned().into(), ..Default::default() }
+    put_request(key, "v")
 }
 
 fn kv() -> Vec<Row> {
-    let local = pb::RangeRequest { serializable: true, ..range("work/k", "") };
+    let local = pb::RangeRequest { serializable: true, ..range_request("work/k", "") };
     let compact = pb::CompactionRequest { revision: 99_999, physical: false };
     vec![
-        row("KV/Range", "of work", &range("work/k", "")),
+        row("KV/Range", "of work", &range_request("work/k", "")),
         row("KV/Range", "of work, serializable", &local),
-        row("KV/Range", "of all work", &range("work/", "work0")),
-        row("KV/Range", "from work on", &range("work/", "\0")),
-        row("KV/Range", "of a secret", &range("secret/k", "")),
-        row("KV/Range", "of no key", &range("", "")),
-        stream("KV/RangeStream", "of all work", &range("work/", "work0")),
-        stream("KV/RangeStream", "from work on", &range("work/", "\0")),
+        row("KV/Range", "of all work", &range_request("work/", "work0")),
+        row("KV/Range", "from work on", &range_request("work/", "\0")),
+        row("KV/Range", "of a secret", &range_request("secret/k", "")),
+        row("KV/Range", "of no key", &range_request("", "")),
+        stream("KV/RangeStream", "of all work", &range_request("work/", "work0")),
+        stream("KV/RangeStream", "from work on", &range_request("work/", "\0")),
         row("KV/Put", "of work", &put("work/k")),
         row("KV/Put", "with what was", &pb::PutRequest { prev_kv: true, ..put("work/k") }),
         row("KV/Put", "with lease", &pb::PutRequest { lease: WORK_LEASE, ..put("work/l") }),
@@ -191,17 +166,13 @@ fn kv() -> Vec<Row> {
             &pb::PutRequest { lease: OTHER_LEASE, ..put("work/l") },
         ),
         row("KV/Put", "of a secret", &put("secret/k")),
-        row("KV/DeleteRange", "of work", &delete("work/absent")),
+        row("KV/DeleteRange", "of work", &delete_request("work/absent", "")),
         row(
             "KV/DeleteRange",
             "with what was",
-            &pb::DeleteRangeRequest { prev_kv: true, ..delete("work/absent") },
+            &pb::DeleteRangeRequest { prev_kv: true, ..delete_request("work/absent", "") },
         ),
-        row(
-            "KV/DeleteRange",
-            "from work on",
-            &pb::DeleteRangeRequest { range_end: "\0".into(), ..delete("work/zz") },
-        ),
+        row("KV/DeleteRange", "from work on", &delete_request("work/zz", "\0")),
         row("KV/Compact", "of the future", &compact),
     ]
 }
@@ -221,17 +192,16 @@ fn guard_on(key: &str) -> pb::Compare {
 }
 
 fn txns() -> Vec<Row> {
-    let read = |key| op(Op::RequestRange(range(key, "")));
-    let write = |key| op(Op::RequestPut(put(key)));
-    let with_prev = op(Op::RequestPut(pb::PutRequest { prev_kv: true, ..put("work/k") }));
-    let with_lease = op(Op::RequestPut(pb::PutRequest { lease: OTHER_LEASE, ..put("work/l") }));
-    let remove = op(Op::RequestDeleteRange(delete("secret/absent")));
+    let write = |key| put_op(put(key));
+    let with_prev = put_op(pb::PutRequest { prev_kv: true, ..put("work/k") });
+    let with_lease = put_op(pb::PutRequest { lease: OTHER_LEASE, ..put("work/l") });
+    let remove = delete("secret/absent", "");
     let guards = |key| pb::TxnRequest { compare: vec![guard_on(key)], ..Default::default() };
     vec![
         row("KV/Txn", "empty", &pb::TxnRequest::default()),
-        row("KV/Txn", "that reads work", &when(read("work/k"))),
-        row("KV/Txn", "that reads a secret", &when(read("secret/k"))),
-        row("KV/Txn", "that would read a secret", &never(read("secret/k"))),
+        row("KV/Txn", "that reads work", &when(range("work/k"))),
+        row("KV/Txn", "that reads a secret", &when(range("secret/k"))),
+        row("KV/Txn", "that would read a secret", &never(range("secret/k"))),
         row("KV/Txn", "that guards on work", &guards("work/k")),
         row("KV/Txn", "that guards on a secret", &guards("secret/k")),
         row("KV/Txn", "that writes work", &when(write("work/k"))),
@@ -239,7 +209,7 @@ fn txns() -> Vec<Row> {
         row("KV/Txn", "that would write a secret", &never(write("secret/k"))),
         row("KV/Txn", "that shows what was", &when(with_prev.clone())),
         row("KV/Txn", "that takes the lease of a secret", &when(with_lease.clone())),
-        row("KV/Txn", "nested, reading a secret", &when(nested(when(read("secret/k"))))),
+        row("KV/Txn", "nested, reading a secret", &when(nested(when(range("secret/k"))))),
         row("KV/Txn", "nested, guarding on a secret", &when(nested(guards("secret/k")))),
         row("KV/Txn", "nested, writing work", &when(nested(when(write("work/k"))))),
         row("KV/Txn", "nested, writing a secret", &when(nested(when(write("secret/k"))))),
@@ -253,8 +223,7 @@ fn txns() -> Vec<Row> {
 fn watches() -> Vec<Row> {
     let create = |key: &str, range_end: &str| {
         let (key, range_end) = (key.to_owned().into(), range_end.to_owned().into());
-        let create = pb::WatchCreateRequest { key, range_end, ..Default::default() };
-        pb::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) }
+        watch_request(pb::WatchCreateRequest { key, range_end, ..Default::default() })
     };
     vec![
         stream("Watch/Watch", "of work", &create("work/k", "")),

@@ -19,17 +19,13 @@ use bytes::Bytes;
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 
 use super::op::{Op, Outcome};
-
-#[derive(Clone, Copy, Debug)]
-pub struct Options {
-    /// Whether both servers have the same version. If so, even requests that versions treat
-    /// differently may change the key space.
-    pub same_version: bool,
-}
+use crate::requests::put_request;
 
 pub struct Generator {
     rng: StdRng,
-    options: Options,
+    /// Whether both servers have the same version. If so, even requests that versions treat
+    /// differently may change the key space.
+    same_version: bool,
     /// Steps that must come next.
     queue: VecDeque<Op>,
     keys: Vec<Bytes>,
@@ -83,12 +79,12 @@ enum Kind {
 
 impl Generator {
     /// Returns a generator whose steps depend only on the seed and the responses.
-    pub fn new(seed: u64, options: Options) -> Generator {
+    pub fn new(seed: u64, same_version: bool) -> Generator {
         let mut rng = StdRng::seed_from_u64(seed);
         let keys = pool::keys(&mut rng);
         let mut generator = Generator {
             rng,
-            options,
+            same_version,
             queue: VecDeque::new(),
             keys,
             revision: 1,
@@ -111,7 +107,7 @@ impl Generator {
             .expect("the weights are positive");
         match kind {
             Kind::Put => Op::Put(self.put()),
-            Kind::Range => Op::Range(self.range(self.options.same_version)),
+            Kind::Range => Op::Range(self.range(self.same_version)),
             Kind::RangeStream => Op::RangeStream(self.streamed_range()),
             Kind::Delete => Op::DeleteRange(self.delete_range()),
             Kind::Txn => Op::Txn(self.txn()),
@@ -162,8 +158,7 @@ impl Generator {
     }
 
     fn queue_anchor(&mut self) {
-        let value = self.value();
-        let put = pb::PutRequest { key: ANCHOR.into(), value, ..Default::default() };
+        let put = put_request(ANCHOR, self.value());
         self.queue.push_back(Op::Put(put));
     }
 
@@ -257,8 +252,7 @@ mod tests {
 
     #[test]
     fn the_same_seed_gives_the_same_sequence() {
-        let options = Options { same_version: true };
-        let (mut a, mut b) = (Generator::new(7, options), Generator::new(7, options));
+        let (mut a, mut b) = (Generator::new(7, true), Generator::new(7, true));
         for _ in 0..2000 {
             assert_eq!(a.next_op(), b.next_op());
         }
@@ -266,7 +260,7 @@ mod tests {
 
     #[test]
     fn every_kind_is_drawn() {
-        let mut generator = Generator::new(1, Options { same_version: true });
+        let mut generator = Generator::new(1, true);
         let kinds: BTreeSet<&str> = (0..5000).map(|_| generator.next_op().kind()).collect();
         assert!(kinds.len() >= 16, "{kinds:?}");
     }

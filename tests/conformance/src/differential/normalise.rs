@@ -38,9 +38,7 @@ impl Identity {
             Outcome::Txn(response) => {
                 self.header(&mut response.header);
                 if let Op::Txn(request) = op {
-                    for_each_range(request, response, &mut |request, response| {
-                        settle_ties(request, response);
-                    });
+                    for_each_range(request, response, &mut settle_ties);
                 }
             }
             Outcome::Compact(response) => self.header(&mut response.header),

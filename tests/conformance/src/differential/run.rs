@@ -3,7 +3,7 @@
 use anyhow::{Context, Result, bail};
 
 use super::{
-    generate::{Generator, Options},
+    generate::Generator,
     known,
     report::{Summary, brief, difference},
     target::Target,
@@ -39,8 +39,7 @@ async fn drive(left: &Member, right: &Member, config: &Config) -> Result<Summary
     let versions = (left.binary.release(), right.binary.release());
     let mut a = Target::connect(&left.client_url(), versions.0).await?;
     let mut b = Target::connect(&right.client_url(), versions.1).await?;
-    let options = Options { same_version: versions.0 == versions.1 };
-    let mut generator = Generator::new(config.seed, options);
+    let mut generator = Generator::new(config.seed, versions.0 == versions.1);
     let mut summary = Summary::default();
     for number in 0..config.steps {
         let op = generator.next_op();

@@ -178,7 +178,7 @@ impl Target {
     }
 
     async fn replay(&mut self, request: pb::WatchCreateRequest) -> Result<Watched> {
-        let mut now = revision(&self.client.status().await?.header);
+        let mut now = self.client.revision().await?;
         if request.start_revision > now {
             // A watcher that starts in the future never reports progress.
             now = 0;
@@ -216,7 +216,7 @@ impl Target {
     }
 
     async fn gather(&mut self) -> Result<Outcome> {
-        let now = revision(&self.client.status().await?.header);
+        let now = self.client.revision().await?;
         let mut gathered = Vec::new();
         for (slot, follower) in &mut self.followers {
             if follower.start > now {

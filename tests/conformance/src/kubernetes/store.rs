@@ -3,7 +3,7 @@
 
 use anyhow::{Result, bail};
 use api::{
-    etcdserverpb::{self as pb, compare, request_op::Request, response_op::Response},
+    etcdserverpb::{self as pb, compare, response_op::Response},
     kv::{KeyValue, RawKeyValue},
     range::prefix_end,
 };
@@ -12,7 +12,7 @@ use tonic::Status;
 
 use crate::{
     client::{Client, decode, decode_one, revision},
-    requests::op,
+    requests::{delete, put_op, put_request, range, range_request},
 };
 
 /// The key on which API servers coordinate their compactions.
@@ -68,14 +68,12 @@ impl Store {
 
     /// Deletes an object if it is still at revision `expected`.
     pub async fn delete(&mut self, key: &str, expected: i64) -> Result<Write> {
-        let delete = pb::DeleteRangeRequest { key: key.to_owned().into(), ..Default::default() };
-        self.conditional(key, Request::RequestDeleteRange(delete), expected).await
+        self.conditional(key, delete(key, ""), expected).await
     }
 
     /// Returns an object and the current revision.
     pub async fn get(&mut self, key: &str) -> Result<(Option<Object>, i64)> {
-        let request = pb::RangeRequest { key: key.to_owned().into(), ..Default::default() };
-        let response = self.client.range(request).await?;
+        let response = self.client.range(range_request(key, "")).await?;
         let at = revision(&response.header);
         Ok((objects(&response.kvs).pop(), at))
     }
@@ -150,12 +148,6 @@ impl Store {
     /// Runs one round of the compactor. If the shared key still has version `turn`, this increments
     /// it and compacts at `target`. Returns the key's version and the revision afterwards.
     pub async fn compact(&mut self, turn: i64, target: i64) -> Result<(i64, i64)> {
-        let put = pb::PutRequest {
-            key: COMPACT_KEY.into(),
-            value: target.to_string().into(),
-            ..Default::default()
-        };
-        let get = pb::RangeRequest { key: COMPACT_KEY.into(), ..Default::default() };
         let request = pb::TxnRequest {
             compare: vec![pb::Compare {
                 target: compare::CompareTarget::Version as i32,
@@ -163,8 +155,8 @@ impl Store {
                 key: COMPACT_KEY.into(),
                 ..Default::default()
             }],
-            success: vec![op(Request::RequestPut(put))],
-            failure: vec![op(Request::RequestRange(get))],
+            success: vec![put_op(put_request(COMPACT_KEY, target.to_string()))],
+            failure: vec![range(COMPACT_KEY)],
         };
         let response = self.client.txn(request).await?;
         let now = revision(&response.header);
@@ -183,24 +175,26 @@ impl Store {
     }
 
     async fn put_if(&mut self, key: &str, value: Bytes, lease: i64, at: i64) -> Result<Write> {
-        let key_bytes = Bytes::from(key.to_owned());
-        let put = pb::PutRequest { key: key_bytes, value, lease, ..Default::default() };
-        self.conditional(key, Request::RequestPut(put), at).await
+        let put = pb::PutRequest { lease, ..put_request(key, value) };
+        self.conditional(key, put_op(put), at).await
     }
 
-    async fn conditional(&mut self, key: &str, change: Request, expected: i64) -> Result<Write> {
-        let key = Bytes::from(key.to_owned());
-        let get = pb::RangeRequest { key: key.clone(), ..Default::default() };
+    async fn conditional(
+        &mut self,
+        key: &str,
+        change: pb::RequestOp,
+        expected: i64,
+    ) -> Result<Write> {
         let request = pb::TxnRequest {
             compare: vec![pb::Compare {
                 result: compare::CompareResult::Equal as i32,
                 target: compare::CompareTarget::Mod as i32,
                 target_union: Some(compare::TargetUnion::ModRevision(expected)),
-                key,
+                key: key.to_owned().into(),
                 ..Default::default()
             }],
-            success: vec![op(change)],
-            failure: vec![op(Request::RequestRange(get))],
+            success: vec![change],
+            failure: vec![range(key)],
         };
         let response = self.client.txn(request).await?;
         if response.succeeded {

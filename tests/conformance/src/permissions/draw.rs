@@ -7,12 +7,14 @@ use std::{collections::VecDeque, fmt};
 
 use api::{
     authpb::{Permission, UserAddOptions},
-    etcdserverpb::{self as pb, request_op::Request, watch_request::RequestUnion},
+    etcdserverpb::{self as pb, request_op::Request},
     range::prefix_end,
 };
 use bytes::Bytes;
 use prost::Message;
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+
+use crate::requests::watch_request;
 
 /// The users with random permissions. Their passwords are their names.
 pub const USERS: [&str; 4] = ["ada", "ben", "cleo", "dan"];
@@ -293,8 +295,7 @@ impl Generator {
         if !self.is_3_7 && range_end[..] == [0] {
             range_end.clear();
         }
-        let create = pb::WatchCreateRequest { key, range_end, ..Default::default() };
-        pb::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) }
+        watch_request(pb::WatchCreateRequest { key, range_end, ..Default::default() })
     }
 
     fn txn(&mut self, depth: usize) -> pb::TxnRequest {

@@ -18,6 +18,7 @@ use crate::{
     authentication::{add_user, enable, login, with_token},
     client::Client,
     member::Member,
+    requests::range_request,
 };
 
 const CASES: usize = 48;
@@ -66,8 +67,7 @@ async fn questions(client: &mut Client, rng: &mut StdRng, token: &str) -> Result
         let backwards = rng.random_bool(0.8);
         let (key, end) = if backwards { (one.max(other), one.min(other)) } else { (one, other) };
         let text = format!(" {key}-{end}");
-        let (key, range_end) = (key.to_string().into(), end.to_string().into());
-        let request = pb::RangeRequest { key, range_end, ..Default::default() };
+        let request = range_request(&key.to_string(), &end.to_string());
         match client.kv.range(with_token(request, token)).await {
             Ok(_) => allowed += &text,
             Err(status) if status.code() == Code::PermissionDenied => refused += &text,

@@ -6,7 +6,7 @@ use anyhow::{Result, bail};
 use api::etcdserverpb as pb;
 use bytes::Bytes;
 use prost::Message;
-use tonic::{Code, Request, Status};
+use tonic::{Code, Status};
 
 use super::draw::{Call, USERS};
 use crate::{
@@ -37,18 +37,9 @@ impl Side {
     pub(super) async fn send(&mut self, call: &Call) -> Result<String> {
         let channel = self.client.channel.clone();
         let path = format!("/etcdserverpb.{}", call.method);
-        let mut request = Request::new(call.body.clone());
-        if let Some(token) = self.tokens.get(call.user) {
-            request.metadata_mut().insert("token", token.parse()?);
-        }
-        let response = if call.streams() {
-            let request = request.map(|body| vec![body]);
-            let first = wire::streaming_with(channel, &path, request).await;
-            first.map(Option::unwrap_or_default)
-        } else {
-            wire::unary_with(channel, &path, request).await
-        };
-        match response {
+        let token = self.tokens.get(call.user).map(String::as_str);
+        let response = wire::call(channel, &path, call.body.clone(), call.streams(), token).await;
+        match response.map(Option::unwrap_or_default) {
             Ok(body) if call.method == "Auth/Authenticate" => {
                 let token = pb::AuthenticateResponse::decode(body)?.token;
                 self.tokens.insert(call.user.to_owned(), token);

@@ -4,27 +4,16 @@ use std::io::{BufRead, BufReader, Write};
 
 use super::*;
 
-const TESTDATA: &str = concat!(
-    env!("CARGO_MANIFEST_DIR"),
-    "/../../crates/recovery/object-storage/src/envelope/testdata"
-);
-
 #[tokio::test]
 async fn after_a_key_rotation_the_new_secret_key_is_enough() -> Result<()> {
     let [old, new] = ["key.txt", "other.txt"].map(|name| format!("{TESTDATA}/{name}"));
     let file = tempfile::NamedTempFile::new()?;
-    let install = |secret: &str| {
-        let text = fs::read_to_string(secret)?;
-        let public = text.split_whitespace().find(|word| word.starts_with("age1"));
-        let public = public.context("a public key")?.to_owned();
-        anyhow::Ok(fs::write(&file, &public).map(|()| public)?)
-    };
-    install(&old)?;
+    install_public_key(&old, file.path())?;
     let flag = format!("--backup-encryption-key={}", file.path().display());
     let shipped = Shipped::with(&[&flag]).await?;
     let before = shipped.write_until(|_| true).await?["history"].take();
 
-    let public = install(&new)?;
+    let public = install_public_key(&new, file.path())?;
     shipped.write_until(|status| status["history"] != before).await?;
     shipped.run(&["backup", "now"])?;
     shipped.from(&["backup", "verify", "--encryption-key", &new])?;

@@ -28,8 +28,7 @@ fn a_simple_key_lifecycle_passes() {
 
 #[test]
 fn a_stale_read_fails() {
-    let report = Builder::default()
-        .done(0, 1, put("a", "1"), ok(2))
+    let report = after_first_put()
         .done(2, 3, put("a", "2"), ok(3))
         .done(4, 5, get("a"), read(2, &[kv("a", "1", 2, 2, 1)]))
         .fails();
@@ -41,38 +40,26 @@ fn a_stale_read_fails() {
 #[test]
 fn the_same_read_passes_while_the_write_is_under_way_or_when_it_is_serializable() {
     let stale = || read(2, &[kv("a", "1", 2, 2, 1)]);
-    Builder::default()
-        .done(0, 1, put("a", "1"), ok(2))
-        .done(2, 5, put("a", "2"), ok(3))
-        .done(4, 6, get("a"), stale())
-        .passes();
+    after_first_put().done(2, 5, put("a", "2"), ok(3)).done(4, 6, get("a"), stale()).passes();
     let serializable = Request { consistency: Consistency::Serializable, ..get("a") };
-    Builder::default()
-        .done(0, 1, put("a", "1"), ok(2))
-        .done(2, 3, put("a", "2"), ok(3))
-        .done(4, 5, serializable, stale())
-        .passes();
+    after_first_put().done(2, 3, put("a", "2"), ok(3)).done(4, 5, serializable, stale()).passes();
 }
 
 #[test]
 fn a_serializable_read_of_a_state_that_never_existed_fails() {
     let request = Request { consistency: Consistency::Serializable, ..get("a") };
-    let report = Builder::default()
-        .done(0, 1, put("a", "1"), ok(2))
-        .done(4, 5, request, read(2, &[kv("a", "9", 2, 2, 1)]))
-        .check();
+    let report = after_first_put().done(4, 5, request, read(2, &[kv("a", "9", 2, 2, 1)])).check();
     assert!(!report.serial.violations.is_empty(), "{report}");
 }
 
 #[test]
 fn a_lost_write_fails() {
-    Builder::default().done(0, 1, put("a", "1"), ok(2)).done(2, 3, get("a"), read(2, &[])).fails();
+    after_first_put().done(2, 3, get("a"), read(2, &[])).fails();
 }
 
 #[test]
 fn a_write_lost_after_a_failover_fails_even_when_its_revision_is_used_again() {
-    Builder::default()
-        .done(0, 1, put("a", "1"), ok(2))
+    after_first_put()
         .done(2, 3, put("a", "2"), ok(2))
         .done(4, 5, get("a"), read(2, &[kv("a", "2", 2, 2, 1)]))
         .fails();
@@ -80,8 +67,7 @@ fn a_write_lost_after_a_failover_fails_even_when_its_revision_is_used_again() {
 
 #[test]
 fn a_write_applied_twice_fails() {
-    Builder::default()
-        .done(0, 1, put("a", "1"), ok(2))
+    after_first_put()
         .done(2, 3, get("a"), read(3, &[kv("a", "1", 2, 3, 2)]))
         .watched(4, &[Event::put(kv("a", "1", 2, 2, 1)), Event::put(kv("a", "1", 2, 3, 2))])
         .fails();
@@ -89,8 +75,7 @@ fn a_write_applied_twice_fails() {
 
 #[test]
 fn a_dirty_read_of_a_write_that_failed_for_certain_fails() {
-    Builder::default()
-        .done(0, 1, put("a", "1"), ok(2))
+    after_first_put()
         .done(2, 3, get("a"), read(3, &[kv("a", "never", 2, 3, 2)]))
         .watched(4, &[Event::put(kv("a", "1", 2, 2, 1)), Event::put(kv("a", "never", 2, 3, 2))])
         .fails();
@@ -98,8 +83,7 @@ fn a_dirty_read_of_a_write_that_failed_for_certain_fails() {
 
 #[test]
 fn two_winners_of_one_comparison_fail() {
-    Builder::default()
-        .done(0, 1, put("a", "1"), ok(2))
+    after_first_put()
         .done(2, 9, cas("a", 2, "x"), ok(3))
         .done(2, 9, cas("a", 2, "y"), ok(4))
         .fails();
@@ -107,10 +91,7 @@ fn two_winners_of_one_comparison_fail() {
 
 #[test]
 fn a_comparison_with_the_wrong_result_fails() {
-    Builder::default()
-        .done(0, 1, put("a", "1"), ok(2))
-        .done(2, 3, cas("a", 2, "x"), lost(2, &[kv("a", "1", 2, 2, 1)]))
-        .fails();
+    after_first_put().done(2, 3, cas("a", 2, "x"), lost(2, &[kv("a", "1", 2, 2, 1)])).fails();
 }
 
 #[test]
@@ -127,15 +108,13 @@ fn half_a_transaction_fails() {
         succeeded: true,
         results: vec![StepResult::Range(a.to_vec()), StepResult::Range(b.to_vec())],
     };
-    let put_results = vec![StepResult::Put { prev: None }, StepResult::Put { prev: None }];
-    let wrote = Response { revision: 2, succeeded: true, results: put_results };
     let (a, b) = (kv("a", "1", 2, 2, 1), kv("b", "1", 2, 2, 1));
     Builder::default()
-        .done(0, 1, put_both("a", "b", "1"), wrote.clone())
+        .done(0, 1, put_both("a", "b", "1"), both_ok(2))
         .done(2, 3, both.clone(), response(std::slice::from_ref(&a), &[b]))
         .passes();
     Builder::default()
-        .done(0, 1, put_both("a", "b", "1"), wrote)
+        .done(0, 1, put_both("a", "b", "1"), both_ok(2))
         .done(2, 3, both, response(&[a], &[]))
         .fails();
 }
@@ -143,8 +122,7 @@ fn half_a_transaction_fails() {
 #[test]
 fn a_write_without_a_response_may_apply_late_or_never_but_at_most_once() {
     let seen = kv("a", "2", 2, 4, 3);
-    Builder::default()
-        .done(0, 1, put("a", "1"), ok(2))
+    after_first_put()
         .open(2, put("a", "2"))
         .done(5, 6, put("a", "3"), ok(3))
         .done(7, 8, get("a"), read(4, std::slice::from_ref(&seen)))
@@ -157,14 +135,12 @@ fn a_write_without_a_response_may_apply_late_or_never_but_at_most_once() {
             ],
         )
         .passes();
-    Builder::default()
-        .done(0, 1, put("a", "1"), ok(2))
+    after_first_put()
         .open(2, put("a", "2"))
         .done(7, 8, get("a"), read(2, &[kv("a", "1", 2, 2, 1)]))
         .passes();
     let twice = kv("a", "2", 2, 5, 4);
-    Builder::default()
-        .done(0, 1, put("a", "1"), ok(2))
+    after_first_put()
         .open(2, put("a", "2"))
         .done(3, 4, get("a"), read(3, &[kv("a", "2", 2, 3, 2)]))
         .done(5, 6, put("a", "3"), ok(4))
@@ -183,8 +159,7 @@ fn a_write_without_a_response_may_apply_late_or_never_but_at_most_once() {
 
 #[test]
 fn a_write_without_a_response_may_not_apply_before_it_was_sent() {
-    Builder::default()
-        .done(0, 1, put("a", "1"), ok(2))
+    after_first_put()
         .done(2, 3, get("a"), read(3, &[kv("a", "2", 2, 3, 2)]))
         .open(4, put("a", "2"))
         .watched(5, &[Event::put(kv("a", "1", 2, 2, 1)), Event::put(kv("a", "2", 2, 3, 2))])
@@ -194,8 +169,7 @@ fn a_write_without_a_response_may_not_apply_before_it_was_sent() {
 #[test]
 fn the_search_finds_writes_that_have_no_response_and_no_watcher() {
     let open = |last: Response| {
-        Builder::default()
-            .done(0, 1, put("a", "1"), ok(2))
+        after_first_put()
             .open(2, put("a", "2"))
             .open(2, delete("a"))
             .done(5, 6, cas("a", 3, "3"), ok(5))
@@ -212,8 +186,7 @@ fn the_search_finds_writes_that_have_no_response_and_no_watcher() {
 
 #[test]
 fn revisions_may_not_run_backwards_across_keys() {
-    let report = Builder::default()
-        .done(0, 1, put("a", "1"), ok(2))
+    let report = after_first_put()
         .done(2, 3, put("b", "1"), ok(3))
         .done(4, 5, get("a"), read(2, &[kv("a", "1", 2, 2, 1)]))
         .check();
@@ -224,10 +197,7 @@ fn revisions_may_not_run_backwards_across_keys() {
 
 #[test]
 fn a_gap_in_the_known_revisions_is_reported() {
-    let report = Builder::default()
-        .done(0, 1, put("a", "1"), ok(2))
-        .done(2, 3, put("a", "2"), ok(4))
-        .check();
+    let report = after_first_put().done(2, 3, put("a", "2"), ok(4)).check();
     assert!(matches!(report.serial.verdict(), crate::history::Verdict::Unknown(_)), "{report}");
 }
 

@@ -43,6 +43,10 @@ fn exists(operations: &[Timed<'_, Op>], state: u8, placed: u32) -> bool {
     })
 }
 
+fn timed(ops: &[(u64, Option<u64>, Op)]) -> Vec<Timed<'_, Op>> {
+    ops.iter().map(|&(invoked, returned, ref op)| Timed { invoked, returned, op }).collect()
+}
+
 #[test]
 fn agrees_with_an_exhaustive_search() {
     let mut rng = SmallRng::seed_from_u64(1);
@@ -57,10 +61,7 @@ fn agrees_with_an_exhaustive_search() {
                 (invoked, rng.random_bool(0.8).then_some(returned), op)
             })
             .collect();
-        let timed: Vec<Timed<'_, Op>> = ops
-            .iter()
-            .map(|(invoked, returned, op)| Timed { invoked: *invoked, returned: *returned, op })
-            .collect();
+        let timed = timed(&ops);
         let expected = exists(&timed, 0, 0);
         let found = check(&Register, &timed, Limits::default());
         assert_eq!(found == Found::Order, expected, "{ops:?}");
@@ -114,9 +115,6 @@ fn long_histories_are_cheap_to_check() {
             ops.push((from, Some(to), Op::Read(value)));
         }
     }
-    let timed: Vec<Timed<'_, Op>> = ops
-        .iter()
-        .map(|(invoked, returned, op)| Timed { invoked: *invoked, returned: *returned, op })
-        .collect();
+    let timed = timed(&ops);
     assert_eq!(check(&Register, &timed, Limits::default()), Found::Order);
 }

@@ -24,15 +24,8 @@ fn judge(start_revision: i64, messages: Vec<Message>) -> Violations {
 }
 
 fn judge_record(record: Record) -> Violations {
-    let both = vec![StepResult::Put { prev: None }, StepResult::Put { prev: None }];
-    let mut builder = Builder::default()
-        .done(0, 1, put("a", "1"), ok(2))
-        .done(
-            2,
-            3,
-            put_both("a", "b", "2"),
-            Response { revision: 3, succeeded: true, results: both },
-        )
+    let mut builder = after_first_put()
+        .done(2, 3, put_both("a", "b", "2"), both_ok(3))
         .done(4, 5, delete("a"), deleted(4, 1))
         .watched(6, &events());
     builder.history.watches.push(record);
@@ -129,7 +122,7 @@ fn previous_key_values_are_compared() {
 
 #[test]
 fn watchers_that_receive_different_events_fail() {
-    let mut builder = Builder::default().done(0, 1, put("a", "1"), ok(2));
+    let mut builder = after_first_put();
     builder = builder.watched(3, &[Event::put(kv("a", "1", 2, 2, 1))]);
     builder = builder.watched(3, &[Event::put(kv("a", "other", 2, 2, 1))]);
     let report = builder.check();

@@ -7,7 +7,7 @@ use rand::Rng;
 use super::Generator;
 use crate::{
     differential::op::Op,
-    requests::{op, success},
+    requests::{op, put_op, put_request, range, success},
 };
 
 impl Generator {
@@ -56,23 +56,18 @@ impl Generator {
             2 => Op::Range(pb::RangeRequest { key: Bytes::new(), ..self.range(false) }),
             _ => {
                 let put = pb::PutRequest { key: Bytes::new(), ..self.put() };
-                Op::Txn(success(vec![op(Request::RequestPut(put))]))
+                Op::Txn(success(vec![put_op(put)]))
             }
         }
     }
 
     /// Returns a transaction that changes one key twice.
     fn overlapping(&mut self) -> pb::TxnRequest {
-        let put = op(Request::RequestPut(pb::PutRequest {
-            key: self.key(),
-            value: self.value(),
-            ..Default::default()
-        }));
-        let Some(Request::RequestPut(inner)) = &put.request else { unreachable!("made above") };
-        let delete = op(Request::RequestDeleteRange(pb::DeleteRangeRequest {
-            key: inner.key.clone(),
-            ..Default::default()
-        }));
+        let key = self.key();
+        let put =
+            put_op(pb::PutRequest { key: key.clone(), value: self.value(), ..Default::default() });
+        let delete = pb::DeleteRangeRequest { key, ..Default::default() };
+        let delete = op(Request::RequestDeleteRange(delete));
         let nested = op(Request::RequestTxn(success(vec![put.clone()])));
         let ops = match self.rng.random_range(0..5) {
             0 => vec![put.clone(), put],
@@ -91,26 +86,15 @@ impl Generator {
     /// Returns a transaction just below, at or above the limit of 128 operations.
     fn crowded(&mut self) -> pb::TxnRequest {
         let count = self.rng.random_range(127..130);
-        let range = || {
-            op(Request::RequestRange(pb::RangeRequest {
-                key: "a/001".into(),
-                ..Default::default()
-            }))
-        };
+        let ranges = |count| vec![range("a/001"); count];
         match self.rng.random_range(0..4) {
-            0 => success((0..count).map(|_| range()).collect()),
-            1 => pb::TxnRequest {
-                failure: (0..count).map(|_| range()).collect(),
-                ..Default::default()
-            },
+            0 => success(ranges(count)),
+            1 => pb::TxnRequest { failure: ranges(count), ..Default::default() },
             2 => pb::TxnRequest {
                 compare: (0..count).map(|_| self.compare()).collect(),
                 ..Default::default()
             },
-            _ => {
-                let inner = success((0..count - 1).map(|_| range()).collect());
-                success(vec![op(Request::RequestTxn(inner))])
-            }
+            _ => success(vec![op(Request::RequestTxn(success(ranges(count - 1))))]),
         }
     }
 
@@ -144,25 +128,19 @@ impl Generator {
             0 => {
                 let mut range = self.range(false);
                 range.revision = self.revision + 1;
-                Request::RequestRange(range)
+                op(Request::RequestRange(range))
             }
-            1 => Request::RequestPut(pb::PutRequest {
-                key: "unknown lease".into(),
-                lease: 4_242_424_242,
-                ..Default::default()
-            }),
-            _ => Request::RequestPut(pb::PutRequest {
-                key: "never there".into(),
-                ignore_value: true,
-                ..Default::default()
-            }),
+            1 => {
+                put_op(pb::PutRequest { lease: 4_242_424_242, ..put_request("unknown lease", "") })
+            }
+            _ => put_op(pb::PutRequest { ignore_value: true, ..put_request("never there", "") }),
         };
         // Puts are added to both branches, so neither may have an open-ended deletion.
         if super::deletes_to_the_end(&txn) {
             txn = pb::TxnRequest { compare: txn.compare, ..Default::default() };
         }
-        txn.success.push(op(request.clone()));
-        txn.failure.insert(0, op(request));
+        txn.success.push(request.clone());
+        txn.failure.insert(0, request);
         txn
     }
 }
