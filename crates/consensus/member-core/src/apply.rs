@@ -39,11 +39,9 @@ pub trait ApplyHooks {
     fn run_effect(&mut self, effect: Effect);
     /// Reports that a snapshot from the leader has replaced the membership.
     fn members_replaced(&mut self);
-    /// Publishes the new applied index.
     fn set_applied(&mut self, index: RaftIndex);
     /// Passes the batch's changes to the watchers, oldest first.
     fn notify_watchers(&mut self, changes: Vec<Changes>);
-    /// Delivers results to the clients that wait for them.
     fn respond(&mut self, results: impl ExactSizeIterator<Item = RequestResult>);
     /// Creates a Raft snapshot with [`crate::snapshots::cut`].
     fn create_snapshot(&mut self, at: At);

@@ -12,8 +12,6 @@
 //! membership has changed since the status was sampled, or if another change is pending. It is
 //! therefore safe to repeat a step after every sample.
 
-use std::fmt;
-
 use api::{
     ids::MemberId,
     oxetcdpb::{AutopilotSettings, replication::State},
@@ -31,7 +29,6 @@ pub const STABLE_MS: u64 = 5_000;
 /// intervals, because one may contain no heartbeat.
 const RESPONDING_MS: u64 = 2 * SAMPLE_MS;
 
-/// The effective autopilot settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Policy {
     pub enabled: bool,
@@ -70,42 +67,28 @@ impl Policy {
     }
 }
 
-/// The reason why a learner is not ready to become a voter.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Obstacle {
     /// It is listed in [`Policy::permanent_learners`].
+    #[error("it is a permanent learner")]
     Permanent,
+    #[error("it has not started")]
     Unstarted,
+    #[error("it is not responding to the leader")]
     Silent,
+    #[error("it is still receiving a snapshot")]
     Snapshot,
-    /// It is this many entries behind.
+    #[error("it is {0} entries behind")]
     Behind(u64),
+    #[error("it has been in sync for less than {}s", STABLE_MS / 1000)]
     NotStableYet,
-    /// Too few voters have been in sync for long enough.
+    #[error("too few voters have been in sync for {}s", STABLE_MS / 1000)]
     UnstableQuorum,
-    /// This voter is not responding, and another voter would enlarge the quorum.
+    /// Another voter would enlarge the quorum.
+    #[error("voter {0} is not responding and must recover or be removed first")]
     SilentVoter(MemberId),
 }
 
-impl fmt::Display for Obstacle {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let stable = STABLE_MS / 1000;
-        match self {
-            Obstacle::Permanent => write!(f, "it is a permanent learner"),
-            Obstacle::Unstarted => write!(f, "it has not started"),
-            Obstacle::Silent => write!(f, "it is not responding to the leader"),
-            Obstacle::Snapshot => write!(f, "it is still receiving a snapshot"),
-            Obstacle::Behind(entries) => write!(f, "it is {entries} entries behind"),
-            Obstacle::NotStableYet => write!(f, "it has been in sync for less than {stable}s"),
-            Obstacle::UnstableQuorum => write!(f, "too few voters have been in sync for {stable}s"),
-            Obstacle::SilentVoter(id) => {
-                write!(f, "voter {id} is not responding and must recover or be removed first")
-            }
-        }
-    }
-}
-
-/// Returns the reason why `learner` cannot be promoted yet, if there is one.
 pub fn obstacle(
     view: &[ReplicationStatus],
     learner: &ReplicationStatus,

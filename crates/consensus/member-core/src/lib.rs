@@ -16,6 +16,8 @@ pub mod consensus;
 pub mod defrag;
 mod disk;
 pub mod fair;
+#[cfg(test)]
+mod fixtures;
 pub mod history;
 pub mod order;
 mod priority;

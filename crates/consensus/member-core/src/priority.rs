@@ -46,7 +46,6 @@ struct Candidate {
     stable_since_ms: u64,
 }
 
-/// A member's priority state, both as a follower and as the leader.
 #[derive(Debug)]
 pub(crate) struct Priority {
     own: i32,
@@ -88,7 +87,6 @@ impl Priority {
         self.is_fit = is_healthy && positions.applied >= self.committed.0;
     }
 
-    /// Puts this member's offer into its heartbeat responses.
     pub(crate) fn offer(&self, messages: &mut [Message]) {
         let offer = if self.is_fit { encode(self.own) } else { UNFIT };
         if offer != 0 {
@@ -160,9 +158,8 @@ fn is_heartbeat_response(message: &Message) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use raft_node::Role;
-
     use super::*;
+    use crate::fixtures;
 
     #[derive(Clone, Copy)]
     struct Follower {
@@ -200,29 +197,9 @@ mod tests {
                 if follower.responds {
                     leader.receive(&response[0], now_ms);
                 }
-                peers.push(PeerProgress {
-                    id: MemberId(from),
-                    learner: follower.is_learner,
-                    matched: index(follower.log_lag),
-                    next: index(0),
-                    state: ReplicationState::Replicate,
-                    recent_active: true,
-                    heartbeats: 0,
-                });
+                peers.push(fixtures::peer(from, follower.is_learner, index(follower.log_lag)));
             }
-            let status = Status {
-                id: MemberId(1),
-                term: Term(2),
-                vote: MemberId(1),
-                role: Role::Leader,
-                leader: MemberId(1),
-                transferee: None,
-                positions,
-                last_term: Term(2),
-                first: RaftIndex(1),
-                members_at: RaftIndex(3),
-                waiting_proposals: 0,
-            };
+            let status = fixtures::leader(2, positions);
             leader.assess(true, &positions, now_ms);
             attempts
                 .extend(leader.transferee(&status, || peers, now_ms).map(|to| (tick / 10, to.0)));

@@ -23,7 +23,6 @@ const IN_SYNC_MS: u64 = 1_000;
 /// one is dropped.
 const MARKS_MAX: usize = 512;
 
-/// The replication status of one member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplicationStatus {
     pub member: Member,
@@ -39,7 +38,6 @@ pub struct ReplicationStatus {
     pub stable_ms: u64,
 }
 
-/// The previous sample of one member.
 #[derive(Clone, Copy, Debug, Default)]
 struct Sample {
     /// Its heartbeat response count and its match index. A change of either shows that it is alive.

@@ -21,7 +21,6 @@ pub enum Finding {
     Exit,
 }
 
-/// Monitors the writes to one file.
 #[derive(Debug)]
 pub struct Stall {
     limit: u64,

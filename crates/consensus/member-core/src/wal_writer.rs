@@ -18,7 +18,7 @@
 //! - The backend installs a snapshot from the leader only when a restart would open the WAL at that
 //!   snapshot. The record takes effect only with the commit index of the following ready.
 
-use std::{error::Error, fmt, path::PathBuf, sync::Arc};
+use std::{error::Error, path::PathBuf, sync::Arc};
 
 use api::{
     ids::RaftIndex,
@@ -47,7 +47,6 @@ pub struct PersistRequest {
 /// A job for the [`WalWriter`]. The token `T` is returned when a restore has finished.
 pub enum WalJob<T> {
     Persist(PersistRequest),
-    /// Make a buffered commit index durable.
     SyncCommit,
     /// Record a local Raft snapshot. The backend already contains everything up to it.
     RecordSnapshot(Box<Snapshot>),
@@ -74,7 +73,6 @@ pub enum WalStep<T> {
     Restored(RaftIndex, Purged, T),
 }
 
-/// The old files that were deleted after a snapshot.
 #[derive(Default)]
 pub struct Purged {
     /// Deleted segments that are still open. Closing them frees their blocks, which takes too long for
@@ -94,19 +92,12 @@ pub struct Keep {
 }
 
 /// A disk failure. Nothing may be written to the WAL afterwards, and the member must stop.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{what}: {error}")]
 pub struct WalError {
     pub what: &'static str,
     pub error: Box<dyn Error + Send + Sync>,
 }
-
-impl fmt::Display for WalError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.what, self.error)
-    }
-}
-
-impl Error for WalError {}
 
 trait Attempt<T> {
     fn attempt(self, what: &'static str) -> Result<T, WalError>;
@@ -118,7 +109,6 @@ impl<T, E: Error + Send + Sync + 'static> Attempt<T> for Result<T, E> {
     }
 }
 
-/// Executes [`WalJob`]s on a member's WAL and its `.snap` files.
 pub struct WalWriter<T> {
     wal: Wal,
     fs: Arc<dyn Fs>,
@@ -133,7 +123,6 @@ pub struct WalWriter<T> {
     restoring: Option<(RaftIndex, T)>,
 }
 
-/// The next step of a job that has several.
 enum NextStep<T> {
     Write(Box<Snapshot>, Option<T>),
     Record(walpb::Snapshot, Option<T>),

@@ -16,9 +16,10 @@ mod recover;
 mod reversible;
 mod swap;
 
+pub use go_text::quote::shell_word;
 pub use notes::{Failure, Note, Roster, Superseded};
 pub use owner::{Acting, create_files_as_owner, create_files_like};
-pub use place::{DataDir, Held, shell_word};
+pub use place::{DataDir, Held};
 pub use preflight::Repair;
 pub use record::{BackupLocation, Record, TlsFiles};
 pub use recover::{DroppedRows, Recovered};

@@ -9,6 +9,7 @@ use std::{
 
 use anyhow::{Context, Result};
 use backend::engine::{DATA_NAME, DB_NAME, STORE_NAME};
+use go_text::quote::shell_word;
 use rustix::fs::{Access, AtFlags, CWD};
 
 pub(crate) const DEFAULT_WAL: &str = "member/wal";
@@ -149,15 +150,6 @@ pub(crate) fn flock(path: &Path, wait: bool) -> io::Result<Option<File>> {
         Ok(()) => Ok(Some(file)),
         Err(TryLockError::WouldBlock) => Ok(None),
         Err(TryLockError::Error(error)) => Err(error),
-    }
-}
-
-/// Quotes a word for a POSIX shell, if it needs that.
-pub fn shell_word(word: &str) -> String {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "_-+=/.,:@%".contains(c);
-    match !word.is_empty() && word.chars().all(is_plain) {
-        true => word.to_owned(),
-        false => format!("'{}'", word.replace('\'', r"'\''")),
     }
 }
 

@@ -152,7 +152,6 @@ impl Pass {
         self.holding.entry(kind).or_default().insert(Operand::given(compare));
     }
 
-    /// Returns the result of a comparison that was added.
     fn holds(&mut self, compare: &Compare, before: &dyn Before) -> Result<bool, ReadError> {
         if self.is_empty.is_none() {
             let range = KeyRange::new(compare.key.clone(), compare.range_end.clone());
@@ -200,7 +199,6 @@ impl Pass {
     }
 }
 
-/// One side of a comparison.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Operand {
     Number(i64),
@@ -260,7 +258,7 @@ mod tests {
     use std::cell::Cell;
 
     use super::*;
-    use crate::harness::{txn, txn_request};
+    use crate::harness::{then, txn, txn_request};
 
     /// The keys of every range, and the number of passes over them.
     struct Keys(Vec<KeyValue>, Cell<usize>);
@@ -315,7 +313,7 @@ mod tests {
     #[test]
     fn comparisons_of_one_range_share_two_passes_and_have_their_own_results() {
         let nested = every_comparison().into_iter().map(|it| txn(vec![it], vec![], vec![]));
-        let request = txn_request(txn(vec![], nested.collect(), vec![]));
+        let request = txn_request(then(nested.collect()));
         assert_eq!(comparison_passes(&request).count(), 2);
         let key = |n: &i64| KeyValue {
             version: *n,

@@ -180,7 +180,7 @@ mod tests {
     use prost::Message;
 
     use super::*;
-    use crate::harness::{Member, del, exists, get, get_at, put, put_with, txn, txn_request};
+    use crate::harness::{Member, del, exists, get, get_at, put, put_with, then, txn, txn_request};
 
     fn member(defers: bool) -> Member {
         let mut member = Member::new();
@@ -194,7 +194,7 @@ mod tests {
     }
 
     fn only(op: RequestOp) -> RequestOp {
-        txn(vec![], vec![op], vec![])
+        then(vec![op])
     }
 
     #[test]

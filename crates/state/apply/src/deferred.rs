@@ -13,7 +13,6 @@ use mvcc::{Meter, Pin, RangeQuery, RangeResult, ReadError, Store, WriteTxn};
 
 use crate::outcome::{Response, Unfinished};
 
-/// The reads for the response to one entry.
 pub(crate) struct Reads {
     meter: Meter,
     /// The number of ranges, puts and deletions that have begun.
@@ -161,7 +160,7 @@ mod tests {
     use mvcc::Compaction;
 
     use super::*;
-    use crate::harness::{Member, compaction, del, get, get_at, get_with, put, put_with, txn};
+    use crate::harness::{Member, compaction, del, get, get_at, get_with, put, put_with, then};
 
     fn member(defers: bool) -> Member {
         let mut member = Member::new();
@@ -183,7 +182,7 @@ mod tests {
         });
         let count = get_with("a", "z", |range| range.count_only = true);
         let put_prev = |key| put_with(key, "new", |put| put.prev_kv = true);
-        let inner = txn(vec![], vec![put_prev("e"), count.clone(), newest.clone()], vec![]);
+        let inner = then(vec![put_prev("e"), count.clone(), newest.clone()]);
         let mixed = vec![
             get("a", "z"),
             put_prev("a"),
@@ -197,8 +196,8 @@ mod tests {
             put("f", "last"),
             get("a", "z"),
         ];
-        let reads = txn(vec![], vec![txn(vec![], vec![get("a", "z")], vec![])], vec![]);
-        vec![txn(vec![], mixed, vec![]), reads, put_prev("b"), del("a", "z"), del("x", "")]
+        let reads = then(vec![then(vec![get("a", "z")])]);
+        vec![then(mixed), reads, put_prev("b"), del("a", "z"), del("x", "")]
     }
 
     fn compact_fully(member: &Member) -> Compaction {

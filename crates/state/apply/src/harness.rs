@@ -21,7 +21,6 @@ use prost::Message;
 
 use crate::{Applied, ApplyError, Config, Context, Response, Shared, StateMachine};
 
-/// A member to which the test applies entries directly.
 pub(crate) struct Member {
     pub(crate) machine: StateMachine,
     pub(crate) shared: Shared,
@@ -185,6 +184,11 @@ pub(crate) fn txn(
     failure: Vec<RequestOp>,
 ) -> RequestOp {
     op(Request::RequestTxn(TxnRequest { compare, success, failure }))
+}
+
+/// Returns a transaction without comparisons, which always runs `success`.
+pub(crate) fn then(success: Vec<RequestOp>) -> RequestOp {
+    txn(Vec::new(), success, Vec::new())
 }
 
 pub(crate) fn txn_request(op: RequestOp) -> TxnRequest {

@@ -13,16 +13,13 @@ use backend::Op;
 use membership::{Member, Version};
 use mvcc::{Pin, RangeQuery, ReadError};
 
-/// Everything that results from applying one entry.
 #[derive(Debug)]
 pub struct Applied {
     /// The ID under which the proposer waits, or 0 if there is none.
     pub request_id: u64,
-    /// The result for the proposer.
     pub result: Result<Response, ApplyError>,
     /// The changes to the key space, for watchers.
     pub changes: Option<Changes>,
-    /// The side effects that the member must run.
     pub effects: Vec<Effect>,
     /// The backend operations, in order.
     pub ops: Vec<Op>,
@@ -76,7 +73,6 @@ pub struct Unfinished {
     pub(crate) pin: Option<Arc<Pin>>,
 }
 
-/// A side effect that the member runs after an entry.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Effect {
     /// The entry was empty, as the first entry of every term is. Reads may now be served in that term,
@@ -104,16 +100,11 @@ pub enum Effect {
     RemovedSelf,
     /// The cluster version was set. After a downgrade, the member must create a Raft snapshot that the
     /// older release can read.
-    ClusterVersion {
-        version: Version,
-        /// The previous version, if there was one.
-        last: Option<Version>,
-    },
+    ClusterVersion { version: Version, last: Option<Version> },
     /// The entry was skipped, because this release does not know its request.
     UnknownRequest,
 }
 
-/// The reason why a request failed, as its client sees it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct ApplyError {

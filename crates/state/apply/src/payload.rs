@@ -12,7 +12,6 @@ use prost::Message;
 
 use crate::V2Request;
 
-/// The decoded content of a Raft entry.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Payload {
     /// An entry without data. Every new leader appends one.

@@ -72,29 +72,15 @@ fn op_cost(op: &RequestOp) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn put(value: &'static str) -> PutRequest {
-        PutRequest { key: "key".into(), value: value.into(), ..PutRequest::default() }
-    }
-
-    fn op(request: request_op::Request) -> RequestOp {
-        RequestOp { request: Some(request) }
-    }
+    use crate::harness::{del, put, txn, txn_request};
 
     #[test]
     fn a_transaction_costs_as_much_as_its_more_expensive_branch() {
-        let put_op = |value| op(request_op::Request::RequestPut(put(value)));
-        let inner = TxnRequest { failure: vec![put_op("12345")], ..TxnRequest::default() };
-        let txn = TxnRequest {
-            success: vec![put_op("1"), op(request_op::Request::RequestTxn(inner))],
-            failure: vec![
-                put_op("12"),
-                op(request_op::Request::RequestDeleteRange(Default::default())),
-            ],
-            ..TxnRequest::default()
-        };
-        assert_eq!(put_cost(&put("12")), 261);
-        assert_eq!(txn_cost(&txn), 260 + 264);
+        let inner = txn(vec![], vec![], vec![put("key", "12345")]);
+        let outer = txn(vec![], vec![put("key", "1"), inner], vec![put("key", "12"), del("", "")]);
+        let single = PutRequest { key: "key".into(), value: "12".into(), ..PutRequest::default() };
+        assert_eq!(put_cost(&single), 261);
+        assert_eq!(txn_cost(&txn_request(outer)), 260 + 264);
         assert_eq!(txn_cost(&TxnRequest::default()), 0);
     }
 

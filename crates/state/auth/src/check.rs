@@ -18,7 +18,6 @@ pub struct Identity {
 }
 
 impl Identity {
-    /// Returns the identity of a request without credentials.
     pub fn anonymous() -> Identity {
         Identity::default()
     }

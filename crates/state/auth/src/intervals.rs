@@ -89,30 +89,30 @@ impl Intervals {
 
     /// Whether etcd would allow a range with these permissions.
     pub(crate) fn allow(&self, range: &KeyRange) -> bool {
-        let asked = Interval::new(range);
+        let query = Interval::new(range);
         match range {
-            KeyRange::Single(_) => self.intersects(&asked),
-            KeyRange::Span(..) | KeyRange::From(_) => self.covers(&asked),
+            KeyRange::Single(_) => self.intersects(&query),
+            KeyRange::Span(..) | KeyRange::From(_) => self.covers(&query),
         }
     }
 
     /// Whether etcd's search for one overlapping interval finds one.
-    fn intersects(&self, asked: &Interval) -> bool {
+    fn intersects(&self, query: &Interval) -> bool {
         let mut at = self.root;
         while let Some(node) = at.map(|at| &self.nodes[at]) {
-            if asked.compare(&node.interval) == Ordering::Equal {
+            if query.compare(&node.interval) == Ordering::Equal {
                 return true;
             }
             let [left, right] = node.children;
-            at = left.filter(|left| self.nodes[*left].max_end > asked.0).or(right);
+            at = left.filter(|left| self.nodes[*left].max_end > query.0).or(right);
         }
         false
     }
 
-    /// Whether the overlapping intervals that etcd's search finds cover `asked` without gaps.
-    fn covers(&self, asked: &Interval) -> bool {
+    /// Whether the overlapping intervals that etcd's search finds cover `query` without gaps.
+    fn covers(&self, query: &Interval) -> bool {
         let mut found: Option<Interval> = None;
-        let is_joined = self.search(self.root, asked, &mut |interval| {
+        let is_joined = self.search(self.root, query, &mut |interval| {
             let Some(Interval(_, end)) = &mut found else {
                 found = Some(interval.clone());
                 return true;
@@ -125,29 +125,29 @@ impl Intervals {
             }
             true
         });
-        is_joined && found.is_some_and(|found| found.0 <= asked.0 && found.1 >= asked.1)
+        is_joined && found.is_some_and(|found| found.0 <= query.0 && found.1 >= query.1)
     }
 
     /// Visits the overlapping intervals of a subtree in order, until `visit` returns false.
     fn search(
         &self,
         at: Option<usize>,
-        asked: &Interval,
+        query: &Interval,
         visit: &mut impl FnMut(&Interval) -> bool,
     ) -> bool {
         let Some(node) = at.map(|at| &self.nodes[at]) else { return true };
         let [left, right] = node.children;
-        match asked.compare(&node.interval) {
-            Ordering::Less => self.search(left, asked, visit),
+        match query.compare(&node.interval) {
+            Ordering::Less => self.search(left, query, visit),
             Ordering::Equal => {
-                self.search(left, asked, visit)
+                self.search(left, query, visit)
                     && visit(&node.interval)
-                    && self.search(right, asked, visit)
+                    && self.search(right, query, visit)
             }
             Ordering::Greater => {
                 let below = Interval(node.interval.0.clone(), node.max_end.clone());
-                below.compare(asked) != Ordering::Equal
-                    || self.search(left, asked, visit) && self.search(right, asked, visit)
+                below.compare(query) != Ordering::Equal
+                    || self.search(left, query, visit) && self.search(right, query, visit)
             }
         }
     }

@@ -263,11 +263,11 @@ mod tests {
             let merged = MergedPermissions::merge(held.iter());
             for (line, expected) in [(case[1], true), (case[2], false)] {
                 for (key, end) in ranges(line) {
-                    let asked = range(key, end);
-                    let found = merged.allow(Access::Read, &asked, || held.iter());
-                    assert_eq!(found, expected, "{asked:?} by {}", case[0]);
-                    assert!(!merged.allow(Access::Write, &asked, || held.iter()));
-                    backwards += usize::from(expected && asked.is_empty());
+                    let query = range(key, end);
+                    let found = merged.allow(Access::Read, &query, || held.iter());
+                    assert_eq!(found, expected, "{query:?} by {}", case[0]);
+                    assert!(!merged.allow(Access::Write, &query, || held.iter()));
+                    backwards += usize::from(expected && query.is_empty());
                 }
             }
         }
@@ -290,7 +290,7 @@ mod tests {
         #[test]
         fn coverage_is_that_of_every_key(
             granted in prop::collection::vec(small_range(), 0..6),
-            asked in small_range(),
+            query in small_range(),
         ) {
             // A single key ends at its two-byte successor, so those keys are tested too.
             let keys: BTreeSet<Vec<u8>> =
@@ -300,11 +300,11 @@ mod tests {
             for key in &keys {
                 prop_assert_eq!(ranges.has(key), allowed(key));
             }
-            if !asked.is_empty() {
-                let all = keys.iter().filter(|key| asked.contains(key)).all(|key| allowed(key));
-                let open = matches!(asked, KeyRange::From(_));
+            if !query.is_empty() {
+                let all = keys.iter().filter(|key| query.contains(key)).all(|key| allowed(key));
+                let open = matches!(query, KeyRange::From(_));
                 let end = granted.iter().any(|range| matches!(range, KeyRange::From(_)));
-                prop_assert_eq!(ranges.covers(&asked), all && (!open || end));
+                prop_assert_eq!(ranges.covers(&query), all && (!open || end));
             }
         }
     }

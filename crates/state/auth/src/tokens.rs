@@ -61,7 +61,6 @@ impl SimpleTokens {
         self.retain_users(|name| name != user);
     }
 
-    /// Invalidates the tokens of the users for whom `keep` returns false.
     pub fn retain_users(&mut self, keep: impl Fn(&str) -> bool) {
         self.tokens.retain(|_, token| keep(&token.user));
     }

@@ -115,7 +115,6 @@ impl Lease {
     }
 }
 
-/// All leases of one member.
 #[derive(Debug)]
 pub struct Lessor {
     pub(crate) options: Options,

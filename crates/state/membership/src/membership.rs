@@ -26,7 +26,6 @@ pub struct Downgrade {
     pub target_version: String,
 }
 
-/// The result of [`Membership::set_attributes`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AttributesOutcome {
     Updated,
@@ -178,7 +177,6 @@ impl Membership {
         ops.push(schema::members_removed::put(id));
     }
 
-    /// Sets the name and client URLs that a member has published.
     pub fn set_attributes(
         &mut self,
         id: MemberId,

@@ -1,6 +1,5 @@
 //! Versions as `major.minor.patch`.
 
-/// A version of a server or a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Version {
     pub major: u64,
@@ -26,7 +25,6 @@ impl Version {
         numbers.next().is_none().then_some(Version { major, minor, patch })
     }
 
-    /// Returns this version with patch 0.
     pub fn minor_only(self) -> Version {
         Version { patch: 0, ..self }
     }

@@ -215,7 +215,6 @@ fn checkpoint(
     open("open after that compaction")
 }
 
-/// Overwrites every key once and compacts.
 fn compaction(
     store: &Store,
     backend: &dyn Backend,
@@ -268,7 +267,6 @@ fn report<T, E>(what: &str, run: impl FnOnce() -> Result<T, E>) -> Result<T, E> 
     result
 }
 
-/// Returns the CPU time of this thread.
 fn cpu_time() -> Duration {
     let stat = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
     Duration::from_nanos(stat.split(' ').next().and_then(|ns| ns.parse().ok()).unwrap_or(0))

@@ -23,7 +23,6 @@ enum Mode {
     Measure,
 }
 
-/// The reason why a read stopped early.
 pub(crate) enum Stop {
     Exceeded,
     Failed(ReadError),
@@ -65,7 +64,6 @@ impl Meter {
         self.bytes
     }
 
-    /// Returns the most memory that was held at any time.
     pub fn peak(&self) -> usize {
         self.peak
     }
@@ -97,7 +95,6 @@ impl Meter {
         if fits { Ok(()) } else { Err(Stop::Exceeded) }
     }
 
-    /// Counts bytes that are no longer held.
     pub fn release(&mut self, bytes: usize) {
         self.bytes -= bytes;
     }

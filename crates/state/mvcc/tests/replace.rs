@@ -4,7 +4,7 @@
 
 mod common;
 
-use std::{ops::ControlFlow, sync::Arc};
+use std::sync::Arc;
 
 use api::{ids::Revision, range::KeyRange};
 use backend::{Backend, Bucket, Op, mem::MemBackend};
@@ -12,29 +12,8 @@ use bytes::Bytes;
 use common::Member;
 use mvcc::{Meter, RangeQuery, ReadError, RecentLimits, Value};
 
-/// Returns the operations that recreate a backend's contents.
 fn dump(backend: &dyn Backend) -> Vec<Op> {
-    let mut ops = Vec::new();
-    let tx = backend.read().unwrap();
-    for bucket in Bucket::ALL {
-        tx.scan(bucket, b"", &mut |key, value| {
-            let (key, value) = (Bytes::copy_from_slice(key), Bytes::copy_from_slice(value));
-            ops.push(Op::Put { bucket, key, value });
-            ControlFlow::Continue(())
-        })
-        .unwrap();
-    }
-    ops
-}
-
-/// Replaces a backend's contents with `ops` in one transaction.
-fn swap(backend: &dyn Backend, ops: Vec<Op>) {
-    let old = dump(backend).into_iter().map(|op| match op {
-        Op::Put { bucket, key, .. } => Op::Delete { bucket, key },
-        delete => delete,
-    });
-    let all: Vec<Op> = old.chain(ops).collect();
-    backend.commit(&all).unwrap();
+    backend::mem::dump(backend, &Bucket::ALL).unwrap()
 }
 
 fn all() -> RangeQuery {
@@ -69,13 +48,8 @@ fn laggard_and_leader() -> (Member, Member) {
 fn a_replaced_store_equals_the_leaders() {
     let (mut laggard, leader) = laggard_and_leader();
     let ops = dump(&*leader.backend);
-    let replaced = laggard
-        .store
-        .replace(ops.into_iter().map(Ok), |ops| {
-            swap(&*laggard.backend, ops.map(Result::unwrap).collect());
-            Ok(())
-        })
-        .unwrap();
+    let replaced =
+        laggard.store.replace(ops.into_iter().map(Ok), |ops| laggard.backend.replace(ops)).unwrap();
     assert!(replaced.attachments.is_empty() && replaced.unfinished_compaction.is_none());
     assert_eq!(laggard.store.revision(), leader.store.revision());
     assert_eq!(laggard.store.compact_revision(), 40);
@@ -102,7 +76,7 @@ fn readers_wait_for_the_index_swap() {
         .replace(ops.into_iter().map(Ok), |ops| {
             let before = store.range(&all()).unwrap();
             assert_eq!(before.kvs.len(), 5);
-            swap(&*backend, ops.map(Result::unwrap).collect());
+            backend.replace(ops).unwrap();
             // Now the index is old and the backend is new, so the rows that the index refers to are
             // gone.
             for _ in 0..4 {
@@ -145,11 +119,8 @@ fn a_cursor_continues_after_a_replacement_only_if_its_revision_is_still_there() 
         let query = RangeQuery { pinned: Some(pin.generation()), ..all() };
         let mut cursor = store.cursor(&query, meter).unwrap().unwrap();
         let first = cursor.read(store, 1, meter).unwrap();
-        let commit = |ops: &mut dyn Iterator<Item = Result<Op, mvcc::Error>>| {
-            swap(&*laggard.backend, ops.map(Result::unwrap).collect());
-            Ok(())
-        };
-        store.replace(dump(&*leader.backend).into_iter().map(Ok), commit).unwrap();
+        let ops = dump(&*leader.backend).into_iter().map(Ok);
+        store.replace(ops, |ops| laggard.backend.replace(ops)).unwrap();
         match cursor.read(store, usize::MAX, meter) {
             Ok(rest) => assert!(!is_compacted && first.into_iter().chain(rest).eq(expected)),
             Err(error) => assert!(is_compacted && matches!(error, ReadError::Compacted)),

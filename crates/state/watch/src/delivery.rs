@@ -10,7 +10,6 @@ use crate::large::Large;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct StreamId(pub u64);
 
-/// Identifies a watcher.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct WatcherKey {
     pub stream: StreamId,
@@ -41,7 +40,6 @@ pub enum Delivery {
         /// The oldest revision that can be watched.
         compact_revision: i64,
     },
-    /// Everything up to a revision has been sent.
     Progress {
         /// The watcher, or [`NO_WATCH_ID`] for all watchers of the stream.
         watch_id: i64,
@@ -86,7 +84,6 @@ fn event_size(event: &mvccpb::Event) -> usize {
     8 + kvs.map(|kv| kv.0.len()).sum::<usize>()
 }
 
-/// A stream's queue is full.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Full;
 

@@ -44,18 +44,15 @@ pub struct WatcherSpec {
     /// The watched keys. The range is never empty.
     pub range: KeyRange,
     pub start: Start,
-    /// Whether events carry the value that they replaced.
     pub prev_kv: bool,
     pub filter_put: bool,
     pub filter_delete: bool,
     /// Whether the watcher gets periodic progress notifications while it is idle.
     pub progress_notify: bool,
-    /// Whether the client accepts a response in fragments.
     pub fragment: bool,
 }
 
 impl WatcherSpec {
-    /// Whether an event passes the filters.
     pub(crate) fn admits(&self, event: &Event) -> bool {
         match event.kind {
             EventKind::Put => !self.filter_put,
@@ -68,7 +65,6 @@ impl WatcherSpec {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct Slot(pub(crate) u32);
 
-/// How the hub serves a watcher.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum State {
     /// It receives live changes.

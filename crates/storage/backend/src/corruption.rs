@@ -12,7 +12,6 @@ const ROWS_MAX: usize = 10_000;
 /// The most bytes of a key to display. A corrupt key can have any length.
 const SHOWN_MAX: usize = 128;
 
-/// Identifies a corrupt row.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct CorruptRow {
     pub bucket: Bucket,
@@ -42,7 +41,6 @@ impl fmt::Display for CorruptRow {
     }
 }
 
-/// The corrupt rows that a backend has found so far.
 #[derive(Default)]
 pub(crate) struct CorruptionLog(Mutex<Found>);
 

@@ -31,14 +31,8 @@ pub fn hash_all(tx: &dyn ReadTx) -> Result<u32, Error> {
 
 #[cfg(test)]
 mod tests {
-    use bytes::Bytes;
-
     use super::*;
-    use crate::{Backend, Op, mem::MemBackend};
-
-    fn put(bucket: Bucket, key: &'static str, value: &'static str) -> Op {
-        Op::Put { bucket, key: Bytes::from(key), value: Bytes::from(value) }
-    }
+    use crate::{Backend, mem::MemBackend, schema::put};
 
     #[test]
     fn member_specific_rows_and_non_etcd_buckets_are_not_hashed() {

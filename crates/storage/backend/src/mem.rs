@@ -3,7 +3,7 @@
 use std::{
     borrow::Cow,
     collections::{BTreeMap, BTreeSet},
-    ops::Bound,
+    ops::{Bound, ControlFlow},
     sync::Arc,
 };
 
@@ -12,29 +12,23 @@ use parking_lot::RwLock;
 
 use crate::{
     Backend, Bucket, CorruptRow, Error, Op, ReadTx, Size, Visit, backend::check_key,
-    corruption::CorruptionLog,
+    corruption::CorruptionLog, schema,
 };
 
 /// One map per bucket. A map is copied on write if a read transaction still holds it.
-type Maps = Vec<Arc<BTreeMap<Bytes, Bytes>>>;
+type Maps = [Arc<BTreeMap<Bytes, Bytes>>; Bucket::ALL.len()];
 
 /// An in-memory backend. Clones share the data.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub struct MemBackend {
     maps: Arc<RwLock<Maps>>,
-    /// The rows that reads report as corrupt.
     broken: Arc<RwLock<BTreeSet<(Bucket, Bytes)>>>,
     corruption: Arc<CorruptionLog>,
 }
 
 impl MemBackend {
     pub fn new() -> MemBackend {
-        let maps = Bucket::ALL.iter().map(|_| Arc::default()).collect();
-        MemBackend {
-            maps: Arc::new(RwLock::new(maps)),
-            broken: Arc::default(),
-            corruption: Arc::default(),
-        }
+        MemBackend::default()
     }
 
     /// Returns an independent copy of the committed data, which is what a crash would leave.
@@ -57,10 +51,17 @@ impl MemBackend {
     }
 }
 
-impl Default for MemBackend {
-    fn default() -> MemBackend {
-        MemBackend::new()
+/// Returns the rows of some buckets of any backend, as the operations that would recreate them.
+pub fn dump(backend: &dyn Backend, buckets: &[Bucket]) -> Result<Vec<Op>, Error> {
+    let tx = backend.read()?;
+    let mut ops = Vec::new();
+    for &bucket in buckets {
+        tx.scan(bucket, b"", &mut |key, value| {
+            ops.push(schema::put(bucket, key.to_vec(), value.to_vec()));
+            ControlFlow::Continue(())
+        })?;
     }
+    Ok(ops)
 }
 
 impl Backend for MemBackend {
@@ -84,7 +85,7 @@ impl Backend for MemBackend {
     }
 
     fn replace(&self, ops: &mut dyn Iterator<Item = Result<Op, Error>>) -> Result<(), Error> {
-        let mut maps: Maps = Bucket::ALL.iter().map(|_| Arc::default()).collect();
+        let mut maps = Maps::default();
         for op in ops {
             let op = op?;
             check_key(&op)?;

@@ -38,7 +38,6 @@ pub struct Step {
     pub rows: u64,
     /// The size of those rows.
     pub bytes: u64,
-    /// The number of corrupt rows.
     pub corrupt: u64,
 }
 

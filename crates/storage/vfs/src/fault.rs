@@ -10,7 +10,6 @@ use parking_lot::Mutex;
 
 use crate::{File, Fs, OpenMode};
 
-/// The kinds of operations that can be made to fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Operation {
     Open,
@@ -28,7 +27,6 @@ pub enum Operation {
     Lock,
 }
 
-/// How an operation fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
     /// It has no effect and returns this OS error, such as `libc::EIO`.

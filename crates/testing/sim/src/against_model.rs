@@ -3,7 +3,6 @@
 
 use std::ops::ControlFlow;
 
-use crate::model::{Expected, Model};
 use api::{
     etcdserverpb::{InternalRaftRequest, RequestHeader},
     event::{Changes, EventKind},
@@ -14,6 +13,7 @@ use rand::{Rng, SeedableRng, rngs::StdRng};
 
 use crate::{
     machine::{Member, same_response},
+    model::{Expected, Model},
     requests,
     shape::Shape,
 };
@@ -21,10 +21,8 @@ use crate::{
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Report {
     pub requests: u64,
-    /// The requests that returned an error.
     pub refused: u64,
     pub crashes: u64,
-    /// The final revision.
     pub revision: i64,
 }
 
@@ -157,7 +155,6 @@ fn compare_leases(model: &Model, member: &Member) -> Result<(), String> {
     Ok(())
 }
 
-/// Compares the uncompacted history, as a watcher would replay it.
 fn compare_history(model: &Model, member: &Member) -> Result<(), String> {
     let shared = member.shared();
     let store = &shared.store;

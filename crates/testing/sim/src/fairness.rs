@@ -14,9 +14,7 @@ use member_core::fair::{
 };
 use rand::{Rng, SeedableRng, rngs::StdRng};
 
-/// The simulated time of one seed.
 const DURATION: u64 = 3_000_000;
-/// The highest cost of a request.
 const COST_MAX: u64 = 4000;
 
 /// A connection that sends its next request as soon as it has a response.
@@ -26,7 +24,6 @@ struct Connection {
     outstanding: u64,
 }
 
-/// A request that has started.
 struct Running {
     responds_at: u64,
     connection: usize,

@@ -19,7 +19,6 @@ use rand::{Rng, rngs::StdRng};
 
 use crate::shape::{self, Shape};
 
-/// The maximum nesting depth of random transactions.
 const DEPTH_MAX: u32 = 3;
 /// The default of `--max-txn-ops`.
 const TXN_OPS_MAX: usize = 128;

@@ -3,17 +3,16 @@
 
 use std::collections::BTreeSet;
 
-use api::ids::{ClusterId, RaftIndex, Term};
+use api::ids::{ClusterId, RaftIndex};
 use membership::Membership;
-use raft_node::{PeerProgress, ReplicationState, Role, Status, progress::Positions};
+use raft_node::{PeerProgress, progress::Positions};
 
 use super::*;
-use crate::replication::ReplicationTracker;
+use crate::{fixtures, replication::ReplicationTracker};
 
 /// A cluster that member 1 leads.
 struct Rig {
     members: Vec<(Member, PeerProgress)>,
-    /// Members that do not respond.
     down: BTreeSet<u64>,
     /// Members that respond to heartbeats but accept no entries.
     stuck: BTreeSet<u64>,
@@ -51,19 +50,10 @@ impl Rig {
     }
 
     fn add(&mut self, id: u64, learner: bool) {
-        let peer = PeerProgress {
-            id: MemberId(id),
-            learner,
-            matched: RaftIndex(0),
-            next: RaftIndex(1),
-            state: ReplicationState::Replicate,
-            recent_active: true,
-            heartbeats: 0,
-        };
+        let peer = fixtures::peer(id, learner, RaftIndex(0));
         self.members.push((Member { id: peer.id, is_learner: learner, ..Member::default() }, peer));
     }
 
-    /// Advances the clock, and returns the steps that were taken.
     fn run(&mut self, seconds: u64) -> Vec<Step> {
         (0..seconds * 1000 / SAMPLE_MS).filter_map(|_| self.sample()).collect()
     }
@@ -78,19 +68,7 @@ impl Rig {
                 (member.name, peer.matched) = (format!("m{}", peer.id), committed);
             }
         }
-        let status = Status {
-            id: MemberId(1),
-            term: Term(self.term),
-            vote: MemberId(1),
-            role: Role::Leader,
-            leader: MemberId(1),
-            transferee: None,
-            positions: Positions { committed, ..Positions::default() },
-            first: RaftIndex(1),
-            members_at: RaftIndex(1),
-            last_term: Term(self.term),
-            waiting_proposals: 0,
-        };
+        let status = fixtures::leader(self.term, Positions { committed, ..Positions::default() });
         let (members, peers): (Vec<_>, Vec<_>) = self.members.iter().cloned().unzip();
         let members = Membership::from_members(ClusterId(1), 1, members);
         self.view = self.tracker.sample(&status, &peers, &members, self.now_ms);

@@ -10,7 +10,6 @@
 
 use api::range::KeyRange;
 
-/// The bounds of the window for writes.
 pub const WRITE_WINDOW_MIN: u64 = 6_000;
 const WRITE_WINDOW_MAX: u64 = 200_000;
 /// The window for long reads, for each thread that runs them.
@@ -42,7 +41,6 @@ pub enum Lane {
     Urgent,
 }
 
-/// The state of a queue at the moment when a request arrives.
 #[derive(Clone, Copy, Debug)]
 pub struct Load {
     pub window: u64,
@@ -72,7 +70,6 @@ impl Load {
         outstanding <= self.window / 32
     }
 
-    /// Returns whether a connection with this cost outstanding floods the queue.
     pub fn is_flood(&self, outstanding: u64) -> bool {
         outstanding > self.window / 4
     }

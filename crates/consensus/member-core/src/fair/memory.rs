@@ -26,11 +26,8 @@ pub enum Need {
 #[derive(Clone, Copy, Debug)]
 pub struct Usage {
     pub limit: usize,
-    /// The memory of all clients.
     pub total: usize,
-    /// The memory of the requesting client.
     pub client: usize,
-    /// The memory of the requesting connection.
     pub connection: usize,
 }
 
@@ -60,7 +57,6 @@ impl Usage {
         rest.allows(bytes, need)
     }
 
-    /// Returns whether the connection may take `bytes`.
     pub fn allows(&self, bytes: usize, need: Need) -> bool {
         if self.connection <= GUARANTEED_BYTES {
             return true;

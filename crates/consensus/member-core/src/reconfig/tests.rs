@@ -1,7 +1,6 @@
 //! Tests of the checks at every cluster size at which their results differ.
 
 use api::ids::{ClusterId, RaftIndex};
-use raft_node::ReplicationState;
 
 use super::*;
 
@@ -129,15 +128,7 @@ fn a_disconnected_voter_is_removed_only_if_a_quorum_of_the_rest_is_connected() {
 }
 
 fn progress(id: u64, matched: u64) -> PeerProgress {
-    PeerProgress {
-        id: MemberId(id),
-        learner: id == 2,
-        matched: RaftIndex(matched),
-        next: RaftIndex(matched + 1),
-        state: ReplicationState::Replicate,
-        recent_active: true,
-        heartbeats: 0,
-    }
+    crate::fixtures::peer(id, id == 2, RaftIndex(matched))
 }
 
 #[test]

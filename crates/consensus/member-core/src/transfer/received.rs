@@ -36,7 +36,6 @@ fn index_of(name: &str) -> Option<u64> {
     u64::from_str_radix(name.strip_suffix(DATABASE)?, 16).ok()
 }
 
-/// Removes the files of interrupted transfers and removals.
 pub fn remove_temporary(fs: &dyn Fs, snap_dir: &Path) -> io::Result<()> {
     let names = fs.list(snap_dir)?;
     let mut temporary = names.iter().filter(|name| name.starts_with(TEMPORARY));
@@ -71,7 +70,6 @@ pub struct Receiver {
 }
 
 impl Receiver {
-    /// Creates a temporary file for the database at `index`.
     pub fn create(fs: &Arc<dyn Fs>, snap_dir: &Path, index: RaftIndex) -> io::Result<Receiver> {
         let (file, temporary) = create_unique(&**fs, snap_dir)?;
         let (fs, snap_dir) = (fs.clone(), snap_dir.to_owned());

@@ -22,18 +22,16 @@ fn log(fs: &MemFs, keep: Keep) -> WalWriter<&'static str> {
     WalWriter::new(wal, fs, SNAP.into(), keep)
 }
 
+fn request(ready: u64, commit: Option<u64>, entries: Vec<Entry>) -> PersistRequest {
+    let hard_state = commit.map(|commit| HardState { term: 1, vote: 1, commit });
+    PersistRequest { ready, hard_state, entries, bytes: 0, must_sync: false, can_wait: false }
+}
+
 fn save(ready: u64, indexes: std::ops::RangeInclusive<u64>) -> WalJob<&'static str> {
-    let commit = *indexes.end();
+    let commit = Some(*indexes.end());
     let entry = |index| Entry { index, term: 1, data: vec![7; 100].into(), ..Entry::default() };
-    let hard_state = Some(HardState { term: 1, vote: 1, commit });
-    WalJob::Persist(PersistRequest {
-        can_wait: false,
-        must_sync: false,
-        ready,
-        hard_state,
-        entries: indexes.map(entry).collect(),
-        bytes: 1,
-    })
+    let entries = indexes.map(entry).collect();
+    WalJob::Persist(PersistRequest { bytes: 1, ..request(ready, commit, entries) })
 }
 
 fn snapshot(index: u64) -> Box<Snapshot> {
@@ -109,16 +107,7 @@ fn a_snapshot_from_the_leader_is_installed_only_after_it_is_durable_in_the_wal()
     let jobs = vec![save(1, 1..=3), WalJob::Restore(snapshot(50), "store")];
     assert_eq!(run(&mut log, &fs, jobs), [("saved", 0), ("written", 0), ("recorded", 0)]);
     assert!(log.restoring.is_some());
-    let hard_state = Some(HardState { term: 1, vote: 1, commit: 50 });
-    let mut jobs = vec![WalJob::Persist(PersistRequest {
-        can_wait: false,
-        must_sync: false,
-        ready: 2,
-        hard_state,
-        entries: Vec::new(),
-        bytes: 0,
-    })]
-    .into_iter();
+    let mut jobs = vec![WalJob::Persist(request(2, Some(50), Vec::new()))].into_iter();
     assert!(matches!(log.step(&mut jobs).unwrap(), Some(WalStep::Persisted { ready: 2, .. })));
     let done = log.step(&mut jobs).unwrap();
     assert!(matches!(done, Some(WalStep::Restored(RaftIndex(50), _, "store"))));
@@ -133,20 +122,11 @@ fn a_commit_index_becomes_durable_on_request() {
     let mut log = log(&fs, Keep { segments: 0, snapshots: 0 });
     run(&mut log, &fs, vec![save(1, 1..=1)]);
     let syncs = log.stats().syncs;
-    let hard_state = Some(HardState { term: 1, vote: 1, commit: 2 });
-    let entries = vec![Entry { index: 2, term: 1, ..Entry::default() }];
-    let request = |ready, hard_state, entries, must_sync| PersistRequest {
-        ready,
-        hard_state,
-        entries,
-        bytes: 0,
-        must_sync,
-        can_wait: !must_sync,
-    };
-    let append = request(2, None, entries, true);
-    let commit = request(3, hard_state, Vec::new(), false);
-    run(&mut log, &fs, vec![WalJob::Persist(append)]);
-    run(&mut log, &fs, vec![WalJob::Persist(commit)]);
+    let entry = |index| vec![Entry { index, term: 1, ..Entry::default() }];
+    let synced = |request| WalJob::Persist(PersistRequest { must_sync: true, ..request });
+    let buffered = |request| WalJob::Persist(PersistRequest { can_wait: true, ..request });
+    run(&mut log, &fs, vec![synced(request(2, None, entry(2)))]);
+    run(&mut log, &fs, vec![buffered(request(3, Some(2), Vec::new()))]);
     let on_file = || {
         let recovered =
             Wal::read_only(&fs.crash_clone(1), Path::new(WAL), &walpb::Snapshot::default());
@@ -157,9 +137,7 @@ fn a_commit_index_becomes_durable_on_request() {
     assert_eq!((on_file(), log.stats().syncs), (2, syncs + 2));
     run(&mut log, &fs, vec![WalJob::SyncCommit, save(4, 3..=3)]);
     assert_eq!((on_file(), log.stats().syncs), (3, syncs + 3), "entries share the sync");
-    let hard_state = Some(HardState { term: 1, vote: 1, commit: 4 });
-    let entries = vec![Entry { index: 4, term: 1, ..Entry::default() }];
-    run(&mut log, &fs, vec![WalJob::Persist(request(5, None, entries, true))]);
-    run(&mut log, &fs, vec![WalJob::Persist(request(6, hard_state, Vec::new(), true))]);
+    run(&mut log, &fs, vec![synced(request(5, None, entry(4)))]);
+    run(&mut log, &fs, vec![synced(request(6, Some(4), Vec::new()))]);
     assert_eq!((on_file(), log.stats().syncs), (4, syncs + 5), "a ready can require the sync");
 }

@@ -21,7 +21,6 @@ struct Chaos {
     seed: u64,
     reconfigures: bool,
     proposed: u64,
-    /// The leader of each term.
     leaders: BTreeMap<u64, u64>,
     /// Entries as they were first applied on any member; all members must apply the same.
     history: Vec<String>,

@@ -11,8 +11,7 @@ use crate::{Input, Node, Output, Role};
 
 #[test]
 fn three_members_replicate() {
-    let mut network = Network::led(&[1, 2, 3], 1);
-    let leader = network.leader().expect("elected");
+    let (mut network, leader) = Network::led(&[1, 2, 3], 1);
     network.propose(leader, "by the leader");
     network.propose(network.follower(), "by a follower");
     network.assert_payloads(&["by the leader", "by a follower"]);
@@ -23,7 +22,7 @@ fn three_members_replicate() {
 #[test]
 fn the_same_seed_gives_the_same_outputs() {
     let run = |seed| -> Vec<Vec<Output>> {
-        let mut network = Network::led(&[1, 2, 3, 4, 5], seed);
+        let (mut network, _) = Network::led(&[1, 2, 3, 4, 5], seed);
         for round in 0..5 {
             let leader = network.leader().expect("elected");
             network.propose(leader, "x");
@@ -43,8 +42,7 @@ fn the_same_seed_gives_the_same_outputs() {
 
 #[test]
 fn the_leader_sends_before_its_own_disk_has_synced() {
-    let mut network = Network::led(&[1, 2, 3], 2);
-    let leader = network.leader().expect("elected");
+    let (mut network, leader) = Network::led(&[1, 2, 3], 2);
     network.member(leader).disk_stalls = true;
     network.propose(leader, "a");
     // The two followers form a quorum, but the leader applies only entries that are on its own
@@ -61,8 +59,7 @@ fn the_leader_sends_before_its_own_disk_has_synced() {
 
 #[test]
 fn a_follower_acknowledges_nothing_before_its_disk_has_synced() {
-    let mut network = Network::led(&[1, 2, 3], 2);
-    let leader = network.leader().expect("elected");
+    let (mut network, leader) = Network::led(&[1, 2, 3], 2);
     let followers: Vec<u64> = [1, 2, 3].into_iter().filter(|id| *id != leader).collect();
     for id in &followers {
         network.member(*id).disk_stalls = true;
@@ -80,8 +77,7 @@ fn a_follower_acknowledges_nothing_before_its_disk_has_synced() {
 
 #[test]
 fn a_minority_commits_nothing_and_adopts_the_log_of_the_majority() {
-    let mut network = Network::led(&[1, 2, 3], 3);
-    let old = network.leader().expect("elected");
+    let (mut network, old) = Network::led(&[1, 2, 3], 3);
     network.isolate(old);
     network.propose(old, "lost");
     network.ticks(30);
@@ -96,8 +92,7 @@ fn a_minority_commits_nothing_and_adopts_the_log_of_the_majority() {
 
 #[test]
 fn lost_appends_are_sent_again() {
-    let mut network = Network::led(&[1, 2, 3], 4);
-    let leader = network.leader().expect("elected");
+    let (mut network, leader) = Network::led(&[1, 2, 3], 4);
     network.lose(MessageType::MsgApp);
     network.propose(leader, "a");
     network.propose(leader, "b");
@@ -108,8 +103,7 @@ fn lost_appends_are_sent_again() {
 
 #[test]
 fn a_member_that_was_down_catches_up() {
-    let mut network = Network::led(&[1, 2, 3], 5);
-    let leader = network.leader().expect("elected");
+    let (mut network, leader) = Network::led(&[1, 2, 3], 5);
     let follower = network.follower();
     network.isolate(follower);
     for data in ["a", "b", "c"] {
@@ -123,7 +117,7 @@ fn a_member_that_was_down_catches_up() {
 
 #[test]
 fn a_crash_of_all_loses_nothing_committed() {
-    let mut network = Network::led(&[1, 2, 3], 6);
+    let (mut network, _) = Network::led(&[1, 2, 3], 6);
     network.propose(network.follower(), "a");
     for id in [1, 2, 3] {
         network.restart(id);
@@ -135,8 +129,7 @@ fn a_crash_of_all_loses_nothing_committed() {
 
 #[test]
 fn a_large_backlog_is_sent_without_waiting_for_each_message() {
-    let mut network = Network::led(&[1, 2, 3], 7);
-    let leader = network.leader().expect("elected");
+    let (mut network, leader) = Network::led(&[1, 2, 3], 7);
     let member = network.member(leader);
     let from = member.trace.len();
     for ticket in 0..16 {
@@ -156,8 +149,8 @@ fn a_large_backlog_is_sent_without_waiting_for_each_message() {
 
 #[test]
 fn a_stale_rejection_does_not_lower_the_match_index() {
-    let mut network = Network::led(&[1, 2, 3], 10);
-    let (leader, follower) = (network.leader().expect("elected"), network.follower());
+    let (mut network, leader) = Network::led(&[1, 2, 3], 10);
+    let follower = network.follower();
     for data in ["a", "b", "c"] {
         network.propose(leader, data);
     }
@@ -188,8 +181,7 @@ fn a_stale_rejection_does_not_lower_the_match_index() {
 
 #[test]
 fn proposals_are_queued_during_a_transfer() {
-    let mut network = Network::led(&[1, 2, 3], 8);
-    let leader = network.leader().expect("elected");
+    let (mut network, leader) = Network::led(&[1, 2, 3], 8);
     let transferee = network.follower();
     network.lose(MessageType::MsgTimeoutNow);
     network.transfer(transferee);
@@ -204,8 +196,7 @@ fn proposals_are_queued_during_a_transfer() {
 
 #[test]
 fn a_proposal_forwarded_during_a_transfer_reaches_the_new_leader() {
-    let mut network = Network::led(&[1, 2, 3], 8);
-    let leader = network.leader().expect("elected");
+    let (mut network, leader) = Network::led(&[1, 2, 3], 8);
     let transferee = network.follower();
     let other = 6 - leader - transferee;
     network.member(leader).step(Input::TransferLeader(MemberId(transferee)));
@@ -220,7 +211,7 @@ fn a_proposal_forwarded_during_a_transfer_reaches_the_new_leader() {
 
 #[test]
 fn the_log_begins_with_the_founding_members() {
-    let network = Network::led(&[1, 2, 3], 9);
+    let (network, _) = Network::led(&[1, 2, 3], 9);
     for member in network.members.values() {
         let kinds: Vec<_> = member.disk.entries.iter().take(4).map(|e| e.r#type()).collect();
         let change = EntryType::EntryConfChange;
@@ -230,8 +221,7 @@ fn the_log_begins_with_the_founding_members() {
 
 #[test]
 fn a_proposal_bound_to_a_leaders_term_is_dropped_elsewhere() {
-    let mut network = Network::led(&[1, 2, 3], 3);
-    let old = network.leader().expect("elected");
+    let (mut network, old) = Network::led(&[1, 2, 3], 3);
     let term = network.members[&old].node.status().term;
     let decided = |term| Input::ProposeAsLeader { ticket: 7, data: "decided".into(), term };
     network.act(old, decided(term));
@@ -255,8 +245,7 @@ fn a_proposal_bound_to_a_leaders_term_is_dropped_elsewhere() {
 
 #[test]
 fn each_follower_acknowledges_an_entry_once_and_applies_it_without_a_tick() {
-    let mut network = Network::led(&[1, 2, 3], 1);
-    let leader = network.leader().expect("elected");
+    let (mut network, leader) = Network::led(&[1, 2, 3], 1);
     network.member(leader).propose("a");
     let mut acknowledgements = 0;
     network.deliver_and(|message| {
@@ -268,8 +257,8 @@ fn each_follower_acknowledges_an_entry_once_and_applies_it_without_a_tick() {
 
 #[test]
 fn a_lost_acknowledgement_is_repeated_after_the_next_heartbeat() {
-    let mut network = Network::led(&[1, 2, 3], 1);
-    let (leader, follower) = (network.leader().expect("elected"), network.follower());
+    let (mut network, leader) = Network::led(&[1, 2, 3], 1);
+    let follower = network.follower();
     network.cut.insert((follower, leader));
     network.propose(leader, "a");
     network.assert_payloads(&["a"]);

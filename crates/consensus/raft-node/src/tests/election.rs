@@ -34,7 +34,7 @@ fn timeouts_are_spread_over_their_range() {
 
 #[test]
 fn leadership_is_transferred() {
-    let mut network = Network::led(&[1, 2, 3], 1);
+    let (mut network, _) = Network::led(&[1, 2, 3], 1);
     let transferee = network.follower();
     let term = network.members[&transferee].node.status().term;
     network.transfer(transferee);
@@ -46,8 +46,7 @@ fn leadership_is_transferred() {
 
 #[test]
 fn a_leader_that_steps_down_is_replaced_by_another() {
-    let mut network = Network::led(&[1, 2, 3], 4);
-    let leader = network.leader().expect("elected");
+    let (mut network, leader) = Network::led(&[1, 2, 3], 4);
     let term = network.members[&leader].node.status().term;
     network.act(leader, Input::StepDown);
     let status = network.members[&leader].node.status();
@@ -67,7 +66,7 @@ fn a_leader_that_steps_down_is_replaced_by_another() {
 
 #[test]
 fn a_follower_forwards_a_transfer() {
-    let mut network = Network::led(&[1, 2, 3], 1);
+    let (mut network, _) = Network::led(&[1, 2, 3], 1);
     let transferee = network.follower();
     network.act(transferee, Input::TransferLeader(MemberId(transferee)));
     assert_eq!(network.leader(), Some(transferee));
@@ -75,8 +74,7 @@ fn a_follower_forwards_a_transfer() {
 
 #[test]
 fn a_failed_transfer_is_aborted_after_an_election_timeout() {
-    let mut network = Network::led(&[1, 2, 3], 2);
-    let leader = network.leader().expect("elected");
+    let (mut network, leader) = Network::led(&[1, 2, 3], 2);
     let transferee = network.follower();
     network.isolate(transferee);
     network.transfer(transferee);
@@ -89,8 +87,7 @@ fn a_failed_transfer_is_aborted_after_an_election_timeout() {
 
 #[test]
 fn a_returning_member_does_not_disturb_the_leader() {
-    let mut network = Network::led(&[1, 2, 3], 3);
-    let leader = network.leader().expect("elected");
+    let (mut network, leader) = Network::led(&[1, 2, 3], 3);
     let term = network.members[&leader].node.status().term;
     let away = network.follower();
     network.isolate(away);

@@ -18,7 +18,7 @@ fn conf_state(network: &Network, id: u64) -> (Vec<u64>, Vec<u64>) {
 
 #[test]
 fn a_learner_is_added_promoted_and_removed() {
-    let mut network = Network::led(&[1], 1);
+    let (mut network, _) = Network::led(&[1], 1);
     network.propose(1, "a");
     network.join(2);
     network.act(1, change(ConfChangeType::ConfChangeAddLearnerNode, 2));
@@ -51,7 +51,7 @@ fn the_last_member_serves_reads_only_after_applying_what_a_removed_member_applie
     use ConfChangeType::{ConfChangeAddLearnerNode, ConfChangeAddNode, ConfChangeRemoveNode};
 
     // The cluster grows to two members and shrinks to one, with a voter and then with a learner.
-    let mut network = Network::led(&[1], 1);
+    let (mut network, _) = Network::led(&[1], 1);
     for (other, kind) in [(2, ConfChangeAddNode), (3, ConfChangeAddLearnerNode)] {
         assert!(network.members[&1].node.serves_reads_alone());
         network.join(other);
@@ -83,8 +83,7 @@ fn a_leaders_own_change_is_dropped_if_the_term_or_membership_has_changed() {
         let change = ConfChange { r#type, node_id, ..ConfChange::default() };
         Input::ChangeAsLeader { change, term: seen.term, members_at: seen.members_at }
     };
-    let mut network = Network::led(&[1, 2, 3, 4, 5], 1);
-    let leader = network.leader().expect("elected");
+    let (mut network, leader) = Network::led(&[1, 2, 3, 4, 5], 1);
     let others: Vec<u64> = (1..=5).filter(|id| *id != leader).collect();
     let seen = network.members[&leader].node.status();
     network.act(others[2], removal(others[1], seen));
@@ -109,7 +108,7 @@ fn the_type_of_a_conf_change_is_written_even_when_it_is_zero() {
 
 #[test]
 fn a_learner_never_campaigns() {
-    let mut network = Network::led(&[1], 2);
+    let (mut network, _) = Network::led(&[1], 2);
     network.join(2);
     network.act(1, change(ConfChangeType::ConfChangeAddLearnerNode, 2));
     network.ticks(3);
@@ -122,8 +121,7 @@ fn a_learner_never_campaigns() {
 
 #[test]
 fn a_leader_that_removes_itself_transfers_leadership() {
-    let mut network = Network::led(&[1, 2, 3], 3);
-    let old = network.leader().expect("elected");
+    let (mut network, old) = Network::led(&[1, 2, 3], 3);
     network.act(old, change(ConfChangeType::ConfChangeRemoveNode, old));
     let new = network.leader().expect("handed over at once");
     assert_ne!(new, old);
@@ -142,8 +140,7 @@ fn a_leader_that_removes_itself_transfers_leadership() {
 
 #[test]
 fn a_leader_that_removes_itself_survives_late_acknowledgements() {
-    let mut network = Network::led(&[1, 2, 3], 4);
-    let old = network.leader().expect("elected");
+    let (mut network, old) = Network::led(&[1, 2, 3], 4);
     network.lose(MessageType::MsgTimeoutNow);
     network.member(old).handle(change(ConfChangeType::ConfChangeRemoveNode, old));
     for data in ["a", "b"] {
@@ -160,8 +157,7 @@ fn a_leader_that_removes_itself_survives_late_acknowledgements() {
 
 #[test]
 fn a_removed_leader_stays_until_the_others_know() {
-    let mut network = Network::led(&[1, 2], 10);
-    let old = network.leader().expect("elected");
+    let (mut network, old) = Network::led(&[1, 2], 10);
     let other = network.follower();
     // The follower acknowledges the removal, but is partitioned before it learns of the commit. It
     // cannot win an election alone, because it still needs two votes.
@@ -186,7 +182,7 @@ fn a_removed_leader_stays_until_the_others_know() {
 
 #[test]
 fn a_change_from_etcd_is_discarded_while_another_is_pending() {
-    let mut network = Network::led(&[1], 5);
+    let (mut network, _) = Network::led(&[1], 5);
     let leader = network.member(1);
     leader.disk_stalls = true;
     for id in [2, 3] {
@@ -201,8 +197,7 @@ fn a_change_from_etcd_is_discarded_while_another_is_pending() {
 
 #[test]
 fn a_refused_change_and_an_update_change_nothing() {
-    let mut network = Network::led(&[1, 2, 3], 6);
-    let leader = network.leader().expect("elected");
+    let (mut network, leader) = Network::led(&[1, 2, 3], 6);
     // The state machine turns a rejected change into one of node 0.
     network.act(leader, change(ConfChangeType::ConfChangeRemoveNode, 0));
     network.act(leader, change(ConfChangeType::ConfChangeUpdateNode, 2));
@@ -215,7 +210,7 @@ fn a_refused_change_and_an_update_change_nothing() {
 
 #[test]
 fn the_last_voter_cannot_be_removed() {
-    let mut network = Network::led(&[1], 7);
+    let (mut network, _) = Network::led(&[1], 7);
     network.act(1, change(ConfChangeType::ConfChangeRemoveNode, 1));
     assert_eq!(conf_state(&network, 1), (vec![1], vec![]));
     network.propose(1, "a");
@@ -224,8 +219,7 @@ fn the_last_voter_cannot_be_removed() {
 
 #[test]
 fn the_survivor_of_two_does_not_lead_before_its_disk_has_synced() {
-    let mut network = Network::led(&[1, 2], 8);
-    let old = network.leader().expect("elected");
+    let (mut network, old) = Network::led(&[1, 2], 8);
     let survivor = network.follower();
     // The survivor has the removal on disk, and the later entries only in memory.
     network.member(old).machine_stalls = true;
@@ -247,8 +241,7 @@ fn the_survivor_of_two_does_not_lead_before_its_disk_has_synced() {
 
 #[test]
 fn members_survive_a_restart() {
-    let mut network = Network::led(&[1, 2, 3], 9);
-    let leader = network.leader().expect("elected");
+    let (mut network, leader) = Network::led(&[1, 2, 3], 9);
     network.join(4);
     network.act(leader, change(ConfChangeType::ConfChangeAddNode, 4));
     network.ticks(3);
@@ -265,8 +258,8 @@ fn members_survive_a_restart() {
 fn a_forwarded_change_waits_for_the_one_that_its_proposer_has_seen() {
     use ConfChangeType::{ConfChangeAddLearnerNode, ConfChangeRemoveNode};
 
-    let mut network = Network::led(&[1, 2, 3], 5);
-    let (leader, follower) = (network.leader().expect("elected"), network.follower());
+    let (mut network, leader) = Network::led(&[1, 2, 3], 5);
+    let follower = network.follower();
     // The first change is committed, but not applied by the leader, when the others arrive.
     network.member(leader).machine_stalls = true;
     network.act(follower, checked_change(&network, follower, ConfChangeAddLearnerNode, 4));
@@ -291,8 +284,8 @@ fn a_forwarded_change_waits_for_the_one_that_its_proposer_has_seen() {
 
 #[test]
 fn a_change_and_later_entries_are_applied_after_the_commit_index_is_synced() {
-    let mut network = Network::led(&[1, 2, 3], 5);
-    let (leader, follower) = (network.leader().expect("elected"), network.follower());
+    let (mut network, leader) = Network::led(&[1, 2, 3], 5);
+    let follower = network.follower();
     // The follower has both entries on disk before it learns that they are committed.
     let third = 6 - leader - follower;
     network.member(third).disk_stalls = true;
@@ -313,8 +306,8 @@ fn a_change_and_later_entries_are_applied_after_the_commit_index_is_synced() {
 
 #[test]
 fn a_removed_member_with_a_longer_log_passes_on_the_commit_index() {
-    let mut network = Network::led(&[1, 2], 10);
-    let (old, other) = (network.leader().expect("elected"), network.follower());
+    let (mut network, old) = Network::led(&[1, 2], 10);
+    let other = network.follower();
     network.member(other).disk_stalls = true;
     network.act(old, change(ConfChangeType::ConfChangeRemoveNode, old));
     network.cut.insert((old, other));

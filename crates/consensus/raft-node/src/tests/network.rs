@@ -10,6 +10,7 @@ use api::{
 use super::harness::Member;
 use crate::{Input, Output, Role};
 
+#[derive(Default)]
 pub(crate) struct Network {
     pub(crate) members: BTreeMap<u64, Member>,
     /// The links, as sender and receiver, that lose all messages.
@@ -24,20 +25,14 @@ impl Network {
     /// Starts a new cluster of `ids`, which has no leader yet.
     pub(crate) fn found(ids: &[u64], seed: u64) -> Network {
         let members = ids.iter().map(|id| (*id, Member::found(*id, ids, seed))).collect();
-        Network {
-            members,
-            cut: BTreeSet::new(),
-            lose: BTreeSet::new(),
-            report_snapshots: false,
-            in_flight: VecDeque::new(),
-            seed,
-        }
+        Network { members, seed, ..Network::default() }
     }
 
-    pub(crate) fn led(ids: &[u64], seed: u64) -> Network {
+    /// Starts a new cluster of `ids`, and returns it with its first leader.
+    pub(crate) fn led(ids: &[u64], seed: u64) -> (Network, u64) {
         let mut network = Network::found(ids, seed);
-        network.elect();
-        network
+        let leader = network.elect();
+        (network, leader)
     }
 
     pub(crate) fn member(&mut self, id: u64) -> &mut Member {
@@ -58,7 +53,6 @@ impl Network {
         self.deliver_and(|_| {});
     }
 
-    /// Like [`Network::deliver`], and shows each message to `inspect`.
     pub(crate) fn deliver_and(&mut self, mut inspect: impl FnMut(&Message)) {
         loop {
             self.collect();
@@ -87,7 +81,6 @@ impl Network {
         }
     }
 
-    /// Moves the members' outgoing messages to `in_flight`.
     pub(crate) fn collect(&mut self) {
         for member in self.members.values_mut() {
             for mut message in std::mem::take(&mut member.outbox) {

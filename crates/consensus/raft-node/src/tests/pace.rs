@@ -13,8 +13,7 @@ const SIZE: usize = 32 << 10;
 /// Returns a cluster of three, its leader, an up-to-date follower, and a follower that has missed
 /// `count` payloads.
 fn behind(count: usize, seed: u64) -> (Network, u64, u64, u64) {
-    let mut network = Network::led(&[1, 2, 3], seed);
-    let leader = network.leader().expect("elected");
+    let (mut network, leader) = Network::led(&[1, 2, 3], seed);
     let away = network.follower();
     let other = 6 - leader - away;
     network.isolate(away);

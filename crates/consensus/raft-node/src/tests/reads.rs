@@ -7,8 +7,8 @@ use crate::Input;
 
 #[test]
 fn leader_and_follower_get_the_committed_index() {
-    let mut network = Network::led(&[1, 2, 3], 1);
-    let (leader, follower) = (network.leader().expect("elected"), network.follower());
+    let (mut network, leader) = Network::led(&[1, 2, 3], 1);
+    let follower = network.follower();
     network.propose(leader, "a");
     let index = network.members[&leader].machine.applied;
     network.act(leader, Input::ReadIndex { id: 7 });
@@ -19,8 +19,7 @@ fn leader_and_follower_get_the_committed_index() {
 
 #[test]
 fn a_partitioned_leader_confirms_no_read() {
-    let mut network = Network::led(&[1, 2, 3], 2);
-    let old = network.leader().expect("elected");
+    let (mut network, old) = Network::led(&[1, 2, 3], 2);
     network.isolate(old);
     network.act(old, Input::ReadIndex { id: 7 });
     network.ticks(30);
@@ -42,7 +41,7 @@ fn a_read_without_a_leader_is_lost() {
 
 #[test]
 fn reads_of_followers_wait_for_the_first_commit_of_the_term() {
-    let mut network = Network::led(&[1, 2, 3], 4);
+    let (mut network, _) = Network::led(&[1, 2, 3], 4);
     let transferee = network.follower();
     // The new leader is elected, but its first entry is not acknowledged yet.
     network.lose(MessageType::MsgAppResp);
@@ -62,24 +61,24 @@ fn reads_of_followers_wait_for_the_first_commit_of_the_term() {
 /// Requests a read at a member, and returns the recipients of the heartbeats that it causes.
 fn read(network: &mut Network, member: u64, input: Input) -> Vec<u64> {
     network.member(member).step(input);
-    let mut asked = Vec::new();
+    let mut recipients = Vec::new();
     network.deliver_and(|message| {
-        asked.extend((message.r#type() == MessageType::MsgHeartbeat).then_some(message.to));
+        recipients.extend((message.r#type() == MessageType::MsgHeartbeat).then_some(message.to));
     });
-    asked
+    recipients
 }
 
 #[test]
 fn a_read_is_confirmed_by_no_more_members_than_a_quorum_needs() {
     for (ids, needed) in [(&[1, 2, 3][..], 1), (&[1, 2, 3, 4], 2), (&[1, 2, 3, 4, 5], 2)] {
-        let mut network = Network::led(ids, 5);
-        let (leader, follower) = (network.leader().expect("elected"), network.follower());
+        let (mut network, leader) = Network::led(ids, 5);
+        let follower = network.follower();
         network.tick();
         assert_eq!(read(&mut network, leader, Input::ReadIndex { id: 7 }).len(), needed);
         assert_eq!(read(&mut network, leader, Input::HurryReads), [0; 0], "nothing is pending");
-        let asked = read(&mut network, follower, Input::ReadIndex { id: 8 });
-        assert!(asked.contains(&follower));
-        assert_eq!(asked.len(), if needed == 1 { 1 } else { ids.len() - 1 });
+        let recipients = read(&mut network, follower, Input::ReadIndex { id: 8 });
+        assert!(recipients.contains(&follower));
+        assert_eq!(recipients.len(), if needed == 1 { 1 } else { ids.len() - 1 });
         assert_eq!((network.reads(leader).len(), network.reads(follower).len()), (1, 1));
     }
 }
@@ -87,8 +86,7 @@ fn a_read_is_confirmed_by_no_more_members_than_a_quorum_needs() {
 #[test]
 fn a_silent_follower_delays_one_read_until_all_are_asked() {
     for fallback in [Input::HurryReads, Input::Tick, Input::ReadIndex { id: 3 }] {
-        let mut network = Network::led(&[1, 2, 3], 6);
-        let leader = network.leader().expect("elected");
+        let (mut network, leader) = Network::led(&[1, 2, 3], 6);
         network.tick();
         let silent = read(&mut network, leader, Input::ReadIndex { id: 1 })[0];
         network.isolate(silent);
@@ -103,8 +101,7 @@ fn a_silent_follower_delays_one_read_until_all_are_asked() {
 
 #[test]
 fn a_follower_that_is_syncing_is_not_chosen_to_confirm_a_read() {
-    let mut network = Network::led(&[1, 2, 3], 7);
-    let leader = network.leader().expect("elected");
+    let (mut network, leader) = Network::led(&[1, 2, 3], 7);
     network.tick();
     let slow = read(&mut network, leader, Input::ReadIndex { id: 1 })[0];
     network.member(slow).disk_stalls = true;
@@ -115,8 +112,7 @@ fn a_follower_that_is_syncing_is_not_chosen_to_confirm_a_read() {
 
 #[test]
 fn a_read_that_leaves_together_with_entries_asks_all_members() {
-    let mut network = Network::led(&[1, 2, 3], 8);
-    let leader = network.leader().expect("elected");
+    let (mut network, leader) = Network::led(&[1, 2, 3], 8);
     network.tick();
     network.member(leader).handle(Input::Propose { ticket: 0, data: "a".into() });
     assert_eq!(read(&mut network, leader, Input::ReadIndex { id: 1 }).len(), 2);

@@ -11,8 +11,7 @@ use super::network::Network;
 use crate::{Config, Input, Output, ReplicationState};
 
 fn behind(seed: u64) -> (Network, u64, u64) {
-    let mut network = Network::led(&[1, 2, 3], seed);
-    let leader = network.leader().expect("elected");
+    let (mut network, leader) = Network::led(&[1, 2, 3], seed);
     let follower = network.follower();
     network.isolate(follower);
     for data in ["a", "b", "c"] {
@@ -24,7 +23,7 @@ fn behind(seed: u64) -> (Network, u64, u64) {
 
 #[test]
 fn compaction_keeps_the_catch_up_entries() {
-    let mut network = Network::led(&[1], 1);
+    let (mut network, _) = Network::led(&[1], 1);
     for _ in 0..10 {
         network.propose(1, "x");
     }
@@ -116,7 +115,7 @@ fn entries_after_a_snapshot_in_flight_are_kept() {
 
 #[test]
 fn a_new_member_of_a_compacted_cluster_starts_from_the_snapshot() {
-    let mut network = Network::led(&[1], 6);
+    let (mut network, _) = Network::led(&[1], 6);
     for data in ["a", "b"] {
         network.propose(1, data);
     }
@@ -135,8 +134,8 @@ fn a_new_member_of_a_compacted_cluster_starts_from_the_snapshot() {
 
 #[test]
 fn a_change_that_is_applied_after_a_restore_is_ignored() {
-    let mut network = Network::led(&[1, 2, 3], 7);
-    let (leader, follower) = (network.leader().expect("elected"), network.follower());
+    let (mut network, leader) = Network::led(&[1, 2, 3], 7);
+    let follower = network.follower();
     // The follower's state machine has not applied the addition yet, and it learns of the removal
     // only from the snapshot.
     network.member(follower).machine_stalls = true;

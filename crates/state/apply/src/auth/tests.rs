@@ -11,7 +11,7 @@ use prost::Message;
 use super::*;
 use crate::harness::{
     Member, del, exists, get, lease_grant, lease_revoke, put, put_lease, put_with, raft_request,
-    show, txn, txn_request, value_is,
+    show, then, txn, txn_request, value_is,
 };
 
 /// A member with authentication enabled, and the users `root` and `alice`. Alice may read `r*`,
@@ -154,11 +154,11 @@ fn cve_2026_44283_previous_values_need_read_permission() {
     let mut guarded = Guarded::new();
     let with_prev = || put_with("w1", "v", |put| put.prev_kv = true);
     guarded.check("alice", with_prev(), DENIED);
-    guarded.check("alice", txn(vec![], vec![with_prev()], vec![]), DENIED);
+    guarded.check("alice", then(vec![with_prev()]), DENIED);
     guarded.check("alice", txn(vec![], vec![], vec![with_prev()]), DENIED);
-    let nested = txn(vec![], vec![txn(vec![], vec![with_prev()], vec![])], vec![]);
+    let nested = then(vec![then(vec![with_prev()])]);
     guarded.check("alice", nested, DENIED);
-    guarded.check("alice", txn(vec![], vec![del("w", "x")], vec![]), DENIED);
+    guarded.check("alice", then(vec![del("w", "x")]), DENIED);
     guarded.check("alice", put_with("b1", "v", |put| put.prev_kv = true), "put");
     assert!(guarded.member.run(get("w1", "")).contains("user name is empty"));
     guarded.check("root", get("w1", ""), "get@2 0");
@@ -169,7 +169,7 @@ fn cve_2026_44283_previous_values_need_read_permission() {
 fn cve_2026_33343_nested_transactions_are_checked_at_every_level() {
     let mut guarded = Guarded::new();
     let wraps: [fn(RequestOp) -> RequestOp; 2] =
-        [|op| txn(vec![], vec![op], vec![]), |op| txn(vec![exists("r1")], vec![], vec![op])];
+        [|op| then(vec![op]), |op| txn(vec![exists("r1")], vec![], vec![op])];
     let forbidden = [put("r1", "v"), get("w1", ""), del("r1", ""), get("r", "\0")];
     for op in forbidden {
         for outer in wraps {
@@ -182,14 +182,10 @@ fn cve_2026_33343_nested_transactions_are_checked_at_every_level() {
     }
     let comparisons = || txn(vec![value_is("w1", "v")], vec![], vec![]);
     guarded.check("alice", comparisons(), DENIED);
-    guarded.check(
-        "alice",
-        txn(vec![], vec![], vec![txn(vec![], vec![comparisons()], vec![])]),
-        DENIED,
-    );
+    guarded.check("alice", txn(vec![], vec![], vec![then(vec![comparisons()])]), DENIED);
     let allowed =
         txn(vec![exists("r1")], vec![put("w1", "v")], vec![put("b1", "v"), get("r1", "")]);
-    guarded.check("alice", txn(vec![], vec![allowed], vec![]), "then@2");
+    guarded.check("alice", then(vec![allowed]), "then@2");
 }
 
 /// Read-only transactions bypass Raft, but the same code checks them.
@@ -214,7 +210,7 @@ fn using_a_lease_needs_write_permission_for_all_its_keys() {
     guarded.check("root", put_lease("secret", 7), "put");
     // Alice cannot revoke the lease, so she may not attach more keys to it.
     guarded.check("alice", put_lease("w2", 7), DENIED);
-    guarded.check("alice", txn(vec![], vec![put_lease("w2", 7)], vec![]), DENIED);
+    guarded.check("alice", then(vec![put_lease("w2", 7)]), DENIED);
     assert_eq!(guarded.by("alice", lease_revoke(7)), DENIED);
     guarded.do_as_root(lease_revoke(7));
     guarded.do_as_root(lease_grant(8, 60));

@@ -38,7 +38,6 @@ impl Loaded {
     }
 }
 
-/// Loads all state at startup.
 pub(super) fn open(
     backend: &Arc<dyn Backend>,
     config: &Config,

@@ -170,8 +170,8 @@ fn keys_move_between_leases() {
     member.run(del("a", ""));
     assert!(keys_of(&member, 5).is_empty() && keys_of(&member, 6).is_empty());
     // Attaches keys in a transaction, and detaches them in a nested one.
-    member.run(txn(vec![], vec![put_lease("x", 5), put_lease("y", 6), put_lease("z", 6)], vec![]));
-    member.run(txn(vec![], vec![txn(vec![], vec![del("x", "z")], vec![])], vec![]));
+    member.run(then(vec![put_lease("x", 5), put_lease("y", 6), put_lease("z", 6)]));
+    member.run(then(vec![then(vec![del("x", "z")])]));
     assert!(keys_of(&member, 5).is_empty());
     assert_eq!(keys_of(&member, 6), ["z"]);
 }
@@ -244,7 +244,7 @@ fn nospace_rejects_only_requests_that_need_space() {
     assert_eq!(member.run(txn(vec![exists("none")], vec![put("c", "1")], vec![])), NO_SPACE_TEXT);
     assert_eq!(error(member.request(lease_grant(6, 60))), NO_SPACE_TEXT);
     assert_eq!(member.run(get("b", "")), "get@3 1[b=1:3/3v1]");
-    assert_eq!(member.run(txn(vec![], vec![del("b", "")], vec![])), "then@4(del@4 1[b=1:3/3v1])");
+    assert_eq!(member.run(then(vec![del("b", "")])), "then@4(del@4 1[b=1:3/3v1])");
     assert_eq!(member.run(del("b", "")), "del@4 0[]");
     member.request(lease_revoke(5)).result.unwrap();
     member.request(compaction(4)).result.unwrap();
@@ -261,7 +261,7 @@ fn the_corrupt_alarm_rejects_key_and_lease_requests() {
     raise(&mut member, NOSPACE);
     raise(&mut member, CORRUPT);
     let corrupt = Error::Corrupt.message();
-    for op in [get("a", ""), put("a", "2"), del("a", ""), txn(vec![], vec![get("a", "")], vec![])] {
+    for op in [get("a", ""), put("a", "2"), del("a", ""), then(vec![get("a", "")])] {
         assert_eq!(member.run(op), corrupt);
     }
     for request in [compaction(2), lease_grant(6, 60), lease_revoke(5)] {
@@ -295,7 +295,7 @@ fn the_quota_affects_the_response_but_not_the_state() {
     // A request that fails anyway keeps its own error, and one that needs no space succeeds.
     assert_eq!(full.run(put_lease("k", 9)), "etcdserver: requested lease not found");
     assert_eq!(full.run(del("k", "")), "del@3 1[k=v:2/2v1]");
-    assert_eq!(full.run(txn(vec![], vec![del("k", "")], vec![])), "then@3(del@3 0[])");
+    assert_eq!(full.run(then(vec![del("k", "")])), "then@3(del@3 0[])");
     let granted = full.request(lease_grant(5, 60));
     assert_eq!(granted.effects, [Effect::RaiseNoSpace]);
     assert_eq!(error(granted), NO_SPACE_TEXT);

@@ -1,7 +1,5 @@
 //! Tests transactions by comparing their responses as text.
 
-use std::ops::ControlFlow;
-
 use api::{
     etcdserverpb::{
         Compare, PutRequest,
@@ -9,7 +7,7 @@ use api::{
     },
     ids::Revision,
 };
-use backend::{Backend, Bucket, schema::key::RevisionKey};
+use backend::{Bucket, schema::key::RevisionKey};
 
 use super::*;
 use crate::harness::*;
@@ -46,18 +44,14 @@ fn check_comparisons(comparisons: Vec<Compare>, hold: bool) {
 #[test]
 fn operations_see_those_before_them() {
     check(
-        txn(
-            vec![],
-            vec![
-                get("a", "z"),
-                put("a", "x"),
-                get("a", "z"),
-                del("b", ""),
-                get("a", "z"),
-                put("b", "y"),
-            ],
-            vec![],
-        ),
+        then(vec![
+            get("a", "z"),
+            put("a", "x"),
+            get("a", "z"),
+            del("b", ""),
+            get("a", "z"),
+            put("b", "y"),
+        ]),
         "then@7(get@6 2[a=1:2/2v1 b=2:3/4v2], put@7, get@7 2[a=x:2/7v2 b=2:3/4v2], \
          del@7 1[b=2:3/4v2], get@7 1[a=x:2/7v2], put@7)",
     );
@@ -65,23 +59,20 @@ fn operations_see_those_before_them() {
 
 #[test]
 fn a_transaction_without_changes_creates_no_revision() {
-    check(
-        txn(vec![], vec![del("x", "y"), get("a", "")], vec![]),
-        "then@6(del@6 0[], get@6 1[a=1:2/2v1])",
-    );
+    check(then(vec![del("x", "y"), get("a", "")]), "then@6(del@6 0[], get@6 1[a=1:2/2v1])");
     let mut member = member();
-    let applied = member.request(raft_request(txn(vec![], vec![del("x", "y")], vec![])));
+    let applied = member.request(raft_request(then(vec![del("x", "y")])));
     assert!(applied.ops.is_empty() && applied.changes.is_none());
 }
 
 #[test]
 fn one_transaction_is_one_revision_with_a_change_per_operation() {
     let mut member = member();
-    let applied = member.request(raft_request(txn(
-        vec![],
-        vec![put("z", "1"), txn(vec![], vec![put("y", "2")], vec![]), del("a", "c")],
-        vec![],
-    )));
+    let applied = member.request(raft_request(then(vec![
+        put("z", "1"),
+        then(vec![put("y", "2")]),
+        del("a", "c"),
+    ])));
     let changes = applied.changes.unwrap();
     assert_eq!(changes.revision, 7);
     let subs: Vec<(i64, i64)> =
@@ -92,19 +83,15 @@ fn one_transaction_is_one_revision_with_a_change_per_operation() {
 #[test]
 fn nested_headers_are_empty_and_nested_comparisons_see_the_state_before() {
     check(
-        txn(
-            vec![],
-            vec![
-                put("a", "x"),
-                txn(
-                    vec![value_is("a", "1")],
-                    vec![txn(vec![value_is("a", "x")], vec![], vec![get("a", "")])],
-                    vec![],
-                ),
-                txn(vec![exists("n")], vec![], vec![put("n", "1")]),
-            ],
-            vec![],
-        ),
+        then(vec![
+            put("a", "x"),
+            txn(
+                vec![value_is("a", "1")],
+                vec![txn(vec![value_is("a", "x")], vec![], vec![get("a", "")])],
+                vec![],
+            ),
+            txn(vec![exists("n")], vec![], vec![put("n", "1")]),
+        ]),
         "then@7(put@7, then@0(else@0(get@7 1[a=x:2/7v2])), else@0(put@7))",
     );
 }
@@ -116,10 +103,7 @@ fn a_put_returns_the_previous_version() {
     check(prev("c"), "put@7");
     check(prev("new"), "put@7");
     // This also holds after a delete in the same transaction, which is allowed if it is open-ended.
-    check(
-        txn(vec![], vec![del("a", "\0"), prev("a")], vec![]),
-        "then@7(del@7 2[a=1:2/2v1 b=2:3/4v2], put@7)",
-    );
+    check(then(vec![del("a", "\0"), prev("a")]), "then@7(del@7 2[a=1:2/2v1 b=2:3/4v2], put@7)");
 }
 
 #[test]
@@ -149,19 +133,12 @@ fn a_put_can_keep_value_or_lease() {
     for key in ["c", "new"] {
         assert_eq!(member.run(keep_value(key, 0)), missing);
         assert_eq!(member.run(keep_lease(key, "v")), missing);
-        assert_eq!(
-            member.run(txn(vec![], vec![put("w", "1"), keep_lease(key, "v")], vec![])),
-            missing
-        );
+        assert_eq!(member.run(then(vec![put("w", "1"), keep_lease(key, "v")])), missing);
     }
     // An earlier put in the same transaction does not count, because the check uses the state
     // before it.
     assert_eq!(
-        member.run(txn(
-            vec![],
-            vec![txn(vec![], vec![put("new", "1")], vec![]), keep_lease("new", "v")],
-            vec![]
-        )),
+        member.run(then(vec![then(vec![put("new", "1")]), keep_lease("new", "v")])),
         missing
     );
     assert_eq!(member.shared.store.revision(), 9);
@@ -177,17 +154,14 @@ fn a_put_cannot_keep_what_the_transaction_has_deleted() {
         })
     };
     let missing = "etcdserver: key not found";
-    check(txn(vec![], vec![del("a", "\0"), keep()], vec![]), missing);
-    let inner = || txn(vec![], vec![keep()], vec![]);
-    check(txn(vec![], vec![txn(vec![], vec![del("Z", "\0")], vec![]), inner()], vec![]), missing);
+    check(then(vec![del("a", "\0"), keep()]), missing);
+    let inner = || then(vec![keep()]);
+    check(then(vec![then(vec![del("Z", "\0")]), inner()]), missing);
     check(
-        txn(vec![], vec![keep(), del("a", "\0")], vec![]),
+        then(vec![keep(), del("a", "\0")]),
         "then@7(put@7 was a=1:2/2v1, del@7 2[a=1:2/7v2 b=2:3/4v2])",
     );
-    check(
-        txn(vec![], vec![del("b", "\0"), keep()], vec![]),
-        "then@7(del@7 1[b=2:3/4v2], put@7 was a=1:2/2v1)",
-    );
+    check(then(vec![del("b", "\0"), keep()]), "then@7(del@7 1[b=2:3/4v2], put@7 was a=1:2/2v1)");
 }
 
 #[test]
@@ -197,9 +171,9 @@ fn a_failing_operation_leaves_the_transaction_without_effect() {
     for (bad, error) in
         [(get_at("a", 8), future), (get_at("a", 7), future), (put_lease("q", 9), no_lease)]
     {
-        check(txn(vec![], vec![put("q", "1"), bad.clone()], vec![]), error);
-        let inner = txn(vec![], vec![bad.clone()], vec![]);
-        let member = check(txn(vec![], vec![put("q", "1"), inner], vec![]), error);
+        check(then(vec![put("q", "1"), bad.clone()]), error);
+        let inner = then(vec![bad.clone()]);
+        let member = check(then(vec![put("q", "1"), inner]), error);
         assert_eq!(member.shared.store.revision(), 6);
         // The branch that is not chosen is not checked.
         check(txn(vec![exists("nope")], vec![bad], vec![put("q", "1")]), "else@7(put@7)");
@@ -208,7 +182,7 @@ fn a_failing_operation_leaves_the_transaction_without_effect() {
 
 #[test]
 fn ranges_of_a_transaction_have_their_own_rule_of_revisions() {
-    let read = |revision| txn(vec![], vec![get_at("b", revision), put("w", "1")], vec![]);
+    let read = |revision| then(vec![get_at("b", revision), put("w", "1")]);
     check(read(3), "then@7(get@6 1[b=2:3/3v1], put@7)");
     check(read(-1), "then@7(get@6 1[b=2:3/4v2], put@7)");
     let compacted = "etcdserver: mvcc: required revision has been compacted";
@@ -340,7 +314,7 @@ fn kinds_of_transactions() {
     let mixed = request(vec![local()], vec![get("a", "")]);
     assert!(is_read_only(&mixed) && !is_serializable(&mixed));
     assert!(is_serializable(&request(vec![local()], vec![local()])));
-    let nested = request(vec![txn(vec![], vec![], vec![])], vec![]);
+    let nested = request(vec![then(vec![])], vec![]);
     assert!(!is_read_only(&nested) && !is_serializable(&nested));
     assert!(!is_read_only(&request(vec![], vec![put("a", "1")])));
     assert!(!is_read_only(&request(vec![RequestOp::default()], vec![])));
@@ -350,7 +324,7 @@ fn kinds_of_transactions() {
 fn the_writes_are_the_same_without_a_waiter() {
     let (mut here, mut there) = (member(), member());
     there.context.has_waiter = false;
-    let request = || txn(vec![], vec![get("a", "z"), put("a", "9"), get("b", "")], vec![]);
+    let request = || then(vec![get("a", "z"), put("a", "9"), get("b", "")]);
     assert_eq!(
         here.run(request()),
         "then@7(get@6 2[a=1:2/2v1 b=2:3/4v2], put@7, get@7 1[b=2:3/4v2])"
@@ -364,22 +338,15 @@ fn the_writes_are_the_same_without_a_waiter() {
 fn a_write_takes_effect_even_if_its_response_needs_a_corrupt_row() {
     let history = |member: &Member| {
         member.flush();
-        let mut rows = Vec::new();
-        let view = member.backend.read().unwrap();
-        let read = view.scan(Bucket::Revision, b"", &mut |key, value| {
-            rows.push((key.to_vec(), value.to_vec()));
-            ControlFlow::Continue(())
-        });
-        read.unwrap();
-        rows
+        backend::mem::dump(&member.backend, &[Bucket::Revision]).unwrap()
     };
     let shows_previous = |put: &mut PutRequest| put.prev_kv = true;
     let writes = [
         put_with("a", "x", shows_previous),
         del("a", "z"),
-        txn(vec![], vec![put("n", "1"), get("a", ""), put("m", "2")], vec![]),
-        txn(vec![], vec![del("a", ""), put("m", "2")], vec![]),
-        txn(vec![], vec![txn(vec![], vec![put_with("a", "x", shows_previous)], vec![])], vec![]),
+        then(vec![put("n", "1"), get("a", ""), put("m", "2")]),
+        then(vec![del("a", ""), put("m", "2")]),
+        then(vec![then(vec![put_with("a", "x", shows_previous)])]),
     ];
     let before = member();
     before.flush();

@@ -12,12 +12,10 @@ use api::{
     etcdserverpb::{DeleteRangeRequest, RequestOp, request_op::Request},
 };
 
-/// Checks one branch.
 pub(super) fn check(ops: &[RequestOp]) -> Result<(), Error> {
     changes(ops).map(|_| ())
 }
 
-/// The keys that a branch changes.
 #[derive(Default)]
 struct Changed<'a> {
     puts: BTreeSet<&'a [u8]>,

@@ -4,15 +4,11 @@ use api::etcdserverpb::InternalRaftRequest;
 use prost::Message;
 
 use super::*;
-use crate::harness::{del, exists, get, get_with, put, put_with, txn, txn_request};
+use crate::harness::{del, exists, get, get_with, put, put_with, then, txn, txn_request};
 
 #[track_caller]
 fn check(op: RequestOp, max_ops: usize, expected: Result<(), Error>) {
     assert_eq!(check_txn(&txn_request(op), max_ops), expected);
-}
-
-fn then(ops: Vec<RequestOp>) -> RequestOp {
-    txn(vec![], ops, vec![])
 }
 
 const DUPLICATE: Result<(), Error> = Err(Error::DuplicateKey);

@@ -10,20 +10,14 @@ use api::{
 
 use crate::{Member, Membership, json};
 
-/// A valid change of the membership.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
     Add(Member),
     Promote(MemberId),
     Remove(MemberId),
-    /// Changes a member's peer URLs.
-    Update {
-        id: MemberId,
-        peer_urls: Vec<String>,
-    },
+    Update { id: MemberId, peer_urls: Vec<String> },
 }
 
-/// Why a conf change is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Invalid {
     /// The current membership does not allow it. The entry has no effect, and the client gets the

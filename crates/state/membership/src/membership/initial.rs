@@ -23,7 +23,6 @@ pub enum BootstrapError {
         /// `name=url` pairs.
         missing: String,
         advertised: String,
-        /// How the two lists differ.
         reason: String,
     },
     /// The member advertises URLs that the list does not have.
@@ -47,12 +46,7 @@ pub enum BootstrapError {
     #[error(
         "PeerURLs: no match found for existing member ({id}, [{urls}]), last resolver error ({reason})"
     )]
-    NoMatch {
-        id: api::ids::MemberId,
-        urls: String,
-        /// How the last comparison failed.
-        reason: String,
-    },
+    NoMatch { id: api::ids::MemberId, urls: String, reason: String },
 }
 
 impl InitialCluster {
@@ -88,7 +82,6 @@ impl InitialCluster {
         self.verify_unique_urls()
     }
 
-    /// Checks that a member of this name can join with this list.
     pub fn verify_join(&self, name: &str) -> Result<(), BootstrapError> {
         self.own_urls(name)?;
         self.verify_unique_urls()

@@ -55,7 +55,6 @@ impl Writer {
         self.seal.bytes
     }
 
-    /// Makes the file durable.
     pub(crate) fn finish(self, dir: &CheckpointDir) -> io::Result<Seal> {
         self.file.truncate(self.seal.bytes)?;
         self.file.sync_data()?;
@@ -71,7 +70,6 @@ pub(crate) struct Blocks {
     seal: Seal,
     /// The offset of the next block.
     at: u64,
-    /// The checksum of the blocks so far.
     checksum: u32,
 }
 

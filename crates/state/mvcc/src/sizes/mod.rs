@@ -24,7 +24,6 @@ pub enum SizeStep {
     Done,
 }
 
-/// A version of a key.
 pub(crate) struct Stored {
     pub(crate) key: Vec<u8>,
     pub(crate) revision: Revision,
@@ -48,7 +47,6 @@ pub(crate) struct Ledger {
 }
 
 impl Ledger {
-    /// Adds or removes a version of `key`.
     pub(crate) fn change(&mut self, key: &[u8], change: Change) {
         self.groups.change(prefix::group(key), change);
         for length in self.lengths.range(..=key.len()) {
@@ -133,7 +131,6 @@ impl Sizes {
         }
     }
 
-    /// Starts a new count at the current `revision`.
     pub(crate) fn recount(&mut self, revision: i64) {
         let previous = self.complete.as_ref();
         let (wildcards, literals): (Vec<_>, Vec<_>) =
@@ -175,7 +172,6 @@ impl Sizes {
         !self.is_counting() && self.complete.as_ref().is_some_and(is_coarse)
     }
 
-    /// Adds a version that was just written, or removes one that was compacted.
     pub(crate) fn change(&mut self, key: &[u8], revision: Revision, change: Change) {
         let is_counted = |it: &&mut Ledger| revision.main > it.through || revision < it.cursor;
         for ledger in self.complete.iter_mut().chain(self.counting.iter_mut().filter(is_counted)) {

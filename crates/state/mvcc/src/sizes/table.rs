@@ -27,7 +27,6 @@ pub struct Size {
     pub versions: u64,
 }
 
-/// A version of this many bytes that is added or removed.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Change {
     Add(u64),
@@ -47,7 +46,6 @@ impl Size {
     }
 }
 
-/// The largest prefixes of a table.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Listing {
     /// The prefixes, largest first.
@@ -88,7 +86,6 @@ impl Table {
         table
     }
 
-    /// Adds or removes a version under `prefix`.
     pub(super) fn change(&mut self, prefix: &[u8], change: Change) {
         let prefix = shortened(prefix);
         self.total.change(change);

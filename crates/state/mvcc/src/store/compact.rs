@@ -41,7 +41,6 @@ const KEEP_PIECES: usize = 8;
 /// oldest is dropped, because the next one removes the same versions.
 const WAITING_MAX: usize = REMEMBERED_MAX;
 
-/// Whether compaction work remains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Compaction {
     /// Run another step after a pause.
@@ -49,7 +48,6 @@ pub enum Compaction {
     Done,
 }
 
-/// The result of a step of the oldest unfinished compaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CompactionStep {
     /// The step did nothing: there is no compaction, its `scheduledCompactRev` is not committed
@@ -61,7 +59,6 @@ pub enum CompactionStep {
     Finished(i64),
 }
 
-/// The running compaction and the waiting ones.
 #[derive(Default)]
 pub(super) struct State {
     queue: Mutex<Queue>,
@@ -79,7 +76,6 @@ struct Queue {
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Request {
     revision: i64,
-    /// The previous compact revision.
     previous: i64,
     /// Whether its hash still has to be computed.
     hashed: bool,
@@ -88,11 +84,9 @@ struct Request {
 pub(super) struct Job {
     request: Request,
     phase: Phase,
-    /// The number of steps that the current phase has taken.
     steps: usize,
 }
 
-/// What a job does after a step of a phase.
 enum Progress {
     Continue,
     Next(Phase),
@@ -119,14 +113,12 @@ struct Removed {
 }
 
 impl Phase {
-    /// Returns the start of the index phase.
     fn of_index() -> Phase {
         Phase::Index(Bytes::new(), Runs::new())
     }
 }
 
 impl State {
-    /// Returns the state of a newly opened store.
     pub(super) fn resume(unfinished: Option<i64>) -> State {
         let request = |revision| Request { revision, previous: -1, hashed: false };
         let queue = Queue { waiting: unfinished.map(request).into_iter().collect(), running: None };

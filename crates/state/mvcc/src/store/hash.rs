@@ -27,13 +27,11 @@ use crate::{
 pub(super) const REMEMBERED_MAX: usize = thresholds::COMPACTIONS_REMEMBERED;
 const STEP_BYTES_MAX: usize = thresholds::HASH_STEP_BYTES;
 
-/// A hash and the revisions that it covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HashKv {
     pub hash: u32,
     /// The compact revision with which it was computed, or -1 if there was no compaction.
     pub compact_revision: i64,
-    /// The main revision up to which history is hashed.
     pub revision: i64,
 }
 
@@ -216,7 +214,6 @@ impl Kept {
         self.rest.is_none()
     }
 
-    /// Returns a hasher for the selected revisions.
     pub(super) fn hasher(&mut self) -> Hasher {
         debug_assert!(self.rest.is_none(), "the whole index is walked first");
         let kept = if self.any { &mut self.found } else { &mut self.left };
@@ -224,7 +221,6 @@ impl Kept {
     }
 }
 
-/// Computes the checksum from rows in revision order.
 pub(super) struct Hasher {
     crc: u32,
     at: i64,

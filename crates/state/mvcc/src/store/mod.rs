@@ -43,7 +43,6 @@ pub use write::{Deleted, WriteTxn};
 /// The approximate number of keys that a reader takes from the index at a time.
 const PIECE_KEYS: usize = thresholds::RANGE_PIECE_KEYS;
 
-/// A member's key space, which the writer and all readers share.
 pub struct Store {
     backend: Arc<dyn Backend>,
     index: RwLock<Index>,
@@ -86,7 +85,6 @@ pub struct Opened {
 pub struct Stats {
     /// The number of live keys (`etcd_debugging_mvcc_keys_total`).
     pub keys: usize,
-    pub recent_bytes: usize,
 }
 
 impl Store {
@@ -113,11 +111,9 @@ impl Store {
     }
 
     pub fn stats(&self) -> Stats {
-        let keys = self.index.read().keys;
-        Stats { keys, recent_bytes: self.recent.read().bytes }
+        Stats { keys: self.index.read().keys }
     }
 
-    /// Returns how the index was built when the store was opened.
     pub fn origin(&self) -> &Origin {
         &self.origin
     }

@@ -89,7 +89,6 @@ impl Store {
     }
 }
 
-/// The store as one reader sees it.
 pub(super) struct View<'a> {
     pub(super) store: &'a Store,
     /// The newest main revision that it sees.
@@ -98,10 +97,8 @@ pub(super) struct View<'a> {
     pub(super) own: &'a [Event],
 }
 
-/// A key that a range read has chosen.
 struct Chosen {
     version: Version,
-    /// The key-value, once it has been fetched.
     raw: RawKeyValue,
 }
 
@@ -158,7 +155,6 @@ impl View<'_> {
         Ok(result)
     }
 
-    /// Counts the keys of the range that exist at main revision `at`.
     fn count(&self, query: &RangeQuery, at: i64, meter: &mut Meter) -> Result<i64, Stop> {
         let (mut total, mut rest) = (0, Some(Bounds::from(&query.range)));
         while let Some(bounds) = rest {
@@ -276,7 +272,6 @@ fn visible(entry: &Entry, query: &RangeQuery, at: i64) -> Option<Version> {
     }
 }
 
-/// Returns the most keys that the result may have.
 fn limit_of(query: &RangeQuery) -> usize {
     usize::try_from(query.limit).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX)
 }

@@ -19,7 +19,6 @@ pub struct Member {
     pub store: Store,
     pub window: Window,
     pub attachments: Vec<(LeaseId, Bytes)>,
-    /// The index of the last entry.
     pub applied: u64,
 }
 

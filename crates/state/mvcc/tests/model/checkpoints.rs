@@ -2,7 +2,7 @@
 
 #![allow(clippy::disallowed_methods, reason = "tests may use threads")]
 
-use std::{ops::ControlFlow, path::Path, sync::Arc};
+use std::{path::Path, sync::Arc};
 
 use api::ids::{LeaseId, RaftIndex, Term};
 use backend::{
@@ -93,12 +93,7 @@ impl Node {
     }
 
     fn rows(&self, bucket: Bucket) -> Vec<Op> {
-        let (mut ops, view) = (Vec::new(), self.member.backend.read().unwrap());
-        let scanned = view.scan(bucket, b"", &mut |key, value| {
-            ops.push(Op::Put { bucket, key: key.to_vec().into(), value: value.to_vec().into() });
-            ControlFlow::Continue(())
-        });
-        scanned.map(|()| ops).unwrap()
+        backend::mem::dump(&*self.member.backend, &[bucket]).unwrap()
     }
 
     /// Replaces the store with the leader's, as a snapshot does.

@@ -99,7 +99,6 @@ fn keys(random: &mut Random, text: &Bytes, lengths: RangeInclusive<usize>) -> Ve
 struct Case {
     pair: Pair,
     checkpointer: Checkpointer,
-    /// The file system for the checkpoints.
     fs: MemFs,
     dir: TempDir,
     /// Random bytes, followed by as many that compress well.

@@ -52,7 +52,6 @@ impl Model {
         changes.iter().map(|at| &self.history[*at]).rfind(|change| change.revision < revision)
     }
 
-    /// Returns the key-values of a range at a main revision.
     pub fn state(&self, range: &KeyRange, main: i64) -> Vec<KeyValue> {
         let keys =
             self.keys.range(range.start().clone()..).take_while(|(key, _)| range.contains(key));
@@ -63,7 +62,6 @@ impl Model {
             .collect()
     }
 
-    /// Returns the keys that have a lease.
     pub fn attachments(&self) -> Vec<(LeaseId, Bytes)> {
         let state = self.state(&KeyRange::From(Bytes::new()), self.revision).into_iter();
         state.filter(|kv| kv.lease != 0).map(|kv| (LeaseId(kv.lease), kv.key)).collect()

@@ -16,7 +16,6 @@ use crate::{
     watcher::State,
 };
 
-/// A range of revisions that was read from history.
 struct Batch<'a> {
     chunk: Chunk<'a>,
     first: i64,
@@ -155,7 +154,6 @@ impl WatchHub {
         self.release(slot);
     }
 
-    /// Returns a watcher to its previous position in the queue.
     fn put_back(&mut self, turn: Turn) {
         let stream = self.watcher(turn.slot).key.stream;
         self.scheduler.put_back(stream, turn);

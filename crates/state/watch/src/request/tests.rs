@@ -15,7 +15,6 @@ fn cancel(watch_id: i64) -> WatchRequest {
     WatchRequest { request_union: Some(RequestUnion::CancelRequest(request)) }
 }
 
-/// Formats one action per line.
 fn shown(actions: &[Action]) -> String {
     let show = |action: &Action| match action {
         Action::Reply(reply) => {
@@ -40,9 +39,9 @@ fn check(state: &mut StreamState, request: WatchRequest, expected: &str) {
     assert_eq!(shown(&actions), expected);
 }
 
-fn ids(state: &mut StreamState, asked: &[i64]) -> Vec<i64> {
+fn ids(state: &mut StreamState, requested: &[i64]) -> Vec<i64> {
     let mut given = Vec::new();
-    for watch_id in asked {
+    for watch_id in requested {
         let actions = state.handle(create(|r| r.watch_id = *watch_id), 9, |_| Ok(()));
         match &actions[0] {
             Action::Reply(reply) => given.push(reply.watch_id),

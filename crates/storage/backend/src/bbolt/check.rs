@@ -114,7 +114,6 @@ impl<S: Source> Walk<'_, S> {
         Ok(())
     }
 
-    /// Checks a bucket's tree and its nested buckets.
     fn tree(&mut self, root: u64, bucket_depth: usize) -> Result<(), Error> {
         self.page(root, None, None, 0, bucket_depth).map(drop)
     }
@@ -188,7 +187,6 @@ impl<S: Source> Walk<'_, S> {
         }
     }
 
-    /// Checks the buckets that a leaf contains.
     fn buckets(&mut self, node: &Node, bucket_depth: usize) -> Result<(), Error> {
         for index in (0..node.count).filter(|index| node.is_bucket(*index)) {
             if bucket_depth == BUCKET_DEPTH_MAX {

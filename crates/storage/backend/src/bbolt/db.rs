@@ -47,7 +47,6 @@ impl<S: Source> Db<S> {
         self.meta.high_water * u64::from(self.meta.page_size)
     }
 
-    /// Returns the root bucket, which contains the top-level buckets.
     pub fn root(&self) -> Bucket<'_, S> {
         Bucket { db: self, root: Root::Page(self.meta.root), sequence: self.meta.sequence }
     }

@@ -24,7 +24,6 @@ pub struct Meta {
     pub freelist: u64,
     /// The number of pages. All page IDs are below it.
     pub high_water: u64,
-    /// The transaction that wrote the record.
     pub txid: u64,
 }
 
@@ -64,7 +63,6 @@ impl Meta {
         bytes
     }
 
-    /// Encodes the record as page `id`.
     pub(crate) fn encode_page(&self, id: u64) -> Vec<u8> {
         let header = Header { id, flags: META, count: 0, overflow: 0 };
         let mut page = vec![0; self.page_size as usize];

@@ -39,12 +39,10 @@ const UNFINISHED_NAME: &str = "oxetcd.adopting";
 /// The bytes between two progress reports.
 const PROGRESS_BYTES: u64 = 64 << 20;
 
-/// The summary of a database that was taken over.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Adopted {
     /// The last entry that the database had applied, if it records one.
     pub consistent: Option<(RaftIndex, Term)>,
-    /// The size of the bbolt file.
     pub bytes: u64,
 }
 
@@ -58,7 +56,6 @@ pub struct Adoption {
 }
 
 impl Adoption {
-    /// Whether the next start will take over a database in `snap_dir`.
     pub fn is_due(snap_dir: &Path) -> bool {
         let has = |name| snap_dir.join(name).exists();
         !has(STORE_NAME) && (has(DB_NAME) || has(UNFINISHED_NAME) && has(ADOPTED_NAME))
@@ -82,7 +79,6 @@ impl Adoption {
         Ok(Some(Adoption { snap_dir: snap_dir.to_owned(), source: db, locks }))
     }
 
-    /// The file that will be imported.
     pub fn source(&self) -> &Path {
         &self.source
     }
@@ -191,7 +187,6 @@ fn sync(dir: &Path) -> Result<(), Error> {
     fs::File::open(dir).and_then(|opened| opened.sync_all()).map_err(io("sync", dir))
 }
 
-/// An import that reports its progress.
 struct WithProgress<'d, 'p> {
     ops: image::Import<'d, DbFile>,
     done: u64,

@@ -28,7 +28,6 @@ pub(super) const ROW_BYTES: usize = 64;
 
 pub(super) type Row = (Bucket, Vec<u8>);
 
-/// A copy in progress.
 pub(super) struct Copy {
     target: Arc<DataFile>,
     tables: Vec<Table>,

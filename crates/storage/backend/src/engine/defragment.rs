@@ -31,7 +31,6 @@ use crate::{Backend, Defragmented, Error, Op};
 
 /// The prefix of the names of a copy and its reader table.
 const COPY_PREFIX: &str = "data.mdb.tmp";
-/// LMDB's reader table.
 const READERS_NAME: &str = "lock.mdb";
 
 /// The current file, and the rows that have changed since the last step of a copy.
@@ -52,7 +51,6 @@ enum Changes {
     },
     /// The backend's contents were replaced.
     Replaced,
-    /// More than [`CHANGED_ROWS_MAX`] rows have changed.
     TooMany,
 }
 
@@ -121,7 +119,6 @@ impl Current {
     }
 }
 
-/// The state of defragmentation in one directory.
 pub(super) struct Defragmenter {
     dir: PathBuf,
     options: LmdbOptions,

@@ -21,7 +21,6 @@ use super::{
 };
 use crate::Error;
 
-/// The defect of a page, or the failure to read the file.
 enum Fault {
     Page(String),
     Io(io::Error),
@@ -68,7 +67,6 @@ pub fn check_pages(dir: &Path, report: &mut dyn FnMut(String)) -> Result<u64, Er
     Ok(pages.used.count())
 }
 
-/// The record that describes a tree.
 #[derive(Clone)]
 struct Tree {
     name: String,
@@ -118,14 +116,12 @@ struct Pages {
     /// are free.
     known: u64,
     used: Set,
-    /// The pages in the free list.
     unused: Set,
     free_list: Tree,
     databases: Tree,
 }
 
 impl Pages {
-    /// Reads and validates the meta pages.
     fn open(file: File) -> Result<Pages, Fault> {
         let bytes = file.metadata()?.len();
         let mut first = [0; HEADER + META_BYTES];
@@ -200,7 +196,6 @@ impl Pages {
         Ok(())
     }
 
-    /// Reads a page, and returns its type and bytes.
     fn read(&self, page: u64) -> Result<(u16, Vec<u8>), Fault> {
         let mut bytes = vec![0; self.page_bytes];
         self.file.read_exact_at(&mut bytes, page * self.page_bytes as u64)?;
@@ -215,9 +210,7 @@ impl Pages {
 /// A traversal of one tree in key order.
 struct Walk<'t> {
     tree: &'t Tree,
-    /// The current page.
     at: u64,
-    /// The previous key.
     last: Option<Vec<u8>>,
     pages: [u64; 3],
     entries: u64,

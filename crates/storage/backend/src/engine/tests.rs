@@ -19,6 +19,12 @@ pub(super) fn options() -> LmdbOptions {
     LmdbOptions { map_size: 1 << 20, max_readers: 16, compress: false }
 }
 
+fn empty() -> (tempfile::TempDir, LmdbBackend) {
+    let dir = tempfile::tempdir().unwrap();
+    let backend = LmdbBackend::open(dir.path(), options()).unwrap();
+    (dir, backend)
+}
+
 pub(super) fn revision(main: i64) -> Bytes {
     RevisionKey::new(Revision { main, sub: 0 }, false).to_bytes()
 }
@@ -52,29 +58,21 @@ fn survives_reopening_and_is_exclusive() {
     assert!(matches!(second, Err(Error::Locked(dir)) if dir == path));
     drop(backend);
     let backend = LmdbBackend::open(&path, options()).unwrap();
-    assert_eq!(
-        backend.read().unwrap().get(Bucket::Lease, b"a").unwrap().as_deref(),
-        Some(&b"1"[..])
-    );
+    assert_eq!(*backend.read().unwrap().get(Bucket::Lease, b"a").unwrap().unwrap(), *b"1");
 }
 
 #[test]
 fn a_view_does_not_see_later_commits() {
-    let dir = tempfile::tempdir().unwrap();
-    let backend = LmdbBackend::open(dir.path(), options()).unwrap();
+    let (_dir, backend) = empty();
     let before = backend.read().unwrap();
     backend.commit(&[put(Bucket::Lease, b"a", b"1")]).unwrap();
     assert_eq!(before.get(Bucket::Lease, b"a").unwrap(), None);
-    assert_eq!(
-        backend.read().unwrap().get(Bucket::Lease, b"a").unwrap().as_deref(),
-        Some(&b"1"[..])
-    );
+    assert_eq!(*backend.read().unwrap().get(Bucket::Lease, b"a").unwrap().unwrap(), *b"1");
 }
 
 #[test]
 fn the_map_grows_when_it_is_full() {
-    let dir = tempfile::tempdir().unwrap();
-    let backend = LmdbBackend::open(dir.path(), options()).unwrap();
+    let (dir, backend) = empty();
     let value = vec![1; 1000];
     for round in 0..8_u64 {
         let ops: Vec<Op> = (0..500_u64)
@@ -90,8 +88,7 @@ fn the_map_grows_when_it_is_full() {
 
 #[test]
 fn space_of_deleted_entries_is_not_in_use() {
-    let dir = tempfile::tempdir().unwrap();
-    let backend = LmdbBackend::open(dir.path(), options()).unwrap();
+    let (_dir, backend) = empty();
     let key = |number: u64| number.to_be_bytes();
     let value = vec![1; 1000];
     let ops: Vec<Op> = (0..900).map(|number| put(Bucket::Key, &key(number), &value)).collect();
@@ -111,8 +108,7 @@ fn space_of_deleted_entries_is_not_in_use() {
 
 #[test]
 fn an_invalid_key_size_fails_the_whole_commit() {
-    let dir = tempfile::tempdir().unwrap();
-    let lmdb = LmdbBackend::open(dir.path(), options()).unwrap();
+    let (_dir, lmdb) = empty();
     let backends: [&dyn Backend; 2] = [&lmdb, &MemBackend::new()];
     for backend in backends {
         for bytes in [0, KEY_BYTES_MAX + 1] {
@@ -128,8 +124,7 @@ fn an_invalid_key_size_fails_the_whole_commit() {
 
 #[test]
 fn keys_longer_than_lmdbs_limit_are_scanned_in_order() {
-    let dir = tempfile::tempdir().unwrap();
-    let lmdb = LmdbBackend::open(dir.path(), options()).unwrap();
+    let (_dir, lmdb) = empty();
     let memory = MemBackend::new();
     let backends: [&dyn Backend; 2] = [&lmdb, &memory];
     let key = |bytes: usize, last: u8| [&vec![b'n'; bytes - 1][..], &[last]].concat();
@@ -148,9 +143,7 @@ fn keys_longer_than_lmdbs_limit_are_scanned_in_order() {
         backend.commit(&ops).unwrap();
         // The same key in another bucket is a different row.
         backend.commit(&[put(Bucket::AuthRoles, &keys[1], b"role")]).unwrap();
-        backend
-            .commit(&[Op::Delete { bucket: Bucket::AuthUsers, key: keys[3].clone().into() }])
-            .unwrap();
+        backend.commit(&[delete(Bucket::AuthUsers, &keys[3])]).unwrap();
         let view = backend.read().unwrap();
         assert_eq!(view.get(Bucket::AuthUsers, &keys[4]).unwrap().as_deref(), Some(&b"nnn"[..]));
         assert_eq!(view.get(Bucket::AuthUsers, &keys[3]).unwrap(), None);
@@ -217,16 +210,14 @@ fn a_replacement_is_atomic() {
 
 #[test]
 fn a_replacement_makes_the_map_grow() {
-    let dir = tempfile::tempdir().unwrap();
-    let backend = LmdbBackend::open(dir.path(), options()).unwrap();
+    let (_dir, backend) = empty();
     backend.replace(&mut numbered(20_000, 1000)).unwrap();
     assert_eq!(entries(&*backend.read().unwrap(), Bucket::Key, b"").len(), 20_000);
 }
 
 #[test]
 fn a_start_removes_an_unfinished_replacement() {
-    let dir = tempfile::tempdir().unwrap();
-    let backend = LmdbBackend::open(dir.path(), options()).unwrap();
+    let (dir, backend) = empty();
     backend.commit(&[put(Bucket::Lease, b"a", b"1")]).unwrap();
     let spare = backend.file().buckets(1)[Bucket::Key as usize];
     backend.file().write(|txn| spare.put(txn, b"half", b"way")).unwrap();
@@ -235,10 +226,7 @@ fn a_start_removes_an_unfinished_replacement() {
     let file = backend.file();
     let txn = file.env.read_txn().unwrap();
     assert!(file.buckets(1)[Bucket::Key as usize].is_empty(&txn).unwrap());
-    assert_eq!(
-        backend.read().unwrap().get(Bucket::Lease, b"a").unwrap().as_deref(),
-        Some(&b"1"[..])
-    );
+    assert_eq!(*backend.read().unwrap().get(Bucket::Lease, b"a").unwrap().unwrap(), *b"1");
 }
 
 const ETCD_3_5: &[u8] = include_bytes!("../bbolt/testdata/etcd-3.5.snap");
@@ -329,8 +317,7 @@ fn a_broken_db_is_not_adopted() {
 
 #[test]
 fn rows_stay_readable_when_a_scan_unmaps_their_pages() {
-    let dir = tempfile::tempdir().unwrap();
-    let backend = LmdbBackend::open(dir.path(), options()).unwrap();
+    let (_dir, backend) = empty();
     backend.replace(&mut numbered(2000, 1000)).unwrap();
     let view = backend.read().unwrap();
     let first = view.get(Bucket::Key, &0_u64.to_be_bytes()).unwrap().unwrap();
@@ -346,7 +333,6 @@ fn rows_stay_readable_when_a_scan_unmaps_their_pages() {
     assert_eq!((count, &*first), (2000, &[9; 1000][..]));
 }
 
-/// Returns the bytes that this process has locked in memory.
 fn locked_bytes() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap();
     let line = status.lines().find(|line| line.starts_with("VmLck:")).unwrap();
@@ -355,8 +341,7 @@ fn locked_bytes() -> u64 {
 
 #[test]
 fn locked_memory_grows_with_the_file() {
-    let dir = tempfile::tempdir().unwrap();
-    let lmdb = LmdbBackend::open(dir.path(), options()).unwrap();
+    let (dir, lmdb) = empty();
     let file = dir.path().join("data.mdb");
     assert_eq!(locked_bytes(), 0, "nothing is locked unasked");
     lmdb.lock_memory().unwrap();
@@ -377,8 +362,7 @@ fn locked_memory_grows_with_the_file() {
 
 #[test]
 fn a_prefetching_scan_returns_the_same_rows() {
-    let dir = tempfile::tempdir().unwrap();
-    let backend = LmdbBackend::open(dir.path(), options()).unwrap();
+    let (_dir, backend) = empty();
     let key = |main: i64| RevisionKey::new(Revision { main, sub: 0 }, main % 7 == 0);
     let ops = (2..25_000).map(|main| put(Bucket::Revision, &key(main), b"record"));
     backend.commit(&ops.collect::<Vec<_>>()).unwrap();
@@ -402,8 +386,7 @@ fn a_prefetching_scan_returns_the_same_rows() {
 
 #[test]
 fn a_commit_keeps_the_order_within_a_bucket() {
-    let dir = tempfile::tempdir().unwrap();
-    let backend = LmdbBackend::open(dir.path(), options()).unwrap();
+    let (_dir, backend) = empty();
     let ops = [
         put(Bucket::Meta, b"a", b"1"),
         put(Bucket::Key, b"k", b"1"),

@@ -31,13 +31,8 @@ fn store(entries: i64) -> MemBackend {
     let mut ops: Vec<Op> = (2..entries + 2)
         .flat_map(|main| entry(main, &format!("key{main}"), (main * 37 % 3000) as usize))
         .collect();
-    let put = |bucket, key: &'static str, value: &'static str| Op::Put {
-        bucket,
-        key: key.into(),
-        value: value.into(),
-    };
-    ops.push(put(Bucket::Meta, "consistent_index", "\0\0\0\0\0\0\0\x09"));
-    ops.push(put(Bucket::Members, "8e9e05c52164694d", "{}"));
+    ops.push(crate::schema::put(Bucket::Meta, "consistent_index", "\0\0\0\0\0\0\0\x09"));
+    ops.push(crate::schema::put(Bucket::Members, "8e9e05c52164694d", "{}"));
     backend.commit(&ops).unwrap();
     backend
 }
@@ -58,17 +53,8 @@ pub(crate) fn to_vec(image: &Image<'_>) -> Vec<u8> {
     file
 }
 
-fn all(backend: &dyn Backend) -> Vec<(Bucket, Vec<u8>, Vec<u8>)> {
-    let view = backend.read().unwrap();
-    let mut found = Vec::new();
-    for bucket in Bucket::ALL {
-        view.scan(bucket, b"", &mut |key, value| {
-            found.push((bucket, key.to_vec(), value.to_vec()));
-            ControlFlow::Continue(())
-        })
-        .unwrap();
-    }
-    found
+fn all(backend: &dyn Backend) -> Vec<Op> {
+    crate::mem::dump(backend, &Bucket::ALL).unwrap()
 }
 
 #[test]
@@ -101,7 +87,6 @@ fn an_error_from_the_sink_stops_writing() {
     assert_eq!(chunks, 1);
 }
 
-/// Returns a bbolt file whose `key` bucket has one entry.
 fn with_key(key: &[u8], value: &[u8]) -> Vec<u8> {
     let entries = [(key.to_vec(), value.to_vec())].into();
     crate::bbolt::tests::write(&[(b"key".to_vec(), entries)].into())

@@ -130,7 +130,7 @@ pub mod members_removed {
     }
 }
 
-fn put(bucket: Bucket, key: impl Into<Bytes>, value: impl Into<Bytes>) -> Op {
+pub(crate) fn put(bucket: Bucket, key: impl Into<Bytes>, value: impl Into<Bytes>) -> Op {
     Op::Put { bucket, key: key.into(), value: value.into() }
 }
 

@@ -96,7 +96,8 @@ impl Live {
         let cuts =
             Cuts::new(RaftIndex(snapshot.index), tuning.snapshot_count, tuning.raft.max_log_bytes);
         let shared = machine.shared().clone();
-        let resumed = checkpoints::check(&shared.store, backend.clone())?;
+        let resumed = checkpoints::check(&shared.store, backend.clone())?
+            .then_some(Output::Counted("starts from a checkpoint of the index"));
         let rules = tuning.checkpoint_rules(&mut StdRng::seed_from_u64(seed));
         let checkpointer = Checkpointer::new(&shared.store, checkpoints::dir(&disk.index), rules);
         let snapshots = Snapshots::new(tuning.log, conf_state, applied);
@@ -130,7 +131,7 @@ impl Live {
                 leads: false,
                 serves_reads: false,
                 feedback: Vec::new(),
-                outputs: resumed.then_some(Output::Resumed).into_iter().collect(),
+                outputs: Vec::from_iter(resumed),
                 now_ms: 0,
             },
         };

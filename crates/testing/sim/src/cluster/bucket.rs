@@ -57,12 +57,10 @@ impl FaultRates {
         }
     }
 
-    /// Draws whether a fault with the rate `often` occurs.
     fn occurs(rng: &mut StdRng, often: u32, faulty: bool) -> bool {
         rng.random_range(0..1000) < often && faulty
     }
 
-    /// Draws the delay of a request or a response.
     pub(super) fn delay_us(&self, rng: &mut StdRng, faulty: bool) -> u64 {
         rng.random_range(500..if faulty { self.slowest_us } else { 50_000.min(self.slowest_us) })
     }
@@ -84,7 +82,6 @@ struct Object {
 #[derive(Default)]
 pub(super) struct Bucket {
     objects: BTreeMap<String, Object>,
-    /// Whether any stored object has been lost.
     pub(super) has_lost: bool,
     /// The timelines whose key marker it has lost.
     lost_keys: BTreeSet<Timeline>,
@@ -139,7 +136,6 @@ impl Bucket {
         self.lost_keys.len() > 1
     }
 
-    /// Merges the segments of a chain into one.
     fn merged(&self, history: Timeline, chain: &[Segment]) -> Result<Bytes, PackError> {
         let open = |segment| {
             let found = self.get(&names::Object::Segment(history, segment).to_string());

@@ -28,10 +28,8 @@ use vfs::{Fs, OpenMode, mem::MemFs};
 
 use super::{member::snap_dir, tuning::Tuning};
 
-/// The size of LMDB's memory map.
 const MAP_BYTES: usize = 64 << 20;
 
-/// The storage of a member's backend.
 pub(super) enum Store {
     Memory(MemBackend),
     /// LMDB's directory, and whether values are compressed.
@@ -98,13 +96,11 @@ pub(super) struct Disk {
 }
 
 impl Disk {
-    /// An empty disk with a backend in memory.
     pub(super) fn in_memory() -> Disk {
         let store = Store::Memory(MemBackend::new());
         Disk { fs: MemFs::new(), index: MemFs::new(), store, replaced: 0, is_swappable: false }
     }
 
-    /// An empty disk with the backend of a run.
     pub(super) fn new(tuning: &Tuning) -> Disk {
         match tuning.lmdb {
             true => Disk { store: Store::Engine(temp_dir(), tuning.compress), ..Disk::in_memory() },

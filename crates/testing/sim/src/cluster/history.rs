@@ -15,15 +15,12 @@ use mvcc::RangeResult;
 
 use super::{client::Claim, swarm::Swarm};
 
-/// The request of an operation.
 pub(super) enum Call {
     /// A write, which goes through Raft.
     Change(Box<InternalRaftRequest>),
-    /// A linearizable read.
     Read(RangeRequest),
     /// A serializable read.
     LocalRead(RangeRequest),
-    /// A renewal of this lease.
     Renewal(i64),
 }
 
@@ -35,7 +32,6 @@ pub(super) struct Renewal {
     pub(super) position: u64,
 }
 
-/// A lessor's decision that a lease has expired.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Expiry {
     pub(super) lease: i64,
@@ -43,11 +39,9 @@ pub(super) struct Expiry {
     pub(super) decided_us: u64,
     /// The member's applied index at the decision. It knew of no later grant.
     pub(super) applied: u64,
-    /// When the revocation was proposed.
     pub(super) proposed_us: u64,
 }
 
-/// The response to an operation.
 pub(super) enum Reply {
     Changed(Box<Result<Response, apply::ApplyError>>),
     /// The result of a read at a member that had applied the Raft log up to `position`.
@@ -84,7 +78,6 @@ struct Committed {
 #[derive(Default)]
 pub(super) struct History {
     operations: Vec<Operation>,
-    /// The number of operations that have a response.
     completed: u64,
     log: Vec<Committed>,
     /// The index in `operations` of each write, by request ID.
@@ -93,9 +86,7 @@ pub(super) struct History {
     pub(super) expiries: BTreeMap<u64, Expiry>,
     /// The clock jumps: the member, the time, and the distance in milliseconds.
     pub(super) jumps: Vec<(u64, u64, u64)>,
-    /// Whether clocks drift.
     drift: bool,
-    /// Whether members have a quota.
     has_quota: bool,
     /// The conditions to check for each operation.
     claims: BTreeMap<usize, Vec<Claim>>,
@@ -135,7 +126,6 @@ impl History {
         (self.operations.len() as u64, self.completed)
     }
 
-    /// Returns the number of operations of each kind.
     pub(super) fn kinds(&self) -> BTreeMap<&'static str, u64> {
         let mut kinds = BTreeMap::new();
         for operation in &self.operations {
@@ -154,7 +144,6 @@ impl History {
         self.log.iter().map(|committed| &committed.entry)
     }
 
-    /// Returns the length of the committed log.
     pub(super) fn committed(&self) -> u64 {
         self.log.len() as u64
     }
@@ -187,7 +176,6 @@ impl History {
         }
     }
 
-    /// Whether the leader changed between two entries.
     pub(super) fn changes_leader(&self, from: u64, to: u64) -> bool {
         let term = |index: u64| {
             let at = (index as usize).clamp(1, self.log.len().max(1)) - 1;
@@ -216,7 +204,6 @@ impl History {
     }
 }
 
-/// Returns a checksum of changes to the backend.
 fn hash_ops(ops: &[Op]) -> u32 {
     let mut hash = 0;
     let mut add = |bytes: &[u8]| {

@@ -39,15 +39,11 @@ pub(super) struct Packet {
 /// An event in a member that the rest of the simulation must handle.
 pub(super) enum Output {
     Send(Vec<Packet>),
-    /// An entry was applied, with these changes to the backend.
     Applied(Entry, Vec<Op>),
-    /// Entries were appended to the Raft log.
     Appended(Vec<Entry>),
     /// A request has a result for its client.
     Completed(RequestResult),
-    /// A compaction of this revision was scheduled.
     Compacted(i64),
-    /// A snapshot was installed.
     Restored,
     /// A linearizable read may be served once this index is applied.
     ReadReady {
@@ -61,24 +57,15 @@ pub(super) enum Output {
     /// The lessor of the leader of this term found these leases expired.
     Expired(Vec<i64>, Term),
     LeaderChanged(MemberId),
-    /// The first entry of a term was applied.
     FirstCommit,
-    /// The leader's disk has stalled, so it transfers leadership or steps down.
-    HandingOver,
-    SteppedDown,
     /// The leader transfers leadership to this member, because of its priority.
     Yielding(MemberId),
-    /// The member has started from a checkpoint of its index.
-    Resumed,
     /// A snapshot could not be sent, because the backend could not be read.
     Unreadable(String),
-    /// A write has exceeded the quota.
     OverQuota,
     /// An event that is only counted in the report.
     Counted(&'static str),
-    /// This member was removed.
     RemovedSelf,
-    /// This removed member has decided to exit.
     Exit,
 }
 
@@ -106,16 +93,12 @@ impl From<backend::Error> for Fatal {
     }
 }
 
-/// The result of a graceful stop.
 pub(super) struct Ended {
     pub(super) disk: Disk,
-    /// The events that occurred during the stop.
     pub(super) outputs: Vec<Output>,
-    /// The final applied index.
     pub(super) applied: Result<RaftIndex, Fatal>,
 }
 
-/// The IDs and the configuration of a member.
 #[derive(Clone, Debug)]
 pub(super) struct Identity {
     pub(super) member: MemberId,
@@ -127,7 +110,6 @@ pub(super) struct Identity {
     pub(super) quota_bytes: Option<u64>,
 }
 
-/// A running member.
 pub(super) struct Live {
     pub(super) consensus: Consensus,
     pub(super) workers: Workers,
@@ -189,15 +171,14 @@ impl Live {
     }
 
     fn pass_input(&mut self, input: Input, now_ms: u64) {
-        match input {
-            Input::Tick => match self.consensus.tick(now_ms) {
-                Ticked::Passed | Ticked::Skipped => {}
-                Ticked::HandingOver => self.workers.env.outputs.push(Output::HandingOver),
-                Ticked::Yielding(to) => self.workers.env.outputs.push(Output::Yielding(to)),
-                Ticked::SteppedDown => self.workers.env.outputs.push(Output::SteppedDown),
-            },
-            input => self.consensus.handle(input, now_ms),
-        }
+        let Input::Tick = input else { return self.consensus.handle(input, now_ms) };
+        let output = match self.consensus.tick(now_ms) {
+            Ticked::Passed | Ticked::Skipped => return,
+            Ticked::HandingOver => Output::Counted("leaders with a stuck disk hand over"),
+            Ticked::Yielding(to) => Output::Yielding(to),
+            Ticked::SteppedDown => Output::Counted("leaders with a stuck disk step down"),
+        };
+        self.workers.env.outputs.push(output);
     }
 
     /// Runs `Consensus` until it has nothing more to do. In the inline mode, `write` does that
@@ -214,7 +195,6 @@ impl Live {
         Ok(())
     }
 
-    /// Passes the pending feedback from the other parts to `Consensus`.
     fn pass_feedback(&mut self, now_ms: u64) {
         for feedback in std::mem::take(&mut self.workers.env.feedback) {
             match feedback {
@@ -254,14 +234,12 @@ impl Live {
         self.settle(now_ms)
     }
 
-    /// Runs one job of the state machine.
     pub(super) fn apply(&mut self, now_ms: u64) -> Result<(), Fatal> {
         self.workers.env.now_ms = now_ms;
         self.workers.apply()?;
         self.settle(now_ms)
     }
 
-    /// Commits the window.
     pub(super) fn flush_store(&mut self, now_ms: u64) -> Result<(), Fatal> {
         self.workers.env.flush()?;
         self.settle(now_ms)
@@ -283,14 +261,8 @@ impl Live {
         }
     }
 
-    /// Makes the `nth` next operation of this kind on the WAL's files fail.
     pub(super) fn plan_disk_failure(&mut self, operation: Operation, nth: u64, fault: Fault) {
         self.workers.env.faults.fail(operation, nth, fault);
-    }
-
-    /// Makes the next commit of the backend fail with a full disk.
-    pub(super) fn fill_store(&mut self) {
-        self.workers.env.backend.fill();
     }
 
     /// Simulates a power loss during a WAL write, after bytes were written and before they were
@@ -323,7 +295,6 @@ impl Live {
         self.workers.env.disk.after_crash(seed)
     }
 
-    /// Describes the remaining TTLs of the leases.
     pub(super) fn describe_leases(&self, now_ms: u64) -> String {
         let lessor = self.workers.env.shared.lessor.lock();
         let left = |id: &api::ids::LeaseId| (id.0, lessor.time_to_live(*id, now_ms));

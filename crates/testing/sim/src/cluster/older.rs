@@ -17,13 +17,11 @@ use super::{
 const LOGS: [&[u8]; 3] =
     [include_bytes!("older/1.wal"), include_bytes!("older/2.wal"), include_bytes!("older/3.wal")];
 const NAME: &str = "0000000000000000-0000000000000000.wal";
-/// The segment's length.
 const LENGTH: u64 = 64 << 10;
 
 /// The requests in these WALs have IDs below this.
 pub(super) const NEXT_ID: u64 = 1_000;
 
-/// Writes the WAL of this member to its empty disk.
 pub(super) fn write_log(member: u64, disk: &Disk) -> std::io::Result<()> {
     let fs = &disk.fs;
     fs.create_dir_all(&wal_dir())?;

@@ -15,14 +15,12 @@ pub struct Swarm {
     pub clients: usize,
     /// How long faults are injected, in simulated milliseconds.
     pub duration_ms: u64,
-    /// The range of message delays.
     pub delay_us: (u64, u64),
     /// Lost messages per 1,000.
     pub loss: u32,
     /// Duplicated messages per 1,000. Forwarded proposals are never duplicated, because they travel
     /// on a stream.
     pub duplication: u32,
-    /// The range of sync durations.
     pub sync_us: (u64, u64),
     /// Syncs per 1,000 that take a hundred times as long.
     pub slow_syncs: u32,
@@ -32,7 +30,6 @@ pub struct Swarm {
     pub blackout_ms: Option<u64>,
     /// Some links are cut, possibly in one direction, and later restored.
     pub partition_ms: Option<u64>,
-    /// A member is paused.
     pub pause_ms: Option<u64>,
     /// A sync or a write of the WAL fails.
     pub disk_failure_ms: Option<u64>,
@@ -40,15 +37,12 @@ pub struct Swarm {
     pub full_disk_ms: Option<u64>,
     /// A bit flips in a WAL or a backend, or a disk is wiped. The member is then replaced.
     pub corruption_ms: Option<u64>,
-    /// A clock jumps forward.
     pub clock_jump_ms: Option<u64>,
     /// Clocks run up to 5 % fast or slow.
     pub drift: bool,
-    /// Leadership is transferred.
     pub transfer_ms: Option<u64>,
     /// A member is added as learner, promoted or removed.
     pub membership_ms: Option<u64>,
-    /// A backend is defragmented.
     pub defragmentation_ms: Option<u64>,
     /// A member, usually the leader, is stopped gracefully.
     pub stop_ms: Option<u64>,
@@ -156,7 +150,6 @@ impl Swarm {
         }
     }
 
-    /// The mean time between faults of a kind.
     pub(super) fn mean_ms(&self, kind: FaultKind) -> Option<u64> {
         match kind {
             FaultKind::Crash => self.crash_ms,

@@ -12,7 +12,6 @@ fn run_clean(seed: u64) -> Report {
     run(seed).unwrap_or_else(|what| panic!("{what}"))
 }
 
-/// Returns the seeds of short runs that satisfy a condition.
 fn seeds(is_wanted: impl Fn(u64, &Swarm) -> bool) -> impl Iterator<Item = u64> {
     (0..).filter(move |seed| {
         let swarm = Swarm::draw(&mut StdRng::seed_from_u64(*seed));
@@ -20,7 +19,6 @@ fn seeds(is_wanted: impl Fn(u64, &Swarm) -> bool) -> impl Iterator<Item = u64> {
     })
 }
 
-/// Runs seeds until each of the events has occurred.
 fn run_until(events: &[&str], seeds: impl Iterator<Item = u64>) {
     let mut missing = events.to_vec();
     for seed in seeds.take(RUNS_MAX) {

@@ -45,7 +45,6 @@ use super::{
     swarm::{FaultKind, Swarm},
 };
 
-/// The statistics of a run.
 #[derive(Clone, Debug, Default)]
 pub struct Report {
     pub simulated_us: u64,
@@ -54,23 +53,18 @@ pub struct Report {
     pub completed: u64,
     /// The events that watchers received.
     pub events: u64,
-    /// Entries committed.
     pub entries: u64,
-    /// Messages delivered.
     pub messages: u64,
-    /// The number of operations of each kind.
     pub kinds: BTreeMap<&'static str, u64>,
     /// How often a backend's hash was compared with those of other members.
     pub hashes: u64,
     /// States that were restored from a backup and compared.
     pub restores: u64,
-    /// Faults by kind.
     pub faults: BTreeMap<&'static str, u64>,
     /// A hash of the course of the run, which is equal for equal seeds.
     pub digest: u64,
 }
 
-/// Something that is scheduled for a point in simulated time.
 pub(super) enum Event {
     /// Work for one life of a member. It is dropped after that life, and waits during a pause.
     Task {
@@ -88,7 +82,7 @@ pub(super) enum Event {
         delivered: bool,
     },
     Client(usize),
-    Look,
+    Sample,
     Operator,
     Probe {
         member: u64,
@@ -97,7 +91,7 @@ pub(super) enum Event {
         client: usize,
         operation: usize,
     },
-    Again {
+    Retry {
         member: u64,
         operation: usize,
         request: Box<InternalRaftRequest>,
@@ -184,11 +178,8 @@ pub(crate) struct World {
     history: History,
     next_id: u64,
     next_lease: i64,
-    /// The revisions of all compactions.
     compactions: BTreeSet<i64>,
-    /// The lease that most recently expired.
     last_expired: i64,
-    /// When the membership was last changed.
     members_changed_us: u64,
     /// The backend's hash at each applied index.
     hashes: BTreeMap<u64, u32>,
@@ -210,12 +201,10 @@ impl World {
         self.events.insert((self.now_us + delay_us, self.sequence), event);
     }
 
-    /// Schedules a task for the current life of a member.
     fn schedule(&mut self, delay_us: u64, member: u64, task: Task) {
         self.after(delay_us, Event::Task { member, life: self.slots[&member].life, task });
     }
 
-    /// Returns the member if it exists and is running.
     fn live(&self, id: u64) -> Option<&Live> {
         self.slots.get(&id)?.live.as_ref()
     }
@@ -267,7 +256,6 @@ impl World {
         self.now_us / 1000 * slot.clock_pace / 1000 + slot.clock_ahead_ms
     }
 
-    /// Returns a new request ID.
     pub(super) fn id(&mut self) -> u64 {
         self.next_id += 1;
         self.next_id
@@ -290,14 +278,11 @@ pub(super) fn founders(count: u64) -> Vec<(MemberId, bytes::Bytes)> {
     (1..=count).map(|id| (MemberId(id), context(id))).collect()
 }
 
-/// The state of a run in which members have different priorities.
 struct Priorities {
     seed: u64,
-    /// When each member last yielded.
     yielded_us: BTreeMap<u64, u64>,
 }
 
-/// The state of the simulated operator.
 #[derive(Default)]
 struct Operator {
     has_set_up: bool,

@@ -27,7 +27,6 @@ const ROOT: &str = "root";
 /// The longest name of a user or role, which is the longest key of bbolt.
 const NAME_BYTES_MAX: usize = 32_768;
 
-/// The user who makes a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Caller {
     pub user: String,

@@ -22,7 +22,6 @@ use bytes::Bytes;
 
 use crate::model::header;
 
-/// One change of one key.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Change {
     /// The key-value that was put. For a delete, only the key and `mod_revision` are set.
@@ -135,7 +134,6 @@ impl Keyspace {
         response
     }
 
-    /// Forbids reads before `revision`.
     pub(crate) fn compact(&mut self, revision: i64) -> Result<(), Error> {
         if revision <= self.compacted {
             return Err(Error::Compacted);
@@ -152,7 +150,6 @@ impl Keyspace {
     }
 }
 
-/// A key space with an open transaction.
 pub(crate) struct Transaction {
     keys: Keyspace,
     changes: Vec<Change>,
@@ -164,7 +161,6 @@ impl Transaction {
         self.keys.revision
     }
 
-    /// Commits the transaction.
     pub(crate) fn end(mut self) -> Keyspace {
         if !self.changes.is_empty() {
             self.keys.log.push(self.changes);

@@ -35,7 +35,6 @@ pub use keyspace::{Change, Keyspace};
 pub use lease::Leases;
 pub use watch::{Watched, expected_events};
 
-/// The state of a cluster as its clients see it.
 #[derive(Clone, Debug, Default)]
 pub struct Model {
     keys: Keyspace,
@@ -102,7 +101,6 @@ impl Model {
         &self.auth
     }
 
-    /// Records the renewal of a lease, and returns whether the lease exists.
     pub fn renewed(&mut self, lease: i64, now_ms: u64) -> bool {
         self.leases.renewed(lease, now_ms)
     }
@@ -188,7 +186,6 @@ impl Model {
     }
 }
 
-/// Returns the identity in the header of a request.
 fn caller(request: &InternalRaftRequest) -> Caller {
     let header = request.header.as_ref();
     header.map_or_else(Caller::default, |header| Caller {

@@ -2,7 +2,6 @@
 
 use super::*;
 
-/// Returns a random log with every kind of entry.
 fn busy_log(seed: u64) -> Vec<Entry> {
     let mut member = Member::new();
     member.conf_change(&add_member(1, false));
@@ -26,7 +25,7 @@ fn busy_log(seed: u64) -> Vec<Entry> {
             5 => drop(member.run(put_lease(&key, lease))),
             6 => drop(member.run(txn(
                 vec![exists(&key)],
-                vec![del(&key, ""), txn(vec![], vec![put_lease(&other, lease)], vec![])],
+                vec![del(&key, ""), then(vec![put_lease(&other, lease)])],
                 vec![put(&key, "else"), get("k", "l")],
             ))),
             7 => raise(&mut member, NOSPACE),
@@ -37,21 +36,11 @@ fn busy_log(seed: u64) -> Vec<Entry> {
     member.log
 }
 
-/// Returns the state that must be equal on all members.
-fn state(member: &Member) -> (u32, String) {
+fn state(member: &Member) -> (u32, Vec<Op>, String) {
     let hash = member.hash_kv();
-    let view = member.backend.read().unwrap();
-    let mut rest = String::new();
-    for bucket in backend::Bucket::ALL {
-        view.scan(bucket, &[], &mut |key, value| {
-            rest += &format!("{} {key:02x?} {value:02x?}\n", bucket.name());
-            std::ops::ControlFlow::Continue(())
-        })
-        .unwrap();
-    }
+    let rows = backend::mem::dump(&member.backend, &Bucket::ALL).unwrap();
     let leases: Vec<_> = (1..5).map(|id| member.shared.lessor.lock().keys(LeaseId(id))).collect();
-    rest += &format!("{leases:?} {:?}", member.shared.alarms());
-    (hash, rest)
+    (hash, rows, format!("{leases:?} {:?}", member.shared.alarms()))
 }
 
 #[test]
@@ -107,20 +96,6 @@ fn an_entry_that_is_applied_already_has_no_effect() {
     assert_eq!(state(&member), before);
 }
 
-fn dump(member: &Member) -> Vec<backend::Op> {
-    let mut ops = Vec::new();
-    let view = member.backend.read().unwrap();
-    for bucket in backend::Bucket::ALL {
-        view.scan(bucket, &[], &mut |key, value| {
-            let (key, value) = (Bytes::copy_from_slice(key), Bytes::copy_from_slice(value));
-            ops.push(backend::Op::Put { bucket, key, value });
-            std::ops::ControlFlow::Continue(())
-        })
-        .unwrap();
-    }
-    ops
-}
-
 #[test]
 fn a_member_continues_from_a_snapshot_of_another() {
     for (seed, behind, sent) in [(0, 1, 200), (1, 57, 391), (2, 200, 205), (3, 0, 403)] {
@@ -134,16 +109,8 @@ fn a_member_continues_from_a_snapshot_of_another() {
             whole.replay(entry);
         }
         whole.flush();
-        let ops = dump(&whole);
-        let old = dump(&member).into_iter().map(|op| match op {
-            backend::Op::Put { bucket, key, .. } => backend::Op::Delete { bucket, key },
-            delete => delete,
-        });
-        let old: Vec<_> = old.collect();
-        let replaced = member.shared.store.replace(ops.into_iter().map(Ok), |ops| {
-            let ops: Vec<_> = old.into_iter().map(Ok).chain(ops).collect::<Result<_, _>>()?;
-            member.backend.commit(&ops)
-        });
+        let ops = backend::mem::dump(&whole.backend, &Bucket::ALL).unwrap().into_iter().map(Ok);
+        let replaced = member.shared.store.replace(ops, |ops| member.backend.replace(ops));
         let at = RaftIndex(sent as u64);
         let attachments = replaced.unwrap().attachments;
         member.machine.restore(&member.backend.clone(), attachments, at).unwrap();

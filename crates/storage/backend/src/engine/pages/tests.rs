@@ -2,28 +2,24 @@
 
 use super::*;
 use crate::{
-    Backend, Bucket, Op,
-    engine::{LmdbBackend, LmdbOptions},
+    Backend, Bucket,
+    engine::{
+        LmdbBackend, LmdbOptions,
+        tests::{delete, put},
+    },
     scrub::{self, Position, Step},
 };
 
 /// Creates a backend with branch, overflow and free pages.
 fn store(dir: &Path) {
     let backend = LmdbBackend::open(dir, LmdbOptions::default()).unwrap();
-    let put = |bucket, number: u64, bytes: usize| Op::Put {
-        bucket,
-        key: number.to_be_bytes().to_vec().into(),
-        value: vec![7; bytes].into(),
-    };
+    let row = |bucket, number: u64, bytes| put(bucket, &number.to_be_bytes(), &vec![7; bytes]);
     for round in 0..6 {
-        let rows = (0..600).map(|number| put(Bucket::Key, number * 6 + round, 90));
-        let long = (0..5).map(|number| put(Bucket::Alarm, number, 3000 * round as usize));
+        let rows = (0..600).map(|number| row(Bucket::Key, number * 6 + round, 90));
+        let long = (0..5).map(|number| row(Bucket::Alarm, number, 3000 * round as usize));
         backend.commit(&rows.chain(long).collect::<Vec<_>>()).unwrap();
     }
-    let gone = (0..300_u64).map(|number| Op::Delete {
-        bucket: Bucket::Key,
-        key: (number * 5).to_be_bytes().to_vec().into(),
-    });
+    let gone = (0..300_u64).map(|number| delete(Bucket::Key, &(number * 5).to_be_bytes()));
     backend.commit(&gone.collect::<Vec<_>>()).unwrap();
 }
 
@@ -45,9 +41,9 @@ fn an_intact_file_has_no_faults() {
 #[test]
 fn a_value_that_shrinks_within_a_commit_is_not_a_fault() {
     let dir = tempfile::tempdir().unwrap();
-    let put = |bytes| crate::engine::tests::put(Bucket::AuthRoles, b"role", &vec![7; bytes]);
+    let role = |bytes| put(Bucket::AuthRoles, b"role", &vec![7; bytes]);
     let backend = LmdbBackend::open(dir.path(), LmdbOptions::default()).unwrap();
-    backend.commit(&[put(9000), put(3000)]).unwrap();
+    backend.commit(&[role(9000), role(3000)]).unwrap();
     drop(backend);
     assert_eq!(faults(dir.path()), [""; 0]);
 }

@@ -169,10 +169,7 @@ fn old_rows_without_checksums_are_read_and_new_rows_get_them() {
         fill(&backend, new..new + 1);
         let tx = backend.read().unwrap();
         for number in 1..=new {
-            assert_eq!(
-                tx.get(Bucket::Key, &revision(number)).unwrap().as_deref(),
-                Some(&value(number)[..])
-            );
+            assert_eq!(tx.get(Bucket::Key, &revision(number)).unwrap().unwrap(), value(number));
         }
         assert_eq!(scan(&*tx, Bucket::Revision).0 as i64, new);
         assert_eq!(tx.get(Bucket::Lease, b"a").unwrap().as_deref(), Some(&b"lease a"[..]));

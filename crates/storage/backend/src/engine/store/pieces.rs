@@ -28,9 +28,7 @@ use crate::{
     },
 };
 
-/// The database name for each generation.
 pub(super) const NAMES: [&str; 2] = ["pieces", "pieces'"];
-/// The size of the header of LMDB's overflow pages.
 const PAGE_HEADER_BYTES: usize = 16;
 /// The size of a head: the three fields of [`Head`] and its own checksum.
 const HEAD_BYTES: usize = 16;
@@ -38,7 +36,6 @@ const HEAD_BYTES: usize = 16;
 const KEY_OVERHEAD_BYTES: usize = 5;
 const _: () = assert!(thresholds::PIECES_KEY_BYTES_MAX + KEY_OVERHEAD_BYTES == SHORT_BYTES_MAX);
 
-/// Returns the length of a piece that fills one page.
 pub(super) fn piece_bytes(env: &Env<WithoutTls>) -> usize {
     env.stat().page_size as usize - PAGE_HEADER_BYTES
 }
@@ -79,7 +76,6 @@ impl Head {
         (if self.uncompressed > 0 { self.uncompressed } else { self.bytes }) as usize
     }
 
-    /// Encodes the head as a row.
     pub(in crate::engine) fn seal(
         self,
         seals: &Seals,
@@ -125,10 +121,8 @@ pub(in crate::engine) fn between<'k>(
     (Bound::Included(first), Bound::Included(last))
 }
 
-/// The key and the contents of a piece.
 type Piece<'t> = (&'t [u8], &'t [u8]);
 
-/// Iterates over the pieces of one row, in order.
 fn pieces_of<'t>(
     pieces: Database<Bytes, Bytes>,
     txn: &'t RoTxn<'_, WithoutTls>,

@@ -172,7 +172,6 @@ impl Aftermath {
         from.side == to.side && from.down_until.max(to.down_until) <= self.round
     }
 
-    /// Proposes a request through a host.
     fn propose(&mut self, host: usize, request: InternalRaftRequest) -> Result<(), String> {
         self.requests += 1;
         let header = Some(RequestHeader { id: self.requests, ..RequestHeader::default() });
@@ -291,7 +290,6 @@ impl Aftermath {
         Ok(())
     }
 
-    /// Returns the reason why the hosts have not settled yet, if there is one.
     fn unsettled(&self) -> Option<String> {
         let hosts = || self.hosts.iter().filter(|host| host.down_until != u64::MAX);
         if hosts().any(|host| host.down_until > self.round || host.is_busy()) {

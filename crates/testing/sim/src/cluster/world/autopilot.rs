@@ -40,7 +40,6 @@ pub(super) struct Pilots {
 }
 
 impl Pilots {
-    /// Records a delivered message.
     pub(super) fn delivered(&mut self, message: &Message, now_us: u64) {
         match message.r#type() {
             MessageType::MsgHeartbeatResp => {
@@ -83,15 +82,13 @@ const SEEDS: u64 = 8;
 /// Faults that disturb a quorum are this many times rarer. Instead, every other step of the
 /// autopilot is accompanied by a fault.
 const CALMER: u64 = 5;
-/// The interval between the operator's actions.
 const OPERATOR_US: u64 = 2_000_000;
 
 impl World {
-    /// Enables the autopilot if this seed has it.
     pub(super) fn draw_autopilot(&mut self, seed: u64) {
         if seed % SEEDS == 4 {
             self.pilots = Some(Pilots::default());
-            self.after(0, Event::Look);
+            self.after(0, Event::Sample);
             // The autopilot waits for several stable seconds, which it would not get at the full
             // fault rate.
             let swarm = &mut self.swarm;
@@ -111,7 +108,7 @@ impl World {
 
     /// Runs the autopilot of every leader, and lets the operator act.
     pub(super) fn sample(&mut self) -> Result<(), String> {
-        self.after(SAMPLE_MS * 1000, Event::Look);
+        self.after(SAMPLE_MS * 1000, Event::Sample);
         for member in self.slots.keys().copied().collect::<Vec<_>>() {
             self.run_autopilot(member)?;
         }

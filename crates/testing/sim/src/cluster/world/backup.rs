@@ -21,7 +21,6 @@ use rand::{Rng, SeedableRng, rngs::StdRng};
 use vfs::Fs;
 use wal::{Followed, Follower};
 
-pub(in crate::cluster) use self::faults::Incident;
 use self::{promises::Promises, twin::Twin};
 use super::{Event, Task, World};
 use crate::cluster::{
@@ -30,6 +29,8 @@ use crate::cluster::{
     disk::image_with_v2,
     member::{Fatal, Live, view, wal_dir},
 };
+
+pub(in crate::cluster) use self::faults::Incident;
 
 /// The wall-clock time at the start of a run, in Unix milliseconds.
 pub(super) const EPOCH_MS: u64 = 1_700_000_000_000;
@@ -58,7 +59,6 @@ pub(super) struct Backup {
     promises: Promises,
 }
 
-/// A request in transit to the bucket.
 pub(in crate::cluster) enum BucketRequest {
     Plain(Work),
     /// The upload of both objects of a full backup.
@@ -66,7 +66,6 @@ pub(in crate::cluster) enum BucketRequest {
 }
 
 impl Backup {
-    /// Draws the backup of a seed, if it has one.
     pub(super) fn draw(seed: u64) -> Option<Backup> {
         if seed % SEEDS != 1 {
             return None;
@@ -126,7 +125,6 @@ impl Backup {
 }
 
 impl World {
-    /// Creates the shipper of a member that has just started.
     pub(super) fn begin_shipping(&mut self, member: u64) {
         let Some(backup) = &mut self.backup else { return };
         let recorded = backup.recorded.get(&member).copied();
@@ -164,7 +162,6 @@ impl World {
         backup.check_status(member, &status, state.committed, now_ms)
     }
 
-    /// Passes an event to a shipper, and executes the requests that result.
     pub(super) fn notify_shipper(
         &mut self,
         member: u64,
@@ -201,7 +198,7 @@ impl World {
                     let mut made = None;
                     let now_ms = self.clock(member);
                     self.attempt(member, |live| {
-                        made = Some(live.make_base(time_ms, now_ms)?);
+                        made = Some(live.full_backup(time_ms, now_ms)?);
                         Ok(())
                     })?;
                     let Some((base, image)) = made else { return Ok(()) };
@@ -308,7 +305,6 @@ impl World {
         }
     }
 
-    /// Returns the status of the leader's shipper.
     pub(super) fn backup_status(&self) -> Option<Status> {
         let backup = self.backup.as_ref()?;
         Some(backup.shippers.get(&self.leader()?)?.status())
@@ -343,8 +339,7 @@ impl Live {
         }
     }
 
-    /// Takes a full backup of the backend.
-    fn make_base(&mut self, time_ms: u64, now_ms: u64) -> Result<(FullBackup, Bytes), Fatal> {
+    fn full_backup(&mut self, time_ms: u64, now_ms: u64) -> Result<(FullBackup, Bytes), Fatal> {
         self.flush_store(now_ms)?;
         let backend = self.workers.env.backend.clone();
         let view = view(&*backend);

@@ -27,7 +27,6 @@ const TIMEOUTS_US: [u64; 4] = [100_000, 400_000, 1_500_000, 5_000_000];
 const TTL_MAX: i64 = 8;
 
 impl World {
-    /// Lets an idle client send its next request.
     pub(super) fn client_acts(&mut self, client: usize) -> Result<(), String> {
         if self.clients[client].pending.is_some() || self.quiet {
             return Ok(());
@@ -243,7 +242,7 @@ impl World {
             self.after(TIMEOUTS_US[3], Event::GiveUp { client, operation });
             self.after(
                 1_000,
-                Event::Again { member, operation, request: Box::new(request), caller },
+                Event::Retry { member, operation, request: Box::new(request), caller },
             );
             return;
         }

@@ -116,7 +116,7 @@ impl World {
         let (store, bytes) = (self.rng.random(), self.rng.random_range(0..200));
         let Some(live) = &mut self.slot(victim).live else { return };
         match store {
-            true => live.fill_store(),
+            true => live.workers.env.backend.fill(),
             false => live.plan_disk_failure(Operation::Write, 1, Fault::ShortWrite(bytes)),
         }
     }

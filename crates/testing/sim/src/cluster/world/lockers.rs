@@ -21,7 +21,6 @@ use crate::cluster::{
 };
 
 impl World {
-    /// Sends the next request of an idle locker.
     pub(super) fn locker_acts(&mut self, client: usize, member: u64) -> Result<(), String> {
         let Some(locker) = &mut self.clients[client].locker else { return Ok(()) };
         if let Step::Grant = locker.step {

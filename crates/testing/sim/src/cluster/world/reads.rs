@@ -20,7 +20,6 @@ use crate::cluster::{
 /// The server's limits, except that its timeout also includes election timeouts.
 const LIMITS: Limits = Limits { timeout_ms: 5_000, retry_ms: 500, hurry_ms: HURRY_MS };
 
-/// An operation that waits for a round.
 pub(super) enum Waiter {
     Read(usize),
     /// A renewal whose result is valid only if the member still led in `term`.
@@ -47,7 +46,6 @@ impl Default for Readers {
 }
 
 impl World {
-    /// Queues an operation for the next ReadIndex round.
     pub(super) fn await_round(&mut self, member: u64, waiter: Waiter) -> Result<(), String> {
         let live = self.slot(member).live.as_ref();
         let alone = live.is_some_and(|live| live.workers.env.serves_reads);
@@ -88,7 +86,6 @@ impl World {
         }
     }
 
-    /// Passes an event to a member's ReadIndex rounds, and advances them.
     pub(super) fn notify_reads(
         &mut self,
         member: u64,
@@ -98,7 +95,6 @@ impl World {
         self.run_rounds(member)
     }
 
-    /// Completes an operation whose round has finished.
     fn complete_waiter(&mut self, member: u64, reader: Waiter, served: bool) -> Result<(), String> {
         let Some(live) = self.live(member) else { return Ok(()) };
         let (operation, led, asked_ms, renewal, renewed) = match reader {

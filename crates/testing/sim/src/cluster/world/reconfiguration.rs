@@ -17,7 +17,6 @@ use rand::{Rng, seq::IndexedRandom};
 
 use super::{Event, World, member_of};
 
-/// A client's request to change the membership.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Request {
     Add { id: u64, is_learner: bool },

@@ -42,7 +42,6 @@ const CATCH_UP_US: u64 = 60_000_000;
 /// The number of times and of revisions that are restored, and the length of a series of restores.
 const TRIES: usize = 4;
 
-/// A restored state.
 type Restored = (Progress, MemBackend);
 
 impl World {

@@ -14,20 +14,16 @@ use crate::cluster::{
     member::{Fatal, Live, Output},
 };
 
-/// The interval between Raft ticks.
 const TICK_US: u64 = 100_000;
 /// How often a member runs its storage work, and commits if that is due.
 const FLUSH_US: u64 = 100_000;
-/// How often the lessor is ticked.
 const LEASES_US: u64 = 500_000;
 /// The extra duration of a sync of the term that a power loss will interrupt, so that peers learn
 /// of the term first.
 const UNSAVED_US: u64 = 400_000;
-/// The longest stall of a state machine.
 const STALL_US_MAX: u64 = 400_000;
 
 impl World {
-    /// Runs the next event.
     pub(super) fn step(&mut self) -> Result<(), String> {
         let Some(((at, sequence), event)) = self.events.pop_first() else {
             return Err("nothing is due any more".to_owned());
@@ -50,14 +46,14 @@ impl World {
                 let to = MemberId(to);
                 self.feed(from, Input::SnapshotStatus { to, delivered })?;
             }
-            Event::Again { member, operation, request, caller } => {
+            Event::Retry { member, operation, request, caller } => {
                 self.send_change(member, operation, *request, caller)?;
             }
             Event::Replace { member } => self.replace(member)?,
             Event::Client(client) => self.client_acts(client)?,
             Event::Operator => self.operator_acts()?,
             Event::Probe { member } => self.probe(member)?,
-            Event::Look => self.sample()?,
+            Event::Sample => self.sample()?,
             Event::GiveUp { client, operation } => self.client_gives_up(client, operation),
             Event::Fault(kind) => self.fault(kind)?,
             Event::Exit { member } => self.stop_removed(member),
@@ -344,10 +340,7 @@ impl World {
                     self.update_at_once(member)?;
                 }
             }
-            Output::HandingOver => self.count("leaders with a stuck disk hand over"),
             Output::Yielding(to) => self.check_yield(member, to.0)?,
-            Output::SteppedDown => self.count("leaders with a stuck disk step down"),
-            Output::Resumed => self.count("starts from a checkpoint of the index"),
             Output::Counted(what) => self.count(what),
             Output::OverQuota => self.raise_no_space(member)?,
             Output::Unreadable(_) if self.slots[&member].is_corrupt => {

@@ -250,7 +250,6 @@ impl World {
     }
 }
 
-/// Returns whether a received event matches the expected one.
 fn is_expected(event: &mvccpb::Event, expected: &Watched) -> bool {
     let deleted = event.r#type == EventType::Delete as i32;
     let previous = expected.previous.as_ref().map(|kv| kv.to_raw());

@@ -6,8 +6,6 @@ use std::{
     thread,
 };
 
-use bytes::Bytes;
-
 use super::*;
 use crate::{
     Backend, Bucket, Op,
@@ -19,11 +17,7 @@ fn open(dir: &Path, max_readers: u32) -> Arc<DataFile> {
 }
 
 fn put(main: i64, bytes: usize) -> Op {
-    Op::Put {
-        bucket: Bucket::Key,
-        key: revision(main),
-        value: Bytes::from(vec![main as u8; bytes]),
-    }
+    crate::schema::put(Bucket::Key, revision(main), vec![main as u8; bytes])
 }
 
 fn delete(main: i64) -> Op {

@@ -2,7 +2,7 @@
 
 use ::repair::{
     fence::Fence,
-    member_report::{Activity, MemberReport, Position, State},
+    member_report::{MemberReport, Position, State},
     plan::Order,
     record::Recovery,
 };
@@ -13,13 +13,10 @@ use crate::cluster::{
     member::{Fatal, Identity, Live, Output},
 };
 
-/// The state of a host's process.
 pub(super) enum Process {
-    /// The host has no data.
     Empty {
         has_waited: bool,
     },
-    /// The member is about to start on this disk.
     Starting(Disk),
     Running(Box<Live>),
     /// It has a recovery order, and reports [`Activity::Claiming`] or [`Activity::Recovering`].
@@ -147,9 +144,5 @@ impl Host {
             true => MemberReport { recoveries: self.origin.clone(), ..own },
             false => own,
         }
-    }
-
-    pub(super) fn set_activity(&mut self, activity: Activity) {
-        self.standby.activity = activity;
     }
 }

@@ -72,7 +72,6 @@ impl Aftermath {
         Ok(disk)
     }
 
-    /// Lets a host take its next step, if one is due.
     pub(super) fn act(&mut self, host: usize) -> Result<(), String> {
         if self.hosts[host].live().is_some() {
             return self.serve(host);
@@ -166,7 +165,7 @@ impl Aftermath {
             let own = &mut self.hosts[host];
             own.process = Process::Ordered(disk, order);
             match claim {
-                Claim::Granted => own.set_activity(Activity::Recovering),
+                Claim::Granted => own.standby.activity = Activity::Recovering,
                 Claim::Undecided => {}
                 Claim::LostTo(_) => {
                     own.lose_power(self.rng.random());
@@ -227,7 +226,8 @@ impl Aftermath {
             rejoin::empty_start(&self.hosts[host].urls, Some(CLUSTER.0), has_waited, &reports);
         let has_waited = matches!(decision, EmptyStart::Wait | EmptyStart::Rejoin(_));
         self.hosts[host].process = Process::Empty { has_waited };
-        self.hosts[host].set_activity(if has_waited { Activity::Empty } else { Activity::None });
+        self.hosts[host].standby.activity =
+            if has_waited { Activity::Empty } else { Activity::None };
         let EmptyStart::Rejoin(cluster) = decision else { return Ok(()) };
         let winner = reports
             .iter()

@@ -7,14 +7,11 @@ use crate::cluster::bucket::Denied;
 
 pub(super) const YEAR_MS: i64 = 365 * 24 * 3_600_000;
 
-/// A scheduled event of the backup.
 #[derive(Clone, Copy)]
 pub(in crate::cluster) enum Incident {
-    /// The storage loses an object.
     Loss,
     /// The next lasting fault begins.
     Fault,
-    /// The current fault ends.
     Over,
     /// A member restarts during an outage.
     Restart,
@@ -23,7 +20,6 @@ pub(in crate::cluster) enum Incident {
 }
 
 impl World {
-    /// Plans the first incidents of a run.
     pub(in crate::cluster) fn plan_incidents(&mut self) {
         let Some(backup) = &mut self.backup else { return };
         let loss = backup.fault_rates.loses_ms.map(|mean_ms| (mean_ms * 1000, Incident::Loss));
@@ -91,7 +87,6 @@ impl World {
         Ok(())
     }
 
-    /// A member's wall clock, in Unix milliseconds.
     pub(in crate::cluster) fn wall_ms(&self, member: u64) -> u64 {
         let wrong = self.backup.as_ref().and_then(|backup| backup.wrong_clock);
         let wrong = wrong.filter(|(victim, _)| *victim == member && self.faulty);

@@ -21,7 +21,6 @@ use super::{Backup, EPOCH_MS, World, faults::YEAR_MS};
 /// The time in which the problems clear once the faults are over.
 const CLEAR_US: u64 = 60_000_000;
 
-/// The state of the checks.
 #[derive(Default)]
 pub(in crate::cluster) struct Promises {
     /// The timelines of other clusters with the same ID.
@@ -91,7 +90,6 @@ impl Backup {
         Ok(())
     }
 
-    /// Whether another cluster has written a timeline.
     pub(in crate::cluster) fn is_rival(&self, timeline: &Timeline) -> bool {
         self.promises.rivals.contains(timeline)
     }
