@@ -312,7 +312,10 @@ async fn a_member_with_only_a_public_key_merges_and_verifies_backups() -> Result
     let (secret, public) = (&format!("{TESTDATA}/key.txt"), tempfile::NamedTempFile::new()?);
     install_public_key(secret, public.path())?;
     let key = format!("--backup-encryption-key={}", public.path().display());
-    let shipped = Shipped::with(&[&key, "--backup-verify-interval=1s"]).await?;
+    // Segments are combined only if there are several between two listings, and each verification
+    // causes an additional listing. At the default upload interval, there may never be more than one.
+    let flags = [&key, "--backup-verify-interval=1s", "--backup-upload-interval=100ms"];
+    let shipped = Shipped::with(&flags).await?;
     let status = shipped
         .write_until(|status| status["deleted"] != 0 && status["checked"].is_string())
         .await?;
