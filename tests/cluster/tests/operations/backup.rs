@@ -1,9 +1,12 @@
 //! Backups that are not healthy although no request fails. Each command that the doctor prints is run.
 
-use std::fs;
+use std::{fs, time::Instant};
 
 use anyhow::{Result, ensure};
-use cluster::cluster::{Cluster, READY_LIMIT, until};
+use cluster::{
+    cluster::{Cluster, READY_LIMIT, until},
+    process,
+};
 
 use crate::{Ctl, measured, options};
 
@@ -59,6 +62,34 @@ fn a_member_without_the_key_is_reported_and_uploads_only_with_consent() -> Resul
             ctl.prints("doctor", 0, &["healthy: 2 of 2"]).await?;
             let verify = format!("{verify} --encryption-key={KEYS}/key.txt");
             ctl.prints(&verify, 0, &["can be restored", "is not encrypted"]).await
+        },
+    )
+}
+
+#[test]
+fn consent_that_is_given_just_after_an_election_takes_effect() -> Result<()> {
+    let bucket = tempfile::tempdir()?;
+    let options = options(1)?.flag(&format!("--backup-url=file://{}", bucket.path().display()));
+    Cluster::with(
+        options.flag(&format!("--backup-encryption-key={KEYS}/key.txt")),
+        async |cluster| {
+            let ctl = Ctl::at(cluster, 0)?;
+            ctl.prints("backup status --check", 0, &[]).await?;
+            cluster.member(0).terminate().await?;
+            cluster.member(0).once = vec!["--backup-encryption-key=".into()];
+            cluster.member(0).start()?;
+
+            // There is no pause between attempts, so that one closely follows the election. An attempt
+            // whose consent is lost lasts until the deadline.
+            let line = format!("backup now --allow-unencrypted --timeout={READY_LIMIT:?}");
+            let deadline = Instant::now() + READY_LIMIT;
+            loop {
+                let output = ctl.run(&line, &[]).await?;
+                if output.status.success() {
+                    return Ok(());
+                }
+                ensure!(Instant::now() < deadline, "{}", process::all_output(&output));
+            }
         },
     )
 }

@@ -31,7 +31,7 @@ pub use ::backup::retention::Keep;
 use ::backup::{
     info::Info,
     lineage::RecoveryPoint,
-    shipper::{Doing, Event, Request, Response, Settings, Shipper, Status, Work},
+    shipper::{Doing, Event, LogState, Request, Response, Settings, Shipper, Status, Work},
 };
 use anyhow::{Context, Result};
 use api::ids::{ClusterId, RaftIndex, Term};
@@ -192,6 +192,7 @@ impl Shipping {
         let mut end: Option<Instant> = None;
         let mut tick = 0;
         let mut idle = IdleProbe::new();
+        let mut commands = Vec::new();
         while !executor::must_halt() {
             let now_ms = unix_ms();
             let is_tick = std::mem::replace(&mut tick, now_ms / TICK_MS) != tick;
@@ -204,6 +205,10 @@ impl Shipping {
                 }
                 Some(Err(_)) => continue,
                 Some(Ok(Message::Event(event))) => event,
+                Some(Ok(Message::Command(command))) => {
+                    commands.push(command);
+                    continue;
+                }
                 Some(Ok(Message::Stop)) => {
                     end = Some(Instant::now() + DRAIN_LIMIT);
                     let state = self.log.state();
@@ -211,7 +216,14 @@ impl Shipping {
                     Event::Stop
                 }
             };
-            let status = self.handle_event(event);
+            let are_commands_due =
+                matches!(&event, Event::Log(state) if !self.is_taking_over(state));
+            let mut status = self.handle_event(event);
+            if are_commands_due {
+                for command in commands.drain(..) {
+                    status = self.handle_event(command);
+                }
+            }
             self.warnings.log(&status, Instant::now());
             self.timeline_file.record(&status);
             self.reload_keys();
@@ -231,6 +243,15 @@ impl Shipping {
                 return;
             }
         }
+    }
+
+    /// Whether this member has been elected, but does not lead yet according to `state`.
+    ///
+    /// The API accepts an operator's commands from the election on, whereas the shipper ignores the
+    /// consent in them until a log state shows that it leads. Commands therefore wait for the next
+    /// log state, and for as long as this is true.
+    fn is_taking_over(&self, state: &LogState) -> bool {
+        !state.leads && self.handle.progress().leader() == self.handle.member()
     }
 
     /// Requests that are in flight keep the previous keys; they belong to the previous timeline.

@@ -19,6 +19,8 @@ pub struct Backup {
 /// A message to the backup thread.
 pub(super) enum Message {
     Event(Event),
+    /// An operator's request to the leader.
+    Command(Event),
     Stop,
 }
 
@@ -39,12 +41,12 @@ impl Backup {
     /// Requests a full backup from the leader; with `accept`, in a timeline that supersedes all others.
     pub fn make_base(&self, accept: bool) {
         // The request is dropped if the member is stopping.
-        let _stopping = self.messages.send(Message::Event(Event::TakeFullBackup { accept }));
+        let _stopping = self.messages.send(Message::Command(Event::TakeFullBackup { accept }));
     }
 
     /// Allows the leader to continue an encrypted backup without encryption.
     pub fn allow_unencrypted(&self) {
-        let _stopping = self.messages.send(Message::Event(Event::AllowUnencrypted));
+        let _stopping = self.messages.send(Message::Command(Event::AllowUnencrypted));
     }
 
     /// Uploads the remaining entries, for a limited time, and joins the thread.
