@@ -29,6 +29,7 @@ pub const STABLE_MS: u64 = 5_000;
 /// intervals, because one may contain no heartbeat.
 const RESPONDING_MS: u64 = 2 * SAMPLE_MS;
 
+/// The effective autopilot settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Policy {
     pub enabled: bool,
@@ -67,6 +68,7 @@ impl Policy {
     }
 }
 
+/// The reason why a learner is not ready to become a voter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Obstacle {
     /// It is listed in [`Policy::permanent_learners`].
@@ -89,6 +91,7 @@ pub enum Obstacle {
     SilentVoter(MemberId),
 }
 
+/// Returns the reason why `learner` cannot be promoted yet, if there is one.
 pub fn obstacle(
     view: &[ReplicationStatus],
     learner: &ReplicationStatus,

@@ -88,6 +88,7 @@ pub trait JobRunner {
     /// All earlier jobs must finish before the switch to inline.
     fn set_inline(&mut self, inline: bool) -> Result<(), Self::Error>;
 
+    /// Executes a job, or passes it to the thread that does.
     fn execute(&mut self, job: Job) -> Result<(), Self::Error>;
 }
 

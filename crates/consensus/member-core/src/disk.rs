@@ -35,10 +35,12 @@ impl DiskWatch {
         DiskWatch { syncs: VecDeque::new(), timeout_ms, behind_since_ms: None, found_at_ms: None }
     }
 
+    /// Records that the sync of a ready was requested.
     pub(crate) fn begin(&mut self, ready: u64, now_ms: u64) {
         self.syncs.push_back((ready, now_ms));
     }
 
+    /// Records that everything up to this ready is synced.
     pub(crate) fn end(&mut self, ready: u64) {
         while self.syncs.front().is_some_and(|(first, _)| *first <= ready) {
             self.syncs.pop_front();

@@ -46,6 +46,7 @@ struct Candidate {
     stable_since_ms: u64,
 }
 
+/// A member's priority state, both as a follower and as the leader.
 #[derive(Debug)]
 pub(crate) struct Priority {
     own: i32,
@@ -87,6 +88,7 @@ impl Priority {
         self.is_fit = is_healthy && positions.applied >= self.committed.0;
     }
 
+    /// Puts this member's offer into its heartbeat responses.
     pub(crate) fn offer(&self, messages: &mut [Message]) {
         let offer = if self.is_fit { encode(self.own) } else { UNFIT };
         if offer != 0 {

@@ -137,6 +137,7 @@ impl<R> Reads<R> {
         }
     }
 
+    /// Records that a read index is being requested under `id`.
     pub fn asked(&mut self, id: u64, now_ms: u64) {
         let round = self.round.as_mut().expect("raft is asked for a round");
         assert!(!round.ids.contains(&id), "the read ID {id} is never reused");

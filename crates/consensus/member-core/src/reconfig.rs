@@ -17,6 +17,7 @@ const HEALTH: Duration = Duration::from_secs(5);
 /// The share of the leader's log that a learner must have to be promoted.
 const READY_FRACTION: f64 = 0.9;
 
+/// This member's connections at one moment.
 pub struct Links<'a> {
     /// This member, which counts as connected.
     pub own: MemberId,
@@ -100,6 +101,7 @@ pub fn learner_in_sync(peers: &[PeerProgress], own: MemberId, id: MemberId) -> R
     Ok(())
 }
 
+/// Checks whether enough voters have started to promote a learner.
 pub fn may_promote(membership: &Membership) -> Result<(), Error> {
     match membership.is_ready_to_promote() {
         true => Ok(()),

@@ -38,6 +38,7 @@ pub struct ReplicationStatus {
     pub stable_ms: u64,
 }
 
+/// The previous sample of one member.
 #[derive(Clone, Copy, Debug, Default)]
 struct Sample {
     /// Its heartbeat response count and its match index. A change of either shows that it is alive.

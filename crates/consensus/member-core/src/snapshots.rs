@@ -71,6 +71,7 @@ impl Cuts {
         self.at_once || at.0 - self.last.0 > self.count || self.bytes > self.bytes_max
     }
 
+    /// Records that a snapshot exists at `at`.
     pub fn done(&mut self, at: RaftIndex) {
         (self.last, self.bytes, self.at_once) = (at, 0, false);
     }
@@ -148,6 +149,7 @@ impl Snapshots {
         &self.members.0
     }
 
+    /// Returns whether a snapshot from the leader is still being installed.
     pub fn is_restoring(&self) -> bool {
         self.restored > self.applied
     }

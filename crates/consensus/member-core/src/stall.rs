@@ -21,6 +21,7 @@ pub enum Finding {
     Exit,
 }
 
+/// Monitors the writes to one file.
 #[derive(Debug)]
 pub struct Stall {
     limit: u64,

@@ -6,6 +6,7 @@ use backend::{Backend, Bucket, Error, Flushed, Op, Window, schema::meta};
 use mutants::{Mutant, is_on};
 use mvcc::{CompactionStep, Replaced, Store};
 
+/// The three layers that hold a member's data.
 #[derive(Clone, Copy)]
 pub struct Parts<'a> {
     pub store: &'a Store,
@@ -19,6 +20,7 @@ pub struct Step {
     /// The revision of the compaction that this step finished. Later compactions may still be queued.
     pub finished: Option<i64>,
     pub removed: usize,
+    /// Whether the step has operations to commit.
     pub must_flush: bool,
     /// Whether the step did nothing because the compaction is not recorded in the backend yet.
     pub is_blocked: bool,

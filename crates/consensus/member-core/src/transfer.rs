@@ -19,6 +19,7 @@ use backend::{Backend, Op, ReadTx, image::Image, schema};
 use membership::Membership;
 use mutants::{Mutant, is_on};
 
+/// The state of the backend that is being sent.
 pub struct Outgoing<'b> {
     view: Box<dyn ReadTx + 'b>,
     snapshot: Snapshot,

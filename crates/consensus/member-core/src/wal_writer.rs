@@ -47,6 +47,7 @@ pub struct PersistRequest {
 /// A job for the [`WalWriter`]. The token `T` is returned when a restore has finished.
 pub enum WalJob<T> {
     Persist(PersistRequest),
+    /// Make a buffered commit index durable.
     SyncCommit,
     /// Record a local Raft snapshot. The backend already contains everything up to it.
     RecordSnapshot(Box<Snapshot>),
@@ -73,6 +74,7 @@ pub enum WalStep<T> {
     Restored(RaftIndex, Purged, T),
 }
 
+/// The old files that were deleted after a snapshot.
 #[derive(Default)]
 pub struct Purged {
     /// Deleted segments that are still open. Closing them frees their blocks, which takes too long for
@@ -109,6 +111,7 @@ impl<T, E: Error + Send + Sync + 'static> Attempt<T> for Result<T, E> {
     }
 }
 
+/// Executes [`WalJob`]s on a member's WAL and its `.snap` files.
 pub struct WalWriter<T> {
     wal: Wal,
     fs: Arc<dyn Fs>,
@@ -123,6 +126,7 @@ pub struct WalWriter<T> {
     restoring: Option<(RaftIndex, T)>,
 }
 
+/// The next step of a job that has several.
 enum NextStep<T> {
     Write(Box<Snapshot>, Option<T>),
     Record(walpb::Snapshot, Option<T>),

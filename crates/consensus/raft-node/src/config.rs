@@ -70,6 +70,7 @@ impl Config {
     }
 }
 
+/// The saved state that a member starts from.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Recovered {
     /// The index and term before the first entry, and the members **as of `applied`**. That position is

@@ -14,6 +14,7 @@ pub enum Input {
     /// Proposes an entry. The proposal is queued while no leader is known. Success is not acknowledged
     /// here, but [`Output::Dropped`](crate::Output::Dropped) reports a proposal that was rejected.
     Propose {
+        /// The proposer's ID for this proposal.
         ticket: u64,
         data: Bytes,
     },

@@ -27,6 +27,7 @@ pub enum Output {
     /// The leader has confirmed that `index` covers everything committed before the read was requested.
     /// The read may be served once that index is applied.
     ReadReady {
+        /// The ID of the [`Input::ReadIndex`](crate::Input::ReadIndex).
         id: u64,
         index: RaftIndex,
     },
@@ -73,9 +74,11 @@ pub enum Output {
     },
     /// A proposal was dropped and will not be committed.
     Dropped {
+        /// The proposer's ID for this proposal.
         ticket: u64,
     },
     Refused {
+        /// The sender that the message names.
         from: MemberId,
         refusal: Refusal,
     },

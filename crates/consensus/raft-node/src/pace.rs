@@ -99,6 +99,7 @@ impl Pace {
         again
     }
 
+    /// Returns in how many milliseconds a refused read may be retried.
     pub(crate) fn due_in_ms(&self) -> Option<u64> {
         let missing = 1_i64.saturating_sub(self.bytes.get()).max(0) as u64;
         self.refused.get().then(|| missing.div_ceil(self.rate_ms.max(1) as u64).max(1))

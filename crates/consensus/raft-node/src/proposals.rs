@@ -86,6 +86,7 @@ impl Proposals {
         });
     }
 
+    /// Drops the proposals that were queued before `since_ms`.
     pub(crate) fn expire(&mut self, since_ms: u64) {
         for queue in [&mut self.normal, &mut self.conf_changes] {
             while queue.front().is_some_and(|waiting| waiting.since_ms < since_ms) {

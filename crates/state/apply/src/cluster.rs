@@ -62,6 +62,7 @@ pub(crate) fn set_attributes(
     Response::Empty
 }
 
+/// Starts or ends a downgrade.
 pub(crate) fn set_downgrade(
     shared: &Shared,
     request: DowngradeInfoSetRequest,
@@ -75,6 +76,7 @@ pub(crate) fn set_downgrade(
     Response::Empty
 }
 
+/// Whether this release is too old for a cluster of this version.
 pub(crate) fn is_older_than(cluster: Version) -> bool {
     let newest = Version::parse(version::NEWEST_CLUSTER).expect("the release names a version");
     newest < cluster

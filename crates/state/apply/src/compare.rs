@@ -152,6 +152,7 @@ impl Pass {
         self.holding.entry(kind).or_default().insert(Operand::given(compare));
     }
 
+    /// Returns the result of a comparison that was added.
     fn holds(&mut self, compare: &Compare, before: &dyn Before) -> Result<bool, ReadError> {
         if self.is_empty.is_none() {
             let range = KeyRange::new(compare.key.clone(), compare.range_end.clone());

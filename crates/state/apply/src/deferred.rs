@@ -13,6 +13,7 @@ use mvcc::{Meter, Pin, RangeQuery, RangeResult, ReadError, Store, WriteTxn};
 
 use crate::outcome::{Response, Unfinished};
 
+/// The reads for the response to one entry.
 pub(crate) struct Reads {
     meter: Meter,
     /// The number of ranges, puts and deletions that have begun.

@@ -85,6 +85,7 @@ pub enum OpenError {
     OlderThanCluster(membership::Version),
 }
 
+/// The owner of all replicated state of a member.
 pub struct StateMachine {
     shared: Shared,
     config: Config,
@@ -133,6 +134,7 @@ impl StateMachine {
         self.reads = Meter::trial(keys, bytes);
     }
 
+    /// Returns the handles through which other threads read the state.
     pub fn shared(&self) -> Shared {
         self.shared.clone()
     }

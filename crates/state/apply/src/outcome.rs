@@ -17,9 +17,11 @@ use mvcc::{Pin, RangeQuery, ReadError};
 pub struct Applied {
     /// The ID under which the proposer waits, or 0 if there is none.
     pub request_id: u64,
+    /// The result for the proposer.
     pub result: Result<Response, ApplyError>,
     /// The changes to the key space, for watchers.
     pub changes: Option<Changes>,
+    /// The side effects that the member must run.
     pub effects: Vec<Effect>,
     /// The backend operations, in order.
     pub ops: Vec<Op>,
@@ -100,11 +102,16 @@ pub enum Effect {
     RemovedSelf,
     /// The cluster version was set. After a downgrade, the member must create a Raft snapshot that the
     /// older release can read.
-    ClusterVersion { version: Version, last: Option<Version> },
+    ClusterVersion {
+        version: Version,
+        /// The previous version, if there was one.
+        last: Option<Version>,
+    },
     /// The entry was skipped, because this release does not know its request.
     UnknownRequest,
 }
 
+/// The reason why a request failed, as its client sees it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct ApplyError {

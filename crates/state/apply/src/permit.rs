@@ -18,14 +18,17 @@ use auth::{AuthStore, Error, Identity};
 use lease::Lessor;
 use parking_lot::Mutex;
 
+/// Checks the requests of one sender.
 pub struct Permit<'a> {
     pub auth: &'a AuthStore,
     /// The lessor, which knows the keys that a lease would delete.
     pub lessor: &'a Mutex<Lessor>,
+    /// The sender.
     pub who: &'a Identity,
 }
 
 impl Permit<'_> {
+    /// Checks a request that is being applied.
     pub(crate) fn check(&self, request: &InternalRaftRequest) -> Result<(), Error> {
         if !self.auth.is_enabled() {
             return Ok(());

@@ -42,8 +42,10 @@ pub fn is_serializable(request: &TxnRequest) -> bool {
     })
 }
 
+/// A transaction with its branch chosen.
 pub(crate) struct Plan<'a> {
     pub(crate) succeeded: bool,
+    /// The operations of the chosen branch.
     pub(crate) ops: &'a [RequestOp],
     /// The plans of the nested transactions in `ops`, in order.
     pub(crate) inner: Vec<Plan<'a>>,

@@ -105,6 +105,7 @@ fn run(
     Some(Some(result))
 }
 
+/// Records a membership change in the v2 store.
 pub(crate) fn conf_changed(shared: &Shared, change: &Change, out: &mut Effects) {
     let mut store = shared.v2_mut();
     match change {
@@ -135,6 +136,7 @@ fn removed(store: &mut Store, id: MemberId) {
     store.outside(Action::Create, &format!("/0/removed_members/{id}"));
 }
 
+/// Records a change of a member's attributes or of the cluster version.
 pub(crate) fn cluster_changed(shared: &Shared, key: &str, out: &mut Effects) {
     let mut store = shared.v2_mut();
     store.outside(Action::Set, key);

@@ -30,6 +30,7 @@ fn sort<T>(items: &mut [T], less: impl Fn(&T, &T) -> bool) {
     Sorter { items, less }.quicksort(0, length, bad_pivots);
 }
 
+/// Returns the bit length of a number.
 fn bits(number: usize) -> u32 {
     usize::BITS - number.leading_zeros()
 }

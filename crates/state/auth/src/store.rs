@@ -14,6 +14,7 @@ use crate::{
     merged::{Access, MergedPermissions},
 };
 
+/// A user and the merged permissions of its roles.
 #[derive(Clone, Debug, PartialEq)]
 pub struct User {
     pub(crate) record: authpb::User,
@@ -55,6 +56,7 @@ pub struct AuthStore {
 const FIRST_REVISION: u64 = 1;
 
 impl AuthStore {
+    /// Loads the auth store, at startup and after a snapshot is installed.
     pub fn load(view: &dyn ReadTx) -> Result<AuthStore, backend::Error> {
         let enabled = schema::auth::read_enabled(view)?;
         let stored = schema::auth::read_revision(view)?;

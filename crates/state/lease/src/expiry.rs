@@ -31,6 +31,7 @@ impl Deadlines {
         assert!(was_present, "lease {id} is not in the deadline queue at its recorded deadline");
     }
 
+    /// Removes and returns the earliest lease if its deadline has been reached.
     pub(crate) fn pop_due(&mut self, now: u64) -> Option<LeaseId> {
         let first = *self.0.first()?;
         if first.0 > now {

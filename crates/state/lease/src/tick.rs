@@ -81,6 +81,7 @@ impl Lessor {
         due
     }
 
+    /// Schedules the checkpoints of all leases after a promotion.
     pub(crate) fn schedule_all_checkpoints(&mut self, now: u64) {
         if self.options.checkpoint_interval_ms.is_none() {
             return;

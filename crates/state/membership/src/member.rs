@@ -2,6 +2,7 @@
 
 use api::{etcdserverpb, ids::MemberId};
 
+/// A member's Raft configuration and published attributes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Member {
     pub id: MemberId,

@@ -177,6 +177,7 @@ impl Membership {
         ops.push(schema::members_removed::put(id));
     }
 
+    /// Sets the name and client URLs that a member has published.
     pub fn set_attributes(
         &mut self,
         id: MemberId,

@@ -25,6 +25,7 @@ impl Version {
         numbers.next().is_none().then_some(Version { major, minor, patch })
     }
 
+    /// Returns this version with patch 0.
     pub fn minor_only(self) -> Version {
         Version { patch: 0, ..self }
     }

@@ -215,6 +215,7 @@ fn checkpoint(
     open("open after that compaction")
 }
 
+/// Overwrites every key once and compacts.
 fn compaction(
     store: &Store,
     backend: &dyn Backend,

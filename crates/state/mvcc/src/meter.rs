@@ -64,6 +64,7 @@ impl Meter {
         self.bytes
     }
 
+    /// Returns the most memory that was held at any time.
     pub fn peak(&self) -> usize {
         self.peak
     }
@@ -95,6 +96,7 @@ impl Meter {
         if fits { Ok(()) } else { Err(Stop::Exceeded) }
     }
 
+    /// Counts bytes that are no longer held.
     pub fn release(&mut self, bytes: usize) {
         self.bytes -= bytes;
     }

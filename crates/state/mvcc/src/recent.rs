@@ -27,6 +27,7 @@ const READS_PER_REVISION: usize = 2;
 /// The limits are divided by this while reads are rare.
 const SHRINKAGE: usize = 16;
 
+/// The limits on the committed revisions that stay in memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecentLimits {
     /// The approximate memory limit.
@@ -74,6 +75,7 @@ impl Recent {
         }
     }
 
+    /// Adds the newest revision.
     pub(crate) fn push(&mut self, changes: Changes) {
         if let Some((last, _)) = self.transactions.back() {
             assert_eq!(changes.revision, last.revision + 1, "recent revisions are consecutive");
@@ -125,6 +127,7 @@ impl Recent {
         self.transactions.front().map(|(changes, _)| changes.revision)
     }
 
+    /// The transactions from main revision `from` on.
     pub(crate) fn since(&self, from: i64) -> impl Iterator<Item = &Changes> {
         let skip = self.first().map_or(0, |first| from.saturating_sub(first).max(0));
         self.transactions
@@ -146,6 +149,7 @@ impl Recent {
     }
 }
 
+/// Estimates the memory of a transaction.
 fn cost(changes: &Changes) -> usize {
     let event = std::mem::size_of::<api::event::Event>();
     changes.events.iter().map(|change| change.kv.0.len() + event).sum::<usize>() + 64

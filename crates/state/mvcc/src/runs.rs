@@ -5,6 +5,7 @@ use std::{cmp::Reverse, collections::BinaryHeap, vec};
 
 const RUN_ITEMS: usize = 1 << 16;
 
+/// Collects items in any order.
 pub(crate) struct Runs<T> {
     runs: Vec<Vec<T>>,
     /// The run that is being filled, which is not sorted yet.
@@ -27,6 +28,7 @@ impl<T: Ord> Runs<T> {
         self.runs.len() * RUN_ITEMS + self.open.len()
     }
 
+    /// Returns the items in ascending order.
     pub(crate) fn merge(mut self) -> Merge<T> {
         if !self.open.is_empty() {
             self.close();
@@ -44,6 +46,7 @@ impl<T: Ord> Runs<T> {
     }
 }
 
+/// Iterates over the items of [`Runs`] in ascending order.
 pub(crate) struct Merge<T> {
     runs: Vec<vec::IntoIter<T>>,
     /// The smallest remaining item of each run, with the run's position.

@@ -47,13 +47,16 @@ pub struct NodeView {
     pub created_index: u64,
 }
 
+/// The result of a read or a change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
     pub action: Action,
+    /// The node after the change.
     pub node: NodeView,
     /// The descendants that a read returns, each with its depth. They are in depth-first order, and
     /// siblings are sorted by name.
     pub below: Vec<(u32, NodeView)>,
+    /// The node before the change.
     pub prev: Option<NodeView>,
     /// The store's index after this event.
     pub etcd_index: u64,

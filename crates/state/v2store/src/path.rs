@@ -2,6 +2,7 @@
 
 pub use go_text::path::clean;
 
+/// Joins two paths and cleans the result.
 pub fn join(prefix: &str, path: &str) -> String {
     clean(&format!("{prefix}/{path}"))
 }

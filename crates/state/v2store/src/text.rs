@@ -7,6 +7,7 @@ use go_text::{
 
 pub const SECOND_NS: i64 = 1_000_000_000;
 
+/// Appends a JSON string.
 pub fn push_string(out: &mut String, text: &str) {
     json::string(out, text, Escapes::V2_STORE);
 }

@@ -18,6 +18,7 @@ use crate::{history::History, watcher::Watcher};
 /// The built events for each selection of positions. See [`Chunk::build`].
 type Built = BTreeMap<Vec<u32>, Option<Arc<[mvccpb::Event]>>>;
 
+/// The limits on the events of one delivery.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Sizes {
     /// No further revision is added once the previous values have this size.
@@ -150,6 +151,7 @@ pub(crate) fn wire_form(event: &Event, prev_kv: Option<RawKeyValue>) -> mvccpb::
     mvccpb::Event { r#type: kind as i32, kv: Some(event.kv.clone()), prev_kv }
 }
 
+/// Returns the memory that an event takes in that form.
 pub(crate) fn memory_of(event: &mvccpb::Event) -> usize {
     let kvs = event.kv.iter().chain(&event.prev_kv);
     size_of::<mvccpb::Event>() + kvs.map(|kv| kv.0.len()).sum::<usize>()

@@ -40,6 +40,7 @@ pub enum Delivery {
         /// The oldest revision that can be watched.
         compact_revision: i64,
     },
+    /// Everything up to a revision has been sent.
     Progress {
         /// The watcher, or [`NO_WATCH_ID`] for all watchers of the stream.
         watch_id: i64,
@@ -84,6 +85,7 @@ fn event_size(event: &mvccpb::Event) -> usize {
     8 + kvs.map(|kv| kv.0.len()).sum::<usize>()
 }
 
+/// A stream's queue is full.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Full;
 

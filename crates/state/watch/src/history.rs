@@ -37,7 +37,10 @@ pub trait History {
 #[derive(Debug, thiserror::Error)]
 pub enum HistoryError {
     #[error("history before revision {compact_revision} has been compacted")]
-    Compacted { compact_revision: i64 },
+    Compacted {
+        /// The oldest revision that can be replayed.
+        compact_revision: i64,
+    },
     /// The backend could not be read. Watchers keep their positions.
     #[error("failed to read the event history")]
     Failed(#[source] Box<dyn std::error::Error + Send + Sync>),

@@ -38,6 +38,7 @@ use crate::{
     watcher::{Slot, State, Watcher, WatcherSpec},
 };
 
+/// The limits on the work of one call, and on the size of one delivery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Budget {
     /// The most waiting watchers that one `sync` serves.
@@ -58,6 +59,7 @@ impl Budget {
     };
 }
 
+/// The work that remains after `sync`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SyncState {
     /// Whether more work can be done now, so that `sync` should be called again soon.
@@ -70,6 +72,7 @@ pub struct SyncState {
 pub struct Stats {
     pub streams: usize,
     pub watchers: usize,
+    /// The number of watchers that are not synced.
     pub slow_watchers: usize,
     pub blocked_streams: usize,
     /// The number of events that queues have accepted so far. Those that were not sent yet are
@@ -199,6 +202,7 @@ impl WatchHub {
         self.scheduler.blocked()
     }
 
+    /// Whether `sync` has work that can be done now.
     pub fn needs_sync(&self) -> bool {
         self.behind || self.scheduler.is_ready()
     }

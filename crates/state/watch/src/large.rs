@@ -17,6 +17,7 @@ use crate::{
 /// The bytes of events that are read from history at a time, without their previous values.
 const BATCH_BYTES: usize = 64 << 10;
 
+/// Describes the events of one revision for one watcher.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Large {
     pub header_revision: i64,
@@ -26,6 +27,7 @@ pub struct Large {
     pub spec: WatcherSpec,
 }
 
+/// Reads the events of a [`Large`] piece by piece.
 #[derive(Debug)]
 pub struct Pieces {
     spec: WatcherSpec,

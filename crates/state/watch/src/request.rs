@@ -135,6 +135,7 @@ impl StreamState {
         Ok((watch_id, spec))
     }
 
+    /// Reserves the requested ID, or the next unused one if that is 0.
     fn take_id(&mut self, requested: i64) -> Result<i64, String> {
         let id = if requested == 0 {
             while self.ids.contains(&self.next_id) {

@@ -43,6 +43,7 @@ impl Scheduler {
         self.waiting
     }
 
+    /// Whether a watcher can be served now.
     pub(crate) fn is_ready(&self) -> bool {
         !self.turns.is_empty()
     }
@@ -56,6 +57,7 @@ impl Scheduler {
         self.queues.get(&stream).is_some_and(|queue| queue.blocked)
     }
 
+    /// Skips the stream until [`Scheduler::unblock`].
     pub(crate) fn block(&mut self, stream: StreamId) {
         self.queues.entry(stream).or_default().blocked = true;
         self.settle(stream);
@@ -96,6 +98,7 @@ impl Scheduler {
         self.settle(stream);
     }
 
+    /// Removes a watcher that no longer waits.
     pub(crate) fn leave(&mut self, stream: StreamId, ticket: u64) {
         let queue =
             self.queues.get_mut(&stream).expect("watch scheduler: a waiting watcher has a queue");

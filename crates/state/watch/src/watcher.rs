@@ -44,11 +44,13 @@ pub struct WatcherSpec {
     /// The watched keys. The range is never empty.
     pub range: KeyRange,
     pub start: Start,
+    /// Whether events carry the value that they replaced.
     pub prev_kv: bool,
     pub filter_put: bool,
     pub filter_delete: bool,
     /// Whether the watcher gets periodic progress notifications while it is idle.
     pub progress_notify: bool,
+    /// Whether the client accepts a response in fragments.
     pub fragment: bool,
 }
 
@@ -65,6 +67,7 @@ impl WatcherSpec {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct Slot(pub(crate) u32);
 
+/// How the hub serves a watcher.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum State {
     /// It receives live changes.

@@ -44,6 +44,7 @@ pub trait Backend: Send + Sync {
     fn abandon_defragmentation(&self) {}
 }
 
+/// The outcome of a step of a defragmentation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Defragmented {
     /// The step copied this many bytes.
@@ -72,6 +73,7 @@ pub(crate) fn start_of(main: i64) -> Vec<u8> {
 
 pub type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 'a;
 
+/// Converts a value from a read transaction to one that can outlive it.
 pub fn to_bytes(value: Cow<'_, [u8]>) -> Bytes {
     match value {
         Cow::Borrowed(value) => Bytes::copy_from_slice(value),
@@ -79,6 +81,7 @@ pub fn to_bytes(value: Cow<'_, [u8]>) -> Bytes {
     }
 }
 
+/// A consistent view of all buckets.
 pub trait ReadTx {
     /// Returns the value of a key, decompressed and reassembled if necessary.
     fn get(&self, bucket: Bucket, key: &[u8]) -> Result<Option<Cow<'_, [u8]>>, Error>;
@@ -135,6 +138,7 @@ pub trait ReadTx {
 pub struct Size {
     /// The size of the file, including free pages.
     pub allocated: u64,
+    /// The size of the pages in use.
     pub in_use: u64,
     /// The size of the keys, uncompressed values and element headers that bbolt would store.
     pub logical: u64,

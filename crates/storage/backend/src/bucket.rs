@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+/// A table of the backend.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 #[repr(u8)]
 pub enum Bucket {

@@ -42,6 +42,7 @@ pub enum Error {
     /// The backend has the storage version of a later release.
     #[error("version {0:?} is not supported")]
     Newer(String),
+    /// A bbolt file could not be read or written.
     #[error("database file: {0}")]
     Image(#[from] crate::bbolt::Error),
     #[error("storage engine: {0}")]

@@ -43,6 +43,7 @@ impl<'t> Image<'t> {
         Image::plan_in_pieces(tx, &mut |_| {})
     }
 
+    /// Works like [`Image::plan`], but includes [`Bucket::V2`].
     pub fn plan_with_v2(tx: &'t dyn ReadTx) -> Result<Image<'t>, Error> {
         Image::plan_of(tx, true, &mut |_| {})
     }
@@ -66,6 +67,7 @@ impl<'t> Image<'t> {
         Ok(Image { tx, with_v2, plan: writer.finish()? })
     }
 
+    /// The exact size of the file.
     pub fn bytes(&self) -> u64 {
         self.plan.bytes()
     }

@@ -22,6 +22,7 @@ type Maps = [Arc<BTreeMap<Bytes, Bytes>>; Bucket::ALL.len()];
 #[derive(Clone, Default)]
 pub struct MemBackend {
     maps: Arc<RwLock<Maps>>,
+    /// The rows that reads report as corrupt.
     broken: Arc<RwLock<BTreeSet<(Bucket, Bytes)>>>,
     corruption: Arc<CorruptionLog>,
 }

@@ -10,6 +10,7 @@ use crate::{Bucket, Error, engine::lz4};
 #[derive(Debug)]
 pub enum Stored<'a> {
     Plain(Cow<'a, [u8]>),
+    /// A copy of its compressed form.
     Compressed(Compressed),
 }
 

@@ -73,6 +73,7 @@ struct Pending {
 pub struct Flushed {
     /// The last entry that is applied in the backend: its consistent index.
     pub index: RaftIndex,
+    /// The term of that entry.
     pub term: Term,
     /// The revision of the key space after that entry.
     pub revision: i64,

@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 
 use crate::{File, Fs, OpenMode};
 
+/// The kinds of operations that can be made to fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Operation {
     Open,

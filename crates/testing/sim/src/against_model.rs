@@ -21,8 +21,10 @@ use crate::{
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Report {
     pub requests: u64,
+    /// The requests that returned an error.
     pub refused: u64,
     pub crashes: u64,
+    /// The final revision.
     pub revision: i64,
 }
 
@@ -155,6 +157,7 @@ fn compare_leases(model: &Model, member: &Member) -> Result<(), String> {
     Ok(())
 }
 
+/// Compares the uncompacted history, as a watcher would replay it.
 fn compare_history(model: &Model, member: &Member) -> Result<(), String> {
     let shared = member.shared();
     let store = &shared.store;

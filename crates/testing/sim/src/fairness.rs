@@ -14,7 +14,9 @@ use member_core::fair::{
 };
 use rand::{Rng, SeedableRng, rngs::StdRng};
 
+/// The simulated time of one seed.
 const DURATION: u64 = 3_000_000;
+/// The highest cost of a request.
 const COST_MAX: u64 = 4000;
 
 /// A connection that sends its next request as soon as it has a response.

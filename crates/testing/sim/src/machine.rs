@@ -57,6 +57,7 @@ impl Member {
         applied
     }
 
+    /// Commits the window to the backend.
     pub fn flush(&self) {
         let flushed = self.window.flush(&self.backend);
         if let Some(flushed) = flushed.expect("a store in memory does not fail") {
@@ -86,6 +87,7 @@ impl Member {
         }
         member
     }
+    /// Returns the state that readers use.
     pub fn shared(&self) -> Shared {
         self.machine.shared()
     }
@@ -119,6 +121,7 @@ impl Default for Member {
     }
 }
 
+/// Returns whether a member's response equals the model's.
 pub fn same_response(
     expected: &Result<Expected, Error>,
     got: &Result<Response, apply::ApplyError>,

@@ -67,6 +67,7 @@ fn main() -> ExitCode {
     }
 }
 
+/// Runs the seeds without mutants, and returns whether all passed.
 fn plain(options: &Options) -> Result<bool, String> {
     let failed = |what: &str| println!("FAILED {what}");
     let sums = run_many(options.seeds(), options.threads, failed);
@@ -79,6 +80,7 @@ fn with_mutants(_: &Options) -> Result<bool, String> {
     Err("built without mutants; use `cargo xtask mutants`".to_owned())
 }
 
+/// Returns whether all requested mutants are caught.
 #[cfg(feature = "switch")]
 fn with_mutants(options: &Options) -> Result<bool, String> {
     use std::sync::Mutex;

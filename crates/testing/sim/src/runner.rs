@@ -26,6 +26,7 @@ pub struct Seeds {
     pub every: u64,
 }
 
+/// The results of many runs.
 #[derive(Debug, Default)]
 pub struct Sums {
     pub seeds: u64,

@@ -10,6 +10,7 @@ use thresholds::Kind;
 
 /// The keys that most requests use. All but the first and the last follow the stem of the run.
 const KEYS: [&[u8]; 9] = [b"\0", b"a", b"aa", b"ab", b"b", b"b\0", b"b\xff", b"c", b"\xff\xff"];
+/// The most bytes of all keys of a crowd.
 const CROWD_BYTES_MAX: usize = 400 << 10;
 
 /// The keys, values and names from which the requests of a run are drawn.

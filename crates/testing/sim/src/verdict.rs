@@ -87,6 +87,7 @@ const CHECKERS: &[(&str, &str)] = &[
     ("a broken invariant", "internal assertion"),
 ];
 
+/// Returns the name of the check that reported a failure.
 pub fn checker(failure: &str) -> &'static str {
     // The parameters of the run follow the message, and their field names would match too.
     let message = failure.rsplit_once("\nSwarm {").map_or(failure, |(message, _)| message);

@@ -13,6 +13,7 @@ use crate::{fixtures, replication::ReplicationTracker};
 /// A cluster that member 1 leads.
 struct Rig {
     members: Vec<(Member, PeerProgress)>,
+    /// Members that do not respond.
     down: BTreeSet<u64>,
     /// Members that respond to heartbeats but accept no entries.
     stuck: BTreeSet<u64>,
@@ -54,6 +55,7 @@ impl Rig {
         self.members.push((Member { id: peer.id, is_learner: learner, ..Member::default() }, peer));
     }
 
+    /// Advances the clock, and returns the steps that were taken.
     fn run(&mut self, seconds: u64) -> Vec<Step> {
         (0..seconds * 1000 / SAMPLE_MS).filter_map(|_| self.sample()).collect()
     }

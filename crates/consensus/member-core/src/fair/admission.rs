@@ -41,6 +41,7 @@ pub enum Lane {
     Urgent,
 }
 
+/// The state of a queue at the moment when a request arrives.
 #[derive(Clone, Copy, Debug)]
 pub struct Load {
     pub window: u64,

@@ -26,8 +26,11 @@ pub enum Need {
 #[derive(Clone, Copy, Debug)]
 pub struct Usage {
     pub limit: usize,
+    /// The memory of all clients.
     pub total: usize,
+    /// The memory of the requesting client.
     pub client: usize,
+    /// The memory of the requesting connection.
     pub connection: usize,
 }
 

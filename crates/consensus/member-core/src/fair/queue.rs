@@ -17,6 +17,7 @@ pub struct Sender {
     pub connection: u64,
 }
 
+/// The waiting requests, each of which is represented by a `T`.
 pub struct FairQueue<T>(Flows<Flows<VecDeque<(u64, T)>>>);
 
 impl<T> Default for FairQueue<T> {

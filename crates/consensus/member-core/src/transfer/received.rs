@@ -36,6 +36,7 @@ fn index_of(name: &str) -> Option<u64> {
     u64::from_str_radix(name.strip_suffix(DATABASE)?, 16).ok()
 }
 
+/// Removes the files of interrupted transfers and removals.
 pub fn remove_temporary(fs: &dyn Fs, snap_dir: &Path) -> io::Result<()> {
     let names = fs.list(snap_dir)?;
     let mut temporary = names.iter().filter(|name| name.starts_with(TEMPORARY));

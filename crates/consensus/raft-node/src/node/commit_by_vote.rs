@@ -15,6 +15,7 @@ use super::Node;
 use crate::convert::{EntryType, GetEntriesContext, Message, MessageType, StateRole};
 
 impl Node {
+    /// Adds the commit index to the vote responses among `messages`.
     pub(super) fn announce_commit(&self, messages: &mut [raftpb::Message]) {
         use raftpb::MessageType::{MsgPreVoteResp, MsgVoteResp};
         for message in messages {

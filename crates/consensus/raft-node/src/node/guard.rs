@@ -28,6 +28,7 @@ impl Node {
         raft.promotable() && raft.prs().is_singleton()
     }
 
+    /// Whether the cluster has any other member, voter or learner.
     pub(super) fn has_other_members(&self) -> bool {
         !self.is_alone() || self.raw.raft.prs().iter().len() > 1
     }

@@ -28,6 +28,7 @@ use crate::{
     progress::Positions,
 };
 
+/// A ready that has been issued but not acknowledged.
 #[derive(Debug)]
 pub(super) struct Outstanding {
     number: u64,

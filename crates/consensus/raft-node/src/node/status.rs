@@ -30,6 +30,7 @@ pub struct Status {
     pub waiting_proposals: usize,
 }
 
+/// How the leader sends entries to a follower.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReplicationState {
     /// One message at a time, until the last common entry is found.
@@ -40,6 +41,7 @@ pub enum ReplicationState {
     Snapshot,
 }
 
+/// The leader's record of one member's replication.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PeerProgress {
     pub id: MemberId,

@@ -333,6 +333,7 @@ impl Member {
         texts.collect::<Result<_, _>>().expect("payloads are texts")
     }
 
+    /// Returns the outputs from position `from` on that `pick` selects.
     pub(crate) fn outputs<T>(&self, from: usize, pick: impl Fn(&Output) -> Option<T>) -> Vec<T> {
         self.trace[from..].iter().filter_map(pick).collect()
     }

@@ -53,6 +53,7 @@ impl Network {
         self.deliver_and(|_| {});
     }
 
+    /// Like [`Network::deliver`], and shows each message to `inspect`.
     pub(crate) fn deliver_and(&mut self, mut inspect: impl FnMut(&Message)) {
         loop {
             self.collect();
@@ -81,6 +82,7 @@ impl Network {
         }
     }
 
+    /// Moves the members' outgoing messages to `in_flight`.
     pub(crate) fn collect(&mut self) {
         for member in self.members.values_mut() {
             for mut message in std::mem::take(&mut member.outbox) {

@@ -26,6 +26,7 @@ pub struct StoreParts {
     pub(crate) proposer: Arc<Proposer>,
     /// The inbox of the node thread, which is notified of every backend commit.
     pub(crate) node_inbox: Arc<Inbox<NodeEvent>>,
+    /// The progress of physical compaction.
     pub(crate) compactions: CompactionProgress,
     pub corrupt_rows: CorruptRows,
     /// The state of the disks, including their free space.

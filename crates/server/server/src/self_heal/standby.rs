@@ -36,6 +36,7 @@ impl Standby {
         Standby { report: Arc::new(Mutex::new(report)), trust }
     }
 
+    /// Replaces the report.
     pub(super) fn report(&self, report: &MemberReport, activity: Activity) {
         let mut current = self.report.lock();
         *current = MemberReport { activity, self_heal: current.self_heal, ..report.clone() };

@@ -38,6 +38,7 @@ impl Loaded {
     }
 }
 
+/// Loads all state at startup.
 pub(super) fn open(
     backend: &Arc<dyn Backend>,
     config: &Config,

@@ -89,6 +89,7 @@ impl Before for Unchanged<'_, '_> {
     }
 }
 
+/// The execution of a plan.
 struct Run<'r, 's> {
     txn: &'r mut WriteTxn<'s>,
     lessor: &'r Mutex<::lease::Lessor>,

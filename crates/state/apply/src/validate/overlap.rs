@@ -16,6 +16,7 @@ pub(super) fn check(ops: &[RequestOp]) -> Result<(), Error> {
     changes(ops).map(|_| ())
 }
 
+/// The keys that a branch changes.
 #[derive(Default)]
 struct Changed<'a> {
     puts: BTreeSet<&'a [u8]>,

@@ -5,6 +5,7 @@ use backend::{Backend, mem::MemBackend};
 use super::*;
 use crate::{Identity, ROOT_ROLE};
 
+/// An auth store and all operations that it has returned.
 struct Stored {
     store: AuthStore,
     ops: Vec<Op>,

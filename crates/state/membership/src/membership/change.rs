@@ -10,6 +10,7 @@ use api::{
 
 use crate::{Member, Membership, json};
 
+/// A valid change of the membership.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
     Add(Member),
@@ -18,6 +19,7 @@ pub enum Change {
     Update { id: MemberId, peer_urls: Vec<String> },
 }
 
+/// Why a conf change is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Invalid {
     /// The current membership does not allow it. The entry has no effect, and the client gets the

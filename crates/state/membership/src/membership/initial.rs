@@ -46,7 +46,12 @@ pub enum BootstrapError {
     #[error(
         "PeerURLs: no match found for existing member ({id}, [{urls}]), last resolver error ({reason})"
     )]
-    NoMatch { id: api::ids::MemberId, urls: String, reason: String },
+    NoMatch {
+        id: api::ids::MemberId,
+        urls: String,
+        /// How the last comparison failed.
+        reason: String,
+    },
 }
 
 impl InitialCluster {
@@ -82,6 +87,7 @@ impl InitialCluster {
         self.verify_unique_urls()
     }
 
+    /// Checks that a member of this name can join with this list.
     pub fn verify_join(&self, name: &str) -> Result<(), BootstrapError> {
         self.own_urls(name)?;
         self.verify_unique_urls()

@@ -55,6 +55,7 @@ impl Writer {
         self.seal.bytes
     }
 
+    /// Makes the file durable.
     pub(crate) fn finish(self, dir: &CheckpointDir) -> io::Result<Seal> {
         self.file.truncate(self.seal.bytes)?;
         self.file.sync_data()?;
@@ -70,6 +71,7 @@ pub(crate) struct Blocks {
     seal: Seal,
     /// The offset of the next block.
     at: u64,
+    /// The checksum of the blocks so far.
     checksum: u32,
 }
 

@@ -41,6 +41,7 @@ impl CheckpointDir {
     }
 }
 
+/// How the index was built when the store was opened.
 #[derive(Debug)]
 pub enum Origin {
     /// From all rows, because there was no checkpoint.

@@ -72,6 +72,7 @@ impl Clone for Chunk {
 
 #[cfg(test)]
 thread_local! {
+    /// How many chunks this thread has copied.
     pub(super) static COPIES: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
 }
 
@@ -82,6 +83,7 @@ pub(crate) struct Entry<'a> {
 }
 
 impl<'a> Entry<'a> {
+    /// Reassembles the key in `buffer`.
     pub(crate) fn key_in<'b>(&self, buffer: &'b mut Vec<u8>) -> &'b [u8] {
         let bytes = self.chunk.common + self.get(LENGTH) as usize;
         buffer.clear();
@@ -99,6 +101,7 @@ impl<'a> Entry<'a> {
         key
     }
 
+    /// Returns the newest version.
     #[inline]
     pub(super) fn head(&self) -> Version {
         unpack([self.get(MAIN), self.get(SUB), self.get(CREATE), self.get(VERSION)])
@@ -222,6 +225,7 @@ impl Chunk {
         (self.len() + self.older.iter().map(Vec::len).sum::<usize>()) as u64
     }
 
+    /// Returns the highest main revision in the chunk.
     pub(super) fn newest(&self) -> i64 {
         self.entries().map(|entry| entry.main()).max().unwrap_or(0)
     }
@@ -343,6 +347,7 @@ impl Chunk {
         part
     }
 
+    /// Splits off the upper half.
     pub(super) fn split(&mut self) -> Chunk {
         let upper = self.extract(self.len() / 2..self.len());
         *self = self.extract(0..self.len() / 2);

@@ -13,6 +13,7 @@ pub(crate) struct Count {
     known: usize,
     /// The chunks to walk, each with its first and end slot.
     open: Vec<(Arc<Chunk>, usize, usize)>,
+    /// The part of the bounds that is still to be counted.
     pub(crate) rest: Option<Bounds>,
 }
 

@@ -48,6 +48,7 @@ impl Entry<'_> {
         (!newest.deleted).then_some(newest)
     }
 
+    /// Whether [`Entry::at`] finds a version.
     #[inline]
     pub(super) fn exists_at(&self, main: i64) -> bool {
         if self.has_older() {

@@ -68,6 +68,7 @@ pub(crate) struct Index {
     pub(crate) keys: usize,
     /// The number of versions that were ever added.
     added: u64,
+    /// The number of versions that compactions have removed.
     removed: u64,
 }
 

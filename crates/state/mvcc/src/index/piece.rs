@@ -48,6 +48,7 @@ impl Index {
         piece
     }
 
+    /// Works like [`Index::piece`], but returns the last entries.
     pub(crate) fn piece_back(&self, bounds: &Bounds, max: usize) -> Piece {
         let (from, to) = (self.seek(&bounds.start), self.seek_end(bounds));
         if from >= to {
@@ -125,6 +126,7 @@ impl Piece {
         self.rest
     }
 
+    /// Works like [`Piece::walk`], in descending order.
     pub(crate) fn walk_back(
         self,
         mut visit: impl FnMut(&Entry) -> ControlFlow<()>,

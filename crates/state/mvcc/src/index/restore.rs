@@ -20,6 +20,7 @@ const BATCH_PER_CHUNK: usize = 24;
 /// needs no threads.
 const RUN_CHUNKS: usize = if cfg!(test) { 2 } else { 1024 };
 
+/// Consecutive chunks.
 pub(crate) struct Run(Vec<Chunk>);
 
 impl Run {
@@ -64,9 +65,11 @@ impl Run {
     }
 }
 
+/// An index under construction.
 #[derive(Default)]
 pub(crate) struct Loader {
     chunks: Vec<Chunk>,
+    /// Records that are not merged yet.
     batch: Batch,
     threads: Threads,
 }
@@ -78,6 +81,7 @@ impl Loader {
         Loader { chunks, batch: Batch::default(), threads }
     }
 
+    /// Returns whether the keys of each chunk come before those of the next.
     pub(crate) fn is_ordered(&self) -> bool {
         let last_key = |chunk: &Chunk| chunk.entry(chunk.len() - 1).key();
         self.chunks.is_sorted_by(|chunk, next| !next.starts_at_or_before(&last_key(chunk)))

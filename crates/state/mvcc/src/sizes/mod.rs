@@ -131,6 +131,7 @@ impl Sizes {
         }
     }
 
+    /// Starts a new count at the current `revision`.
     pub(crate) fn recount(&mut self, revision: i64) {
         let previous = self.complete.as_ref();
         let (wildcards, literals): (Vec<_>, Vec<_>) =
@@ -172,6 +173,7 @@ impl Sizes {
         !self.is_counting() && self.complete.as_ref().is_some_and(is_coarse)
     }
 
+    /// Adds a version that was just written, or removes one that was compacted.
     pub(crate) fn change(&mut self, key: &[u8], revision: Revision, change: Change) {
         let is_counted = |it: &&mut Ledger| revision.main > it.through || revision < it.cursor;
         for ledger in self.complete.iter_mut().chain(self.counting.iter_mut().filter(is_counted)) {

@@ -27,6 +27,7 @@ pub struct Size {
     pub versions: u64,
 }
 
+/// A version of this many bytes that is added or removed.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Change {
     Add(u64),
@@ -46,6 +47,7 @@ impl Size {
     }
 }
 
+/// The largest prefixes of a table.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Listing {
     /// The prefixes, largest first.

@@ -21,6 +21,7 @@ pub enum CheckpointStep {
     Unused,
     /// The checkpoint is recent enough.
     Current,
+    /// A block was written.
     Wrote {
         /// Whether the index grows faster than it is written.
         is_late: bool,
@@ -31,6 +32,7 @@ pub enum CheckpointStep {
     Sealed {
         /// The main revision at which the checkpoint was started.
         revision: i64,
+        /// The length of its file.
         bytes: u64,
     },
 }

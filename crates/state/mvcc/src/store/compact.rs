@@ -48,6 +48,7 @@ pub enum Compaction {
     Done,
 }
 
+/// The result of a step of the oldest unfinished compaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CompactionStep {
     /// The step did nothing: there is no compaction, its `scheduledCompactRev` is not committed
@@ -59,6 +60,7 @@ pub enum CompactionStep {
     Finished(i64),
 }
 
+/// The running compaction and the waiting ones.
 #[derive(Default)]
 pub(super) struct State {
     queue: Mutex<Queue>,
@@ -76,6 +78,7 @@ struct Queue {
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Request {
     revision: i64,
+    /// The previous compact revision.
     previous: i64,
     /// Whether its hash still has to be computed.
     hashed: bool,
@@ -84,9 +87,11 @@ struct Request {
 pub(super) struct Job {
     request: Request,
     phase: Phase,
+    /// The number of steps that the current phase has taken.
     steps: usize,
 }
 
+/// What a job does after a step of a phase.
 enum Progress {
     Continue,
     Next(Phase),
@@ -119,6 +124,7 @@ impl Phase {
 }
 
 impl State {
+    /// Returns the state of a newly opened store.
     pub(super) fn resume(unfinished: Option<i64>) -> State {
         let request = |revision| Request { revision, previous: -1, hashed: false };
         let queue = Queue { waiting: unfinished.map(request).into_iter().collect(), running: None };

@@ -32,6 +32,7 @@ pub struct HashKv {
     pub hash: u32,
     /// The compact revision with which it was computed, or -1 if there was no compaction.
     pub compact_revision: i64,
+    /// The main revision up to which history is hashed.
     pub revision: i64,
 }
 

@@ -21,6 +21,7 @@ use crate::{
 
 const INVALID_ROW: &str = "invalid revision or key-value pair";
 
+/// A batch of whole transactions that is being filled up to its limits.
 struct Batch {
     transactions: Vec<Changes>,
     bytes: usize,

@@ -43,6 +43,7 @@ pub use write::{Deleted, WriteTxn};
 /// The approximate number of keys that a reader takes from the index at a time.
 const PIECE_KEYS: usize = thresholds::RANGE_PIECE_KEYS;
 
+/// A member's key space, which the writer and all readers share.
 pub struct Store {
     backend: Arc<dyn Backend>,
     index: RwLock<Index>,
@@ -114,6 +115,7 @@ impl Store {
         Stats { keys: self.index.read().keys }
     }
 
+    /// Returns how the index was built when the store was opened.
     pub fn origin(&self) -> &Origin {
         &self.origin
     }

@@ -89,6 +89,7 @@ impl Store {
     }
 }
 
+/// The store as one reader sees it.
 pub(super) struct View<'a> {
     pub(super) store: &'a Store,
     /// The newest main revision that it sees.
@@ -99,6 +100,7 @@ pub(super) struct View<'a> {
 
 struct Chosen {
     version: Version,
+    /// The key-value, once it has been fetched.
     raw: RawKeyValue,
 }
 
@@ -155,6 +157,7 @@ impl View<'_> {
         Ok(result)
     }
 
+    /// Counts the keys of the range that exist at main revision `at`.
     fn count(&self, query: &RangeQuery, at: i64, meter: &mut Meter) -> Result<i64, Stop> {
         let (mut total, mut rest) = (0, Some(Bounds::from(&query.range)));
         while let Some(bounds) = rest {

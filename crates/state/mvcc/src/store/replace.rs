@@ -43,6 +43,7 @@ pub(super) struct Generations {
 }
 
 impl Generations {
+    /// Returns the current generation, which a read saves when it starts.
     pub(super) fn now(&self) -> u64 {
         self.count.load(Ordering::Acquire)
     }

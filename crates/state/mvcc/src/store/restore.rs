@@ -27,6 +27,7 @@ impl Store {
         Store::open_with(backend, RecentLimits::default())
     }
 
+    /// Opens the store with custom limits for the ring of recent revisions.
     pub fn open_with(backend: Arc<dyn Backend>, recent: RecentLimits) -> Result<Opened, Error> {
         Store::open_from(backend, recent, None)
     }

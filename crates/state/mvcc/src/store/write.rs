@@ -224,6 +224,7 @@ impl WriteTxn<'_> {
         index.get(key).and_then(|entry| entry.replaced_by(revision))
     }
 
+    /// Visits the keys of a range that exist now.
     fn each_current(&self, range: &KeyRange, mut visit: impl FnMut(&[u8], KeyMeta)) {
         let (mut rest, mut buffer) = (Some(Bounds::from(range)), Vec::new());
         while let Some(bounds) = rest {

@@ -19,6 +19,7 @@ pub struct Member {
     pub store: Store,
     pub window: Window,
     pub attachments: Vec<(LeaseId, Bytes)>,
+    /// The index of the last entry.
     pub applied: u64,
 }
 

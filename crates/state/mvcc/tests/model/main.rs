@@ -46,6 +46,7 @@ impl Random {
     }
 }
 
+/// A member, its model, and the entries that both have applied.
 struct Pair {
     member: Member,
     model: Model,
@@ -99,6 +100,7 @@ impl Pair {
         Entry::Txn(actions.collect())
     }
 
+    /// Applies an entry to the member only.
     fn apply(member: &mut Member, entry: &Entry) -> Result<(), Outcome> {
         match entry {
             Entry::Compact(revision) => return outcome(member.compact(*revision)),
@@ -120,6 +122,7 @@ impl Pair {
         Ok(())
     }
 
+    /// Applies an entry to the member and the model.
     fn commit(&mut self, entry: Entry) {
         let result = Pair::apply(&mut self.member, &entry);
         match &entry {
@@ -156,6 +159,7 @@ impl Pair {
         assert_eq!(self.member.store.compact_revision(), self.model.compacted);
     }
 
+    /// Checks that a reopened store attaches keys to leases as the model does.
     fn check_attachments(&mut self) {
         self.member.flush();
         let member = Member::open(self.member.backend.clone());

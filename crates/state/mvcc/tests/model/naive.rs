@@ -52,6 +52,7 @@ impl Model {
         changes.iter().map(|at| &self.history[*at]).rfind(|change| change.revision < revision)
     }
 
+    /// Returns the key-values of a range at a main revision.
     pub fn state(&self, range: &KeyRange, main: i64) -> Vec<KeyValue> {
         let keys =
             self.keys.range(range.start().clone()..).take_while(|(key, _)| range.contains(key));

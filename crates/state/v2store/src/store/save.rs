@@ -164,6 +164,7 @@ impl Store {
         out
     }
 
+    /// Writes the root's descendants and closes the root.
     fn push_nodes(&self, out: &mut String) {
         // The stack of open directories, each with its path and its remaining children.
         let mut open = vec![("/".to_owned(), self.tree.children_of(ROOT))];

@@ -16,6 +16,7 @@ use crate::{
     watcher::State,
 };
 
+/// A range of revisions that was read from history.
 struct Batch<'a> {
     chunk: Chunk<'a>,
     first: i64,
@@ -154,6 +155,7 @@ impl WatchHub {
         self.release(slot);
     }
 
+    /// Returns a watcher to its previous position in the queue.
     fn put_back(&mut self, turn: Turn) {
         let stream = self.watcher(turn.slot).key.stream;
         self.scheduler.put_back(stream, turn);

@@ -114,6 +114,7 @@ impl<S: Source> Walk<'_, S> {
         Ok(())
     }
 
+    /// Checks a bucket's tree and its nested buckets.
     fn tree(&mut self, root: u64, bucket_depth: usize) -> Result<(), Error> {
         self.page(root, None, None, 0, bucket_depth).map(drop)
     }

@@ -15,6 +15,7 @@ pub struct Cursor<'d, S> {
     /// The path from the root to a leaf, with the index of the current child of each branch and of
     /// the leaf's next element. It is empty before the first step and after the last entry.
     stack: Vec<(Node, usize)>,
+    /// Whether the cursor has not moved yet.
     fresh: bool,
     /// The last key of the previous leaf, or empty in the first leaf.
     last: Vec<u8>,
@@ -23,6 +24,7 @@ pub struct Cursor<'d, S> {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Entry<'c> {
+    /// The key, or the name of a bucket.
     pub key: &'c [u8],
     /// The value, or the encoded bucket if `is_bucket` is set.
     pub value: &'c [u8],

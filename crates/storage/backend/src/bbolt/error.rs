@@ -26,6 +26,7 @@ pub enum Error {
     /// A value is longer than 2^31 - 2 bytes.
     #[error("value of {0} bytes is too large")]
     ValueSize(usize),
+    /// The writer's two passes received different input.
     #[error("the content changed between the two passes of the writer")]
     Changed,
 }

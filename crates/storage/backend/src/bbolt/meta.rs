@@ -24,6 +24,7 @@ pub struct Meta {
     pub freelist: u64,
     /// The number of pages. All page IDs are below it.
     pub high_water: u64,
+    /// The transaction that wrote the record.
     pub txid: u64,
 }
 

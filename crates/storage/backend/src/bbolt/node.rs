@@ -117,6 +117,7 @@ impl Node {
         u32_at(&self.bytes, HEADER_BYTES + index * ELEMENT_BYTES) & BUCKET_ELEMENT != 0
     }
 
+    /// Returns the page ID in a branch element.
     pub(crate) fn child(&self, index: usize) -> u64 {
         u64_at(&self.bytes, HEADER_BYTES + index * ELEMENT_BYTES + 8)
     }

@@ -1,6 +1,7 @@
 //! The layout of page headers and elements.
 
 pub(crate) const HEADER_BYTES: usize = 16;
+/// The size of a branch or leaf element.
 pub(crate) const ELEMENT_BYTES: usize = 16;
 /// The size of a bucket's header in its parent's leaf. An inline page follows the header.
 pub(crate) const BUCKET_BYTES: usize = 16;
@@ -18,6 +19,7 @@ pub(crate) struct Header {
     pub(crate) id: u64,
     pub(crate) flags: u16,
     pub(crate) count: u16,
+    /// The number of overflow pages that follow.
     pub(crate) overflow: u32,
 }
 

@@ -6,6 +6,7 @@ use std::io;
 pub trait Source {
     fn len(&self) -> u64;
 
+    /// Fills `buf` with the bytes at `offset`; fails if there are fewer.
     fn read_at(&self, offset: u64, buf: &mut [u8]) -> io::Result<()>;
 
     fn is_empty(&self) -> bool {

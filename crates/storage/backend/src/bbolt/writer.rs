@@ -30,6 +30,7 @@ const VALUE_BYTES_MAX: usize = (1 << 31) - 2;
 /// copies.
 pub(crate) const TXID: u64 = 2;
 
+/// Receives the bytes of the file in order.
 pub type Sink<'s> = dyn FnMut(&[u8]) -> io::Result<()> + 's;
 
 /// The layout of a file, which the first pass computes.
@@ -40,6 +41,7 @@ pub struct Plan {
 }
 
 impl Plan {
+    /// The exact size of the file.
     pub fn bytes(&self) -> u64 {
         self.high_water * PAGE_BYTES as u64
     }

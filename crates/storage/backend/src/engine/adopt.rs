@@ -43,6 +43,7 @@ const PROGRESS_BYTES: u64 = 64 << 20;
 pub struct Adopted {
     /// The last entry that the database had applied, if it records one.
     pub consistent: Option<(RaftIndex, Term)>,
+    /// The size of the bbolt file.
     pub bytes: u64,
 }
 
@@ -56,6 +57,7 @@ pub struct Adoption {
 }
 
 impl Adoption {
+    /// Whether the next start will take over a database in `snap_dir`.
     pub fn is_due(snap_dir: &Path) -> bool {
         let has = |name| snap_dir.join(name).exists();
         !has(STORE_NAME) && (has(DB_NAME) || has(UNFINISHED_NAME) && has(ADOPTED_NAME))

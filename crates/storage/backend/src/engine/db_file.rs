@@ -27,6 +27,7 @@ pub struct DbFile {
     writable: OnceLock<Option<File>>,
 }
 
+/// Which other processes may hold a lock on the file at the same time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Share {
     /// A shared lock.

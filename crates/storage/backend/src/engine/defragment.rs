@@ -31,6 +31,7 @@ use crate::{Backend, Defragmented, Error, Op};
 
 /// The prefix of the names of a copy and its reader table.
 const COPY_PREFIX: &str = "data.mdb.tmp";
+/// LMDB's reader table.
 const READERS_NAME: &str = "lock.mdb";
 
 /// The current file, and the rows that have changed since the last step of a copy.
@@ -51,6 +52,7 @@ enum Changes {
     },
     /// The backend's contents were replaced.
     Replaced,
+    /// More than [`CHANGED_ROWS_MAX`] rows have changed.
     TooMany,
 }
 

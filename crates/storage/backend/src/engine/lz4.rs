@@ -27,6 +27,7 @@ static DICTIONARY: LazyLock<Vec<u8>> = LazyLock::new(|| {
     bytes
 });
 
+/// LZ4's hash tables, which are reused between values.
 pub(super) struct Compressor {
     dictionary: lz4::Compressor<'static>,
     work: lz4::Compressor<'static>,

@@ -21,6 +21,7 @@ use super::{
 };
 use crate::Error;
 
+/// The defect of a page, or the failure to read the file.
 enum Fault {
     Page(String),
     Io(io::Error),
@@ -67,6 +68,7 @@ pub fn check_pages(dir: &Path, report: &mut dyn FnMut(String)) -> Result<u64, Er
     Ok(pages.used.count())
 }
 
+/// The record that describes a tree.
 #[derive(Clone)]
 struct Tree {
     name: String,
@@ -116,6 +118,7 @@ struct Pages {
     /// are free.
     known: u64,
     used: Set,
+    /// The pages in the free list.
     unused: Set,
     free_list: Tree,
     databases: Tree,
@@ -196,6 +199,7 @@ impl Pages {
         Ok(())
     }
 
+    /// Reads a page, and returns its type and bytes.
     fn read(&self, page: u64) -> Result<(u16, Vec<u8>), Fault> {
         let mut bytes = vec![0; self.page_bytes];
         self.file.read_exact_at(&mut bytes, page * self.page_bytes as u64)?;
@@ -211,6 +215,7 @@ impl Pages {
 struct Walk<'t> {
     tree: &'t Tree,
     at: u64,
+    /// The previous key.
     last: Option<Vec<u8>>,
     pages: [u64; 3],
     entries: u64,

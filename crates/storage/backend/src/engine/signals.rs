@@ -49,6 +49,7 @@ pub fn explain_signals(data_dir: &Path, remedy: &str) -> Explained {
     Explained(())
 }
 
+/// Installs the handler, and returns the previous one.
 fn handle(signal: libc::c_int) -> libc::sigaction {
     let mut before = MaybeUninit::zeroed();
     // SAFETY: All zeros is a valid `sigaction`, both pointers are valid during the call, and the

@@ -333,6 +333,7 @@ fn rows_stay_readable_when_a_scan_unmaps_their_pages() {
     assert_eq!((count, &*first), (2000, &[9; 1000][..]));
 }
 
+/// Returns the bytes that this process has locked in memory.
 fn locked_bytes() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap();
     let line = status.lines().find(|line| line.starts_with("VmLck:")).unwrap();

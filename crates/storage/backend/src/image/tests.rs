@@ -87,6 +87,7 @@ fn an_error_from_the_sink_stops_writing() {
     assert_eq!(chunks, 1);
 }
 
+/// Returns a bbolt file whose `key` bucket has one entry.
 fn with_key(key: &[u8], value: &[u8]) -> Vec<u8> {
     let entries = [(key.to_vec(), value.to_vec())].into();
     crate::bbolt::tests::write(&[(b"key".to_vec(), entries)].into())

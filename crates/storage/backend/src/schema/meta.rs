@@ -43,10 +43,12 @@ pub fn read_conf_state(tx: &dyn ReadTx) -> Result<Option<Bytes>, Error> {
     Ok(tx.get(Bucket::Meta, CONF_STATE.as_bytes())?.map(to_bytes))
 }
 
+/// Records that a compaction up to `main` has started.
 pub fn put_scheduled_compact(main: i64) -> Op {
     put(Bucket::Meta, SCHEDULED_COMPACT, mark(main))
 }
 
+/// Records that a compaction up to `main` has finished.
 pub fn put_finished_compact(main: i64) -> Op {
     put(Bucket::Meta, FINISHED_COMPACT, mark(main))
 }

@@ -18,6 +18,7 @@ const SHARED_BYTES: usize = 8 << 10;
 /// The fields of a revision that the key index needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Record<'a> {
+    /// The user key.
     pub key: &'a [u8],
     /// The revision that created the key, or 0 for a tombstone.
     pub create_revision: i64,

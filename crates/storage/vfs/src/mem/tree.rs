@@ -26,6 +26,7 @@ enum Node {
     Dir(DirId),
 }
 
+/// A directory's current and durable entries.
 #[derive(Default)]
 struct Directory {
     now: Names,
@@ -210,6 +211,7 @@ impl Tree {
         Ok(())
     }
 
+    /// Applies a change to the current entries, and queues it for the next sync.
     fn change(&mut self, change: Change) {
         apply(&mut self.dirs, |directory| &mut directory.now, &change);
         self.unsynced.push(change);

@@ -57,6 +57,7 @@ impl FaultRates {
         }
     }
 
+    /// Draws whether a fault with the rate `often` occurs.
     fn occurs(rng: &mut StdRng, often: u32, faulty: bool) -> bool {
         rng.random_range(0..1000) < often && faulty
     }
@@ -82,6 +83,7 @@ struct Object {
 #[derive(Default)]
 pub(super) struct Bucket {
     objects: BTreeMap<String, Object>,
+    /// Whether any stored object has been lost.
     pub(super) has_lost: bool,
     /// The timelines whose key marker it has lost.
     lost_keys: BTreeSet<Timeline>,

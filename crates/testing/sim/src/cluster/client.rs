@@ -23,7 +23,9 @@ impl Client {
     }
 }
 
+/// The prefix of the lock's keys.
 pub(super) const LOCK: &[u8] = b"~lock/";
+/// The key of the counter.
 pub(super) const COUNT: &[u8] = b"~count";
 
 /// The next step of a locker. The first number is the create revision of its key.
@@ -36,6 +38,7 @@ pub(super) enum Step {
     Wait(i64),
     /// Checks that its key still exists.
     Check(i64),
+    /// Reads the counter.
     Read(i64),
     /// Pauses, and then writes the second number plus one to the counter.
     Write(i64, i64),
@@ -49,6 +52,7 @@ pub(super) struct Locker {
 }
 
 impl Locker {
+    /// Returns its key in the lock's queue.
     pub(super) fn key(&self) -> Bytes {
         [LOCK, format!("{:08}", self.lease).as_bytes()].concat().into()
     }

@@ -18,9 +18,11 @@ use super::{client::Claim, swarm::Swarm};
 pub(super) enum Call {
     /// A write, which goes through Raft.
     Change(Box<InternalRaftRequest>),
+    /// A linearizable read.
     Read(RangeRequest),
     /// A serializable read.
     LocalRead(RangeRequest),
+    /// A renewal of this lease.
     Renewal(i64),
 }
 
@@ -32,6 +34,7 @@ pub(super) struct Renewal {
     pub(super) position: u64,
 }
 
+/// A lessor's decision that a lease has expired.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Expiry {
     pub(super) lease: i64,
@@ -39,6 +42,7 @@ pub(super) struct Expiry {
     pub(super) decided_us: u64,
     /// The member's applied index at the decision. It knew of no later grant.
     pub(super) applied: u64,
+    /// When the revocation was proposed.
     pub(super) proposed_us: u64,
 }
 
@@ -78,6 +82,7 @@ struct Committed {
 #[derive(Default)]
 pub(super) struct History {
     operations: Vec<Operation>,
+    /// The number of operations that have a response.
     completed: u64,
     log: Vec<Committed>,
     /// The index in `operations` of each write, by request ID.
@@ -144,6 +149,7 @@ impl History {
         self.log.iter().map(|committed| &committed.entry)
     }
 
+    /// Returns the length of the committed log.
     pub(super) fn committed(&self) -> u64 {
         self.log.len() as u64
     }
@@ -176,6 +182,7 @@ impl History {
         }
     }
 
+    /// Whether the leader changed between two entries.
     pub(super) fn changes_leader(&self, from: u64, to: u64) -> bool {
         let term = |index: u64| {
             let at = (index as usize).clamp(1, self.log.len().max(1)) - 1;

@@ -39,10 +39,12 @@ pub(super) struct Packet {
 /// An event in a member that the rest of the simulation must handle.
 pub(super) enum Output {
     Send(Vec<Packet>),
+    /// An entry was applied, with these changes to the backend.
     Applied(Entry, Vec<Op>),
     Appended(Vec<Entry>),
     /// A request has a result for its client.
     Completed(RequestResult),
+    /// A compaction of this revision was scheduled.
     Compacted(i64),
     Restored,
     /// A linearizable read may be served once this index is applied.
@@ -57,6 +59,7 @@ pub(super) enum Output {
     /// The lessor of the leader of this term found these leases expired.
     Expired(Vec<i64>, Term),
     LeaderChanged(MemberId),
+    /// The first entry of a term was applied.
     FirstCommit,
     /// The leader transfers leadership to this member, because of its priority.
     Yielding(MemberId),
@@ -66,6 +69,7 @@ pub(super) enum Output {
     /// An event that is only counted in the report.
     Counted(&'static str),
     RemovedSelf,
+    /// This removed member has decided to exit.
     Exit,
 }
 
@@ -95,7 +99,9 @@ impl From<backend::Error> for Fatal {
 
 pub(super) struct Ended {
     pub(super) disk: Disk,
+    /// The events that occurred during the stop.
     pub(super) outputs: Vec<Output>,
+    /// The final applied index.
     pub(super) applied: Result<RaftIndex, Fatal>,
 }
 
@@ -234,12 +240,14 @@ impl Live {
         self.settle(now_ms)
     }
 
+    /// Runs one job of the state machine.
     pub(super) fn apply(&mut self, now_ms: u64) -> Result<(), Fatal> {
         self.workers.env.now_ms = now_ms;
         self.workers.apply()?;
         self.settle(now_ms)
     }
 
+    /// Commits the window.
     pub(super) fn flush_store(&mut self, now_ms: u64) -> Result<(), Fatal> {
         self.workers.env.flush()?;
         self.settle(now_ms)
@@ -261,6 +269,7 @@ impl Live {
         }
     }
 
+    /// Makes the `nth` next operation of this kind on the WAL's files fail.
     pub(super) fn plan_disk_failure(&mut self, operation: Operation, nth: u64, fault: Fault) {
         self.workers.env.faults.fail(operation, nth, fault);
     }

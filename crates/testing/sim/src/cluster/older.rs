@@ -22,6 +22,7 @@ const LENGTH: u64 = 64 << 10;
 /// The requests in these WALs have IDs below this.
 pub(super) const NEXT_ID: u64 = 1_000;
 
+/// Writes the WAL of this member to its empty disk.
 pub(super) fn write_log(member: u64, disk: &Disk) -> std::io::Result<()> {
     let fs = &disk.fs;
     fs.create_dir_all(&wal_dir())?;

@@ -18,6 +18,7 @@ use super::{
     world::founders,
 };
 
+/// The most ticks that an election or a commit may take.
 const TICKS_MAX: usize = 200;
 /// The number of different outcomes of the power loss that are checked.
 const POWER_LOSSES: u64 = 16;

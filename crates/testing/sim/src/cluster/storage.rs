@@ -19,9 +19,11 @@ const ELEMENT_BYTES: usize = 16;
 /// The requests that wait for compactions, as in the server: physical compactions and defragmentations.
 #[derive(Default)]
 pub(super) struct Waiters {
+    /// The last compaction that was reported as finished.
     finished: i64,
     /// The compaction that each request waits for, and whether the request is a defragmentation.
     waiting: Vec<(i64, bool)>,
+    /// Whether a defragmentation is running.
     defragments: bool,
 }
 
@@ -45,6 +47,7 @@ impl Waiters {
             released.filter(|(_, is_defragmentation)| *is_defragmentation).count() > 0;
     }
 
+    /// Returns the oldest compaction that a request waits for.
     pub(super) fn oldest(&self) -> Option<i64> {
         self.waiting.iter().map(|(awaited, _)| *awaited).min()
     }

@@ -15,12 +15,14 @@ pub struct Swarm {
     pub clients: usize,
     /// How long faults are injected, in simulated milliseconds.
     pub duration_ms: u64,
+    /// The range of message delays.
     pub delay_us: (u64, u64),
     /// Lost messages per 1,000.
     pub loss: u32,
     /// Duplicated messages per 1,000. Forwarded proposals are never duplicated, because they travel
     /// on a stream.
     pub duplication: u32,
+    /// The range of sync durations.
     pub sync_us: (u64, u64),
     /// Syncs per 1,000 that take a hundred times as long.
     pub slow_syncs: u32,
@@ -150,6 +152,7 @@ impl Swarm {
         }
     }
 
+    /// The mean time between faults of a kind.
     pub(super) fn mean_ms(&self, kind: FaultKind) -> Option<u64> {
         match kind {
             FaultKind::Crash => self.crash_ms,

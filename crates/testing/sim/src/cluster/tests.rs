@@ -19,6 +19,7 @@ fn seeds(is_wanted: impl Fn(u64, &Swarm) -> bool) -> impl Iterator<Item = u64> {
     })
 }
 
+/// Runs seeds until each of the events has occurred.
 fn run_until(events: &[&str], seeds: impl Iterator<Item = u64>) {
     let mut missing = events.to_vec();
     for seed in seeds.take(RUNS_MAX) {

@@ -9,6 +9,7 @@ use watch::hub::Budget;
 /// The constants that all members of a run share.
 #[derive(Clone, Debug)]
 pub struct Tuning {
+    /// Whether these are the shipped constants.
     pub is_shipped: bool,
     /// Whether the backend is LMDB. Otherwise it is in memory.
     pub lmdb: bool,
@@ -132,6 +133,7 @@ impl Tuning {
         }
     }
 
+    /// Draws the work of one flush.
     pub(super) fn steps(&self, rng: &mut StdRng) -> Steps {
         let mut up_to = |max| if self.is_shipped { max } else { rng.random_range(1..=max) };
         Steps {

@@ -45,6 +45,7 @@ impl Watching {
         self.hub.notify(changes, &history(store), &mut self.queues);
     }
 
+    /// Reports that a snapshot has replaced the key space.
     pub(super) fn replaced(&mut self, store: &Store) {
         self.hub.lagged(store.revision());
     }
@@ -55,6 +56,7 @@ impl Watching {
         self.hub.create(WatcherKey { stream, watch_id: 0 }, spec);
     }
 
+    /// Closes a stream and drops its queue.
     pub(super) fn close(&mut self, stream: StreamId) {
         self.hub.close_stream(stream);
         self.queues.0.remove(&stream);

@@ -39,7 +39,9 @@ pub(super) struct Workers {
     pub(super) apply: Applier,
     pub(super) env: Environment,
     pub(super) inline: bool,
+    /// The jobs that wait for the WAL.
     pub(super) writes: Vec<WalJob<()>>,
+    /// The jobs that wait for the state machine.
     pub(super) commits: VecDeque<Commit>,
     /// The last persisted term and vote. `voted` is set when they change.
     pub(super) vote: (u64, u64),
@@ -70,6 +72,7 @@ pub(super) struct Environment {
     pub(super) leads: bool,
     /// Whether reads are served without a ReadIndex round.
     pub(super) serves_reads: bool,
+    /// The events that have not been passed to `Consensus` yet.
     pub(super) feedback: Vec<Feedback>,
     pub(super) outputs: Vec<Output>,
     pub(super) now_ms: u64,
@@ -84,6 +87,7 @@ pub(super) enum Feedback {
     Recording(snapshots::Recording),
 }
 
+/// A job for the state machine.
 pub(super) enum Commit {
     Entries(Vec<Entry>),
     /// A snapshot from the leader that ends at `at`. It is `ready` once the WAL has recorded it.
@@ -311,6 +315,7 @@ impl Environment {
         self.measure()
     }
 
+    /// Measures the backend, if there is a quota.
     pub(super) fn measure(&mut self) -> Result<(), Fatal> {
         if self.identity.quota_bytes.is_some() {
             self.counted_bytes = self.backend.size()?.counted();

@@ -53,7 +53,9 @@ pub struct Report {
     pub completed: u64,
     /// The events that watchers received.
     pub events: u64,
+    /// Entries committed.
     pub entries: u64,
+    /// Messages delivered.
     pub messages: u64,
     pub kinds: BTreeMap<&'static str, u64>,
     /// How often a backend's hash was compared with those of other members.
@@ -178,7 +180,9 @@ pub(crate) struct World {
     history: History,
     next_id: u64,
     next_lease: i64,
+    /// The revisions of all compactions.
     compactions: BTreeSet<i64>,
+    /// The lease that most recently expired.
     last_expired: i64,
     members_changed_us: u64,
     /// The backend's hash at each applied index.
@@ -201,6 +205,7 @@ impl World {
         self.events.insert((self.now_us + delay_us, self.sequence), event);
     }
 
+    /// Schedules a task for the current life of a member.
     fn schedule(&mut self, delay_us: u64, member: u64, task: Task) {
         self.after(delay_us, Event::Task { member, life: self.slots[&member].life, task });
     }
@@ -280,6 +285,7 @@ pub(super) fn founders(count: u64) -> Vec<(MemberId, bytes::Bytes)> {
 
 struct Priorities {
     seed: u64,
+    /// When each member last yielded.
     yielded_us: BTreeMap<u64, u64>,
 }
 

@@ -134,6 +134,7 @@ impl Keyspace {
         response
     }
 
+    /// Forbids reads before `revision`.
     pub(crate) fn compact(&mut self, revision: i64) -> Result<(), Error> {
         if revision <= self.compacted {
             return Err(Error::Compacted);
@@ -150,6 +151,7 @@ impl Keyspace {
     }
 }
 
+/// A key space with an open transaction.
 pub(crate) struct Transaction {
     keys: Keyspace,
     changes: Vec<Change>,
@@ -161,6 +163,7 @@ impl Transaction {
         self.keys.revision
     }
 
+    /// Commits the transaction.
     pub(crate) fn end(mut self) -> Keyspace {
         if !self.changes.is_empty() {
             self.keys.log.push(self.changes);

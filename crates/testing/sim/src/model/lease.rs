@@ -20,6 +20,7 @@ pub struct Leases {
 #[derive(Clone, Debug)]
 struct Lease {
     ttl: i64,
+    /// When it was granted or last renewed.
     since_ms: u64,
 }
 
@@ -43,6 +44,7 @@ impl Leases {
         self.alive.get(&id).map(|lease| lease.ttl)
     }
 
+    /// When a lease was granted or last renewed.
     pub fn since_ms(&self, id: i64) -> Option<u64> {
         self.alive.get(&id).map(|lease| lease.since_ms)
     }

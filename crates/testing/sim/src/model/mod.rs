@@ -101,6 +101,7 @@ impl Model {
         &self.auth
     }
 
+    /// Records the renewal of a lease, and returns whether the lease exists.
     pub fn renewed(&mut self, lease: i64, now_ms: u64) -> bool {
         self.leases.renewed(lease, now_ms)
     }
@@ -186,6 +187,7 @@ impl Model {
     }
 }
 
+/// Returns the identity in the header of a request.
 fn caller(request: &InternalRaftRequest) -> Caller {
     let header = request.header.as_ref();
     header.map_or_else(Caller::default, |header| Caller {

@@ -44,6 +44,7 @@ pub(crate) fn plan<'a>(request: &'a TxnRequest, before: &Keyspace) -> Plan<'a> {
     Plan { succeeded, steps: branch.iter().map(step).collect() }
 }
 
+/// Checks that every operation of a plan is valid.
 pub(crate) fn check(plan: &Plan<'_>, model: &Model) -> Result<(), Error> {
     check_after(plan, model, &mut Vec::new())
 }

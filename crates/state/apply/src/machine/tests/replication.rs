@@ -2,6 +2,7 @@
 
 use super::*;
 
+/// Returns a random log with every kind of entry.
 fn busy_log(seed: u64) -> Vec<Entry> {
     let mut member = Member::new();
     member.conf_change(&add_member(1, false));
@@ -36,6 +37,7 @@ fn busy_log(seed: u64) -> Vec<Entry> {
     member.log
 }
 
+/// Returns the state that must be equal on all members.
 fn state(member: &Member) -> (u32, Vec<Op>, String) {
     let hash = member.hash_kv();
     let rows = backend::mem::dump(&member.backend, &Bucket::ALL).unwrap();

@@ -26,6 +26,7 @@ const WALK_KEYS: usize = 250;
 /// It stops earlier once keys without values reach this size.
 const WALK_BYTES: usize = 32 << 10;
 
+/// An encoded key-value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Value {
     Plain(RawKeyValue),

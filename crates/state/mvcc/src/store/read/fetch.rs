@@ -39,6 +39,7 @@ impl<'a> Values<'a> {
         Values { view, query, at, ring: None, uncounted: lookups, oldest: i64::MIN, tx: None }
     }
 
+    /// Returns the key-value that was put at `revision`.
     pub(super) fn get(&mut self, revision: Revision) -> Result<RawKeyValue, ReadError> {
         self.look_up(
             revision,

@@ -27,6 +27,7 @@ const RANGES: [(&str, &str); 7] =
 enum Step {
     /// A transaction of puts and deletes. The hub is notified later.
     Write(Vec<(usize, bool)>),
+    /// Notifies the hub of at most this many pending revisions.
     Notify(usize),
     /// Drops the pending revisions. Unless that is `reported`, the hub must detect the gap.
     Drop {
@@ -42,11 +43,13 @@ enum Step {
         stream: u64,
         nth: usize,
     },
+    /// A client reads this many messages.
     Read {
         stream: u64,
         count: usize,
     },
     Sync,
+    /// Compacts all but the last `keep` revisions.
     Compact {
         keep: i64,
     },
@@ -82,6 +85,7 @@ struct Client {
     spec: WatcherSpec,
     /// The first revision that has not been received.
     next: i64,
+    /// The revision of the last progress notification.
     progress: i64,
     compacted: bool,
 }

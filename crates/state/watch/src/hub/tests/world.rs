@@ -145,6 +145,7 @@ impl History for Store {
     }
 }
 
+/// One queue per stream, all with the same capacity.
 pub(super) struct Queues {
     pub(super) capacity: usize,
     pub(super) queues: BTreeMap<StreamId, VecDeque<Delivery>>,
@@ -246,6 +247,7 @@ impl World {
         self.hub.progress_tick(StreamId(stream), &self.store, &mut self.sink);
     }
 
+    /// Drains a stream's queue, and resumes the stream.
     pub(super) fn take(&mut self, stream: u64) -> Vec<Delivery> {
         let queue = self.sink.queues.remove(&StreamId(stream)).unwrap_or_default();
         self.hub.resume_stream(StreamId(stream));

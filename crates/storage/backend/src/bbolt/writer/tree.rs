@@ -19,6 +19,7 @@ const NODE_BYTES_FULL: usize = thresholds::SNAPSHOT_NODE_BYTES;
 /// per page, the tree would never converge to a root.
 const CHILDREN_MIN: usize = 4;
 
+/// The destination of pages, and the next page ID.
 pub(super) struct Out<'s> {
     sink: Option<&'s mut Sink<'s>>,
     pub(super) next_page: u64,
@@ -30,6 +31,7 @@ impl<'s> Out<'s> {
     }
 }
 
+/// Where a finished bucket is stored.
 pub(super) enum Finished {
     Page(u64),
     Inline(Vec<u8>),
@@ -42,10 +44,12 @@ pub(super) struct Tree {
     keeps_data: bool,
 }
 
+/// The open page of a level.
 struct Open {
     elements: Vec<Element>,
     /// The number of elements, which is also maintained in the first pass.
     count: usize,
+    /// Keys and values.
     data: Vec<u8>,
     /// The size of the page so far, including its header.
     bytes: usize,
@@ -65,6 +69,7 @@ impl Tree {
         Tree { levels: vec![Open::new()], keeps_data }
     }
 
+    /// Adds a leaf element whose value is the concatenation of the slices.
     pub(super) fn entry(
         &mut self,
         key: &[u8],
@@ -174,6 +179,7 @@ impl Open {
         self.count >= count_min && self.bytes + bytes > capacity && is_filled
     }
 
+    /// Encodes the page header and the element table, which precede `data`.
     fn table(&self, flags: u16, id: u64, overflow: u32) -> Vec<u8> {
         let len = HEADER_BYTES + self.elements.len() * ELEMENT_BYTES;
         let count = u16::try_from(self.elements.len()).expect("a full page has fewer elements");

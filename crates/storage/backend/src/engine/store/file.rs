@@ -132,6 +132,7 @@ impl DataFile {
         Ok(file)
     }
 
+    /// Opens a read transaction on the last commit.
     pub(in crate::engine) fn view(self: &Arc<Self>) -> Result<LmdbRead, Error> {
         // The lock is recursive, because a thread may open a second transaction while `grow` waits
         // for its first.
@@ -226,6 +227,7 @@ fn open_env(
     unsafe { open.flags(flags).open(path) }.map_err(engine)
 }
 
+/// Opens or creates one database per generation.
 fn create(
     env: &Env<WithoutTls>,
     txn: &mut RwTxn<'_>,

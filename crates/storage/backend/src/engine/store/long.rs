@@ -12,7 +12,9 @@ use crate::{Bucket, Error, Op, engine::seal::SEAL_BYTES};
 
 /// The longest key that LMDB accepts.
 pub(super) const SHORT_BYTES_MAX: usize = thresholds::LMDB_KEY_BYTES_MAX;
+/// The database name for each generation.
 pub(super) const NAMES: [&str; 2] = ["long", "long'"];
+/// The size of the length prefix of a stored key.
 const LENGTH_BYTES: usize = 4;
 
 type Row<'v> = (&'v [u8], &'v [u8]);

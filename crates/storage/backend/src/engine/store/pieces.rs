@@ -28,7 +28,9 @@ use crate::{
     },
 };
 
+/// The database name for each generation.
 pub(super) const NAMES: [&str; 2] = ["pieces", "pieces'"];
+/// The size of the header of LMDB's overflow pages.
 const PAGE_HEADER_BYTES: usize = 16;
 /// The size of a head: the three fields of [`Head`] and its own checksum.
 const HEAD_BYTES: usize = 16;
@@ -36,6 +38,7 @@ const HEAD_BYTES: usize = 16;
 const KEY_OVERHEAD_BYTES: usize = 5;
 const _: () = assert!(thresholds::PIECES_KEY_BYTES_MAX + KEY_OVERHEAD_BYTES == SHORT_BYTES_MAX);
 
+/// Returns the length of a piece that fills one page.
 pub(super) fn piece_bytes(env: &Env<WithoutTls>) -> usize {
     env.stat().page_size as usize - PAGE_HEADER_BYTES
 }
@@ -76,6 +79,7 @@ impl Head {
         (if self.uncompressed > 0 { self.uncompressed } else { self.bytes }) as usize
     }
 
+    /// Encodes the head as a row.
     pub(in crate::engine) fn seal(
         self,
         seals: &Seals,

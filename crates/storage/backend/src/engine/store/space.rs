@@ -80,6 +80,7 @@ impl DataFile {
         }
     }
 
+    /// Returns the bytes by which the file can still grow.
     pub(super) fn free_space(&self, file_bytes: u64) -> u64 {
         let map = self.env.info().map_size;
         let mut free = (map as u64).saturating_sub(file_bytes);

@@ -81,6 +81,7 @@ struct Case {
     /// Whether the map has its shipped size. A smaller one must grow, which waits for read transactions.
     is_map_large: bool,
     memory: MemBackend,
+    /// The windows of `lmdb` and `memory`.
     windows: [Window; 2],
     dir: TempDir,
     index: u64,

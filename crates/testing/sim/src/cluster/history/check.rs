@@ -21,6 +21,7 @@ const DRIFT: u64 = 60;
 /// The state of a replay of the log.
 #[derive(Default)]
 struct Seen {
+    /// The IDs of the applied requests.
     ids: BTreeSet<u64>,
     /// The index of the last grant of each lease.
     grants: BTreeMap<i64, u64>,
@@ -35,6 +36,7 @@ impl History {
         Ok((model, positions))
     }
 
+    /// Replays the log on the model, and compares the responses with it.
     fn check_responses(&self) -> Result<(Model, BTreeMap<usize, u64>), String> {
         let mut positions = BTreeMap::new();
         let mut reads: BTreeMap<u64, Vec<usize>> = BTreeMap::new();
@@ -144,6 +146,7 @@ impl History {
         ))
     }
 
+    /// Checks that every acknowledged write is in the log.
     fn check_acknowledged(&self, positions: &BTreeMap<usize, u64>) -> Result<(), String> {
         for (at, operation) in self.operations.iter().enumerate() {
             if let (Call::Change(request), Some((_, Reply::Changed(_)))) =

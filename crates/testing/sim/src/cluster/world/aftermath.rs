@@ -290,6 +290,7 @@ impl Aftermath {
         Ok(())
     }
 
+    /// Returns the reason why the hosts have not settled yet, if there is one.
     fn unsettled(&self) -> Option<String> {
         let hosts = || self.hosts.iter().filter(|host| host.down_until != u64::MAX);
         if hosts().any(|host| host.down_until > self.round || host.is_busy()) {

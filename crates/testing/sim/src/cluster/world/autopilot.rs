@@ -82,9 +82,11 @@ const SEEDS: u64 = 8;
 /// Faults that disturb a quorum are this many times rarer. Instead, every other step of the
 /// autopilot is accompanied by a fault.
 const CALMER: u64 = 5;
+/// The interval between the operator's actions.
 const OPERATOR_US: u64 = 2_000_000;
 
 impl World {
+    /// Enables the autopilot if this seed has it.
     pub(super) fn draw_autopilot(&mut self, seed: u64) {
         if seed % SEEDS == 4 {
             self.pilots = Some(Pilots::default());

@@ -66,6 +66,7 @@ pub(in crate::cluster) enum BucketRequest {
 }
 
 impl Backup {
+    /// Draws the backup of a seed, if it has one.
     pub(super) fn draw(seed: u64) -> Option<Backup> {
         if seed % SEEDS != 1 {
             return None;
@@ -162,6 +163,7 @@ impl World {
         backup.check_status(member, &status, state.committed, now_ms)
     }
 
+    /// Passes an event to a shipper, and executes the requests that result.
     pub(super) fn notify_shipper(
         &mut self,
         member: u64,
@@ -305,6 +307,7 @@ impl World {
         }
     }
 
+    /// Returns the status of the leader's shipper.
     pub(super) fn backup_status(&self) -> Option<Status> {
         let backup = self.backup.as_ref()?;
         Some(backup.shippers.get(&self.leader()?)?.status())

@@ -7,6 +7,7 @@ use rand::Rng;
 use super::{Event, World, member_of};
 use crate::cluster::CLUSTER;
 
+/// The pause between two requests.
 const ASK_US: u64 = 400_000;
 /// The chance that a voter crashes just before a request. Healing is short, so other faults rarely
 /// coincide with it.

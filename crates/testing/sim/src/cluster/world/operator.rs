@@ -12,6 +12,7 @@ use rand::Rng;
 use super::{Event, World};
 use crate::{cluster::member::Live, requests};
 
+/// The interval between the operator's turns.
 const TURN_US: u64 = 200_000;
 
 impl World {

@@ -9,6 +9,7 @@ use super::{Priorities, World};
 const SPACING_US: u64 = 2_000_000;
 
 impl World {
+    /// Gives the members priorities if the seed is one of those that have them.
     pub(super) fn draw_priorities(&mut self, seed: u64) {
         self.priorities =
             (seed % 16 == 5).then(|| Priorities { seed, yielded_us: BTreeMap::new() });

@@ -20,6 +20,7 @@ use crate::cluster::{
 /// The server's limits, except that its timeout also includes election timeouts.
 const LIMITS: Limits = Limits { timeout_ms: 5_000, retry_ms: 500, hurry_ms: HURRY_MS };
 
+/// An operation that waits for a round.
 pub(super) enum Waiter {
     Read(usize),
     /// A renewal whose result is valid only if the member still led in `term`.
@@ -46,6 +47,7 @@ impl Default for Readers {
 }
 
 impl World {
+    /// Queues an operation for the next ReadIndex round.
     pub(super) fn await_round(&mut self, member: u64, waiter: Waiter) -> Result<(), String> {
         let live = self.slot(member).live.as_ref();
         let alone = live.is_some_and(|live| live.workers.env.serves_reads);

@@ -156,6 +156,7 @@ impl World {
         self.after(1, Event::Start { member: id });
     }
 
+    /// Runs the phase with faults.
     fn run_with_faults(&mut self) -> Result<(), String> {
         let end = self.swarm.duration_ms * 1000;
         while self.now_us < end {

@@ -14,9 +14,11 @@ use crate::cluster::{
     member::{Fatal, Live, Output},
 };
 
+/// The interval between Raft ticks.
 const TICK_US: u64 = 100_000;
 /// How often a member runs its storage work, and commits if that is due.
 const FLUSH_US: u64 = 100_000;
+/// How often the lessor is ticked.
 const LEASES_US: u64 = 500_000;
 /// The extra duration of a sync of the term that a power loss will interrupt, so that peers learn
 /// of the term first.

@@ -14,9 +14,11 @@ use crate::cluster::{
 };
 
 pub(super) enum Process {
+    /// The host has no data.
     Empty {
         has_waited: bool,
     },
+    /// The member is about to start on this disk.
     Starting(Disk),
     Running(Box<Live>),
     /// It has a recovery order, and reports [`Activity::Claiming`] or [`Activity::Recovering`].

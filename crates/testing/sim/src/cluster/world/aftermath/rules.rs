@@ -72,6 +72,7 @@ impl Aftermath {
         Ok(disk)
     }
 
+    /// Lets a host take its next step, if one is due.
     pub(super) fn act(&mut self, host: usize) -> Result<(), String> {
         if self.hosts[host].live().is_some() {
             return self.serve(host);

@@ -9,9 +9,11 @@ pub(super) const YEAR_MS: i64 = 365 * 24 * 3_600_000;
 
 #[derive(Clone, Copy)]
 pub(in crate::cluster) enum Incident {
+    /// The storage loses an object.
     Loss,
     /// The next lasting fault begins.
     Fault,
+    /// The current fault ends.
     Over,
     /// A member restarts during an outage.
     Restart,
@@ -87,6 +89,7 @@ impl World {
         Ok(())
     }
 
+    /// A member's wall clock, in Unix milliseconds.
     pub(in crate::cluster) fn wall_ms(&self, member: u64) -> u64 {
         let wrong = self.backup.as_ref().and_then(|backup| backup.wrong_clock);
         let wrong = wrong.filter(|(victim, _)| *victim == member && self.faulty);

@@ -90,6 +90,7 @@ impl Backup {
         Ok(())
     }
 
+    /// Whether another cluster has written a timeline.
     pub(in crate::cluster) fn is_rival(&self, timeline: &Timeline) -> bool {
         self.promises.rivals.contains(timeline)
     }

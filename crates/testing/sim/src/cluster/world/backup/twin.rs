@@ -27,6 +27,7 @@ pub(in crate::cluster) struct Twin {
     pub(super) start_us: u64,
     term: Term,
     last: u64,
+    /// The timelines that it has started.
     pub(super) timelines: Vec<Timeline>,
 }
 
