@@ -33,23 +33,23 @@ pub trait FlagSet {
 
 /// A command-line error, which is displayed with Go's text.
 #[derive(Debug)]
-pub enum Mistake {
+pub enum ParseError {
     /// No flag has this name.
     Undefined(String),
     Other(String),
 }
 
-impl fmt::Display for Mistake {
+impl fmt::Display for ParseError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Mistake::Undefined(name) => write!(f, "flag provided but not defined: -{name}"),
-            Mistake::Other(text) => f.write_str(text),
+            ParseError::Undefined(name) => write!(f, "flag provided but not defined: -{name}"),
+            ParseError::Other(text) => f.write_str(text),
         }
     }
 }
 
 /// Consumes flags from the front of `words`, up to the first argument, `--` or error.
-pub fn read<S: FlagSet>(flags: &mut S, words: &mut Words) -> Result<(), Mistake> {
+pub fn read<S: FlagSet>(flags: &mut S, words: &mut Words) -> Result<(), ParseError> {
     let next = |words: &mut Words| Some(String::from_utf8_lossy(&words.pop_front()?).into_owned());
     loop {
         flags.normalize(words);
@@ -59,19 +59,19 @@ pub fn read<S: FlagSet>(flags: &mut S, words: &mut Words) -> Result<(), Mistake>
         let Some(word) = next(words).filter(|word| word != "--") else { return Ok(()) };
         let body = word.strip_prefix("--").unwrap_or(&word[1..]);
         if body.starts_with(['-', '=']) {
-            return Err(Mistake::Other(format!("bad flag syntax: {word}")));
+            return Err(ParseError::Other(format!("bad flag syntax: {word}")));
         }
         let (name, value) = match body.split_once('=') {
             Some((name, value)) => (name, Some(value.to_owned())),
             None => (body, None),
         };
-        let flag = flags.find(name).ok_or_else(|| Mistake::Undefined(name.to_owned()))?;
+        let flag = flags.find(name).ok_or_else(|| ParseError::Undefined(name.to_owned()))?;
         let value = value
             .or_else(|| if S::is_switch(flag) { Some("true".to_owned()) } else { next(words) })
-            .ok_or_else(|| Mistake::Other(format!("flag needs an argument: -{name}")))?;
-        crate::secret::check(&format!("--{name}"), &value).map_err(Mistake::Other)?;
+            .ok_or_else(|| ParseError::Other(format!("flag needs an argument: -{name}")))?;
+        crate::secret::check(&format!("--{name}"), &value).map_err(ParseError::Other)?;
         flags.set(flag, name, &value).map_err(|why| {
-            Mistake::Other(match S::is_switch(flag) {
+            ParseError::Other(match S::is_switch(flag) {
                 true => format!("invalid boolean value {} for -{name}: {why}", quote(&value)),
                 false => format!("invalid value {} for flag -{name}: {why}", quote(&value)),
             })

@@ -10,7 +10,7 @@
 
 use std::collections::BTreeSet;
 
-use go_flags::go::{self, FlagSet, Mistake, Words};
+use go_flags::go::{self, FlagSet, ParseError, Words};
 
 use crate::flags::{self, Flag};
 use crate::meant;
@@ -34,20 +34,20 @@ pub(crate) struct Argv {
 pub(crate) enum ArgvError {
     Help,
     /// A usage error, with Go's text.
-    Mistake(String),
+    Invalid(String),
 }
 
 /// Parses the arguments that follow the program's name.
 pub(crate) fn parse(words: &[String], config: &mut Config) -> Result<Argv, ArgvError> {
     let mut words: Words = words.iter().map(|word| word.as_bytes().to_vec()).collect();
     let mut reading = Reading { config, argv: Argv::default() };
-    go::read(&mut reading, &mut words).map_err(|mistake| match &mistake {
-        Mistake::Undefined(name) if name == "help" || name == "h" => ArgvError::Help,
-        Mistake::Undefined(name) => {
+    go::read(&mut reading, &mut words).map_err(|error| match &error {
+        ParseError::Undefined(name) if name == "help" || name == "h" => ArgvError::Help,
+        ParseError::Undefined(name) => {
             let hint = similar::flag(name).map(|name| format!("; did you mean --{name}?"));
-            ArgvError::Mistake(format!("{mistake}{}", hint.unwrap_or_default()))
+            ArgvError::Invalid(format!("{error}{}", hint.unwrap_or_default()))
         }
-        Mistake::Other(_) => ArgvError::Mistake(mistake.to_string()),
+        ParseError::Other(_) => ArgvError::Invalid(error.to_string()),
     })?;
     Ok(Argv { words: words.iter().map(text).collect(), ..reading.argv })
 }
@@ -249,7 +249,7 @@ mod tests {
         ];
         for (word, text) in cases {
             let error = read(&[word]).1.expect_err(word);
-            let ArgvError::Mistake(error) = error else { panic!("{word}") };
+            let ArgvError::Invalid(error) = error else { panic!("{word}") };
             // oxetcd appends hints to Go's text.
             let words = error.split(" (expected ").next().unwrap_or_default();
             assert_eq!(words.split("; did you mean").next(), Some(text), "{error}");
@@ -277,7 +277,7 @@ mod tests {
     fn a_misspelled_flag_gets_a_suggestion() {
         let error = read(&["--data_dir=x"]).1.expect_err("no such flag");
         let text = "flag provided but not defined: -data_dir; did you mean --data-dir?";
-        assert_eq!(error, ArgvError::Mistake(text.to_string()));
+        assert_eq!(error, ArgvError::Invalid(text.to_string()));
     }
 
     #[test]

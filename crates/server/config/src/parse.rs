@@ -91,7 +91,7 @@ pub fn parse(
                 ArgvError::Help => {
                     Exit::bare(0, help::flags_help() + "\n", help::USAGE.to_string())
                 }
-                ArgvError::Mistake(text) => {
+                ArgvError::Invalid(text) => {
                     Exit::bare(2, String::new(), format!("{text}\n{}", help::USAGE))
                 }
             },

@@ -12,7 +12,7 @@ use crate::{lineage::Fact, names::Timeline, plan::Moment};
 const SEARCH_MS: u64 = 1000;
 
 impl Shipper {
-    /// Sets the last [`super::Status::backed_up`] of this data directory at this backup URL.
+    /// Restores the timeline to which this data directory was last backed up at this backup URL.
     pub fn with_backed_up(mut self, timeline: Option<Timeline>) -> Shipper {
         self.status.backed_up = timeline.filter(|timeline| timeline.cluster == self.cluster);
         self
@@ -39,14 +39,14 @@ impl Shipper {
         }
         let after_ms = self.safeguards.acknowledged_ms.map_or(0, |time_ms| time_ms + 1);
         self.safeguards.vanished_ms = Some(self.time_ms().max(after_ms));
-        // The writer of a timeline counts its losses as it repairs them.
+        // A member that writes a timeline reports missing objects when it replaces them.
         if self.active.is_none() {
             self.lost(format!("timeline {timeline} is missing from the storage"));
         }
     }
 
     /// When the backup was last found to have vanished, unless an operator has acknowledged that.
-    fn open_vanishing(&self) -> Option<u64> {
+    fn unacknowledged_loss_ms(&self) -> Option<u64> {
         let Safeguards { mut vanished_ms, mut acknowledged_ms, .. } = self.safeguards;
         let markers = self.listing.catalog.markers.iter();
         for marker in markers.filter(|marker| marker.timeline.cluster == self.cluster) {
@@ -61,7 +61,7 @@ impl Shipper {
 
     pub(super) fn acknowledge_vanishing(&mut self) {
         self.safeguards.acknowledged_ms =
-            self.safeguards.acknowledged_ms.max(self.open_vanishing());
+            self.safeguards.acknowledged_ms.max(self.unacknowledged_loss_ms());
     }
 
     /// Updates the safeguards for the timeline that has the restore point.
@@ -72,7 +72,8 @@ impl Shipper {
         }
         let last = timeline.and_then(|timeline| catalog.last_test_restore(timeline));
         let failed_ms = last.and_then(|(time_ms, has_passed)| (!has_passed).then_some(time_ms));
-        // A new full backup depends on nothing that is stored. The member's own failure has requested one.
+        // After a failed test restore, the leader takes a full backup, which depends on no stored object.
+        // If the test was this member's own, it has requested one already.
         let is_new = std::mem::replace(&mut guards.failed_ms, failed_ms) != failed_ms
             && self.errors.get(Aspect::Verify).is_none();
         self.wants_full_backup |=
@@ -114,7 +115,7 @@ impl Shipper {
         self.tick_ms.saturating_sub(self.safeguards.steady_since_ms)
     }
 
-    /// Looks for an encrypted timeline that a new one without encryption would follow. A cluster
+    /// Checks whether uploading without a key would continue a backup that was encrypted. A cluster
     /// that has no timeline of its own may have been restored from any of the others. The timeline
     /// is remembered, because its disappearance does not permit unencrypted uploads.
     pub(super) fn find_encrypted(&mut self) {
@@ -155,7 +156,7 @@ impl Shipper {
         let encrypted = self.safeguards.encrypted.filter(|_| !self.may_begin()).map(|timeline| {
             format!("timeline {timeline} is encrypted, but --backup-encryption-key is not set")
         });
-        let vanished = self.open_vanishing().map(|time_ms| {
+        let vanished = self.unacknowledged_loss_ms().map(|time_ms| {
             format!("it was found missing at {}, so earlier states are lost", Moment(time_ms))
         });
         let found = [

@@ -65,7 +65,7 @@ pub(crate) struct Client {
 
 struct Inner {
     pool: Pool,
-    /// Whether a multipart upload is completed only if its name is free.
+    /// Whether a multipart upload is completed only if the object does not exist.
     guards_completion: AtomicBool,
     clock: Mutex<Option<ServerClock>>,
 }

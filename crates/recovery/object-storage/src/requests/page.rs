@@ -14,7 +14,7 @@ pub(super) const MAX_BYTES: usize = 16 << 20;
 
 pub(super) struct Listing {
     is_azure: bool,
-    /// The continuation token that it carries.
+    /// The continuation token of the request.
     token: Option<String>,
 }
 
@@ -30,8 +30,8 @@ impl Listing {
         (is_azure || value("list-type").is_some()).then_some(Listing { is_azure, token })
     }
 
-    /// Returns the page without its foreign entries, provided that it is whole, and that it is the
-    /// last page or leads to the next.
+    /// Removes the entries with unusable names. Fails if the page is truncated, or lacks a required
+    /// continuation token.
     pub(super) fn check(&self, page: &[u8]) -> Result<Vec<u8>, Failure> {
         let page = page.strip_prefix("\u{feff}".as_bytes()).unwrap_or(page);
         let mut reader = Reader::from_reader(page);

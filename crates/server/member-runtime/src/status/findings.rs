@@ -22,7 +22,7 @@ pub struct Findings {
     pub repair: Option<String>,
     /// The names of the former members that this recovered cluster still expects.
     pub expected: Vec<String>,
-    /// One sentence for each cluster that was recovered from the same one, and that this process has met.
+    /// A warning for each other cluster that was recovered from the same original, once it has been seen.
     pub twins: Vec<String>,
     /// Whether etcd can start on the data directory. It is `None` unless the migration is
     /// reversible.

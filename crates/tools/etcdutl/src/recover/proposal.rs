@@ -76,7 +76,7 @@ impl Proposal {
     }
 }
 
-/// Adds the next step to a refusal.
+/// Adds advice for the operator to a planning error.
 fn explain(found: &Found, config: &Recover, why: Refusal) -> anyhow::Error {
     let unconverted = found.states.iter().find(|one| one.fault == Some(Fault::Unopened));
     let id = match &why {
