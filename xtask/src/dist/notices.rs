@@ -28,6 +28,7 @@ const SYSTEM_LICENCES: [&str; 2] =
 const COMMON_LICENCES: [&str; 2] = ["Apache-2.0", "MIT"];
 const LICENCE_FILE_PREFIXES: [&str; 5] = ["LICENSE", "LICENCE", "COPYING", "COPYRIGHT", "NOTICE"];
 
+/// Returns the text of the file.
 pub(super) fn generate() -> Result<String> {
     let mut notices = format!("{PREAMBLE}{}", crates()?);
     for path in SYSTEM_LICENCES {

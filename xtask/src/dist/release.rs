@@ -84,6 +84,7 @@ pub(super) struct Release {
     /// Whether the files are only for tests. Any binary and size is then accepted, and compression
     /// is fast.
     pub(super) trial: bool,
+    /// The third-party licence notices.
     pub(super) notices: String,
 }
 

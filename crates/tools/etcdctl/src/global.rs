@@ -336,6 +336,7 @@ fn meant(name: &str) -> Option<&'static str> {
     other.map(|flag| flag.name)
 }
 
+/// Returns the name of a flag's environment variable.
 pub(crate) fn variable(flag: &str) -> String {
     format!("{PREFIX}{}", flag.to_uppercase().replace('-', "_"))
 }

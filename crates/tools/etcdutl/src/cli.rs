@@ -72,6 +72,7 @@ fn output(words: &[Vec<u8>]) -> Result<String, CommandError> {
     }
 }
 
+/// Returns an error that is printed with the command's usage.
 pub(crate) fn usage_error(path: &[&'static Command], message: String) -> CommandError {
     CommandError::Usage(Misused::new(path, message))
 }

@@ -136,6 +136,7 @@ impl<'d> Copy<'d> {
         Ok(Copy { db, edits, plan })
     }
 
+    /// Returns the size of the file.
     pub(crate) fn bytes(&self) -> u64 {
         self.plan.bytes()
     }

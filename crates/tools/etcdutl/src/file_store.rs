@@ -15,6 +15,7 @@ pub(crate) struct FileStore<S> {
 }
 
 impl<S: Source> FileStore<S> {
+    /// Reads the meta bucket.
     pub(crate) fn new(db: Db<S>) -> Result<FileStore<S>, Error> {
         let mut meta = BTreeMap::new();
         let mut bytes = 0;

@@ -63,6 +63,7 @@ struct Write {
     lease: i64,
 }
 
+/// Runs the command, and returns its output.
 pub(crate) fn list(
     dir: &DataDir,
     certificates: &Certificates,

@@ -62,6 +62,7 @@ pub(crate) struct Rebuild {
     pub(crate) timeout: Timeout,
 }
 
+/// Rebuilds the backend, and returns the output.
 pub(crate) fn rebuild(config: &Rebuild) -> Result<String> {
     let (dir, snap) = (&config.dir, config.dir.snap());
     let dialer = Dialer::new(config, "rebuild")?;

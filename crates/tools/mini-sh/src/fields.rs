@@ -26,6 +26,7 @@ impl Fields {
         }
     }
 
+    /// Ends the current word.
     pub(crate) fn end(&mut self) {
         self.done.extend(self.open.take());
     }

@@ -48,6 +48,7 @@ impl Variables {
         self.exported.remove(name);
     }
 
+    /// Returns the exported variables.
     pub(crate) fn environment(&self) -> impl Iterator<Item = (&OsStr, &OsStr)> {
         self.exported.iter().filter_map(|name| Some((os(name), os(self.get(name)?))))
     }

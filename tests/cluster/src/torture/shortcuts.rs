@@ -10,6 +10,7 @@ const MODES: [&str; 5] = ["auto", "auto", "never", "always", "random"];
 /// The mode of one shortcut.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Switch {
+    /// The shortcut.
     pub name: &'static str,
     mode: &'static str,
 }

@@ -20,6 +20,7 @@ use super::content::{Content, PAGE};
 
 /// The unit of atomic writes.
 const SECTOR: usize = 512;
+/// The inode number of the root directory.
 pub(super) const ROOT: u64 = 1;
 
 pub(super) type Errno = i32;

@@ -36,6 +36,7 @@ impl Level {
         Finding { level: self, code, member: None, problem, remedy: remedy.to_owned() }
     }
 
+    /// Returns the name of the level, as it is printed.
     pub fn word(self) -> String {
         format!("{self:?}").to_lowercase()
     }

@@ -148,6 +148,7 @@ pub struct Visits {
 }
 
 impl Visits {
+    /// Returns the responses of a member.
     pub fn of(&self, id: u64) -> Option<&Visit> {
         self.responded.iter().find(|visit| visit.id == id)
     }
@@ -227,6 +228,7 @@ impl Visits {
         }
     }
 
+    /// Returns the names and IDs of several members.
     pub fn names(&self, ids: impl IntoIterator<Item = u64>) -> String {
         list(ids.into_iter().map(|id| self.name(id)))
     }

@@ -29,6 +29,7 @@ pub struct Keyspace {
 }
 
 impl Keyspace {
+    /// Returns a client for one call, with the timeout applied.
     pub fn call(&self) -> Client {
         self.client.with_timeout(self.timeout)
     }

@@ -72,6 +72,7 @@ pub struct MemberRow {
 /// The load of a client, prefix or method.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct Rate {
+    /// The client, prefix or method.
     pub name: String,
     pub requests_per_second: f64,
     /// The bytes of its requests and responses.
@@ -105,6 +106,7 @@ pub struct QuotaRow {
     pub pattern: String,
     /// The prefix that it matches.
     pub prefix: String,
+    /// The size of the prefix.
     pub bytes: u64,
     /// The limit; 0 if there is none.
     pub limit: u64,
@@ -137,6 +139,7 @@ pub struct SlowRow {
 pub struct RefusalRow {
     pub member: String,
     pub client: String,
+    /// The name of the limit.
     pub limit: String,
     pub count: u64,
     /// The time since the last one.

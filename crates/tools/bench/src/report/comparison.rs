@@ -64,6 +64,7 @@ pub(crate) struct Comparison {
 }
 
 impl Comparison {
+    /// Returns the medians of one figure of one workload.
     pub(crate) fn row(&self, workload: &str, figure: &str) -> Option<&Row> {
         self.medians.iter().find(|row| row.workload == workload && row.figure == figure)
     }

@@ -101,7 +101,6 @@ async fn check(endpoint: String, config: Config, timeout: Duration) -> Health {
             Ok(_) => {}
         },
     }
-
     health
 }
 

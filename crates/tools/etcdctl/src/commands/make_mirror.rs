@@ -123,6 +123,7 @@ struct Mirror {
     to: Client,
     prefix: Vec<u8>,
     dest_prefix: Vec<u8>,
+    /// Whether the prefix is dropped at the destination.
     no_dest_prefix: bool,
     max_txn_ops: usize,
     copied: Arc<AtomicI64>,

@@ -154,7 +154,6 @@ async fn execute(response: &WatchResponse, command: &[Vec<u8>]) -> Outcome {
 
 fn environment(event: &Event, revision: i64) -> [(&'static str, std::ffi::OsString); 4] {
     let kv = event.kv.as_ref().and_then(|kv| kv.decode().ok()).unwrap_or_default();
-
     [
         ("ETCD_WATCH_REVISION", revision.to_string().into()),
         ("ETCD_WATCH_EVENT_TYPE", os(quote(event.r#type().as_str_name()).as_bytes())),

@@ -8,7 +8,6 @@ use client::watch::WatchResponse;
 
 pub(crate) struct Health {
     pub(crate) endpoint: String,
-
     /// The duration of the health check's read.
     pub(crate) took: String,
     /// Why it is unhealthy. Empty if it is healthy.

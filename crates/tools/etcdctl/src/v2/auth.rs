@@ -88,6 +88,7 @@ fn send_checked(
     }
 }
 
+/// Enables or disables authentication.
 pub(crate) fn switch(cluster: &Cluster, on: bool) -> Result<(), Error> {
     let method = if on { "PUT" } else { "DELETE" };
     let request = Request::new(method, Target::Path(b"v2/auth/enable".to_vec()));

@@ -29,6 +29,7 @@ impl Exit {
         Exit { code, message }
     }
 
+    /// Prints the message, and returns the exit code.
     pub(crate) fn exit(self) -> ExitCode {
         // A failure to write to standard error cannot be reported.
         let _ = std::io::stderr().write_all(self.message.as_bytes());

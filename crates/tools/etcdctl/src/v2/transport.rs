@@ -93,6 +93,7 @@ impl Transport {
     }
 
     /// Sends a request and reads the whole response. Sets `sent` once the request may have left.
+    /// `header_timeout` limits the wait for the headers, and `deadline` that for the whole response.
     pub(crate) fn exchange(
         &self,
         outgoing: &HttpRequest,

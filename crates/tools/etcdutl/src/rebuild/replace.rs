@@ -37,6 +37,7 @@ use crate::{lost_writes, member_dir::MemberDir, peer_query::Reply};
 /// The time for the other members to become a healthy cluster, which is required to change the membership.
 const HEALTHY_LIMIT: Duration = Duration::from_secs(15);
 
+/// Replaces the member, and returns the output.
 pub(crate) fn replace(config: &Rebuild) -> Result<String> {
     let (dir, discards) = (&config.dir, config.discard_writes);
     let words = if discards { "rebuild --replace --discard-writes" } else { "rebuild --replace" };

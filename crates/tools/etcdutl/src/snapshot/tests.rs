@@ -30,7 +30,6 @@ fn config(dir: &Path) -> Restore {
         snapshot: dir.join("snap"),
         name: "default".into(),
         data_dir: dir.join("data"),
-
         peer_urls: "http://localhost:2380".into(),
         initial_cluster: "default=http://localhost:2380".into(),
         token: "etcd-cluster".into(),

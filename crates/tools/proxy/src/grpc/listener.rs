@@ -19,6 +19,7 @@ pub(crate) struct Listener {
 }
 
 impl Listener {
+    /// Binds `host:port`.
     pub(crate) async fn bind(address: &str, acceptor: Acceptor) -> Result<Listener, Failure> {
         let socket = tls::listen(address, ListenOptions::default()).await.map_err(Failure::of)?;
         Ok(Listener { socket, acceptor })

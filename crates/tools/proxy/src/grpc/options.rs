@@ -109,7 +109,6 @@ pub(crate) struct Options {
     pub(crate) listen_addr: String,
     pub(crate) metrics_addr: Option<String>,
     pub(crate) endpoints: Vec<String>,
-
     pub(crate) auto_sync: Option<Duration>,
     pub(crate) dial_keepalive_time: Option<Duration>,
     pub(crate) dial_keepalive_timeout: Duration,
@@ -173,7 +172,6 @@ impl Options {
             listen_addr: flags.text("listen-addr").to_owned(),
             metrics_addr: non_empty(flags.text("metrics-addr")),
             endpoints: flags.list("endpoints").to_vec(),
-
             auto_sync: positive("endpoints-auto-sync-interval"),
             dial_keepalive_time: positive("dial-keepalive-time"),
             dial_keepalive_timeout: positive("dial-keepalive-timeout")

@@ -81,6 +81,7 @@ async fn session(
     }
 }
 
+/// Parses the value of a registration.
 fn read(value: &[u8]) -> Option<Registered> {
     let value: Value = serde_json::from_slice(value).ok()?;
     let address = value.get("Addr")?.as_str()?.to_owned();

@@ -14,6 +14,7 @@ use super::{
 /// The maximum nesting depth that is decoded.
 pub(super) const MAX_DEPTH: usize = 48;
 
+/// Returns the name for an unknown field.
 pub(super) fn name(number: u32) -> String {
     format!("field{number}")
 }

@@ -22,6 +22,7 @@ const METADATA: &str = "meta/v1.ObjectMeta";
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
 /// Decodes an object in an envelope. Also returns the reason if it was not decoded completely.
+/// Returns `None` if the value has no envelope.
 pub(super) fn enveloped(value: &[u8], depth: usize) -> Option<(Node, Option<String>)> {
     let message = value.strip_prefix(MAGIC)?;
     let type_meta = part(message, 1).unwrap_or_default();

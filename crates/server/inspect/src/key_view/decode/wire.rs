@@ -47,6 +47,7 @@ impl<'a> Iterator for Fields<'a> {
     }
 }
 
+/// Decodes a packed list of varints.
 pub(super) fn packed(bytes: &[u8]) -> Option<Vec<u64>> {
     let mut reader = fields(bytes);
     let mut numbers = Vec::new();

@@ -25,6 +25,7 @@ pub(super) enum Token {
         /// Whether any part of it was quoted.
         quoted: bool,
     },
+    /// The end of a command.
     End,
     /// The text after a `|`, which `sh` runs.
     Pipe(String),

@@ -93,6 +93,7 @@ impl Version {
         Some(Version { index, revision, time_ms, is_time_exact, is_from_full_backup: false, kv })
     }
 
+    /// Names what happened to the key.
     fn event(&self, previous: Option<&KeyValue>) -> &'static str {
         let is_terminating = |kv: &KeyValue| Object::of(kv).is_terminating();
         match &self.kv {

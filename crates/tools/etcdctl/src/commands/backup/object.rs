@@ -41,6 +41,7 @@ impl Object {
         self.text("/metadata/name").is_some()
     }
 
+    /// Returns whether the object is marked for deletion.
     pub(super) fn is_terminating(&self) -> bool {
         self.text("/metadata/deletionTimestamp").is_some()
     }

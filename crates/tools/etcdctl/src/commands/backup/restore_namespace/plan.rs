@@ -189,6 +189,7 @@ impl Plan {
         Ok(())
     }
 
+    /// Resolves the owner references of each item.
     fn owners(&self, now: &Source<'_>, names: &Names) -> Result<Vec<Vec<Owner>>, Failure> {
         let (mut by_uid, mut unreadable) = (HashMap::new(), HashMap::<_, Vec<_>>::new());
         for (at, item) in self.items.iter().enumerate() {
