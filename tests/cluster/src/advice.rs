@@ -47,7 +47,7 @@ impl Shell {
     pub fn new() -> Result<Shell> {
         let (directory, binary) = (tempfile::tempdir()?, Binary::under_test()?);
         for tool in ["etcdctl", "etcdutl"] {
-            symlink(binary.path().canonicalize()?, directory.path().join(tool))?;
+            symlink(binary.path.canonicalize()?, directory.path().join(tool))?;
         }
         Ok(Shell { directory, environment: Vec::new() })
     }

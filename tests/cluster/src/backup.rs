@@ -222,7 +222,7 @@ fn restore(cluster: &mut Cluster, slot: usize, what: &[&str]) -> Result<String> 
     let initial_cluster = cluster.initial_cluster(&cluster.configured());
     let member = cluster.member(slot);
     stdout_of(
-        command(member.binary.path())
+        command(&member.binary.path)
             .args(["utl", "restore"])
             .args(what)
             .args(["--name", &member.name(), "--initial-advertise-peer-urls", member.peer_url()])

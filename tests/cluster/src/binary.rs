@@ -25,9 +25,10 @@ pub enum Kind {
 /// A server executable, with the kind and version that it reports.
 #[derive(Clone, Debug)]
 pub struct Binary {
-    path: PathBuf,
-    kind: Kind,
-    version: String,
+    pub path: PathBuf,
+    pub kind: Kind,
+    /// Returns the etcd version that the executable reports.
+    pub version: String,
 }
 
 impl Binary {
@@ -73,19 +74,6 @@ impl Binary {
         let version =
             version.with_context(|| format!("{} --version printed {printed:?}", path.display()))?;
         Ok(Binary { path: path.to_owned(), kind, version: version.trim().to_owned() })
-    }
-
-    pub fn path(&self) -> &Path {
-        &self.path
-    }
-
-    pub fn kind(&self) -> Kind {
-        self.kind
-    }
-
-    /// Returns the etcd version that the executable reports.
-    pub fn version(&self) -> &str {
-        &self.version
     }
 
     /// Returns the major and minor version.

@@ -222,7 +222,7 @@ impl Cluster {
             // The user may not be allowed to enter the directory of the build. A child process makes the copy,
             // because a descriptor that another test's fork inherits would make it unexecutable (ETXTBSY).
             let copy = directory.join("oxetcd");
-            stdout_of(command("cp").arg(options.binaries[0].path()).arg(&copy))?;
+            stdout_of(command("cp").arg(&options.binaries[0].path).arg(&copy))?;
             let copy = Binary::at(&copy)?;
             members.iter_mut().for_each(|member| member.install(&copy));
             std::os::unix::fs::chown(&directory, Some(user), Some(user))?;

@@ -26,7 +26,7 @@ pub fn etcdutl(
 ) -> Result<(bool, String)> {
     let mut arguments: Vec<String> = words.split_whitespace().map(str::to_owned).collect();
     arguments.extend(slots.iter().map(|&slot| cluster.data_dir_flag(slot)));
-    let mut command = process::command(cluster.member(0).binary.path());
+    let mut command = process::command(&cluster.member(0).binary.path);
     let output = process::run(command.arg("etcdutl").args(&arguments), typed.as_bytes())?;
     let printed = process::all_output(&output);
     println!("$ etcdutl {}\n{printed}", arguments.join(" "));

@@ -138,7 +138,7 @@ struct Run<'a> {
 impl Run<'_> {
     /// Replaces all members, which currently run `from`, by `to`.
     async fn round(&mut self, number: usize, from: &Binary, to: &Binary) -> Result<()> {
-        println!("round {}: {} to {}", number + 1, from.path().display(), to.path().display());
+        println!("round {}: {} to {}", number + 1, from.path.display(), to.path.display());
         let mut all = self.cluster.configured();
         if all.len() < 3 {
             for slot in all {
@@ -222,10 +222,10 @@ async fn applied(cluster: &Cluster) -> Result<u64> {
 /// as the cluster version. A reversible member holds the cluster at an earlier version.
 async fn check_http(cluster: &mut Cluster, slot: usize) -> Result<()> {
     let address = cluster.network.client_endpoint(slot);
-    let version = cluster.member(slot).binary.version().to_owned();
+    let version = cluster.member(slot).binary.version.clone();
     let mut lowest = version.clone();
     for other in cluster.configured() {
-        lowest = lowest.min(cluster.member(other).binary.version().to_owned());
+        lowest = lowest.min(cluster.member(other).binary.version.clone());
     }
     let minor = lowest.rsplit_once('.').map_or("", |(minor, _)| minor);
     let is_held = cluster.member(slot).data_dir().join("member/snap/oxetcd.reversible").exists();
@@ -325,5 +325,5 @@ async fn join_empty(cluster: &mut Cluster, slot: usize) -> Result<()> {
 /// Runs a tool of the binary `of`, with `file` as its last argument.
 pub(crate) fn tool(of: &Binary, arguments: &[&str], file: &Path) -> Result<()> {
     // The first argument selects the tool only if the program name does not.
-    stdout_of(command(of.path()).arg0("oxetcd").args(arguments).arg(file)).map(drop)
+    stdout_of(command(&of.path).arg0("oxetcd").args(arguments).arg(file)).map(drop)
 }

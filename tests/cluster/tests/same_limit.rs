@@ -207,7 +207,7 @@ impl Case {
 
 /// Runs one step, and finds out whether the member has survived it.
 async fn attempt(cluster: &mut Cluster, step: impl Future<Output = Result<()>>) -> Outcome {
-    let is_etcd = cluster.member(0).binary.kind() != Kind::Oxetcd;
+    let is_etcd = cluster.member(0).binary.kind != Kind::Oxetcd;
     let limit = if is_etcd { ETCD_TIMEOUT } else { 5 * READY_LIMIT };
     let result = tokio::time::timeout(limit, step).await.context("no response in time");
     let result = result.and_then(|result| result);

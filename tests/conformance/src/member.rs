@@ -160,11 +160,11 @@ impl Member {
         let log = self.log();
         let crash = crash::find(&log)?;
         self.crash_reported = true;
-        Some(format!("{} crashed:\n{crash}", self.binary.path().display()))
+        Some(format!("{} crashed:\n{crash}", self.binary.path.display()))
     }
 
     async fn spawn(&mut self) -> Result<()> {
-        let mut command = process::command(self.binary.path());
+        let mut command = process::command(&self.binary.path);
         command.args(self.own_arguments()).args(&self.extra);
         self.process = Some(Process::start(command, &self.log_path())?);
         self.wait_ready().await
@@ -215,7 +215,7 @@ impl Member {
         let lines: Vec<&str> =
             log.lines().filter(|line| !line.contains("\"level\":\"info\"")).collect();
         let tail = &lines[lines.len().saturating_sub(20)..];
-        format!("last lines of {}:\n{}", self.binary.path().display(), tail.join("\n"))
+        format!("last lines of {}:\n{}", self.binary.path.display(), tail.join("\n"))
     }
 }
 

@@ -63,7 +63,7 @@ async fn compare(ours: &Member, theirs: &mut Member, seed: u64, calls: usize) ->
     let reference = theirs.binary.clone();
     let oldest = ours.binary.release().min(reference.release());
     let mut generator = Generator::new(seed, oldest >= (3, 7));
-    let confirmations = if reference.kind() == Kind::Etcd { CONFIRMATIONS } else { 0 };
+    let confirmations = if reference.kind == Kind::Etcd { CONFIRMATIONS } else { 0 };
     let (mut summary, mut sent) = (Summary::default(), Vec::new());
     for number in 0..calls {
         let call = generator.next_call();

@@ -346,7 +346,7 @@ async fn a_put_and_an_open_ended_deletion_of_one_key_both_apply() -> Result<()> 
     assert_eq!(history, expected);
     // etcd 3.5 has a bug that loses a key if it is compacted at a revision that deletes it and puts
     // it again.
-    let revisions = if member.binary.kind() == Kind::Etcd { &[4, 5][..] } else { &[4, 5, 6] };
+    let revisions = if member.binary.kind == Kind::Etcd { &[4, 5][..] } else { &[4, 5, 6] };
     for &revision in revisions {
         client.compact(revision).await?;
         client = member.crash_and_restart().await?;

@@ -51,7 +51,7 @@ impl Server {
 
     async fn proxy(member: &Member) -> Result<Server> {
         let address = test_ports::reserve()?.to_string();
-        let mut command = command(member.binary.path());
+        let mut command = command(&member.binary.path);
         command.args(["grpc-proxy", "start", "--listen-addr", &address, "--endpoints"]);
         command.arg(member.client_url()).stderr(Stdio::null());
         let proxy = Process::spawn(command)?;

@@ -31,7 +31,7 @@ async fn on_a_disk_of(mebibytes: u32) -> Result<(Member, PathBuf)> {
     let binary = Binary::under_test()?;
     let dir = tempfile::tempdir()?;
     let script = dir.path().join("oxetcd-on-a-small-disk");
-    let path = binary.path().display().to_string();
+    let path = binary.path.display().to_string();
     fs::write(
         &script,
         ON_A_SMALL_DISK.replace("SIZE", &mebibytes.to_string()).replace("BINARY", &path),
@@ -76,7 +76,7 @@ async fn put_until_full(member: &Member, prefix: &str, value: &[u8]) -> Result<u
 /// Runs the command that the doctor prints first for a full disk, exactly as printed, and returns it.
 fn follow_the_doctor(member: &Member) -> Result<String> {
     let links = tempfile::tempdir()?;
-    symlink(Binary::under_test()?.path().canonicalize()?, links.path().join("etcdctl"))?;
+    symlink(Binary::under_test()?.path.canonicalize()?, links.path().join("etcdctl"))?;
     let shell =
         |line: &str| Command::new("/bin/sh").args(["-c", line]).env("PATH", links.path()).output();
     let printed = shell(&format!("etcdctl doctor --endpoints={}", member.client_url()))?.stdout;

@@ -319,7 +319,7 @@ async fn comparable_response(
 #[ignore = "needs etcd"]
 async fn real_etcd_gives_the_same_responses() -> Result<()> {
     let reference = Binary::reference()?;
-    let old = reference.kind() == Kind::Etcd && reference.release() < (3, 6);
+    let old = reference.kind == Kind::Etcd && reference.release() < (3, 6);
     let ours = Member::under_test(&[]).await;
     let theirs = Member::start(&reference, &[]).await?;
     let requests = REQUESTS.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));

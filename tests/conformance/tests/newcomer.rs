@@ -21,7 +21,7 @@ async fn a_new_member_that_would_bootstrap_the_cluster_prints_how_to_join_it() -
     let directory = tempfile::tempdir()?;
     let log = directory.path().join("log");
     let binary = Binary::under_test()?;
-    let mut command = command(binary.path());
+    let mut command = command(binary.path);
     command.args([
         "--name=newcomer".to_owned(),
         format!("--data-dir={}", directory.path().join("data").display()),

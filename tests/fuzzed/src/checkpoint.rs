@@ -149,8 +149,8 @@ pub fn outcome(input: &[u8]) -> &'static str {
     stored.and_then(|stored| stored.append(&file)).expect("a file in memory is written");
 
     let opened = Member::open(&backend, Some(&dir(&fs)));
-    let is_loaded = matches!(opened.store.origin(), Origin::Checkpoint { .. });
-    assert!(is_loaded || part != Nothing, "{:?}", opened.store.origin());
+    let is_loaded = matches!(opened.store.origin, Origin::Checkpoint { .. });
+    assert!(is_loaded || part != Nothing, "{:?}", opened.store.origin);
     if !is_loaded || matches!(part, Nothing | File) {
         assert!(opened.store.has_index_of(&member.store));
     }

@@ -155,7 +155,7 @@ impl Put {
 
 impl Range {
     pub(crate) fn request(&self, model: &Model) -> RangeRequest {
-        self.at(model.keys().revision())
+        self.at(model.keys.revision)
     }
 
     fn at(&self, revision: i64) -> RangeRequest {

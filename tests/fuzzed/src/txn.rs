@@ -20,7 +20,7 @@ pub fn run(input: &[u8]) {
         let now_ms = step * 10;
         match next {
             Step::Request(request) => {
-                let Some(request) = request.valid(step, model.keys().revision()) else { continue };
+                let Some(request) = request.valid(step, model.keys.revision) else { continue };
                 let expected = model.apply(&request, now_ms);
                 let applied = member.apply(&request, now_ms);
                 requests::compare(&expected, &applied.result, &request);

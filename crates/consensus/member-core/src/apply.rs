@@ -53,7 +53,7 @@ pub type RequestResult = (u64, Result<Response, ApplyError>);
 
 /// The state machine, its position in the Raft log, and the schedule of Raft snapshots.
 pub struct Applier {
-    machine: StateMachine,
+    pub machine: StateMachine,
     at: At,
     cuts: Cuts,
 }
@@ -62,10 +62,6 @@ impl Applier {
     /// Wraps a state machine that has applied every entry up to `at`.
     pub fn new(machine: StateMachine, at: At, cuts: Cuts) -> Applier {
         Applier { machine, at, cuts }
-    }
-
-    pub fn machine(&self) -> &StateMachine {
-        &self.machine
     }
 
     pub fn at(&self) -> At {

@@ -22,7 +22,8 @@ use mutants::{Mutant, is_on};
 /// The state of the backend that is being sent.
 pub struct Outgoing<'b> {
     view: Box<dyn ReadTx + 'b>,
-    snapshot: Snapshot,
+    /// Returns the snapshot that replaces the one in Raft's message.
+    pub snapshot: Snapshot,
 }
 
 impl<'b> Outgoing<'b> {
@@ -39,11 +40,6 @@ impl<'b> Outgoing<'b> {
         let view = read()?;
         let snapshot = early.unwrap_or_else(|| describe(&*view, cluster))?;
         Ok(Outgoing { view, snapshot })
-    }
-
-    /// Returns the snapshot that replaces the one in Raft's message.
-    pub fn snapshot(&self) -> &Snapshot {
-        &self.snapshot
     }
 
     /// Plans the database. `pause` is called between pieces of the work, with the bytes that were read.

@@ -204,7 +204,7 @@ impl<T> WalWriter<T> {
     }
 
     pub fn stats(&self) -> Stats {
-        self.wal.stats()
+        self.wal.stats
     }
 
     /// Returns the task that prepares the next segment, unless that has been started already.
@@ -248,13 +248,13 @@ impl<T> WalWriter<T> {
         const FAILED: &str = "failed to write to the WAL";
         let Batch { ready, hard_state, entries, bytes, must_sync } =
             std::mem::take(&mut self.batch);
-        let syncs = self.wal.stats().syncs;
+        let syncs = self.wal.stats.syncs;
         if ready.is_some() {
             self.wal.save(hard_state.as_ref(), &entries).attempt(FAILED)?;
         }
         // The WAL itself syncs entries and votes.
         let is_left_to_wal = !entries.is_empty() || is_on(Mutant::VoteForgotten);
-        if must_sync && !is_left_to_wal && self.wal.stats().syncs == syncs {
+        if must_sync && !is_left_to_wal && self.wal.stats.syncs == syncs {
             self.wal.sync().attempt(FAILED)?;
         }
         Ok(ready.map(|ready| WalStep::Persisted { ready, bytes }))

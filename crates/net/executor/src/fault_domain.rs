@@ -56,7 +56,8 @@ pub struct FaultDomain {
     threads: Mutex<usize>,
     /// Notified when `threads` or `cause` changes.
     changed: Condvar,
-    is_restart: bool,
+    /// Whether the member started itself again, as opposed to being started by its owner.
+    pub is_restart: bool,
     on_enter: Box<dyn Fn() -> Box<dyn Any> + Send + Sync>,
 }
 
@@ -82,11 +83,6 @@ impl FaultDomain {
     /// Returns the domain of this thread.
     pub fn current() -> Option<Arc<FaultDomain>> {
         with_current(Arc::clone)
-    }
-
-    /// Whether the member started itself again, as opposed to being started by its owner.
-    pub fn is_restart(&self) -> bool {
-        self.is_restart
     }
 
     /// Starts a thread in this domain. If it panics, the domain is shut down.

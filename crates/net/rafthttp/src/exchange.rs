@@ -84,7 +84,7 @@ pub(crate) fn request(
     body: Body,
 ) -> Result<Request<Body>, ExchangeError> {
     // Go sends the socket's path as the host, but that is not a valid header value.
-    let host = if url.scheme().is_unix() { "localhost" } else { url.authority() };
+    let host = if url.scheme.is_unix() { "localhost" } else { url.authority() };
     Request::builder()
         .method(method)
         .uri(path)

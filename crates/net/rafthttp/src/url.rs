@@ -26,16 +26,12 @@ impl Scheme {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PeerUrl {
     text: String,
-    scheme: Scheme,
+    pub scheme: Scheme,
     /// `host:port`, or the path of a Unix socket.
     authority: String,
 }
 
 impl PeerUrl {
-    pub fn scheme(&self) -> Scheme {
-        self.scheme
-    }
-
     /// Returns `host:port` as written, or the path of a Unix socket.
     pub fn authority(&self) -> &str {
         &self.authority
@@ -179,7 +175,7 @@ mod tests {
             ("127.0.0.1", 2380, "http://127.0.0.1:2380")
         );
         let url: PeerUrl = "https://[::1]:12".parse().unwrap();
-        assert_eq!((url.host(), url.port(), url.scheme()), ("::1", 12, Scheme::Https));
+        assert_eq!((url.host(), url.port(), url.scheme), ("::1", 12, Scheme::Https));
         let url: PeerUrl = "unix://m1.sock:0".parse().unwrap();
         assert_eq!((url.host(), url.port()), ("m1.sock:0", 0));
 

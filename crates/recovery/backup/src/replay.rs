@@ -155,7 +155,7 @@ pub struct Replay {
     /// The search for a target time, unless that is the time of the full backup.
     seek: Option<Seek>,
     at: Joint,
-    progress: Progress,
+    pub progress: Progress,
 }
 
 impl Replay {
@@ -205,10 +205,6 @@ impl Replay {
         replay.progress.is_reached = replay.is_at_target();
         replay.compact()?;
         Ok(replay)
-    }
-
-    pub fn progress(&self) -> Progress {
-        self.progress
     }
 
     pub fn point(&self) -> Point {

@@ -185,7 +185,7 @@ fn depends_on_flags(entry: &Entry, members: &Membership) -> bool {
     }
     // A local limit of 0 rejects the learners whose entries carry no limit of their own.
     ConfChange::decode(entry.data.clone()).is_ok_and(|change| {
-        let result = Membership::new(members.cluster_id(), 0).validate(&change);
+        let result = Membership::new(members.cluster_id, 0).validate(&change);
         matches!(result, Err(Invalid::Refused(api::error::Error::TooManyLearners)))
     })
 }

@@ -81,7 +81,8 @@ impl Drop for Download {
 /// A backup in object storage, and the keys that decrypt it.
 pub struct Fetch {
     runtime: Runtime,
-    bucket: Bucket,
+    /// Returns the location, which displays as a URL without options.
+    pub bucket: Bucket,
     keys: Keys,
     pub(crate) reporter: Reporter,
     /// The flag that cancels the work, if that runs in the background.
@@ -123,11 +124,6 @@ impl Fetch {
         self.has_found_corruption.fetch_or(is_corruption, Ordering::Relaxed);
     }
 
-    /// Returns the location, which displays as a URL without options.
-    pub fn place(&self) -> &Bucket {
-        &self.bucket
-    }
-
     pub fn catalog(&self) -> Result<Catalog, Failure> {
         Ok(Catalog::read(self.list(names::ROOT)?))
     }
@@ -136,8 +132,8 @@ impl Fetch {
     pub fn plan(&self, catalog: &Catalog, selection: &Selection) -> Result<Plan, Failure> {
         catalog.select(selection).map_err(|error| match error {
             PlanError::Nothing => Failure::error(match selection.timeline {
-                None => format!("{}: {error}", self.place()),
-                Some(timeline) => format!("{}, timeline {timeline}: {error}", self.place()),
+                None => format!("{}: {error}", self.bucket),
+                Some(timeline) => format!("{}, timeline {timeline}: {error}", self.bucket),
             }),
             PlanError::Ambiguous { .. } => Failure::bad_args(error),
             PlanError::Unreachable { .. } => Failure::error(error),

@@ -86,15 +86,15 @@ impl<'a> Route<'a> {
         let mut progress = (self.fetch.reporter.begin)("replaying entries", entries);
         // The downloads of the first segments of the plan.
         let mut downloads: VecDeque<Option<Download>> = VecDeque::new();
-        while !self.plan.segments.is_empty() && !replay.progress().is_reached {
+        while !self.plan.segments.is_empty() && !replay.progress.is_reached {
             for (name, bytes) in self.plan.segments.iter().take(PARALLEL).skip(downloads.len()) {
                 let download = || self.fetch.download(Object::Segment(timeline, *name));
                 downloads.push_back((*bytes <= DOWNLOAD_BYTES_MAX).then(download));
             }
             let (name, _) = self.plan.segments.remove(0);
-            let (download, after) = (downloads.pop_front().flatten(), replay.progress().index);
+            let (download, after) = (downloads.pop_front().flatten(), replay.progress.index);
             let applied = self.fetch.segment((timeline, name), download, after, |part| {
-                let before = replay.progress().entries;
+                let before = replay.progress.entries;
                 let now = replay.apply(part, observe);
                 self.fetch.note_corruption(now.as_ref().is_err_and(ReplayError::is_corruption));
                 let now = now.map_err(|error| match error {

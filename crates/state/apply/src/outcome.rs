@@ -115,21 +115,16 @@ pub enum Effect {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct ApplyError {
-    code: Code,
+    pub code: Code,
     message: Cow<'static, str>,
     /// The row of etcd's error table, if this error is one.
-    known: Option<Error>,
+    pub known: Option<Error>,
 }
 
 impl ApplyError {
     /// Creates an error that is not in etcd's error table.
     pub const fn new(code: Code, message: Cow<'static, str>) -> ApplyError {
         ApplyError { code, message, known: None }
-    }
-
-    /// Returns the row of etcd's error table, if this error is one.
-    pub fn known(&self) -> Option<Error> {
-        self.known
     }
 
     /// Returns whether this is the given error of etcd's table.
@@ -140,10 +135,6 @@ impl ApplyError {
     /// Returns the text without copying it.
     pub fn into_message(self) -> Cow<'static, str> {
         self.message
-    }
-
-    pub fn code(&self) -> Code {
-        self.code
     }
 
     pub fn message(&self) -> &str {

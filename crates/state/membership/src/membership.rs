@@ -37,8 +37,8 @@ pub enum AttributesOutcome {
 
 #[derive(Clone, Debug, Default)]
 pub struct Membership {
-    cluster_id: ClusterId,
-    max_learners: usize,
+    pub cluster_id: ClusterId,
+    pub max_learners: usize,
     members: BTreeMap<MemberId, Member>,
     removed: BTreeSet<MemberId>,
     version: Option<Version>,
@@ -60,14 +60,6 @@ impl Membership {
     ) -> Membership {
         let members = members.into_iter().map(|member| (member.id, member)).collect();
         Membership { members, ..Membership::new(cluster_id, max_learners) }
-    }
-
-    pub fn cluster_id(&self) -> ClusterId {
-        self.cluster_id
-    }
-
-    pub fn max_learners(&self) -> usize {
-        self.max_learners
     }
 
     /// Returns all members, ordered by ID.

@@ -194,7 +194,7 @@ fn checkpoint(
     let mut open = |what| {
         let open = || Store::open_from(backend.clone(), RecentLimits::default(), Some(&dir));
         let opened = report(what, open)?.store;
-        println!("  {:?}, resident: {} MiB", opened.origin(), resident_mib());
+        println!("  {:?}, resident: {} MiB", opened.origin, resident_mib());
         assert!(opened.has_index_of(store));
         all.push(opened);
         Ok::<(), Box<dyn Error>>(())

@@ -11,9 +11,10 @@ pub struct Meter {
     mode: Mode,
     keys_max: usize,
     bytes_max: usize,
-    keys: usize,
-    bytes: usize,
-    peak: usize,
+    pub keys: usize,
+    pub bytes: usize,
+    /// Returns the most memory that was held at any time.
+    pub peak: usize,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,19 +55,6 @@ impl Meter {
     #[must_use]
     pub fn visiting(self, keys_max: usize) -> Meter {
         Meter { keys_max, ..self }
-    }
-
-    pub fn keys(&self) -> usize {
-        self.keys
-    }
-
-    pub fn bytes(&self) -> usize {
-        self.bytes
-    }
-
-    /// Returns the most memory that was held at any time.
-    pub fn peak(&self) -> usize {
-        self.peak
     }
 
     pub fn measures(&self) -> bool {

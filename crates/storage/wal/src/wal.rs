@@ -87,7 +87,7 @@ pub struct Wal {
     preparation_token: Weak<()>,
     /// Whether a preparation was started since the last segment began.
     has_tried_preparation: bool,
-    stats: Stats,
+    pub stats: Stats,
     /// Entries from this index on are retained, even if a restart would not need them.
     held_from: Option<RaftIndex>,
     /// The first write error. Nothing may be written after it.
@@ -406,10 +406,6 @@ impl Wal {
         let token = Arc::downgrade(&prepared.token);
         assert!(self.preparation_token.ptr_eq(&token), "a segment prepared for another log");
         self.prepared = Some(prepared);
-    }
-
-    pub fn stats(&self) -> Stats {
-        self.stats
     }
 
     /// Writes and syncs any buffered records, deletes a prepared segment, and unlocks all segments.

@@ -60,7 +60,7 @@ pub fn run(seed: u64, steps: u64) -> Result<Report, String> {
         }
         compare_reads(&mut rng, &shape, &model, &member).map_err(at_step)?;
     }
-    report.revision = model.keys().revision();
+    report.revision = model.keys.revision;
     Ok(report)
 }
 
@@ -74,10 +74,10 @@ fn request(
 ) -> InternalRaftRequest {
     let mut request = match auth && rng.random_bool(0.15) {
         true => requests::auth_change(rng, shape),
-        false => requests::request(rng, shape, model.keys().revision(), id),
+        false => requests::request(rng, shape, model.keys.revision, id),
     };
     let (username, auth_revision) = match auth {
-        true => requests::sender(rng, shape, model.auth().revision()),
+        true => requests::sender(rng, shape, model.auth.revision),
         false => Default::default(),
     };
     request.header = Some(RequestHeader { id, username, auth_revision });
@@ -98,10 +98,10 @@ fn compare_responses(
 /// Checks that the events for watchers are the changes of the model's last transaction.
 fn compare_changes(model: &Model, changes: Option<&Changes>) -> Result<(), String> {
     let Some(changes) = changes else { return Ok(()) };
-    if changes.revision != model.keys().revision() {
+    if changes.revision != model.keys.revision {
         return Err(format!("changes of revision {}", changes.revision));
     }
-    let expected = model.keys().changes(changes.revision);
+    let expected = model.keys.changes(changes.revision);
     let same = changes.events.len() == expected.len()
         && changes.events.iter().zip(expected).all(|(event, change)| {
             (event.kind == EventKind::Delete) == change.deleted && event.kv == change.kv.to_raw()
@@ -118,18 +118,16 @@ fn compare_reads(
 ) -> Result<(), String> {
     let shared = member.shared();
     let store = &shared.store;
-    if store.revision() != model.keys().revision()
-        || store.compact_revision() != model.keys().compacted()
-    {
+    if store.revision() != model.keys.revision || store.compact_revision() != model.keys.compacted {
         return Err(format!(
             "store at {} compacted {}, expected {} and {}",
             store.revision(),
             store.compact_revision(),
-            model.keys().revision(),
-            model.keys().compacted()
+            model.keys.revision,
+            model.keys.compacted
         ));
     }
-    let request = requests::range(rng, shape, model.keys().revision());
+    let request = requests::range(rng, shape, model.keys.revision);
     member.compare_range(model, &request)?;
     if rng.random_bool(0.02) {
         compare_leases(model, member)?;
@@ -143,13 +141,13 @@ fn compare_leases(model: &Model, member: &Member) -> Result<(), String> {
     let lessor = shared.lessor.lock();
     let mut ids: Vec<i64> = lessor.leases().iter().map(|id| id.0).collect();
     ids.sort_unstable();
-    if ids != model.leases().ids() {
-        return Err(format!("leases {ids:?}, expected {:?}", model.leases().ids()));
+    if ids != model.leases.ids() {
+        return Err(format!("leases {ids:?}, expected {:?}", model.leases.ids()));
     }
     for id in ids {
         let mut keys = lessor.keys(LeaseId(id)).unwrap_or_default();
         keys.sort_unstable();
-        let expected = model.keys().attached_to(id);
+        let expected = model.keys.attached_to(id);
         if keys != expected {
             return Err(format!("keys of lease {id}: {keys:?}, expected {expected:?}"));
         }
@@ -161,7 +159,7 @@ fn compare_leases(model: &Model, member: &Member) -> Result<(), String> {
 fn compare_history(model: &Model, member: &Member) -> Result<(), String> {
     let shared = member.shared();
     let store = &shared.store;
-    let mut next = model.keys().compacted().max(2);
+    let mut next = model.keys.compacted.max(2);
     let walk = |next: &mut i64| -> Result<ControlFlow<()>, String> {
         let events = store.events(*next, 7, usize::MAX);
         let events = events.map_err(|error| format!("history from {next}: {error}"))?;
@@ -169,9 +167,9 @@ fn compare_history(model: &Model, member: &Member) -> Result<(), String> {
             return Ok(ControlFlow::Break(()));
         }
         for changes in &events {
-            let expected = model.keys().changes(changes.revision);
+            let expected = model.keys.changes(changes.revision);
             // Compaction may have removed superseded changes of the compacted revision itself.
-            let whole = changes.revision > model.keys().compacted();
+            let whole = changes.revision > model.keys.compacted;
             let same = changes
                 .events
                 .iter()
@@ -184,7 +182,7 @@ fn compare_history(model: &Model, member: &Member) -> Result<(), String> {
         Ok(ControlFlow::Continue(()))
     };
     while walk(&mut next)?.is_continue() {}
-    if next <= model.keys().revision() && model.keys().revision() > model.keys().compacted() {
+    if next <= model.keys.revision && model.keys.revision > model.keys.compacted {
         return Err(format!("history ends before revision {next}"));
     }
     Ok(())

@@ -131,7 +131,7 @@ pub fn same_response(
     };
     match (expected, got) {
         (Err(expected), Err(got)) => {
-            expected.message() == got.message() && expected.code() == got.code()
+            expected.message() == got.message() && expected.code() == got.code
         }
         (Ok(Expected::Range(expected)), Ok(Response::Range(got))) => expected == got,
         (Ok(Expected::Put(expected)), Ok(Response::Put(got))) => expected == got,

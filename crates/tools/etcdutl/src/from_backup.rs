@@ -102,7 +102,7 @@ pub(crate) fn restore(mut config: FromBackup) -> Result<String, Failure> {
         state.hashes + 1,
         member.name,
         member.initial_cluster,
-        written.cluster.cluster_id(),
+        written.cluster.cluster_id,
         start.joined.map_or(String::new(), |restore| format!("this member belongs to {restore}\n")),
         next_steps(&config, &point, revision),
     ))

@@ -69,7 +69,7 @@ impl PeerQuery {
 
     async fn ask_one(&self, url: &str) -> Result<Reply> {
         let url: PeerUrl = url.parse()?;
-        let is_tls = url.scheme().is_tls();
+        let is_tls = url.scheme.is_tls();
         let connector = match &self.tls {
             _ if !is_tls => &self.plain,
             Ok(connector) => connector,
@@ -92,7 +92,7 @@ impl PeerQuery {
             }
         };
         let mut connection = http_stack::base::Connection::over(Box::new(stream)).await?;
-        let host = if url.scheme().is_unix() { "localhost" } else { url.authority() };
+        let host = if url.scheme.is_unix() { "localhost" } else { url.authority() };
         let request = http::Request::get(format!("{PATH}?{QUORUM_QUERY}")).header("host", host);
         let response = connection.send(request.body(http_stack::base::empty())?).await;
         // With TLS 1.3, a server rejects the client's certificate only after the handshake.

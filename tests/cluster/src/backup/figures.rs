@@ -77,7 +77,7 @@ pub async fn restore(cluster: &mut Cluster, url: &str, megabytes: usize) -> Resu
     clients.join_all().await.into_iter().collect::<Result<()>>()?;
     shipper(cluster).await?;
     let dry_run = ["utl", "restore", "--dry-run", "--from", url];
-    let binary = cluster.member(0).binary.path().to_owned();
+    let binary = cluster.member(0).binary.path.clone();
     let planned = || segments(&stdout_of(command(&binary).args(dry_run))?);
     let (at_once, began) = (planned()?, Instant::now());
     while planned()? > 12 && began.elapsed() < READY_LIMIT {
@@ -130,7 +130,7 @@ pub async fn cost(
                     "bench put --json - --warmup 300ms --duration 1s --val-size 256 --connections 10 --clients {clients}"
                 );
                 let report = stdout_of(
-                    command(binary.path())
+                    command(&binary.path)
                         .args(load.split(' '))
                         .args(["--endpoints", &endpoints[side]]),
                 )?;

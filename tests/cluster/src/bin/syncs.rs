@@ -72,7 +72,7 @@ fn main() -> Result<ExitCode> {
 impl Arguments {
     /// Runs the load generator and returns its report.
     fn bench(&self, words: &[&str]) -> Result<Value> {
-        let mut command = command(Binary::named(&self.oxetcd)?.path());
+        let mut command = command(Binary::named(&self.oxetcd)?.path);
         command.arg("bench").args(words).arg(format!("--duration={}", self.seconds));
         let report = stdout_of(command.args(["--warmup=500ms", "--json=-"]))?;
         serde_json::from_str(&report).context("read the load's report")
@@ -84,7 +84,7 @@ impl Arguments {
         let mut words = vec!["compare".to_owned(), format!("--dir={}", self.dir.display())];
         for (flag, name) in [("oxetcd", Some(&self.oxetcd)), ("etcd", self.etcd.as_ref())] {
             if let Some(name) = name {
-                words.push(format!("--{flag}={}", Binary::named(name)?.path().display()));
+                words.push(format!("--{flag}={}", Binary::named(name)?.path.display()));
             }
         }
         let words: Vec<_> = words.iter().map(String::as_str).collect();

@@ -80,14 +80,14 @@ fn minutes(text: &str) -> Result<Duration> {
 fn main() -> Result<ExitCode> {
     let arguments = Arguments::parse();
     let oxetcd = Binary::named(&arguments.binary)?;
-    ensure!(oxetcd.kind() == Kind::Oxetcd, "{} is not oxetcd", arguments.binary);
+    ensure!(oxetcd.kind == Kind::Oxetcd, "{} is not oxetcd", arguments.binary);
     let etcd = match &arguments.etcd {
         Some(path) => Ok(Binary::at(path)?),
         None => Binary::reference(),
     };
     if let Ok(etcd) = &etcd {
-        let is_supported = etcd.kind() == Kind::Etcd && etcd.release() >= (3, 5);
-        ensure!(is_supported, "{} is not etcd 3.5 or later", etcd.path().display());
+        let is_supported = etcd.kind == Kind::Etcd && etcd.release() >= (3, 5);
+        ensure!(is_supported, "{} is not etcd 3.5 or later", etcd.path.display());
     }
     let mut untested = Vec::new();
     let mut has = |what: &str, obstacle: Option<String>| {
@@ -162,8 +162,8 @@ fn report(arguments: &Arguments, scenario: &Scenario, steps: &[Step], failure: &
         format!("{:#}", failure.error).lines().for_each(|line| println!("{line:.1000}"));
         println!("result: FAILED, seed {seed}\nlogs: {}", scenario.directory.display());
         let mut line =
-            format!("--seed {seed} --rate {rate} --binary {}", scenario.oxetcd.path().display());
-        line.extend(scenario.etcd.iter().map(|etcd| format!(" --etcd {}", etcd.path().display())));
+            format!("--seed {seed} --rate {rate} --binary {}", scenario.oxetcd.path.display());
+        line.extend(scenario.etcd.iter().map(|etcd| format!(" --etcd {}", etcd.path.display())));
         line.extend(arguments.swaps.map(|count| format!(" --swaps {count}")));
         let forced = shortcuts::text(&scenario.shortcuts);
         line.extend((!forced.is_empty()).then(|| format!(" --shortcuts {forced}")));

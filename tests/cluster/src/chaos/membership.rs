@@ -103,7 +103,7 @@ impl Nemesis<'_> {
         for &slot in &all {
             let spared = change == Change::Remove(slot) && all.len() > 2;
             let member = cluster.member(slot);
-            if !member.is_running() && !member.is_paused() && !spared {
+            if !member.is_running() && !member.paused && !spared {
                 member.start()?;
             }
         }

@@ -163,7 +163,7 @@ impl<'a> Nemesis<'a> {
         }
         let ended = cluster.configured().into_iter().any(|slot| {
             let member = cluster.member(slot);
-            !member.is_running() && !member.is_paused() && !member.is_frozen()
+            !member.is_running() && !member.paused && !member.frozen
         });
         if ended && !self.process.active {
             self.process.active = true;
@@ -211,7 +211,7 @@ impl<'a> Nemesis<'a> {
         self.count(fault, &format!("{victims:?}"));
         for slot in victims {
             let member = cluster.member(slot);
-            let is_spared = self.spares_etcd && member.binary.kind() == Kind::Etcd;
+            let is_spared = self.spares_etcd && member.binary.kind == Kind::Etcd;
             match fault {
                 _ if is_spared && fault::VOLATILE.contains(&fault) => member.kill(),
                 // When an etcd 3.5 leader resumes, it revokes leases that its successor has renewed.
@@ -271,10 +271,10 @@ impl<'a> Nemesis<'a> {
         for slot in cluster.configured() {
             let member = cluster.member(slot);
             member.heal_disk();
-            if member.is_frozen() {
+            if member.frozen {
                 member.thaw_disk()?;
             }
-            if member.is_paused() {
+            if member.paused {
                 member.resume()?;
             } else if !member.is_running() {
                 member.start()?;

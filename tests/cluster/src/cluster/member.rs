@@ -57,13 +57,13 @@ pub struct Member {
     process: Option<Process>,
     /// The cgroup of its running or last process. Dropped after the process.
     cgroup: Option<Arc<Cgroup>>,
-    paused: bool,
+    pub paused: bool,
     namespace: Option<Arc<Namespace>>,
     /// The disk that holds the data instead of `directory`. Dropped after the process.
     pub(super) disk: Option<Disk>,
     /// The in-memory alternative to `disk`. Also dropped after the process.
     pub(super) volatile: Option<Volatile>,
-    frozen: bool,
+    pub frozen: bool,
     /// Whether the disk is currently full or failing.
     has_disk_fault: bool,
     /// Whether the disk was full or failing while the current process ran, which excuses its exit.
@@ -243,10 +243,6 @@ impl Member {
         self.process.is_some() && !self.paused && !self.frozen
     }
 
-    pub fn is_paused(&self) -> bool {
-        self.paused
-    }
-
     pub fn pid(&self) -> Option<u32> {
         self.process.as_ref().map(Process::pid)
     }
@@ -266,7 +262,7 @@ impl Member {
         ];
         arguments.extend(self.wal_dir().map(|dir| format!("--wal-dir={}", dir.display())));
         arguments.extend_from_slice(&self.flags);
-        if self.binary.kind() == Kind::Oxetcd {
+        if self.binary.kind == Kind::Oxetcd {
             arguments.extend_from_slice(&self.oxetcd_flags);
         }
         Ok(arguments)
@@ -275,14 +271,14 @@ impl Member {
     /// Starts the process, without waiting until it serves.
     pub fn start(&mut self) -> Result<()> {
         ensure!(self.process.is_none(), "{} runs already", self.name());
-        let mut command = process::command(self.binary.path());
+        let mut command = process::command(&self.binary.path);
         command.args(self.arguments()?).args(self.once.drain(..)).envs(self.environment.clone());
         if let Some(user) = self.user {
             command.uid(user).gid(user);
         }
         self.ensure_within_memory()?;
         let limit =
-            self.memory_limit.filter(|_| self.limits_etcd || self.binary.kind() == Kind::Oxetcd);
+            self.memory_limit.filter(|_| self.limits_etcd || self.binary.kind == Kind::Oxetcd);
         self.cgroup = limit.map(Cgroup::with_memory).transpose()?.map(Into::into);
         process::confine(&mut command, self.cgroup.clone(), self.namespace.clone());
         self.process = Some(Process::start(command, &self.log_path())?);
@@ -301,10 +297,6 @@ impl Member {
     pub fn thaw_disk(&mut self) -> Result<()> {
         self.frozen = false;
         self.disk.as_ref().context("the member has no disk of its own")?.thaw()
-    }
-
-    pub fn is_frozen(&self) -> bool {
-        self.frozen
     }
 
     pub fn kill(&mut self) {
@@ -385,7 +377,7 @@ impl Member {
             return None;
         }
         self.scanned = log.len();
-        let marks: &[&str] = match self.binary.kind() {
+        let marks: &[&str] = match self.binary.kind {
             Kind::Oxetcd => &["panicked at", "\"level\":\"panic\"", "\"level\":\"fatal\""],
             Kind::Etcd => &["\npanic: ", "\"level\":\"panic\"", "\"level\":\"fatal\""],
         };

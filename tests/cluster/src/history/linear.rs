@@ -169,7 +169,7 @@ impl Summary {
 pub fn check_history(history: &History, limits: Limits) -> Summary {
     let mut summary = Summary::default();
     for group in partition::groups(&history.operations) {
-        if summary.undecided.len() + summary.violations.count() >= HARD_GROUPS {
+        if summary.undecided.len() + summary.violations.count >= HARD_GROUPS {
             summary.undecided.push(format!("{}: enough was found before", group.name()));
             continue;
         }

@@ -69,7 +69,7 @@ impl Report {
         let Report { serial, linear, watch, lease, .. } = self;
         [&linear.violations, &serial.violations, &watch.violations, &lease.violations]
             .into_iter()
-            .flat_map(|violations| violations.kept())
+            .flat_map(|violations| &violations.kept)
     }
 }
 
@@ -94,7 +94,7 @@ impl fmt::Display for Report {
             let word = match &verdict {
                 Verdict::Ok => "ok".to_owned(),
                 Verdict::Unknown(why) => format!("UNDECIDED ({why})"),
-                Verdict::Violation(_) => format!("VIOLATED {} times", found.count()),
+                Verdict::Violation(_) => format!("VIOLATED {} times", found.count),
             };
             writeln!(f, "{name}: {word} ({counts})")?;
         }

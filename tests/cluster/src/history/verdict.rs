@@ -56,8 +56,9 @@ impl fmt::Display for Violation {
 /// The first violations in the order of discovery, and the count of all.
 #[derive(Clone, Debug, Default)]
 pub struct Violations {
-    kept: Vec<Violation>,
-    count: usize,
+    pub kept: Vec<Violation>,
+    /// Returns the number of all violations, including those that were not stored.
+    pub count: usize,
 }
 
 /// The number of violations that are stored in full. A single bug can cause thousands.
@@ -69,15 +70,6 @@ impl Violations {
         if self.kept.len() < KEPT {
             self.kept.push(violation);
         }
-    }
-
-    pub fn kept(&self) -> &[Violation] {
-        &self.kept
-    }
-
-    /// Returns the number of all violations, including those that were not stored.
-    pub fn count(&self) -> usize {
-        self.count
     }
 
     pub fn is_empty(&self) -> bool {

@@ -296,7 +296,7 @@ impl<'a> Run<'a> {
     /// Returns the members that run one of the two programs.
     pub(super) fn members_of(&mut self, kind: Kind) -> Vec<usize> {
         let mut slots = self.cluster.configured();
-        slots.retain(|&slot| self.cluster.member(slot).binary.kind() == kind);
+        slots.retain(|&slot| self.cluster.member(slot).binary.kind == kind);
         slots
     }
 

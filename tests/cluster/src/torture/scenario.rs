@@ -118,7 +118,7 @@ impl Scenario {
         // The member of a test restore does not count, because it gets no load.
         for slot in 0..self.scratch() {
             let member = cluster.member(slot);
-            let kinds = [plan.binaries[slot].kind(), member.binary.kind()];
+            let kinds = [plan.binaries[slot].kind, member.binary.kind];
             let has_stayed =
                 slot < members && configured.contains(&slot) && kinds == [Kind::Oxetcd; 2];
             let log = member.log();

@@ -62,7 +62,7 @@ impl Run<'_> {
         slots.truncate(if self.chance(0.3) { slots.len() } else { 0 });
         slots.insert(0, slot);
         while self.tally.checks(Claim::Renewal) == hits {
-            if self.cluster.member(slot).binary.kind() == Kind::Etcd {
+            if self.cluster.member(slot).binary.kind == Kind::Etcd {
                 self.swap(&[slot], None).await?;
             }
             let (connection, file) = (self.cluster.connection(slot), self.snap_file(slot, RENEWAL));
@@ -225,7 +225,7 @@ impl Run<'_> {
     /// change of program, and returns whether the first member was renewing `db`.
     async fn exchange(&mut self, slots: &[usize]) -> Result<(Vec<String>, bool)> {
         let scenario = self.scenario;
-        let (next, direction) = match self.cluster.member(slots[0]).binary.kind() {
+        let (next, direction) = match self.cluster.member(slots[0]).binary.kind {
             Kind::Etcd => (&scenario.oxetcd, "etcd to oxetcd"),
             Kind::Oxetcd => (scenario.etcd.as_ref().context("there is no etcd")?, "oxetcd to etcd"),
         };
@@ -243,7 +243,7 @@ impl Run<'_> {
                 member.kill();
                 if loses_power { "power loss" } else { "kill -9" }
             };
-            let changes = member.binary.kind() != next.kind();
+            let changes = member.binary.kind != next.kind;
             swapped.extend(changes.then(|| format!("{direction} after {stop}")));
         }
         was_renewing |= renewal.exists();
@@ -259,14 +259,14 @@ impl Run<'_> {
         self.nemesis.log(&format!("{slots:?}: {}", swapped.join(", ")));
         slots.iter().try_for_each(|&slot| self.cluster.member(slot).start())?;
         self.may_conflict = true;
-        Ok((swapped, was_renewing && next.kind() == Kind::Etcd))
+        Ok((swapped, was_renewing && next.kind == Kind::Etcd))
     }
 
     /// Discards what a stopped member has not synced. etcd does not sync a directory after it has created
     /// `db` or its first WAL segment, and relies on the file system's journal, so its directories are synced.
     fn cut_power(&mut self, slot: usize) -> Result<()> {
         let member = self.cluster.member(slot);
-        if member.binary.kind() == Kind::Etcd {
+        if member.binary.kind == Kind::Etcd {
             let snap = member.data_dir().join("member/snap");
             let wal = member.wal_dir().unwrap_or_else(|| snap.with_file_name("wal"));
             for directory in snap.ancestors().take(4).chain([wal.as_path()]) {

@@ -39,7 +39,7 @@ impl Ctl {
 
     /// Runs the space-separated `line` once, with additional environment variables.
     async fn run(&self, line: &str, variables: &[(&str, &str)]) -> Result<Output> {
-        let mut command = process::command(self.0.path());
+        let mut command = process::command(&self.0.path);
         command.arg("ctl").args(&self.1).args(line.split(' ')).envs(variables.to_vec());
         process::run_async(command, b"").await
     }

@@ -62,8 +62,8 @@ async fn compare(arguments: &Arguments) -> Result<Summary> {
     let a = arguments.a.as_deref().map_or_else(Binary::under_test, Binary::at)?;
     let b = arguments.b.as_deref().map_or_else(Binary::reference, Binary::at)?;
     let Arguments { seed, ops: steps, max_differences, .. } = *arguments;
-    println!("a: {} {}", a.path().display(), a.version());
-    println!("b: {} {}", b.path().display(), b.version());
+    println!("a: {} {}", a.path.display(), a.version);
+    println!("b: {} {}", b.path.display(), b.version);
     println!("seed {seed}, {steps} steps");
     let started = Instant::now();
     let summary = run(&a, &b, &Config { seed, steps, max_differences }).await?;

@@ -43,7 +43,7 @@ async fn main() -> Result<()> {
     let started = Instant::now();
     replay(&client, Scale { pods, page, changes }, true).await?;
     member.assert_no_crash();
-    let path = binary.path().display();
+    let path = binary.path.display();
     println!(
         "{path}: {pods} objects, {changes} changes, all answers right, {:?}",
         started.elapsed()

@@ -47,8 +47,8 @@ async fn main() -> ExitCode {
 async fn compare(arguments: &Arguments) -> Result<Summary> {
     let a = arguments.a.as_deref().map_or_else(Binary::under_test, Binary::at)?;
     let b = arguments.b.as_deref().map_or_else(Binary::reference, Binary::at)?;
-    println!("a: {} {}", a.path().display(), a.version());
-    println!("b: {} {}", b.path().display(), b.version());
+    println!("a: {} {}", a.path.display(), a.version);
+    println!("b: {} {}", b.path.display(), b.version);
     println!("seed {}, {} calls", arguments.seed, arguments.calls);
     let summary = run(&a, &b, arguments.seed, arguments.calls).await?;
     println!("{summary}");

@@ -141,7 +141,8 @@ pub struct Mirror {
     fs: Arc<dyn Fs>,
     snap_dir: PathBuf,
     limits: Limits,
-    activity: Arc<Activity>,
+    /// Returns the counters that the state machine must update.
+    pub activity: Arc<Activity>,
     /// The file, or the reason why there is none.
     database: Result<Database, String>,
     /// Whether snapshot records are being withheld.
@@ -210,11 +211,6 @@ impl Mirror {
             self.database = Ok(Database { index: RaftIndex(0), bytes, release: OLDEST });
         }
         Ok(())
-    }
-
-    /// Returns the counters that the state machine must update.
-    pub fn activity(&self) -> &Arc<Activity> {
-        &self.activity
     }
 
     /// Returns the file from which etcd can start now.

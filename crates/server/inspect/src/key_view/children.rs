@@ -34,7 +34,7 @@ pub enum Child {
 /// A cursor over the children of a prefix, in name order.
 pub struct Children<'a, R> {
     pages: Pages<'a, R>,
-    prefix: Vec<u8>,
+    pub prefix: Vec<u8>,
     read: VecDeque<KeyValue>,
     /// The size of the next page.
     limit: i64,
@@ -106,10 +106,6 @@ impl<'a, R: Read> Children<'a, R> {
             _ => self.pages.advance(child),
         }
         self
-    }
-
-    pub fn prefix(&self) -> &[u8] {
-        &self.prefix
     }
 
     /// Returns the revision that is read, or 0 before the first read.

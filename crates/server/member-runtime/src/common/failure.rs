@@ -80,7 +80,7 @@ impl From<backend::Error> for Failure {
 
 impl From<ApplyError> for Failure {
     fn from(error: ApplyError) -> Failure {
-        Failure { code: error.code(), known: error.known(), message: error.into_message() }
+        Failure { code: error.code, known: error.known, message: error.into_message() }
     }
 }
 

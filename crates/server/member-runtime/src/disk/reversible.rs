@@ -36,7 +36,7 @@ pub struct Reversible {
 impl Reversible {
     pub(crate) fn new(start: Option<Start>) -> Reversible {
         let release = start.as_ref().map(|start| start.release);
-        let activity = start.as_ref().map(|start| start.mirror.activity().clone());
+        let activity = start.as_ref().map(|start| start.mirror.activity.clone());
         Reversible { release, activity, state: Mutex::new(start), ..Reversible::default() }
     }
 

@@ -96,7 +96,7 @@ pub fn rows_of(data: &[u8]) -> Vec<Op> {
 /// expire those keys. Runs until the member stops.
 pub async fn sync(handle: Handle) {
     loop {
-        let is_used = handle.observers().v2_stats.is_enabled() || handle.shared().v2().has_ttl();
+        let is_used = handle.observers().v2_stats.enabled || handle.shared().v2().has_ttl();
         let tick = executor::next_tick(if is_used { SYNC } else { 2 * SYNC });
         if !handle.progress().runs_after(tick).await {
             return;

@@ -45,7 +45,7 @@ fn send(handle: &Handle, mut message: Message) -> io::Result<()> {
     let outgoing = Outgoing::open(&*handle.store.backend, handle.cluster(), flush)?;
     let mut pacer = Pacer::at_rate(PLAN_RATE);
     let image = outgoing.image(&mut |bytes| pacer.pass(handle.progress().stopping(), bytes))?;
-    message.snapshot = Some(outgoing.snapshot().clone());
+    message.snapshot = Some(outgoing.snapshot.clone());
     let Some(transport) = handle.status.network.transport() else {
         return Err(io::ErrorKind::NotConnected.into());
     };

@@ -24,7 +24,7 @@ const QUIET: Duration = Duration::from_secs(1);
 
 pub struct V2Stats {
     name: String,
-    enabled: bool,
+    pub enabled: bool,
     started_ns: i64,
     state: Mutex<State>,
 }
@@ -114,10 +114,6 @@ impl V2Stats {
     pub fn new(name: &str, enabled: bool) -> V2Stats {
         let (name, state) = (name.to_owned(), Mutex::default());
         V2Stats { name, enabled, started_ns: clock::unix_ns(), state }
-    }
-
-    pub fn is_enabled(&self) -> bool {
-        self.enabled
     }
 
     pub(crate) fn saw_leader(&self, leader: MemberId) {

@@ -42,7 +42,7 @@ fn on<const THREADS: usize>(work: &(dyn Fn() + Sync)) {
 /// Runs until the sender of `ended` is dropped.
 pub(crate) fn run(handle: &Handle, ended: &mpsc::Receiver<()>) {
     let store = &handle.shared().store;
-    match store.origin() {
+    match &store.origin {
         Origin::Rows => {}
         Origin::Refused(error) => {
             tracing::warn!(%error, "could not use the index checkpoint; rebuilt the index from all revisions");

@@ -27,7 +27,7 @@ pub(super) async fn identify(settings: &Settings, client: &PeerClient) -> Result
         settings.learners_max,
     )?;
     let (matched, remotes) = find_self(settings, client, local).await?;
-    let cluster = matched.cluster_id();
+    let cluster = matched.cluster_id;
     let own = matched
         .member_by_name(settings.config.name())
         .context("--initial-cluster does not list this member")?;
@@ -89,7 +89,7 @@ fn describe(cluster: &Membership) -> String {
         .collect();
     format!(
         "{{ClusterID:{} Members:[{}] RemovedMemberIDs:[]}}",
-        cluster.cluster_id(),
+        cluster.cluster_id,
         members.join(" ")
     )
 }

@@ -179,7 +179,7 @@ fn import(
     // On a full disk, LMDB would crash when it maps its lock file.
     check_space()?;
     let imported = adoption.import(options, &mut |done, total| {
-        let path = adoption.source().display();
+        let path = adoption.source.display();
         tracing::info!(%path, done, total, "importing the etcd database");
     })?;
     check_space()?;
@@ -280,7 +280,7 @@ fn members_at(
 ) -> Result<Membership> {
     let mut members = match snapshot.metadata {
         Some(_) => stored.at_snapshot(snapshot),
-        None => Membership::new(stored.cluster_id(), stored.max_learners()),
+        None => Membership::new(stored.cluster_id, stored.max_learners),
     };
     for entry in entries {
         let entry = entry.context("failed to read the WAL")?;
@@ -312,7 +312,7 @@ struct Plan {
 impl Plan {
     fn make(settings: &Settings, snap_dir: &Path, adoption: &mut Adoption) -> Result<Plan> {
         let (fs, wal_dir) = (&*settings.fs, &settings.wal_dir);
-        let mut stored = Stored::read(adoption.source())?;
+        let mut stored = Stored::read(&adoption.source)?;
         if !Wal::exists(fs, wal_dir).context("failed to look for the WAL")? {
             ensure!(stored.applied.is_none(), NO_WAL);
             let corrections = Membership::default().corrections(&stored.members);
@@ -335,7 +335,7 @@ impl Plan {
                  entries in between are not in the WAL. After a restore, check that --wal-dir is not \
                  the WAL from before it. If a previous takeover left db.adopted, rename it to db; \
                  otherwise restore a snapshot, or remove the member and add it again",
-                adoption.source().display(),
+                adoption.source.display(),
                 newest.index
             );
             DbSum::verify(&vfs::os::OsFs, &received)?;

@@ -11,7 +11,7 @@ const RESTARTED: &str = "OXETCD_RESTARTED";
 /// Whether this program was started by [`restart`].
 pub(crate) fn has_restarted() -> bool {
     match executor::FaultDomain::current() {
-        Some(domain) => domain.is_restart(),
+        Some(domain) => domain.is_restart,
         None => std::env::var_os(RESTARTED).is_some(),
     }
 }

@@ -245,7 +245,7 @@ async fn read(
 }
 
 fn sizes(lists: &Option<Box<Lists>>) -> impl Iterator<Item = &ListSize> {
-    lists.iter().flat_map(|lists| lists.sizes())
+    lists.iter().flat_map(|lists| &lists.sizes)
 }
 
 /// Returns the number of key-values in a range, which may have the next of `sizes`.

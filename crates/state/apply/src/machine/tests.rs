@@ -228,7 +228,7 @@ fn alarms_are_listed_raised_and_disarmed() {
     let unknown = Some(AlarmRequest { action: 9, member_id: 1, alarm: NOSPACE });
     let applied = member.request(InternalRaftRequest { alarm: unknown, ..Default::default() });
     let failure = applied.result.unwrap_err();
-    assert_eq!(failure.code(), Code::InvalidArgument);
+    assert_eq!(failure.code, Code::InvalidArgument);
     assert_eq!(failure.message(), "etcdserver: unknown alarm action 9");
     assert!(applied.ops.is_empty());
 }

@@ -29,7 +29,7 @@ fn ranges() {
     );
 
     let stream =
-        |edit| check_range_stream(&range(edit)).map_err(|e| (e.code(), e.message().to_owned()));
+        |edit| check_range_stream(&range(edit)).map_err(|e| (e.code, e.message().to_owned()));
     assert_eq!(stream(|r| r.sort_target = 3), Ok(()));
     assert_eq!(stream(|r| r.sort_order = 1), Ok(()));
     let sorted =

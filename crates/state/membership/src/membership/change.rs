@@ -47,14 +47,14 @@ impl Membership {
     /// would reject a second learner, so the limit is 1 while the cluster has their version.
     pub fn learner_limit(&self) -> usize {
         match self.cluster_version().map(|version| (version.major, version.minor)) {
-            Some((3, 4 | 5)) => self.max_learners().min(1),
-            _ => self.max_learners(),
+            Some((3, 4 | 5)) => self.max_learners.min(1),
+            _ => self.max_learners,
         }
     }
 
     /// Returns whether only the cluster version forbids another learner.
     pub fn is_at_version_limit(&self) -> bool {
-        (self.learner_limit()..self.max_learners()).contains(&self.learners().count())
+        (self.learner_limit()..self.max_learners).contains(&self.learners().count())
     }
 
     pub fn is_last_voter(&self, id: MemberId) -> bool {
@@ -99,7 +99,7 @@ impl Membership {
         }
         self.require_free_urls(&member, None)?;
         // Entries from etcd and from earlier releases carry no limit. Their proposers use the local flag.
-        let max_learners = max_learners.unwrap_or(self.max_learners());
+        let max_learners = max_learners.unwrap_or(self.max_learners);
         if member.is_learner && as_learner && self.learners().count() >= max_learners {
             return Err(Invalid::Refused(Error::TooManyLearners));
         }

@@ -165,7 +165,7 @@ impl Membership {
             };
             matched.push(Member { id: member.id, ..ours.clone() });
         }
-        Ok(Membership::from_members(existing.cluster_id(), self.max_learners(), matched))
+        Ok(Membership::from_members(existing.cluster_id, self.max_learners, matched))
     }
 }
 

@@ -61,7 +61,8 @@ pub struct Store {
     writer: Mutex<RowBuilder>,
     generations: replace::Generations,
     pins: pins::Pins,
-    origin: Origin,
+    /// Returns how the index was built when the store was opened.
+    pub origin: Origin,
     /// The checkpoint from which the store was opened, and the index's change count that it covers.
     opened_from: Option<(Seal, i64)>,
     /// Whether compactions record their removals, because a checkpoint exists or is being written.
@@ -113,11 +114,6 @@ impl Store {
 
     pub fn stats(&self) -> Stats {
         Stats { keys: self.index.read().keys }
-    }
-
-    /// Returns how the index was built when the store was opened.
-    pub fn origin(&self) -> &Origin {
-        &self.origin
     }
 
     /// Whether another store has the same revision and index. It blocks writers, so it is only for

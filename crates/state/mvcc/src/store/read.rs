@@ -46,7 +46,7 @@ impl Store {
         read: impl Fn(&View<'_>, i64, &mut Meter) -> Result<T, Stop>,
     ) -> Result<Option<T>, ReadError> {
         loop {
-            let (generation, held) = (self.generations.now(), meter.bytes());
+            let (generation, held) = (self.generations.now(), meter.bytes);
             let view = View { store: self, current: self.revision(), own: &[] };
             match view.checked(query, |at| read(&view, at, meter)) {
                 // The revision that was current has been compacted meanwhile, so this retries at
@@ -61,7 +61,7 @@ impl Store {
                 }
                 result => return result,
             }
-            meter.release(meter.bytes() - held);
+            meter.release(meter.bytes - held);
         }
     }
 

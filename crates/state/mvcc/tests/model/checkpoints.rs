@@ -46,7 +46,7 @@ impl Node {
         let dir = CheckpointDir::new(Arc::new(faults.clone()), "/".into()).opened_on(two_threads);
         let member = Member::open_from(backend.clone(), RecentLimits::default(), Some(&dir));
         let rebuilt = Member::open(backend);
-        assert!(member.store.has_index_of(&rebuilt.store), "{:?}", member.store.origin());
+        assert!(member.store.has_index_of(&rebuilt.store), "{:?}", member.store.origin);
         assert_eq!(member.attachments, rebuilt.attachments);
         let rules = CheckpointRules::small(20, chunk_keys);
         Node { checkpointer: Checkpointer::new(&member.store, dir, rules), member, fs, faults }
@@ -85,7 +85,7 @@ impl Node {
     }
 
     fn origin(&self) -> &Origin {
-        self.member.store.origin()
+        &self.member.store.origin
     }
 
     fn has_nothing(&self) -> bool {

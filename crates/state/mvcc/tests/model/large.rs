@@ -210,7 +210,7 @@ impl Case {
         self.fs = self.fs.crash_clone(self.pair.random.below(1000) as u64);
         let dir = checkpoint_dir(&self.fs);
         let member = Member::open_from(lmdb(&self.dir), RecentLimits::default(), Some(&dir));
-        let origin = member.store.origin();
+        let origin = &member.store.origin;
         assert!(!matches!(origin, Origin::Refused(_)), "{origin:?}");
         self.checkpointer = checkpointer(&member, &self.fs);
         self.pair.resume(member);
@@ -282,7 +282,7 @@ impl Case {
 
         self.crash();
         let Pair { member, model, .. } = &self.pair;
-        assert!(matches!(member.store.origin(), Origin::Checkpoint { .. }));
+        assert!(matches!(member.store.origin, Origin::Checkpoint { .. }));
         assert!(member.attachments == model.attachments());
         self.check();
     }

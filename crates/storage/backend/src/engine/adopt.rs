@@ -51,7 +51,7 @@ pub struct Adopted {
 pub struct Adoption {
     snap_dir: PathBuf,
     /// The file to import: `db`, or a snapshot from the leader that was about to replace it.
-    source: PathBuf,
+    pub source: PathBuf,
     /// bbolt's locks on `db` and the source. A running etcd holds the one on `db`.
     locks: Vec<DbFile>,
 }
@@ -79,10 +79,6 @@ impl Adoption {
             rename(snap_dir, ADOPTED_NAME, DB_NAME)?;
         }
         Ok(Some(Adoption { snap_dir: snap_dir.to_owned(), source: db, locks }))
-    }
-
-    pub fn source(&self) -> &Path {
-        &self.source
     }
 
     /// Imports `received` instead of `db`. The commit renames it over `db`, as etcd's start would.

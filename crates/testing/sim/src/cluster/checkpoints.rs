@@ -13,7 +13,7 @@ pub(super) fn dir(fs: &MemFs) -> CheckpointDir {
 
 /// Checks a key space that was just opened, and returns whether it was loaded from a checkpoint.
 pub(super) fn check(store: &Store, backend: Arc<dyn Backend>) -> Result<bool, String> {
-    match store.origin() {
+    match &store.origin {
         // A copied backend has no checkpoint files.
         Origin::Rows | Origin::Refused(CheckpointError::File(_)) => Ok(false),
         Origin::Refused(error) => Err(format!("a sealed checkpoint is of no use: {error}")),

@@ -34,7 +34,7 @@ impl Environment {
         let outgoing = Outgoing::open(&*backend, self.identity.cluster, || flushed = self.flush());
         flushed?;
         let chunks = outgoing.and_then(|outgoing| {
-            message.snapshot = Some(outgoing.snapshot().clone());
+            message.snapshot = Some(outgoing.snapshot.clone());
             let mut chunks = Vec::new();
             let mut add = |chunk| {
                 chunks.push(chunk);

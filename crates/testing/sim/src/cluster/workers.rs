@@ -106,7 +106,7 @@ impl ApplyHooks for Environment {
     }
 
     fn observe(&mut self, entry: &Entry, _: Option<RequestKind>, applied: &Applied) {
-        self.mirror.as_ref().inspect(|mirror| mirror.activity().add_entry(entry.data.len()));
+        self.mirror.as_ref().inspect(|mirror| mirror.activity.add_entry(entry.data.len()));
         self.outputs.push(Output::Applied(entry.clone(), applied.ops.clone()));
     }
 
@@ -142,7 +142,7 @@ impl ApplyHooks for Environment {
     }
 
     fn members_replaced(&mut self) {
-        self.mirror.as_ref().inspect(|mirror| mirror.activity().add_change());
+        self.mirror.as_ref().inspect(|mirror| mirror.activity.add_change());
     }
 
     fn set_applied(&mut self, index: RaftIndex) {

@@ -37,7 +37,8 @@ pub struct Caller {
 #[derive(Clone, Debug)]
 pub struct Auth {
     enabled: bool,
-    revision: u64,
+    /// Returns the auth revision, which increases with every change of users, roles or permissions.
+    pub revision: u64,
     /// The roles of each user.
     users: BTreeMap<String, BTreeSet<String>>,
     /// The permissions of each role, in the order of their keys.
@@ -51,11 +52,6 @@ impl Default for Auth {
 }
 
 impl Auth {
-    /// Returns the auth revision, which increases with every change of users, roles or permissions.
-    pub fn revision(&self) -> u64 {
-        self.revision
-    }
-
     pub fn check_read(&self, caller: &Caller, key: &Bytes, range_end: &Bytes) -> Result<(), Error> {
         self.check(caller, Type::Read, &KeyRange::new(key.clone(), range_end.clone()))
     }

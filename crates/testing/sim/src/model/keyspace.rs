@@ -33,9 +33,9 @@ pub struct Change {
 #[derive(Clone, Debug)]
 pub struct Keyspace {
     /// The revision of the last write, or 1 before the first.
-    revision: i64,
+    pub revision: i64,
     /// The revision of the last compaction, or -1.
-    compacted: i64,
+    pub compacted: i64,
     /// The versions of each key, oldest first.
     versions: BTreeMap<Bytes, Vec<Change>>,
     /// The changes of each revision, from revision 2 on.
@@ -49,14 +49,6 @@ impl Default for Keyspace {
 }
 
 impl Keyspace {
-    pub fn revision(&self) -> i64 {
-        self.revision
-    }
-
-    pub fn compacted(&self) -> i64 {
-        self.compacted
-    }
-
     /// Returns the changes of a revision, or none for a future revision.
     pub fn changes(&self, revision: i64) -> &[Change] {
         let at = usize::try_from(revision - 2).ok();

@@ -37,9 +37,9 @@ pub use watch::{Watched, expected_events};
 
 #[derive(Clone, Debug, Default)]
 pub struct Model {
-    keys: Keyspace,
-    leases: Leases,
-    auth: Auth,
+    pub keys: Keyspace,
+    pub leases: Leases,
+    pub auth: Auth,
     no_space: alarm::NoSpace,
 }
 
@@ -72,7 +72,7 @@ impl Model {
         self.no_space.admit(request)?;
         self.auth.admit(&caller(request), request, &self.keys)?;
         if auth::is_change(request) {
-            self.auth.change(request).map(|()| Expected::AuthChange(self.keys.revision()))
+            self.auth.change(request).map(|()| Expected::AuthChange(self.keys.revision))
         } else if let Some(range) = &request.range {
             self.range(range).map(Expected::Range)
         } else if let Some(put) = &request.put {
@@ -93,21 +93,9 @@ impl Model {
         }
     }
 
-    pub fn keys(&self) -> &Keyspace {
-        &self.keys
-    }
-
-    pub fn auth(&self) -> &Auth {
-        &self.auth
-    }
-
     /// Records the renewal of a lease, and returns whether the lease exists.
     pub fn renewed(&mut self, lease: i64, now_ms: u64) -> bool {
         self.leases.renewed(lease, now_ms)
-    }
-
-    pub fn leases(&self) -> &Leases {
-        &self.leases
     }
 
     /// Reads keys at the current revision or at a past one.
@@ -161,7 +149,7 @@ impl Model {
 
     fn compact(&mut self, request: &CompactionRequest) -> Result<i64, Error> {
         self.keys.compact(request.revision)?;
-        Ok(self.keys.revision())
+        Ok(self.keys.revision)
     }
 
     fn lease_grant(
@@ -170,7 +158,7 @@ impl Model {
         now_ms: u64,
     ) -> Result<LeaseGrantResponse, Error> {
         let ttl = self.leases.grant(request.id, request.ttl, now_ms)?;
-        let header = header(self.keys.revision());
+        let header = header(self.keys.revision);
         Ok(LeaseGrantResponse { header, id: request.id, ttl, error: String::new() })
     }
 
@@ -183,7 +171,7 @@ impl Model {
             keys.delete_range(&DeleteRangeRequest { key, ..DeleteRangeRequest::default() });
         }
         self.keys = keys.end();
-        Ok(self.keys.revision())
+        Ok(self.keys.revision)
     }
 }
 

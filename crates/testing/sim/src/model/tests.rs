@@ -49,15 +49,15 @@ fn deleting_an_absent_key_creates_no_revision() {
     let delete = DeleteRangeRequest { key: "a".into(), ..Default::default() };
     let request = InternalRaftRequest { delete_range: Some(delete), ..Default::default() };
     model.apply(&request, 0).unwrap();
-    assert_eq!(model.keys().revision(), 1);
+    assert_eq!(model.keys.revision, 1);
     apply_put(&mut model, put("a", "1")).unwrap();
     model.apply(&request, 0).unwrap();
-    assert_eq!(model.keys().revision(), 3);
+    assert_eq!(model.keys.revision, 3);
     apply_put(&mut model, put("a", "2")).unwrap();
-    let kv = model.keys().get(b"a").unwrap();
+    let kv = model.keys.get(b"a").unwrap();
     assert_eq!((kv.create_revision, kv.mod_revision, kv.version), (4, 4, 1));
-    assert!(model.keys().get_at(b"a", 3).is_none());
-    assert_eq!(&model.keys().get_at(b"a", 2).unwrap().value[..], b"1");
+    assert!(model.keys.get_at(b"a", 3).is_none());
+    assert_eq!(&model.keys.get_at(b"a", 2).unwrap().value[..], b"1");
 }
 
 #[test]
@@ -77,9 +77,9 @@ fn a_nested_comparison_does_not_see_the_outer_put() {
     };
     let success = vec![op(Request::RequestPut(put("a", "1"))), op(Request::RequestTxn(inner))];
     apply_txn(&mut model, TxnRequest { success, ..TxnRequest::default() }).unwrap();
-    assert_eq!(&model.keys().get(b"b").unwrap().value[..], b"unseen");
-    assert_eq!(model.keys().revision(), 2);
-    assert_eq!(model.keys().changes(2).len(), 2);
+    assert_eq!(&model.keys.get(b"b").unwrap().value[..], b"unseen");
+    assert_eq!(model.keys.revision, 2);
+    assert_eq!(model.keys.changes(2).len(), 2);
 }
 
 #[test]
@@ -91,8 +91,8 @@ fn a_refused_operation_refuses_the_whole_transaction() {
     ];
     let refused = apply_txn(&mut model, TxnRequest { success, ..TxnRequest::default() });
     assert_eq!(refused, Err(Error::KeyNotFound));
-    assert_eq!(model.keys().revision(), 1);
-    assert!(model.keys().get(b"a").is_none());
+    assert_eq!(model.keys.revision, 1);
+    assert!(model.keys.get(b"a").is_none());
 }
 
 #[test]
@@ -140,13 +140,13 @@ fn a_revoke_deletes_the_attached_keys_at_one_revision() {
         apply_put(&mut model, PutRequest { lease: 7, ..put(key, "v") }).unwrap();
     }
     apply_put(&mut model, put("c", "free")).unwrap();
-    assert!(!model.leases().may_expire(7, 2999));
-    assert!(model.leases().may_expire(7, 3000));
+    assert!(!model.leases.may_expire(7, 2999));
+    assert!(model.leases.may_expire(7, 3000));
     let lease_revoke = Some(LeaseRevokeRequest { id: 7 });
     let revoke = InternalRaftRequest { lease_revoke, ..Default::default() };
     assert_eq!(model.apply(&revoke, 0), Ok(Expected::LeaseRevoke(6)));
     assert_eq!(keys(&model, &all()), ["c"]);
-    let gone: Vec<&[u8]> = model.keys().changes(6).iter().map(|c| &c.kv.key[..]).collect();
+    let gone: Vec<&[u8]> = model.keys.changes(6).iter().map(|c| &c.kv.key[..]).collect();
     assert_eq!(gone, [b"a", b"b"]);
     assert_eq!(model.apply(&revoke, 0), Err(Error::LeaseNotFound));
 }
@@ -164,10 +164,10 @@ fn an_event_has_the_value_from_before_its_transaction() {
         prev_kv: true,
         ..WatchCreateRequest::default()
     };
-    let events = expected_events(model.keys(), &request, 1, 3);
+    let events = expected_events(&model.keys, &request, 1, 3);
     let kinds: Vec<(bool, bool)> =
         events.iter().map(|event| (event.change.deleted, event.previous.is_some())).collect();
     assert_eq!(kinds, [(false, false), (false, false), (true, true)]);
     let nothing_put = WatchCreateRequest { filters: vec![0], ..request };
-    assert_eq!(expected_events(model.keys(), &nothing_put, 1, 3).len(), 1);
+    assert_eq!(expected_events(&model.keys, &nothing_put, 1, 3).len(), 1);
 }

@@ -62,10 +62,10 @@ fn check_after(plan: &Plan<'_>, model: &Model, deleted: &mut Vec<KeyRange>) -> R
         };
         match &op.request {
             Some(Request::RequestRange(range)) => {
-                model.keys().check_readable_in_txn(range.revision)?;
+                model.keys.check_readable_in_txn(range.revision)?;
             }
             Some(Request::RequestPut(put)) => {
-                model.check_put(put, model.keys())?;
+                model.check_put(put, &model.keys)?;
                 let keeps = put.ignore_value || put.ignore_lease;
                 if keeps && deleted.iter().any(|range| range.contains(&put.key)) {
                     return Err(Error::KeyNotFound);
@@ -110,7 +110,7 @@ fn run_op(request: &Request, keys: &mut Transaction) -> Option<Response> {
 /// count as zero, and a comparison of the value fails.
 fn holds(compare: &Compare, before: &Keyspace) -> bool {
     let range = KeyRange::new(compare.key.clone(), compare.range_end.clone());
-    let keys = before.existing(&range, before.revision());
+    let keys = before.existing(&range, before.revision);
     if keys.is_empty() {
         let of_value = compare.target == CompareTarget::Value as i32;
         return !of_value && holds_for(compare, &KeyValue::default());

@@ -296,7 +296,7 @@ fn write_wal(
 ) -> Result<(), Failure> {
     let own = cluster.member_by_name(&config.name);
     let own = own.expect("the initial cluster was checked to have this member");
-    let metadata = walpb::Metadata { node_id: own.id.0, cluster_id: cluster.cluster_id().0 };
+    let metadata = walpb::Metadata { node_id: own.id.0, cluster_id: cluster.cluster_id.0 };
     let entries = entries_of(cluster);
     let commit = entries.len() as u64;
     let first = cluster.members().next().expect("a cluster has a member").id;

@@ -67,7 +67,7 @@ fn log_changes(config: &Restore, Written { revision, cluster }: &Written) {
     console::info(PLACE, "Trimming membership information from the backend...", &[]);
     for member in cluster.members() {
         let fields = [
-            ("cluster-id", Value::from(cluster.cluster_id().to_string())),
+            ("cluster-id", Value::from(cluster.cluster_id.to_string())),
             ("local-member-id", "0".into()),
             ("added-peer-id", member.id.to_string().into()),
             ("added-peer-peer-urls", member.peer_urls.clone().into()),

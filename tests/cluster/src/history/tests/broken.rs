@@ -32,7 +32,7 @@ fn a_stale_read_fails() {
         .done(2, 3, put("a", "2"), ok(3))
         .done(4, 5, get("a"), read(2, &[kv("a", "1", 2, 2, 1)]))
         .fails();
-    let violation = &report.linear.violations.kept()[0];
+    let violation = &report.linear.violations.kept[0];
     assert_eq!(violation.window.1, 5 * MS, "the read's return shows it: {report}");
     assert!(violation.operations.contains(&2));
 }

@@ -30,7 +30,7 @@ fn judge_record(record: Record) -> Violations {
         .watched(6, &events());
     builder.history.watches.push(record);
     let report = builder.check();
-    assert!(report.serial.violations.is_empty() || report.watch.violations.count() > 0);
+    assert!(report.serial.violations.is_empty() || report.watch.violations.count > 0);
     report.watch.violations
 }
 
@@ -41,7 +41,7 @@ fn sent(revision: i64, events: &[Event]) -> Message {
 #[track_caller]
 fn breaks(rule: &str, start_revision: i64, messages: Vec<Message>) {
     let found = judge(start_revision, messages);
-    assert!(found.kept().iter().any(|violation| violation.rule.contains(rule)), "{found:?}");
+    assert!(found.kept.iter().any(|violation| violation.rule.contains(rule)), "{found:?}");
 }
 
 #[test]
@@ -104,7 +104,7 @@ fn a_stream_that_must_be_complete_and_is_not_fails() {
         messages: vec![sent(3, &events()[..3])],
         ..everything()
     };
-    assert_eq!(judge_record(record).count(), 1);
+    assert_eq!(judge_record(record).count, 1);
 }
 
 #[test]
@@ -116,8 +116,8 @@ fn previous_key_values_are_compared() {
         judge_record(Record { prev_kv: true, start_revision: 4, messages, ..everything() })
     };
     assert!(with_prev(Some(kv("a", "2", 2, 3, 2))).is_empty());
-    assert_eq!(with_prev(Some(kv("a", "1", 2, 2, 1))).count(), 1);
-    assert_eq!(with_prev(None).count(), 1);
+    assert_eq!(with_prev(Some(kv("a", "1", 2, 2, 1))).count, 1);
+    assert_eq!(with_prev(None).count, 1);
 }
 
 #[test]

@@ -62,7 +62,7 @@ impl Case {
     /// Applies entries of 64 KiB, and takes a step.
     fn write(&mut self, mebibytes: u64) -> Option<Step> {
         for _ in 0..mebibytes * 16 {
-            self.mirror.activity().add_entry(64 << 10);
+            self.mirror.activity.add_entry(64 << 10);
             self.facts.applied.0 += 1;
         }
         self.backend.commit(&meta::put_consistent(self.facts.applied, Term(2))).unwrap();

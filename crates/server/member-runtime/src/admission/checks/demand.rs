@@ -207,7 +207,7 @@ impl Estimate<'_> {
             (RangeQuery::new(KeyRange::Single(key.clone())), Meter::measure(usize::MAX));
         // The state machine reports a value that cannot be read.
         let _unreadable = self.member.shared.store.range_within(&query, &mut meter);
-        meter.peak()
+        meter.peak
     }
 
     /// Adds the work of the passes. Passes that hardly overlap are bounded by the size of the key space,

@@ -52,7 +52,7 @@ pub(super) async fn read(
         let mut pass = Pass::new(store, payer.clone(), bytes_max / KEPT_FRACTION, sorting_bytes);
         let mut ranges = Vec::with_capacity(queries.len());
         for query in queries {
-            let held = pass.meter.bytes();
+            let held = pass.meter.bytes;
             let query = RangeQuery { pinned: Some(pin.generation()), ..query.clone() };
             let range;
             (pass, range) = pass.measure(readers, &query).await?;
@@ -72,13 +72,13 @@ pub(super) async fn read(
         }
         break (pass, ranges);
     };
-    calls::note(|call| call.visited(pass.meter.keys() as u64));
+    calls::note(|call| call.visited(pass.meter.keys as u64));
     drop(sorting);
     let Pass { sizes, kept, memory, rest, turn, meter, total, .. } = pass;
     let long = payer.as_ref().filter(|_| total >= LONG_BYTES).and_then(|_| LargeResponse::begin());
     let mut lists = Lists::new(sizes, kept, memory.map(|memory| Share::new(memory, turn, long)));
     if !rest.is_empty() {
-        let sorted = payer.as_ref().map(|payer| payer.connection.hold(meter.bytes()));
+        let sorted = payer.as_ref().map(|payer| payer.connection.hold(meter.bytes));
         let (readers, store) = (readers.clone(), store.clone());
         lists.continue_with(Rest { readers, store, payer, cursors: rest, pin, _sorted: sorted });
     }
@@ -116,7 +116,7 @@ pub(super) fn cost(store: &Store, query: &RangeQuery, bytes_max: usize) -> u64 {
     let sampled =
         store.range_within(&sample, &mut meter).ok().flatten().map_or(0, |it| it.kvs.len());
     let returned = limited(query, all.max(sampled));
-    let bytes = returned.saturating_mul(meter.bytes() / sampled.max(1)).min(bytes_max);
+    let bytes = returned.saturating_mul(meter.bytes / sampled.max(1)).min(bytes_max);
     let keys = match query.target {
         _ if query.is_cut_by_key() && !query.has_filters() => returned,
         SortTarget::Value => 4 * all,

@@ -245,7 +245,7 @@ fn read_chunk(store: &Store, query: &RangeQuery) -> Result<(RangeResult, usize),
         priority::yield_now();
     }
     let result = cursor.result();
-    Ok((RangeResult { kvs, more: result.more || !cursor.is_done(), ..result }, meter.keys()))
+    Ok((RangeResult { kvs, more: result.more || !cursor.is_done(), ..result }, meter.keys))
 }
 
 /// Returns what the connection's thread may read for these queries.
@@ -264,16 +264,16 @@ fn allowance(queries: &[RangeQuery]) -> Meter {
 /// long response to its lists. Returns `None` if the results must be discarded for lack of memory.
 fn keep_short(results: &mut [RangeResult], meter: &Meter) -> Option<Option<Box<Lists>>> {
     let memory = calls::note(|call| {
-        call.visited(meter.keys() as u64);
-        let is_small = meter.bytes() <= SMALL_BYTES;
-        (!is_small).then(|| call.connection.try_reserve(meter.bytes(), Need::Ordinary))
+        call.visited(meter.keys as u64);
+        let is_small = meter.bytes <= SMALL_BYTES;
+        (!is_small).then(|| call.connection.try_reserve(meter.bytes, Need::Ordinary))
     });
     let memory = match memory.flatten() {
         Some(reserved) => Some(reserved?),
         None => None,
     };
     // A shorter response is encoded without waiting, and its memory is then counted again.
-    Some((meter.bytes() > WHOLE_BYTES_MAX).then(|| Box::new(Lists::take_from(results, memory))))
+    Some((meter.bytes > WHOLE_BYTES_MAX).then(|| Box::new(Lists::take_from(results, memory))))
 }
 
 #[cfg(test)]

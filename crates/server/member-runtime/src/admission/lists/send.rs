@@ -26,7 +26,8 @@ type Page = Result<(Vec<Value>, Option<Reservation>), Failure>;
 
 /// The key-values of a long response, which form one or more lists.
 pub struct Lists {
-    sizes: VecDeque<ListSize>,
+    /// Returns the sizes of the lists, in order. None of them is empty.
+    pub sizes: VecDeque<ListSize>,
     /// The first pages, their memory, and the resources that they hold.
     kept: VecDeque<Vec<Value>>,
     kept_bytes: usize,
@@ -73,11 +74,6 @@ impl Lists {
         let ((sender, pages), progress) = (mpsc::channel(1), Arc::new(Progress::default()));
         executor::spawn(rest.run((PAGE_BYTES + longest).min(total), sender, progress.clone()));
         self.rest = Some((pages, progress));
-    }
-
-    /// Returns the sizes of the lists, in order. None of them is empty.
-    pub fn sizes(&self) -> &VecDeque<ListSize> {
-        &self.sizes
     }
 
     /// Returns whether all key-values have been read already.

@@ -82,7 +82,7 @@ async fn complete(
     (mut results, lists): Read<Vec<RangeResult>>,
 ) -> Result<Vec<RangeResult>, Failure> {
     let Some(mut lists) = lists else { return Ok(results) };
-    let mut sizes = lists.sizes().clone().into_iter();
+    let mut sizes = lists.sizes.clone().into_iter();
     for result in results.iter_mut().filter(|result| !result.kvs.is_empty()) {
         let (measured, mut size) = (sizes.next().unwrap(), mvcc::ListSize::default());
         result.kvs.clear();
@@ -265,7 +265,7 @@ async fn the_calling_thread_serves_only_short_reads() {
     let mut long = pin!(lists.range(&store, all()));
     assert!(poll(long.as_mut()).is_pending());
     drop(held);
-    assert_eq!(long.await.unwrap().1.unwrap().sizes()[0].keys, 3000);
+    assert_eq!(long.await.unwrap().1.unwrap().sizes[0].keys, 3000);
     let name = lists.run(|| std::thread::current().name().map(str::to_owned)).await.unwrap();
     assert!(name.unwrap().starts_with("range-"));
 }

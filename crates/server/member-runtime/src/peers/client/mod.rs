@@ -131,7 +131,7 @@ fn to_http(
     request: PeerRequest<'_>,
 ) -> Result<Request<http_stack::base::Body>, PeerError> {
     // A Unix socket has no host.
-    let host = if url.scheme().is_unix() { "localhost" } else { url.authority() };
+    let host = if url.scheme.is_unix() { "localhost" } else { url.authority() };
     let host = HeaderValue::from_str(host).map_err(http::Error::from)?;
     let mut message = Request::builder()
         .method(request.method)

@@ -12,7 +12,7 @@ pub fn text(handle: &Handle) -> Vec<u8> {
     metrics.scraping.inc();
     refresh_gauges(handle);
     refresh_state(handle, metrics);
-    if handle.observers().v2_stats.is_enabled() {
+    if handle.observers().v2_stats.enabled {
         // etcd also leaves these metrics unchanged without `--enable-v2`.
         metrics.v2.refresh(handle.shared().v2().counts());
     }

@@ -44,7 +44,7 @@ impl<M: Outlined> Reply<M> {
     /// Combines a message with the lists that it lacks.
     pub(super) fn new(message: M, lists: Option<Box<Lists>>) -> Reply<M> {
         let Some(lists) = lists else { return Reply::Whole(message) };
-        let mut outline = message.outline(&mut lists.sizes().iter().copied());
+        let mut outline = message.outline(&mut lists.sizes.iter().copied());
         let length = outline.length;
         let prefixed = u32::try_from(length).expect("the lists have less than 2 GiB");
         outline.parts.push_front(Part::Bytes([&[0], &prefixed.to_be_bytes()[..]].concat()));

@@ -51,7 +51,7 @@ fn an_invalid_bootstrap_fails_with_etcds_messages() {
 fn the_cluster_has_the_ids_that_etcd_computes() {
     let text = "default=http://127.0.0.1:12380";
     let cluster = Membership::from_initial_cluster(text, "etcd-cluster", 1).unwrap();
-    assert_eq!(cluster.cluster_id().to_string(), "a7ef944b95711739");
+    assert_eq!(cluster.cluster_id.to_string(), "a7ef944b95711739");
     let member = cluster.member_by_name("default").unwrap();
     assert_eq!(member.id.to_string(), "ddd67b312462fd7b");
     assert!(member.is_started() && member.client_urls.is_empty());
@@ -64,7 +64,7 @@ fn joining_takes_over_the_ids_of_the_running_cluster() {
     let ours = Membership::from_initial_cluster("a=http://a:1,b=http://b:1", "t", 1).unwrap();
     let theirs = Membership::from_initial_cluster("x=http://a:1,y=http://b:1", "u", 1).unwrap();
     let joined = ours.with_ids_of(&theirs, same).unwrap();
-    assert_eq!(joined.cluster_id(), theirs.cluster_id());
+    assert_eq!(joined.cluster_id, theirs.cluster_id);
     for member in joined.members() {
         assert_eq!(theirs.member(member.id).unwrap().peer_urls, member.peer_urls);
     }

@@ -106,13 +106,13 @@ impl View<'_> {
         chosen: &mut [Chosen],
         meter: &mut Meter,
     ) -> Result<(), Stop> {
-        let held = meter.bytes();
+        let held = meter.bytes;
         let others = chosen.len().saturating_sub(SAMPLE_KEYS);
         for (piece, first) in chosen.chunks_mut(PIECE_KEYS).zip((0..).step_by(PIECE_KEYS)) {
             let mut values = Values::new(self, query, at, piece.len());
             for (chosen, position) in piece.iter_mut().zip(first..) {
                 if position == SAMPLE_KEYS && meter.is_trial() {
-                    meter.expect((meter.bytes() - held) / SAMPLE_KEYS * others)?;
+                    meter.expect((meter.bytes - held) / SAMPLE_KEYS * others)?;
                 }
                 if meter.measures() {
                     meter.add(0, values.length(chosen.version.revision())?)?;

@@ -108,7 +108,7 @@ impl Client {
         assert!(!events.is_empty() && !self.compacted);
         let mut rest = events;
         let next = self.next;
-        for change in store.all().iter().filter(|change| change.revision >= next) {
+        for change in store.changes.iter().filter(|change| change.revision >= next) {
             let wanted = wanted(&self.spec, change);
             if rest.is_empty() {
                 break;
@@ -153,7 +153,7 @@ impl Client {
 
     fn receive_progress(&mut self, revision: i64, store: &Store) {
         assert!(!self.compacted);
-        let undelivered = store.all().iter().filter(|change| {
+        let undelivered = store.changes.iter().filter(|change| {
             (self.next..=revision).contains(&change.revision)
                 && !wanted(&self.spec, change).is_empty()
         });
@@ -340,7 +340,7 @@ impl Model {
         let open: Vec<&Client> = open.filter(|client| !client.compacted).collect();
         assert_eq!(self.world.hub.stats().watchers, open.len());
         for client in open {
-            let missing = self.world.store.all().iter().filter(|change| {
+            let missing = self.world.store.changes.iter().filter(|change| {
                 change.revision >= client.next && !wanted(&client.spec, change).is_empty()
             });
             assert_eq!(missing.count(), 0, "events never came: {:?}", client.spec);

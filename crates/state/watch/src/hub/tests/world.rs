@@ -24,7 +24,8 @@ use crate::{
 /// A store with its whole history. The empty store is at revision 1.
 #[derive(Default)]
 pub(super) struct Store {
-    changes: Vec<Changes>,
+    /// Returns every change, including compacted ones.
+    pub(super) changes: Vec<Changes>,
     live: BTreeMap<Bytes, (Revision, KeyValue)>,
     values: BTreeMap<Revision, RawKeyValue>,
     compacted: Option<i64>,
@@ -94,11 +95,6 @@ impl Store {
     pub(super) fn prev_kv(&self, event: &Event) -> Option<RawKeyValue> {
         let readable = event.revision.main > self.compact_revision();
         event.prev.filter(|_| readable).and_then(|prev| self.values.get(&prev).cloned())
-    }
-
-    /// Returns every change, including compacted ones.
-    pub(super) fn all(&self) -> &[Changes] {
-        &self.changes
     }
 }
 

@@ -41,11 +41,11 @@ fn segments_are_zero_filled_only_while_syncs_are_small() {
     let mut wal = Wal::create(Arc::new(fs.clone()), dir(), &METADATA, options(256 << 10)).unwrap();
     // Fills a segment, and returns how many writes were not followed by a sync.
     let mut zeroed_pages = |bytes: usize| {
-        let (before, writes) = (wal.stats(), fs.count(vfs::fault::Operation::Write));
-        while wal.stats().segments_cut == before.segments_cut {
-            wal.save(None, &[entry(wal.stats().entries + 1, 1, bytes)]).unwrap();
+        let (before, writes) = (wal.stats, fs.count(vfs::fault::Operation::Write));
+        while wal.stats.segments_cut == before.segments_cut {
+            wal.save(None, &[entry(wal.stats.entries + 1, 1, bytes)]).unwrap();
         }
-        fs.count(vfs::fault::Operation::Write) - writes - (wal.stats().syncs - before.syncs)
+        fs.count(vfs::fault::Operation::Write) - writes - (wal.stats.syncs - before.syncs)
     };
     let pages = [1000, 1000, 10_000, 10_000, 1000, 1000].map(&mut zeroed_pages);
     assert!(pages[1] > 60 && pages[3] == 0 && pages[5] > 60, "{pages:?}");

@@ -106,7 +106,7 @@ fn a_failed_preparation_is_tried_again_only_in_the_next_segment() {
     assert!(wal.preparation().unwrap().run().is_err());
     assert!(wal.preparation().is_none());
     wal.save(None, &[entry(1, 1, 3000)]).unwrap();
-    assert_eq!(wal.stats().segments_cut, 1);
+    assert_eq!(wal.stats.segments_cut, 1);
     // A preparation in progress does not block a cut.
     let pending = wal.preparation().unwrap();
     wal.save(None, &[entry(2, 1, 3000)]).unwrap();
@@ -114,7 +114,7 @@ fn a_failed_preparation_is_tried_again_only_in_the_next_segment() {
     let prepared = pending.run().unwrap();
     wal.prepared(prepared);
     wal.save(None, &[entry(4, 1, 3000)]).unwrap();
-    assert_eq!(wal.stats().segments_cut, 4);
+    assert_eq!(wal.stats.segments_cut, 4);
 }
 
 /// A process can be killed between a write and its sync, and the next one relies on what it reads.

@@ -42,7 +42,7 @@ fn entries_are_read_as_they_are_applied_across_segments() {
         assert_eq!(read(&mut follower, round * 3 + 2, 1), []);
         assert_eq!(read(&mut follower, round * 3 + 3, 1), new[2..]);
     }
-    assert!(wal.stats().segments_cut > 3);
+    assert!(wal.stats.segments_cut > 3);
     // A follower that starts later gets the same entries.
     assert_eq!(read(&mut self::follower(&fs, 17), 60, 1), entries(17..=60, 1));
 }

@@ -121,7 +121,7 @@ fn etcd_logs_are_continued() {
     for index in 21..=40 {
         wal.save(Some(&state(3, index - 1)), &[entry(index, 3, 400)]).unwrap();
     }
-    assert!(wal.stats().segments_cut > 1);
+    assert!(wal.stats.segments_cut > 1);
     wal.close().unwrap();
     for (name, bytes) in GOLDEN_37 {
         assert_eq!(fs.read(&dir().join(name)).unwrap()[..bytes.len()], *bytes);

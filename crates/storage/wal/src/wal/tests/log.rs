@@ -10,7 +10,7 @@ fn a_new_wal_is_empty_and_durable() {
     // A leftover temporary directory is ignored.
     fs.create_dir_all(Path::new("/data/member/wal.tmp")).unwrap();
     let wal = create(&fs, 8192);
-    assert_eq!(wal.stats().syncs, 1);
+    assert_eq!(wal.stats.syncs, 1);
     assert!(Wal::exists(&fs, dir()).unwrap());
     assert_eq!(names(&fs), ["0000000000000000-0000000000000000.wal"]);
     assert_eq!(fs.len(&dir().join(&names(&fs)[0])).unwrap(), 8192);
@@ -64,7 +64,7 @@ fn a_save_takes_one_write_and_at_most_one_sync() {
     assert_eq!(counts(), (5, 5), "an empty save writes nothing");
     wal.save_snapshot(&snapshot(50, 1)).unwrap();
     assert_eq!(counts(), (6, 6));
-    assert_eq!((wal.stats().entries, wal.stats().syncs), (101, 6));
+    assert_eq!((wal.stats.entries, wal.stats.syncs), (101, 6));
     for commit in 0..10_000 {
         wal.save(Some(&HardState { term: 2, vote: 8, commit }), &[]).unwrap();
     }
@@ -84,8 +84,8 @@ fn without_sync_nothing_is_synced() {
     for index in 1..20 {
         wal.save(None, &[entry(index, 1, 300)]).unwrap();
     }
-    assert_eq!(wal.stats().syncs, 0);
-    assert!(wal.stats().segments_cut > 1);
+    assert_eq!(wal.stats.syncs, 0);
+    assert!(wal.stats.segments_cut > 1);
 }
 
 #[test]
@@ -165,7 +165,7 @@ fn the_newest_snapshot_is_found_without_the_segments_before_it() {
 fn segments_are_cut() {
     let fs = disk();
     let wal = long_log(&fs);
-    assert_eq!(wal.stats().segments_cut, 12);
+    assert_eq!(wal.stats.segments_cut, 12);
     drop(wal);
     let names: Vec<Name> = names(&fs).iter().filter_map(|name| Name::parse(name)).collect();
     assert_eq!(names.len(), 13);
@@ -207,7 +207,7 @@ fn a_full_segment_is_cut_to_its_records() {
     drop(wal);
     let (mut wal, _) = open(&fs, &snapshot(0, 0)).unwrap();
     wal.save(None, &[entry(2, 1, 5000)]).unwrap();
-    assert_eq!(wal.stats().segments_cut, 1);
+    assert_eq!(wal.stats.segments_cut, 1);
     assert!(fs.len(&dir().join(&names(&fs)[0])).unwrap() < 6000);
 }
 
@@ -393,7 +393,7 @@ fn on_the_real_disk() {
         }
         wal.save(Some(&state(1, index)), &[entry(index, 1, 3000)]).unwrap();
     }
-    assert_eq!(wal.stats().segments_cut, 5);
+    assert_eq!(wal.stats.segments_cut, 5);
     let locked = Wal::open(Arc::clone(&fs), &dir, &snapshot(0, 0), options(64 << 10));
     assert!(matches!(locked, Err(Error::Locked(_))));
     let prepared = wal.preparation().unwrap().run().unwrap();
@@ -413,5 +413,5 @@ fn a_prepared_segment_is_trimmed_to_a_reduced_size() {
     wal.prepared(prepared);
     wal.set_segment_bytes(2048).unwrap();
     wal.save(None, &[entry(1, 1, 3000)]).unwrap();
-    assert_eq!((wal.stats().segments_cut, wal.file().len().unwrap()), (1, 2048));
+    assert_eq!((wal.stats.segments_cut, wal.file().len().unwrap()), (1, 2048));
 }

@@ -126,7 +126,7 @@ impl History {
         model: &Model,
         grants: &BTreeMap<i64, u64>,
     ) -> Result<(), String> {
-        let leases = model.leases();
+        let leases = &model.leases;
         let Some((since_ms, ttl)) = leases.since_ms(lease).zip(leases.ttl(lease)) else {
             return Ok(());
         };
@@ -168,7 +168,7 @@ impl History {
             };
         }
         if let Some((_, Reply::Gone { lease, position })) = &operation.ended {
-            return match model.leases().exists(*lease) {
+            return match model.leases.exists(*lease) {
                 false => Ok(()),
                 true => Err(format!("lease {lease} was said to be gone at entry {position}")),
             };
@@ -179,14 +179,14 @@ impl History {
         let Some((_, Reply::Read { position, response })) = &operation.ended else { return Ok(()) };
         if let Some(Claim::Holds { key, created }) =
             self.claims.get(&at).and_then(|claims| claims.first())
-            && model.keys().get(key).is_none_or(|kv| kv.create_revision != *created)
+            && model.keys.get(key).is_none_or(|kv| kv.create_revision != *created)
         {
             return Err(format!(
                 "a lock was given at entry {position} to one whose lease has ended"
             ));
         }
         let (key, end) = (&request.key, &request.range_end);
-        let permitted = model.auth().check_read(&operation.caller, key, end);
+        let permitted = model.auth.check_read(&operation.caller, key, end);
         let expected = permitted.and_then(|()| model.range(request));
         let same = match (&expected, response) {
             (Ok(expected), Ok(got)) => {
@@ -257,7 +257,7 @@ fn check_claim(claim: &Claim, model: &Model, committed: &Committed) -> Result<()
     let mut after = model.clone();
     let written = after.apply(&request, 0);
     let succeeded = matches!(&written, Ok(crate::model::Expected::Txn(txn)) if txn.succeeded);
-    let count = model.keys().get(COUNT).map(|kv| kv.value.clone());
+    let count = model.keys.get(COUNT).map(|kv| kv.value.clone());
     let Some(count) = count.filter(|_| succeeded) else { return Ok(()) };
     if count[..] == *before.to_string().as_bytes() {
         return Ok(());

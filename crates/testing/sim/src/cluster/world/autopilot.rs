@@ -136,8 +136,7 @@ impl World {
             _ => Member { name: String::new(), ..it.clone() },
         };
         let known = live.workers.env.shared.membership();
-        let members =
-            Membership::from_members(known.cluster_id(), 1, known.members().map(published));
+        let members = Membership::from_members(known.cluster_id, 1, known.members().map(published));
         drop(known);
         let view = monitor.sample(&status, &peers, &members, now_ms);
         let policy = Policy {

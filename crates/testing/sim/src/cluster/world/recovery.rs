@@ -119,7 +119,7 @@ impl World {
             let request = InternalRaftRequest::decode(entry.data.clone()).map_err(failed)?;
             let _response = model.apply(&request, 0);
         }
-        same_keys(&model, model.keys().revision(), store)
+        same_keys(&model, model.keys.revision, store)
     }
 }
 

@@ -101,7 +101,7 @@ impl World {
         let now_ms = EPOCH_MS + self.now_us / 1000;
         let all = Catalog::read(backup.bucket.all());
         self.check_latest(&backup, &all, Selection::new(Target::Latest, now_ms), timeline)?;
-        backup.check_revisions(&all, model.keys().revision(), now_ms)?;
+        backup.check_revisions(&all, model.keys.revision, now_ms)?;
 
         let mut own = all.clone();
         let lineage = all.lineage(timeline);
@@ -110,7 +110,7 @@ impl World {
         backup.check_listed(&own, now_ms)?;
         for _ in 0..TRIES {
             let at_ms = backup.rng.random_range(0..self.now_us) / 1000;
-            let revision = backup.rng.random_range(1..=model.keys().revision());
+            let revision = backup.rng.random_range(1..=model.keys.revision);
             for target in [Target::Time(EPOCH_MS + at_ms), Target::Revision(revision)] {
                 let selection = Selection::new(target, now_ms);
                 let (progress, store) = match backup.restore(&own, &selection)? {
@@ -327,7 +327,7 @@ impl Backup {
         for (segment, _) in &plan.segments {
             let bytes = object(Object::Segment(plan.timeline, *segment))?;
             let mut parts = Parts::new(*segment, &bytes[..]);
-            while let Some(part) = parts.read_after(replay.progress().index)? {
+            while let Some(part) = parts.read_after(replay.progress.index)? {
                 replay.apply(&Segment::read(Bytes::copy_from_slice(part))?, &mut |_| {})?;
             }
         }
@@ -343,7 +343,7 @@ pub(super) fn same_keys(model: &Model, revision: i64, store: MemBackend) -> Resu
     let all = KeyRange::From(Bytes::new());
     let query = RangeQuery::new(all.clone());
     let found = machine.shared().store.range(&query).map_err(|error| error.to_string())?;
-    let expected = model.keys().existing(&all, revision);
+    let expected = model.keys.existing(&all, revision);
     let same = found.revision == revision
         && found.kvs.len() == expected.len()
         && found.kvs.iter().zip(&expected).all(|(found, expected)| {

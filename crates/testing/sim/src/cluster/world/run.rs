@@ -66,7 +66,7 @@ impl World {
         self.catch_up()?;
         let (model, positions) = self.history.check()?;
         self.check_backup(&model, &positions)?;
-        let events = self.check_watchers(model.keys())?;
+        let events = self.check_watchers(&model.keys)?;
         Ok(self.into_report(events))
     }
 

@@ -216,7 +216,7 @@ impl World {
             for (number, segment) in watcher.segments.iter().enumerate() {
                 let is_last = number + 1 == watcher.segments.len();
                 let last = match is_last {
-                    true => keys.revision(),
+                    true => keys.revision,
                     false => segment.events.last().map_or(0, revision_of),
                 };
                 let mut expected = expected_events(keys, &watcher.request, segment.first, last);

@@ -96,7 +96,7 @@ pub(crate) async fn tree<'a, R: Read>(
             levels.pop();
             continue;
         };
-        let below = level.children.prefix().to_vec();
+        let below = level.children.prefix.to_vec();
         let bars = bars(&levels);
         out.write_all(screen.paint.faint(&bars).as_bytes())?;
         match child {

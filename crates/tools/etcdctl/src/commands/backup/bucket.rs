@@ -34,7 +34,7 @@ pub(super) fn ls(invocation: &Invocation) -> Outcome {
     if rows.is_empty() {
         return Err(Failure::error(format!(
             "no backup found at {}; check the --from URL",
-            fetch.place()
+            fetch.bucket
         )));
     }
     let list: Vec<Record> = rows.iter().map(record).collect();
@@ -121,7 +121,7 @@ pub(super) fn verify(invocation: &Invocation) -> Outcome {
         if fetch.has_found_corruption() {
             let fact = Fact::VerifyFailed(dated(restore::now_ms(), false));
             let name = Marker { timeline: plan.timeline, fact }.to_string();
-            warn_if_unrecorded(session.run(fetch.place().put(&name, Bytes::new())));
+            warn_if_unrecorded(session.run(fetch.bucket.put(&name, Bytes::new())));
         }
         failure
     };
