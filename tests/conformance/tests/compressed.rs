@@ -47,7 +47,7 @@ async fn gzip_requests_get_gzip_responses() -> Result<()> {
 /// Sends one request over HTTP/2, and returns the status and the headers of the response.
 async fn ask(
     member: &Member,
-    method: &str,
+    (method, rpc): (&str, &str),
     headers: &[(&str, &str)],
     body: &'static [u8],
 ) -> Result<(u16, http::HeaderMap)> {
@@ -56,7 +56,7 @@ async fn ask(
     let (client, connection) = h2::client::handshake(socket).await?;
     let driving = tokio::spawn(connection);
     let mut request =
-        http::Request::builder().method(method).uri(format!("{url}/etcdserverpb.KV/Put"));
+        http::Request::builder().method(method).uri(format!("{url}/etcdserverpb.KV/{rpc}"));
     for (name, value) in headers {
         request = request.header(*name, *value);
     }
@@ -76,16 +76,19 @@ async fn malformed_grpc_requests_write_nothing() -> Result<()> {
     const PUT: &[u8] = b"\0\0\0\0\x06\x0a\x01k\x12\x01v";
     const GRPC: (&str, &str) = ("content-type", "application/grpc");
     let member = Member::under_test(&[]).await;
-    let (status, headers) = ask(&member, "GET", &[GRPC], PUT).await?;
+    let (status, headers) = ask(&member, ("GET", "Put"), &[GRPC], PUT).await?;
     assert_eq!((status, text(&headers, "grpc-status")), (405, "13"), "{headers:?}");
     let web = ("content-type", "application/grpc-web+proto");
-    let (status, headers) = ask(&member, "POST", &[web], PUT).await?;
+    let (status, headers) = ask(&member, ("POST", "Put"), &[web], PUT).await?;
     assert_eq!((status, text(&headers, "grpc-status")), (404, ""), "{headers:?}");
     let unknown = ("grpc-encoding", "snappy");
-    let (status, headers) = ask(&member, "POST", &[GRPC, unknown], b"\x01\0\0\0\x01x").await?;
+    let (status, headers) =
+        ask(&member, ("POST", "Put"), &[GRPC, unknown], b"\x01\0\0\0\x01x").await?;
     assert_eq!((status, text(&headers, "grpc-status")), (200, "12"), "{headers:?}");
     let message = text(&headers, "grpc-message");
     assert_eq!(message, "grpc: Decompressor is not installed for grpc-encoding \"snappy\"");
+    let (_, headers) = ask(&member, ("POST", "Set"), &[GRPC], PUT).await?;
+    assert_eq!(text(&headers, "grpc-message"), "unknown method Set for service etcdserverpb.KV");
     // gRPC is not served over HTTP/1.
     let body = std::str::from_utf8(PUT)?;
     let response = plain::ask(&member, "POST /etcdserverpb.KV/Put", &[GRPC], body).await?;
@@ -103,7 +106,7 @@ async fn every_member_of_a_gzip_message_is_read() -> Result<()> {
         \x1f\x8b\x08\x00\x00\x00\x00\x00\x02\x03\x13\x62\x2c\x03\x00\x44\x4b\x9e\x40\x03\x00\x00\x00";
     let member = Member::under_test(&[]).await;
     let headers = [("content-type", "application/grpc"), ("grpc-encoding", "gzip")];
-    let (_, headers) = ask(&member, "POST", &headers, PUT).await?;
+    let (_, headers) = ask(&member, ("POST", "Put"), &headers, PUT).await?;
     assert_eq!(text(&headers, "grpc-status"), "", "{headers:?}");
     assert_eq!(member.client().await.get("k").await?.expect("the key was written").value, "v");
     Ok(())

@@ -145,9 +145,11 @@ impl Grpc {
             Err(status) => {
                 accounts.end(Some(&status), &self.member);
                 let mut response = status.clone().into_http();
+                if status.code() == tonic::Code::Unimplemented {
+                    set_message(response.headers_mut(), status.message());
+                }
                 let refusal = requests::check_encoding(call.headers()).err();
                 if refusal.is_some_and(|refusal| refusal.message() == status.message()) {
-                    set_message(response.headers_mut(), status.message());
                     let accepted = HeaderValue::from_static("gzip,identity");
                     response.headers_mut().insert("grpc-accept-encoding", accepted);
                 }
