@@ -160,7 +160,7 @@ fn unescape(text: &[u8]) -> Option<(char, usize)> {
     Some((simple, 2))
 }
 
-/// Parses `\uXXXX`.
+/// Parses `\u` and four hexadecimal digits.
 fn hex(text: &[u8]) -> Option<u32> {
     let digits = text.strip_prefix(b"\\u")?.get(..4)?;
     let digits = std::str::from_utf8(digits).ok().filter(|d| !d.starts_with('+'))?;
