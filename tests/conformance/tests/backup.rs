@@ -297,7 +297,7 @@ async fn a_member_verifies_its_backup_by_restoring_it() -> Result<()> {
     // is replaced in one step, because a test restore may be reading it.
     tempfile::NamedTempFile::new()?.persist(shipped.newest("base")?.join("db"))?;
     let status = shipped.write_until(|status| status["bases"].as_u64() >= Some(2)).await?;
-    ensure!(status["error"].to_string().contains("it is empty"), "{status}");
+    ensure!(status["last_error"].to_string().contains("it is empty"), "{status}");
     // The other members learn of it from a marker, which the next successful test restore overrides.
     let base = shipped.newest("base")?;
     let mut objects = fs::read_dir(base.ancestors().nth(2).context("a timeline")?)?.flatten();
