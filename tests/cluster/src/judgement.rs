@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::history::{History, Options, Report, lease::Deadline};
+use crate::history::{History, Options, Report, lease::Deadline, operations::Compaction};
 use anyhow::{Context, Result};
 
 use crate::{
@@ -24,7 +24,7 @@ pub struct Evidence {
     requests: (u64, u64),
     hash: Result<(i64, u32, usize), String>,
     pub(crate) history: History,
-    pub(crate) options: Options,
+    options: Options,
 }
 
 /// The record of a load, with the results of the checks.
@@ -60,7 +60,7 @@ impl Evidence {
             equal = equal.and(Err(error));
         }
         let leases = Deadline { calm, slack: LEASE_SLACK.as_nanos() as u64, end: clock.now() };
-        let options = Options { leases, compacted: load.compacted(), ..Options::default() };
+        let options = Options { leases, ..Options::default() };
         let requests = load.counts();
         let revision = load.newest().max(equal.as_ref().map_or(0, |(revision, _)| *revision));
         load::join(&mut history, load.stop_watchers(revision, &running).await);
@@ -141,6 +141,9 @@ fn keep(history: &History, report: &Report, directory: &Path) -> Result<()> {
                 writeln!(file, "    {}", watched.event)?;
             }
         }
+    }
+    for Compaction { invoked, revision } in &history.compactions {
+        writeln!(file, "compaction of {revision} requested at {:.3} ms", *invoked as f64 / 1e6)?;
     }
     for lease in &history.leases {
         writeln!(file, "{lease:?}")?;

@@ -8,7 +8,7 @@ mod watchers;
 
 use std::{
     sync::{
-        Arc,
+        Arc, Mutex, MutexGuard,
         atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering},
     },
     time::{Duration, Instant},
@@ -16,7 +16,8 @@ use std::{
 
 use crate::{
     history::operations::{
-        Consistency, History, Kv, Operation, Outcome, Request, Response, Step, StepResult,
+        Compaction, Consistency, History, Kv, Operation, Outcome, Request, Response, Step,
+        StepResult,
     },
     requests::range_request,
 };
@@ -107,7 +108,8 @@ struct Shared {
     newest: AtomicI64,
     /// Together, the watchers of all keys have seen every change before this revision.
     watched: AtomicI64,
-    compacted: AtomicI64,
+    /// The compactions that were requested, apart from those that were definitely refused.
+    compactions: Mutex<Vec<Compaction>>,
     completed: AtomicU64,
     pending: AtomicU64,
     /// Whether some values are large.
@@ -142,7 +144,7 @@ impl Load {
             expected: AtomicU64::new(0),
             newest: AtomicI64::new(plan.origin),
             watched: AtomicI64::new(plan.origin),
-            compacted: AtomicI64::new(if plan.origin > 1 { plan.origin } else { 0 }),
+            compactions: Mutex::default(),
             completed: AtomicU64::new(0),
             pending: AtomicU64::new(0),
             large: AtomicBool::new(false),
@@ -259,18 +261,14 @@ impl Load {
         self.shared.newest.load(Ordering::Relaxed)
     }
 
-    /// Returns the highest revision for which a compaction was requested.
-    pub fn compacted(&self) -> i64 {
-        self.shared.compacted.load(Ordering::Relaxed)
-    }
-
-    /// Stops the writing clients, and returns their history.
+    /// Stops the writing clients, and returns their history with all compactions.
     pub async fn stop_writers(&mut self) -> History {
         self.shared.stop.store(true, Ordering::Relaxed);
         let mut history = std::mem::take(&mut self.probes);
         while let Some(part) = self.writers.join_next().await {
             join(&mut history, part.expect("a client of the load does not panic"));
         }
+        history.compactions.append(&mut self.shared.compactions());
         history
     }
 
@@ -323,6 +321,7 @@ pub fn join(history: &mut History, part: History) {
     history.operations.extend(part.operations);
     history.watches.extend(part.watches);
     history.leases.extend(part.leases);
+    history.compactions.extend(part.compactions);
 }
 
 impl Shared {
@@ -344,9 +343,18 @@ impl Shared {
         physical: bool,
     ) -> Result<(), Status> {
         let revision = revision.min(self.watched.load(Ordering::Relaxed) - 1).max(1);
-        // It may take effect without a response.
-        self.compacted.fetch_max(revision, Ordering::Relaxed);
-        to.kv.compact(pb::CompactionRequest { revision, physical }).await.map(drop)
+        // It is recorded first, because it may take effect even if this future is dropped.
+        let compaction = Compaction { invoked: self.clock.now(), revision };
+        self.compactions().push(compaction);
+        let result = to.kv.compact(pb::CompactionRequest { revision, physical }).await;
+        if result.as_ref().is_err_and(refused_for_certain) {
+            self.compactions().retain(|other| *other != compaction);
+        }
+        result.map(drop)
+    }
+
+    fn compactions(&self) -> MutexGuard<'_, Vec<Compaction>> {
+        self.compactions.lock().expect("a client of the load does not panic")
     }
 
     fn observe_revision(&self, revision: i64) {
@@ -411,4 +419,27 @@ fn never_sent(status: &Status) -> bool {
         cause = error.source();
     }
     false
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::{SocketAddr, TcpListener};
+
+    use super::*;
+
+    /// Returns how many compactions the history has after one has failed at this address.
+    async fn recorded(address: SocketAddr, limit: Duration) -> usize {
+        let plan = Plan { clients: 0, leases: 0, watchers: 0, keep: 0, ..Plan::default() };
+        let mut load = Load::start(Vec::new(), plan, Clock::start());
+        let server = Server { address: address.to_string(), tls: None };
+        load.shared.compact(Connection::to(&server, limit).unwrap(), 1, false).await.unwrap_err();
+        load.stop_writers().await.compactions.len()
+    }
+
+    #[tokio::test]
+    async fn a_compaction_with_an_unknown_outcome_is_recorded_and_a_refused_one_is_not() {
+        let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+        assert_eq!(recorded(silent.local_addr().unwrap(), Duration::from_millis(100)).await, 1);
+        assert_eq!(recorded(test_ports::reserve().unwrap(), SLOW_CALL_LIMIT).await, 0);
+    }
 }

@@ -15,4 +15,13 @@ pub struct History {
     pub operations: Vec<Operation>,
     pub watches: Vec<watch::Record>,
     pub leases: Vec<lease::Record>,
+    /// Every compaction that may have taken effect, in any order.
+    pub compactions: Vec<Compaction>,
+}
+
+/// A request for a compaction. It may take effect at any later time, even without a response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Compaction {
+    pub invoked: u64,
+    pub revision: i64,
 }

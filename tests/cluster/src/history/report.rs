@@ -15,8 +15,6 @@ use crate::history::{
 pub struct Options {
     pub limits: linear::Limits,
     pub leases: lease::Deadline,
-    /// The highest compacted revision, or 0 if there was no compaction.
-    pub compacted: i64,
 }
 
 #[derive(Clone, Debug)]
@@ -34,7 +32,7 @@ pub struct Report {
 /// deduced.
 pub fn check(history: &mut History, options: Options) -> Report {
     let serial = serial::check(history);
-    let watch = watch::check(history, &serial.timeline, options.compacted);
+    let watch = watch::check(history, &serial.timeline);
     let lease = lease::check(history, &serial, options.leases);
     serial.resolve(history);
     let linear = linear::check_history(history, options.limits);

@@ -6,12 +6,15 @@
 //! - **resumable**: a watch from a past revision receives every event since then.
 //! - **reliable**: no event is missing between two that have arrived.
 //! - **bookmarkable**: a progress notification at revision R follows all events up to R.
+//!
+//! An event has its previous key-value if the watcher asked for it, unless a compaction at or above
+//! the event's revision was requested before the event arrived.
 
 use std::collections::BTreeMap;
 
 use crate::history::{
     operations::{
-        Event, History, Kv, in_range,
+        Compaction, Event, History, Kv, in_range,
         watch::{Kind, Message, Record, Watched},
     },
     serial::Timeline,
@@ -39,9 +42,8 @@ impl Summary {
     }
 }
 
-/// Checks every stream of a history. `compacted` is the highest compacted revision, before which
-/// previous key-values may be missing.
-pub fn check(history: &History, timeline: &Timeline, compacted: i64) -> Summary {
+/// Checks every stream of a history.
+pub fn check(history: &History, timeline: &Timeline) -> Summary {
     let mut summary = Summary::default();
     let prevs = Prevs::new(timeline, history.watches.iter().any(|record| record.prev_kv));
     for record in &history.watches {
@@ -50,7 +52,7 @@ pub fn check(history: &History, timeline: &Timeline, compacted: i64) -> Summary 
             record,
             timeline,
             prevs: &prevs,
-            compacted,
+            compactions: &history.compactions,
             next: record.start_revision,
             last_sent: 0,
             open_fragment: Vec::new(),
@@ -87,7 +89,7 @@ struct Stream<'a> {
     record: &'a Record,
     timeline: &'a Timeline,
     prevs: &'a Prevs<'a>,
-    compacted: i64,
+    compactions: &'a [Compaction],
     /// The first revision that has not arrived yet, or 0 while that is unknown.
     next: i64,
     last_sent: i64,
@@ -173,8 +175,9 @@ impl Stream<'_> {
 
     fn prev(&mut self, watched: &Watched, at: u64) {
         let expected = self.prevs.before(&watched.event);
-        let gone = watched.prev.is_none() && watched.event.revision() - 1 < self.compacted;
-        if watched.prev.as_ref() != expected && !gone {
+        let removes = |it: &Compaction| it.invoked <= at && it.revision >= watched.event.revision();
+        let gone = || watched.prev.is_none() && self.compactions.iter().any(removes);
+        if watched.prev.as_ref() != expected && !gone() {
             let message = format!("{:?} came as before {:?}", watched.prev, watched.event);
             self.fail("true to the store", at, message);
         }

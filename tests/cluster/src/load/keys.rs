@@ -268,7 +268,8 @@ pub(super) async fn compact(shared: Arc<Shared>) -> History {
         tokio::time::sleep(Duration::from_millis(500)).await;
         let newest = shared.newest.load(Ordering::Relaxed);
         let revision = newest - shared.plan.keep;
-        if revision < shared.compacted.load(Ordering::Relaxed) + shared.plan.keep / 2 {
+        let compacted = shared.compactions().iter().map(|it| it.revision).max();
+        if revision < compacted.unwrap_or(0).max(shared.plan.origin) + shared.plan.keep / 2 {
             continue;
         }
         if shared.compact(client.connection(), revision, client.rng.random()).await.is_err() {

@@ -6,10 +6,10 @@
 //! the skipped ones.
 
 use crate::history::{
-    History, Options,
+    History,
     operations::{
-        Consistency, Event, Kv, Operation, Outcome, Request, Response, Step, StepResult, Target,
-        show, watch,
+        Compaction, Consistency, Event, Kv, Operation, Outcome, Request, Response, Step,
+        StepResult, Target, show, watch,
     },
     serial::Timeline,
     store::Store,
@@ -27,6 +27,8 @@ pub(super) struct Model {
     changes: Vec<Vec<Event>>,
     /// For each jump, the revision before and the one after it.
     jumps: Vec<(i64, i64)>,
+    /// The highest revision that earlier epochs may have compacted, renumbered.
+    compacted: i64,
 }
 
 /// The key space that a restore or a recovery produced.
@@ -51,8 +53,9 @@ impl Model {
     }
 
     /// Turns the record of an epoch into a history that begins with an empty key space.
-    pub(super) fn complete(&self, history: &mut History, options: &mut Options) {
-        options.compacted = self.renumbered(options.compacted);
+    pub(super) fn complete(&self, history: &mut History) {
+        history.compactions.iter_mut().for_each(|it| it.revision = self.renumbered(it.revision));
+        history.compactions.push(Compaction { invoked: 0, revision: self.compacted });
         history.operations.iter_mut().for_each(|operation| self.renumber_operation(operation));
         history.watches.iter_mut().for_each(|record| self.renumber_watch(record));
         let inherited = (2..).zip(&self.changes).map(|(revision, events)| write(revision, events));
@@ -91,14 +94,18 @@ impl Model {
         }
     }
 
-    /// Takes over the changes of a completed history that the checkers have accepted.
-    pub(super) fn learn(&mut self, timeline: &Timeline) {
+    /// Takes over the changes and compactions of a completed history that the checkers have accepted.
+    pub(super) fn learn(&mut self, history: &History, timeline: &Timeline) {
+        self.compacted = history.compactions.iter().map(|it| it.revision).max().unwrap_or(0);
         self.changes = timeline.iter().map(|(_, change)| change.events.clone()).collect();
     }
 
     /// Drops the changes after `revision`. The next change has the revision after `start`.
     pub(super) fn rewind(&mut self, revision: i64, start: i64) {
-        self.changes.truncate((self.renumbered(revision) - 1) as usize);
+        let last = self.renumbered(revision);
+        self.changes.truncate((last - 1) as usize);
+        // A revision bump compacts everything before it.
+        self.compacted = if start > revision { last } else { self.compacted.min(last) };
         self.jumps.retain(|&(_, to)| to <= revision);
         self.jumps.push((revision, start));
     }
@@ -189,6 +196,7 @@ fn brief(kv: &Kv) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::history::Options;
 
     const MS: u64 = 1_000_000;
 
@@ -204,10 +212,9 @@ mod tests {
 
     fn close(model: &mut Model, operations: Vec<Operation>) -> Option<History> {
         let mut history = History { operations, ..History::default() };
-        let mut options = Options::default();
-        model.complete(&mut history, &mut options);
-        let report = crate::history::check(&mut history, options);
-        report.is_ok().then(|| model.learn(&report.serial.timeline)).map(|()| history)
+        model.complete(&mut history);
+        let report = crate::history::check(&mut history, Options::default());
+        report.is_ok().then(|| model.learn(&history, &report.serial.timeline)).map(|()| history)
     }
 
     /// Writes `a`, `b` and `c`, goes back to before `c`, and jumps to revision 1000.
@@ -243,6 +250,27 @@ mod tests {
         };
         assert!(read("b", vec![kv("b", 3, 3, 1)]) && read("c", vec![]));
         assert!(!read("b", vec![]) && !read("c", vec![kv("c", 4, 4, 1)]));
+    }
+
+    #[test]
+    fn an_epoch_inherits_only_the_compactions_of_the_revisions_that_survive() {
+        let inherited = |compacted, (revision, start)| {
+            let mut model = Model { compacted, ..Model::default() };
+            close(&mut model, vec![put("a", 2, 100), put("b", 3, 200), put("c", 4, 300)]).unwrap();
+            model.rewind(revision, start);
+            close(&mut model, Vec::new()).unwrap().compactions[0].revision
+        };
+        assert_eq!(inherited(2, (4, 4)), 2);
+        assert_eq!(inherited(4, (3, 3)), 3);
+        assert_eq!(inherited(2, (3, 1000)), 3);
+    }
+
+    #[test]
+    fn a_compaction_after_a_jump_is_renumbered() {
+        let compactions = vec![Compaction { invoked: MS, revision: 1001 }];
+        let mut history = History { compactions, ..History::default() };
+        restored().complete(&mut history);
+        assert_eq!(history.compactions[0], Compaction { invoked: MS, revision: 4 });
     }
 
     #[test]

@@ -264,7 +264,7 @@ impl<'a> Run<'a> {
         self.plan.epoch += 1;
         let mut evidence = Evidence::collect(self.cluster, load).await;
         self.ensure_no_crash()?;
-        self.model.complete(&mut evidence.history, &mut evidence.options);
+        self.model.complete(&mut evidence.history);
         let judgement = evidence.judge(Some(&self.scenario.directory))?;
         let (true, Some(report), Ok((revision, ..))) =
             (judgement.is_ok(), &judgement.report, &judgement.hash)
@@ -277,7 +277,7 @@ impl<'a> Run<'a> {
             "{} requests up to revision {revision} are consistent",
             judgement.requests.0
         ));
-        self.model.learn(&report.serial.timeline);
+        self.model.learn(&judgement.history, &report.serial.timeline);
         for (observed, output) in std::mem::take(&mut self.restored) {
             self.compare_restore(&observed, &output, &judgement.history)?;
         }

@@ -2,7 +2,10 @@
 
 use super::*;
 use crate::history::{
-    operations::watch::{Kind, Message, Record},
+    operations::{
+        Compaction,
+        watch::{Kind, Message, Record},
+    },
     verdict::Violations,
 };
 
@@ -24,11 +27,16 @@ fn judge(start_revision: i64, messages: Vec<Message>) -> Violations {
 }
 
 fn judge_record(record: Record) -> Violations {
+    judge_compacted(record, Vec::new())
+}
+
+fn judge_compacted(record: Record, compactions: Vec<Compaction>) -> Violations {
     let mut builder = after_first_put()
         .done(2, 3, put_both("a", "b", "2"), both_ok(3))
         .done(4, 5, delete("a"), deleted(4, 1))
         .watched(6, &events());
     builder.history.watches.push(record);
+    builder.history.compactions = compactions;
     let report = builder.check();
     assert!(report.serial.violations.is_empty() || report.watch.violations.count > 0);
     report.watch.violations
@@ -107,17 +115,31 @@ fn a_stream_that_must_be_complete_and_is_not_fails() {
     assert_eq!(judge_record(record).count, 1);
 }
 
+/// Counts the violations if the deletion at revision 4 arrives with `prev` at 9 ms. Each compaction
+/// is given by the time of its request and its revision.
+fn with_prev(prev: Option<Kv>, compactions: &[(u64, i64)]) -> usize {
+    let mut messages = vec![sent(4, &events()[3..])];
+    messages[0].events[0].prev = prev;
+    let record = Record { prev_kv: true, start_revision: 4, messages, ..everything() };
+    let requested = |&(ms, revision)| Compaction { invoked: ms * MS, revision };
+    judge_compacted(record, compactions.iter().map(requested).collect()).count
+}
+
 #[test]
 fn previous_key_values_are_compared() {
-    let all = events();
-    let with_prev = |prev: Option<Kv>| {
-        let mut messages = vec![sent(4, &all[3..])];
-        messages[0].events[0].prev = prev;
-        judge_record(Record { prev_kv: true, start_revision: 4, messages, ..everything() })
-    };
-    assert!(with_prev(Some(kv("a", "2", 2, 3, 2))).is_empty());
-    assert_eq!(with_prev(Some(kv("a", "1", 2, 2, 1))).count, 1);
-    assert_eq!(with_prev(None).count, 1);
+    assert_eq!(with_prev(Some(kv("a", "2", 2, 3, 2)), &[]), 0);
+    assert_eq!(with_prev(Some(kv("a", "1", 2, 2, 1)), &[]), 1);
+    assert_eq!(with_prev(None, &[]), 1);
+}
+
+#[test]
+fn only_an_earlier_compaction_of_its_revision_excuses_an_event_without_prev_kv() {
+    assert_eq!(with_prev(None, &[(8, 4)]), 0);
+    assert_eq!(with_prev(None, &[(8, 5)]), 0);
+    assert_eq!(with_prev(None, &[(10, 4)]), 1, "it was requested later");
+    assert_eq!(with_prev(None, &[(8, 3)]), 1, "it has a lower revision");
+    assert_eq!(with_prev(None, &[(8, 3), (10, 4)]), 1, "neither meets both conditions");
+    assert_eq!(with_prev(Some(kv("a", "1", 2, 2, 1)), &[(8, 4)]), 1, "the value is wrong");
 }
 
 #[test]
