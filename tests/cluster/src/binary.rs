@@ -1,6 +1,7 @@
 //! Locates the executables that members run: the oxetcd under test and a real etcd.
 
 use std::{
+    ops::RangeInclusive,
     path::{Path, PathBuf},
     process::Command,
     sync::OnceLock,
@@ -15,6 +16,8 @@ const REFERENCE: &str = "OXETCD_REFERENCE_ETCD";
 /// The real etcd that `cargo xtask peers etcd` fetches.
 const FETCHED_REFERENCE: &str =
     concat!(env!("CARGO_MANIFEST_DIR"), "/../../target/peers/3.5/bin/etcd");
+/// The releases whose flags and differences from oxetcd the tests know.
+const REFERENCE_RELEASES: RangeInclusive<(u32, u32)> = (3, 5)..=(3, 7);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
@@ -40,18 +43,28 @@ impl Binary {
         }
     }
 
-    /// Returns the real etcd: `OXETCD_REFERENCE_ETCD`, or else the one that `cargo xtask peers
-    /// etcd` fetches.
+    /// Returns the real etcd at [`reference_path`].
     pub fn reference() -> Result<Binary> {
-        if let Some(path) = std::env::var_os(REFERENCE) {
-            return Binary::at(Path::new(&path));
-        }
-        let path = Path::new(FETCHED_REFERENCE);
+        Binary::reference_at(&reference_path()?)
+    }
+
+    /// Like [`Binary::at`], but fails unless the executable is a real etcd that can judge oxetcd.
+    pub fn reference_at(path: &Path) -> Result<Binary> {
+        ensure!(path.is_file(), "the reference etcd {} is not a file", path.display());
+        Binary::at(path)?.into_reference()
+    }
+
+    /// Fails unless this is a real etcd that can judge oxetcd.
+    pub fn into_reference(self) -> Result<Binary> {
+        let ((_, oldest), (_, newest)) = REFERENCE_RELEASES.into_inner();
         ensure!(
-            path.is_file(),
-            "no real etcd found: run `cargo xtask peers etcd`, or set {REFERENCE}"
+            self.kind == Kind::Etcd && REFERENCE_RELEASES.contains(&self.release()),
+            "{} cannot be the reference, because it is {}: name a real etcd from 3.{oldest} to \
+             3.{newest}, such as the one that `cargo xtask peers etcd` fetches",
+            self.path.display(),
+            self.describe()
         );
-        Binary::at(path)
+        Ok(self)
     }
 
     /// Resolves a command-line argument: `oxetcd`, `etcd` or a path.
@@ -68,7 +81,10 @@ impl Binary {
         ensure!(path.is_file(), "no executable at {}: build it first: cargo build", path.display());
         let output = Command::new(path).arg("--version").output();
         let output = output.with_context(|| format!("run {}", path.display()))?;
-        let printed = String::from_utf8_lossy(&output.stdout);
+        Binary::identify(path, &String::from_utf8_lossy(&output.stdout))
+    }
+
+    fn identify(path: &Path, printed: &str) -> Result<Binary> {
         let kind = if printed.contains("(oxetcd ") { Kind::Oxetcd } else { Kind::Etcd };
         let version = printed.lines().find_map(|line| line.strip_prefix("etcd Version: "));
         let version =
@@ -78,8 +94,14 @@ impl Binary {
 
     /// Returns the major and minor version.
     pub fn release(&self) -> (u32, u32) {
-        let mut parts = self.version.split('.').map(|part| part.parse().unwrap_or(0));
-        (parts.next().unwrap_or(0), parts.next().unwrap_or(0))
+        let [major, minor, _] = self.patch_release();
+        (major, minor)
+    }
+
+    /// Returns the major, minor and patch version.
+    pub fn patch_release(&self) -> [u32; 3] {
+        let mut parts = self.version.split(['.', '-']).map(|part| part.parse().unwrap_or(0));
+        std::array::from_fn(|_| parts.next().unwrap_or(0))
     }
 
     /// Returns the flag for the interval of watch progress notifications, which was renamed in 3.6.
@@ -108,6 +130,15 @@ impl Binary {
             format!("--{prefix}snapshot-catchup-entries={keep}"),
         ]
     }
+}
+
+/// Returns the path of the real etcd: `OXETCD_REFERENCE_ETCD`, or else the one that `cargo xtask
+/// peers etcd` fetches.
+pub fn reference_path() -> Result<PathBuf> {
+    let fetched = || Some(PathBuf::from(FETCHED_REFERENCE)).filter(|path| path.is_file());
+    std::env::var_os(REFERENCE).map(PathBuf::from).or_else(fetched).with_context(|| {
+        format!("no real etcd found: run `cargo xtask peers etcd`, or set {REFERENCE}")
+    })
 }
 
 /// Returns the path of `oxetcd`, built from the current sources with the profile of the running program.
@@ -144,4 +175,39 @@ fn build() -> Result<PathBuf> {
     let status = cargo.status().with_context(|| format!("failed to start Cargo; {advice}"))?;
     ensure!(status.success(), "failed to build oxetcd; fix the errors above, or {advice}");
     Ok(path)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn reference(version: &str, go: &str) -> Result<Binary> {
+        let printed = format!("etcd Version: {version}\nGit SHA: unknown\nGo Version: {go}\n");
+        Binary::identify(Path::new("/bin/etcd"), &printed)?.into_reference()
+    }
+
+    #[test]
+    fn the_reference_is_a_release_from_3_5_to_3_7() {
+        for version in ["3.5.0", "3.5.30", "3.6.14", "3.7.0-rc.0", "3.7.1"] {
+            assert_eq!(reference(version, "go1.26.4").unwrap().version, version);
+        }
+        for version in ["3.4.23", "3.8.0-alpha.0", "3.50.0", "4.5.0", "unknown"] {
+            let error = reference(version, "go1.26.4").unwrap_err().to_string();
+            let expected = format!("it is etcd {version}: name a real etcd from 3.5 to 3.7");
+            assert!(error.contains(&expected), "{error}");
+        }
+    }
+
+    #[test]
+    fn oxetcd_is_not_a_reference() {
+        let error = reference("3.7.1", "none (oxetcd 0.1.0, rustc)").unwrap_err().to_string();
+        assert!(error.contains("because it is oxetcd"), "{error}");
+    }
+
+    #[test]
+    fn flags_are_experimental_only_before_3_6() {
+        let flag = |version| reference(version, "go").unwrap().short_log_flags(9, 2).remove(1);
+        assert_eq!(flag("3.5.30"), "--experimental-snapshot-catchup-entries=2");
+        assert_eq!(flag("3.6.0"), "--snapshot-catchup-entries=2");
+    }
 }

@@ -12,7 +12,8 @@
 //! cargo run -p conformance --bin kubernetes -- --binary target/debug/oxetcd
 //! ```
 //!
-//! `OXETCD_BIN` names the executable under test, and `OXETCD_REFERENCE_ETCD` the real etcd.
+//! `OXETCD_BIN` names the executable under test, and `OXETCD_REFERENCE_ETCD` a real etcd from
+//! 3.5 to 3.7.
 //! [`member::Binary`] describes their defaults.
 
 #![forbid(unsafe_code)]

@@ -15,10 +15,10 @@ use std::{collections::BTreeMap, fmt};
 use anyhow::{Context, Result, bail};
 
 use self::{draw::Generator, side::Side};
-use crate::member::{Binary, Kind, Member};
+use crate::member::{Binary, Member};
 
 const ARGUMENTS: [&str; 2] = ["--unsafe-no-fsync", "--bcrypt-cost=4"];
-/// How many new processes of etcd must repeat a response before it counts as a difference.
+/// How many new processes of etcd 3.5 must repeat a response before it counts as a difference.
 const CONFIRMATIONS: usize = 2;
 
 /// The coverage of a run, and the difference that it found.
@@ -45,7 +45,7 @@ impl fmt::Display for Summary {
 /// Starts both servers, and sends them `calls` calls that are drawn from `seed`.
 ///
 /// On a busy machine, etcd 3.5 occasionally denies a permission that it grants in other runs of the
-/// same calls. So if `right` is etcd and differs, all calls are replayed on a new etcd process,
+/// same calls. So if `right` is etcd 3.5 and differs, all calls are replayed on a new etcd process,
 /// which replaces it. `left` never gets a second attempt.
 pub async fn run(left: &Binary, right: &Binary, seed: u64, calls: usize) -> Result<Summary> {
     let mut a = Member::start(left, &ARGUMENTS).await?;
@@ -61,9 +61,9 @@ pub async fn run(left: &Binary, right: &Binary, seed: u64, calls: usize) -> Resu
 async fn compare(ours: &Member, theirs: &mut Member, seed: u64, calls: usize) -> Result<Summary> {
     let (mut a, mut b) = (Side::new(ours).await?, Side::new(theirs).await?);
     let reference = theirs.binary.clone();
-    let oldest = ours.binary.release().min(reference.release());
-    let mut generator = Generator::new(seed, oldest >= (3, 7));
-    let confirmations = if reference.kind == Kind::Etcd { CONFIRMATIONS } else { 0 };
+    let oldest = ours.binary.patch_release().min(reference.patch_release());
+    let mut generator = Generator::new(seed, oldest);
+    let confirmations = if reference.release() == (3, 5) { CONFIRMATIONS } else { 0 };
     let (mut summary, mut sent) = (Summary::default(), Vec::new());
     for number in 0..calls {
         let call = generator.next_call();

@@ -12,7 +12,7 @@ use api::{
 };
 use harness::{Member, TIMEOUT, body_of, plain, until};
 use rafthttp::Timing;
-use reference::{Etcd, binary};
+use reference::{Etcd, binary, minor_version};
 use tokio::task::JoinHandle;
 
 const TOKEN: &str = "etcd-cluster";
@@ -126,8 +126,7 @@ async fn a_real_etcd_leads_a_cluster_of_itself_and_us() {
 #[ignore = "needs etcd"]
 async fn a_real_etcd_sends_its_database() {
     let binary = binary();
-    let version = std::process::Command::new(&binary).arg("--version").output().unwrap();
-    let is_new = !String::from_utf8_lossy(&version.stdout).contains("etcd Version: 3.5");
+    let is_new = minor_version(&binary) >= Some(6);
     let catch_up = if is_new {
         "--snapshot-catchup-entries"
     } else {

@@ -24,7 +24,7 @@ use cluster::{
 /// A cluster of two members of etcd and one of oxetcd.
 #[derive(Parser)]
 struct Arguments {
-    /// What the first two run: `etcd`, `oxetcd` or a path.
+    /// What the first two run: `etcd`, `oxetcd` or the path of a real etcd from 3.5 to 3.7.
     #[arg(long, default_value = "etcd")]
     others: String,
     /// What is added.
@@ -47,7 +47,10 @@ const CHANGE_LIMIT: Duration = Duration::from_secs(30);
 
 fn main() -> Result<ExitCode> {
     let arguments = Arguments::parse();
-    let others = Binary::named(&arguments.others)?;
+    let others = match arguments.others.as_str() {
+        "oxetcd" => Binary::under_test()?,
+        etcd => Binary::named(etcd)?.into_reference()?,
+    };
     let joining = Binary::named(&arguments.joining)?;
     let mut options = Options::of(others.clone(), 2).spare(2);
     options.binaries = vec![others.clone(), others.clone(), joining.clone(), others.clone()];

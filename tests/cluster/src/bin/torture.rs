@@ -14,7 +14,7 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use clap::Parser;
 use cluster::{
-    binary::{Binary, Kind},
+    binary::{Binary, Kind, reference_path},
     cgroup::Cgroup,
     network::Network,
     torture::{
@@ -46,7 +46,7 @@ struct Arguments {
     /// The binary under test.
     #[arg(long, default_value = "oxetcd")]
     binary: String,
-    /// A real etcd, 3.5 or later. The default is `OXETCD_REFERENCE_ETCD`.
+    /// A real etcd, from 3.5 to 3.7. The default is `OXETCD_REFERENCE_ETCD`.
     #[arg(long)]
     etcd: Option<PathBuf>,
     /// Fails if the machine lacks network namespaces, FUSE, memory cgroups or etcd.
@@ -81,14 +81,7 @@ fn main() -> Result<ExitCode> {
     let arguments = Arguments::parse();
     let oxetcd = Binary::named(&arguments.binary)?;
     ensure!(oxetcd.kind == Kind::Oxetcd, "{} is not oxetcd", arguments.binary);
-    let etcd = match &arguments.etcd {
-        Some(path) => Ok(Binary::at(path)?),
-        None => Binary::reference(),
-    };
-    if let Ok(etcd) = &etcd {
-        let is_supported = etcd.kind == Kind::Etcd && etcd.release() >= (3, 5);
-        ensure!(is_supported, "{} is not etcd 3.5 or later", etcd.path.display());
-    }
+    let etcd = arguments.etcd.clone().map_or_else(reference_path, Ok);
     let mut untested = Vec::new();
     let mut has = |what: &str, obstacle: Option<String>| {
         untested.extend(obstacle.iter().map(|why| format!("NOT TESTED: {what}: {why}\n")));
@@ -103,10 +96,14 @@ fn main() -> Result<ExitCode> {
         ),
         etcd: has("exports and swaps", etcd.as_ref().err().map(|error| format!("{error:#}"))),
     };
-    let (untested, etcd) = (untested.concat(), etcd.ok());
+    let untested = untested.concat();
+    let etcd = etcd.ok().as_deref().map(Binary::reference_at).transpose()?;
     ensure!(untested.is_empty() || !arguments.strict, "--strict was given, but:\n{untested}");
     ensure!(etcd.is_some() || arguments.swaps.is_none(), "--swaps needs etcd, but:\n{untested}");
     print!("{untested}");
+    if let Some(etcd) = &etcd {
+        println!("reference: {} at {}", etcd.describe(), etcd.path.display());
+    }
 
     fs::create_dir_all(&arguments.out)
         .with_context(|| format!("create {}", arguments.out.display()))?;

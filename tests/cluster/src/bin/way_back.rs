@@ -11,7 +11,7 @@ use cluster::{binary::Binary, rollback::Programs};
 /// Members of oxetcd become members of etcd, on their data dirs.
 #[derive(Parser)]
 struct Arguments {
-    /// The real etcd: `etcd` or a path.
+    /// The real etcd, from 3.5 to 3.7: `etcd` or a path.
     #[arg(long, default_value = "etcd")]
     etcd: String,
     /// The executable under test: `oxetcd` or a path.
@@ -27,7 +27,8 @@ struct Arguments {
 
 fn main() -> Result<()> {
     let Arguments { etcd, oxetcd, rate, megabytes } = Arguments::parse();
-    let programs = Programs { etcd: Binary::named(&etcd)?, oxetcd: Binary::named(&oxetcd)? };
+    let etcd = Binary::named(&etcd)?.into_reference()?;
+    let programs = Programs { etcd, oxetcd: Binary::named(&oxetcd)? };
     match megabytes {
         Some(megabytes) => programs.all_at_once(1, megabytes),
         None => programs.all_at_once(3, 1).and_then(|()| programs.migrate_and_roll_back(rate)),

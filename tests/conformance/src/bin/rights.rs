@@ -21,7 +21,7 @@ struct Arguments {
     /// The first server's executable; the binary under test when absent.
     #[arg(long)]
     a: Option<PathBuf>,
-    /// The second server's executable; the reference etcd when absent.
+    /// The second server's executable, a real etcd from 3.5 to 3.7; the reference etcd when absent.
     #[arg(long)]
     b: Option<PathBuf>,
     /// How many calls to send.
@@ -46,9 +46,9 @@ async fn main() -> ExitCode {
 
 async fn compare(arguments: &Arguments) -> Result<Summary> {
     let a = arguments.a.as_deref().map_or_else(Binary::under_test, Binary::at)?;
-    let b = arguments.b.as_deref().map_or_else(Binary::reference, Binary::at)?;
-    println!("a: {} {}", a.path.display(), a.version);
-    println!("b: {} {}", b.path.display(), b.version);
+    let b = arguments.b.as_deref().map_or_else(Binary::reference, Binary::reference_at)?;
+    println!("a: {} {}", a.path.display(), a.describe());
+    println!("b: {} {}", b.path.display(), b.describe());
     println!("seed {}, {} calls", arguments.seed, arguments.calls);
     let summary = run(&a, &b, arguments.seed, arguments.calls).await?;
     println!("{summary}");

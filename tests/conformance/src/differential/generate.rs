@@ -23,9 +23,12 @@ use crate::requests::put_request;
 
 pub struct Generator {
     rng: StdRng,
-    /// Whether both servers have the same version. If so, even requests that versions treat
-    /// differently may change the key space.
-    same_version: bool,
+    /// Whether both servers accept, or both reject, a sort order without a name. If so, even
+    /// requests that change the key space may have one.
+    sort_alike: bool,
+    /// Whether both servers refuse to watch from a negative revision, as etcd does since 3.5.24 and
+    /// 3.6.6.
+    refuse_negative: bool,
     /// Steps that must come next.
     queue: VecDeque<Op>,
     keys: Vec<Bytes>,
@@ -78,13 +81,17 @@ enum Kind {
 }
 
 impl Generator {
-    /// Returns a generator whose steps depend only on the seed and the responses.
-    pub fn new(seed: u64, same_version: bool) -> Generator {
+    /// Returns a generator whose steps depend only on the seed, the servers' versions and the
+    /// responses.
+    pub fn new(seed: u64, versions: [[u32; 3]; 2]) -> Generator {
         let mut rng = StdRng::seed_from_u64(seed);
         let keys = pool::keys(&mut rng);
         let mut generator = Generator {
             rng,
-            same_version,
+            sort_alike: (versions[0] >= [3, 6, 0]) == (versions[1] >= [3, 6, 0]),
+            refuse_negative: versions
+                .iter()
+                .all(|it| ([3, 5, 24]..[3, 6, 0]).contains(it) || *it >= [3, 6, 6]),
             queue: VecDeque::new(),
             keys,
             revision: 1,
@@ -107,7 +114,7 @@ impl Generator {
             .expect("the weights are positive");
         match kind {
             Kind::Put => Op::Put(self.put()),
-            Kind::Range => Op::Range(self.range(self.same_version)),
+            Kind::Range => Op::Range(self.range(self.sort_alike)),
             Kind::RangeStream => Op::RangeStream(self.streamed_range()),
             Kind::Delete => Op::DeleteRange(self.delete_range()),
             Kind::Txn => Op::Txn(self.txn()),
@@ -250,9 +257,21 @@ fn deletes_to_the_end(txn: &pb::TxnRequest) -> bool {
 mod tests {
     use super::*;
 
+    const LATEST: [[u32; 3]; 2] = [[3, 7, 1]; 2];
+
+    #[test]
+    fn negative_start_revisions_are_drawn_unless_a_release_accepts_them() {
+        let draws = |version| {
+            let mut generator = Generator::new(1, [LATEST[0], version]);
+            (0..100).any(|_| generator.replay().start_revision == i64::MIN)
+        };
+        assert_eq!([[3, 5, 23], [3, 6, 5]].map(draws), [false; 2]);
+        assert_eq!([[3, 5, 24], [3, 6, 6], [3, 7, 0]].map(draws), [true; 3]);
+    }
+
     #[test]
     fn the_same_seed_gives_the_same_sequence() {
-        let (mut a, mut b) = (Generator::new(7, true), Generator::new(7, true));
+        let (mut a, mut b) = (Generator::new(7, LATEST), Generator::new(7, LATEST));
         for _ in 0..2000 {
             assert_eq!(a.next_op(), b.next_op());
         }
@@ -260,7 +279,7 @@ mod tests {
 
     #[test]
     fn every_kind_is_drawn() {
-        let mut generator = Generator::new(1, true);
+        let mut generator = Generator::new(1, LATEST);
         let kinds: BTreeSet<&str> = (0..5000).map(|_| generator.next_op().kind()).collect();
         assert!(kinds.len() >= 16, "{kinds:?}");
     }

@@ -39,7 +39,8 @@ async fn drive(left: &Member, right: &Member, config: &Config) -> Result<Summary
     let versions = (left.binary.release(), right.binary.release());
     let mut a = Target::connect(&left.client_url(), versions.0).await?;
     let mut b = Target::connect(&right.client_url(), versions.1).await?;
-    let mut generator = Generator::new(config.seed, versions.0 == versions.1);
+    let releases = [left, right].map(|member| member.binary.patch_release());
+    let mut generator = Generator::new(config.seed, releases);
     let mut summary = Summary::default();
     for number in 0..config.steps {
         let op = generator.next_op();

@@ -62,6 +62,9 @@ pub struct Generator {
     rng: StdRng,
     /// Whether both servers are 3.7 or later.
     is_3_7: bool,
+    /// Whether both servers check the permissions for leases, for nested transactions, and for the
+    /// lease and `prev_kv` of a put in a transaction. etcd does since 3.5.30 and 3.6.11.
+    checks_all: bool,
     /// Calls that must come next.
     queue: VecDeque<Call>,
     /// The ranges that each role was granted.
@@ -69,14 +72,16 @@ pub struct Generator {
 }
 
 impl Generator {
-    /// Returns a generator for a seed. Unless `is_3_7` is set, it avoids three differences of
-    /// earlier releases: they lack `RangeStream`, they allow an open-ended watch to a user who may
-    /// read only its first key, and their permission tree has a different shape, which affects
-    /// empty ranges.
-    pub fn new(seed: u64, is_3_7: bool) -> Generator {
+    /// Returns a generator for a seed and the version of the older server. It avoids three
+    /// differences of releases before 3.7: they lack `RangeStream`, they allow an open-ended watch
+    /// to a user who may read only its first key, and their permission tree has a different shape,
+    /// which affects empty ranges.
+    pub fn new(seed: u64, oldest: [u32; 3]) -> Generator {
+        let is_3_7 = oldest >= [3, 7, 0];
+        let checks_all = oldest >= if oldest < [3, 6, 0] { [3, 5, 30] } else { [3, 6, 11] };
         let rng = StdRng::seed_from_u64(seed);
         let granted = std::array::from_fn(|_| Vec::new());
-        let mut generator = Generator { rng, is_3_7, queue: VecDeque::new(), granted };
+        let mut generator = Generator { rng, is_3_7, checks_all, queue: VecDeque::new(), granted };
         generator.queue.extend(["root"].into_iter().chain(USERS).map(log_in));
         let lease = pb::LeaseGrantRequest { id: LEASE, ttl: 100_000 };
         generator.queue.push_back(Call::new("root", "Lease/LeaseGrant", &lease));
@@ -107,11 +112,11 @@ impl Generator {
             35..47 => Call::new(user, "KV/Put", &self.put()),
             47..58 => Call::new(user, "KV/DeleteRange", &self.delete()),
             58..65 => Call::new(user, "Watch/Watch", &self.watch()),
-            65..68 => {
+            65..68 if self.checks_all => {
                 let request = pb::LeaseTimeToLiveRequest { id: LEASE, keys: true };
                 Call::new(user, "Lease/LeaseTimeToLive", &request)
             }
-            68..70 => {
+            68..70 if self.checks_all => {
                 let request = pb::LeaseKeepAliveRequest { id: LEASE };
                 Call::new(user, "Lease/LeaseKeepAlive", &request)
             }
@@ -314,8 +319,9 @@ impl Generator {
             let request = match self.rng.random_range(0..10) {
                 0..3 => Request::RequestRange(self.range()),
                 3..6 => Request::RequestDeleteRange(self.delete()),
-                6 if depth > 0 => Request::RequestTxn(self.txn(depth - 1)),
-                _ => Request::RequestPut(self.put()),
+                6 if depth > 0 && self.checks_all => Request::RequestTxn(self.txn(depth - 1)),
+                _ if self.checks_all => Request::RequestPut(self.put()),
+                _ => Request::RequestPut(pb::PutRequest { lease: 0, prev_kv: false, ..self.put() }),
             };
             pb::RequestOp { request: Some(request) }
         };
@@ -326,4 +332,21 @@ impl Generator {
 fn log_in(user: &'static str) -> Call {
     let (name, password) = (user.to_owned(), user.to_owned());
     Call::new(user, "Auth/Authenticate", &pb::AuthenticateRequest { name, password })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn calls_are_avoided_only_for_the_releases_that_differ_on_them() {
+        let draws = |oldest| {
+            let mut generator = Generator::new(1, oldest);
+            let calls: Vec<_> = (0..500).map(|_| generator.next_call().method).collect();
+            ["Lease/LeaseTimeToLive", "KV/RangeStream"].map(|method| calls.contains(&method))
+        };
+        assert_eq!([[3, 5, 29], [3, 6, 10]].map(draws), [[false, false]; 2]);
+        assert_eq!([[3, 5, 30], [3, 6, 11]].map(draws), [[true, false]; 2]);
+        assert_eq!(draws([3, 7, 0]), [true, true]);
+    }
 }

@@ -18,9 +18,21 @@ use crate::harness::TIMEOUT;
 /// The executable that `OXETCD_REFERENCE_ETCD` names.
 pub fn binary() -> PathBuf {
     let named = std::env::var_os("OXETCD_REFERENCE_ETCD").map(PathBuf::from);
-    let path = named.expect("this test needs etcd 3.5: set OXETCD_REFERENCE_ETCD to its path");
+    let path = named.expect("this test needs etcd: set OXETCD_REFERENCE_ETCD to its path");
     assert!(path.is_file(), "OXETCD_REFERENCE_ETCD is not a file: {}", path.display());
+    assert!(
+        matches!(minor_version(&path), Some(5..=7)),
+        "{} cannot be the reference: set OXETCD_REFERENCE_ETCD to a real etcd from 3.5 to 3.7",
+        path.display()
+    );
     path
+}
+
+/// Returns the minor version that a real etcd 3 reports, or `None` for any other program.
+pub fn minor_version(binary: &Path) -> Option<u32> {
+    let output = Command::new(binary).arg("--version").output().unwrap();
+    let printed = String::from_utf8(output.stdout).ok().filter(|it| !it.contains("(oxetcd "))?;
+    printed.strip_prefix("etcd Version: 3.")?.split('.').next()?.parse().ok()
 }
 
 /// A running etcd; killed when dropped.

@@ -49,7 +49,7 @@ impl Generator {
     }
 
     fn txn_range(&mut self) -> pb::RangeRequest {
-        let mut range = self.range(self.same_version);
+        let mut range = self.range(self.sort_alike);
         // A single unreadable revision fails the whole transaction, so most ranges read the current
         // one.
         if self.rng.random_bool(0.85) {

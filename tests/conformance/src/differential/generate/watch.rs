@@ -22,7 +22,8 @@ impl Generator {
             5 => self.revision + self.rng.random_range(1..9),
             _ => self.revision - self.rng.random_range(0..span),
         };
-        pb::WatchCreateRequest { start_revision, ..self.watcher() }
+        let lowest = if self.refuse_negative { i64::MIN } else { 0 };
+        pb::WatchCreateRequest { start_revision: start_revision.max(lowest), ..self.watcher() }
     }
 
     /// Creates or cancels a long-lived watcher.
