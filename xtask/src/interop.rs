@@ -11,7 +11,7 @@ use std::{env, path::Path, time::Duration};
 use anyhow::{Context, Result, ensure};
 
 use crate::{
-    peers::Peers,
+    peers::{self, Peers},
     shell::{command, oxetcd_under_test, run as sh, test_program},
 };
 use {
@@ -31,31 +31,33 @@ const ROLLBACK_RATE: &str = "150";
 /// that fails.
 pub(crate) fn run(parts: &[String]) -> Result<()> {
     let wanted = |part: &str| parts.is_empty() || parts.iter().any(|wanted| wanted == part);
-    let peers = Peers::fetch()?;
     let oxetcd = oxetcd_under_test()?;
-    if wanted("clients") {
-        clients(&peers, &oxetcd)?;
-    }
-    if wanted("transcripts") {
-        with_growing_pauses(|pause| transcripts(&peers, &oxetcd, pause))?;
-    }
-    if wanted("ctl") {
-        with_growing_pauses(|pause| ctl(&peers, &oxetcd, pause))?;
-    }
-    if wanted("ctl-v2") {
-        with_growing_pauses(|pause| ctl_v2(&peers, &oxetcd, pause))?;
-    }
-    if wanted("server-v2") {
-        with_growing_pauses(|pause| server_v2(&peers, &oxetcd, pause))?;
+    if ["clients", "transcripts", "ctl", "ctl-v2", "server-v2"].into_iter().any(wanted) {
+        let peers = Peers::fetch()?;
+        if wanted("clients") {
+            clients(&peers, &oxetcd)?;
+        }
+        if wanted("transcripts") {
+            with_growing_pauses(|pause| transcripts(&peers, &oxetcd, pause))?;
+        }
+        if wanted("ctl") {
+            with_growing_pauses(|pause| ctl(&peers, &oxetcd, pause))?;
+        }
+        if wanted("ctl-v2") {
+            with_growing_pauses(|pause| ctl_v2(&peers, &oxetcd, pause))?;
+        }
+        if wanted("server-v2") {
+            with_growing_pauses(|pause| server_v2(&peers, &oxetcd, pause))?;
+        }
     }
     if wanted("differential") {
-        compare_servers(&peers, &oxetcd, "differential", &["--ops", DIFFERENTIAL_OPS])?;
+        compare_servers(&oxetcd, "differential", &["--ops", DIFFERENTIAL_OPS])?;
     }
     if wanted("rights") {
-        compare_servers(&peers, &oxetcd, "rights", &["--calls", PERMISSION_CALLS])?;
+        compare_servers(&oxetcd, "rights", &["--calls", PERMISSION_CALLS])?;
     }
     if wanted("way-back") {
-        way_back(&peers, &oxetcd)?;
+        way_back(&oxetcd)?;
     }
     // This runs only if it is named, because it needs PostgreSQL.
     if parts.iter().any(|part| part == "patroni") {
@@ -192,12 +194,12 @@ fn server_v2(peers: &Peers, oxetcd: &Path, pause: Duration) -> Result<()> {
         .context("the recorded v2 responses, compared with etcd 3.4")
 }
 
-/// Tests a migration from etcd to oxetcd and the rollback, with etcd 3.5 and with the binaries that
-/// `LATER_ETCD` lists in the format of `PATH`. Debian has no later release.
-fn way_back(peers: &Peers, oxetcd: &Path) -> Result<()> {
+/// Tests a migration from etcd to oxetcd and the rollback, with the reference etcd and with the
+/// binaries that `LATER_ETCD` lists in the format of `PATH`. Debian has no release after 3.5.
+fn way_back(oxetcd: &Path) -> Result<()> {
     let later = env::var_os("LATER_ETCD").filter(|list| !list.is_empty());
     let later = later.iter().flat_map(env::split_paths);
-    for etcd in [peers.etcd_35.join("etcd")].into_iter().chain(later) {
+    for etcd in [peers::reference()?].into_iter().chain(later) {
         let mut program = test_program("way_back")?;
         program.args(["--rate", ROLLBACK_RATE, "--etcd"]).arg(etcd);
         sh(program.arg("--oxetcd").arg(oxetcd))?;
@@ -206,11 +208,11 @@ fn way_back(peers: &Peers, oxetcd: &Path) -> Result<()> {
 }
 
 /// Runs a program of the `conformance` package, which sends the same random requests to oxetcd and
-/// etcd 3.5 and compares every response.
-fn compare_servers(peers: &Peers, oxetcd: &Path, program: &str, options: &[&str]) -> Result<()> {
+/// the reference etcd and compares every response.
+fn compare_servers(oxetcd: &Path, program: &str, options: &[&str]) -> Result<()> {
     let mut compare = test_program(program)?;
     compare.args(options).args(["--seed", "1"]);
     compare.env("OXETCD_BIN", oxetcd);
-    compare.env("OXETCD_REFERENCE_ETCD", peers.etcd_35.join("etcd"));
+    compare.env(peers::REFERENCE, peers::reference()?);
     sh(&mut compare)
 }

@@ -32,7 +32,7 @@ cargo xtask TASK
   codegen [--check] write (or check) crates/api/src/generated
   interop [PART..]  tests with a real etcd, the real etcdctl and other languages' clients; parts:
                     clients, transcripts, ctl, ctl-v2, server-v2, way-back, differential,
-                    rights
+                    rights; the last three use $OXETCD_REFERENCE_ETCD (3.5 to 3.7) if it is set
   upgrade [COMMIT] [OPTION..]
                     build an earlier release and replace its members one by one by this one's, there
                     and back, under load; options are those of `cargo run -p cluster --bin upgrade`
@@ -54,7 +54,8 @@ cargo xtask TASK
   dist-check [--from DIR | --binary PATH] [PART..]
                     install and run these files, as root in namespaces; parts: reproducible, image,
                     deb, rpm, chart, kubespray, bitnami, manual
-  peers [etcd]      only fetch what interop needs, or only etcd 3.5, and print where it is";
+  peers [etcd]      only fetch what interop needs, or only etcd 3.5, check the versions of etcd,
+                    and print where it is";
 
 fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();

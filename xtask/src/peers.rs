@@ -2,13 +2,44 @@
 //! other languages. Only protoc is installed system-wide.
 
 use std::{
-    fs,
+    env, fs,
     path::{Path, PathBuf},
 };
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 
 use crate::shell::{capture, command, root, run};
+
+/// The variable with the path of the etcd that oxetcd is compared with.
+pub(crate) const REFERENCE: &str = "OXETCD_REFERENCE_ETCD";
+
+/// A minor release of etcd, and the Debian suite that has it.
+///
+/// A suite keeps only its latest package, so a later patch release has to be accepted.
+struct Pin {
+    release: &'static str,
+    /// The oldest patch release that the tests are known to pass with.
+    patch: u32,
+    suite: &'static str,
+}
+
+const ETCD_34: Pin = Pin { release: "3.4", patch: 23, suite: "bookworm" };
+const ETCD_35: Pin = Pin { release: "3.5", patch: 30, suite: "forky" };
+
+impl Pin {
+    /// Returns the version in the output of `etcd --version` or `etcdctl version`, if it is pinned.
+    fn check<'a>(&self, printed: &'a str) -> Result<&'a str> {
+        let Pin { release, patch, .. } = self;
+        let first = printed.lines().next().unwrap_or_default();
+        let version = first.rsplit(' ').next().unwrap_or_default();
+        let found = version.rsplit_once('.').filter(|(minor, _)| minor == release);
+        ensure!(
+            found.and_then(|(_, found)| found.parse::<u32>().ok()) >= Some(*patch),
+            "expected {release}.{patch} or a later patch release, but it reports {first:?}"
+        );
+        Ok(version)
+    }
+}
 
 /// The paths of the fetched programs.
 #[derive(Debug)]
@@ -27,7 +58,13 @@ pub(crate) struct Peers {
 
 /// Fetches only etcd 3.5, and returns the path of the server.
 pub(crate) fn etcd_35() -> Result<PathBuf> {
-    Ok(etcd("3.5", "forky")?.join("etcd"))
+    Ok(etcd(&ETCD_35)?.join("etcd"))
+}
+
+/// Returns the etcd that [`REFERENCE`] names, or else etcd 3.5. The tests that run it check that
+/// they know its version.
+pub(crate) fn reference() -> Result<PathBuf> {
+    env::var_os(REFERENCE).map_or_else(etcd_35, |path| Ok(std::path::absolute(path)?))
 }
 
 impl Peers {
@@ -35,8 +72,8 @@ impl Peers {
     pub(crate) fn fetch() -> Result<Peers> {
         let base = root().join("target/peers");
         Ok(Peers {
-            etcd_34: etcd("3.4", "bookworm")?,
-            etcd_35: etcd("3.5", "forky")?,
+            etcd_34: etcd(&ETCD_34)?,
+            etcd_35: etcd(&ETCD_35)?,
             python: python(&base).context("fetch the Python client")?,
             node: node(&base).context("fetch the Node client")?,
             rust: rust_client().context("build the Rust client")?,
@@ -44,14 +81,29 @@ impl Peers {
     }
 }
 
-/// Returns the directory of `etcd` and `etcdctl` of a release, and fetches them from the Debian
-/// `suite` if they are missing.
-fn etcd(release: &str, suite: &str) -> Result<PathBuf> {
+/// Returns the directory of `etcd` and `etcdctl` of a release. Fetches them if they are missing,
+/// and checks and prints their versions.
+fn etcd(pin: &Pin) -> Result<PathBuf> {
+    let Pin { release, suite, .. } = pin;
     let base = root().join("target/peers");
     let bin = base.join(release).join("bin");
     if !bin.join("etcd").exists() || !bin.join("etcdctl").exists() {
         download(suite, &base.join(format!("{release}.work")), &bin)
             .with_context(|| format!("fetch etcd {release}"))?;
+    }
+    for (name, argument) in [("etcd", "--version"), ("etcdctl", "version")] {
+        let program = bin.join(name);
+        let printed = capture(command(&program).arg(argument).env("ETCDCTL_API", "3"));
+        let version = printed.and_then(|printed| pin.check(&printed).map(str::to_owned));
+        let version = version.map_err(|error| {
+            anyhow!(
+                "{} is not the pinned release: {error:#}. Delete its directory to fetch it again. \
+                 If Debian {suite} no longer has etcd {release}, put etcd and etcdctl of that \
+                 release there, or change the pin in xtask/src/peers.rs",
+                program.display()
+            )
+        })?;
+        eprintln!("using {name} {version} at {}", program.display());
     }
     Ok(bin)
 }
@@ -140,4 +192,29 @@ fn rust_client() -> Result<PathBuf> {
     build.args(["build", "--quiet", "--manifest-path", "tests/clients/rust/Cargo.toml"]);
     run(build.env("CARGO_TARGET_DIR", &target))?;
     Ok(target.join("debug/rust-client"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PIN: Pin = Pin { release: "3.5", patch: 30, suite: "forky" };
+
+    #[test]
+    fn the_pinned_patch_release_and_later_ones_are_accepted() {
+        assert_eq!(PIN.check("etcd Version: 3.5.30\nGo Version: go1.26.4\n").unwrap(), "3.5.30");
+        assert_eq!(PIN.check("etcdctl version: 3.5.100\nAPI version: 3.5\n").unwrap(), "3.5.100");
+    }
+
+    #[test]
+    fn any_other_release_is_refused_by_name() {
+        for version in ["3.5.29", "3.5.4", "3.6.30", "3.4.30", "3.50.30", "3.5.31-rc.0", "3.5", ""]
+        {
+            let first = format!("etcd Version: {version}");
+            assert_eq!(
+                PIN.check(&first).unwrap_err().to_string(),
+                format!("expected 3.5.30 or a later patch release, but it reports {first:?}")
+            );
+        }
+    }
 }

@@ -118,11 +118,10 @@ impl Need {
                 ensure!(free >= 2 << 30, "the temporary directory has less than 2 GiB free");
             }
             Need::Etcd => {
-                const VARIABLE: &str = "OXETCD_REFERENCE_ETCD";
-                let named = env::var_os(VARIABLE).map(|path| Ok(std::path::absolute(path)?));
-                let etcd = named.unwrap_or_else(peers::etcd_35)?;
+                let etcd = peers::reference()?;
                 capture(command(&etcd).arg("--version"))?;
-                return Ok(Provided { environment: vec![(VARIABLE, etcd.into())], server: None });
+                let environment = vec![(peers::REFERENCE, etcd.into())];
+                return Ok(Provided { environment, server: None });
             }
             Need::S3 => return start_minio(),
         }
