@@ -246,15 +246,17 @@ impl<T> WalWriter<T> {
 
     fn persist(&mut self) -> Result<Option<WalStep<T>>, WalError> {
         const FAILED: &str = "failed to write to the WAL";
-        let Batch { ready, hard_state, entries, bytes, must_sync } =
+        let Batch { ready, mut hard_state, entries, bytes, must_sync } =
             std::mem::take(&mut self.batch);
+        if is_on(Mutant::VoteForgotten) {
+            hard_state = hard_state.map(|state| HardState { vote: 0, ..state });
+        }
         let syncs = self.wal.stats.syncs;
         if ready.is_some() {
             self.wal.save(hard_state.as_ref(), &entries).attempt(FAILED)?;
         }
         // The WAL itself syncs entries and votes.
-        let is_left_to_wal = !entries.is_empty() || is_on(Mutant::VoteForgotten);
-        if must_sync && !is_left_to_wal && self.wal.stats.syncs == syncs {
+        if must_sync && entries.is_empty() && self.wal.stats.syncs == syncs {
             self.wal.sync().attempt(FAILED)?;
         }
         Ok(ready.map(|ready| WalStep::Persisted { ready, bytes }))

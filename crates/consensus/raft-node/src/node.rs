@@ -327,10 +327,8 @@ impl Node {
         }
         if message.msg_type == MessageType::MsgPropose {
             let can_propose = self.can_propose();
-            // This queue would hide the mutant, which shows only if Raft appends an empty entry in
-            // mid-term.
-            let queues = self.leads() && !is_on(Mutant::PromotedAgain);
-            self.queue(&mut message, now_ms, |conf_change| !can_propose || conf_change && queues);
+            let leads = self.leads();
+            self.queue(&mut message, now_ms, |conf_change| !can_propose || conf_change && leads);
             if message.entries.is_empty() {
                 return;
             }

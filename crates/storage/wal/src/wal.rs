@@ -271,7 +271,7 @@ impl Wal {
             let mut must_sync = !entries.is_empty() && !is_on(Mutant::AckBeforeSync);
             must_sync |= hard_state.is_some_and(|state| {
                 (state.term, state.vote) != (wal.hard_state.term, wal.hard_state.vote)
-            }) && !is_on(Mutant::VoteForgotten);
+            });
             for entry in entries {
                 assert!(
                     entry.index <= wal.last_index.saturating_add(1),

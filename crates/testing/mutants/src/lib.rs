@@ -1,6 +1,7 @@
 //! Known bugs that can be switched on in oxetcd's code. They come from etcd's track record, from
 //! Jepsen reports, and from oxetcd itself. The simulator must catch all of them: a mutant that it
-//! misses shows a gap in its coverage.
+//! misses shows a gap in its coverage. A mutant changes one thing, and names the [`Check`] that
+//! expresses its harm. Only a failure of that check catches it.
 //!
 //! Each defect is guarded by [`is_on`]. Without the Cargo feature `switch`, that function is the
 //! constant `false`, so mutants cost nothing and cannot be enabled in a release. Only the simulator
@@ -8,9 +9,13 @@
 
 #![forbid(unsafe_code)]
 
+mod check;
+
+pub use check::Check;
+
 /// Declares the mutants and their descriptions for `docs/internals/mutants.md`.
 macro_rules! mutants {
-    ($($name:ident = $text:literal, $origin:literal, $place:literal, $what:literal;)*) => {
+    ($($name:ident = $text:literal, $origin:literal, $place:literal, $check:ident, $what:literal;)*) => {
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Mutant {
             $(
@@ -37,6 +42,11 @@ macro_rules! mutants {
                 match self { $(Mutant::$name => $place,)* }
             }
 
+            /// The check that must catch it.
+            pub fn check(self) -> Check {
+                match self { $(Mutant::$name => Check::$check,)* }
+            }
+
             /// A description of the defect.
             pub fn what(self) -> &'static str {
                 match self { $(Mutant::$name => $what,)* }
@@ -46,146 +56,150 @@ macro_rules! mutants {
 }
 
 mutants! {
-    IndexAhead = "index-ahead", "etcd 13766", "backend::Window",
+    IndexAhead = "index-ahead", "etcd 13766", "backend::Window", EqualEffects,
         "the consistent index is committed without the latest writes";
-    AckBeforeSync = "ack-before-sync", "etcd 14370", "wal::Wal::save",
+    AckBeforeSync = "ack-before-sync", "etcd 14370", "wal::Wal::save", DurableEntries,
         "entries are treated as durable before they are synced";
-    AuthNotReloaded = "auth-not-reloaded", "etcd 14571", "apply::StateMachine::restore",
+    AuthNotReloaded = "auth-not-reloaded", "etcd 14571", "apply::StateMachine::restore", EqualEffects,
         "a member keeps its old users and roles after installing the leader's snapshot";
-    DefragIndex = "defrag-index", "etcd 14685", "backend::Window",
+    DefragIndex = "defrag-index", "etcd 14685", "defragmentation (as the simulator has it)", EqualEffects,
         "defragmentation commits the consistent index without the pending writes";
-    ProgressUnsynced = "progress-unsynced", "etcd 15220", "watch::WatchHub::progress",
+    ProgressUnsynced = "progress-unsynced", "etcd 15220", "watch::WatchHub::progress", WatchProgress,
         "a progress notification is sent while earlier events are still pending";
-    WatchBack = "watch-back-in-time", "etcd 15271", "watch::WatchHub::lagged",
+    WatchBack = "watch-back-in-time", "etcd 15271", "watch::WatchHub::lagged", WatchEvents,
         "watchers restart at an earlier revision after the leader's snapshot is installed";
-    EventTwice = "event-twice", "etcd 17247", "mvcc::Store::events",
+    EventTwice = "event-twice", "etcd 17247", "mvcc::Store::events", WatchEvents,
         "a transaction at the boundary between two buffers is replayed from both";
-    EventsLostWhenFull = "events-lost-when-full", "etcd 17529", "watch::WatchHub::notify",
+    EventsLostWhenFull = "events-lost-when-full", "etcd 17529", "watch::WatchHub::notify", WatchEvents,
         "events that do not fit in a full queue are never sent";
-    RevisionFalls = "revision-falls", "etcd 17780", "mvcc::Store::open",
-        "the current revision is derived from the keys that remain after a compaction";
-    DeleteLost = "delete-lost", "etcd 18089", "mvcc index",
+    RevisionFalls = "revision-falls", "etcd 17780", "mvcc index", EqualEffects,
+        "the current revision of an opened backend is derived from the keys that exist, without the deletes";
+    DeleteLost = "delete-lost", "etcd 18089", "mvcc index", WatchEvents,
         "compacting at a delete's revision drops the delete if the key was later recreated";
-    SecondSnapshotLost = "second-snapshot-lost", "etcd 18055", "member_core::transfer",
+    SecondSnapshotLost = "second-snapshot-lost", "etcd 18055", "member_core::transfer", Snapshots,
         "installing a snapshot deletes the file of a newer snapshot that has already arrived";
-    TxnCheckedWhereAwaited = "txn-checked-where-awaited", "etcd 18667", "apply::txn",
+    TxnCheckedWhereAwaited = "txn-checked-where-awaited", "etcd 18667", "apply::txn", EqualEffects,
         "only the responding member checks whether a transaction reads compacted revisions";
-    LastDeleteLost = "last-delete-lost", "etcd 19179", "mvcc index",
+    LastDeleteLost = "last-delete-lost", "etcd 19179", "mvcc index", WatchEvents,
         "compacting at a delete's revision drops the delete if it is the key's last change";
-    FutureProgress = "future-progress", "etcd 20221", "watch::WatchHub",
+    FutureProgress = "future-progress", "etcd 20221", "watch::WatchHub", WatchProgress,
         "a progress notification is sent to a watcher that starts at a future revision";
-    FutureEvents = "future-events", "etcd 20221", "watch::WatchHub",
+    FutureEvents = "future-events", "etcd 20221", "watch::WatchHub", WatchEvents,
         "a watcher that starts at a future revision receives earlier events";
-    SnapshotOfTwoViews = "snapshot-of-two-views", "etcd 20271", "member_core::transfer",
+    SnapshotOfTwoViews = "snapshot-of-two-views", "etcd 20271", "member_core::transfer", Snapshots,
         "a snapshot sent to a member mixes data from two states of the backend";
-    ReadIdReused = "read-id-reused", "etcd 20418", "member_core::reads",
+    ReadIdReused = "read-id-reused", "etcd 20418", "member_core::reads", RealTime,
         "a response to an older ReadIndex request is accepted for a newer one";
-    LostLeadershipServes = "lost-leadership-serves", "oxetcd", "member_core::reads",
+    LostLeadershipServes = "lost-leadership-serves", "oxetcd", "member_core::reads", RealTime,
         "reads that Raft has not confirmed are served when another leader is elected";
-    LockNotChecked = "lock-not-checked", "Jepsen, etcd 3.4.3", "lock (as the simulator has it)",
+    LockNotChecked = "lock-not-checked", "Jepsen, etcd 3.4.3", "lock (as the simulator has it)", LockOwner,
         "a client that waited for a lock does not check whether its lease has expired";
-    LockNotFenced = "lock-not-fenced", "Jepsen, etcd 3.4.3", "lock (as the simulator has it)",
+    LockNotFenced = "lock-not-fenced", "Jepsen, etcd 3.4.3", "lock (as the simulator has it)", LockUpdates,
         "writes made under a lock are not conditional on the lock's key";
-    TxnRetried = "txn-retried", "Jepsen, jetcd", "client retry (as the simulator has it)",
+    TxnRetried = "txn-retried", "Jepsen, jetcd", "client retry (as the simulator has it)", ExactlyOnce,
         "a write with an unknown outcome is retried";
-    LogDirNotSynced = "log-dir-not-synced", "oxetcd", "wal::Wal::create",
+    LogDirNotSynced = "log-dir-not-synced", "oxetcd", "wal::Wal::create", DurableEntries,
         "the parent of a new WAL directory is not synced";
-    FoundNotDurable = "found-not-durable", "oxetcd", "wal::Wal::open",
+    FoundNotDurable = "found-not-durable", "oxetcd", "wal::Wal::open", DurableEntries,
         "unsynced writes of a killed process are treated as durable after a restart";
-    ExpiryForwarded = "expiry-forwarded", "oxetcd", "raft_node::Node",
+    ExpiryForwarded = "expiry-forwarded", "oxetcd", "raft_node::Node", EarlyExpiry,
         "a deposed leader forwards a lease expiry to the new leader";
-    RenewalUnconfirmed = "renewal-unconfirmed", "oxetcd", "member_core::renewals",
+    RenewalUnconfirmed = "renewal-unconfirmed", "oxetcd", "member_core::renewals", EarlyExpiry,
         "a deposed leader renews leases";
-    GoneUnconfirmed = "gone-unconfirmed", "oxetcd", "member_core::renewals",
+    GoneUnconfirmed = "gone-unconfirmed", "oxetcd", "member_core::renewals", MissingLease,
         "a deposed leader reports a lease as missing because it has not seen the grant";
-    PromoteKeepsTime = "promote-keeps-time", "oxetcd", "lease::Lessor::promote",
+    PromoteKeepsTime = "promote-keeps-time", "oxetcd", "lease::Lessor::promote", EarlyExpiry,
         "a new leader does not reset leases to their full TTL";
-    PromotedAgain = "promoted-again", "oxetcd", "lease::Lessor::promote",
-        "the next empty entry of the term revives leases whose revocation is pending";
-    ExpiryForgotten = "expiry-forgotten", "oxetcd", "lease::Lessor",
+    PromotedAgain = "promoted-again", "oxetcd", "lease::Lessor::promote", EarlyExpiry,
+        "a second promotion in the same term revives leases whose revocation is pending";
+    ExpiryForgotten = "expiry-forgotten", "oxetcd", "lease::Lessor", EventualExpiry,
         "the revocation of an expired lease is proposed once and never retried";
-    AttachmentsLost = "attachments-lost", "oxetcd", "lease::Lessor::restore",
+    AttachmentsLost = "attachments-lost", "oxetcd", "lease::Lessor::restore", EqualEffects,
         "keys are not reattached to their leases after a restart";
-    StaleWindow = "stale-window", "oxetcd", "backend::Window::replace",
+    StaleWindow = "stale-window", "oxetcd", "backend::Window::replace", Hashes,
         "writes buffered for the old backend are committed to its replacement";
-    WatchersOfOldStore = "watchers-of-old-store", "oxetcd", "mvcc::Store::replace",
-        "watchers get cached events of the old backend after a snapshot is installed";
-    VoteForgotten = "vote-forgotten", "oxetcd", "wal::Wal::save",
-        "the term and vote are not synced";
-    EarlyAcknowledgement = "early-acknowledgement", "oxetcd", "raft_node::Node",
+    WatchersOfOldStore = "watchers-of-old-store", "oxetcd", "mvcc::Store::replace", Assertion,
+        "the cached events of the old backend are kept when a snapshot is installed, so the next write panics";
+    VoteForgotten = "vote-forgotten", "oxetcd", "member_core::wal_writer", DurableVotes,
+        "the term is saved without the vote";
+    EarlyVote = "early-vote", "oxetcd", "raft_node::Node", DurableVotes,
+        "a member grants its vote before persisting it";
+    EarlyAcknowledgement = "early-acknowledgement", "oxetcd", "raft_node::Node", DurableEntries,
         "a follower acknowledges entries before persisting them";
-    UnsavedTerm = "unsaved-term", "oxetcd", "raft_node::Node",
+    UnsavedTerm = "unsaved-term", "oxetcd", "raft_node::Node", LogsMatch,
         "a leader that is the only voter sends entries before persisting its term";
-    ChecksumIgnored = "checksum-ignored", "oxetcd", "wal reader",
+    ChecksumIgnored = "checksum-ignored", "oxetcd", "wal reader", LogsMatch,
         "the WAL is read without verifying its checksums";
-    FailedSyncIgnored = "failed-sync-ignored", "oxetcd", "wal::Wal",
+    FailedSyncIgnored = "failed-sync-ignored", "oxetcd", "wal::Wal", Restart,
         "a failed sync is treated as successful";
-    RecordBeforeStore = "record-before-store", "oxetcd", "member_core::snapshots",
+    RecordBeforeStore = "record-before-store", "oxetcd", "member_core::snapshots", Restart,
         "a Raft snapshot is recorded before the backend has committed up to its index";
-    AnsweredBeforeSaved = "answered-before-saved", "oxetcd", "member_core::consensus",
+    AnsweredBeforeSaved = "answered-before-saved", "oxetcd", "member_core::consensus", LogsMatch,
         "a single member applies an entry and responds before the entry is in its WAL";
-    LogReleasedBeyondStore = "log-released-beyond-store", "oxetcd", "member_core::wal_writer",
+    LogReleasedBeyondStore = "log-released-beyond-store", "oxetcd", "member_core::wal_writer", Restart,
         "a Raft snapshot releases all but the last WAL segment, even those still needed";
-    ReadWithoutQuorum = "read-without-quorum", "oxetcd", "raft_node::Node",
+    ReadWithoutQuorum = "read-without-quorum", "oxetcd", "raft_node::Node", RealTime,
         "a leader serves reads without confirming that it is still the leader";
-    ReadBeforeApplied = "read-before-applied", "oxetcd", "raft_node::Node",
+    ReadBeforeApplied = "read-before-applied", "oxetcd", "raft_node::Node", RealTime,
         "a single member serves reads before applying writes that it acknowledged earlier";
-    AuthRevisionIgnored = "auth-revision-ignored", "oxetcd", "auth::AuthStore",
+    AuthRevisionIgnored = "auth-revision-ignored", "oxetcd", "auth::AuthStore", Responses,
         "an identity resolved before a permission change is still accepted";
-    CompactedReadable = "compacted-readable", "oxetcd", "mvcc::Store",
+    CompactedReadable = "compacted-readable", "oxetcd", "mvcc::Store", Reads,
         "a read at a compacted revision succeeds instead of returning an error";
-    RecoveryKeepsId = "recovery-keeps-id", "etcd, --force-new-cluster", "repair::plan",
+    RecoveryKeepsId = "recovery-keeps-id", "etcd, --force-new-cluster", "repair::plan", ClusterIds,
         "a recovered cluster keeps the ID of the cluster that lost quorum";
-    RecoveryDropsTail = "recovery-drops-tail", "etcd, --force-new-cluster", "repair::recreate",
+    RecoveryDropsTail = "recovery-drops-tail", "etcd, --force-new-cluster", "repair::recreate", RecoveryLoss,
         "a surviving member drops the entries that it does not know to be committed";
-    TwinsIgnored = "twins-ignored", "oxetcd", "repair::fence",
+    TwinsIgnored = "twins-ignored", "oxetcd", "repair::fence", Twins,
         "two clusters that were recovered from the same one both continue after they meet";
-    RejoinsAsVoter = "rejoins-as-voter", "oxetcd", "repair::rejoin",
+    RejoinsAsVoter = "rejoins-as-voter", "oxetcd", "repair::rejoin", RejoinQuorum,
         "a former member is added to the recovered cluster as a voter before it has any data";
-    HealingCostsQuorum = "healing-costs-quorum", "oxetcd", "repair::healing",
+    HealingCostsQuorum = "healing-costs-quorum", "oxetcd", "repair::healing", Healing,
         "a corrupt member is removed while the other members have no quorum";
-    PromotedUnready = "promoted-unready", "oxetcd", "member_core::autopilot",
+    PromotedUnready = "promoted-unready", "oxetcd", "member_core::autopilot", Autopilot,
         "a learner is promoted even if it has not caught up";
-    ReplacedInRestart = "replaced-in-restart", "oxetcd", "member_core::autopilot",
+    ReplacedInRestart = "replaced-in-restart", "oxetcd", "member_core::autopilot", Autopilot,
         "a voter that is briefly unresponsive is replaced as if it had failed";
-    LogReleasedUnseen = "log-released-unseen", "oxetcd", "backup::shipper",
+    LogReleasedUnseen = "log-released-unseen", "oxetcd", "backup::shipper", WalRetained,
         "the WAL is released when an upload is acknowledged, before the object is listed";
-    HistoryJoinedUnproven = "history-joined-unproven", "oxetcd", "backup::shipper",
+    HistoryJoinedUnproven = "history-joined-unproven", "oxetcd", "backup::shipper", Restorable,
         "a timeline is continued without checking that the Raft log matches its last entry";
-    PartsDeletedUnverified = "parts-deleted-unverified", "oxetcd", "backup::shipper",
+    PartsDeletedUnverified = "parts-deleted-unverified", "oxetcd", "backup::shipper", Restorable,
         "the parts of a merged segment are deleted before it is listed and read back";
-    RestorePointUnconfirmed = "restore-point-unconfirmed", "oxetcd", "backup::shipper",
+    RestorePointUnconfirmed = "restore-point-unconfirmed", "oxetcd", "backup::shipper", Restorable,
         "the reported restore point advances when an upload is acknowledged, before it is read back";
-    AnyTimelineSuperseded = "any-timeline-superseded", "oxetcd", "backup::shipper",
+    AnyTimelineSuperseded = "any-timeline-superseded", "oxetcd", "backup::shipper", LastCopy,
         "a new timeline supersedes every older one with the same cluster ID, even after an empty restart";
-    RetentionTrustsClock = "retention-trusts-clock", "oxetcd", "backup::retention",
+    RetentionTrustsClock = "retention-trusts-clock", "oxetcd", "backup::retention", LastCopy,
         "a jump of the clock counts towards the age of backups";
-    IndexBehind = "index-behind", "oxetcd", "backend::Window",
+    IndexBehind = "index-behind", "oxetcd", "backend::Window", EqualEffects,
         "writes are committed without their consistent index, so they are applied again";
-    RestoreTakesLaterState = "restore-takes-later-state", "oxetcd", "backup::replay",
+    RestoreTakesLaterState = "restore-takes-later-state", "oxetcd", "backup::replay", Restore,
         "a point-in-time restore includes writes without checking when they were sent";
-    RestoreRepeatsRevisions = "restore-repeats-revisions", "oxetcd", "backup::revisions",
+    RestoreRepeatsRevisions = "restore-repeats-revisions", "oxetcd", "backup::revisions", Revisions,
         "a restore starts above the revisions in the backup, but not above those of an earlier restore";
-    PiecesOfLongerKeys = "pieces-of-longer-keys", "oxetcd", "backend::engine",
+    PiecesOfLongerKeys = "pieces-of-longer-keys", "oxetcd", "backend::engine", Storage,
         "the pieces of a large row include those of every row whose key starts with its key";
-    ReadAfterRemoval = "read-after-removal", "oxetcd", "raft_node::Node",
+    ReadAfterRemoval = "read-after-removal", "oxetcd", "raft_node::Node", RealTime,
         "the last member serves reads before applying writes that a removed member acknowledged";
-    CheckpointOverflow = "checkpoint-overflow", "oxetcd", "mvcc index",
+    CheckpointOverflow = "checkpoint-overflow", "oxetcd", "mvcc index", Assertion,
         "a checkpoint that continues in the middle of a chunk overflows with the default chunk size";
-    QuotaCountsPages = "quota-counts-pages", "oxetcd", "backend::Size",
+    QuotaCountsPages = "quota-counts-pages", "oxetcd", "backend::Size", Quota,
         "the quota counts LMDB's pages, which take more space than etcd's file";
-    CompactionsStarveWaiters = "compactions-starve-waiters", "oxetcd", "member_core::store",
+    CompactionsStarveWaiters = "compactions-starve-waiters", "oxetcd", "member_core::store", CompactionWaiters,
         "a compaction is reported as finished only when no later one is queued";
-    RecordAheadOfEtcd = "record-ahead-of-etcd", "oxetcd", "member_core::snapshots",
+    RecordAheadOfEtcd = "record-ahead-of-etcd", "oxetcd", "member_core::snapshots", Rollback,
         "a reversible member records a Raft snapshot that etcd's database does not contain";
-    FormerPeersForgotten = "former-peers-forgotten", "oxetcd", "repair::fence",
+    FormerPeersForgotten = "former-peers-forgotten", "oxetcd", "repair::fence", Twins,
         "a recovered member forgets its former peers, so two recovered clusters never meet";
-    StaleChangeAccepted = "stale-change-accepted", "oxetcd", "raft_node::Node",
+    StaleChangeAccepted = "stale-change-accepted", "oxetcd", "raft_node::Node", ChangeChecked,
         "a queued membership change is appended although the membership has changed since its check";
-    ChangeNotDurable = "change-not-durable", "oxetcd", "raft_node::Node",
+    ChangeNotDurable = "change-not-durable", "oxetcd", "raft_node::Node", ChangeDurable,
         "a membership change is applied and acknowledged before its commit index is synced";
-    RemovedExitsEarly = "removed-exits-early", "oxetcd", "member_core::removal",
+    RemovedExitsEarly = "removed-exits-early", "oxetcd", "member_core::removal", Liveness,
         "a removed member exits after a second, although a remaining voter still needs its vote";
+    PrevKvDropped = "prev-kv-dropped", "oxetcd", "mvcc::Store::events", PreviousValues,
+        "events that are read from the backend lack their previous values";
 }
 
 #[cfg(feature = "switch")]

@@ -86,12 +86,9 @@ fn with_mutants(options: &Options) -> Result<bool, String> {
     use std::sync::Mutex;
 
     use mutants::Mutant;
-    use sim::{mutant_table, verdict};
+    use sim::mutant_table;
 
-    let named = |mutant: &&Mutant| {
-        options.mutant.as_ref().is_none_or(|names| names.split(',').any(|n| n == mutant.name()))
-    };
-    let asked: Vec<Mutant> = Mutant::ALL.iter().filter(named).copied().collect();
+    let asked = options.mutant.as_deref().map_or(Ok(Mutant::ALL.to_vec()), mutant_table::named)?;
     let (queue, rows) = (Mutex::new(asked.iter()), Mutex::new(Vec::new()));
     std::thread::scope(|scope| {
         for _ in 0..options.threads {
@@ -108,9 +105,16 @@ fn with_mutants(options: &Options) -> Result<bool, String> {
                         Some((_, what)) => {
                             let line = what.lines().next().unwrap_or_default();
                             let line: String = line.chars().take(200).collect();
-                            println!("{name}: {} ({line})", verdict::checker(what));
+                            println!("{name}: {line}");
                         }
-                        None => println!("{name}: NOT CAUGHT by {} seeds", options.seeds),
+                        None => println!(
+                            "{name}: NOT CAUGHT by [{}] in {} seeds",
+                            mutant.check(),
+                            options.seeds
+                        ),
+                    }
+                    for (check, runs) in &row.others {
+                        println!("{name}: passed over {runs} that failed [{check}]");
                     }
                     rows.lock().expect("no thread panics while holding the lock").push(row);
                 }

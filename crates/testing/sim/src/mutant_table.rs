@@ -1,38 +1,64 @@
 //! The table of all mutants, and how many seeds the simulator needs to catch each.
 
+use std::collections::BTreeMap;
+
 use mutants::Mutant;
 
 use crate::{
     cluster::kill_then_lose_power,
-    runner::{Seeds, run_one},
-    verdict::checker,
+    runner::{Seeds, describe, run_one},
+    verdict::{Check, Failure},
 };
 
 #[derive(Debug)]
 pub struct Row {
     pub mutant: Mutant,
-    /// The number of seeds that were run until one failed, and the failure message. The number is 0 if the
-    /// scripted run failed.
+    /// The number of seeds that were run until one failed the mutant's check, and the failure message. The
+    /// number is 0 if the scripted run failed it.
     pub caught: Option<(u64, String)>,
+    /// How many runs were passed over because they failed each of the other checks.
+    pub others: BTreeMap<Check, u64>,
 }
 
-/// Runs seeds with a mutant until one fails, at most `seeds`. A seed that fails without the mutant
-/// does not count. The scripted run comes first.
+/// Returns the mutants in a list of names that are separated by commas.
+pub fn named(names: &str) -> Result<Vec<Mutant>, String> {
+    let find = |name| {
+        let found = Mutant::ALL.iter().copied().find(|mutant| mutant.name() == name);
+        found.ok_or_else(|| {
+            format!("unknown mutant {name:?}: expected a name from docs/internals/mutants.md")
+        })
+    };
+    names.split(',').map(find).collect()
+}
+
+/// Runs seeds with a mutant until one fails the mutant's check, at most `seeds`. The scripted run comes first.
 pub fn hunt(mutant: Mutant, seeds: Seeds) -> Row {
-    let failure = |run: &dyn Fn() -> Result<(), String>| {
-        mutants::switch(Some(mutant));
+    let mut row = Row { mutant, caught: None, others: BTreeMap::new() };
+    // A mutant that makes the script itself panic is left to the seeds.
+    let scripted = row.catch(|| std::panic::catch_unwind(kill_then_lose_power).unwrap_or(Ok(())));
+    let seeded = |at| {
+        let seed = seeds.from + at * seeds.every;
+        let failure = row.catch(|| run_one(seed).map(drop))?;
+        Some((at + 1, describe(seed, &failure)))
+    };
+    let scripted = scripted.map(|failure| (0, failure.to_string()));
+    row.caught = scripted.or_else(|| (0..seeds.count).find_map(seeded));
+    row
+}
+
+impl Row {
+    /// Returns the failure of a run that fails the mutant's check with the mutant, and passes without it.
+    fn catch(&mut self, run: impl Fn() -> Result<(), Failure>) -> Option<Failure> {
+        mutants::switch(Some(self.mutant));
         let outcome = run();
         mutants::switch(None);
-        outcome.err().filter(|_| run().is_ok())
-    };
-    // A mutant that makes the script itself panic is left to the seeds.
-    let scripted = failure(&|| std::panic::catch_unwind(kill_then_lose_power).unwrap_or(Ok(())));
-    let seeded = |at| {
-        let what = failure(&|| run_one(seeds.from + at * seeds.every).map(drop))?;
-        Some((at + 1, what))
-    };
-    let caught = scripted.map(|what| (0, what)).or_else(|| (0..seeds.count).find_map(seeded));
-    Row { mutant, caught }
+        let failure = outcome.err()?;
+        if failure.check != self.mutant.check() {
+            *self.others.entry(failure.check).or_default() += 1;
+            return None;
+        }
+        run().is_ok().then_some(failure)
+    }
 }
 
 /// Renders the rows as a Markdown page.
@@ -44,23 +70,53 @@ pub fn table(rows: &[Row], seeds: u64) -> String {
          A mutant is a known bug that can be switched on in simulator builds (`crates/testing/mutants`), to show that\n\
          [the simulator](simulator.md) detects it. The bugs come from etcd's robustness track record (numbers\n\
          are etcd's GitHub issues), from Jepsen reports, and from oxetcd itself.\n\n\
-         For each mutant, seeds run from 0 until one fails, up to a limit of {seeds}. The `Seeds` column is the\n\
-         number of seeds that this took, or 0 if the scripted run before them fails.\n\
+         Each mutant changes one thing, and names the check that must catch it. Seeds run from 0 until one\n\
+         fails that check, up to a limit of {seeds}. A seed that fails another check first, or that also fails\n\
+         without the mutant, does not count. The `Seeds` column is the number of seeds that this took, or 0\n\
+         if the scripted run before them fails the check.\n\
          A location marked \"as the simulator has it\" is server or client\n\
          logic that the simulator reimplements instead of running the production code.\n\n\
          The simulator catches {caught} of {} mutants.\n\n\
-         | Mutant | Origin | Location | Defect | Seeds | Caught by |\n\
+         | Mutant | Origin | Location | Defect | Seeds | Check |\n\
          |---|---|---|---|---|---|\n",
         rows.len()
     );
-    for Row { mutant, caught } in rows {
-        let (count, by) = match caught {
-            Some((count, what)) => (count.to_string(), checker(what)),
-            None => (format!("> {seeds}"), "**not caught**"),
+    for Row { mutant, caught, .. } in rows {
+        let count = match caught {
+            Some((count, _)) => count.to_string(),
+            None => "**not caught**".to_owned(),
         };
         let (name, origin) = (mutant.name(), mutant.origin());
-        let (place, what) = (mutant.place(), mutant.what());
-        text.push_str(&format!("| `{name}` | {origin} | {place} | {what} | {count} | {by} |\n"));
+        let (place, what, check) = (mutant.place(), mutant.what(), mutant.check());
+        text.push_str(&format!("| `{name}` | {origin} | {place} | {what} | {count} | {check} |\n"));
     }
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::verdict::fail;
+
+    #[test]
+    fn only_a_failure_of_the_declared_check_that_needs_the_mutant_is_a_catch() {
+        let mutant = Mutant::PromotedAgain;
+        let mut row = Row { mutant, caught: None, others: BTreeMap::new() };
+        let with_mutant =
+            |check| move || if mutants::is_on(mutant) { fail(check, "") } else { Ok(()) };
+        assert!(row.catch(with_mutant(Check::EarlyExpiry)).is_some());
+        assert!(row.catch(with_mutant(Check::ChangeChecked)).is_none());
+        assert!(row.catch(|| fail(Check::EarlyExpiry, "")).is_none());
+        assert!(row.catch(|| Ok(())).is_none());
+        assert_eq!(row.others, BTreeMap::from([(Check::ChangeChecked, 1)]));
+    }
+
+    #[test]
+    fn an_unknown_name_is_an_error() {
+        assert_eq!(
+            named("txn-retried,early-vote"),
+            Ok(vec![Mutant::TxnRetried, Mutant::EarlyVote])
+        );
+        assert!(named("txn-retried,txn").unwrap_err().starts_with("unknown mutant \"txn\""));
+    }
 }

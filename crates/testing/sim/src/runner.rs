@@ -15,7 +15,7 @@ use rand::{SeedableRng, rngs::StdRng};
 
 use crate::{
     cluster::{Report, Swarm, run},
-    verdict::Failure,
+    verdict::{Check, Failure, fail},
 };
 
 #[derive(Clone, Copy, Debug)]
@@ -105,15 +105,17 @@ pub fn remember_panics() {
     std::panic::set_hook(Box::new(|info| LAST_PANIC.set(info.to_string())));
 }
 
-/// Runs one seed. A panic, such as a violated invariant in a member, is a safety failure.
-pub fn run_one(seed: u64) -> Result<Report, String> {
-    let outcome = catch_unwind(|| run(seed)).unwrap_or_else(|_| {
+/// Runs one seed. A panic, such as a violated invariant in a member, is a failure too.
+pub fn run_one(seed: u64) -> Result<Report, Failure> {
+    catch_unwind(|| run(seed)).unwrap_or_else(|_| {
         let what = LAST_PANIC.with_borrow(Clone::clone);
-        Err(Failure::Safety(format!("a broken invariant stopped a member: {what}")))
-    });
-    outcome.map_err(|failure| {
-        format!("seed {seed}: {failure}\n{:?}", Swarm::draw(&mut StdRng::seed_from_u64(seed)))
+        fail(Check::Assertion, format!("a broken invariant stopped a member: {what}"))
     })
+}
+
+/// Describes the failure of a seed, followed by the parameters of its run.
+pub fn describe(seed: u64, failure: &Failure) -> String {
+    format!("seed {seed}: {failure}\n{:?}", Swarm::draw(&mut StdRng::seed_from_u64(seed)))
 }
 
 /// Runs the seeds on `threads` threads, and calls `failed` for each failure as it occurs.
@@ -136,7 +138,8 @@ pub fn run_many(seeds: Seeds, threads: usize, failed: impl Fn(&str) + Sync) -> S
                     sums.seeds += 1;
                     match outcome {
                         Ok(report) => sums.add(report),
-                        Err(what) => {
+                        Err(failure) => {
+                            let what = describe(seed, &failure);
                             failed(&what);
                             sums.failures.push((seed, what));
                         }

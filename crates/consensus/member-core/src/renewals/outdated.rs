@@ -12,7 +12,6 @@ use api::{
 };
 use apply::Shared;
 use bytes::Bytes;
-use mutants::{Mutant, is_on};
 use prost::Message;
 use raft_node::Node;
 
@@ -30,8 +29,7 @@ struct LeaseRequest {
 /// Returns whether `proposal` could shorten the life of a lease if `node` appended it now. The caller must
 /// pass the proposal to `node` before any other input.
 pub fn is_outdated(proposal: &Bytes, node: &Node, shared: &Shared, now_ms: u64) -> bool {
-    // This check would hide the mutant, whose expiries are outdated for another reason.
-    !is_on(Mutant::PromotedAgain) && shortens(proposal, node.unapplied(), shared, now_ms)
+    shortens(proposal, node.unapplied(), shared, now_ms)
 }
 
 /// The state machine may have applied some of the `unapplied` entries already.

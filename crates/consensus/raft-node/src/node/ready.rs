@@ -20,6 +20,7 @@ use api::{
     ids::{MemberId, RaftIndex, Term},
     raftpb,
 };
+use mutants::{Mutant, is_on};
 
 use super::Node;
 use crate::{
@@ -72,7 +73,7 @@ impl Node {
         let term = self.raw.raft.term;
         let mut messages = ready.take_messages();
         let mut early = Vec::new();
-        if term > self.saved_term && !mutants::is_on(mutants::Mutant::UnsavedTerm) {
+        if term > self.saved_term && !is_on(Mutant::UnsavedTerm) {
             early = std::mem::take(&mut messages);
         }
         if !messages.is_empty() {
@@ -88,8 +89,13 @@ impl Node {
         }
         let mut waiting = thin_out(ready.take_persisted_messages());
         self.announce_commit(&mut waiting);
-        if mutants::is_on(mutants::Mutant::EarlyAcknowledgement) && !waiting.is_empty() {
-            out.push(Output::Send(std::mem::take(&mut waiting)));
+        for (mutant, kind) in [
+            (Mutant::EarlyAcknowledgement, raftpb::MessageType::MsgAppResp),
+            (Mutant::EarlyVote, raftpb::MessageType::MsgVoteResp),
+        ] {
+            if is_on(mutant) {
+                out.push(Output::Send(waiting.extract_if(.., |it| it.r#type() == kind).collect()));
+            }
         }
         waiting.extend(early.into_iter().map(convert::message_out));
         self.raw.mut_store().append(entries);
@@ -101,7 +107,7 @@ impl Node {
     fn needs_durable_commit(&self, entry: &convert::Entry) -> bool {
         entry.entry_type == EntryType::EntryConfChange
             && entry.index > self.recovered_commit
-            && !mutants::is_on(mutants::Mutant::ChangeNotDurable)
+            && !is_on(Mutant::ChangeNotDurable)
     }
 
     /// Queues a ready behind those in flight. If there are none and it needs no sync, it completes

@@ -111,8 +111,7 @@ impl Entry<'_> {
         };
         let older = self.older();
         if self.main() <= main {
-            let at_once = is_on(Mutant::LastDeleteLost) || is_on(Mutant::RevisionFalls);
-            return older.len() + drops(self.head(), at_once);
+            return older.len() + drops(self.head(), is_on(Mutant::LastDeleteLost));
         }
         let kept = older.partition_point(|version| version.main <= main).checked_sub(1);
         kept.map_or(0, |kept| kept + drops(older[kept], is_on(Mutant::DeleteLost)))

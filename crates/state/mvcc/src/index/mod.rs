@@ -84,6 +84,10 @@ impl Index {
 
     /// Returns the highest main revision in an index that was just loaded, or 1 if it is empty.
     pub(crate) fn newest_loaded(&self) -> i64 {
+        if mutants::is_on(mutants::Mutant::RevisionFalls) {
+            let entries = self.chunks.iter().flat_map(|chunk| chunk.entries());
+            return entries.filter(|it| !it.is_deleted()).map(|it| it.main()).fold(1, i64::max);
+        }
         self.info.iter().map(|info| info.changed).fold(1, i64::max)
     }
 

@@ -206,7 +206,9 @@ impl Store {
 
     /// Builds a transaction from its events, and fills in their previous revisions.
     fn transaction(&self, group: &mut Vec<Event>) -> Changes {
-        self.find_replaced(group);
+        if !mutants::is_on(mutants::Mutant::PrevKvDropped) {
+            self.find_replaced(group);
+        }
         let revision = group[0].revision.main;
         Changes { revision, events: std::mem::take(group).into() }
     }

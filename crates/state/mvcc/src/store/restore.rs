@@ -62,8 +62,7 @@ impl Store {
         let (index, attached) = loader.finish();
         let newest = index.newest_loaded();
         let compacted = scheduled.max(finished);
-        let falls = mutants::is_on(mutants::Mutant::RevisionFalls);
-        let current = if falls { newest } else { newest.max(compacted) };
+        let current = newest.max(compacted);
         let unfinished_compaction = (scheduled > finished).then_some(scheduled);
         let store = Store {
             backend,

@@ -39,13 +39,17 @@ use super::{
     watching::Watching,
     workers::{Environment, Workers},
 };
+use crate::verdict::{Check, Failure};
 
 /// The election timeout, which is ten ticks of 100 ms.
 pub(super) const ELECTION_MS: u64 = 1_000;
 
 impl Live {
-    pub(super) fn start(identity: Identity, disk: Disk, seed: u64) -> Result<Live, String> {
-        Live::boot(identity, disk, seed).map_err(|error| error.to_string())
+    pub(super) fn start(identity: Identity, disk: Disk, seed: u64) -> Result<Live, Failure> {
+        Live::boot(identity, disk, seed).map_err(|error| match error.downcast() {
+            Ok(failure) => *failure,
+            Err(error) => Failure::new(Check::Restart, error),
+        })
     }
 
     fn boot(identity: Identity, mut disk: Disk, seed: u64) -> Checked<Live> {
@@ -79,7 +83,7 @@ impl Live {
         }
         let (machine, (applied, applied_term)) = open_machine(&identity, &disk, backend.clone())?;
         reversible::check_swap(&identity, &disk, &machine)
-            .map_err(|error| format!("etcd cannot continue from this disk: {error}"))?;
+            .map_err(|error| Failure::new(Check::Rollback, error))?;
         let mirror = reversible::open(&identity, fs.clone(), &*backend, &log.outline)?;
         hard_state.commit = hard_state.commit.max(applied.0);
         hard_state.term = hard_state.term.max(applied_term.0);
@@ -135,7 +139,7 @@ impl Live {
                 now_ms: 0,
             },
         };
-        workers.env.measure().map_err(|fatal| fatal.0)?;
+        workers.env.measure()?;
         let mut consensus =
             Consensus::new(node, snapshots, ELECTION_MS, tuning.one_thread_entries_max);
         if tuning.is_reversible {
@@ -149,14 +153,14 @@ fn open_machine(
     identity: &Identity,
     disk: &Disk,
     backend: Arc<dyn Backend>,
-) -> Result<(StateMachine, (RaftIndex, Term)), String> {
+) -> Result<(StateMachine, (RaftIndex, Term)), Failure> {
     let config = apply::Config {
         quota_bytes: identity.quota_bytes.map_or(-1, |bytes| bytes as i64),
         recent: identity.tuning.recent,
         ..apply::Config::new(identity.member, identity.cluster)
     };
     StateMachine::open_from(backend, config, Some(&checkpoints::dir(&disk.index)))
-        .map_err(|error| error.to_string())
+        .map_err(|error| Failure::new(Check::Restart, error))
 }
 
 /// Returns the newest snapshot record of the WAL. If the backend is behind it, the received

@@ -7,20 +7,25 @@ use backend::Backend;
 use mvcc::{CheckpointDir, CheckpointError, Origin, Store};
 use vfs::mem::MemFs;
 
+use crate::verdict::{Check, Failure, fail};
+
 pub(super) fn dir(fs: &MemFs) -> CheckpointDir {
     CheckpointDir::new(Arc::new(fs.clone()), "/".into())
 }
 
 /// Checks a key space that was just opened, and returns whether it was loaded from a checkpoint.
-pub(super) fn check(store: &Store, backend: Arc<dyn Backend>) -> Result<bool, String> {
+pub(super) fn check(store: &Store, backend: Arc<dyn Backend>) -> Result<bool, Failure> {
     match &store.origin {
         // A copied backend has no checkpoint files.
         Origin::Rows | Origin::Refused(CheckpointError::File(_)) => Ok(false),
-        Origin::Refused(error) => Err(format!("a sealed checkpoint is of no use: {error}")),
+        Origin::Refused(error) => {
+            fail(Check::Checkpoints, format!("a sealed checkpoint is of no use: {error}"))
+        }
         Origin::Checkpoint { .. } => {
-            let rebuilt = Store::open(backend).map_err(|error| error.to_string())?.store;
+            let rebuilt =
+                Store::open(backend).map_err(|error| Failure::new(Check::Restart, error))?.store;
             let differs = "the index from the checkpoint differs from that of the rows";
-            if store.has_index_of(&rebuilt) { Ok(true) } else { Err(differs.to_owned()) }
+            if store.has_index_of(&rebuilt) { Ok(true) } else { fail(Check::Checkpoints, differs) }
         }
     }
 }

@@ -38,14 +38,14 @@ pub(super) enum Store {
 
 impl Store {
     /// Opens the backend. LMDB may only be open once at a time.
-    pub(super) fn open(&self) -> Result<Arc<dyn Backend>, String> {
+    pub(super) fn open(&self) -> Result<Arc<dyn Backend>, backend::Error> {
         match self {
             Store::Memory(backend) => Ok(Arc::new(backend.clone())),
             Store::Engine(dir, compress) => {
                 let options =
                     LmdbOptions { map_size: MAP_BYTES, max_readers: 64, compress: *compress };
                 let opened = LmdbBackend::open(dir.path(), options);
-                Ok(Arc::new(opened.map_err(|error| error.to_string())?))
+                Ok(Arc::new(opened?))
             }
         }
     }

@@ -14,6 +14,7 @@ use backend::{Bucket, Op};
 use mvcc::RangeResult;
 
 use super::{client::Claim, swarm::Swarm};
+use crate::verdict::{Check, Failure, fail};
 
 pub(super) enum Call {
     /// A write, which goes through Raft.
@@ -162,23 +163,30 @@ impl History {
         entry: Entry,
         ops: &[Op],
         at_us: u64,
-    ) -> Result<(), String> {
+    ) -> Result<(), Failure> {
         let hash = hash_ops(ops);
         let index = entry.index;
         match (index as usize).checked_sub(1).and_then(|at| self.log.get(at)) {
-            Some(known) if known.entry != entry => {
-                Err(format!("member {member} applied another entry {index} than others before"))
-            }
-            Some(known) if known.ops != hash => Err(format!(
-                "entry {index} has another effect on member {member} than on others: {:?}",
-                ops
-            )),
+            Some(known) if known.entry != entry => fail(
+                Check::LogsMatch,
+                format!("member {member} applied another entry {index} than others before"),
+            ),
+            Some(known) if known.ops != hash => fail(
+                Check::EqualEffects,
+                format!(
+                    "entry {index} has another effect on member {member} than on others: {:?}",
+                    ops
+                ),
+            ),
             Some(_) => Ok(()),
             None if index == self.log.len() as u64 + 1 => {
                 self.log.push(Committed { entry, ops: hash, at_us });
                 Ok(())
             }
-            None => Err(format!("member {member} applied entry {index} before those under it")),
+            None => fail(
+                Check::LogsMatch,
+                format!("member {member} applied entry {index} before those under it"),
+            ),
         }
     }
 

@@ -15,7 +15,6 @@ use member_core::{
     apply::RequestResult,
     consensus::{Consensus, Ticked},
     store::Parts,
-    wal_writer::WalError,
 };
 use raft_node::Input;
 use vfs::fault::{Fault, Operation};
@@ -25,6 +24,7 @@ use super::{
     tuning::Tuning,
     workers::{Commit, Feedback, Workers},
 };
+use crate::verdict::{Check, Failure};
 
 /// The most syncs that a snapshot from the leader and the following Ready need.
 const SYNCS_MAX: u64 = 5;
@@ -77,23 +77,10 @@ impl Output {
     /// Returns whether the event is visible to others even if the member fails immediately
     /// afterwards.
     pub(super) fn is_visible(&self) -> bool {
-        matches!(self, Output::Send(_) | Output::Applied(..) | Output::Completed(_))
-    }
-}
-
-/// A fatal error, such as a disk failure, after which the member must stop.
-#[derive(Debug)]
-pub(super) struct Fatal(pub(super) String);
-
-impl From<WalError> for Fatal {
-    fn from(error: WalError) -> Fatal {
-        Fatal(error.to_string())
-    }
-}
-
-impl From<backend::Error> for Fatal {
-    fn from(error: backend::Error) -> Fatal {
-        Fatal(error.to_string())
+        matches!(
+            self,
+            Output::Send(_) | Output::Applied(..) | Output::Completed(_) | Output::Compacted(_)
+        )
     }
 }
 
@@ -102,7 +89,7 @@ pub(super) struct Ended {
     /// The events that occurred during the stop.
     pub(super) outputs: Vec<Output>,
     /// The final applied index.
-    pub(super) applied: Result<RaftIndex, Fatal>,
+    pub(super) applied: Result<RaftIndex, Failure>,
 }
 
 #[derive(Clone, Debug)]
@@ -167,7 +154,7 @@ impl Live {
     }
 
     /// Passes an input to `Consensus`. In the inline mode, it is queued until the next `write`.
-    pub(super) fn handle(&mut self, input: Input, now_ms: u64) -> Result<(), Fatal> {
+    pub(super) fn handle(&mut self, input: Input, now_ms: u64) -> Result<(), Failure> {
         if self.workers.inline {
             self.inputs.push(input);
             return Ok(());
@@ -189,7 +176,7 @@ impl Live {
 
     /// Runs `Consensus` until it has nothing more to do. In the inline mode, `write` does that
     /// instead.
-    pub(super) fn settle(&mut self, now_ms: u64) -> Result<(), Fatal> {
+    pub(super) fn settle(&mut self, now_ms: u64) -> Result<(), Failure> {
         self.workers.env.now_ms = now_ms;
         while !self.workers.inline {
             self.consensus.settle(now_ms, &mut self.workers)?;
@@ -213,7 +200,7 @@ impl Live {
     }
 
     /// Receives a message from another member. If it carries a database, that is stored first.
-    pub(super) fn receive(&mut self, packet: Packet, now_ms: u64) -> Result<(), Fatal> {
+    pub(super) fn receive(&mut self, packet: Packet, now_ms: u64) -> Result<(), Failure> {
         if !self.workers.env.admit(&packet)? {
             return Ok(());
         }
@@ -222,7 +209,7 @@ impl Live {
 
     /// Runs the queued WAL jobs, and reports to `Consensus` what is durable. In the inline mode, it
     /// runs the single thread up to its next sync.
-    pub(super) fn write(&mut self, now_ms: u64) -> Result<(), Fatal> {
+    pub(super) fn write(&mut self, now_ms: u64) -> Result<(), Failure> {
         self.workers.env.now_ms = now_ms;
         if !self.is_busy {
             for input in std::mem::take(&mut self.inputs) {
@@ -241,14 +228,14 @@ impl Live {
     }
 
     /// Runs one job of the state machine.
-    pub(super) fn apply(&mut self, now_ms: u64) -> Result<(), Fatal> {
+    pub(super) fn apply(&mut self, now_ms: u64) -> Result<(), Failure> {
         self.workers.env.now_ms = now_ms;
         self.workers.apply()?;
         self.settle(now_ms)
     }
 
     /// Commits the window.
-    pub(super) fn flush_store(&mut self, now_ms: u64) -> Result<(), Fatal> {
+    pub(super) fn flush_store(&mut self, now_ms: u64) -> Result<(), Failure> {
         self.workers.env.flush()?;
         self.settle(now_ms)
     }
@@ -293,7 +280,7 @@ impl Live {
         let done = workers.finish();
         let applied = workers.apply.at().0;
         let Workers { wal, env, .. } = workers;
-        let closed = wal.close().map_err(|error| Fatal(error.to_string()));
+        let closed = wal.close().map_err(|error| Failure::new(Check::Storage, error));
         let applied = done.and(closed).map(|()| applied);
         Ended { disk: env.disk.after_crash(Some(seed)), outputs: env.outputs, applied }
     }

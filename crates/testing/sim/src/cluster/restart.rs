@@ -13,10 +13,11 @@ use raft_node::Input;
 use super::{
     CLUSTER,
     disk::Disk,
-    member::{Fatal, Identity, Live, Output},
+    member::{Identity, Live, Output},
     tuning::Tuning,
     world::founders,
 };
+use crate::verdict::{Check, Failure, fail};
 
 /// The most ticks that an election or a commit may take.
 const TICKS_MAX: usize = 200;
@@ -24,11 +25,7 @@ const TICKS_MAX: usize = 200;
 const POWER_LOSSES: u64 = 16;
 
 /// Fails if the power loss can destroy an entry that the follower has acknowledged.
-pub fn kill_then_lose_power() -> Result<(), String> {
-    script().map_err(|fatal| fatal.0)
-}
-
-fn script() -> Result<(), Fatal> {
+pub fn kill_then_lose_power() -> Result<(), Failure> {
     let mut both = [start(1, Disk::in_memory())?, start(2, Disk::in_memory())?];
     run_until(&mut both, |both| {
         both.iter().any(Live::leads) && both.iter().all(|it| it.applied() == last(it))
@@ -51,13 +48,16 @@ fn script() -> Result<(), Fatal> {
     run_until(&mut both, |[leader, _]| leader.applied() >= index)?;
     for seed in 0..POWER_LOSSES {
         if last(&start(id, both[1].workers.env.disk.fork(seed))?) < index {
-            return Err(Fatal(format!("an acknowledged change is lost: entry {index} of {id}")));
+            return fail(
+                Check::DurableEntries,
+                format!("an acknowledged change is lost: entry {index} of {id}"),
+            );
         }
     }
     Ok(())
 }
 
-fn start(id: u64, disk: Disk) -> Result<Live, Fatal> {
+fn start(id: u64, disk: Disk) -> Result<Live, Failure> {
     let identity = Identity {
         member: MemberId(id),
         cluster: CLUSTER,
@@ -65,7 +65,7 @@ fn start(id: u64, disk: Disk) -> Result<Live, Fatal> {
         tuning: Tuning::shipped(),
         quota_bytes: None,
     };
-    Live::start(identity, disk, id).map_err(Fatal)
+    Live::start(identity, disk, id)
 }
 
 fn last(member: &Live) -> RaftIndex {
@@ -73,7 +73,7 @@ fn last(member: &Live) -> RaftIndex {
 }
 
 /// Lets one member finish its work, and passes its messages to the other. Returns whether there were any.
-fn deliver(from: &mut Live, to: &mut Live) -> Result<bool, Fatal> {
+fn deliver(from: &mut Live, to: &mut Live) -> Result<bool, Failure> {
     while from.must_write() || from.must_apply() {
         from.write(0)?;
         from.apply(0)?;
@@ -89,7 +89,7 @@ fn deliver(from: &mut Live, to: &mut Live) -> Result<bool, Fatal> {
 }
 
 /// Runs both members without faults until a condition holds after a tick.
-fn run_until(both: &mut [Live; 2], is_done: impl Fn(&[Live; 2]) -> bool) -> Result<(), Fatal> {
+fn run_until(both: &mut [Live; 2], is_done: impl Fn(&[Live; 2]) -> bool) -> Result<(), Failure> {
     for _ in 0..TICKS_MAX {
         let [one, other] = &mut *both;
         one.handle(Input::Tick, 0)?;
@@ -99,5 +99,5 @@ fn run_until(both: &mut [Live; 2], is_done: impl Fn(&[Live; 2]) -> bool) -> Resu
             return Ok(());
         }
     }
-    Err(Fatal("the scripted cluster does not recover".to_owned()))
+    fail(Check::Liveness, "the scripted cluster does not recover")
 }

@@ -14,9 +14,10 @@ use wal::{Keep, Outline, Wal};
 use super::{
     Checked,
     disk::Disk,
-    member::{Fatal, Identity, Live, Output, snap_dir, wal_dir},
+    member::{Identity, Live, Output, snap_dir, wal_dir},
     workers::{Environment, Feedback},
 };
+use crate::verdict::Failure;
 
 /// Opens the mirror of a starting member, if the run has reversible members.
 pub(super) fn open(
@@ -76,7 +77,7 @@ pub(super) fn check_swap(identity: &Identity, disk: &Disk, own: &StateMachine) -
 
 impl Live {
     /// Takes a step of the mirror. The disk is full for one second in every 13.
-    pub(super) fn run_mirror(&mut self, now_ms: u64) -> Result<(), Fatal> {
+    pub(super) fn run_mirror(&mut self, now_ms: u64) -> Result<(), Failure> {
         let applied = self.applied();
         let env = &mut self.workers.env;
         let Some(mut mirror) = env.mirror.take() else { return Ok(()) };
@@ -106,7 +107,7 @@ impl Live {
 
 struct Host<'a> {
     env: &'a mut Environment,
-    flushed: Result<(), Fatal>,
+    flushed: Result<(), Failure>,
 }
 
 impl Member for Host<'_> {
@@ -120,7 +121,7 @@ impl Member for Host<'_> {
     }
 
     fn pace(&mut self, _: &dyn ReadTx, _: u64, _: u64) -> io::Result<()> {
-        self.flushed.as_ref().copied().map_err(|fatal| io::Error::other(fatal.0.clone()))
+        self.flushed.as_ref().copied().map_err(|fatal| io::Error::other(fatal.what.clone()))
     }
 
     fn remove_received(&mut self, index: RaftIndex) {

@@ -19,14 +19,15 @@ use raft_node::Input;
 use vfs::Fs;
 
 use super::{
-    member::{Fatal, Output, Packet, snap_dir},
+    member::{Output, Packet, snap_dir},
     workers::{Environment, Feedback, Workers},
 };
+use crate::verdict::{Check, Failure, fail};
 
 impl Environment {
     /// Prepares a message for the network. A `MsgSnap` carries a snapshot of the backend. If the
     /// backend cannot be read, the transfer fails and this returns `None`.
-    pub(super) fn packet(&mut self, mut message: Message) -> Result<Option<Packet>, Fatal> {
+    pub(super) fn packet(&mut self, mut message: Message) -> Result<Option<Packet>, Failure> {
         if received::announced(&message).is_none() {
             return Ok(Some(Packet { message, database: None }));
         }
@@ -54,7 +55,7 @@ impl Environment {
 
     /// Stores the database that a message carries, and returns whether Raft may see the message. An
     /// injected disk failure only aborts the transfer.
-    pub(super) fn admit(&mut self, packet: &Packet) -> Result<bool, Fatal> {
+    pub(super) fn admit(&mut self, packet: &Packet) -> Result<bool, Failure> {
         if let (Some(index), Some(chunks)) =
             (received::announced(&packet.message), &packet.database)
         {
@@ -64,7 +65,9 @@ impl Environment {
                     self.outputs.push(Output::Counted("snapshots that the disk did not take"));
                     return Ok(false);
                 }
-                Err(error) => return Err(Fatal(format!("a snapshot is rejected: {error}"))),
+                Err(error) => {
+                    return fail(Check::Snapshots, format!("a snapshot is rejected: {error}"));
+                }
             }
         }
         Ok(received::missing(&self.disk.fs, &snap_dir(), &packet.message).is_none())
@@ -80,9 +83,10 @@ impl Environment {
 
 impl Workers {
     /// Replaces the backend with a received database. `data` is that of the snapshot's message.
-    pub(super) fn install(&mut self, at: At, data: &[u8]) -> Result<(), Fatal> {
-        let failed =
-            |error: &dyn std::fmt::Display| Fatal(format!("a snapshot is not installed: {error}"));
+    pub(super) fn install(&mut self, at: At, data: &[u8]) -> Result<(), Failure> {
+        let failed = |error: &dyn std::fmt::Display| {
+            Failure::new(Check::Snapshots, format!("a snapshot is not installed: {error}"))
+        };
         let env = &mut self.env;
         let db = received::open(&env.disk.fs, &received_path(&snap_dir(), at.0));
         let db = db.map_err(|error| failed(&error))?;

@@ -9,9 +9,10 @@ use mutants::{Mutant, is_on};
 use mvcc::Store;
 
 use super::{
-    member::{Fatal, Live, Output, view},
+    member::{Live, Output, view},
     tuning::Steps,
 };
+use crate::verdict::{Check, Failure, fail};
 
 /// The size of bbolt's header for a row.
 const ELEMENT_BYTES: usize = 16;
@@ -55,13 +56,13 @@ impl Waiters {
 
 impl Live {
     /// Takes the steps of the background work that is under way, and commits the window.
-    pub(super) fn flush(&mut self, steps: Steps, now_ms: u64) -> Result<(), Fatal> {
+    pub(super) fn flush(&mut self, steps: Steps, now_ms: u64) -> Result<(), Failure> {
         self.workers.env.next_commit.request(Urgency::Now, now_ms);
         self.run_storage(steps, now_ms)
     }
 
     /// Takes the steps of the background work that is under way, and commits the window if that is due.
-    pub(super) fn run_storage(&mut self, steps: Steps, now_ms: u64) -> Result<(), Fatal> {
+    pub(super) fn run_storage(&mut self, steps: Steps, now_ms: u64) -> Result<(), Failure> {
         self.run_mirror(now_ms)?;
         let env = &mut self.workers.env;
         let finished = |backend: &dyn Backend| meta::read_finished_compact(&*backend.read()?);
@@ -71,7 +72,7 @@ impl Live {
             step.filter(|step| step.must_flush).map(|_| finished(&*env.backend)).transpose()?;
         for _ in 0..steps.checkpoint_steps {
             let stepped = self.checkpointer.step(&env.shared.store, u64::MAX);
-            stepped.map_err(|error| Fatal(error.to_string()))?;
+            stepped.map_err(|error| Failure::new(Check::Storage, error))?;
         }
         if env.waiters.defragments {
             let step = env.backend.defragment(steps.defragment_bytes)?;
@@ -96,9 +97,10 @@ impl Live {
         }
         let durable = finished(&*env.backend)?;
         if reported > durable {
-            return Err(Fatal(format!(
-                "compaction {reported:?} is reported before it has finished"
-            )));
+            return fail(
+                Check::CompactionDurable,
+                format!("compaction {reported:?} is reported before it has finished"),
+            );
         }
         if let Some(revision) = reported {
             env.waiters.finish(revision);
@@ -106,15 +108,16 @@ impl Live {
             env.waiters.defragments |= revision % 3 == 0;
         }
         match env.waiters.oldest() {
-            Some(awaited) if before != Some(durable) && Some(awaited) <= durable => Err(Fatal(
+            Some(awaited) if before != Some(durable) && Some(awaited) <= durable => fail(
+                Check::CompactionWaiters,
                 format!("a request still waits for compaction {awaited}, which has finished"),
-            )),
+            ),
             _ => Ok(()),
         }
     }
 
     /// Requests a defragmentation. It commits the window, and starts after the compactions before it.
-    pub(super) fn defragment(&mut self, now_ms: u64) -> Result<(), Fatal> {
+    pub(super) fn defragment(&mut self, now_ms: u64) -> Result<(), Failure> {
         if is_on(Mutant::DefragIndex) {
             let (index, term) = self.workers.apply.at();
             let index: [Op; 2] = meta::put_consistent(index, term);
@@ -127,7 +130,7 @@ impl Live {
 
     /// Checks that LMDB's running count equals the size of the rows, and that the quota counts no more than
     /// etcd's file would take. The documented exception is a file whose pages are mostly empty.
-    pub(super) fn check_size(&self) -> Result<(), Fatal> {
+    pub(super) fn check_size(&self) -> Result<(), Failure> {
         let backend = &*self.workers.env.backend;
         let (size, view) = (backend.size()?, view(backend));
         let mut rows = 0;
@@ -142,8 +145,11 @@ impl Live {
         if size.logical == rows && counted <= file.max(size.in_use.div_ceil(Size::EXPANSION_MAX)) {
             return Ok(());
         }
-        Err(Fatal(format!(
-            "the quota counts {counted} bytes of {size:?}, but the rows have {rows} and etcd's file {file}"
-        )))
+        fail(
+            Check::Quota,
+            format!(
+                "the quota counts {counted} bytes of {size:?}, but the rows have {rows} and etcd's file {file}"
+            ),
+        )
     }
 }

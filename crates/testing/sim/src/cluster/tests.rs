@@ -109,6 +109,6 @@ fn known_bugs_are_caught() {
         Mutant::FoundNotDurable,
     ] {
         let row = crate::mutant_table::hunt(mutant, Seeds { from: 0, count: 20, every: 1 });
-        assert!(row.caught.is_some(), "{} is not caught by 20 seeds", mutant.name());
+        assert!(row.caught.is_some(), "{row:?}");
     }
 }

@@ -11,6 +11,8 @@ use watch::{
     watcher::WatcherSpec,
 };
 
+use crate::verdict::{Check, Failure};
+
 /// The capacity of a stream's queue. It is small, so that queues are often full.
 const QUEUE_MAX: usize = 3;
 pub(super) struct Watching {
@@ -63,10 +65,12 @@ impl Watching {
     }
 
     /// Runs one round of catch-up for the watchers that are behind.
-    pub(super) fn sync(&mut self, store: &Store) -> Result<(), String> {
+    pub(super) fn sync(&mut self, store: &Store) -> Result<(), Failure> {
         if self.hub.needs_sync() {
             let synced = self.hub.sync(&history(store), &mut self.queues);
-            synced.map_err(|error| format!("history for watchers: {error}"))?;
+            synced.map_err(|error| {
+                Failure::new(Check::Storage, format!("history for watchers: {error}"))
+            })?;
         }
         Ok(())
     }

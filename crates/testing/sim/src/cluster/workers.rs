@@ -27,10 +27,11 @@ use vfs::fault::FaultFs;
 
 use super::{
     disk::{Disk, Failing},
-    member::{Fatal, Identity, Output},
+    member::{Identity, Output},
     storage::Waiters,
     watching::Watching,
 };
+use crate::verdict::{Check, Failure, fail};
 
 /// The WAL and the state machine. Unless they run inline, each has a queue that stands in for its
 /// thread.
@@ -169,9 +170,9 @@ impl ApplyHooks for Environment {
 }
 
 impl consensus::JobRunner for Workers {
-    type Error = Fatal;
+    type Error = Failure;
 
-    fn set_inline(&mut self, inline: bool) -> Result<(), Fatal> {
+    fn set_inline(&mut self, inline: bool) -> Result<(), Failure> {
         self.inline = inline;
         if inline {
             let mut persisted = 0;
@@ -184,7 +185,7 @@ impl consensus::JobRunner for Workers {
         Ok(())
     }
 
-    fn execute(&mut self, job: Job) -> Result<(), Fatal> {
+    fn execute(&mut self, job: Job) -> Result<(), Failure> {
         match job {
             Job::Persist(request) => {
                 if !request.entries.is_empty() {
@@ -226,7 +227,9 @@ impl consensus::JobRunner for Workers {
                 self.env.outputs.push(Output::ReadReady { id, index });
             }
             Job::Dropped(ticket) => self.env.outputs.push(Output::Dropped(ticket)),
-            Job::Refused(_, refusal @ Refusal::LogLost) => panic!("{refusal}"),
+            Job::Refused(_, refusal @ Refusal::LogLost) => {
+                return fail(Check::DurableEntries, refusal);
+            }
             Job::Refused(..) => {}
             Job::ServesReads(serves) => {
                 self.env.serves_reads = serves;
@@ -239,13 +242,13 @@ impl consensus::JobRunner for Workers {
 
 impl Workers {
     /// Queues a WAL job, and runs it immediately in the inline mode.
-    fn submit_to_wal(&mut self, job: WalJob<()>) -> Result<(), Fatal> {
+    fn submit_to_wal(&mut self, job: WalJob<()>) -> Result<(), Failure> {
         self.writes.push(job);
         if self.inline { self.write(|_| ()) } else { Ok(()) }
     }
 
     /// Runs all queued WAL jobs, and calls `persisted` after each group commit.
-    pub(super) fn write(&mut self, mut persisted: impl FnMut(u64)) -> Result<(), Fatal> {
+    pub(super) fn write(&mut self, mut persisted: impl FnMut(u64)) -> Result<(), Failure> {
         let jobs = std::mem::take(&mut self.writes);
         for job in &jobs {
             if let WalJob::Persist(PersistRequest { hard_state: Some(state), .. }) = job {
@@ -272,7 +275,7 @@ impl Workers {
     }
 
     /// Finishes all work that needs no further input from Raft.
-    pub(super) fn finish(&mut self) -> Result<(), Fatal> {
+    pub(super) fn finish(&mut self) -> Result<(), Failure> {
         self.write(|_| ())?;
         while !matches!(self.commits.front(), None | Some(Commit::Restore { ready: false, .. })) {
             self.apply()?;
@@ -280,7 +283,7 @@ impl Workers {
         self.env.flush()
     }
 
-    pub(super) fn apply(&mut self) -> Result<(), Fatal> {
+    pub(super) fn apply(&mut self) -> Result<(), Failure> {
         let is_ready =
             |commit: &mut Commit| !matches!(commit, Commit::Restore { ready: false, .. });
         match self.commits.pop_front_if(is_ready) {
@@ -308,7 +311,7 @@ impl Environment {
     }
 
     /// Commits the window to the backend and reports that to `Consensus`.
-    pub(super) fn flush(&mut self) -> Result<(), Fatal> {
+    pub(super) fn flush(&mut self) -> Result<(), Failure> {
         let flushed = self.parts().flush()?;
         self.feedback
             .extend(flushed.map(|flushed| Feedback::Flushed((flushed.index, flushed.term))));
@@ -316,7 +319,7 @@ impl Environment {
     }
 
     /// Measures the backend, if there is a quota.
-    pub(super) fn measure(&mut self) -> Result<(), Fatal> {
+    pub(super) fn measure(&mut self) -> Result<(), Failure> {
         if self.identity.quota_bytes.is_some() {
             self.counted_bytes = self.backend.size()?.counted();
         }

@@ -159,6 +159,8 @@ struct Slot {
     readers: Readers,
     /// The applied index at its last graceful stop.
     kept: RaftIndex,
+    /// The term and the candidate of the latest vote that it has granted to another member.
+    granted: (u64, u64),
     /// Whether its disk was corrupted. It may then fail to start or stop with an error, and is
     /// replaced.
     is_corrupt: bool,

@@ -13,7 +13,7 @@ use crate::model::keyspace::{Change, Keyspace};
 pub struct Watched {
     pub change: Change,
     /// The key-value before the transaction, if the watcher asked for it. The product may omit it
-    /// if it has been compacted.
+    /// after a compaction at or above the revision of the change.
     pub previous: Option<KeyValue>,
 }
 

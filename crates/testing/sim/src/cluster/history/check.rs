@@ -12,7 +12,10 @@ use api::{error::Error, etcdserverpb::InternalRaftRequest, raftpb::EntryType};
 use prost::Message;
 
 use super::{Call, Committed, Expiry, History, Reply};
-use crate::cluster::client::{COUNT, Claim};
+use crate::{
+    cluster::client::{COUNT, Claim},
+    verdict::{Check, Failure, fail},
+};
 
 /// Drifting clocks run up to 5% fast or slow, so a lease may expire this many thousandths of its
 /// TTL early.
@@ -30,14 +33,14 @@ struct Seen {
 impl History {
     /// Checks all responses against the committed log. Returns the final model, and each
     /// operation's position in the log.
-    pub(in crate::cluster) fn check(&self) -> Result<(Model, BTreeMap<usize, u64>), String> {
+    pub(in crate::cluster) fn check(&self) -> Result<(Model, BTreeMap<usize, u64>), Failure> {
         let (model, positions) = self.check_responses()?;
         self.check_order(&positions)?;
         Ok((model, positions))
     }
 
     /// Replays the log on the model, and compares the responses with it.
-    fn check_responses(&self) -> Result<(Model, BTreeMap<usize, u64>), String> {
+    fn check_responses(&self) -> Result<(Model, BTreeMap<usize, u64>), Failure> {
         let mut positions = BTreeMap::new();
         let mut reads: BTreeMap<u64, Vec<usize>> = BTreeMap::new();
         for (at, operation) in self.operations.iter().enumerate() {
@@ -78,13 +81,18 @@ impl History {
         model: &mut Model,
         seen: &mut Seen,
         positions: &mut BTreeMap<usize, u64>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Failure> {
         let index = committed.entry.index;
-        let request = InternalRaftRequest::decode(committed.entry.data.clone())
-            .map_err(|error| format!("entry {index} is no request: {error}"))?;
+        let request =
+            InternalRaftRequest::decode(committed.entry.data.clone()).map_err(|error| {
+                Failure::new(Check::LogsMatch, format!("entry {index} is no request: {error}"))
+            })?;
         let id = request.header.as_ref().map_or(0, |header| header.id);
         if !seen.ids.insert(id) {
-            return Err(format!("request {id} was applied twice, again at entry {index}"));
+            return fail(
+                Check::ExactlyOnce,
+                format!("request {id} was applied twice, again at entry {index}"),
+            );
         }
         if let Some(expiry) = self.expiries.get(&id) {
             self.check_expiry(*expiry, model, &seen.grants)?;
@@ -102,11 +110,14 @@ impl History {
         }
         let Some(at) = operation else { return Ok(()) };
         if let Some(before) = positions.insert(at, index) {
-            return Err(format!("one operation took effect at entry {before} and at {index}"));
+            return fail(
+                Check::ExactlyOnce,
+                format!("one operation took effect at entry {before} and at {index}"),
+            );
         }
         let Some((_, reply)) = &self.operations[at].ended else { return Ok(()) };
         let Reply::Changed(got) = reply else {
-            return Err(format!("request {id} was refused and yet applied"));
+            return fail(Check::ExactlyOnce, format!("request {id} was refused and yet applied"));
         };
         // A write that exceeds the quota of the responding member takes effect, as in etcd.
         let is_over_quota = self.has_quota
@@ -114,7 +125,10 @@ impl History {
             && crate::model::needs_space(&request)
             && got.as_ref().as_ref().is_err_and(|error| error.is(Error::NoSpace));
         if !is_over_quota && !crate::machine::same_response(&expected, got) {
-            return Err(format!("answer to entry {index}: expected {expected:?}, got {got:?}"));
+            return fail(
+                Check::Responses,
+                format!("answer to entry {index}: expected {expected:?}, got {got:?}"),
+            );
         }
         Ok(())
     }
@@ -125,7 +139,7 @@ impl History {
         Expiry { lease, member, decided_us, applied, proposed_us }: Expiry,
         model: &Model,
         grants: &BTreeMap<i64, u64>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Failure> {
         let leases = &model.leases;
         let Some((since_ms, ttl)) = leases.since_ms(lease).zip(leases.ttl(lease)) else {
             return Ok(());
@@ -140,50 +154,63 @@ impl History {
         if leases.may_expire(lease, decided_us / 1000 + slack_ms) {
             return Ok(());
         }
-        Err(format!(
-            "lease {lease} of {ttl} s, granted or renewed at {since_ms} ms, was ended early, by a \
+        fail(
+            Check::EarlyExpiry,
+            format!(
+                "lease {lease} of {ttl} s, granted or renewed at {since_ms} ms, was ended early, by a \
              decision of member {member} at {decided_us} us"
-        ))
+            ),
+        )
     }
 
     /// Checks that every acknowledged write is in the log.
-    fn check_acknowledged(&self, positions: &BTreeMap<usize, u64>) -> Result<(), String> {
+    fn check_acknowledged(&self, positions: &BTreeMap<usize, u64>) -> Result<(), Failure> {
         for (at, operation) in self.operations.iter().enumerate() {
             if let (Call::Change(request), Some((_, Reply::Changed(_)))) =
                 (&operation.call, &operation.ended)
                 && !positions.contains_key(&at)
             {
-                return Err(format!("an acknowledged change is lost: {request:?}"));
+                return fail(
+                    Check::DurableEntries,
+                    format!("an acknowledged change is lost: {request:?}"),
+                );
             }
         }
         Ok(())
     }
 
-    fn check_read(&self, at: usize, model: &mut Model) -> Result<(), String> {
+    fn check_read(&self, at: usize, model: &mut Model) -> Result<(), Failure> {
         let operation = &self.operations[at];
         if let Some((_, Reply::Renewed(renewal))) = &operation.ended {
             return match model.renewed(renewal.lease, renewal.at_us / 1000) {
                 true => Ok(()),
-                false => Err(format!("a lease that is not there was renewed: {renewal:?}")),
+                false => fail(
+                    Check::EarlyExpiry,
+                    format!("a lease that is not there was renewed: {renewal:?}"),
+                ),
             };
         }
         if let Some((_, Reply::Gone { lease, position })) = &operation.ended {
             return match model.leases.exists(*lease) {
                 false => Ok(()),
-                true => Err(format!("lease {lease} was said to be gone at entry {position}")),
+                true => fail(
+                    Check::MissingLease,
+                    format!("lease {lease} was said to be gone at entry {position}"),
+                ),
             };
         }
         let (Call::Read(request) | Call::LocalRead(request)) = &operation.call else {
-            return Err("a change was answered as a read".to_owned());
+            return fail(Check::Responses, "a change was answered as a read");
         };
         let Some((_, Reply::Read { position, response })) = &operation.ended else { return Ok(()) };
         if let Some(Claim::Holds { key, created }) =
             self.claims.get(&at).and_then(|claims| claims.first())
             && model.keys.get(key).is_none_or(|kv| kv.create_revision != *created)
         {
-            return Err(format!(
-                "a lock was given at entry {position} to one whose lease has ended"
-            ));
+            return fail(
+                Check::LockOwner,
+                format!("a lock was given at entry {position} to one whose lease has ended"),
+            );
         }
         let (key, end) = (&request.key, &request.range_end);
         let permitted = model.auth.check_read(&operation.caller, key, end);
@@ -201,14 +228,17 @@ impl History {
         if same {
             return Ok(());
         }
-        Err(format!(
-            "read {request:?} at entry {position}: expected {expected:?}, got {response:?}"
-        ))
+        fail(
+            Check::Reads,
+            format!(
+                "read {request:?} at entry {position}: expected {expected:?}, got {response:?}"
+            ),
+        )
     }
 
     /// Checks that an operation which ended before another began precedes it in the log. A read may
     /// have the same position.
-    fn check_order(&self, positions: &BTreeMap<usize, u64>) -> Result<(), String> {
+    fn check_order(&self, positions: &BTreeMap<usize, u64>) -> Result<(), Failure> {
         let mut ends: Vec<(u64, u64)> = Vec::new();
         let mut begins: Vec<(u64, usize)> = Vec::new();
         for (at, operation) in self.operations.iter().enumerate() {
@@ -237,10 +267,15 @@ impl History {
             let is_read = !matches!(self.operations[at].call, Call::Change(_));
             let in_order = if is_read { position >= floor } else { position > floor };
             if !in_order {
-                return Err(format!(
-                    "not linearizable: an operation begun at {began_us} us is at entry {position}, \
+                let is_renewal = matches!(self.operations[at].call, Call::Renewal(_));
+                let check = if is_renewal { Check::MissingLease } else { Check::RealTime };
+                return fail(
+                    check,
+                    format!(
+                        "not linearizable: an operation begun at {began_us} us is at entry {position}, \
                      after one at entry {floor} had ended"
-                ));
+                    ),
+                );
             }
         }
         Ok(())
@@ -248,7 +283,7 @@ impl History {
 }
 
 /// Checks that a locker's write replaces the counter value that it has read.
-fn check_claim(claim: &Claim, model: &Model, committed: &Committed) -> Result<(), String> {
+fn check_claim(claim: &Claim, model: &Model, committed: &Committed) -> Result<(), Failure> {
     let Claim::Counted { before } = claim else { return Ok(()) };
     let Ok(request) = InternalRaftRequest::decode(committed.entry.data.clone()) else {
         return Ok(());
@@ -263,7 +298,10 @@ fn check_claim(claim: &Claim, model: &Model, committed: &Committed) -> Result<()
         return Ok(());
     }
     let index = committed.entry.index;
-    Err(format!(
-        "a count under a lock was lost at entry {index}: {before} was read, {count:?} is there"
-    ))
+    fail(
+        Check::LockUpdates,
+        format!(
+            "a count under a lock was lost at entry {index}: {before} was read, {count:?} is there"
+        ),
+    )
 }

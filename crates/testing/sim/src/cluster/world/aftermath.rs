@@ -30,10 +30,13 @@ use rand::{Rng, rngs::StdRng};
 
 use self::host::{Host, Process};
 use super::World;
-use crate::cluster::{
-    CLUSTER,
-    disk::Disk,
-    member::{Output, Packet},
+use crate::{
+    cluster::{
+        CLUSTER,
+        disk::Disk,
+        member::{Output, Packet},
+    },
+    verdict::{Check, Failure, fail},
 };
 
 /// The rounds in which faults occur and operators act.
@@ -73,7 +76,7 @@ impl World {
         &mut self,
         mut left: Vec<(MemberReport, Disk)>,
         mut rng: StdRng,
-    ) -> Result<(), String> {
+    ) -> Result<(), Failure> {
         let all: Vec<MemberReport> = left.iter().map(|(one, _)| one.clone()).collect();
         // Members that do not know each other's addresses cannot reach each other.
         let current = plan::members(&all);
@@ -111,8 +114,8 @@ impl World {
             requests: 1 << 62,
             counts: Vec::new(),
         };
-        aftermath.run().map_err(|what| {
-            format!("in round {} after a loss of quorum: {what}", aftermath.round)
+        aftermath.run().map_err(|failure| {
+            failure.at(format!("in round {} after a loss of quorum", aftermath.round))
         })?;
         aftermath.counts.into_iter().for_each(|what| self.count(what));
         Ok(())
@@ -120,7 +123,7 @@ impl World {
 }
 
 impl Aftermath {
-    fn run(&mut self) -> Result<(), String> {
+    fn run(&mut self) -> Result<(), Failure> {
         for round in 0..ROUNDS_MAX {
             self.round = round;
             if round < FAULTY_ROUNDS {
@@ -143,10 +146,10 @@ impl Aftermath {
                 return Ok(());
             }
         }
-        self.unsettled().map_or(Ok(()), Err)
+        self.unsettled().map_or(Ok(()), |what| fail(Check::Recovery, what))
     }
 
-    fn inject_faults(&mut self) -> Result<(), String> {
+    fn inject_faults(&mut self) -> Result<(), Failure> {
         if self.round == 0 || self.rng.random_bool(0.03) {
             let sides = self.rng.random_range(1..=3);
             self.hosts.iter_mut().for_each(|host| host.side = self.rng.random_range(0..sides));
@@ -172,29 +175,29 @@ impl Aftermath {
         from.side == to.side && from.down_until.max(to.down_until) <= self.round
     }
 
-    fn propose(&mut self, host: usize, request: InternalRaftRequest) -> Result<(), String> {
+    fn propose(&mut self, host: usize, request: InternalRaftRequest) -> Result<(), Failure> {
         self.requests += 1;
         let header = Some(RequestHeader { id: self.requests, ..RequestHeader::default() });
         let data = InternalRaftRequest { header, ..request }.encode_to_vec().into();
         self.feed(host, Input::Propose { ticket: self.requests, data })
     }
 
-    fn write(&mut self, host: usize) -> Result<(), String> {
+    fn write(&mut self, host: usize) -> Result<(), Failure> {
         let put = Some(PutRequest { key: "aftermath".into(), ..PutRequest::default() });
         self.propose(host, InternalRaftRequest { put, ..InternalRaftRequest::default() })
     }
 
     /// Gives a running member an input, and lets it do all the work that follows.
-    fn feed(&mut self, host: usize, input: Input) -> Result<(), String> {
+    fn feed(&mut self, host: usize, input: Input) -> Result<(), Failure> {
         let now_ms = self.round * 100;
         let Process::Running(live) = &mut self.hosts[host].process else { return Ok(()) };
-        live.handle(input, now_ms).map_err(|fatal| fatal.0)?;
+        live.handle(input, now_ms)?;
         self.drain(host)
     }
 
-    fn drain(&mut self, host: usize) -> Result<(), String> {
+    fn drain(&mut self, host: usize) -> Result<(), Failure> {
         let (cluster, member) = self.hosts[host].ids();
-        for output in self.hosts[host].work(self.round * 100).map_err(|fatal| fatal.0)? {
+        for output in self.hosts[host].work(self.round * 100)? {
             match output {
                 Output::Send(packets) => {
                     self.packets.extend(packets.into_iter().map(|packet| (host, cluster, packet)))
@@ -208,7 +211,7 @@ impl Aftermath {
         Ok(())
     }
 
-    fn applied(&mut self, cluster: u64, entry: Entry) -> Result<(), String> {
+    fn applied(&mut self, cluster: u64, entry: Entry) -> Result<(), Failure> {
         let log = self.logs.entry(cluster).or_default();
         match log.get(entry.index as usize - 1) {
             Some(known) if *known == entry.data => {}
@@ -218,16 +221,16 @@ impl Aftermath {
                 self.last_commit.insert(cluster, self.round);
             }
             _ => {
-                return Err(format!(
-                    "members of cluster {cluster:x} differ at entry {}",
-                    entry.index
-                ));
+                return fail(
+                    Check::LogsMatch,
+                    format!("members of cluster {cluster:x} differ at entry {}", entry.index),
+                );
             }
         }
         Ok(())
     }
 
-    fn deliver(&mut self) -> Result<(), String> {
+    fn deliver(&mut self) -> Result<(), Failure> {
         for (from, cluster, packet) in std::mem::take(&mut self.packets) {
             let (member, is_snapshot) = (packet.message.to, packet.database.is_some());
             let to = self
@@ -238,7 +241,7 @@ impl Aftermath {
             if let Some(to) = to
                 && let Process::Running(live) = &mut self.hosts[to].process
             {
-                live.receive(packet, self.round * 100).map_err(|fatal| fatal.0)?;
+                live.receive(packet, self.round * 100)?;
                 self.drain(to)?;
             }
             if is_snapshot && self.hosts[from].ids().0 == cluster {
@@ -251,7 +254,7 @@ impl Aftermath {
         Ok(())
     }
 
-    fn check_contacts(&mut self) -> Result<(), String> {
+    fn check_contacts(&mut self) -> Result<(), Failure> {
         for one in 0..self.hosts.len() {
             for other in 0..one {
                 let [a, b] = [one, other]
@@ -266,25 +269,31 @@ impl Aftermath {
                     .iter()
                     .all(|cluster| self.last_commit.get(cluster).is_some_and(|at| *at > limit))
                 {
-                    return Err(format!(
-                        "clusters {a:x} and {b:x} reach each other and both keep accepting writes"
-                    ));
+                    return fail(
+                        Check::Twins,
+                        format!(
+                            "clusters {a:x} and {b:x} reach each other and both keep accepting writes"
+                        ),
+                    );
                 }
             }
         }
         Ok(())
     }
 
-    fn check_voters(&self) -> Result<(), String> {
+    fn check_voters(&self) -> Result<(), Failure> {
         for host in self.hosts.iter().filter(|host| host.ids().0 != CLUSTER.0) {
             let Some(live) = host.live() else { continue };
             let voters = live.shared().membership().conf_state().voters;
             if let Some(voter) =
                 voters.iter().find(|id| !self.had_data.contains(&(host.ids().0, **id)))
             {
-                return Err(format!(
-                    "the quorum of a recovered cluster depends on member {voter:x}, which has no data"
-                ));
+                return fail(
+                    Check::RejoinQuorum,
+                    format!(
+                        "the quorum of a recovered cluster depends on member {voter:x}, which has no data"
+                    ),
+                );
             }
         }
         Ok(())

@@ -19,7 +19,10 @@ use raft_node::Input;
 use rand::Rng;
 
 use super::{Event, World, member_of};
-use crate::cluster::{boot::ELECTION_MS, swarm::FaultKind};
+use crate::{
+    cluster::{boot::ELECTION_MS, swarm::FaultKind},
+    verdict::{Check, Failure, fail},
+};
 
 /// Both timeouts of the policy. They are shorter than some pauses and partitions, and longer than a
 /// restart.
@@ -60,7 +63,7 @@ impl Pilots {
         leader: u64,
         learners: &[u64],
         now_us: u64,
-    ) -> Result<(), String> {
+    ) -> Result<(), Failure> {
         let id = step.member().0;
         let caught_up = |id| self.acknowledged.get(id) >= self.joined_at.get(id).or(Some(&1));
         // The margin allows for clock drift, and for the extra check that each clock jump causes.
@@ -72,7 +75,10 @@ impl Pilots {
             Step::RemoveDead(_) if !learners.iter().any(caught_up) => "has no successor",
             _ => return Ok(()),
         };
-        Err(format!("the autopilot of member {leader} decides on {step:?}, which {wrong}"))
+        fail(
+            Check::Autopilot,
+            format!("the autopilot of member {leader} decides on {step:?}, which {wrong}"),
+        )
     }
 }
 
@@ -109,7 +115,7 @@ impl World {
     }
 
     /// Runs the autopilot of every leader, and lets the operator act.
-    pub(super) fn sample(&mut self) -> Result<(), String> {
+    pub(super) fn sample(&mut self) -> Result<(), Failure> {
         self.after(SAMPLE_MS * 1000, Event::Sample);
         for member in self.slots.keys().copied().collect::<Vec<_>>() {
             self.run_autopilot(member)?;
@@ -122,7 +128,7 @@ impl World {
         self.operate()
     }
 
-    fn run_autopilot(&mut self, member: u64) -> Result<(), String> {
+    fn run_autopilot(&mut self, member: u64) -> Result<(), Failure> {
         let (now_ms, slot) = (self.clock(member), &self.slots[&member]);
         let live =
             slot.live.as_ref().filter(|it| it.leads() && slot.paused_until_us <= self.now_us);
@@ -194,7 +200,7 @@ impl World {
     }
 
     /// Loses a machine if the membership has not changed yet, or adds a learner.
-    fn operate(&mut self) -> Result<(), String> {
+    fn operate(&mut self) -> Result<(), Failure> {
         let Some(leader) = self.leader().filter(|_| !self.is_replacing()) else { return Ok(()) };
         let voters = self.voters();
         let untouched = self.members_changed_us == 0 && voters.len() >= 3;

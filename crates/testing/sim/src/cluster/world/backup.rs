@@ -23,11 +23,14 @@ use wal::{Followed, Follower};
 
 use self::{promises::Promises, twin::Twin};
 use super::{Event, Task, World};
-use crate::cluster::{
-    CLUSTER,
-    bucket::{Bucket, Denied, FaultRates, LATE_US},
-    disk::image_with_v2,
-    member::{Fatal, Live, view, wal_dir},
+use crate::{
+    cluster::{
+        CLUSTER,
+        bucket::{Bucket, Denied, FaultRates, LATE_US},
+        disk::image_with_v2,
+        member::{Live, view, wal_dir},
+    },
+    verdict::{Check, Failure, fail},
 };
 
 pub(in crate::cluster) use self::faults::Incident;
@@ -141,7 +144,7 @@ impl World {
     }
 
     /// Ticks a member's shipper, and checks its status.
-    pub(super) fn ship(&mut self, member: u64) -> Result<(), String> {
+    pub(super) fn ship(&mut self, member: u64) -> Result<(), Failure> {
         self.schedule(SHIP_US, member, Task::Ship);
         let (time_ms, now_ms) = (self.wall_ms(member), self.clock(member));
         let Some(live) = &self.slots[&member].live else { return Ok(()) };
@@ -168,7 +171,7 @@ impl World {
         &mut self,
         member: u64,
         event: ShipperEvent,
-    ) -> Result<(), String> {
+    ) -> Result<(), Failure> {
         let (now_ms, life) = (self.clock(member), self.slots[&member].life);
         let Some(backup) = &mut self.backup else { return Ok(()) };
         let Some(shipper) = backup.shippers.get_mut(&member) else { return Ok(()) };
@@ -272,7 +275,7 @@ impl World {
         member: u64,
         (from, to): (RaftIndex, RaftIndex),
         bytes_max: usize,
-    ) -> Result<Response, String> {
+    ) -> Result<Response, Failure> {
         let Some(live) = &self.slots[&member].live else { return Ok(Response::Gone) };
         let applied = live.workers.apply.at();
         let replaced = live.workers.env.disk.replaced;
@@ -298,12 +301,18 @@ impl World {
                 {
                     return Ok(Response::Gone);
                 }
-                Err(format!(
-                    "the log of member {member} let go of entry {from}, which no backup has"
-                ))
+                fail(
+                    Check::WalRetained,
+                    format!(
+                        "the log of member {member} let go of entry {from}, which no backup has"
+                    ),
+                )
             }
             Err(error) if is_corrupt => Ok(Response::Failed(error.to_string())),
-            Err(error) => Err(format!("the log of member {member} cannot be followed: {error}")),
+            Err(error) => fail(
+                Check::Storage,
+                format!("the log of member {member} cannot be followed: {error}"),
+            ),
         }
     }
 
@@ -342,7 +351,7 @@ impl Live {
         }
     }
 
-    fn full_backup(&mut self, time_ms: u64, now_ms: u64) -> Result<(FullBackup, Bytes), Fatal> {
+    fn full_backup(&mut self, time_ms: u64, now_ms: u64) -> Result<(FullBackup, Bytes), Failure> {
         self.flush_store(now_ms)?;
         let backend = self.workers.env.backend.clone();
         let view = view(&*backend);

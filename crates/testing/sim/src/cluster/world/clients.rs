@@ -14,10 +14,12 @@ use rand::Rng;
 use super::{Event, World, reads::Waiter};
 use crate::{
     cluster::{
+        boot::ELECTION_MS,
         client::{Client, LOCK_LEASES},
         history::{Call, Caller, Expiry, Reply},
     },
     requests,
+    verdict::Failure,
 };
 
 /// The possible timeouts of a request. Most are short, because a client that waits for an
@@ -27,7 +29,7 @@ const TIMEOUTS_US: [u64; 4] = [100_000, 400_000, 1_500_000, 5_000_000];
 const TTL_MAX: i64 = 8;
 
 impl World {
-    pub(super) fn client_acts(&mut self, client: usize) -> Result<(), String> {
+    pub(super) fn client_acts(&mut self, client: usize) -> Result<(), Failure> {
         if self.clients[client].pending.is_some() || self.quiet {
             return Ok(());
         }
@@ -55,7 +57,7 @@ impl World {
     }
 
     /// Sends a request to a member that has just applied a membership change.
-    pub(super) fn probe(&mut self, member: u64) -> Result<(), String> {
+    pub(super) fn probe(&mut self, member: u64) -> Result<(), Failure> {
         let running = self.reachable();
         match self.free_probe().filter(|_| running.contains(&member)) {
             Some(client) => self.send_random(client, member, &running),
@@ -63,7 +65,7 @@ impl World {
         }
     }
 
-    fn send_random(&mut self, client: usize, member: u64, running: &[u64]) -> Result<(), String> {
+    fn send_random(&mut self, client: usize, member: u64, running: &[u64]) -> Result<(), Failure> {
         self.log_in(client, member);
         let revision = self.live(member).map_or(1, |live| live.shared().store.revision());
         let caller = self.clients[client].caller.clone();
@@ -97,7 +99,7 @@ impl World {
     }
 
     /// Sends a read at the moment when a member starts serving reads without ReadIndex rounds.
-    pub(super) fn read_at_once(&mut self, member: u64) -> Result<(), String> {
+    pub(super) fn read_at_once(&mut self, member: u64) -> Result<(), Failure> {
         let Some(client) = self.free_probe() else { return Ok(()) };
         let revision = self.live(member).map_or(1, |l| l.shared().store.revision());
         let request = requests::range(&mut self.rng, &self.swarm.shape, revision);
@@ -159,7 +161,7 @@ impl World {
         member: u64,
         request: InternalRaftRequest,
         caller: Caller,
-    ) -> Result<usize, String> {
+    ) -> Result<usize, Failure> {
         let operation = self.begin(client, Call::Change(Box::new(request.clone())), caller.clone());
         self.send_change(member, operation, request, caller)?;
         Ok(operation)
@@ -171,7 +173,7 @@ impl World {
         operation: usize,
         mut request: InternalRaftRequest,
         caller: Caller,
-    ) -> Result<(), String> {
+    ) -> Result<(), Failure> {
         let id = self.id();
         let Caller { user: username, revision: auth_revision } = caller;
         request.header = Some(RequestHeader { id, username, auth_revision });
@@ -190,7 +192,7 @@ impl World {
         leases: Vec<i64>,
         term: Term,
         (decided_us, applied): (u64, u64),
-    ) -> Result<(), String> {
+    ) -> Result<(), Failure> {
         for lease in leases {
             let id = self.id();
             let expiry = Expiry { lease, member, decided_us, applied, proposed_us: self.now_us };
@@ -216,6 +218,14 @@ impl World {
             }
             live.workers.env.waiting.insert(id);
             self.feed(member, Input::ProposeAsLeader { ticket: id, data, term })?;
+        }
+        // Any empty entry of the term promotes the lessor again, which must have no effect. This is the worst
+        // moment for one, and the leader's queue of membership changes keeps random runs from reaching it.
+        if let Some(live) = self.live(member) {
+            let mut lessor = live.workers.env.shared.lessor.lock();
+            if lessor.primary_term() == Some(term) {
+                lessor.promote(term, ELECTION_MS, self.clock(member));
+            }
         }
         Ok(())
     }

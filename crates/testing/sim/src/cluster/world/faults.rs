@@ -6,9 +6,12 @@ use rand::Rng;
 use vfs::fault::{Fault, Operation};
 
 use super::{Event, World, reconfiguration::removal};
-use crate::cluster::{
-    member::{Ended, Fatal, wal_dir},
-    swarm::FaultKind,
+use crate::{
+    cluster::{
+        member::{Ended, wal_dir},
+        swarm::FaultKind,
+    },
+    verdict::{Check, Failure},
 };
 
 const EIO: i32 = 5;
@@ -17,8 +20,8 @@ const EIO: i32 = 5;
 const CHANGE_US: u64 = 20_000_000;
 
 /// Returns whether an injected disk fault caused the error.
-pub(super) fn is_planned(fatal: &Fatal) -> bool {
-    ["os error 5)", "Input/output", "No space left"].iter().any(|text| fatal.0.contains(text))
+pub(super) fn is_planned(fatal: &Failure) -> bool {
+    ["os error 5)", "Input/output", "No space left"].iter().any(|text| fatal.what.contains(text))
 }
 
 impl World {
@@ -34,7 +37,7 @@ impl World {
         self.after(delay, Event::Fault(kind));
     }
 
-    pub(super) fn fault(&mut self, kind: FaultKind) -> Result<(), String> {
+    pub(super) fn fault(&mut self, kind: FaultKind) -> Result<(), Failure> {
         if !self.faulty {
             return Ok(());
         }
@@ -123,7 +126,7 @@ impl World {
 
     /// Crashes a member, and flips a bit on its disk or wipes the disk. This affects one member at
     /// a time, and only if the others keep a quorum.
-    fn corrupt(&mut self, victim: u64) -> Result<(), String> {
+    fn corrupt(&mut self, victim: u64) -> Result<(), Failure> {
         // An operator finishes one membership change before starting the next.
         let changed = self.members_changed_us;
         let busy = self.is_replacing() || (changed > 0 && self.now_us < changed + CHANGE_US);
@@ -148,7 +151,7 @@ impl World {
         slot.is_corrupt = true;
         self.count(kind);
         if kind == "wiped disks" {
-            self.found_corruption(victim, "nothing is left")
+            self.found_corruption(victim, Failure::new(Check::Storage, "nothing is left"))
         } else {
             Ok(())
         }
@@ -156,10 +159,14 @@ impl World {
 
     /// Stops a member that has detected corruption, and schedules its replacement. It is a failure
     /// if its disk is intact.
-    pub(super) fn found_corruption(&mut self, member: u64, what: &str) -> Result<(), String> {
+    pub(super) fn found_corruption(
+        &mut self,
+        member: u64,
+        failure: Failure,
+    ) -> Result<(), Failure> {
         let slot = self.slot(member);
         if !slot.is_corrupt {
-            return Err(format!("member {member}: {what}"));
+            return Err(failure.at(format!("member {member}")));
         }
         (slot.live, slot.disk) = (None, None);
         self.disconnect_clients(member);
@@ -175,7 +182,7 @@ impl World {
 
     /// Heals or removes a corrupt member, and retries until that has succeeded. A new member is
     /// added later by the ordinary membership changes.
-    pub(super) fn replace(&mut self, member: u64) -> Result<(), String> {
+    pub(super) fn replace(&mut self, member: u64) -> Result<(), Failure> {
         if self.heal(member)? {
             return Ok(());
         }
@@ -193,7 +200,7 @@ impl World {
     /// Cuts a member's power or kills its process, and restarts it later. A kill is sometimes
     /// followed by a power loss, to check that the restarted member does not rely on unsynced
     /// writes.
-    pub(super) fn crash(&mut self, member: u64, mid_write: bool) -> Result<(), String> {
+    pub(super) fn crash(&mut self, member: u64, mid_write: bool) -> Result<(), Failure> {
         let killed = self.rng.random_bool(0.3);
         let off_us = self.end_life(member, mid_write, killed)?;
         if killed && self.faulty && self.rng.random_bool(0.3) {
@@ -204,7 +211,7 @@ impl World {
     }
 
     /// Cuts a member's power, for example soon after a kill or before a leader has saved its term.
-    pub(super) fn lose_power(&mut self, member: u64) -> Result<(), String> {
+    pub(super) fn lose_power(&mut self, member: u64) -> Result<(), Failure> {
         if !self.faulty {
             return Ok(());
         }
@@ -215,7 +222,7 @@ impl World {
     }
 
     /// Stops a member abruptly, and returns the delay until its restart.
-    fn end_life(&mut self, member: u64, mid_write: bool, killed: bool) -> Result<u64, String> {
+    fn end_life(&mut self, member: u64, mid_write: bool, killed: bool) -> Result<u64, Failure> {
         let seed = (!killed).then(|| self.rng.random());
         let longest = if self.rng.random_bool(0.3) { 100_000 } else { 4_000_000 };
         let off_us = self.rng.random_range(1_000..longest);
@@ -238,7 +245,7 @@ impl World {
 
     /// Begins a graceful stop, usually of the leader, which first transfers leadership and waits
     /// briefly.
-    fn stop(&mut self, victim: u64) -> Result<(), String> {
+    fn stop(&mut self, victim: u64) -> Result<(), Failure> {
         let leader = self.leader().filter(|_| self.rng.random_bool(0.7));
         let (member, voters) = (leader.unwrap_or(victim), self.voters());
         let others: Vec<u64> = voters.into_iter().filter(|id| *id != member).collect();
@@ -253,7 +260,7 @@ impl World {
 
     /// Completes a graceful stop. The backend must keep every applied entry, even after a power
     /// loss.
-    pub(super) fn stop_gracefully(&mut self, member: u64, life: u64) -> Result<(), String> {
+    pub(super) fn stop_gracefully(&mut self, member: u64, life: u64) -> Result<(), Failure> {
         if !self.faulty || !self.lives(member, life) || self.slots[&member].is_corrupt {
             return Ok(());
         }
@@ -268,7 +275,7 @@ impl World {
         match applied {
             Ok(applied) => slot.kept = applied,
             Err(fatal) if is_planned(&fatal) => {}
-            Err(fatal) => return self.found_corruption(member, &fatal.0),
+            Err(fatal) => return self.found_corruption(member, fatal),
         }
         slot.paused_until_us = 0;
         self.disconnect_clients(member);

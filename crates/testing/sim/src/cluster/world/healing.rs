@@ -5,7 +5,10 @@ use api::ids::MemberId;
 use rand::Rng;
 
 use super::{Event, World, member_of};
-use crate::cluster::CLUSTER;
+use crate::{
+    cluster::CLUSTER,
+    verdict::{Check, Failure, fail},
+};
 
 /// The pause between two requests.
 const ASK_US: u64 = 400_000;
@@ -16,7 +19,7 @@ const CRASH_CHANCE: f64 = 0.15;
 impl World {
     /// Takes the next step for a corrupt member. Returns false where an operator has to remove it: in the
     /// runs without healing, and when it still cannot heal after the faults have ended.
-    pub(super) fn heal(&mut self, member: u64) -> Result<bool, String> {
+    pub(super) fn heal(&mut self, member: u64) -> Result<bool, Failure> {
         // This is derived from another parameter, so that it does not change the random draws of a
         // seed.
         if self.swarm.duration_ms.is_multiple_of(3) {
@@ -33,9 +36,10 @@ impl World {
                 let runs = |id: &&u64| self.live(**id).is_some();
                 let is_quorum = voters.iter().filter(runs).count() > voters.len() / 2;
                 if voters.contains(&member) && !is_quorum {
-                    return Err(format!(
-                        "member {member} heals at the cost of the quorum of {voters:?}"
-                    ));
+                    return fail(
+                        Check::Healing,
+                        format!("member {member} heals at the cost of the quorum of {voters:?}"),
+                    );
                 }
                 self.propose_change(leader, change)?;
             }

@@ -15,13 +15,16 @@ use mutants::{Mutant, is_on};
 use rand::Rng;
 
 use super::{Event, World, reads::Waiter};
-use crate::cluster::{
-    client::{COUNT, Claim, LOCK, Locker, Step},
-    history::{Call, Caller, Reply},
+use crate::{
+    cluster::{
+        client::{COUNT, Claim, LOCK, Locker, Step},
+        history::{Call, Caller, Reply},
+    },
+    verdict::Failure,
 };
 
 impl World {
-    pub(super) fn locker_acts(&mut self, client: usize, member: u64) -> Result<(), String> {
+    pub(super) fn locker_acts(&mut self, client: usize, member: u64) -> Result<(), Failure> {
         let Some(locker) = &mut self.clients[client].locker else { return Ok(()) };
         if let Step::Grant = locker.step {
             self.next_lease += 1;
@@ -89,7 +92,7 @@ impl World {
         client: usize,
         member: u64,
         range: RangeRequest,
-    ) -> Result<(), String> {
+    ) -> Result<(), Failure> {
         let operation = self.begin(client, Call::Read(range), Caller::default());
         self.await_round(member, Waiter::Read(operation))
     }

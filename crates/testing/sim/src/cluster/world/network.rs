@@ -4,12 +4,16 @@ use api::{ids::MemberId, raftpb::MessageType};
 use rand::Rng;
 
 use super::{Event, World};
-use crate::cluster::member::Packet;
+use crate::{cluster::member::Packet, verdict::Failure};
 
 impl World {
     pub(super) fn send(&mut self, from: u64, packet: Packet) {
         let to = packet.message.to;
         let is_snapshot = packet.database.is_some();
+        let message = &packet.message;
+        if message.r#type() == MessageType::MsgVoteResp && !message.reject {
+            self.slot(from).granted = (message.term, to);
+        }
         let lossy = self.faulty && self.rng.random_range(0..1000) < self.swarm.loss;
         if lossy {
             self.count("messages lost");
@@ -43,7 +47,7 @@ impl World {
         self.rng.random_range(least..most)
     }
 
-    pub(super) fn deliver(&mut self, packet: Packet) -> Result<(), String> {
+    pub(super) fn deliver(&mut self, packet: Packet) -> Result<(), Failure> {
         let (from, to) = (packet.message.from, packet.message.to);
         if self.cut.contains(&(from, to)) || self.is_removed(to, from) {
             return Ok(());

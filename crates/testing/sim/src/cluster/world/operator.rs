@@ -10,13 +10,13 @@ use raft_node::Input;
 use rand::Rng;
 
 use super::{Event, World};
-use crate::{cluster::member::Live, requests};
+use crate::{cluster::member::Live, requests, verdict::Failure};
 
 /// The interval between the operator's turns.
 const TURN_US: u64 = 200_000;
 
 impl World {
-    pub(super) fn operator_acts(&mut self) -> Result<(), String> {
+    pub(super) fn operator_acts(&mut self) -> Result<(), Failure> {
         if self.quiet {
             return Ok(());
         }
@@ -52,12 +52,16 @@ impl World {
     }
 
     /// Raises the alarm for a member that has applied a write beyond its quota.
-    pub(super) fn raise_no_space(&mut self, member: u64) -> Result<(), String> {
+    pub(super) fn raise_no_space(&mut self, member: u64) -> Result<(), Failure> {
         self.count("writes beyond the quota");
         self.propose_as_root(member, alarm(AlarmAction::Activate, member))
     }
 
-    fn propose_as_root(&mut self, member: u64, request: InternalRaftRequest) -> Result<(), String> {
+    fn propose_as_root(
+        &mut self,
+        member: u64,
+        request: InternalRaftRequest,
+    ) -> Result<(), Failure> {
         let id = self.id();
         let Some(live) = self.live(member) else { return Ok(()) };
         let request = InternalRaftRequest { header: Some(live.root_header(id)), ..request };

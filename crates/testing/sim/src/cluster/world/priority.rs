@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::{Priorities, World};
+use crate::verdict::{Check, Failure, fail};
 
 /// A leader waits 5 s for its transferee, but its clock may run fast or jump.
 const SPACING_US: u64 = 2_000_000;
@@ -37,15 +38,18 @@ impl World {
     }
 
     /// Checks a leader's decision to transfer leadership.
-    pub(super) fn check_yield(&mut self, from: u64, to: u64) -> Result<(), String> {
+    pub(super) fn check_yield(&mut self, from: u64, to: u64) -> Result<(), Failure> {
         self.count("leaders yield to a higher priority");
         let now_us = self.now_us;
         let last_us = self.priorities.as_mut().and_then(|it| it.yielded_us.insert(from, now_us));
         if self.priority(to) <= self.priority(from) {
-            return Err(format!("member {from} yields to {to}, which has no higher priority"));
+            return fail(
+                Check::Priority,
+                format!("member {from} yields to {to}, which has no higher priority"),
+            );
         }
         if last_us.is_some_and(|last_us| now_us - last_us < SPACING_US) {
-            return Err(format!("member {from} yields again immediately"));
+            return fail(Check::Priority, format!("member {from} yields again immediately"));
         }
         Ok(())
     }

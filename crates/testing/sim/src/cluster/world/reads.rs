@@ -12,9 +12,12 @@ use mvcc::RangeQuery;
 use raft_node::Input;
 
 use super::{Task, World};
-use crate::cluster::{
-    boot::ELECTION_MS,
-    history::{Call, Caller, Renewal, Reply},
+use crate::{
+    cluster::{
+        boot::ELECTION_MS,
+        history::{Call, Caller, Renewal, Reply},
+    },
+    verdict::{Check, Failure},
 };
 
 /// The server's limits, except that its timeout also includes election timeouts.
@@ -48,7 +51,7 @@ impl Default for Readers {
 
 impl World {
     /// Queues an operation for the next ReadIndex round.
-    pub(super) fn await_round(&mut self, member: u64, waiter: Waiter) -> Result<(), String> {
+    pub(super) fn await_round(&mut self, member: u64, waiter: Waiter) -> Result<(), Failure> {
         let live = self.slot(member).live.as_ref();
         let alone = live.is_some_and(|live| live.workers.env.serves_reads);
         if alone {
@@ -58,7 +61,7 @@ impl World {
     }
 
     /// Advances a member's ReadIndex rounds until they have to wait.
-    pub(super) fn run_rounds(&mut self, member: u64) -> Result<(), String> {
+    pub(super) fn run_rounds(&mut self, member: u64) -> Result<(), Failure> {
         loop {
             let now_ms = self.now_us / 1000;
             let slot = self.slot(member);
@@ -92,12 +95,17 @@ impl World {
         &mut self,
         member: u64,
         notify: impl FnOnce(&mut Reads<Waiter>),
-    ) -> Result<(), String> {
+    ) -> Result<(), Failure> {
         notify(&mut self.slot(member).readers.reads);
         self.run_rounds(member)
     }
 
-    fn complete_waiter(&mut self, member: u64, reader: Waiter, served: bool) -> Result<(), String> {
+    fn complete_waiter(
+        &mut self,
+        member: u64,
+        reader: Waiter,
+        served: bool,
+    ) -> Result<(), Failure> {
         let Some(live) = self.live(member) else { return Ok(()) };
         let (operation, led, asked_ms, renewal, renewed) = match reader {
             Waiter::Read(operation) if served => return self.serve_read(member, operation),
@@ -123,7 +131,7 @@ impl World {
     }
 
     /// Renews a lease at a member that considers itself the leader.
-    pub(super) fn renew(&mut self, member: u64, operation: usize) -> Result<(), String> {
+    pub(super) fn renew(&mut self, member: u64, operation: usize) -> Result<(), Failure> {
         let (at_us, now_ms) = (self.now_us, self.clock(member));
         let Call::Renewal(lease) = *self.history.call(operation) else { return Ok(()) };
         let slot = &self.slots[&member];
@@ -159,7 +167,7 @@ impl World {
     }
 
     /// Serves a read from the member's current state.
-    pub(super) fn serve_read(&mut self, member: u64, operation: usize) -> Result<(), String> {
+    pub(super) fn serve_read(&mut self, member: u64, operation: usize) -> Result<(), Failure> {
         let (Call::Read(request) | Call::LocalRead(request)) = self.history.call(operation) else {
             return Ok(());
         };
@@ -180,7 +188,7 @@ impl World {
                 Err(mvcc::ReadError::Future) => Err(text(api::error::Error::FutureRev)),
                 Err(mvcc::ReadError::Storage(error)) => {
                     self.end(operation, Reply::Refused);
-                    return self.found_corruption(member, &error.to_string());
+                    return self.found_corruption(member, Failure::new(Check::Storage, error));
                 }
             },
         };

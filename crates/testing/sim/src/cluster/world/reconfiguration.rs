@@ -16,6 +16,7 @@ use raft_node::Input;
 use rand::{Rng, seq::IndexedRandom};
 
 use super::{Event, World, member_of};
+use crate::verdict::{Check, Failure, fail};
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Request {
@@ -31,7 +32,7 @@ pub(super) fn removal(node_id: u64) -> ConfChange {
 
 impl World {
     /// Requests one change, or several at the same moment.
-    pub(super) fn change_members(&mut self) -> Result<(), String> {
+    pub(super) fn change_members(&mut self) -> Result<(), Failure> {
         let Some(leader) = self.leader().filter(|_| !self.is_replacing()) else { return Ok(()) };
         let (members, voters) = (self.members(), self.voters());
         let learner = members.iter().copied().find(|id| !voters.contains(id));
@@ -72,7 +73,11 @@ impl World {
     }
 
     /// Checks a request at a member as the server does, and proposes it. Returns `false` if it is refused.
-    pub(super) fn request_change(&mut self, member: u64, request: Request) -> Result<bool, String> {
+    pub(super) fn request_change(
+        &mut self,
+        member: u64,
+        request: Request,
+    ) -> Result<bool, Failure> {
         let Some(live) = self.live(member) else { return Ok(false) };
         let members = live.shared().membership().clone();
         let connected_for =
@@ -98,7 +103,11 @@ impl World {
     }
 
     /// Proposes a change that was decided on with the member's current state.
-    pub(super) fn propose_change(&mut self, member: u64, change: ConfChange) -> Result<(), String> {
+    pub(super) fn propose_change(
+        &mut self,
+        member: u64,
+        change: ConfChange,
+    ) -> Result<(), Failure> {
         let Some(live) = self.live(member) else { return Ok(()) };
         let checked_at = live.applied();
         let change = ConfChange { id: self.id(), ..change };
@@ -112,7 +121,7 @@ impl World {
 
     /// Has every member propose an update that changes nothing. A leader that did not queue them would
     /// append empty entries in the middle of its term.
-    pub(super) fn update_at_once(&mut self, leader: u64) -> Result<(), String> {
+    pub(super) fn update_at_once(&mut self, leader: u64) -> Result<(), Failure> {
         self.count("changes of members at once");
         let update = ConfChange {
             id: 0,
@@ -139,8 +148,10 @@ impl World {
 
     /// Checks that a change takes effect in the membership for which it was checked. The member may have
     /// acknowledged it now, so it sometimes loses power at once.
-    pub(super) fn change_applied(&mut self, member: u64, entry: &Entry) -> Result<(), String> {
-        let id = ConfChange::decode(entry.data.clone()).map_err(|error| error.to_string())?.id;
+    pub(super) fn change_applied(&mut self, member: u64, entry: &Entry) -> Result<(), Failure> {
+        let id = ConfChange::decode(entry.data.clone())
+            .map_err(|error| Failure::new(Check::LogsMatch, error))?
+            .id;
         let (index, operator) = (entry.index, &mut self.operator);
         let last = operator.last_change.entry(member).or_default();
         let is_replayed = index <= *last;
@@ -150,9 +161,12 @@ impl World {
         if let Some(other) = operator.changes.range(..index).next_back()
             && *other > checked_at.0
         {
-            return Err(format!(
-                "the membership change at {index} was checked at {checked_at}, before the one at {other}"
-            ));
+            return fail(
+                Check::ChangeChecked,
+                format!(
+                    "the membership change at {index} was checked at {checked_at}, before the one at {other}"
+                ),
+            );
         }
         if self.faulty && self.swarm.crash_ms.is_some() && !is_replayed && self.rng.random_bool(0.1)
         {
@@ -163,7 +177,7 @@ impl World {
     }
 
     /// Checks that a member that has just started still knows that its last change is committed.
-    pub(super) fn check_change_is_kept(&mut self, member: u64) -> Result<(), String> {
+    pub(super) fn check_change_is_kept(&mut self, member: u64) -> Result<(), Failure> {
         let slot = &self.slots[&member];
         let Some(live) = &slot.live else { return Ok(()) };
         let committed = live.consensus.node().positions().committed.0;
@@ -171,7 +185,10 @@ impl World {
             && committed < *index
             && !slot.is_corrupt
         {
-            return Err(format!("member {member} has forgotten the membership change at {index}"));
+            return fail(
+                Check::ChangeDurable,
+                format!("member {member} has forgotten the membership change at {index}"),
+            );
         }
         if self.is_removed(member, member) {
             self.report_removal(member, None);

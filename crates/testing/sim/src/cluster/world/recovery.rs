@@ -25,11 +25,14 @@ use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use vfs::Fs;
 
 use super::{Slot, World, restore::same_keys};
-use crate::cluster::{
-    CLUSTER,
-    disk::{Disk, Store, image_with_v2},
-    member::{Fatal, Identity, Live, snap_dir, view, wal_dir},
-    tuning::Tuning,
+use crate::{
+    cluster::{
+        CLUSTER,
+        disk::{Disk, Store, image_with_v2},
+        member::{Identity, Live, snap_dir, view, wal_dir},
+        tuning::Tuning,
+    },
+    verdict::{Check, Failure, fail},
 };
 
 /// One seed in this many has recoveries.
@@ -37,13 +40,13 @@ const SEEDS: u64 = 3;
 /// A single member must commit an entry within this many ticks.
 const TICKS_MAX: u64 = 100;
 
-fn failed(error: impl std::fmt::Display) -> String {
-    format!("a recovery failed: {error}")
+pub(super) fn failed(error: impl std::fmt::Display) -> Failure {
+    Failure::new(Check::Recovery, format!("a recovery failed: {error}"))
 }
 
 impl World {
     /// Runs two recoveries. They use a separate random generator, and do not affect the main run.
-    pub(super) fn try_recoveries(&mut self, seed: u64) -> Result<(), String> {
+    pub(super) fn try_recoveries(&mut self, seed: u64) -> Result<(), Failure> {
         if !seed.is_multiple_of(SEEDS) {
             return Ok(());
         }
@@ -69,7 +72,10 @@ impl World {
             }
             let new = self.recover_from(&plan, disk, rng.random())?;
             if !clusters.insert(new.cluster) {
-                return Err(format!("two clusters accept writes under the id {}", new.cluster));
+                return fail(
+                    Check::ClusterIds,
+                    format!("two clusters accept writes under the id {}", new.cluster),
+                );
             }
             if !new.supersedes(CLUSTER.0) || new.members.len() != 1 || new.fault.is_some() {
                 return Err(failed(format!("it has made {new:?}")));
@@ -83,25 +89,25 @@ impl World {
     }
 
     /// Executes a plan, and returns the report of the new member after it has led and lost power.
-    fn recover_from(&self, plan: &Plan, old: &Disk, seed: u64) -> Result<MemberReport, String> {
+    fn recover_from(&self, plan: &Plan, old: &Disk, seed: u64) -> Result<MemberReport, Failure> {
         let (log, disk) = refound_copy(&plan.order, old, &self.swarm.tuning)?;
         let Store::Memory(copy) = &disk.store else { unreachable!("the copy is in memory") };
         self.check_loss(plan, &log, copy.fork())
-            .map_err(|what| format!("more is lost than the plan said: {what}; {plan:?}"))?;
+            .map_err(|failure| failure.at(format!("{plan:?}")))?;
 
         let identity = Identity {
             member: MemberId(plan.order.new_member),
             cluster: ClusterId(plan.order.new_cluster),
             ..self.slots[&plan.order.survivor.id].identity.clone()
         };
-        let mut live = Live::start(identity, disk.after_crash(Some(seed)), seed).map_err(failed)?;
-        commit_an_entry(&mut live).map_err(|fatal| failed(fatal.0))?;
+        let mut live = Live::start(identity, disk.after_crash(Some(seed)), seed)?;
+        commit_an_entry(&mut live)?;
         read_report(&live.crash(Some(seed)))
     }
 
     /// Compares the plan with the entries that the old cluster committed, and the new backend with
     /// the model.
-    fn check_loss(&self, plan: &Plan, log: &Log, store: MemBackend) -> Result<(), String> {
+    fn check_loss(&self, plan: &Plan, log: &Log, store: MemBackend) -> Result<(), Failure> {
         let entries = entries_of(log)?;
         let kept: Vec<&Entry> =
             self.history.entries().take(log.first as usize).chain(&entries).collect();
@@ -110,7 +116,7 @@ impl World {
         let committed = self.history.committed();
         let promised = if plan.loses_nothing() { committed } else { plan.certain.min(committed) };
         if (common as u64) < promised {
-            return Err(format!("{common} of {promised} entries are kept"));
+            return fail(Check::RecoveryLoss, format!("{common} of {promised} entries are kept"));
         }
         let mut model = Model::new();
         let is_request =
@@ -120,11 +126,12 @@ impl World {
             let _response = model.apply(&request, 0);
         }
         same_keys(&model, model.keys.revision, store)
+            .map_err(|what| Failure::new(Check::RecoveryLoss, what))
     }
 }
 
 /// Returns the entries after the newest snapshot.
-pub(super) fn entries_of(log: &Log) -> Result<Vec<Entry>, String> {
+pub(super) fn entries_of(log: &Log) -> Result<Vec<Entry>, Failure> {
     log.entries(log.first).collect::<Result<_, _>>().map_err(failed)
 }
 
@@ -133,7 +140,7 @@ pub(super) fn refound_copy<'a>(
     order: &Order,
     old: &'a Disk,
     tuning: &Tuning,
-) -> Result<(Log<'a>, Disk), String> {
+) -> Result<(Log<'a>, Disk), Failure> {
     let log = Log::read(&old.fs, &wal_dir()).map_err(failed)?;
     let (image, copy) =
         (image_with_v2(&*view(&*old.store.open()?)).map_err(failed)?, MemBackend::new());
@@ -150,14 +157,14 @@ pub(super) fn refound_copy<'a>(
 }
 
 /// Returns a member's report and disk after a power loss, if the disk has a valid data directory.
-fn remains(slot: &Slot, seed: u64) -> Result<Option<(MemberReport, Disk)>, String> {
+fn remains(slot: &Slot, seed: u64) -> Result<Option<(MemberReport, Disk)>, Failure> {
     let running = slot.live.as_ref().map(|live| &live.workers.env.disk);
     let Some(mut disk) = slot.disk.as_ref().or(running).map(|disk| disk.fork(seed)) else {
         return Ok(None);
     };
     if disk.has_received() && !slot.is_corrupt {
         // The real command tells the operator to start the member once.
-        disk = Live::start(slot.identity.clone(), disk, seed).map_err(failed)?.crash(None);
+        disk = Live::start(slot.identity.clone(), disk, seed)?.crash(None);
     }
     match read_report(&disk) {
         Ok(MemberReport { fault: Some(fault), member, .. }) if !slot.is_corrupt => {
@@ -168,13 +175,13 @@ fn remains(slot: &Slot, seed: u64) -> Result<Option<(MemberReport, Disk)>, Strin
     }
 }
 
-pub(super) fn read_report(disk: &Disk) -> Result<MemberReport, String> {
+pub(super) fn read_report(disk: &Disk) -> Result<MemberReport, Failure> {
     let (mut report, log) = MemberReport::of_log(&disk.fs, &wal_dir()).map_err(failed)?;
     report.read_backend(disk.store.open()?, log.as_ref()).map_err(failed)?;
     Ok(report)
 }
 
-fn commit_an_entry(live: &mut Live) -> Result<(), Fatal> {
+fn commit_an_entry(live: &mut Live) -> Result<(), Failure> {
     let before = live.applied();
     for now_ms in (0..TICKS_MAX).map(|tick| tick * 100) {
         live.handle(Input::Tick, now_ms)?;
@@ -188,5 +195,5 @@ fn commit_an_entry(live: &mut Live) -> Result<(), Fatal> {
             return Ok(());
         }
     }
-    Err(Fatal("the new cluster commits nothing".to_owned()))
+    Err(failed("the new cluster commits nothing"))
 }

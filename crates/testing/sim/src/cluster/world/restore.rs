@@ -34,7 +34,10 @@ use super::{
     World,
     backup::{Backup, EPOCH_MS},
 };
-use crate::cluster::{CLUSTER, member::view};
+use crate::{
+    cluster::{CLUSTER, member::view},
+    verdict::{Check, Failure, fail},
+};
 
 /// Once faults have stopped, the backup is complete within this time. It allows for a request that stalls,
 /// the longest backoff and some listings.
@@ -42,11 +45,15 @@ const CATCH_UP_US: u64 = 60_000_000;
 /// The number of times and of revisions that are restored, and the length of a series of restores.
 const TRIES: usize = 4;
 
+fn failed(what: impl std::fmt::Display) -> Failure {
+    Failure::new(Check::Restore, what)
+}
+
 type Restored = (Progress, MemBackend);
 
 impl World {
     /// Reports to a member's shipper that entries are being appended.
-    pub(super) fn record_append(&mut self, member: u64, entries: &[Entry]) -> Result<(), String> {
+    pub(super) fn record_append(&mut self, member: u64, entries: &[Entry]) -> Result<(), Failure> {
         if self.backup.is_none() {
             return Ok(());
         }
@@ -56,7 +63,7 @@ impl World {
     }
 
     /// Reports to a leader's shipper that the cluster is idle, if a quorum would confirm that.
-    pub(super) fn confirm_idle(&mut self, member: u64, state: &LogState) -> Result<(), String> {
+    pub(super) fn confirm_idle(&mut self, member: u64, state: &LogState) -> Result<(), Failure> {
         if !state.leads || self.leader() != Some(member) || self.history.committed() != state.last.0
         {
             return Ok(());
@@ -68,7 +75,7 @@ impl World {
     }
 
     /// Runs until the backup has every committed entry.
-    pub(super) fn catch_up(&mut self) -> Result<(), String> {
+    pub(super) fn catch_up(&mut self) -> Result<(), Failure> {
         let deadline = self.now_us + CATCH_UP_US;
         while self.backup.is_some() {
             let status = self.backup_status();
@@ -82,7 +89,10 @@ impl World {
             }
             if self.now_us > deadline {
                 let what = format!("{end:?} of {}: {status:?}", self.history.committed());
-                return Err(format!("the backup does not catch up: {what}; {}", self.describe()));
+                return fail(
+                    Check::BackupLiveness,
+                    format!("the backup does not catch up: {what}; {}", self.describe()),
+                );
             }
             self.step()?;
         }
@@ -94,10 +104,10 @@ impl World {
         &mut self,
         model: &Model,
         positions: &BTreeMap<usize, u64>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Failure> {
         let timeline = self.backup_status().and_then(|status| status.timeline);
         let Some(mut backup) = self.backup.take() else { return Ok(()) };
-        let timeline = timeline.ok_or("the leader has no timeline")?;
+        let timeline = timeline.ok_or_else(|| failed("the leader has no timeline"))?;
         let now_ms = EPOCH_MS + self.now_us / 1000;
         let all = Catalog::read(backup.bucket.all());
         self.check_latest(&backup, &all, Selection::new(Target::Latest, now_ms), timeline)?;
@@ -124,12 +134,12 @@ impl World {
                     // Nothing contradicts a clock that was behind from the first full backup on.
                     Target::Time(_) if own.spans()[0].first().time_ms < EPOCH_MS => Ok(()),
                     Target::Time(_) => self.check_time(&backup, &own, positions, at_ms, &progress),
-                    _ if progress.revision != revision => Err("it is another revision".to_owned()),
+                    _ if progress.revision != revision => Err(failed("it is another revision")),
                     _ => Ok(()),
                 };
                 checked
-                    .and_then(|()| same_keys(model, progress.revision, store))
-                    .map_err(|what| format!("restored {target} ({progress:?}): {what}"))?;
+                    .and_then(|()| same_keys(model, progress.revision, store).map_err(failed))
+                    .map_err(|failure| failure.at(format!("restored {target} ({progress:?})")))?;
                 self.report.restores += 1;
             }
         }
@@ -144,7 +154,7 @@ impl World {
         catalog: &Catalog,
         selection: Selection,
         timeline: Timeline,
-    ) -> Result<(), String> {
+    ) -> Result<(), Failure> {
         let restored = match backup.restore(catalog, &selection)? {
             Err(PlanError::Ambiguous { .. }) => {
                 self.count("restores that ask for a timeline");
@@ -152,16 +162,17 @@ impl World {
             }
             other => other,
         };
-        let (progress, store) = restored.map_err(|error| error.to_string())?;
+        let (progress, store) = restored.map_err(failed)?;
         let hash = hash_all(&*view(&store)).expect("memory can be read");
         let members = self.members();
         let live = members.iter().find_map(|id| self.live(*id));
         let expected = live.map(|live| live.hash());
         if Some(hash) != expected {
             let at = progress.index;
-            return Err(format!(
-                "the restored data differs at entry {at}: {hash:08x} {expected:x?}"
-            ));
+            return fail(
+                Check::Restore,
+                format!("the restored data differs at entry {at}: {hash:08x} {expected:x?}"),
+            );
         }
         self.report.restores += 1;
         Ok(())
@@ -175,11 +186,14 @@ impl World {
         positions: &BTreeMap<usize, u64>,
         at_ms: u64,
         progress: &Progress,
-    ) -> Result<(), String> {
+    ) -> Result<(), Failure> {
         let (least, _) = self.history.moment(positions, at_ms.saturating_sub(TOLERANCE_MS) * 1000);
         let (_, most) = self.history.moment(positions, (at_ms + TOLERANCE_MS) * 1000);
         if progress.index.0 < least {
-            return Err(format!("entry {least} was acknowledged before that time"));
+            return fail(
+                Check::Restore,
+                format!("entry {least} was acknowledged before that time"),
+            );
         }
         if progress.index.0 <= most {
             return Ok(());
@@ -188,7 +202,7 @@ impl World {
         let earlier = Selection::new(Target::Index(RaftIndex(most)), u64::MAX / 2);
         match backup.restore(catalog, &earlier)? {
             Ok((earlier, _)) if earlier.revision == progress.revision => Ok(()),
-            _ => Err(format!("entry {} was sent after that time", most + 1)),
+            _ => fail(Check::Restore, format!("entry {} was sent after that time", most + 1)),
         }
     }
 
@@ -199,7 +213,7 @@ impl World {
         catalog: &Catalog,
         selection: &Selection,
         error: &PlanError,
-    ) -> Result<(), String> {
+    ) -> Result<(), Failure> {
         self.count("restores that are refused");
         let keep_ms = backup.settings.keep.moments_ms;
         let has_expired = match selection.target {
@@ -211,7 +225,7 @@ impl World {
         let (reason, nearest) = match error {
             PlanError::Unreachable { reason, nearest, .. } => (*reason, **nearest),
             PlanError::Ambiguous { .. } if has_several => return Ok(()),
-            _ => return Err(error.to_string()),
+            _ => return Err(failed(error)),
         };
         let (Nearest { before, after }, end) = (nearest, self.history.committed());
         let first = before.map_or(0, |point| point.index.0) + 1;
@@ -225,13 +239,13 @@ impl World {
             Reason::Future => false,
         };
         if !is_justified {
-            return Err(format!("a restore was refused without cause: {error}"));
+            return fail(Check::Restore, format!("a restore was refused without cause: {error}"));
         }
         for point in before.into_iter().chain(after) {
             let (target, timeline) = (Target::Index(point.index), Some(point.timeline));
             let restored =
                 backup.restore(catalog, &Selection { target, timeline, ..*selection })?;
-            restored.map_err(|error| format!("{point} was offered, but: {error}"))?;
+            restored.map_err(|error| failed(error).at(format!("{point} was offered")))?;
         }
         Ok(())
     }
@@ -245,14 +259,14 @@ impl Backup {
     }
 
     /// Checks that a span of the listing can be restored by the times that it shows.
-    fn check_listed(&mut self, catalog: &Catalog, now_ms: u64) -> Result<(), String> {
+    fn check_listed(&mut self, catalog: &Catalog, now_ms: u64) -> Result<(), Failure> {
         let spans = catalog.spans();
         let span = &spans[self.rng.random_range(0..spans.len())];
         for point in [span.first(), span.plan.end_point()] {
             let selection = Selection::new(Target::Time(point.time_ms), now_ms);
             let selection = Selection { timeline: Some(point.timeline), ..selection };
             let restored = self.restore(catalog, &selection)?;
-            restored.map_err(|error| format!("{point} is listed, but: {error}"))?;
+            restored.map_err(|error| failed(error).at(format!("{point} is listed")))?;
         }
         Ok(())
     }
@@ -265,7 +279,7 @@ impl Backup {
         original: &Catalog,
         mut served: i64,
         mut now_ms: u64,
-    ) -> Result<(), String> {
+    ) -> Result<(), Failure> {
         let (mut source, mut earlier) = (original.clone(), None);
         let mut is_ahead = false;
         for _ in 0..TRIES {
@@ -276,9 +290,10 @@ impl Backup {
             let time_ms = now_ms - behind_ms;
             let start = revisions::start(&source, record, time_ms);
             if start <= served {
-                return Err(format!(
-                    "a restore starts at revision {start}, but {served} was served"
-                ));
+                return fail(
+                    Check::Revisions,
+                    format!("a restore starts at revision {start}, but {served} was served"),
+                );
             }
             is_ahead = start > revisions::of_clock(now_ms);
             earlier = Some(Earlier { revision: start, time_ms });
@@ -302,7 +317,7 @@ impl Backup {
         &self,
         catalog: &Catalog,
         selection: &Selection,
-    ) -> Result<Result<Restored, PlanError>, String> {
+    ) -> Result<Result<Restored, PlanError>, Failure> {
         let plan = match catalog.select(selection) {
             Ok(plan) => plan,
             Err(error) => return Ok(Err(error)),
@@ -310,8 +325,12 @@ impl Backup {
         match self.follow(&plan).map_err(|error| error.downcast::<ReplayError>().map(|of| *of)) {
             Ok(restored) => Ok(Ok(restored)),
             Err(Ok(ReplayError::Target(error))) => Ok(Err(error)),
-            Err(Ok(error)) => Err(format!("a restore failed: {error}, by {plan:?}")),
-            Err(Err(error)) => Err(format!("a restore failed: {error}, by {plan:?}")),
+            Err(Ok(error)) => {
+                fail(Check::Restore, format!("a restore failed: {error}, by {plan:?}"))
+            }
+            Err(Err(error)) => {
+                fail(Check::Restore, format!("a restore failed: {error}, by {plan:?}"))
+            }
         }
     }
 

@@ -17,7 +17,7 @@ use crate::{
         swarm::Swarm,
         tuning::Steps,
     },
-    verdict::Failure,
+    verdict::{Check, Failure, fail},
 };
 
 /// The cluster must recover within this time after the faults stop.
@@ -56,7 +56,7 @@ impl World {
     /// Ends the faults, and checks that the cluster recovers and that its history is valid.
     pub(super) fn finish(mut self) -> Result<Report, Failure> {
         if let Err(failure) = self.recover() {
-            if matches!(failure, Failure::Liveness(_)) {
+            if matches!(failure.check, Check::Liveness | Check::EventualExpiry) {
                 // A safety failure is more serious, and may be the cause.
                 self.history.check()?;
             }
@@ -149,6 +149,7 @@ impl World {
             clock_pace: drift,
             readers: Readers::default(),
             kept: RaftIndex(0),
+            granted: (0, 0),
             is_corrupt: false,
             gone: false,
         };
@@ -157,7 +158,7 @@ impl World {
     }
 
     /// Runs the phase with faults.
-    fn run_with_faults(&mut self) -> Result<(), String> {
+    fn run_with_faults(&mut self) -> Result<(), Failure> {
         let end = self.swarm.duration_ms * 1000;
         while self.now_us < end {
             self.step()?;
@@ -179,7 +180,7 @@ impl World {
             }
             if is_corrupt && runs {
                 // A scrub finds the corruption that no request has read yet.
-                self.found_corruption(id, "found by a scrub")?;
+                self.found_corruption(id, Failure::new(Check::Storage, "found by a scrub"))?;
             }
         }
         let deadline = self.now_us + RECOVERY_US;
@@ -192,7 +193,7 @@ impl World {
                 return self.drain();
             }
         }
-        Err(Failure::Liveness(format!("the cluster does not recover: {}", self.describe())))
+        fail(Check::Liveness, format!("the cluster does not recover: {}", self.describe()))
     }
 
     /// Stops the clients, and waits until all leases have expired and the members have converged.
@@ -208,17 +209,17 @@ impl World {
             }
             let ended = self.leases() == 0;
             if self.has_converged() && ended && all_ended {
-                return Ok(self.check_hashes()?);
+                return self.check_hashes();
             }
             // Another round lets the watchers receive the deletions of the last lease.
             all_ended = ended;
             settled = self.now_us + DELIVERY_US;
         }
-        let what = match self.has_converged() {
-            true => format!("{} leases are forgotten", self.leases()),
-            false => "the members do not become even".to_owned(),
+        let (check, what) = match self.has_converged() {
+            true => (Check::EventualExpiry, format!("{} leases are forgotten", self.leases())),
+            false => (Check::Liveness, "the members do not become even".to_owned()),
         };
-        Err(Failure::Liveness(format!("{what}: {}", self.describe())))
+        fail(check, format!("{what}: {}", self.describe()))
     }
 
     /// Returns the number of remaining leases. All have short TTLs, and no client renews them any
@@ -241,7 +242,7 @@ impl World {
                 .all(|id| self.live(*id).is_some_and(|live| live.applied().0 == committed))
     }
 
-    fn check_hashes(&mut self) -> Result<(), String> {
+    fn check_hashes(&mut self) -> Result<(), Failure> {
         let mut hashes = BTreeMap::new();
         for id in self.members() {
             let now_ms = self.clock(id);
@@ -251,15 +252,19 @@ impl World {
                 while !live.is_settled() {
                     flushes += 1;
                     if flushes > FLUSHES_MAX {
-                        return Err(format!("the store of member {id} is never even with its log"));
+                        return fail(
+                            Check::Hashes,
+                            format!("the store of member {id} is never even with its log"),
+                        );
                     }
                     live.flush(Steps::LARGE, now_ms)
-                        .map_err(|fatal| format!("member {id}: {}", fatal.0))?;
+                        .map_err(|failure| failure.at(format!("member {id}")))?;
                 }
                 if let Some(awaited) = live.workers.env.waiters.oldest() {
-                    return Err(format!(
-                        "a request still waits for compaction {awaited} at the end"
-                    ));
+                    return fail(
+                        Check::CompactionWaiters,
+                        format!("a request still waits for compaction {awaited} at the end"),
+                    );
                 }
                 crate::cluster::sizes::finish(live.workers.env.parts());
                 hashes.insert(id, live.hash());
@@ -269,7 +274,7 @@ impl World {
         if distinct.len() == 1 {
             return Ok(());
         }
-        Err(format!("members differ at the same entry: {hashes:?}"))
+        fail(Check::Hashes, format!("members differ at the same entry: {hashes:?}"))
     }
 
     pub(super) fn describe(&self) -> String {

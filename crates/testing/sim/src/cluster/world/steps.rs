@@ -8,10 +8,13 @@ use member_core::reads::Reads;
 use raft_node::Input;
 use rand::Rng;
 
-use super::{Event, Task, World, faults::is_planned};
-use crate::cluster::{
-    history,
-    member::{Fatal, Live, Output},
+use super::{Event, Slot, Task, World, faults::is_planned};
+use crate::{
+    cluster::{
+        history,
+        member::{Live, Output},
+    },
+    verdict::{Check, Failure, fail},
 };
 
 /// The interval between Raft ticks.
@@ -26,9 +29,9 @@ const UNSAVED_US: u64 = 400_000;
 const STALL_US_MAX: u64 = 400_000;
 
 impl World {
-    pub(super) fn step(&mut self) -> Result<(), String> {
+    pub(super) fn step(&mut self) -> Result<(), Failure> {
         let Some(((at, sequence), event)) = self.events.pop_first() else {
-            return Err("nothing is due any more".to_owned());
+            return fail(Check::Liveness, "nothing is due any more");
         };
         self.now_us = self.now_us.max(at);
         if let Some(until) = self.postponed(&event) {
@@ -70,7 +73,7 @@ impl World {
         Ok(())
     }
 
-    fn run_task(&mut self, member: u64, task: Task) -> Result<(), String> {
+    fn run_task(&mut self, member: u64, task: Task) -> Result<(), Failure> {
         let now_ms = self.clock(member);
         match task {
             Task::Tick => {
@@ -130,7 +133,7 @@ impl World {
         self.slots.get(&member).is_some_and(|slot| slot.live.is_some() && slot.life == life)
     }
 
-    pub(super) fn start(&mut self, member: u64) -> Result<(), String> {
+    pub(super) fn start(&mut self, member: u64) -> Result<(), Failure> {
         let seed = self.rng.random();
         let pace = self.rng.random_range(900..1100);
         let slot = self.slot(member);
@@ -138,19 +141,22 @@ impl World {
         match Live::start(slot.identity.clone(), disk, seed) {
             Ok(live) if live.applied() < slot.kept && !slot.is_corrupt => {
                 let (applied, kept) = (live.applied(), slot.kept);
-                return Err(format!(
-                    "member {member} stopped in order at entry {kept} and starts at {applied}"
-                ));
+                return fail(
+                    Check::Restart,
+                    format!(
+                        "member {member} stopped in order at entry {kept} and starts at {applied}"
+                    ),
+                );
             }
             Ok(live) => slot.live = Some(live),
-            Err(what) if slot.is_corrupt => return self.found_corruption(member, &what),
-            Err(what) => return Err(format!("member {member} cannot start: {what}")),
+            Err(failure) => return self.found_corruption(member, failure.at("cannot start")),
         }
+        self.check_vote_is_kept(member)?;
         self.check_change_is_kept(member)?;
         let slot = self.slot(member);
         slot.life += 1;
         if slot.is_corrupt && !self.faulty {
-            return self.found_corruption(member, "found by a scrub");
+            return self.found_corruption(member, Failure::new(Check::Storage, "found by a scrub"));
         }
         let slot = self.slot(member);
         (slot.writing, slot.applying, slot.tick_pace) = (false, false, pace);
@@ -162,14 +168,31 @@ impl World {
         self.with(member, |_| ())
     }
 
+    /// Checks that a member that has just started cannot vote a second time in a term.
+    fn check_vote_is_kept(&self, member: u64) -> Result<(), Failure> {
+        let Slot { live: Some(live), granted: (term, candidate), is_corrupt: false, .. } =
+            &self.slots[&member]
+        else {
+            return Ok(());
+        };
+        let status = live.consensus.node().status();
+        if status.term.0 > *term || (status.term.0, status.vote.0) == (*term, *candidate) {
+            return Ok(());
+        }
+        fail(
+            Check::DurableVotes,
+            format!("member {member} has forgotten its vote for {candidate} in term {term}"),
+        )
+    }
+
     /// Passes an input to a member, if it is running.
-    pub(super) fn feed(&mut self, member: u64, input: Input) -> Result<(), String> {
+    pub(super) fn feed(&mut self, member: u64, input: Input) -> Result<(), Failure> {
         let now_ms = self.clock(member);
         self.attempt(member, |live| live.handle(input, now_ms))
     }
 
     /// Calls `act` on a running member, and handles its output.
-    pub(super) fn with(&mut self, member: u64, act: impl FnOnce(&mut Live)) -> Result<(), String> {
+    pub(super) fn with(&mut self, member: u64, act: impl FnOnce(&mut Live)) -> Result<(), Failure> {
         self.attempt(member, |live| {
             act(live);
             Ok(())
@@ -180,22 +203,22 @@ impl World {
     pub(super) fn attempt(
         &mut self,
         member: u64,
-        act: impl FnOnce(&mut Live) -> Result<(), Fatal>,
-    ) -> Result<(), String> {
+        act: impl FnOnce(&mut Live) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
         let slot = self.slot(member);
         let Some(live) = &mut slot.live else { return Ok(()) };
         let outcome = match slot.is_corrupt {
             false => act(live),
             // A member panics if it needs data that is corrupt.
             true => catch_unwind(AssertUnwindSafe(|| act(live)))
-                .unwrap_or_else(|_| Err(Fatal("stopped by damage".to_owned()))),
+                .unwrap_or_else(|_| fail(Check::Assertion, "stopped by damage")),
         };
         let outputs = std::mem::take(&mut live.workers.env.outputs);
         if let Err(fatal) = outcome {
             self.handle_visible_outputs(member, outputs)?;
             return match is_planned(&fatal) {
                 true => self.crash(member, false),
-                false => self.found_corruption(member, &fatal.0),
+                false => self.found_corruption(member, fatal),
             };
         }
         for output in outputs {
@@ -210,13 +233,13 @@ impl World {
         &mut self,
         member: u64,
         outputs: Vec<Output>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Failure> {
         let mut visible = outputs.into_iter().filter(Output::is_visible);
         visible.try_for_each(|output| self.handle_output(member, output))
     }
 
     /// Occasionally compares the hash of a member's backend with those of others at the same index.
-    pub(super) fn compare_hashes(&mut self, member: u64) -> Result<(), String> {
+    pub(super) fn compare_hashes(&mut self, member: u64) -> Result<(), Failure> {
         let is_sampled = self.rng.random_bool(0.1);
         let slot = &self.slots[&member];
         let Some(live) = slot.live.as_ref().filter(|live| is_sampled && live.is_settled()) else {
@@ -226,7 +249,7 @@ impl World {
             return Ok(());
         }
         if self.swarm.tuning.lmdb {
-            live.check_size().map_err(|fatal| format!("member {member}: {}", fatal.0))?;
+            live.check_size().map_err(|failure| failure.at(format!("member {member}")))?;
         }
         let (index, hash) = (live.applied().0, live.hash());
         let known = *self.hashes.entry(index).or_insert(hash);
@@ -234,7 +257,7 @@ impl World {
         if known == hash {
             return Ok(());
         }
-        Err(format!("member {member} differs from others after entry {index}"))
+        fail(Check::Hashes, format!("member {member} differs from others after entry {index}"))
     }
 
     /// Schedules the next jobs of the WAL and the state machine.
@@ -281,7 +304,7 @@ impl World {
         }
     }
 
-    fn write(&mut self, member: u64) -> Result<(), String> {
+    fn write(&mut self, member: u64) -> Result<(), Failure> {
         let now_ms = self.clock(member);
         self.slot(member).writing = false;
         self.attempt(member, |live| live.write(now_ms))?;
@@ -294,7 +317,7 @@ impl World {
         Ok(())
     }
 
-    pub(super) fn handle_output(&mut self, member: u64, output: Output) -> Result<(), String> {
+    pub(super) fn handle_output(&mut self, member: u64, output: Output) -> Result<(), Failure> {
         match output {
             Output::Send(packets) => {
                 for packet in packets {
@@ -349,7 +372,10 @@ impl World {
                 self.count("snapshots of a corrupt backend that are not sent");
             }
             Output::Unreadable(why) => {
-                return Err(format!("member {member} cannot read its intact backend: {why}"));
+                return fail(
+                    Check::Storage,
+                    format!("member {member} cannot read its intact backend: {why}"),
+                );
             }
             Output::RemovedSelf => self.report_removal(member, None),
             Output::Exit => self.after(0, Event::Exit { member }),

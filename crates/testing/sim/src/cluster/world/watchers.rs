@@ -26,12 +26,16 @@ use crate::{
     cluster::workers::Environment,
     model::{Keyspace, Watched, expected_events},
     requests,
+    verdict::{Check, Failure, fail},
 };
 
 /// The events that a watcher received in one uninterrupted series from revision `first`.
+#[derive(Default)]
 struct Segment {
     first: i64,
     events: Vec<mvccpb::Event>,
+    /// For each event, the highest compaction that any member had applied when it arrived.
+    compacted: Vec<i64>,
 }
 
 pub(super) struct Watcher {
@@ -62,47 +66,61 @@ impl Watcher {
     /// Makes a disconnected watcher start again `back` revisions earlier.
     fn begin_again(&mut self, back: i64) {
         let first = (self.next - back).max(1);
-        self.segments.push(Segment { first, events: Vec::new() });
+        self.segments.push(Segment { first, ..Segment::default() });
         self.next = first;
     }
 
-    fn receive(&mut self, delivery: Delivery) -> Result<(), String> {
+    fn receive(&mut self, delivery: Delivery, compacted: i64) -> Result<(), Failure> {
         match delivery {
             Delivery::Events { header_revision, events, .. } => {
                 let first = events.first().map_or(0, revision_of);
                 let last = events.iter().map(revision_of).max().unwrap_or(0);
+                let segment = self.segments.last_mut().expect("a watcher has a segment");
                 if first < self.next {
-                    return Err(format!(
-                        "a watcher was sent revision {first} after everything before {}",
-                        self.next
-                    ));
+                    // If no event has covered this revision, a progress notification has.
+                    let next =
+                        segment.events.last().map_or(segment.first, |it| revision_of(it) + 1);
+                    let check =
+                        if first < next { Check::WatchEvents } else { Check::WatchProgress };
+                    return fail(
+                        check,
+                        format!(
+                            "a watcher was sent revision {first} after everything before {}",
+                            self.next
+                        ),
+                    );
                 }
                 if header_revision < last {
-                    return Err(format!("header {header_revision} of events up to {last}"));
+                    return fail(
+                        Check::WatchEvents,
+                        format!("header {header_revision} of events up to {last}"),
+                    );
                 }
                 self.next = last + 1;
-                let segment = self.segments.last_mut().expect("a watcher has a segment");
                 segment.events.extend(events.iter().cloned());
+                segment.compacted.resize(segment.events.len(), compacted);
             }
-            Delivery::Large { .. } => return Err("a hub without a limit described events".into()),
+            Delivery::Large { .. } => {
+                return fail(Check::WatchEvents, "a hub without a limit described events");
+            }
             Delivery::Progress { revision, .. } => {
                 if revision + 1 < self.next {
-                    return Err(format!(
-                        "progress {revision} after events up to {}",
-                        self.next - 1
-                    ));
+                    return fail(
+                        Check::WatchProgress,
+                        format!("progress {revision} after events up to {}", self.next - 1),
+                    );
                 }
                 self.next = revision + 1;
             }
             Delivery::Compacted { compact_revision, .. } => {
                 if compact_revision <= self.next {
-                    return Err(format!(
-                        "compacted at {compact_revision}, but {} was wanted",
-                        self.next
-                    ));
+                    return fail(
+                        Check::WatchCompaction,
+                        format!("compacted at {compact_revision}, but {} was wanted", self.next),
+                    );
                 }
                 self.at = None;
-                self.segments.push(Segment { first: compact_revision, events: Vec::new() });
+                self.segments.push(Segment { first: compact_revision, ..Segment::default() });
                 self.next = compact_revision;
             }
         }
@@ -140,15 +158,16 @@ impl World {
                 },
                 ..WatchCreateRequest::default()
             };
-            let segments = vec![Segment { first, events: Vec::new() }];
+            let segments = vec![Segment { first, ..Segment::default() }];
             self.watchers.push(Watcher { request, at: None, next: first, segments });
         }
     }
 
     /// Lets the watchers of a member read their queues, and disconnected watchers connect to it.
-    pub(super) fn watch_turn(&mut self, member: u64) -> Result<(), String> {
+    pub(super) fn watch_turn(&mut self, member: u64) -> Result<(), Failure> {
         let life = self.slots[&member].life;
         let may_connect = self.faulty || self.is_member(member);
+        let compacted = self.compactions.last().copied().unwrap_or(0);
         for at in 0..self.watchers.len() {
             let batch = self.rng.random_range(0..4);
             let leaves = self.faulty && self.rng.random_bool(0.002);
@@ -166,8 +185,8 @@ impl World {
             }
             let stream = StreamId(at as u64);
             let Environment { watching, shared, .. } = &mut live.workers.env;
-            if let Err(what) = watching.sync(&shared.store) {
-                return self.found_corruption(member, &what);
+            if let Err(failure) = watching.sync(&shared.store) {
+                return self.found_corruption(member, failure);
             }
             match watcher.at {
                 Some((on, its_life, stream)) if on == member && its_life == life => {
@@ -178,7 +197,7 @@ impl World {
                         watching.progress(stream, &shared.store);
                     }
                     for delivery in watching.take(stream, batch) {
-                        watcher.receive(delivery)?;
+                        watcher.receive(delivery, compacted)?;
                     }
                     if leaves || !may_connect || watcher.at.is_none() {
                         watching.close(stream);
@@ -210,7 +229,7 @@ impl World {
 
     /// Checks that every watcher has received exactly the expected events, and returns their
     /// number.
-    pub(super) fn check_watchers(&self, keys: &Keyspace) -> Result<u64, String> {
+    pub(super) fn check_watchers(&self, keys: &Keyspace) -> Result<u64, Failure> {
         let mut checked = 0;
         for (at, watcher) in self.watchers.iter().enumerate() {
             for (number, segment) in watcher.segments.iter().enumerate() {
@@ -232,16 +251,24 @@ impl World {
                 let counts = (expected.len(), segment.events.len());
                 let short = (counts.0 != counts.1).then(|| counts.0.min(counts.1));
                 if let Some(wrong) = wrong.or(short) {
-                    return Err(format!(
-                        "watcher {at} {:?} segment {number} of {} next {} from {} to {last}: \
+                    return fail(
+                        Check::WatchEvents,
+                        format!(
+                            "watcher {at} {:?} segment {number} of {} next {} from {} to {last}: \
                          {counts:?} events, {wrong} is wrong: expected {:?}, got {:?}",
-                        watcher.request,
-                        watcher.segments.len(),
-                        watcher.next,
-                        segment.first,
-                        expected.get(wrong),
-                        segment.events.get(wrong)
-                    ));
+                            watcher.request,
+                            watcher.segments.len(),
+                            watcher.next,
+                            segment.first,
+                            expected.get(wrong),
+                            segment.events.get(wrong)
+                        ),
+                    );
+                }
+                for ((event, compacted), expected) in
+                    segment.events.iter().zip(&segment.compacted).zip(&expected)
+                {
+                    check_previous(event, expected, *compacted)?;
                 }
                 checked += segment.events.len() as u64;
             }
@@ -252,10 +279,24 @@ impl World {
 
 fn is_expected(event: &mvccpb::Event, expected: &Watched) -> bool {
     let deleted = event.r#type == EventType::Delete as i32;
-    let previous = expected.previous.as_ref().map(|kv| kv.to_raw());
-    deleted == expected.change.deleted
-        && event.kv == Some(expected.change.kv.to_raw())
-        && (event.prev_kv.is_none() || event.prev_kv == previous)
+    deleted == expected.change.deleted && event.kv == Some(expected.change.kv.to_raw())
+}
+
+/// Checks the previous value of an event that arrived when `compacted` was the highest compaction. As in etcd,
+/// it is read at the revision before the event, so only a compaction at or above the event excuses its absence.
+fn check_previous(
+    event: &mvccpb::Event,
+    expected: &Watched,
+    compacted: i64,
+) -> Result<(), Failure> {
+    let is_excused = event.prev_kv.is_none() && expected.change.kv.mod_revision <= compacted;
+    if is_excused || event.prev_kv == expected.previous.as_ref().map(|kv| kv.to_raw()) {
+        return Ok(());
+    }
+    fail(
+        Check::PreviousValues,
+        format!("with revision {compacted} compacted: expected {expected:?}, got {event:?}"),
+    )
 }
 
 /// Removes from `expected` the events that the filters in `unwanted` exclude, and the unsent events
@@ -310,6 +351,37 @@ mod tests {
         let kind = if deleted { EventType::Delete } else { EventType::Put };
         let kv = Some(watched.change.kv.to_raw());
         mvccpb::Event { r#type: kind as i32, kv, prev_kv: None }
+    }
+
+    #[test]
+    fn only_a_compaction_at_or_above_an_event_excuses_a_missing_previous_value() {
+        let kv = |main| change(b"a", main, false).change.kv;
+        let expected = Watched { previous: Some(kv(3)), ..change(b"a", 5, false) };
+        let passes = |previous: Option<i64>, compacted| {
+            let prev_kv = previous.map(|main| kv(main).to_raw());
+            check_previous(&mvccpb::Event { prev_kv, ..event(&expected) }, &expected, compacted)
+                .is_ok()
+        };
+        assert!(!passes(None, 0) && !passes(None, 4));
+        assert!(passes(None, 5) && passes(None, 6));
+        assert!(passes(Some(3), 0) && passes(Some(3), 5));
+        assert!(!passes(Some(2), 5), "a wrong value is never excused");
+    }
+
+    #[test]
+    fn a_compaction_counts_only_for_the_events_that_arrive_after_it() {
+        let segments = vec![Segment::default()];
+        let mut watcher = Watcher { request: Default::default(), at: None, next: 1, segments };
+        for (revision, compacted) in [(2, 0), (3, 3)] {
+            let events = [event(&change(b"a", revision, false))].into();
+            watcher
+                .receive(
+                    Delivery::Events { watch_id: 0, header_revision: 3, events, fragment: false },
+                    compacted,
+                )
+                .unwrap();
+        }
+        assert_eq!(watcher.segments[0].compacted, [0, 3]);
     }
 
     #[test]

@@ -8,9 +8,12 @@ use ::repair::{
 };
 use api::ids::{ClusterId, MemberId};
 
-use crate::cluster::{
-    disk::Disk,
-    member::{Fatal, Identity, Live, Output},
+use crate::{
+    cluster::{
+        disk::Disk,
+        member::{Identity, Live, Output},
+    },
+    verdict::Failure,
 };
 
 pub(super) enum Process {
@@ -110,7 +113,7 @@ impl Host {
     }
 
     /// Runs all pending WAL and apply jobs of a running member, and returns its events.
-    pub(super) fn work(&mut self, now_ms: u64) -> Result<Vec<Output>, Fatal> {
+    pub(super) fn work(&mut self, now_ms: u64) -> Result<Vec<Output>, Failure> {
         let Process::Running(live) = &mut self.process else { return Ok(Vec::new()) };
         while live.must_write() || live.must_apply() {
             if live.must_write() {

@@ -21,11 +21,14 @@ use raft_node::Input;
 use rand::Rng;
 
 use super::{Aftermath, FAULTY_ROUNDS, MONITOR_ROUNDS, host::Process};
-use crate::cluster::{
-    CLUSTER,
-    disk::Disk,
-    member::{Live, wal_dir},
-    world::recovery::{entries_of, read_report, refound_copy},
+use crate::{
+    cluster::{
+        CLUSTER,
+        disk::Disk,
+        member::{Live, wal_dir},
+        world::recovery::{entries_of, failed, read_report, refound_copy},
+    },
+    verdict::{Check, Failure, fail},
 };
 
 impl Aftermath {
@@ -41,7 +44,7 @@ impl Aftermath {
     }
 
     /// An operator runs `etcdutl recover` on a host. Some insist on that host, and their clocks differ.
-    pub(super) fn run_recover(&mut self, host: usize) -> Result<(), String> {
+    pub(super) fn run_recover(&mut self, host: usize) -> Result<(), Failure> {
         if self.hosts[host].live().is_none() {
             return Ok(());
         }
@@ -62,7 +65,7 @@ impl Aftermath {
     }
 
     /// Restarts a running member in place, and returns its disk.
-    fn stop(&mut self, host: usize, activity: Activity) -> Result<Disk, String> {
+    fn stop(&mut self, host: usize, activity: Activity) -> Result<Disk, Failure> {
         let host = &mut self.hosts[host];
         let Process::Running(live) = host.take() else {
             unreachable!("only a running member stops")
@@ -73,7 +76,7 @@ impl Aftermath {
     }
 
     /// Lets a host take its next step, if one is due.
-    pub(super) fn act(&mut self, host: usize) -> Result<(), String> {
+    pub(super) fn act(&mut self, host: usize) -> Result<(), Failure> {
         if self.hosts[host].live().is_some() {
             return self.serve(host);
         }
@@ -94,7 +97,7 @@ impl Aftermath {
         }
     }
 
-    fn serve(&mut self, host: usize) -> Result<(), String> {
+    fn serve(&mut self, host: usize) -> Result<(), Failure> {
         let is_leader = self.hosts[host].live().is_some_and(Live::leads);
         if is_leader && self.rng.random_bool(if self.round < FAULTY_ROUNDS { 0.03 } else { 0.3 }) {
             self.write(host)?;
@@ -130,7 +133,7 @@ impl Aftermath {
     }
 
     /// Asks the absent members which cluster they belong to, and stops this member or them.
-    fn monitor(&mut self, host: usize) -> Result<(), String> {
+    fn monitor(&mut self, host: usize) -> Result<(), Failure> {
         let own = self.hosts[host].report();
         let is_connected = |id| {
             let is_there = |other: usize| {
@@ -154,13 +157,13 @@ impl Aftermath {
         Ok(())
     }
 
-    fn fence(&mut self, host: usize, winner: &MemberReport) -> Result<(), String> {
+    fn fence(&mut self, host: usize, winner: &MemberReport) -> Result<(), Failure> {
         let disk = self.stop(host, Activity::Fenced)?;
         self.hosts[host].process = Process::Fenced(disk, Fence::of(winner));
         Ok(())
     }
 
-    fn obey(&mut self, host: usize, disk: Disk, order: Order) -> Result<(), String> {
+    fn obey(&mut self, host: usize, disk: Disk, order: Order) -> Result<(), Failure> {
         if self.hosts[host].standby.activity == Activity::Claiming {
             let claim = fence::claim(&order, &self.reports(host));
             let own = &mut self.hosts[host];
@@ -192,12 +195,12 @@ impl Aftermath {
         Ok(())
     }
 
-    fn rejoin_fenced(&mut self, host: usize, disk: Disk, mark: Fence) -> Result<(), String> {
+    fn rejoin_fenced(&mut self, host: usize, disk: Disk, mark: Fence) -> Result<(), Failure> {
         let own = self.hosts[host].standby.clone();
         let mark = fence::refreshed(&own, mark, &self.reports(host));
-        let log = Log::read(&disk.fs, &wal_dir()).map_err(|error| error.to_string())?;
+        let log = Log::read(&disk.fs, &wal_dir()).map_err(failed)?;
         let (first, entries) = (log.first, entries_of(&log)?);
-        let summary = Summary::read(&disk.fs, &wal_dir()).map_err(|error| error.to_string())?;
+        let summary = Summary::read(&disk.fs, &wal_dir()).map_err(failed)?;
         let is_lossless = loss::assess(&own, Some(&summary), &mark.recoveries).is_none();
         self.hosts[host].process = Process::Fenced(disk, mark.clone());
         if !is_lossless {
@@ -216,12 +219,15 @@ impl Aftermath {
         let kept: std::collections::BTreeSet<&Bytes> = self.logs[&mark.by].iter().collect();
         if held.any(|data| !kept.contains(data) && self.acknowledged.contains(data) && is_put(data))
         {
-            return Err(format!("{own:?} would discard an acknowledged write to join {mark:?}"));
+            return fail(
+                Check::RecoveryLoss,
+                format!("{own:?} would discard an acknowledged write to join {mark:?}"),
+            );
         }
         self.join(host, &mark)
     }
 
-    fn rejoin_empty(&mut self, host: usize, has_waited: bool) -> Result<(), String> {
+    fn rejoin_empty(&mut self, host: usize, has_waited: bool) -> Result<(), Failure> {
         let reports = self.reports(host);
         let decision =
             rejoin::empty_start(&self.hosts[host].urls, Some(CLUSTER.0), has_waited, &reports);
@@ -237,7 +243,7 @@ impl Aftermath {
         self.join(host, &Fence::of(winner.expect("the decision is based on a report")))
     }
 
-    fn join(&mut self, host: usize, target: &Fence) -> Result<(), String> {
+    fn join(&mut self, host: usize, target: &Fence) -> Result<(), Failure> {
         match self.request(host, target.by, None)? {
             Some(Decision::Join { new_id, members }) => {
                 let own = &mut self.hosts[host];
@@ -262,7 +268,7 @@ impl Aftermath {
         host: usize,
         cluster: u64,
         replaces: Option<MemberId>,
-    ) -> Result<Option<Decision>, String> {
+    ) -> Result<Option<Decision>, Failure> {
         let is_leader = |to: &usize| {
             self.hosts[*to].ids().0 == cluster && self.hosts[*to].live().is_some_and(Live::leads)
         };

@@ -3,7 +3,7 @@
 use rand::Rng;
 
 use super::{EPOCH_MS, Event, World};
-use crate::cluster::bucket::Denied;
+use crate::{cluster::bucket::Denied, verdict::Failure};
 
 pub(super) const YEAR_MS: i64 = 365 * 24 * 3_600_000;
 
@@ -33,7 +33,7 @@ impl World {
         }
     }
 
-    pub(in crate::cluster) fn incident(&mut self, incident: Incident) -> Result<(), String> {
+    pub(in crate::cluster) fn incident(&mut self, incident: Incident) -> Result<(), Failure> {
         let (faulty, leader) = (self.faulty, self.leader());
         let running = self.running();
         let Some(backup) = self.backup.as_mut().filter(|_| faulty) else { return Ok(()) };

@@ -17,6 +17,7 @@ use ::backup::{
 use api::ids::RaftIndex;
 
 use super::{Backup, EPOCH_MS, World, faults::YEAR_MS};
+use crate::verdict::{Check, Failure, fail};
 
 /// The time in which the problems clear once the faults are over.
 const CLEAR_US: u64 = 60_000_000;
@@ -49,7 +50,7 @@ impl Backup {
         status: &Status,
         committed: RaftIndex,
         now_ms: u64,
-    ) -> Result<(), String> {
+    ) -> Result<(), Failure> {
         let settings = &self.settings;
         let claims = self.promises.members.entry(member).or_default();
         let limit_ms =
@@ -74,7 +75,10 @@ impl Backup {
             claim.1 && claims.joined_ms.is_some_and(|at_ms| now_ms <= at_ms + limit_ms);
         let is_restorable = |timeline| is_rereading && due <= self.reach(timeline, true);
         if status.problems.is_empty() && is_overdue && !status.timeline.is_some_and(is_restorable) {
-            return Err(format!("member {member} reports health without entry {due}: {status:?}"));
+            return fail(
+                Check::Restorable,
+                format!("member {member} reports health without entry {due}: {status:?}"),
+            );
         }
         let is_excused = self.bucket.has_lost || self.bucket.has_corrupted && !claim.1;
         let Some(timeline) = status.timeline.filter(|_| is_new && !is_excused) else {
@@ -82,10 +86,13 @@ impl Backup {
         };
         let reach = self.reach(timeline, claim.1);
         if reach < status.index {
-            return Err(format!(
-                "member {member} reports entry {} as restorable, but a restore reaches {reach}: {status:?}",
-                status.index
-            ));
+            return fail(
+                Check::Restorable,
+                format!(
+                    "member {member} reports entry {} as restorable, but a restore reaches {reach}: {status:?}",
+                    status.index
+                ),
+            );
         }
         Ok(())
     }
@@ -122,12 +129,12 @@ impl Backup {
     }
 
     /// Checks the objects that a member of the simulated cluster is about to delete.
-    pub(super) fn check_deletion(&self, names: &[String], now_us: u64) -> Result<(), String> {
+    pub(super) fn check_deletion(&self, names: &[String], now_us: u64) -> Result<(), Failure> {
         for object in names.iter().filter_map(|name| Object::parse(name)) {
             if self.promises.rivals.contains(&object.timeline())
                 && !self.bucket.resembles_earlier_release()
             {
-                return Err(format!("{object} of another cluster is deleted"));
+                return fail(Check::LastCopy, format!("{object} of another cluster is deleted"));
             }
             let Object::Snapshot(timeline, base) = object else { continue };
             let keep_us = self.settings.keep.moments_ms * 1000;
@@ -136,7 +143,10 @@ impl Backup {
             if !newer.any(|(_, taken_us)| taken_us + keep_us <= now_us + 2000)
                 && !self.bucket.resembles_earlier_release()
             {
-                return Err(format!("{object} is deleted within the retention period"));
+                return fail(
+                    Check::LastCopy,
+                    format!("{object} is deleted within the retention period"),
+                );
             }
         }
         Ok(())
@@ -144,17 +154,17 @@ impl Backup {
 
     /// Checks what retention would delete if the leader's clock jumped a year ahead now. Few of the jumps during
     /// a run meet both an audit and a full backup that could be deleted.
-    fn check_jump(&self, catalog: &Catalog, own: Timeline, now_us: u64) -> Result<(), String> {
+    fn check_jump(&self, catalog: &Catalog, own: Timeline, now_us: u64) -> Result<(), Failure> {
         let time_ms = (EPOCH_MS + now_us / 1000).saturating_add_signed(YEAR_MS);
         let expired = retention::expired(catalog, own, time_ms, &self.settings.keep);
         let names: Vec<String> = expired.iter().map(Object::to_string).collect();
-        self.check_deletion(&names, now_us).map_err(|what| format!("after a clock jump, {what}"))
+        self.check_deletion(&names, now_us).map_err(|failure| failure.at("after a clock jump"))
     }
 }
 
 impl World {
     /// Runs until the leader reports exactly the problems that remain without faults.
-    pub(in crate::cluster) fn check_backup_health(&mut self) -> Result<(), String> {
+    pub(in crate::cluster) fn check_backup_health(&mut self) -> Result<(), Failure> {
         let deadline_us = self.now_us + CLEAR_US;
         while let Some(backup) = &self.backup {
             let status = self.backup_status().unwrap_or_default();
@@ -168,7 +178,10 @@ impl World {
                 && !rivals.any(|it| heads.contains(it))
                 && !backup.bucket.resembles_earlier_release()
             {
-                return Err(format!("another cluster's data is superseded: {:?}", catalog.markers));
+                return fail(
+                    Check::LastCopy,
+                    format!("another cluster's data is superseded: {:?}", catalog.markers),
+                );
             }
             let mut aspects: Vec<Aspect> = status.problems.iter().map(|it| it.aspect).collect();
             // The limit of some runs is below the size of a WAL file, and verifications and deletions are
@@ -185,9 +198,10 @@ impl World {
                 return Ok(());
             }
             if self.now_us > deadline_us {
-                return Err(format!(
-                    "the backup has heads {heads:?}, but its status is {status:?}"
-                ));
+                return fail(
+                    Check::BackupLiveness,
+                    format!("the backup has heads {heads:?}, but its status is {status:?}"),
+                );
             }
             let pause_us = self.now_us + 200_000;
             while self.now_us < pause_us {

@@ -15,7 +15,10 @@ use bytes::Bytes;
 use rand::{Rng, rngs::StdRng};
 
 use super::{EPOCH_MS, Event, Incident, World};
-use crate::cluster::{CLUSTER, bucket::Bucket};
+use crate::{
+    cluster::{CLUSTER, bucket::Bucket},
+    verdict::{Check, Failure, fail},
+};
 
 const TURN_US: u64 = 200_000;
 /// How far the twin's clock is behind.
@@ -100,7 +103,7 @@ impl Twin {
 }
 
 impl World {
-    pub(super) fn twin_acts(&mut self) -> Result<(), String> {
+    pub(super) fn twin_acts(&mut self) -> Result<(), Failure> {
         let now_ms = self.now_us / 1000;
         let Some(backup) = &mut self.backup else { return Ok(()) };
         let Some(twin) = &mut backup.twin else { return Ok(()) };
@@ -111,7 +114,7 @@ impl World {
         if let Some(name) =
             deleted.iter().find(|name| !is_own(name) && !backup.bucket.resembles_earlier_release())
         {
-            return Err(format!("a twin cluster deletes {name}"));
+            return fail(Check::LastCopy, format!("a twin cluster deletes {name}"));
         }
         if is_first_turn {
             self.count("twin clusters");

@@ -1,0 +1,68 @@
+//! The simulator's checks. Each failure names the check that found it, and each mutant names the check that
+//! must catch it.
+
+/// Declares the checks and their descriptions.
+macro_rules! checks {
+    ($($name:ident = $text:literal;)*) => {
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum Check {
+            $(
+                #[doc = $text]
+                $name,
+            )*
+        }
+
+        impl std::fmt::Display for Check {
+            fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                f.write_str(match self { $(Check::$name => $text,)* })
+            }
+        }
+    };
+}
+
+checks! {
+    RealTime = "linearizability: real-time order";
+    ExactlyOnce = "linearizability: writes apply exactly once";
+    Responses = "linearizability: responses match the model";
+    Reads = "linearizability: reads match the model";
+    LogsMatch = "replication: Raft logs match";
+    EqualEffects = "replication: entries have equal effects";
+    Hashes = "replication: backend hashes match";
+    Snapshots = "replication: snapshots can be installed";
+    DurableEntries = "durability: acknowledged entries are kept";
+    DurableVotes = "durability: votes are kept";
+    Restart = "crash recovery: every member starts";
+    Checkpoints = "crash recovery: index checkpoints match the rows";
+    Rollback = "rollback: etcd can start from the disk";
+    Storage = "storage: an intact disk causes no errors";
+    Quota = "quota: at most the size of etcd's file";
+    CompactionDurable = "compaction: durable when reported";
+    CompactionWaiters = "compaction: waiters are released";
+    WatchEvents = "watch: ordered, unique, atomic, complete";
+    WatchProgress = "watch: progress notifications";
+    WatchCompaction = "watch: resumption after a compaction";
+    PreviousValues = "watch: previous values";
+    EarlyExpiry = "leases: no early expiry";
+    EventualExpiry = "leases: eventual expiry";
+    MissingLease = "leases: no existing lease is reported missing";
+    LockOwner = "locks: the holder owns the key";
+    LockUpdates = "locks: no lost updates";
+    ChangeChecked = "membership: a check holds when its change takes effect";
+    ChangeDurable = "membership: an applied change is durable";
+    Autopilot = "autopilot: safe promotion and removal";
+    Priority = "leadership: yields only to a higher priority, and rarely";
+    Healing = "self-healing: quorum is preserved";
+    Recovery = "recovery: the new cluster works";
+    RecoveryLoss = "recovery: no unplanned data loss";
+    ClusterIds = "recovery: unique cluster IDs";
+    Twins = "recovery: one of two twins stops";
+    RejoinQuorum = "recovery: rejoining preserves quorum";
+    WalRetained = "backup: WAL retained until uploaded";
+    Restorable = "backup: healthy means restorable";
+    LastCopy = "backup: the last good copy is kept";
+    Restore = "backup: point-in-time restore";
+    Revisions = "backup: revisions never repeat";
+    BackupLiveness = "backup: complete and healthy after faults stop";
+    Liveness = "liveness after faults stop";
+    Assertion = "internal assertion";
+}
