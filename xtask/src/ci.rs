@@ -22,7 +22,7 @@ pub(crate) fn run() -> Result<()> {
 pub(crate) fn codegen(check: bool) -> Result<()> {
     let mut generate = command("cargo");
     generate.args(["run", "--quiet", "--manifest-path", "tools/codegen/Cargo.toml"]);
-    generate.env("CARGO_TARGET_DIR", crate::shell::root().join("target/codegen"));
+    generate.env("CARGO_TARGET_DIR", crate::shell::root().join("target"));
     if check {
         generate.args(["--", "--check"]);
     }

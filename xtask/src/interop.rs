@@ -189,7 +189,7 @@ fn server_v2(peers: &Peers, oxetcd: &Path, pause: Duration) -> Result<()> {
          {differing} listed differences"
     );
     let mut test = command("cargo");
-    test.args(["test", "--quiet", "--workspace", "--test", "v2", "transcript"]);
+    test.args(["test", "--quiet", "--workspace", "--test", "integration", "v2::the_transcript"]);
     sh(test.env("OXETCD_BIN", peers.etcd_34.join("etcd")))
         .context("the recorded v2 responses, compared with etcd 3.4")
 }

@@ -187,7 +187,7 @@ fn rust_client() -> Result<PathBuf> {
         run(command("apt-get").args(["-qq", "update"]))?;
         run(command("apt-get").args(["-qq", "install", "-y", "protobuf-compiler"]))?;
     }
-    let target = root().join("target/clients");
+    let target = root().join("target");
     let mut build = command("cargo");
     build.args(["build", "--quiet", "--manifest-path", "tests/clients/rust/Cargo.toml"]);
     run(build.env("CARGO_TARGET_DIR", &target))?;

@@ -24,7 +24,7 @@ pub(crate) fn test_program(name: &str) -> Result<Command> {
     // Selecting a test as well gives the dependencies the features that `cargo test --workspace`
     // gives them, so that Cargo reuses that build.
     let mut build = command("cargo");
-    build.args(["build", "--quiet", "--workspace", "--test", "v2", "--bin", name]);
+    build.args(["build", "--quiet", "--workspace", "--test", "binary", "--bin", name]);
     let program = artifacts(&mut build)?
         .into_iter()
         .filter(|artifact| artifact["target"]["name"] == name)

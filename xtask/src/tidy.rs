@@ -18,7 +18,11 @@ use crate::{
 /// Runs every check and reports all that they find.
 pub(crate) fn run() -> Result<()> {
     let mut findings = Vec::new();
-    folders::check(&Crate::all()?, &mut findings);
+    let crates = Crate::all()?;
+    folders::check(&crates, &mut findings);
+    for Crate { path, .. } in &crates {
+        test_files(&root().join(path).join("tests"), &mut findings)?;
+    }
     let files = Files::list()?;
     for document in files.documents() {
         let text = fs::read_to_string(root().join(document));
@@ -62,6 +66,32 @@ fn sources(root: &Path) -> Result<Vec<PathBuf>> {
     Ok(files)
 }
 
+/// Checks that the files in a package's `tests` directory are linked as one executable, and that it
+/// leaves none of them out.
+fn test_files(dir: &Path, findings: &mut Vec<String>) -> Result<()> {
+    if !dir.is_dir() {
+        return Ok(());
+    }
+    let mut modules = Vec::new();
+    for entry in fs::read_dir(dir).with_context(|| format!("list {dir:?}"))? {
+        let path = entry?.path();
+        let is_rust = path.extension().is_some_and(|extension| extension == "rs");
+        if is_rust || path.join("main.rs").exists() {
+            modules.push(path.file_stem().unwrap_or_default().display().to_string());
+        }
+    }
+    if modules.len() > 1 {
+        let main = dir.join("main.rs");
+        let text = fs::read_to_string(&main).unwrap_or_default();
+        for module in modules.iter().filter(|module| *module != "main") {
+            if !text.lines().any(|line| line == format!("mod {module};")) {
+                findings.push(format!("{} must declare `mod {module};`", main.display()));
+            }
+        }
+    }
+    Ok(())
+}
+
 fn source(name: &str, text: &str, findings: &mut Vec<String>) {
     if !text.starts_with("//!") {
         findings.push(format!("{name}: opens without a module doc"));
@@ -71,5 +101,26 @@ fn source(name: &str, text: &str, findings: &mut Vec<String>) {
         if text.contains(mark) {
             findings.push(format!("{name}: has a mark {mark}"));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_test_file_that_is_left_out_of_its_package_s_executable_is_reported() {
+        let dir = tempfile::tempdir().unwrap();
+        let findings_with = |file: &str, text: &str| {
+            fs::write(dir.path().join(file), text).unwrap();
+            let mut findings = Vec::new();
+            test_files(dir.path(), &mut findings).unwrap();
+            findings
+        };
+        assert!(findings_with("lease.rs", "").is_empty());
+        assert_eq!(findings_with("watch.rs", "").len(), 2);
+        let findings = findings_with("main.rs", "mod lease;\n// mod watch;\n");
+        assert!(matches!(&findings[..], [finding] if finding.ends_with("`mod watch;`")));
+        assert!(findings_with("main.rs", "mod lease;\nmod watch;\n").is_empty());
     }
 }

@@ -3,11 +3,8 @@
 //! A member with a corrupt backend reports that, never returns a corrupt row, and is rebuilt with
 //! one command. A member with a corrupt WAL refuses to start, and is replaced with one command.
 
-#[path = "damage/advice.rs"]
 mod advice;
-#[path = "damage/recovery.rs"]
 mod recovery;
-#[path = "damage/self_healing.rs"]
 mod self_healing;
 
 use std::{
@@ -22,7 +19,7 @@ use cluster::{
     recovery::{enable_auth_without_passwords, etcdutl},
 };
 
-use crate::{
+use self::{
     advice::{as_root, operator, secured},
     recovery::expect,
 };

@@ -2,7 +2,7 @@
 //! etcd.
 //!
 //! `transcripts/auth_matrix.txt` has the results of etcd 3.7.1. To record it, run
-//! `OXETCD_BIN=/path/to/etcd-3.7 UPDATE=1 cargo test -p conformance --test auth_matrix`.
+//! `OXETCD_BIN=/path/to/etcd-3.7 UPDATE=1 cargo test -p conformance auth_matrix::`.
 
 use std::{collections::BTreeMap, path::PathBuf};
 

@@ -1,12 +1,8 @@
 //! Tests the `etcdctl backup` commands against a member that uploads its backup to a directory.
 
-#[path = "backup/health.rs"]
 mod health;
-#[path = "backup/keys.rs"]
 mod keys;
-#[path = "backup/kubernetes.rs"]
 mod kubernetes;
-#[path = "backup/restore.rs"]
 mod restore;
 
 use std::{

@@ -2,7 +2,7 @@
 //! permissions.
 //!
 //! To record `crates/state/auth/testdata/roles.txt`, run `OXETCD_BIN=/path/to/etcd-3.7 UPDATE=1
-//! cargo test -p conformance --test rights`.
+//! cargo test -p conformance rights::`.
 
 use std::path::PathBuf;
 

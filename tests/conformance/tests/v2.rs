@@ -2,8 +2,8 @@
 //! etcd 3.4.
 //!
 //! `transcripts/v2-answers.txt` has etcd 3.4's responses to `transcripts/v2-requests.txt`. To
-//! record it, run `OXETCD_BIN=/path/to/etcd-3.4 UPDATE=1 cargo test -p conformance --test v2
-//! transcript`. Without `UPDATE`, that command checks a real etcd against it.
+//! record it, run `OXETCD_BIN=/path/to/etcd-3.4 UPDATE=1 cargo test -p conformance
+//! v2::the_transcript`. Without `UPDATE`, that command checks a real etcd against it.
 
 use std::{
     collections::VecDeque,

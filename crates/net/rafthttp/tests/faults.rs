@@ -1,7 +1,5 @@
-//! Posts over real connections that break at any byte. `simulation/main.rs` tests the whole transport
+//! Posts over real connections that break at any byte. `simulation.rs` tests the whole transport
 //! under such faults.
-
-mod harness;
 
 use std::{
     io,
@@ -14,11 +12,11 @@ use std::{
     task::{Context, Poll},
 };
 
+use crate::harness::{CLUSTER, Member, TIMEOUT, message, plain, timing, until};
 use api::{
     ids::MemberId,
     raftpb::{Message, MessageType},
 };
-use harness::{CLUSTER, Member, TIMEOUT, message, plain, timing, until};
 use prost::Message as _;
 use rafthttp::{
     Dial, Timing,

@@ -1,18 +1,14 @@
 //! Tests the transport against etcd, by replying to its messages like a follower.
 
-mod harness;
-#[path = "harness/reference.rs"]
-mod reference;
-
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
+use crate::harness::reference::{Etcd, binary, minor_version};
+use crate::harness::{Member, TIMEOUT, body_of, plain, until};
 use api::{
     ids::{ClusterId, MemberId},
     raftpb::{Message, MessageType, Snapshot, SnapshotMetadata},
 };
-use harness::{Member, TIMEOUT, body_of, plain, until};
 use rafthttp::Timing;
-use reference::{Etcd, binary, minor_version};
 use tokio::task::JoinHandle;
 
 const TOKEN: &str = "etcd-cluster";

@@ -1,15 +1,15 @@
 //! Tests messages, snapshots and failures between two members over loopback.
 
-mod harness;
-
 use std::{io, net::SocketAddr, sync::atomic::Ordering::Relaxed};
 
+use crate::harness::{
+    CLUSTER, Member, append, body_of, chunks, message, nowhere, pair, serve, until,
+};
 use api::{
     ids::{ClusterId, MemberId, RaftIndex},
     raftpb::{Message, MessageType, Snapshot, SnapshotMetadata},
 };
 use bytes::Bytes;
-use harness::{CLUSTER, Member, append, body_of, chunks, message, nowhere, pair, serve, until};
 use http_stack::base::Io;
 use rafthttp::{
     SnapshotBody, Timing,
@@ -279,12 +279,19 @@ async fn everything_works_over_tls() {
     let files = tls::self_signed::open(dir.path(), &hosts, 1).unwrap();
     let start = |id| {
         let server = tls::ServerOptions::new(&files.cert, &files.key);
-        let client = tls::ClientOptions { insecure_skip_verify: true, ..harness::client_options() };
+        let client =
+            tls::ClientOptions { insecure_skip_verify: true, ..crate::harness::client_options() };
         let dial = std::sync::Arc::new(tls::Connector::new(client).unwrap());
         let acceptor = tls::Acceptor::tls(server).unwrap();
         let bind = std::net::SocketAddr::from(([127, 0, 0, 1], 0));
         let with = (dial as std::sync::Arc<dyn rafthttp::Dial>, Some(acceptor));
-        Member::start_with(MemberId(id), harness::CLUSTER, bind, harness::timing(), with)
+        Member::start_with(
+            MemberId(id),
+            crate::harness::CLUSTER,
+            bind,
+            crate::harness::timing(),
+            with,
+        )
     };
     let (a, b) = (start(1).await, start(2).await);
     a.knows(&b);

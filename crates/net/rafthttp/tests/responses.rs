@@ -1,19 +1,15 @@
 //! Checks the response of the peer routes to each request in a table, and runs the same table
 //! against etcd.
 
-mod harness;
-#[path = "harness/reference.rs"]
-mod reference;
-
 use std::net::SocketAddr;
 
+use crate::harness::reference::{Etcd, Response, ask};
+use crate::harness::{Member, TIMEOUT, nowhere, until};
 use api::{
     ids::MemberId,
     raftpb::{Message, MessageType, Snapshot, SnapshotMetadata},
 };
-use harness::{Member, TIMEOUT, nowhere, until};
 use prost::Message as _;
-use reference::{Etcd, Response, ask};
 
 const TEXT: &str = "text/plain; charset=utf-8";
 
@@ -197,7 +193,7 @@ async fn each_request_gets_its_expected_response() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs etcd"]
 async fn etcd_gives_the_same_responses() {
-    let etcd = Etcd::start(&reference::binary(), &[], &[]);
+    let etcd = Etcd::start(&crate::harness::reference::binary(), &[], &[]);
     let members = b"GET /members HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n";
     let mut found = None;
     for _ in 0..TIMEOUT.as_millis() / 50 {

@@ -1,12 +1,10 @@
 //! Compares `HashKV` with the hashes that etcd 3.5 returned for the same operations.
 
-mod common;
-
 use std::sync::Arc;
 
+use crate::common::Member;
 use api::ids::LeaseId;
 use backend::mem::MemBackend;
-use common::Member;
 use mvcc::ReadError;
 
 /// Checks the hash, compact revision and current revision against the output of `etcdctl endpoint
@@ -46,7 +44,7 @@ fn fill(member: &mut Member) {
     member.write(|txn| txn.put("c".into(), "leased".into(), LeaseId(7587)));
     member.write(|txn| {
         txn.put("d".into(), "d1".into(), LeaseId(0));
-        txn.delete_range(&common::key_range("a", "c"));
+        txn.delete_range(&crate::common::key_range("a", "c"));
         txn.put("e".into(), "".into(), LeaseId(0));
     });
     for number in 0..20 {

@@ -2,14 +2,12 @@
 
 #![allow(clippy::disallowed_methods, reason = "tests may use threads")]
 
-mod common;
-
 use std::sync::Arc;
 
+use crate::common::Member;
 use api::{ids::Revision, range::KeyRange};
 use backend::{Backend, Bucket, Op, mem::MemBackend};
 use bytes::Bytes;
-use common::Member;
 use mvcc::{Meter, RangeQuery, ReadError, RecentLimits, Value};
 
 fn dump(backend: &dyn Backend) -> Vec<Op> {

@@ -19,7 +19,7 @@ use cluster::{
 };
 use tonic::{Code, Status};
 
-use crate::{
+use super::{
     logged, options,
     usage::{channel, fill, is_full},
 };

@@ -15,7 +15,7 @@ use cluster::{
 use prost::Message as _;
 use serde_json::{Value, json};
 
-use crate::{Ctl, logged, measured, options, usage::channel};
+use super::{Ctl, logged, measured, options, usage::channel};
 
 /// Every value, password and invalid token contains this. Its length is a multiple of three, so that its
 /// base64 form is the same at the start of any value.

@@ -6,7 +6,7 @@ use cluster::{
     cluster::{Cluster, Options, READY_LIMIT, patiently},
 };
 
-use crate::{Ctl, add_learner, logged, measured, options};
+use super::{Ctl, add_learner, logged, measured, options};
 
 const LIST: &str = "member list --replication";
 

@@ -8,7 +8,7 @@ use cluster::{
     process,
 };
 
-use crate::{Ctl, measured, options};
+use super::{Ctl, measured, options};
 
 const KEYS: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),

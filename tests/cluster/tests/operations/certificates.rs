@@ -13,7 +13,7 @@ use cluster::{
 };
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 
-use crate::{Ctl, logged, measured, options};
+use super::{Ctl, logged, measured, options};
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 

@@ -10,7 +10,7 @@ use cluster::{
     cluster::{Cluster, Options, READY_LIMIT, patiently},
 };
 
-use crate::{Ctl, add_learner, options, remedy::PASSWORD};
+use super::{Ctl, add_learner, options, remedy::PASSWORD};
 
 /// Restarts a member with a peer certificate that the others reject.
 async fn cut_off(cluster: &mut Cluster, slot: usize) -> Result<()> {

@@ -20,7 +20,7 @@ use cluster::{
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
 use serde_json::{Value, json};
 
-use crate::{
+use super::{
     Ctl,
     audit::{count, records},
     measured, options,

@@ -3,7 +3,7 @@
 use anyhow::{Result, bail, ensure};
 use cluster::cluster::{Cluster, READY_LIMIT, patiently};
 
-use crate::{logged, options};
+use super::{logged, options};
 
 #[test]
 fn a_member_with_a_low_priority_gives_up_leadership_but_still_votes() -> Result<()> {

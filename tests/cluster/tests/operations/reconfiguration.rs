@@ -7,7 +7,7 @@ use cluster::{
     recovery::enable_auth,
 };
 
-use crate::options;
+use super::options;
 
 /// Adds a member that never starts, through the member in `slot`.
 async fn add(cluster: &Cluster, slot: usize, name: &str, is_learner: bool) -> Result<u64> {

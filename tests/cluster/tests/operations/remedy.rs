@@ -6,7 +6,7 @@ use cluster::{
     cluster::patiently,
 };
 
-use crate::Ctl;
+use super::Ctl;
 
 /// The password of root in tests with authentication. No output may contain it.
 pub(crate) const PASSWORD: &str = "s3cr3t";

@@ -9,7 +9,7 @@ use cluster::{
     recovery::etcdutl,
 };
 
-use crate::{Ctl, logged, options, remedy::PASSWORD};
+use super::{Ctl, logged, options, remedy::PASSWORD};
 
 /// Replaces a member's data directory with a restored one, and leaves the member stopped. With
 /// `cluster_flags`, it gets the name, URLs and IDs that it had before.

@@ -17,7 +17,7 @@ use cluster::{
 };
 use tonic::transport::{Channel, Endpoint};
 
-use crate::{Ctl, add_learner, logged, measured, options};
+use super::{Ctl, add_learner, logged, measured, options};
 
 /// Returns a channel to a member, for the services that `Connection` does not have.
 pub(crate) fn channel(cluster: &Cluster, slot: usize) -> Result<Channel> {

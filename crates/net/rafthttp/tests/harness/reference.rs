@@ -1,5 +1,4 @@
 //! Runs etcd as the other member.
-#![allow(dead_code, unreachable_pub, reason = "each test file uses its part")]
 
 use std::{
     net::SocketAddr,

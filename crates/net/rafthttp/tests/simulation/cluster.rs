@@ -5,7 +5,7 @@ use std::{cell::Cell, collections::BTreeMap, rc::Rc, sync::Once, time::Duration}
 use rafthttp::Transport;
 use rand::Rng;
 
-use crate::{
+use super::{
     host::{self, Host, address},
     ledger::ensure,
     world::{MEMBERS, Shared},

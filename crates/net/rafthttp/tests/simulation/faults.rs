@@ -7,7 +7,7 @@ use api::ids::MemberId;
 use rafthttp::config::{PIPELINE_MESSAGES_MAX, STREAM_BYTES_MAX, STREAM_MESSAGES_MAX};
 use rand::Rng;
 
-use crate::{
+use super::{
     cluster::{Cluster, LATENCY},
     host::{PORT, address, url},
     traffic::{self, Traffic, payload},

@@ -31,7 +31,7 @@ use tokio::{
 };
 use turmoil::net::{TcpListener, TcpStream};
 
-use crate::{
+use super::{
     socket::Socket,
     world::{Link, MEMBERS, Shared},
 };

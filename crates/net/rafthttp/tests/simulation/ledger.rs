@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use api::raftpb::{Message, MessageType};
 use bytes::Bytes;
 
-use crate::world::Link;
+use super::world::Link;
 
 struct Sent {
     message: Message,

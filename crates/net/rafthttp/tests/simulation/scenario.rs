@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use rafthttp::{Timing, Transport, config::PIPELINE_MESSAGES_MAX};
 use rand::Rng;
 
-use crate::{
+use super::{
     cluster::Cluster,
     faults::Faults,
     ledger::ensure,

@@ -14,7 +14,7 @@ use tokio::{
 };
 use turmoil::net::TcpStream;
 
-use crate::world::{Link, Shared, World, any_magnitude, pick};
+use super::world::{Link, Shared, World, any_magnitude, pick};
 
 #[derive(Clone, Copy, PartialEq)]
 enum Direction {

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use rafthttp::SnapshotBody;
 use rand::{Rng, RngCore, SeedableRng, rngs::SmallRng};
 
-use crate::{
+use super::{
     cluster::Cluster,
     world::{Link, any_magnitude, pick},
 };

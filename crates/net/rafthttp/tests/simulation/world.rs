@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use rand::{Rng, SeedableRng, rngs::SmallRng};
 use turmoil::net::TcpStream;
 
-use crate::ledger::Ledger;
+use super::ledger::Ledger;
 
 /// The IDs of the members. Each has a host of its own.
 pub(crate) const MEMBERS: [u64; 3] = [1, 2, 3];

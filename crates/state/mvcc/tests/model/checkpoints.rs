@@ -117,7 +117,7 @@ impl Node {
             let key = format!("/{}/{number}{}", number % 3, "-long".repeat(number % 4));
             let end = if random.chance(10) { format!("{key}9") } else { String::new() };
             if random.chance(3) {
-                txn.delete_range(&super::common::key_range(&key, &end));
+                txn.delete_range(&crate::common::key_range(&key, &end));
             } else {
                 txn.put(key.into(), Bytes::new(), LeaseId(random.pick(&[0, 0, 7, -1])));
             }

@@ -4,21 +4,19 @@
 //! reads, counts and histories.
 
 mod checkpoints;
-#[path = "../common/mod.rs"]
-mod common;
 mod large;
 mod naive;
 mod sizes;
 
 use std::sync::Arc;
 
+use crate::common::Member;
 use api::{ids::LeaseId, range::KeyRange};
 use backend::{
     engine::{LmdbBackend, LmdbOptions},
     mem::MemBackend,
 };
 use bytes::Bytes;
-use common::Member;
 use mvcc::{RangeQuery, ReadError, RecentLimits, SortOrder, SortTarget};
 use naive::{Action, Entry, Model, Outcome, counted_as, outcome};
 

@@ -2,7 +2,7 @@
 //! shell, decoded values, history and diff.
 //!
 //! The output is compared with the session in `docs/operate/shell.md` and the commands in
-//! `transcripts/exploring.txt`. `UPDATE=1 cargo test -p conformance --test exploring` records both
+//! `transcripts/exploring.txt`. `UPDATE=1 cargo test -p conformance exploring::` records both
 //! again. `OXETCD_BIN` may select a real etcd as the server, but the client is always oxetcd's.
 
 mod objects;

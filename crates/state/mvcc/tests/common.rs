@@ -1,6 +1,5 @@
 //! A member without Raft: a store, a window and a backend that the test drives directly.
 
-#![allow(dead_code, reason = "each test uses a part of it")]
 #![allow(unreachable_pub, reason = "a module of tests")]
 
 use std::sync::Arc;

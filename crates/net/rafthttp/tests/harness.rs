@@ -1,5 +1,7 @@
 //! Test members, each with a transport, a listener on loopback and a recording sink.
-#![allow(dead_code, unreachable_pub, reason = "each test file uses its part")]
+#![allow(unreachable_pub, reason = "a module of tests")]
+
+pub mod reference;
 
 use std::{
     collections::BTreeSet,

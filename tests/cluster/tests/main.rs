@@ -1,0 +1,18 @@
+//! Tests of clusters of real processes.
+
+mod backup;
+mod chaos;
+mod damage;
+mod disk;
+mod file_systems;
+mod leases;
+mod members;
+mod memory;
+mod network;
+mod operations;
+mod same_limit;
+mod tls;
+mod upgrade;
+mod users;
+mod v2;
+mod volatile;

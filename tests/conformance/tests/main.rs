@@ -1,0 +1,33 @@
+//! Tests that one member behaves as etcd does.
+
+mod auth;
+mod auth_matrix;
+mod authority;
+mod backup;
+mod bad_input;
+mod bad_wire;
+mod budget;
+mod call_endings;
+mod compressed;
+mod contest;
+mod durability;
+mod exploring;
+mod full_disk;
+mod gateway;
+mod hash;
+mod kubernetes;
+mod lease;
+mod log_unread;
+mod metrics;
+mod newcomer;
+mod old_data;
+mod pings;
+mod quota;
+mod range_stream;
+mod recipes;
+mod rights;
+mod slow_log;
+mod snapshot;
+mod v2;
+mod watch;
+mod watch_crowd;
