@@ -290,6 +290,9 @@ impl Wal {
             let buffered = wal.encoder.buffer.len();
             if wal.offset + buffered as u64 >= wal.options.segment_bytes {
                 wal.cut()
+            } else if is_on(Mutant::VoteNotSynced) && must_sync && entries.is_empty() {
+                wal.stats.syncs += 1;
+                wal.flush()
             } else if must_sync {
                 wal.pad();
                 wal.flush()?;

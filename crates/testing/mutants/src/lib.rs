@@ -122,6 +122,8 @@ mutants! {
         "the cached events of the old backend are kept when a snapshot is installed, so the next write panics";
     VoteForgotten = "vote-forgotten", "oxetcd", "member_core::wal_writer", DurableVotes,
         "the term is saved without the vote";
+    VoteNotSynced = "vote-not-synced", "oxetcd", "wal::Wal::save", DurableVotes,
+        "a new vote is written but not synced";
     EarlyVote = "early-vote", "oxetcd", "raft_node::Node", DurableVotes,
         "a member grants its vote before persisting it";
     EarlyAcknowledgement = "early-acknowledgement", "oxetcd", "raft_node::Node", DurableEntries,
