@@ -140,7 +140,8 @@ impl Test {
     }
 }
 
-/// Runs as many tests at a time as `cargo test` does, and returns the labels of those that failed.
+/// Runs one test for each core at a time, because these tests load the machine, and
+/// returns the labels of those that failed.
 fn run_in_parallel(tests: Vec<(&Test, Command)>) -> Vec<String> {
     let queue = Mutex::new(tests.into_iter());
     let next = || queue.lock().expect("no thread panics").next();

@@ -190,8 +190,13 @@ fn server_v2(peers: &Peers, oxetcd: &Path, pause: Duration) -> Result<()> {
     );
     let mut test = command("cargo");
     test.args(["test", "--quiet", "--workspace", "--test", "integration", "v2::the_transcript"]);
-    sh(test.env("OXETCD_BIN", peers.etcd_34.join("etcd")))
-        .context("the recorded v2 responses, compared with etcd 3.4")
+    let output = test.env("OXETCD_BIN", peers.etcd_34.join("etcd")).output()?;
+    let printed = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    ensure!(
+        output.status.success() && printed.contains("ok. 1 passed"),
+        "the recorded v2 responses, compared with etcd 3.4: {printed}"
+    );
+    Ok(())
 }
 
 /// Tests a migration from etcd to oxetcd and the rollback, with the reference etcd and with the

@@ -1,6 +1,6 @@
 //! Tests that acknowledged writes survive power losses, which drop unsynced data.
 
-use std::{fs::File, io::Write, os::unix::fs::FileExt, sync::RwLock};
+use std::{fs::File, io::Write, os::unix::fs::FileExt, time::Instant};
 
 use anyhow::{Result, ensure};
 use api::etcdserverpb::DefragmentRequest;
@@ -10,14 +10,9 @@ use cluster::{
     volatile::Volatile,
 };
 
-/// Keeps the test that locks a WAL from running alongside the others, because a child process that
-/// they start would briefly inherit its locks.
-static CHILDREN: RwLock<()> = RwLock::new(());
-
 #[test]
 #[ignore = "needs FUSE"]
 fn programs_see_their_writes_until_a_power_loss() -> Result<()> {
-    let _shared = CHILDREN.read();
     let directory = tempfile::tempdir()?;
     for seed in 0..10 {
         let mut disk = Volatile::make(directory.path(), &format!("disk{seed}"), seed)?;
@@ -52,7 +47,6 @@ fn programs_see_their_writes_until_a_power_loss() -> Result<()> {
 #[test]
 #[ignore = "needs FUSE"]
 fn acknowledged_writes_survive_power_losses_of_all_members() -> Result<()> {
-    let _shared = CHILDREN.read();
     Cluster::with(Options::under_test(3)?.volatile(), async |cluster| {
         let mut unsynced = 0;
         for round in 0..4 {
@@ -84,7 +78,6 @@ fn acknowledged_writes_survive_power_losses_of_all_members() -> Result<()> {
 #[test]
 #[ignore = "needs FUSE"]
 fn data_left_in_the_page_cache_by_a_failed_sync_is_not_trusted() -> Result<()> {
-    let _alone = CHILDREN.write();
     use api::{raftpb::Entry, walpb};
     use vfs::{Fs, os::OsFs};
     use wal::Wal;
@@ -106,14 +99,21 @@ fn data_left_in_the_page_cache_by_a_failed_sync_is_not_trusted() -> Result<()> {
         drop(log);
         disk.fail(false);
 
-        let start = walpb::Snapshot::default();
-        let (mut log, before) = Wal::open(fs.clone(), &path, &start, options.clone())?;
+        // A process that another test starts holds our lock until it executes its program.
+        let deadline = Instant::now() + READY_LIMIT;
+        let open = || loop {
+            match Wal::open(fs.clone(), &path, &walpb::Snapshot::default(), options.clone()) {
+                Err(wal::Error::Locked(_)) if Instant::now() < deadline => std::thread::yield_now(),
+                opened => break opened,
+            }
+        };
+        let (mut log, before) = open()?;
         found = before.entries.len();
         let next = found as u64 + 1;
         log.save(None, &[entry(next)])?;
         drop(log);
         disk.lose_power();
-        let (_log, after) = Wal::open(fs, &path, &start, options)?;
+        let (_log, after) = open()?;
         ensure!(after.entries.len() as u64 == next, "seed {seed}: {} entries", after.entries.len());
     }
     ensure!(found == 2, "the page cache shows what the disk does not have");
@@ -123,7 +123,6 @@ fn data_left_in_the_page_cache_by_a_failed_sync_is_not_trusted() -> Result<()> {
 #[test]
 #[ignore = "needs FUSE"]
 fn acknowledged_writes_survive_power_losses_during_defragmentations() -> Result<()> {
-    let _shared = CHILDREN.read();
     // The WAL is truncated early, so that replaying it cannot hide a loss in the backend.
     let options = Options::under_test(1)?.volatile().flag("--snapshot-count=5");
     Cluster::with(options, async |cluster| {

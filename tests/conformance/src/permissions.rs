@@ -61,8 +61,8 @@ pub async fn run(left: &Binary, right: &Binary, seed: u64, calls: usize) -> Resu
 async fn compare(ours: &Member, theirs: &mut Member, seed: u64, calls: usize) -> Result<Summary> {
     let (mut a, mut b) = (Side::new(ours).await?, Side::new(theirs).await?);
     let reference = theirs.binary.clone();
-    let oldest = ours.binary.patch_release().min(reference.patch_release());
-    let mut generator = Generator::new(seed, oldest);
+    let releases = [ours.binary.patch_release(), reference.patch_release()];
+    let mut generator = Generator::new(seed, &releases);
     let confirmations = if reference.release() == (3, 5) { CONFIRMATIONS } else { 0 };
     let (mut summary, mut sent) = (Summary::default(), Vec::new());
     for number in 0..calls {

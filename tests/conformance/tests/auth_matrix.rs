@@ -53,27 +53,30 @@ fn differences(expected: &str, found: &str) -> Vec<String> {
         .collect()
 }
 
-/// The calls, by prefix, for which 3.5 intentionally differs, each with the reason.
-const OF_3_5: &[(&str, &str)] = &[
-    ("Auth/AuthStatus", "root's alone in 3.5, everyone's in 3.6"),
-    ("KV/RangeStream", "came with 3.7"),
-    ("Maintenance/Defragment", "3.5 shows the texts of errors inside the server, with no code"),
-    ("Maintenance/Hash", "the same, also for HashKV"),
-    ("Maintenance/Snapshot", "the same"),
-    ("Maintenance/Status", "root's alone in 3.5, any user's in 3.6"),
-    ("Watch/Watch from work on", "GHSA-xg4h-6gfc-h4m8: 3.5.30 lets an open end pass"),
+/// The calls, by prefix, for which older releases intentionally differ, each with the first release
+/// that no longer does, and the reason.
+const OF_OLDER: &[(&str, (u32, u32), &str)] = &[
+    ("Auth/AuthStatus", (3, 6), "root's alone in 3.5, everyone's in 3.6"),
+    ("KV/RangeStream", (3, 7), "came with 3.7"),
+    ("Maintenance/Defragment", (3, 6), "3.5 shows errors inside the server, with no code"),
+    ("Maintenance/Hash", (3, 6), "the same, also for HashKV"),
+    ("Maintenance/Snapshot", (3, 6), "the same"),
+    ("Maintenance/Status", (3, 6), "root's alone in 3.5, any user's in 3.6"),
+    ("Watch/Watch from work on", (3, 7), "GHSA-xg4h-6gfc-h4m8: 3.5.30 lets an open end pass"),
 ];
 
 #[tokio::test]
 #[ignore = "needs etcd"]
-async fn only_known_responses_differ_from_etcd_3_5() -> Result<()> {
+async fn only_known_responses_differ_from_etcd() -> Result<()> {
     let reference = Member::start(&Binary::reference()?, &ARGUMENTS).await?;
     let theirs = matrix::run(&reference).await?;
     let member = Member::under_test(&ARGUMENTS).await;
     let ours = matrix::run(&member).await?;
+    let release = reference.binary.release();
+    let excused = OF_OLDER.iter().filter(|(_, fixed, _)| release < *fixed);
     let unknown: Vec<_> = differing_cells(&ours, &theirs)
         .into_iter()
-        .filter(|(call, _)| !OF_3_5.iter().any(|(known, _)| call.starts_with(known)))
+        .filter(|(call, _)| !excused.clone().any(|(known, ..)| call.starts_with(known)))
         .map(|(call, text)| format!("{call}: {text}"))
         .collect();
     assert!(unknown.is_empty(), "{}", unknown.join("\n"));
@@ -86,7 +89,7 @@ fn differing_cells(ours: &Matrix, theirs: &Matrix) -> Vec<(String, String)> {
         for (at, caller) in CALLERS.iter().enumerate() {
             let (ours, theirs) = (&responses[at], &theirs[call][at]);
             if ours != theirs {
-                cells.push((call.clone(), format!("{caller}: {ours:?}, 3.5: {theirs:?}")));
+                cells.push((call.clone(), format!("{caller}: {ours:?}, etcd: {theirs:?}")));
             }
         }
     }

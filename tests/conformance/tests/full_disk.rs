@@ -32,10 +32,9 @@ async fn on_a_disk_of(mebibytes: u32) -> Result<(Member, PathBuf)> {
     let dir = tempfile::tempdir()?;
     let script = dir.path().join("oxetcd-on-a-small-disk");
     let path = binary.path.display().to_string();
-    fs::write(
-        &script,
-        ON_A_SMALL_DISK.replace("SIZE", &mebibytes.to_string()).replace("BINARY", &path),
-    )?;
+    let text = ON_A_SMALL_DISK.replace("SIZE", &mebibytes.to_string()).replace("BINARY", &path);
+    // Another process writes the script: a descriptor inherited from this one would make it "busy".
+    cluster::process::run(Command::new("tee").arg(&script), text.as_bytes())?;
     fs::set_permissions(&script, fs::Permissions::from_mode(0o755))?;
     let member = Member::start(&Binary::at(&script)?, &[]).await?;
     let root = format!("/proc/{}/root{}", member.pid()?, member.data_dir().display());

@@ -72,13 +72,15 @@ pub struct Generator {
 }
 
 impl Generator {
-    /// Returns a generator for a seed and the version of the older server. It avoids three
+    /// Returns a generator for a seed and the versions of the servers. It avoids three
     /// differences of releases before 3.7: they lack `RangeStream`, they allow an open-ended watch
     /// to a user who may read only its first key, and their permission tree has a different shape,
     /// which affects empty ranges.
-    pub fn new(seed: u64, oldest: [u32; 3]) -> Generator {
-        let is_3_7 = oldest >= [3, 7, 0];
-        let checks_all = oldest >= if oldest < [3, 6, 0] { [3, 5, 30] } else { [3, 6, 11] };
+    pub fn new(seed: u64, releases: &[[u32; 3]]) -> Generator {
+        let is_3_7 = releases.iter().all(|release| *release >= [3, 7, 0]);
+        let checks_all = releases
+            .iter()
+            .all(|release| *release >= if *release < [3, 6, 0] { [3, 5, 30] } else { [3, 6, 11] });
         let rng = StdRng::seed_from_u64(seed);
         let granted = std::array::from_fn(|_| Vec::new());
         let mut generator = Generator { rng, is_3_7, checks_all, queue: VecDeque::new(), granted };
@@ -340,8 +342,8 @@ mod tests {
 
     #[test]
     fn calls_are_avoided_only_for_the_releases_that_differ_on_them() {
-        let draws = |oldest| {
-            let mut generator = Generator::new(1, oldest);
+        let draws = |release| {
+            let mut generator = Generator::new(1, &[[3, 7, 1], release]);
             let calls: Vec<_> = (0..500).map(|_| generator.next_call().method).collect();
             ["Lease/LeaseTimeToLive", "KV/RangeStream"].map(|method| calls.contains(&method))
         };
