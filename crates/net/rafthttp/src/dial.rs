@@ -67,7 +67,13 @@ impl Dial for tls::Connector {
             } else {
                 self.connect(scheme, url.host(), url.port()).await
             };
-            Ok(Box::new(connected.map_err(io::Error::other)?) as BoxIo)
+            match connected {
+                Ok(stream) => Ok(Box::new(stream) as BoxIo),
+                Err(error @ tls::Error::Dial { is_refused: true, .. }) => {
+                    Err(io::Error::new(io::ErrorKind::ConnectionRefused, error))
+                }
+                Err(error) => Err(io::Error::other(error)),
+            }
         })
     }
 }

@@ -1,6 +1,7 @@
 //! Requests a stream from a peer, reads messages from it, and reconnects when it is lost.
 
 use std::{
+    io::ErrorKind,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
@@ -24,6 +25,10 @@ use crate::{
     stream::StreamKind,
     url::PeerUrl,
 };
+
+/// After a stream is lost, this many attempts follow each other at a tenth of the usual interval. A process
+/// that is exiting may still accept the first.
+const QUICK_DIALS: u32 = 3;
 
 pub(crate) struct Reader {
     pub(crate) kind: StreamKind,
@@ -49,6 +54,8 @@ impl Reader {
     /// Keeps the stream connected until the task is aborted.
     pub(crate) async fn run(self) {
         let kind = self.kind.as_str();
+        // The number of failed attempts since a stream was lost, until the peer is reported as gone.
+        let mut failures = None::<u32>;
         loop {
             let started = Instant::now();
             match self.dial().await {
@@ -71,13 +78,23 @@ impl Reader {
                     if !matches!(error, ReadError::End) {
                         self.pipe.status.deactivate("read", kind, &error);
                     }
+                    failures = Some(0);
                 }
-                Err(RequestError::Unsupported) => {}
+                Err(RequestError::Unsupported) => failures = None,
                 Err(error) => {
                     self.pipe.status.deactivate("dial", kind, &error);
+                    failures = failures.map(|count| count.saturating_add(1));
+                    if let RequestError::Exchange(ExchangeError::Io(error)) = error
+                        && error.kind() == ErrorKind::ConnectionRefused
+                        && failures.take().is_some()
+                    {
+                        self.inbound.sink.gone(self.pipe.peer);
+                    }
                 }
             }
-            sleep_until(started + self.pipe.config.timing.redial).await;
+            let redial = self.pipe.config.timing.redial;
+            let is_quick = matches!(failures, Some(1..=QUICK_DIALS));
+            sleep_until(started + if is_quick { redial / 10 } else { redial }).await;
         }
     }
 

@@ -147,3 +147,19 @@ async fn a_posted_proposal_whose_response_is_lost_is_not_posted_again() {
     assert_no_duplicates(&received);
     assert!(received.len() as u64 > acknowledged(), "no response was lost");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_stream_reports_once_that_a_connected_peer_is_gone() {
+    let (one, mut two) = crate::harness::pair().await;
+    one.transport.add_peer(MemberId(3), &crate::harness::nowhere()).unwrap();
+    two.transport.send(
+        [MessageType::MsgApp, MessageType::MsgHeartbeat]
+            .map(|kind| message(kind, &two, &one, 1))
+            .to_vec(),
+    );
+    until("both streams have delivered", || one.received().len() == 2).await;
+    two.stop_listening().await;
+    until("both streams have reported", || one.sink.gone.lock().len() >= 2).await;
+    tokio::time::sleep(5 * timing().redial).await;
+    assert_eq!(*one.sink.gone.lock(), [two.id; 2]);
+}

@@ -34,6 +34,7 @@ pub type Saved = Arc<Mutex<Vec<(RaftIndex, Vec<u8>)>>>;
 pub struct Recorder {
     pub messages: Mutex<Vec<Message>>,
     pub unreachable: Mutex<Vec<MemberId>>,
+    pub gone: Mutex<Vec<MemberId>>,
     pub statuses: Mutex<Vec<(MemberId, bool)>>,
     pub removed_calls: AtomicUsize,
     pub removed: Mutex<BTreeSet<MemberId>>,
@@ -51,6 +52,10 @@ impl Sink for Recorder {
 
     fn unreachable(&self, id: MemberId) {
         self.unreachable.lock().push(id);
+    }
+
+    fn gone(&self, id: MemberId) {
+        self.gone.lock().push(id);
     }
 
     fn snapshot_status(&self, id: MemberId, ok: bool) {

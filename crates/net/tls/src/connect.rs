@@ -1,6 +1,7 @@
 //! Opens connections with and without TLS.
 
 use std::{
+    io::ErrorKind,
     net::{IpAddr, SocketAddr},
     path::{Path, PathBuf},
     sync::Arc,
@@ -159,8 +160,11 @@ impl Connector {
         let tunnel = tokio::time::timeout(limit, proxy.tunnel(self, host, port)).await;
         let tunnel =
             tunnel.unwrap_or_else(|_| Err("the proxy (HTTPS_PROXY) did not respond".to_owned()));
-        let socket =
-            tunnel.map_err(|reason| Error::Dial { address: format!("{host}:{port}"), reason })?;
+        let socket = tunnel.map_err(|reason| Error::Dial {
+            address: format!("{host}:{port}"),
+            reason,
+            is_refused: false,
+        })?;
         self.inner.secure(scheme, host.trim_matches(['[', ']']), socket).await
     }
 
@@ -172,11 +176,15 @@ impl Connector {
     /// Connects to a Unix socket. With TLS, the certificate must be valid for the configured
     /// `server_name`, or by default for `localhost`.
     pub async fn connect_unix(&self, scheme: Scheme, path: &Path) -> Result<Stream, Error> {
-        let failed = |reason: String| Error::Dial { address: path.display().to_string(), reason };
+        let failed = |error: std::io::Error| Error::Dial {
+            address: path.display().to_string(),
+            reason: io_text(&error),
+            is_refused: error.kind() == ErrorKind::ConnectionRefused,
+        };
         let timeout = self.inner.dial_timeout;
         let socket = match tokio::time::timeout(timeout, UnixStream::connect(path)).await {
             Err(_) => return Err(Error::DialTimeout(path.display().to_string())),
-            Ok(connected) => connected.map_err(|error| failed(io_text(&error)))?,
+            Ok(connected) => connected.map_err(failed)?,
         };
         self.inner.secure(scheme, "localhost", socket.into()).await
     }
@@ -199,19 +207,23 @@ impl Inner {
             if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
         };
         let timed_out = || Error::DialTimeout(address());
-        let failed = |reason: String| Error::Dial { address: address(), reason };
+        let failed = |reason: String| Error::Dial { address: address(), reason, is_refused: false };
         let addresses = match tokio::time::timeout_at(deadline, look_up(host, port)).await {
             Err(_) => return Err(failed(format!("lookup {host}: i/o timeout"))),
             Ok(found) => found.map_err(failed)?,
         };
-        let mut last = timed_out();
+        let (mut last, mut is_refused) = (timed_out(), false);
         let count = addresses.len();
-        for (at, address) in addresses.into_iter().enumerate() {
+        for (at, resolved) in addresses.into_iter().enumerate() {
             // The remaining time is divided among the remaining addresses.
             let share = (deadline - Instant::now()) / u32::try_from(count - at).unwrap_or(u32::MAX);
-            match tokio::time::timeout(share, self.dial_one(address)).await {
+            match tokio::time::timeout(share, self.dial_one(resolved)).await {
                 Ok(Ok(stream)) => return Ok(stream),
-                Ok(Err(error)) => last = failed(format!("connect: {}", io_text(&error))),
+                Ok(Err(error)) => {
+                    is_refused |= error.kind() == ErrorKind::ConnectionRefused;
+                    let reason = format!("connect: {}", io_text(&error));
+                    last = Error::Dial { address: address(), reason, is_refused };
+                }
                 Err(_) => last = timed_out(),
             }
         }

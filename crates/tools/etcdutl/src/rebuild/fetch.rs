@@ -253,6 +253,7 @@ async fn dial(
             let split =
                 address.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse().ok()?)));
             let missing = || tls::Error::Dial {
+                is_refused: false,
                 address: address.clone(),
                 reason: "missing port in address".to_owned(),
             };
