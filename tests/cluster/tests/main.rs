@@ -4,6 +4,7 @@ mod backup;
 mod chaos;
 mod damage;
 mod disk;
+mod failover;
 mod file_systems;
 mod leases;
 mod members;

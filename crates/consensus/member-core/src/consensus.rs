@@ -51,6 +51,8 @@ pub enum Job {
     RecordSnapshot(Box<Snapshot>),
     /// Apply entries that were committed together.
     Apply(Vec<Entry>),
+    /// The WAL has synced the committed entries up to this one, so the backend may contain them.
+    Durable(At),
     /// Install a snapshot from the leader: first in the WAL, together with the next [`Job::Persist`],
     /// and then in the backend.
     Restore(Box<Snapshot>),
@@ -64,6 +66,8 @@ pub enum Job {
     ReadReady(u64, RaftIndex),
     /// The proposal with this ticket was dropped and will not be committed.
     Dropped(u64),
+    /// The proposal with this ticket will get no result, but may take effect.
+    Unknown(u64),
     Refused(MemberId, Refusal),
     /// This member was removed from the cluster and must exit now. The job is repeated with every tick.
     Exit,
@@ -90,6 +94,9 @@ pub trait JobRunner {
 
     /// Executes a job, or passes it to the thread that does.
     fn execute(&mut self, job: Job) -> Result<(), Self::Error>;
+
+    /// Returns whether a client still waits for the proposal with this ticket.
+    fn is_awaited(&self, ticket: u64) -> bool;
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -125,6 +132,8 @@ pub struct Consensus {
     last_requested: u64,
     /// The number of the last `Ready` that is durable.
     last_persisted: u64,
+    /// The index of the last [`Job::Durable`].
+    durable: RaftIndex,
     /// When the commit index must be synced, if it has changed since the last sync.
     commit_due_ms: Option<u64>,
     outputs: Vec<Output>,
@@ -153,6 +162,7 @@ impl Consensus {
             inline: InlinePolicy::new(inline_entries_max),
             last_requested: 0,
             last_persisted: 0,
+            durable: RaftIndex(0),
             commit_due_ms: None,
             outputs: Vec::new(),
             jobs: Vec::new(),
@@ -326,7 +336,7 @@ impl Consensus {
     /// further jobs may be due and it must be called again.
     pub fn step<R: JobRunner>(&mut self, now_ms: u64, runner: &mut R) -> Result<bool, R::Error> {
         let is_idle = self.is_idle();
-        self.poll(now_ms);
+        self.poll(now_ms, runner);
         let entries = self.jobs.iter().map(Job::entries).max().unwrap_or(0);
         if let Some(choice) = self.inline.choose(self.has_others(), entries, is_idle) {
             runner.set_inline(choice)?;
@@ -364,8 +374,15 @@ impl Consensus {
             || self.snapshots.is_restoring()
     }
 
-    fn poll(&mut self, now_ms: u64) {
+    fn poll(&mut self, now_ms: u64, runner: &impl JobRunner) {
         self.node.poll_ready(&mut self.outputs);
+        if self.node.follow_up(now_ms, |ticket| runner.is_awaited(ticket), &mut self.outputs) {
+            self.node.poll_ready(&mut self.outputs);
+        }
+        if let Some(at) = self.node.durable().filter(|at| at.0 > self.durable) {
+            self.durable = at.0;
+            self.jobs.push(Job::Durable(at));
+        }
         let serves = self.node.serves_reads_alone();
         let changed = mem::replace(&mut self.serves_reads, serves) != serves;
         if changed && !serves {
@@ -431,6 +448,7 @@ impl Consensus {
             Output::Term(term) => Job::Term(term),
             Output::ReadReady { id, index } => Job::ReadReady(id, index),
             Output::Dropped { ticket } => Job::Dropped(ticket),
+            Output::Unknown { ticket } => Job::Unknown(ticket),
             Output::Refused { from, refusal } => Job::Refused(from, refusal),
         })
     }

@@ -1,7 +1,7 @@
 //! Detects a stalled WAL disk, which is one whose sync takes longer than an election timeout.
 //!
 //! The leader sends entries while it is still syncing them. With a stalled disk it would therefore
-//! keep sending heartbeats without applying anything, and no election would replace it.
+//! keep sending heartbeats while its backlog grows, and no election would replace it.
 //!
 //! A leader gives up leadership only if its disk is slower than those of the others: a quorum has
 //! had entries that its own disk lacks for half an election timeout. If all disks are overloaded,

@@ -18,12 +18,15 @@
 //!
 //! a membership 12  this member has synced its commit index      it applies the change
 //! change
+//!
+//! the backend  13  this member's own WAL has synced the entry   its changes reach the backend, and so any snapshot
 //! ```
 //!
 //! `raft-node` (`node/ready.rs`) enforces rules 1, 5, 6 and 12, and [`crate::apply`] enforces 2 and 10.
 //! `backend::Window` and [`crate::snapshots`] enforce 3, [`crate::wal_writer`] enforces 4, 8 and 9, and the
 //! receiver of the database enforces 7. After a crash between 9 and 10, startup finds a record that the
-//! backend does not cover, and installs the received database.
+//! backend does not cover, and installs the received database. For rule 13, [`crate::store::Parts::flush`]
+//! waits for [`crate::consensus::Job::Durable`].
 //!
 //! The function below panics if its rule is violated, because continuing would lose data.
 

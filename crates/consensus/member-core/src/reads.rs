@@ -3,14 +3,14 @@
 //!
 //! ```text
 //! join -> waiting -> round: Ask -> confirmed(index) -> applied(index) -> Ended: its readers may read
-//!                            ^---- no response in time, or the leader's first commit
+//!                            ^---- no response in time, a new leader, or its first commit
 //! ```
 //!
 //! Invariants:
 //! - A reader belongs to a round that began after it arrived, so the index covers every write that
 //!   was acknowledged before.
 //! - A response confirms only the round that requested it.
-//! - A leader change fails an unconfirmed round. A confirmed round no longer needs a leader.
+//! - An unconfirmed round asks each new leader again. A confirmed round no longer needs a leader.
 
 use api::ids::{MemberId, RaftIndex};
 use mutants::{Mutant, is_on};
@@ -52,7 +52,6 @@ pub enum Step<R> {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Failed {
-    LeaderChanged,
     /// Raft did not respond in time.
     Unconfirmed,
     /// The index was confirmed, but not applied in time.
@@ -165,11 +164,10 @@ impl<R> Reads<R> {
     pub fn leader_changed(&mut self, leader: MemberId) {
         let Some(round) = &mut self.round else { return };
         if leader.0 != 0 && round.index.is_none() {
-            let outcome = match is_on(Mutant::LostLeadershipServes) {
-                true => Ok(()),
-                false => Err(Failed::LeaderChanged),
-            };
-            round.outcome.get_or_insert(outcome);
+            round.retry_at_ms = None;
+            if is_on(Mutant::LostLeadershipServes) {
+                round.outcome.get_or_insert(Ok(()));
+            }
         }
     }
 

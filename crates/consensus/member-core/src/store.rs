@@ -31,8 +31,10 @@ pub struct Step {
 impl Parts<'_> {
     /// Commits the window as one transaction, together with the index and term of its last entry.
     /// Returns `None` if there was no new entry. After an error the member must stop.
-    pub fn flush(&self) -> Result<Option<Flushed>, Error> {
-        let flushed = self.window.flush(self.backend)?;
+    ///
+    /// `await_wal` must return only when this member's WAL has synced the entry with the given index.
+    pub fn flush(&self, await_wal: impl FnOnce(RaftIndex)) -> Result<Option<Flushed>, Error> {
+        let flushed = self.window.flush_after(self.backend, await_wal)?;
         if let Some(flushed) = &flushed {
             self.store.committed(flushed.revision);
         }
@@ -113,14 +115,14 @@ mod tests {
         let parts = Parts { store: &store, window: &window, backend: &*backend };
         let mut queued = vec![overwrite_and_compact(parts), overwrite_and_compact(parts)];
         assert!(parts.compact(5, 5).unwrap().unwrap().is_blocked);
-        parts.flush().unwrap();
+        parts.flush(|_in_wal| ()).unwrap();
         let mut finished = Vec::new();
         for _ in 0..100 {
             let step = parts.compact(5, 5).unwrap().expect("the queue is never empty");
             if let Some(revision) = step.finished {
                 assert!(step.must_flush && step.is_behind);
                 queued.push(overwrite_and_compact(parts));
-                parts.flush().unwrap();
+                parts.flush(|_in_wal| ()).unwrap();
                 let recorded = meta::read_finished_compact(&*backend.read().unwrap()).unwrap();
                 assert_eq!(recorded, Some(revision));
                 finished.push(revision);

@@ -10,10 +10,11 @@ use api::{
 pub struct Config {
     /// This member's ID, which must not be 0.
     pub id: MemberId,
-    /// Ticks without a leader before a member campaigns; each wait is drawn from
-    /// `election_tick..=2 * election_tick - 1`.
+    /// Ticks without a leader before a member campaigns. If that election fails, each further wait is
+    /// drawn from `election_tick..=2 * election_tick - 1`.
     pub election_tick: usize,
     pub heartbeat_tick: usize,
+    pub tick_ms: u64,
     /// Enables PreVote (Raft thesis, section 9.6).
     pub pre_vote: bool,
     /// Makes a leader step down if no quorum responds for an election timeout. A member that has
@@ -21,7 +22,8 @@ pub struct Config {
     pub check_quorum: bool,
     /// The size limit for the entries of one append or forwarded proposal. One entry always fits.
     pub max_size_per_msg: u64,
-    /// The maximum number of unacknowledged appends to one follower.
+    /// The maximum number of unacknowledged appends to one follower. It is eight times etcd's, because a
+    /// follower with a slow disk serves its clients from entries that it has not acknowledged yet.
     pub max_inflight: usize,
     /// The maximum number of proposals that are queued while there is no leader. Further ones are
     /// dropped.
@@ -40,6 +42,8 @@ pub struct Config {
     /// The limit that applies even while entries are retained for a follower that receives or installs a
     /// snapshot. Beyond it, that follower needs another snapshot.
     pub max_held_log_bytes: u64,
+    /// While more bytes than this wait for the WAL, entries are applied only after it has synced them.
+    pub max_ahead_bytes: u64,
     /// The total rate, in bytes per second, at which followers that are far behind receive
     /// committed entries. It rises under load (see `pace`). 0 means no limit.
     pub catch_up_rate: u64,
@@ -47,26 +51,32 @@ pub struct Config {
 }
 
 impl Config {
-    /// Returns etcd's defaults, which assume a heartbeat of 100 ms and an election timeout of 1000
+    /// Returns the defaults, which assume etcd's heartbeat of 100 ms and an election timeout of 1000
     /// ms.
     pub fn new(id: MemberId, seed: u64) -> Config {
         Config {
             id,
             election_tick: 10,
             heartbeat_tick: 1,
+            tick_ms: 100,
             pre_vote: true,
             check_quorum: true,
             max_size_per_msg: thresholds::APPEND_MESSAGE_BYTES as u64,
-            max_inflight: 512,
+            max_inflight: 4096,
             max_waiting_proposals: 5000,
             max_waiting_bytes: 64 << 20,
             waiting_timeout_ms: 7000,
             max_deferred_reads: 4096,
             max_log_bytes: 256 << 20,
             max_held_log_bytes: 1 << 30,
+            max_ahead_bytes: 32 << 20,
             catch_up_rate: 12 << 20,
             seed,
         }
+    }
+
+    pub(crate) fn election_ms(&self) -> u64 {
+        self.election_tick as u64 * self.tick_ms
     }
 }
 

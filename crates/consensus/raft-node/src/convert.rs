@@ -32,6 +32,21 @@ pub(crate) fn proposal(data: Bytes) -> Entry {
     Entry { data, ..Entry::default() }
 }
 
+pub(crate) fn payload(entry: &Entry) -> &[u8] {
+    if entry.entry_type == EntryType::EntryNormal { &entry.data } else { &entry.context }
+}
+
+/// Returns whether only the leader of the message's term can have sent it.
+pub(crate) fn is_from_leader(message: &Message) -> bool {
+    use MessageType::{MsgAppend, MsgHeartbeat, MsgSnapshot};
+    matches!(message.msg_type, MsgAppend | MsgHeartbeat | MsgSnapshot)
+}
+
+/// Returns whether messages of this type carry a client's request to the leader.
+pub(crate) fn is_forwarded(kind: MessageType) -> bool {
+    matches!(kind, MessageType::MsgPropose | MessageType::MsgReadIndex)
+}
+
 pub(crate) fn payload_len(entry: &Entry) -> usize {
     entry.data.len() + entry.context.len()
 }
@@ -202,16 +217,17 @@ pub(crate) fn message_in(message: raftpb::Message, own: u64) -> Result<Message, 
     if message.to != own {
         return Err(Refusal::WrongMember);
     }
-    // The sender field of a leadership transfer names the transferee.
-    let own_allowed = msg_type == MessageType::MsgTransferLeader;
+    // The sender field of a leadership transfer names the transferee, and a former leader passes a
+    // request on in the name of its first sender.
+    let forwarded = is_forwarded(msg_type);
+    let own_allowed = forwarded || msg_type == MessageType::MsgTransferLeader;
     if message.from == 0 || (message.from == own && !own_allowed) {
         return Err(Refusal::WrongSender);
     }
-    let forwarded = matches!(msg_type, MessageType::MsgPropose | MessageType::MsgReadIndex);
     if message.term == 0 && !forwarded {
         return Err(Refusal::NoTerm);
     }
-    if message.term != 0 && forwarded {
+    if message.term != 0 && msg_type == MessageType::MsgReadIndex {
         return Err(Refusal::WrongType);
     }
     check_entries(msg_type, &message)?;

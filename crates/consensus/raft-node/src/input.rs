@@ -13,6 +13,7 @@ pub enum Input {
     Tick,
     /// Proposes an entry. The proposal is queued while no leader is known. Success is not acknowledged
     /// here, but [`Output::Dropped`](crate::Output::Dropped) reports a proposal that was rejected.
+    /// The data must differ from that of every other proposal.
     Propose {
         /// The proposer's ID for this proposal.
         ticket: u64,
@@ -58,6 +59,8 @@ pub enum Input {
     /// A message has arrived from another member. A malformed one is rejected.
     Message(Message),
     Unreachable(MemberId),
+    /// A connection to this member was lost, and its port refuses new ones. Its process has probably ended.
+    Gone(MemberId),
     /// The transfer of the snapshot for a [`MsgSnap`](api::raftpb::MessageType::MsgSnap) has finished.
     SnapshotStatus {
         to: MemberId,

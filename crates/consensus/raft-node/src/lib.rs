@@ -15,6 +15,7 @@
 pub mod bootstrap;
 pub mod config;
 mod convert;
+mod in_flight;
 pub mod input;
 mod log;
 pub mod node;

@@ -32,7 +32,7 @@ pub(crate) struct Log {
     pub(crate) pace: Pace,
 }
 
-fn weight(entry: &Entry) -> u64 {
+pub(crate) fn weight(entry: &Entry) -> u64 {
     convert::payload_len(entry) as u64 + ENTRY_OVERHEAD
 }
 
@@ -154,7 +154,7 @@ impl Log {
         })
     }
 
-    fn entry(&self, index: u64) -> Option<&Entry> {
+    pub(crate) fn entry(&self, index: u64) -> Option<&Entry> {
         self.entries.get(index.checked_sub(self.compacted.0 + 1)? as usize)
     }
 }

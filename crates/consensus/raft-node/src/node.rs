@@ -6,11 +6,13 @@
 
 mod commit_by_vote;
 mod fewer;
+mod forwarding;
 mod guard;
 mod leading;
 mod ready;
 mod recover;
 mod status;
+mod succession;
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -25,9 +27,10 @@ pub use status::{PeerProgress, ReplicationState, Status};
 use crate::{
     config::{Config, Error, Recovered},
     convert::{
-        self, ConfChangeType, EntryType, Message, MessageType, RaftConfig, RawNode, ReadOnlyOption,
+        self, ConfChangeType, Message, MessageType, RaftConfig, RawNode, ReadOnlyOption,
         SnapshotStatus, StateRole,
     },
+    in_flight::InFlight,
     input::Input,
     log::Log,
     output::{Output, Role},
@@ -40,7 +43,12 @@ pub struct Node {
     config: Config,
     raw: RawNode<Log>,
     timeout: ElectionTimeout,
+    succession: succession::Succession,
+    /// The caller's clock at its last call.
+    now_ms: u64,
     proposals: Proposals,
+    in_flight: InFlight,
+    fences: forwarding::Fences,
     /// The local and forwarded reads that wait for the leader's first commit in its term. raft-rs would
     /// drop them, whereas etcd keeps them.
     deferred_reads: Vec<Message>,
@@ -48,6 +56,8 @@ pub struct Node {
     saved_term: u64,
     /// The readies that have been issued but not acknowledged.
     outstanding: VecDeque<ready::Outstanding>,
+    /// The size of their entries.
+    unsynced_bytes: u64,
     /// The commit index that was durable at startup.
     recovered_commit: u64,
     /// The last entry given to the state machine.
@@ -104,6 +114,11 @@ impl Node {
             .expect("a valid configuration and a checked log make a raft node");
         let mut node = Node {
             proposals: Proposals::new(config.max_waiting_proposals, config.max_waiting_bytes),
+            in_flight: InFlight::default(),
+            fences: forwarding::Fences::default(),
+            succession: succession::Succession::default(),
+            now_ms: 0,
+            unsynced_bytes: 0,
             deferred_reads: Vec::new(),
             saved_term: raw.raft.term,
             outstanding: VecDeque::new(),
@@ -133,14 +148,13 @@ impl Node {
     /// Handles one event, and appends any immediate output to `out`. `now_ms` is the caller's monotonic
     /// clock.
     pub fn handle(&mut self, input: Input, now_ms: u64, out: &mut Vec<Output>) {
+        self.now_ms = now_ms;
         self.keep_pace(now_ms);
         match input {
             Input::Tick => self.tick(now_ms),
-            Input::Propose { ticket, data } => {
-                self.propose(ticket, convert::proposal(data), false, now_ms, out);
-            }
+            Input::Propose { ticket, data } => self.propose(ticket, convert::proposal(data), out),
             Input::ProposeAsLeader { ticket, data, .. } if is_on(Mutant::ExpiryForwarded) => {
-                self.propose(ticket, convert::proposal(data), false, now_ms, out);
+                self.propose(ticket, convert::proposal(data), out);
             }
             Input::ProposeAsLeader { ticket, data, term } => {
                 self.propose_as_leader(ticket, convert::proposal(data), term, out);
@@ -150,12 +164,13 @@ impl Node {
             }
             Input::ProposeConfChange { change, checked_at } => {
                 let entry = convert::conf_change_proposal(&change, checked_at.0);
-                self.propose(change.id, entry, true, now_ms, out);
+                self.propose(change.id, entry, out);
             }
             Input::ReadIndex { id } => self.read(convert::read_request(id)),
             Input::HurryReads => self.ask_all(),
-            Input::Message(message) => self.message(message, now_ms, out),
+            Input::Message(message) => self.message(message, out),
             Input::Unreachable(member) => self.raw.report_unreachable(member.0),
+            Input::Gone(member) => self.member_gone(member.0),
             Input::SnapshotStatus { to, delivered } => self.snapshot_status(to, delivered),
             Input::TransferLeader(member) => self.raw.transfer_leader(member.0),
             Input::StepDown => self.step_down(),
@@ -168,6 +183,19 @@ impl Node {
             Input::Compact { index } => self.compact(index),
         }
         self.timeout.settle(&mut self.raw.raft);
+    }
+
+    /// Does the work that is due between ticks, and must follow [`Node::poll_ready`]. If it returns `true`,
+    /// that must be called again. A lost proposal is sent again only if its ticket `is_awaited`, because it
+    /// could otherwise overwrite what its client has written since giving up.
+    pub fn follow_up(
+        &mut self,
+        now_ms: u64,
+        is_awaited: impl Fn(u64) -> bool,
+        out: &mut Vec<Output>,
+    ) -> bool {
+        self.now_ms = now_ms;
+        self.take_turn() | self.resend_lost(is_awaited, out)
     }
 
     /// Advances the election timer by `count` ticks at startup. A member that is alone, or is already
@@ -189,6 +217,7 @@ impl Node {
         if !self.can_propose() {
             self.proposals.expire(now_ms.saturating_sub(self.config.waiting_timeout_ms));
         }
+        self.count_silence();
         self.raft_tick();
     }
 
@@ -202,6 +231,9 @@ impl Node {
             // No other member can lead or vote, so there is no timeout to wait for. Raft ignores the
             // campaign while membership changes are unapplied, and the next tick retries.
             self.raw.campaign().expect("a campaign of its own is never an error");
+        } else if self.turn_in_ms().is_some() {
+            // A random timeout must not disturb the order of the turns.
+            self.raw.raft.election_elapsed += 1;
         } else {
             self.raw.tick();
         }
@@ -209,65 +241,6 @@ impl Node {
             self.hand_over();
         }
         self.timeout.settle(&mut self.raw.raft);
-    }
-
-    fn propose(
-        &mut self,
-        ticket: u64,
-        entry: convert::Entry,
-        conf_change: bool,
-        now_ms: u64,
-        out: &mut Vec<Output>,
-    ) {
-        if self.proposals.is_full(&entry) {
-            self.flush_proposals();
-        }
-        if self.proposals.is_full(&entry) {
-            out.push(Output::Dropped { ticket });
-            return;
-        }
-        self.proposals.push(entry, conf_change, now_ms);
-    }
-
-    /// Returns whether Raft would accept a proposal now, either to append it or to forward it to the
-    /// leader.
-    fn can_propose(&self) -> bool {
-        let raft = &self.raw.raft;
-        match raft.state {
-            StateRole::Leader => raft.lead_transferee.is_none() && !self.leaving,
-            StateRole::Follower => raft.leader_id != 0,
-            StateRole::Candidate | StateRole::PreCandidate => false,
-        }
-    }
-
-    /// Passes the queued proposals to Raft, in messages of the configured size.
-    fn flush_proposals(&mut self) {
-        if self.proposals.len() == 0 || !self.can_propose() {
-            return;
-        }
-        loop {
-            let batch = self.proposals.take_batch(self.config.max_size_per_msg);
-            if batch.is_empty() {
-                break;
-            }
-            self.step_proposal(batch);
-        }
-        // The leader turns a conf change into an empty entry while another is unapplied.
-        let leads = self.raw.raft.state == StateRole::Leader;
-        if leads && !is_on(Mutant::StaleChangeAccepted) {
-            self.proposals.discard_outdated(self.conf_index);
-        }
-        while !(leads && self.raw.raft.has_pending_conf()) {
-            let Some(entry) = self.proposals.take_conf_change() else { break };
-            self.step_proposal(vec![entry]);
-        }
-        self.fill_pipelines();
-    }
-
-    fn step_proposal(&mut self, entries: Vec<convert::Entry>) {
-        let mut message = convert::local_message(MessageType::MsgPropose, entries);
-        message.from = self.raw.raft.id;
-        self.raw.raft.step(message).expect("raft takes proposals when it can");
     }
 
     fn read(&mut self, read: Message) {
@@ -302,7 +275,7 @@ impl Node {
         }
     }
 
-    fn message(&mut self, message: raftpb::Message, now_ms: u64, out: &mut Vec<Output>) {
+    fn message(&mut self, message: raftpb::Message, out: &mut Vec<Output>) {
         let from = MemberId(message.from);
         let checked = convert::message_in(message, self.config.id.0);
         let checked = checked.and_then(|message| {
@@ -318,17 +291,19 @@ impl Node {
             }
         };
         if message.msg_type == MessageType::MsgReadIndex {
+            if from == self.config.id {
+                message.from = 0;
+            }
             return self.read(message);
         }
         self.count_heartbeat(&message);
         self.learn_commit(&mut message);
-        if !self.admit(&mut message) {
+        self.read_fences(&message);
+        if !self.admit(&mut message) || !self.follow_contest(&message) {
             return;
         }
         if message.msg_type == MessageType::MsgPropose {
-            let can_propose = self.can_propose();
-            let leads = self.leads();
-            self.queue(&mut message, now_ms, |conf_change| !can_propose || conf_change && leads);
+            self.screen_proposal(&mut message);
             if message.entries.is_empty() {
                 return;
             }
@@ -342,21 +317,6 @@ impl Node {
             self.drop_acknowledgement(queued);
         }
         self.fill_pipelines();
-    }
-
-    /// Queues forwarded proposals like the leader's own. Raft would drop those that arrive during a
-    /// leadership transfer, and would replace a membership change with an empty entry while another one
-    /// is unapplied. Their clients would then time out.
-    fn queue(&mut self, message: &mut Message, now_ms: u64, waits: impl Fn(bool) -> bool) {
-        let entries = std::mem::take(&mut message.entries);
-        for entry in entries {
-            let conf_change = entry.entry_type != EntryType::EntryNormal;
-            if !waits(conf_change) {
-                message.entries.push(entry);
-            } else if !self.proposals.is_full(&entry) {
-                self.proposals.push(entry, conf_change, now_ms);
-            }
-        }
     }
 
     fn step_down(&mut self) {
@@ -394,6 +354,9 @@ impl Node {
             self.keep_next_above_match();
             if self.leaving {
                 self.hand_over();
+            } else if change.change_type == ConfChangeType::RemoveNode && changed.is_ok() {
+                // The transport rejects its messages from now on, even a transfer of leadership.
+                self.member_gone(change.node_id);
             }
         }
         let conf_state = self.raw.raft.prs().conf().to_conf_state();

@@ -31,7 +31,8 @@ pub enum Output {
         id: u64,
         index: RaftIndex,
     },
-    /// Apply these entries once each, in order. They are committed and locally durable. Each membership
+    /// Apply these entries once each, in order. They are durable on a quorum, but must not reach the backend
+    /// before [`Node::durable`](crate::Node::durable) covers them. Each membership
     /// change must be acknowledged with [`Input::ApplyConfChange`](crate::Input::ApplyConfChange).
     Apply {
         /// At least one entry. They follow the previous batch without a gap.
@@ -46,7 +47,7 @@ pub enum Output {
         snapshot: Snapshot,
     },
     /// Send these messages now. A leader sends entries while it is still persisting them (Raft thesis,
-    /// section 10.2.1), whereas a follower's messages have already waited for its disk.
+    /// section 10.2.1), whereas a follower's responses have already waited for its disk.
     ///
     /// A `MsgSnap` means only that the recipient needs a snapshot. The caller sends the backend as it
     /// is at that time, with its own index, term and membership. These are never older than the ones in
@@ -75,6 +76,10 @@ pub enum Output {
     /// A proposal was dropped and will not be committed.
     Dropped {
         /// The proposer's ID for this proposal.
+        ticket: u64,
+    },
+    /// No result is to be expected for a proposal, and this member cannot tell whether it takes effect.
+    Unknown {
         ticket: u64,
     },
     Refused {

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   compacted <= snapshot <= applied <= handed <= committed <= last
-//!                                       handed <= persisted <= last
+//!                snapshot <= persisted <= last
 //! ```
 //!
 //! The exception is the installation of a snapshot from the leader. `snapshot` and `compacted` move to
@@ -36,11 +36,11 @@ impl Positions {
             && self.handed <= self.committed
             && self.committed <= self.last
             && self.persisted <= self.last;
-        let store = restoring || (self.snapshot <= self.applied && self.handed <= self.persisted);
+        let store = restoring || (self.snapshot <= self.applied && self.snapshot <= self.persisted);
         assert!(
             log && store,
             "raft positions are ordered (compacted <= snapshot <= applied <= handed <= committed <= \
-             last, handed <= persisted <= last): {self:?}, restoring: {restoring}"
+             last, snapshot <= persisted <= last): {self:?}, restoring: {restoring}"
         );
     }
 }
@@ -70,7 +70,7 @@ mod tests {
             [1, 2, 3, 6, 5, 6, 7],
             [1, 2, 3, 4, 8, 5, 7],
             [1, 2, 3, 4, 5, 8, 7],
-            [1, 2, 3, 4, 5, 3, 7],
+            [1, 2, 3, 4, 5, 1, 7],
         ] {
             let outcome = std::panic::catch_unwind(|| positions(p).check(false));
             assert!(outcome.is_err(), "{p:?} is out of order");

@@ -6,22 +6,30 @@
 
 use std::collections::VecDeque;
 
-use crate::convert::{Entry, payload_len};
+use crate::convert::{Entry, EntryType, payload_len};
 
 /// The waiting proposals, oldest first.
 #[derive(Debug)]
 pub(crate) struct Proposals {
-    normal: VecDeque<Waiting>,
-    conf_changes: VecDeque<Waiting>,
+    normal: VecDeque<Proposal>,
+    conf_changes: VecDeque<Proposal>,
     bytes: usize,
     max_count: usize,
     max_bytes: usize,
 }
 
 #[derive(Debug)]
-struct Waiting {
-    since_ms: u64,
-    entry: Entry,
+pub(crate) struct Proposal {
+    /// The proposer's ID for it, or `None` if it comes from another member.
+    pub(crate) ticket: Option<u64>,
+    pub(crate) since_ms: u64,
+    pub(crate) entry: Entry,
+}
+
+impl Proposal {
+    pub(crate) fn is_conf_change(&self) -> bool {
+        self.entry.entry_type != EntryType::EntryNormal
+    }
 }
 
 impl Proposals {
@@ -43,10 +51,21 @@ impl Proposals {
         count != 0 && (self.max_count <= count || self.max_bytes < bytes)
     }
 
-    pub(crate) fn push(&mut self, entry: Entry, conf_change: bool, since_ms: u64) {
-        self.bytes += payload_len(&entry);
-        let queue = if conf_change { &mut self.conf_changes } else { &mut self.normal };
-        queue.push_back(Waiting { since_ms, entry });
+    pub(crate) fn push(&mut self, proposal: Proposal) {
+        self.count_in(&proposal).push_back(proposal);
+    }
+
+    /// Puts lost proposals in front of the others. They were admitted before, so no limit applies.
+    pub(crate) fn put_back(&mut self, lost: Vec<Proposal>) {
+        for proposal in lost.into_iter().rev() {
+            self.count_in(&proposal).push_front(proposal);
+        }
+    }
+
+    /// Counts the size of a proposal, and returns the queue to which it must be added.
+    fn count_in(&mut self, proposal: &Proposal) -> &mut VecDeque<Proposal> {
+        self.bytes += payload_len(&proposal.entry);
+        if proposal.is_conf_change() { &mut self.conf_changes } else { &mut self.normal }
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -54,7 +73,7 @@ impl Proposals {
     }
 
     /// Takes the oldest proposals, up to `max_size` bytes in total but at least one if there is any.
-    pub(crate) fn take_batch(&mut self, max_size: u64) -> Vec<Entry> {
+    pub(crate) fn take_batch(&mut self, max_size: u64) -> Vec<Proposal> {
         let mut size = 0;
         let fits = self.normal.iter().take_while(|waiting| {
             let first = size == 0;
@@ -62,21 +81,21 @@ impl Proposals {
             first || size <= max_size
         });
         let count = fits.count();
-        let batch: Vec<Entry> = self.normal.drain(..count).map(|w| w.entry).collect();
-        self.bytes -= batch.iter().map(payload_len).sum::<usize>();
+        let batch: Vec<Proposal> = self.normal.drain(..count).collect();
+        self.bytes -= batch.iter().map(|taken| payload_len(&taken.entry)).sum::<usize>();
         batch
     }
 
-    pub(crate) fn take_conf_change(&mut self) -> Option<Entry> {
-        let entry = self.conf_changes.pop_front()?.entry;
-        self.bytes -= payload_len(&entry);
-        Some(entry)
+    pub(crate) fn take_conf_change(&mut self) -> Option<Proposal> {
+        let change = self.conf_changes.pop_front()?;
+        self.bytes -= payload_len(&change.entry);
+        Some(change)
     }
 
     /// Discards the membership changes that were checked before the change at `conf_index`. Those
     /// from etcd members carry no such index, and count as checked on their arrival.
     pub(crate) fn discard_outdated(&mut self, conf_index: u64) {
-        self.conf_changes.retain_mut(|Waiting { entry, .. }| {
+        self.conf_changes.retain_mut(|Proposal { entry, .. }| {
             if entry.index == 0 {
                 entry.index = conf_index;
             }
@@ -106,14 +125,20 @@ mod tests {
         proposal(vec![0; size].into())
     }
 
+    fn queued(size: usize, conf_change: bool, since_ms: u64) -> Proposal {
+        let entry_type =
+            if conf_change { EntryType::EntryConfChange } else { EntryType::EntryNormal };
+        Proposal { ticket: None, since_ms, entry: Entry { entry_type, ..of_size(size) } }
+    }
+
     #[test]
     fn limits_hold_but_one_always_fits() {
         let mut proposals = Proposals::new(2, 100);
         assert!(!proposals.is_full(&of_size(1000)));
-        proposals.push(of_size(60), false, 0);
+        proposals.push(queued(60, false, 0));
         assert!(proposals.is_full(&of_size(41)));
         assert!(!proposals.is_full(&of_size(40)));
-        proposals.push(of_size(40), true, 0);
+        proposals.push(queued(40, true, 0));
         assert!(proposals.is_full(&of_size(0)));
         assert_eq!(proposals.take_batch(u64::MAX).len(), 1);
         assert!(!proposals.is_full(&of_size(60)));
@@ -123,12 +148,12 @@ mod tests {
     fn batches_are_cut_by_size() {
         let mut proposals = Proposals::new(10, 1000);
         for size in [50, 40, 40, 5] {
-            proposals.push(of_size(size), false, 0);
+            proposals.push(queued(size, false, 0));
         }
         let mut sizes = Vec::new();
         while proposals.len() != 0 {
             let batch = proposals.take_batch(45);
-            sizes.push(batch.iter().map(|e| e.data.len()).collect::<Vec<_>>());
+            sizes.push(batch.iter().map(|it| it.entry.data.len()).collect::<Vec<_>>());
         }
         assert_eq!(sizes, [vec![50], vec![40], vec![40], vec![5]]);
         assert_eq!(proposals.bytes, 0);
@@ -138,7 +163,7 @@ mod tests {
     fn old_proposals_expire() {
         let mut proposals = Proposals::new(10, 1000);
         for (since, conf_change) in [(1, false), (2, true), (3, false), (4, true)] {
-            proposals.push(of_size(1), conf_change, since);
+            proposals.push(queued(1, conf_change, since));
         }
         proposals.expire(3);
         assert_eq!((proposals.len(), proposals.bytes), (2, 2));

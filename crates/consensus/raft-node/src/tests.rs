@@ -3,6 +3,7 @@
 mod chaos;
 mod cluster;
 mod election;
+mod failover;
 mod harness;
 mod members;
 mod network;

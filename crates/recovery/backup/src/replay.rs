@@ -338,7 +338,7 @@ impl Replay {
             let nearest = self.seek.map_or(only_here, |seek| seek.nearest(here));
             return Err(self.unreachable(Reason::TooLate, nearest));
         }
-        self.parts().flush()?;
+        self.parts().flush(|_in_backup| ())?;
         Ok(self.progress)
     }
 
@@ -375,7 +375,7 @@ impl Replay {
             self.compact()?;
         }
         if self.window.pending_bytes() >= BATCH_BYTES || self.window.pending_ops() >= BATCH_OPS {
-            self.parts().flush()?;
+            self.parts().flush(|_in_backup| ())?;
         }
         Ok(())
     }
@@ -384,7 +384,7 @@ impl Replay {
     fn compact(&mut self) -> Result<(), ReplayError> {
         while self.shared.store.compacting().is_some() {
             // The first step waits for the mark of the compaction to be committed.
-            self.parts().flush()?;
+            self.parts().flush(|_in_backup| ())?;
             self.parts().compact(COMPACTION_BATCH, COMPACTION_BATCH)?;
         }
         Ok(())

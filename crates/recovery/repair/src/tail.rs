@@ -169,10 +169,10 @@ pub(crate) fn apply(
         let Some(parts) = parts else { continue };
         window.append(ops, (RaftIndex(entry.index), Term(entry.term)), shared.store.revision());
         if window.pending_bytes() >= BATCH_BYTES {
-            parts.flush()?;
+            parts.flush(|_in_wal| ())?;
         }
     }
-    parts.map(|parts| parts.flush()).transpose()?;
+    parts.map(|parts| parts.flush(|_in_wal| ())).transpose()?;
     Ok(())
 }
 

@@ -366,6 +366,9 @@ fn node_loop(
     let snapshots = Snapshots::new(limits, recovered.snapshot.2.clone(), recovered.applied);
     let config = raft_node::Config {
         election_tick: election_ticks(options),
+        tick_ms: options.limits.heartbeat.as_millis() as u64,
+        // Clients then wait for the disk before the backlog is so large that entries are dropped.
+        max_ahead_bytes: options.limits.backlog_bytes_max as u64 / 4,
         pre_vote: options.config.pre_vote(),
         max_log_bytes: options.limits.raft_log_bytes_max as u64,
         max_held_log_bytes: options.limits.held_log_bytes_max as u64,

@@ -133,6 +133,16 @@ impl Window {
     /// Commits everything appended so far, with the consistent index and term, as one transaction.
     /// Returns `None` if there was no new entry, although background operations are still committed.
     pub fn flush(&self, backend: &dyn Backend) -> Result<Option<Flushed>, Error> {
+        self.flush_after(backend, |_| ())
+    }
+
+    /// Works like [`Window::flush`], but first calls `wait` with the index of the last entry that it will
+    /// commit. Entries that are appended meanwhile are left for the next flush.
+    pub fn flush_after(
+        &self,
+        backend: &dyn Backend,
+        wait: impl FnOnce(RaftIndex),
+    ) -> Result<Option<Flushed>, Error> {
         let mut in_commit = self.flush.lock();
         // A commit that panicked has lost its changes, so later ones would leave a gap.
         assert!(!*in_commit, "nothing is flushed after a commit has panicked");
@@ -156,6 +166,9 @@ impl Window {
             ops.extend(meta::put_consistent(index, term));
         }
         *in_commit = true;
+        if let Some(entry) = entry {
+            wait(entry.index);
+        }
         let committed = backend.commit(&ops);
         *in_commit = false;
         if let Err(error) = committed {

@@ -63,6 +63,9 @@ checks! {
     Restore = "backup: point-in-time restore";
     Revisions = "backup: revisions never repeat";
     BackupLiveness = "backup: complete and healthy after faults stop";
+    Availability = "single fault: no request on the quorum fails";
+    Failover = "single fault: requests wait no longer than promised";
+    StableLeader = "single fault: a healthy leader stays";
     Liveness = "liveness after faults stop";
     Assertion = "internal assertion";
 }

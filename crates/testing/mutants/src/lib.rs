@@ -202,6 +202,28 @@ mutants! {
         "a removed member exits after a second, although a remaining voter still needs its vote";
     PrevKvDropped = "prev-kv-dropped", "oxetcd", "mvcc::Store::events", PreviousValues,
         "events that are read from the backend lack their previous values";
+    FenceIgnored = "fence-ignored", "oxetcd", "raft_node::Node::screen_proposal", ExactlyOnce,
+        "a proposal for an earlier term is accepted, although its sender sends it again";
+    ClosedAccepted = "closed-accepted", "oxetcd", "raft_node::Node::screen_proposal", ExactlyOnce,
+        "the leader accepts a late proposal after it has closed its number";
+    ResentUncommitted = "resent-uncommitted", "oxetcd", "raft_node::in_flight", ExactlyOnce,
+        "a proposal is sent again while its first copy may be uncommitted in the leader's log";
+    ResentAfterSnapshot = "resent-after-snapshot", "oxetcd", "raft_node::in_flight", ExactlyOnce,
+        "a proposal is sent again although the leader's snapshot may contain it";
+    UnfencedResent = "unfenced-resent", "oxetcd", "raft_node::in_flight", ExactlyOnce,
+        "a proposal is sent again although its first copy went to a leader that may pass it on";
+    LostNotResent = "lost-not-resent", "oxetcd", "raft_node::in_flight", Availability,
+        "a proposal that is known to be lost fails instead of being sent again";
+    DeadLeaderAwaited = "dead-leader-awaited", "oxetcd", "raft_node::Node::member_gone", Failover,
+        "followers wait for the election timeout although the leader is known to be gone";
+    RandomSuccession = "random-succession", "oxetcd", "raft_node::Node::count_silence", Failover,
+        "a silent leader is replaced only after a random timeout";
+    OneLinkDeposes = "one-link-deposes", "oxetcd", "raft_node::Node::take_turn", StableLeader,
+        "a member that has lost its link to the leader campaigns without a pre-vote";
+    OwnDiskAwaited = "own-disk-awaited", "oxetcd", "raft_node::Node::poll_ready", Failover,
+        "a member applies a committed entry only after its own disk has synced it";
+    BackendAheadOfWal = "backend-ahead-of-wal", "oxetcd", "raft_node::Node::durable", Restart,
+        "the backend is committed with entries that the member's WAL has not synced";
 }
 
 #[cfg(feature = "switch")]

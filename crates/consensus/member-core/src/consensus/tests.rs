@@ -19,6 +19,10 @@ impl JobRunner for Recorder {
         Ok(())
     }
 
+    fn is_awaited(&self, _: u64) -> bool {
+        true
+    }
+
     fn execute(&mut self, job: Job) -> Result<(), Infallible> {
         self.0.extend(match job {
             Job::Persist(request) if !request.entries.is_empty() => {
@@ -116,8 +120,8 @@ fn only_a_change_of_the_commit_index_may_wait_for_the_next_write() {
     };
     let entries = (6..8).map(|index| Entry { term: 1, index, ..Entry::default() }).collect();
     assert_eq!(receive(1, 5, 5, entries), ["inline: false", "persist 2"]);
-    assert_eq!(receive(1, 7, 6, Vec::new()), ["persist later"]);
-    assert_eq!(receive(2, 7, 7, Vec::new()), [""; 0], "a new term must be synced now");
+    assert_eq!(receive(1, 7, 6, Vec::new()), ["persist later", "apply 1"]);
+    assert_eq!(receive(2, 7, 7, Vec::new()), ["apply 1"], "a new term must be synced now");
 }
 
 #[test]

@@ -69,18 +69,18 @@ fn a_response_to_any_request_confirms_the_round() {
 }
 
 #[test]
-fn a_new_leader_ends_only_a_round_that_is_not_confirmed() {
+fn a_new_leader_is_asked_only_for_a_round_that_is_not_confirmed() {
     let mut reads = reads();
     begin(&mut reads, "a", 1, 0);
     reads.leader_changed(MemberId(0));
     assert!(matches!(reads.step(1), Step::Wait { .. }), "the previous leader may return");
     reads.leader_changed(MemberId(2));
-    assert_eq!(reads.step(1), Step::Ended(vec!["a"], Err(Failed::LeaderChanged)));
-    begin(&mut reads, "b", 2, 1);
+    assert_eq!(reads.step(1), Step::Ask { timed_out: None });
+    reads.asked(2, 1);
     reads.confirmed(2, RaftIndex(5));
     reads.leader_changed(MemberId(3));
     reads.applied(RaftIndex(5));
-    assert_eq!(reads.step(2), Step::Ended(vec!["b"], Ok(())));
+    assert_eq!(reads.step(2), Step::Ended(vec!["a"], Ok(())));
 }
 
 #[test]

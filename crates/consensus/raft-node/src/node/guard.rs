@@ -177,9 +177,9 @@ impl Node {
         }
     }
 
-    /// Returns in how many milliseconds [`Node::keep_pace`] can send more entries.
+    /// Returns in how many milliseconds [`Node::keep_pace`] or [`Node::follow_up`] has work to do.
     pub fn due_in_ms(&self) -> Option<u64> {
-        self.raw.store().pace.due_in_ms().filter(|_| self.leads())
+        self.raw.store().pace.due_in_ms().filter(|_| self.leads()).or_else(|| self.turn_in_ms())
     }
 
     /// Counts the ticks for which the commit index has not advanced despite pending entries.

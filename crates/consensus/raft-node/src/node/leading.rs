@@ -9,7 +9,9 @@ use api::{
 use super::Node;
 use crate::{
     convert::{self, Entry},
+    in_flight::Delivery,
     output::Output,
+    proposals::Proposal,
 };
 
 impl Node {
@@ -24,7 +26,8 @@ impl Node {
         if !self.leads() || self.raw.raft.term != term.0 || !self.can_propose() {
             return out.push(Output::Dropped { ticket });
         }
-        self.step_proposal(vec![entry]);
+        let proposal = Proposal { ticket: Some(ticket), since_ms: self.now_ms, entry };
+        self.send_proposals(vec![proposal], Delivery::Once);
         self.fill_pipelines();
     }
 

@@ -5,13 +5,17 @@
 //!
 //! The outputs of one ready come in this order: the term, leader and role, confirmed reads, a snapshot,
 //! committed entries, a leader's messages, and the data to persist. The messages of other roles (votes
-//! and acknowledgements) are promises about the disk, so they are sent after the sync.
+//! and acknowledgements) are promises about the disk, so they are sent after the sync. Forwarded
+//! proposals and reads promise nothing, and do not wait.
 //!
-//! The same applies to a leader whose term is not durable yet, which happens only if it needed no other
-//! vote. After a crash it would lead the same term again, and a learner could confuse its new entries
+//! The messages of a leader wait if its term is not durable yet, which happens only if it needed no
+//! other vote. After a crash it would lead the same term again, and a learner could confuse its new entries
 //! with earlier ones of the same index and term. That would violate section 5.3 of the Raft paper: a
 //! leader creates at most one entry with a given index in a term. raft-rs itself would send these
 //! messages immediately.
+//!
+//! A committed entry is durable on a quorum, so it is applied even if this member's WAL is still writing
+//! it. raft-rs releases it only afterwards, and it is then skipped.
 //!
 //! A committed membership change is applied only after the commit index has been synced. Otherwise a
 //! member could acknowledge a removal, crash, and then wait for the vote of the removed member.
@@ -24,7 +28,8 @@ use mutants::{Mutant, is_on};
 
 use super::Node;
 use crate::{
-    convert::{self, EntryType, Message, MessageType, Ready, StateRole},
+    convert::{self, EntryType, Message, MessageType, Ready, StateRole, Storage},
+    log::weight,
     output::Output,
     progress::Positions,
 };
@@ -35,6 +40,7 @@ pub(super) struct Outstanding {
     number: u64,
     term: u64,
     must_sync: bool,
+    bytes: u64,
     messages: Vec<raftpb::Message>,
     /// The committed entries that wait for a membership change among or before them to be durable.
     committed: Vec<convert::Entry>,
@@ -52,6 +58,7 @@ impl Node {
             self.take_ready(ready, out);
         }
         self.report_state(out);
+        self.hand_out_unsynced(out);
         self.positions().check(self.restoring.is_some());
     }
 
@@ -72,10 +79,14 @@ impl Node {
         }
         let term = self.raw.raft.term;
         let mut messages = ready.take_messages();
+        let mut responses = ready.take_persisted_messages();
+        self.write_fences(&mut messages);
+        self.write_fences(&mut responses);
         let mut early = Vec::new();
         if term > self.saved_term && !is_on(Mutant::UnsavedTerm) {
             early = std::mem::take(&mut messages);
         }
+        messages.extend(responses.extract_if(.., |it| convert::is_forwarded(it.msg_type)));
         if !messages.is_empty() {
             out.push(Output::Send(messages.into_iter().map(convert::message_out).collect()));
         }
@@ -87,7 +98,7 @@ impl Node {
             let entries = entries.iter().cloned().map(convert::entry_out).collect();
             out.push(Output::Persist { ready: number, hard_state, entries, must_sync });
         }
-        let mut waiting = thin_out(ready.take_persisted_messages());
+        let mut waiting = thin_out(responses);
         self.announce_commit(&mut waiting);
         for (mutant, kind) in [
             (Mutant::EarlyAcknowledgement, raftpb::MessageType::MsgAppResp),
@@ -98,9 +109,11 @@ impl Node {
             }
         }
         waiting.extend(early.into_iter().map(convert::message_out));
+        let bytes = entries.iter().map(weight).sum();
+        self.unsynced_bytes += bytes;
         self.raw.mut_store().append(entries);
         self.raw.advance_append_async(ready);
-        let ready = Outstanding { number, term, must_sync, messages: waiting, committed };
+        let ready = Outstanding { number, term, must_sync, bytes, messages: waiting, committed };
         self.wait_for_disk(ready, out);
     }
 
@@ -133,6 +146,7 @@ impl Node {
             }
             let ready = self.outstanding.pop_front().expect("the front was just seen");
             last = Some(ready.number);
+            self.unsynced_bytes -= ready.bytes;
             self.saved_term = self.saved_term.max(ready.term);
             self.hand_out(ready.committed, out);
             if messages.is_empty() {
@@ -149,10 +163,38 @@ impl Node {
         }
     }
 
-    fn hand_out(&mut self, entries: Vec<convert::Entry>, out: &mut Vec<Output>) {
+    /// Hands out the committed entries that the WAL is still writing, up to the next membership change.
+    fn hand_out_unsynced(&mut self, out: &mut Vec<Output>) {
+        let log = &self.raw.raft.raft_log;
+        if self.handed >= log.committed
+            || self.restoring.is_some()
+            || self.unsynced_bytes > self.config.max_ahead_bytes
+            || is_on(Mutant::OwnDiskAwaited)
+        {
+            return;
+        }
+        let committed =
+            (self.handed + 1..=log.committed).map_while(|at| self.raw.store().entry(at));
+        let normal = committed.take_while(|entry| entry.entry_type == EntryType::EntryNormal);
+        self.hand_out(normal.cloned().collect(), out);
+    }
+
+    /// Returns the last entry that was handed out and is in this member's WAL. Returns `None` while the WAL
+    /// records a snapshot from the leader.
+    pub fn durable(&self) -> Option<(RaftIndex, Term)> {
+        let index = match is_on(Mutant::BackendAheadOfWal) {
+            true => self.handed,
+            false => self.handed.min(self.raw.raft.raft_log.persisted),
+        };
+        Some((RaftIndex(index), Term(self.raw.store().term(index).ok()?)))
+    }
+
+    fn hand_out(&mut self, mut entries: Vec<convert::Entry>, out: &mut Vec<Output>) {
+        entries.drain(..entries.partition_point(|entry| entry.index <= self.handed));
         let (Some(first), Some(last)) = (entries.first(), entries.last()) else { return };
         assert_eq!(first.index, self.handed + 1, "committed entries are handed out without gaps");
         self.handed = last.index;
+        entries.iter().for_each(|entry| self.in_flight.committed(entry));
         let conf_changes = entries.iter().filter(|e| e.entry_type == EntryType::EntryConfChange);
         self.conf_changes.extend(conf_changes.map(|e| e.index));
         let entries = entries.into_iter().map(convert::entry_out).collect();
@@ -165,6 +207,7 @@ impl Node {
         let index = metadata.index;
         self.raw.mut_store().restore(metadata.clone());
         self.outstanding.iter_mut().for_each(|ready| ready.committed.clear());
+        self.in_flight.skipped(index, metadata.term);
         self.handed = index;
         self.conf_index = index;
         self.restoring = Some(index);

@@ -82,6 +82,12 @@ pub(crate) struct Member {
     pub(crate) machine: Machine,
     /// The durable state of `machine`, if that is behind.
     pub(crate) flushed: Option<Machine>,
+    /// The state of `machine` before it got ahead of the disk.
+    before_ahead: Option<Machine>,
+    /// The last committed entry on the disk.
+    durable: u64,
+    /// The term of the last entry that was applied since the start.
+    term: Term,
     /// All outputs so far, in order.
     pub(crate) trace: Vec<Output>,
     /// While set, writes are queued.
@@ -91,6 +97,8 @@ pub(crate) struct Member {
     pub(crate) machine_stalls: bool,
     commits: VecDeque<Vec<Entry>>,
     pub(crate) outbox: Vec<Message>,
+    /// The tickets whose clients have given up.
+    pub(crate) cancelled: BTreeSet<u64>,
     pub(crate) now_ms: u64,
 }
 
@@ -122,15 +130,19 @@ impl Member {
         let node = Node::new(config, recovered).expect("the saved state is valid");
         let mut member = Member {
             node,
+            durable: machine.applied,
+            term,
             disk,
             machine,
             flushed: None,
+            before_ahead: None,
             trace: Vec::new(),
             disk_stalls: false,
             writes: VecDeque::new(),
             machine_stalls: false,
             commits: VecDeque::new(),
             outbox: Vec::new(),
+            cancelled: BTreeSet::new(),
             now_ms: 0,
         };
         member.run();
@@ -144,13 +156,17 @@ impl Member {
     /// Crashes after the first `done` queued writes have reached the disk, and restarts.
     pub(crate) fn crash(mut self, seed: u64, done: usize) -> Member {
         let id = self.node.status().id.0;
+        let durable = self.durable;
         for write in self.writes.drain(..).take(done).collect::<Vec<_>>() {
             match write {
                 Write::Save { hard_state, entries, .. } => self.disk.save(hard_state, entries),
                 Write::Restore(snapshot) => self.replace(&snapshot),
             }
         }
-        let machine = self.flushed.unwrap_or(self.machine);
+        let mut states =
+            [self.flushed, Some(self.machine), self.before_ahead].into_iter().flatten();
+        let machine = states.find(|it| it.applied <= durable.max(self.disk.start.0.0));
+        let machine = machine.expect("one state is covered by the disk");
         Member::start(config(id, seed), self.disk, machine)
     }
 
@@ -184,7 +200,8 @@ impl Member {
         loop {
             let mut out = Vec::new();
             self.node.poll_ready(&mut out);
-            if out.is_empty() {
+            let is_awaited = |ticket| !self.cancelled.contains(&ticket);
+            if !self.node.follow_up(self.now_ms, is_awaited, &mut out) && out.is_empty() {
                 return;
             }
             self.execute(out);
@@ -215,6 +232,7 @@ impl Member {
     }
 
     fn execute(&mut self, outputs: Vec<Output>) {
+        self.durable = self.durable.max(self.node.durable().map_or(0, |at| at.0.0));
         for output in outputs {
             self.trace.push(output.clone());
             match output {
@@ -230,6 +248,7 @@ impl Member {
                 | Output::SoftState { .. }
                 | Output::ReadReady { .. }
                 | Output::Dropped { .. }
+                | Output::Unknown { .. }
                 | Output::Refused { .. } => {}
             }
         }
@@ -269,7 +288,7 @@ impl Member {
             conf_state: metadata.conf_state.clone().expect("a snapshot names its members"),
             removed,
         };
-        self.flushed = None;
+        (self.flushed, self.before_ahead) = (None, None);
         self.disk.entries.clear();
         self.disk.start = (RaftIndex(metadata.index), Term(metadata.term));
     }
@@ -291,6 +310,10 @@ impl Member {
     fn apply(&mut self, entries: Vec<Entry>) {
         for entry in entries {
             assert_eq!(entry.index, self.machine.applied + 1, "entries come once and in order");
+            if entry.index == self.durable + 1 {
+                self.before_ahead = Some(self.machine.clone());
+            }
+            self.term = Term(entry.term);
             if entry.r#type() == EntryType::EntryConfChange {
                 let change = ConfChange::decode(entry.data).expect("conf changes decode");
                 let change = self.machine.validate(change);
@@ -305,6 +328,9 @@ impl Member {
 
     /// Takes a snapshot at the applied index, and discards all but `keep` entries before it.
     pub(crate) fn snapshot(&mut self, keep: u64) {
+        if self.durable < self.machine.applied {
+            return;
+        }
         let index = RaftIndex(self.machine.applied);
         let conf_state = self.machine.conf_state.clone();
         self.handle(Input::SnapshotTaken { index, term: self.applied_term(), conf_state });
@@ -312,6 +338,9 @@ impl Member {
     }
 
     fn applied_term(&self) -> Term {
+        if self.durable.max(self.disk.start.0.0) < self.machine.applied {
+            return self.term;
+        }
         let position = self.machine.applied.checked_sub(self.disk.start.0.0 + 1);
         position.map_or(self.disk.start.1, |p| Term(self.disk.entries[p as usize].term))
     }

@@ -49,10 +49,10 @@ impl Original {
         let store = &shared.store;
         self.window.append(applied.ops, (RaftIndex(index), Term(entry.term)), store.revision());
         let parts = Parts { store, window: &self.window, backend: &self.backend };
-        parts.flush().unwrap();
+        parts.flush(|_in_backup| ()).unwrap();
         while store.compacting().is_some() {
             parts.compact(3, 3).unwrap();
-            parts.flush().unwrap();
+            parts.flush(|_in_backup| ()).unwrap();
         }
         self.entries.push(entry);
         self.states.push((self.backend.fork(), store.revision()));

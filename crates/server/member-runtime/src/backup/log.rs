@@ -41,7 +41,7 @@ impl LogOnDisk {
         let (term, leader) = (progress.term(), progress.leader());
         let revision = self.handle.shared().store.revision();
         let applied = progress.applied();
-        let (committed, _) = progress.last_committed();
+        let committed = progress.committed();
         let is_primary = self.handle.shared().lessor.lock().primary_term() == Some(term);
         LogState {
             time_ms,
@@ -49,7 +49,7 @@ impl LogOnDisk {
             leads: is_primary && leader == self.handle.member(),
             last: progress.log_end(),
             committed,
-            readable: committed,
+            readable: committed.min(progress.durable.get().0),
             first: RaftIndex(0),
             applied,
             revision,
@@ -63,7 +63,7 @@ impl LogOnDisk {
         let follower = self.follower.take().filter(|follower| follower.next() == from);
         let new = || Follower::new(self.handle.fs.clone(), &self.dir, from);
         let mut follower = follower.unwrap_or_else(new);
-        match follower.read(self.handle.progress().last_committed(), to, bytes_max) {
+        match follower.read(self.handle.progress().durable.get(), to, bytes_max) {
             Ok(Followed::Entries(entries)) => {
                 self.follower = Some(follower);
                 Response::Entries(entries)

@@ -46,6 +46,8 @@ pub(crate) enum NodeEvent {
     },
     /// A message could not be delivered to the given member.
     Unreachable(MemberId),
+    /// See [`raft_node::Input::Gone`].
+    Gone(MemberId),
     /// This member was removed, according to the given peer or to its own state machine.
     Removed(Option<MemberId>),
     /// A snapshot transfer has finished.
@@ -81,7 +83,7 @@ pub(crate) enum NodeEvent {
         /// The term of that entry.
         term: Term,
     },
-    /// A lagging follower waits for the rate limit, so the thread must set its timer.
+    /// A rate limit or an election is due before the next tick, so the thread must set its timer.
     Paced,
     /// The thread is to finish its current batch and exit.
     Stop,

@@ -1,7 +1,11 @@
 //! Commits the window to the backend, and measures the backend afterwards.
 
-use std::time::{Duration, Instant};
+use std::{
+    cell::Cell,
+    time::{Duration, Instant},
+};
 
+use api::ids::RaftIndex;
 use member_core::store::Parts;
 
 use super::{StoreHandle, space};
@@ -9,6 +13,8 @@ use crate::common::{NodeEvent, fatal};
 
 /// A commit that takes longer than this is logged.
 const COMMIT_SLOW: Duration = Duration::from_secs(1);
+/// The interval at which a commit that waits for the WAL checks whether the member has failed.
+const WAL_POLL: Duration = Duration::from_millis(100);
 
 pub(crate) fn parts(handle: &StoreHandle) -> Parts<'_> {
     Parts { store: &handle.status.shared.store, window: &handle.window, backend: &*handle.backend }
@@ -18,10 +24,12 @@ pub(crate) fn parts(handle: &StoreHandle) -> Parts<'_> {
 /// this, and so do other threads that need an up-to-date backend, for example to hash it.
 pub fn flush(handle: &StoreHandle) {
     handle.status.progress.disarm_flush();
-    let (began, bytes) = (Instant::now(), handle.window.pending_bytes());
-    match space::keeper::while_full(handle, || parts(handle).flush()) {
+    let (began, bytes) = (Cell::new(Instant::now()), handle.window.pending_bytes());
+    let wait = |index| began.set(began.get() + await_wal(handle, index));
+    match space::keeper::while_full(handle, || parts(handle).flush(wait)) {
         Ok(None) => {}
         Ok(Some(flushed)) => {
+            let began = began.get();
             if began.elapsed() > COMMIT_SLOW {
                 tracing::warn!(
                     took = %config::GoDuration::from(began.elapsed()),
@@ -40,6 +48,19 @@ pub fn flush(handle: &StoreHandle) {
     }
     // The size can change without a new entry, because compaction deletes rows in the background.
     measure(handle, true);
+}
+
+/// Blocks until this member's WAL has the entry `index`, and returns how long that took.
+fn await_wal(handle: &StoreHandle, index: RaftIndex) -> Duration {
+    let began = Instant::now();
+    while !handle.status.progress.durable.wait(index, WAL_POLL) {
+        if executor::must_halt() {
+            executor::halt();
+        }
+        // It is not the backend's disk that stalls.
+        handle.disks.store_pulse.beat();
+    }
+    began.elapsed()
 }
 
 /// Measures the backend's file and the disks, for the quota, the status and the metrics.

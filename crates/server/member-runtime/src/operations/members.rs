@@ -138,8 +138,6 @@ async fn promote_with_leader(
     token: Option<&HeaderValue>,
 ) -> Result<Vec<Member>, Failure> {
     let deadline = Deadline::now() + handle.limits().request_timeout;
-    // A client's certificate cannot be forwarded, so this member then proposes the promotion itself.
-    let has_certificate = token.is_none() && handle.shared().auth().is_enabled();
     while Deadline::now() < deadline {
         let leader = handle.status.wait_leader(deadline).await?;
         for url in &leader.peer_urls {
@@ -149,21 +147,16 @@ async fn promote_with_leader(
                     Err(failure) if failure.is(Error::NotLeader) => break,
                     Err(failure) => Promotion::Refused(failure),
                 }
-            } else if has_certificate {
-                match handle.peers.check_learner(url, id, time_left(deadline)).await {
-                    // Older etcd releases do not authenticate a forwarded promotion.
-                    Promotion::Unsupported => {
-                        match handle.peers.promote(url, id, None, time_left(deadline)).await {
-                            Promotion::Retry(_) if handle.progress().leader() == leader.id => {
-                                Promotion::Unsupported
-                            }
-                            promotion => promotion,
-                        }
-                    }
-                    promotion => promotion,
-                }
             } else {
-                handle.peers.promote(url, id, token, time_left(deadline)).await
+                // A leader that has only handed over still responds, but a frozen one does not.
+                let replaced = async {
+                    handle.progress().wait_leader(|current| current != leader.id).await;
+                    sleep(handle.limits().election_timeout).await;
+                };
+                tokio::select! {
+                    promotion = ask_leader(handle, (leader.id, url), id, token, deadline) => promotion,
+                    () = replaced => break,
+                }
             };
             match promotion {
                 Promotion::Done(members) => return Ok(members),
@@ -189,6 +182,31 @@ async fn promote_with_leader(
         sleep(RETRY).await;
     }
     Err(Error::Timeout.into())
+}
+
+async fn ask_leader(
+    handle: &Handle,
+    (leader, url): (MemberId, &str),
+    id: MemberId,
+    token: Option<&HeaderValue>,
+    deadline: Deadline,
+) -> Promotion {
+    if token.is_some() || !handle.shared().auth().is_enabled() {
+        return handle.peers.promote(url, id, token, time_left(deadline)).await;
+    }
+    // A client's certificate cannot be forwarded, so this member proposes the promotion itself.
+    match handle.peers.check_learner(url, id, time_left(deadline)).await {
+        // Older etcd releases do not authenticate a forwarded promotion.
+        Promotion::Unsupported => {
+            match handle.peers.promote(url, id, None, time_left(deadline)).await {
+                Promotion::Retry(_) if handle.progress().leader() == leader => {
+                    Promotion::Unsupported
+                }
+                promotion => promotion,
+            }
+        }
+        promotion => promotion,
+    }
 }
 
 async fn propose(

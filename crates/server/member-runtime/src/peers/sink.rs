@@ -65,7 +65,10 @@ impl Sink for MemberSink {
             return came;
         }
         if self.is_behind() {
-            messages.retain(|message| message.entries.is_empty());
+            // The entry in a message of a read is only its ID.
+            let writes =
+                |it: &Message| matches!(it.r#type(), MessageType::MsgApp | MessageType::MsgProp);
+            messages.retain(|message| message.entries.is_empty() || !writes(message));
         }
         if self.is_backend_behind() {
             let is_append = |message: &Message| message.r#type == MessageType::MsgApp as i32;
@@ -84,6 +87,10 @@ impl Sink for MemberSink {
     fn unreachable(&self, id: MemberId) {
         self.0.observers().v2_stats.failed(id);
         self.0.node_inbox.push_always(NodeEvent::Unreachable(id));
+    }
+
+    fn gone(&self, id: MemberId) {
+        self.0.node_inbox.push_always(NodeEvent::Gone(id));
     }
 
     fn snapshot_status(&self, id: MemberId, ok: bool) {

@@ -1,14 +1,36 @@
-//! Closes the streams of clients that require a leader, once there has been no leader for a while.
+//! Turns away the calls and streams of clients that require a leader, once there has been none for a while.
 
 use std::{sync::Arc, time::Duration};
 
 use api::ids::MemberId;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::member::MemberStatus;
 
 /// The number of election timeouts without a leader after which those streams are closed.
 const LEADERLESS_MAX: u32 = 3;
+
+/// The number of heartbeat intervals for which calls that require a leader wait for an election.
+const ELECTION_HEARTBEATS: u32 = 3;
+
+impl MemberStatus {
+    /// Returns until when a successor is expected, if this member has just lost its leader.
+    pub fn election_deadline(&self) -> Option<Instant> {
+        let lost_at = (*self.progress.leader_lost_at.lock())?;
+        Some(lost_at + ELECTION_HEARTBEATS * self.limits.heartbeat)
+            .filter(|at| *at > Instant::now())
+    }
+
+    /// Returns whether there is a leader, after waiting for an election that has just begun.
+    pub async fn has_leader(&self) -> bool {
+        if self.progress.leader().0 == 0
+            && let Some(deadline) = self.election_deadline()
+        {
+            return timeout_at(deadline, self.progress.wait_leader(|it| it.0 != 0)).await.is_ok();
+        }
+        self.progress.leader().0 != 0
+    }
+}
 
 /// Signals the streams whenever the leader has been missing for too long. Runs until the member
 /// stops.

@@ -1,6 +1,7 @@
 //! The state that a member publishes: its IDs, the leader, log positions and the results of periodic checks.
 
 mod connections;
+mod durable;
 mod events;
 mod findings;
 pub mod leadership;

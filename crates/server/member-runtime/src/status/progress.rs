@@ -12,7 +12,9 @@ use api::{
 };
 use member_core::commits::Urgency;
 use parking_lot::Mutex;
-use tokio::sync::watch;
+use tokio::{sync::watch, time::Instant};
+
+use super::durable::Durable;
 
 /// The shared progress of one member. Its threads write it, and the services read it.
 #[derive(Default)]
@@ -22,12 +24,15 @@ pub struct Progress {
     leader_now: AtomicU64,
     term: AtomicU64,
     last_committed: Mutex<(RaftIndex, Term)>,
+    pub(crate) durable: Durable,
     log_end: AtomicU64,
     appends: OnceLock<Mutex<Appends>>,
     log_held_from: AtomicU64,
     applied: watch::Sender<u64>,
     members_changed: watch::Sender<u64>,
     leader_since_ms: AtomicU64,
+    /// When this member last lost a leader that it knew.
+    pub(super) leader_lost_at: Mutex<Option<Instant>>,
     db_allocated: AtomicU64,
     db_in_use: AtomicU64,
     /// The logical size, including uncommitted revisions, is the sum of these two. Commits leave the
@@ -54,6 +59,7 @@ impl Progress {
         Progress {
             term: AtomicU64::new(term.0),
             last_committed: Mutex::new((applied, Term(0))),
+            durable: Durable::new((applied, Term(0))),
             log_end: AtomicU64::new(applied.0),
             log_held_from: AtomicU64::new(u64::MAX),
             applied: watch::Sender::new(applied.0),
@@ -77,6 +83,9 @@ impl Progress {
     pub(crate) fn set_leader(&self, leader: MemberId, leading_since_ms: Option<u64>) {
         if let Some(since) = leading_since_ms {
             self.leader_since_ms.store(since, Ordering::Release);
+        }
+        if leader.0 == 0 && self.leader().0 != 0 {
+            *self.leader_lost_at.lock() = Some(Instant::now());
         }
         self.leader_now.store(leader.0, Ordering::Release);
         self.leader.send_if_modified(|known| std::mem::replace(known, leader.0) != leader.0);
@@ -104,7 +113,6 @@ impl Progress {
         self.last_committed().0
     }
 
-    /// Records the last committed entry, which is durable in the WAL.
     pub(crate) fn set_committed(&self, index: RaftIndex, term: Term) {
         let mut last = self.last_committed.lock();
         *last = (*last).max((index, term));

@@ -193,6 +193,7 @@ impl NodeLoop {
                 return;
             }
             NodeEvent::Unreachable(member) => Input::Unreachable(member),
+            NodeEvent::Gone(member) => Input::Gone(member),
             NodeEvent::Removed(peer) => return self.consensus.removed(peer, now_ms),
             NodeEvent::SnapshotStatus { to, delivered } => Input::SnapshotStatus { to, delivered },
             NodeEvent::AdvanceTicks(count) => return self.consensus.advance_ticks(count),
@@ -240,6 +241,10 @@ impl JobRunner for Workers {
         Ok(())
     }
 
+    fn is_awaited(&self, ticket: u64) -> bool {
+        self.handle.proposer.waiters.waits(ticket)
+    }
+
     fn execute(&mut self, job: Job) -> Result<(), Infallible> {
         let handle = &self.handle;
         match job {
@@ -260,6 +265,7 @@ impl JobRunner for Workers {
                 self.submit_to_wal(WalJob::RecordSnapshot(snapshot));
             }
             Job::Apply(entries) => self.submit_to_apply(entries),
+            Job::Durable(at) => handle.progress().durable.advance(at),
             Job::Restore(snapshot) => self.restore(snapshot),
             Job::Send(messages) => peers::send(handle, messages),
             Job::Exit => handle.progress().set_removed(),
@@ -269,6 +275,11 @@ impl JobRunner for Workers {
             Job::ReadReady(id, index) => handle.reader.confirm(id, index),
             Job::Dropped(ticket) => {
                 let failure = api::error::Error::TooManyRequests.into();
+                handle.proposer.waiters.deliver([(ticket, Err(failure))]);
+            }
+            Job::Unknown(ticket) => {
+                handle.observers().metrics.proposals_failed.inc();
+                let failure = api::error::Error::TimeoutDueToLeaderFail.into();
                 handle.proposer.waiters.deliver([(ticket, Err(failure))]);
             }
             Job::Refused(_, Refusal::LogLost) => fatal(
@@ -329,6 +340,8 @@ impl Workers {
     /// Waits for all jobs, stops both threads and closes the WAL.
     fn stop(self) {
         self.wal.stop().close();
+        // The WAL has synced every entry that it was given, but Raft no longer reports that.
+        self.handle.progress().durable.advance(self.handle.progress().last_committed());
         self.apply.stop();
     }
 }

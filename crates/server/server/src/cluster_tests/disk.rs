@@ -174,3 +174,28 @@ async fn a_follower_with_a_stalled_disk_has_a_bounded_backlog() {
     assert_eq!(rig.value(stuck, "after").as_deref(), Some("1"));
     rig.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_serves_ahead_of_its_wal_but_its_backend_waits() {
+    let (rig, switches) = with_switches(&[]).await;
+    for slow in [rig.leader().await, rig.follower().await] {
+        rig.put(slow, "k", "before").await;
+        rig.assert_equal().await;
+        switches[slow - 1].store(true, Ordering::SeqCst);
+        rig.put(slow, "k", "ahead").await;
+        let handle = rig.handle(slow);
+        handle.reader.linearizable().await.unwrap();
+        let (applied, store) = (handle.progress().applied(), handle.store.clone());
+        let stored = || {
+            let view = handle.store.backend.read().unwrap();
+            backend::schema::read_consistent(&*view).unwrap().unwrap_or_default().0
+        };
+        let flush = tokio::task::spawn_blocking(move || member_runtime::disk::flush(&store));
+        sleep(Duration::from_millis(500)).await;
+        let during_stall = stored();
+        switches[slow - 1].store(false, Ordering::SeqCst);
+        flush.await.unwrap();
+        assert!(during_stall < applied && applied <= stored(), "{during_stall}, {applied}");
+    }
+    rig.end().await;
+}

@@ -2,10 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use api::{
-    etcdserverpb::{AlarmType, RangeRequest},
-    ids::MemberId,
-};
+use api::etcdserverpb::{AlarmType, RangeRequest};
 use bytes::Bytes;
 use http::{HeaderValue, Method, Request, Response, StatusCode, header};
 use http_stack::reply::{go_error, method_not_allowed, reply};
@@ -170,7 +167,7 @@ async fn problem(member: &Handle, query: &Form) -> Option<String> {
         tracing::warn!(reason, "serving /health false; the backend is corrupt");
         return Some(reason);
     }
-    if !serializable && member.status.progress.leader() == MemberId(0) {
+    if !serializable && !member.status.has_leader().await {
         tracing::warn!("serving /health false; no leader");
         return Some("RAFT NO LEADER".to_owned());
     }

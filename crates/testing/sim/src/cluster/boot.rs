@@ -127,6 +127,7 @@ impl Live {
                 disk,
                 backend,
                 window: Window::new(),
+                durable: (applied, applied_term),
                 commit_rule: tuning.commits,
                 next_commit: Default::default(),
                 waiting: BTreeSet::new(),
@@ -145,7 +146,14 @@ impl Live {
         if tuning.is_reversible {
             consensus.set_recording(Recording::None);
         }
-        Ok(Live { consensus, workers, inputs: Vec::new(), is_busy: false, checkpointer })
+        Ok(Live {
+            consensus,
+            workers,
+            inputs: Vec::new(),
+            is_busy: false,
+            storage_awaits: None,
+            checkpointer,
+        })
     }
 }
 

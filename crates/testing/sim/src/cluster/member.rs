@@ -56,6 +56,8 @@ pub(super) enum Output {
     ServesReads,
     /// Raft dropped the proposal with this ID.
     Dropped(u64),
+    /// The outcome of the proposal with this ID cannot be known.
+    Unknown(u64),
     /// The lessor of the leader of this term found these leases expired.
     Expired(Vec<i64>, Term),
     LeaderChanged(MemberId),
@@ -110,6 +112,8 @@ pub(super) struct Live {
     pub(super) inputs: Vec<Input>,
     /// Whether that thread has more work before it takes the next inputs.
     pub(super) is_busy: bool,
+    /// The entry that the WAL must sync before the next turn of the storage work.
+    pub(super) storage_awaits: Option<RaftIndex>,
     pub(super) checkpointer: mvcc::Checkpointer,
 }
 
@@ -236,6 +240,7 @@ impl Live {
 
     /// Commits the window.
     pub(super) fn flush_store(&mut self, now_ms: u64) -> Result<(), Failure> {
+        self.workers.await_wal()?;
         self.workers.env.flush()?;
         self.settle(now_ms)
     }

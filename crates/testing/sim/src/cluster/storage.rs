@@ -58,11 +58,20 @@ impl Live {
     /// Takes the steps of the background work that is under way, and commits the window.
     pub(super) fn flush(&mut self, steps: Steps, now_ms: u64) -> Result<(), Failure> {
         self.workers.env.next_commit.request(Urgency::Now, now_ms);
+        self.workers.await_wal()?;
         self.run_storage(steps, now_ms)
     }
 
     /// Takes the steps of the background work that is under way, and commits the window if that is due.
     pub(super) fn run_storage(&mut self, steps: Steps, now_ms: u64) -> Result<(), Failure> {
+        let applied = self.applied();
+        if self.workers.env.durable.0 < *self.storage_awaits.get_or_insert(applied) {
+            self.workers.env.outputs.push(Output::Counted("backends that wait for their WAL"));
+            return Ok(());
+        }
+        self.storage_awaits = None;
+        self.workers.await_wal()?;
+        self.settle(now_ms)?;
         self.run_mirror(now_ms)?;
         let env = &mut self.workers.env;
         let finished = |backend: &dyn Backend| meta::read_finished_compact(&*backend.read()?);

@@ -88,6 +88,13 @@ fn an_entry_that_a_restarted_member_has_found_and_acknowledged_outlasts_a_power_
 }
 
 #[test]
+fn no_client_notices_a_single_fault() {
+    for seed in 0..20 {
+        super::world::single_fault::run(seed).unwrap_or_else(|what| panic!("seed {seed}: {what}"));
+    }
+}
+
+#[test]
 fn the_same_seed_gives_the_same_run() {
     let seed = seeds(|_, swarm| swarm.tuning.lmdb && swarm.quota_bytes.is_some()).next().unwrap();
     let (one, other) = (run_clean(seed), run_clean(seed));

@@ -91,6 +91,7 @@ impl Tuning {
                 max_size_per_msg: one_of(rng, &[256, 16 << 10, raft.max_size_per_msg]),
                 max_inflight: one_of(rng, &[8, raft.max_inflight]),
                 max_log_bytes: one_of(rng, &[4 << 10, raft.max_log_bytes, raft.max_log_bytes]),
+                max_ahead_bytes: one_of(rng, &[500, raft.max_ahead_bytes, raft.max_ahead_bytes]),
                 catch_up_rate: one_of(rng, &[0, 1 << 20, raft.catch_up_rate]),
                 ..raft
             },

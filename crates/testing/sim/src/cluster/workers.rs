@@ -57,6 +57,8 @@ pub(super) struct Environment {
     pub(super) disk: Disk,
     pub(super) backend: Arc<Failing>,
     pub(super) window: Window,
+    /// The last entry that the backend may contain.
+    pub(super) durable: At,
     pub(super) commit_rule: Rule,
     pub(super) next_commit: Schedule,
     pub(super) watching: Watching,
@@ -185,6 +187,10 @@ impl consensus::JobRunner for Workers {
         Ok(())
     }
 
+    fn is_awaited(&self, ticket: u64) -> bool {
+        self.env.waiting.contains(&ticket)
+    }
+
     fn execute(&mut self, job: Job) -> Result<(), Failure> {
         match job {
             Job::Persist(request) => {
@@ -216,10 +222,15 @@ impl consensus::JobRunner for Workers {
             Job::Send(messages) => {
                 let mut packets = Vec::with_capacity(messages.len());
                 for message in messages {
+                    if message.snapshot.is_some() {
+                        self.await_wal()?;
+                    }
                     packets.extend(self.env.packet(message)?);
                 }
                 self.env.outputs.push(Output::Send(packets));
             }
+            Job::Durable(at) => self.env.durable = at.max(self.env.durable),
+            Job::Unknown(ticket) => self.env.outputs.push(Output::Unknown(ticket)),
             Job::Exit => self.env.outputs.push(Output::Exit),
             Job::Term(term) => self.env.term = term,
             Job::Leader(leader, role) => self.env.leader_changed(leader, role),
@@ -274,12 +285,24 @@ impl Workers {
         Ok(())
     }
 
+    /// Stands for a commit's wait for the WAL. Nothing can block here, so the WAL finishes at once.
+    pub(super) fn await_wal(&mut self) -> Result<(), Failure> {
+        if self.env.durable.0 < self.apply.at().0 {
+            let mut persisted = None;
+            self.write(|ready| persisted = Some(Input::Persisted { ready }))?;
+            self.env.feedback.extend(persisted.map(Feedback::Input));
+            self.env.durable = self.apply.at();
+        }
+        Ok(())
+    }
+
     /// Finishes all work that needs no further input from Raft.
     pub(super) fn finish(&mut self) -> Result<(), Failure> {
         self.write(|_| ())?;
         while !matches!(self.commits.front(), None | Some(Commit::Restore { ready: false, .. })) {
             self.apply()?;
         }
+        self.await_wal()?;
         self.env.flush()
     }
 
@@ -312,7 +335,8 @@ impl Environment {
 
     /// Commits the window to the backend and reports that to `Consensus`.
     pub(super) fn flush(&mut self) -> Result<(), Failure> {
-        let flushed = self.parts().flush()?;
+        let flushed =
+            self.parts().flush(|index| assert!(index <= self.durable.0, "the WAL was awaited"))?;
         self.feedback
             .extend(flushed.map(|flushed| Feedback::Flushed((flushed.index, flushed.term))));
         self.measure()

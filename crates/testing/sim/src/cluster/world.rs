@@ -18,6 +18,7 @@ mod restore;
 pub(super) mod run;
 #[cfg(test)]
 mod scenarios;
+pub(super) mod single_fault;
 mod steps;
 mod watchers;
 
@@ -82,6 +83,11 @@ pub(super) enum Event {
         from: u64,
         to: u64,
         delivered: bool,
+    },
+    /// The observer finds that the port of this member refuses connections.
+    Gone {
+        member: u64,
+        observer: u64,
     },
     Client(usize),
     Sample,
@@ -192,6 +198,11 @@ pub(crate) struct World {
     /// The ID of the next new member. IDs are never reused.
     next_member: u64,
     faulty: bool,
+    single_fault: Option<single_fault::SingleFault>,
+    /// Whether members alternate, with each start, between this release and one without fenced proposals.
+    is_mixed: bool,
+    /// When the last message on each link arrives, if links keep the order of messages.
+    arrivals_us: BTreeMap<(u64, u64), u64>,
     pilots: Option<Pilots>,
     priorities: Option<Priorities>,
     /// Whether clients have stopped sending requests.

@@ -24,8 +24,8 @@ use tokio::sync::oneshot;
 
 use super::clients::{Client, Connection};
 
-/// The number of Raft terms whose requests are counted separately.
-const TERMS: usize = 4;
+/// The number of epochs whose requests are counted separately. An epoch ends when writes may have been lost.
+const EPOCHS: usize = 4;
 
 /// The resource that a request waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,9 +42,9 @@ pub enum Queue {
 #[derive(Default)]
 pub(super) struct Gate {
     window: AtomicU64,
-    /// The Raft term, and the cost in each lane of the requests that started in each of the last terms.
-    term: AtomicU64,
-    running: [[AtomicU64; 3]; TERMS],
+    /// The epoch, and the cost in each lane of the requests that started in each of the last epochs.
+    epoch: AtomicU64,
+    running: [[AtomicU64; 3]; EPOCHS],
     has_waiting: AtomicBool,
     waiting: Mutex<FairQueue<(oneshot::Sender<Turn>, Turn)>>,
     /// Whether the request that began to wait last was part of a flood.
@@ -64,18 +64,17 @@ impl Gate {
         }
     }
 
-    /// Counts only the requests that start from now on, if `term` is new.
-    pub(super) fn begin_term(&self, term: u64) {
-        if self.term.swap(term, SeqCst) != term {
-            self.dispatch();
-        }
+    /// Counts only the requests that start from now on.
+    pub(super) fn begin_epoch(&self) {
+        self.epoch.fetch_add(1, SeqCst);
+        self.dispatch();
     }
 
     fn slot(&self) -> usize {
-        self.term.load(SeqCst) as usize % TERMS
+        self.epoch.load(SeqCst) as usize % EPOCHS
     }
 
-    /// Counts a request as running, and returns the slot of its term and its lane.
+    /// Counts a request as running, and returns the slot of its epoch and its lane.
     fn start(&self, lane: Lane, cost: u64) -> (usize, Lane) {
         let slot = self.slot();
         self.running[slot][lane as usize].fetch_add(cost, SeqCst);
@@ -121,7 +120,7 @@ impl Gate {
 pub struct Turn {
     connection: Arc<Connection>,
     queue: Queue,
-    /// The term and the lane in which the request runs, or `None` until it has started.
+    /// The epoch and the lane in which the request runs, or `None` until it has started.
     lane: Option<(usize, Lane)>,
     cost: u64,
     /// Whether little else was running when the request started.
@@ -319,7 +318,7 @@ mod tests {
         let lost = enter(&connection, LARGE).now_or_never().unwrap();
         let mut next = Box::pin(enter(&connection, LARGE));
         assert!((&mut next).now_or_never().is_none());
-        clients.begin_term(1);
+        clients.begin_epoch();
         let _running = next.now_or_never().unwrap();
         drop(lost);
         assert!(enter(&connection, LARGE).now_or_never().is_none());

@@ -270,12 +270,12 @@ impl Connection {
 }
 
 impl Clients {
-    /// Stops counting the writes that were in flight before `term`. Those that were lost with the
-    /// previous leader would otherwise hold their turns until they time out.
-    pub(crate) fn begin_term(&self, term: u64) {
+    /// Stops counting the writes in flight, after a new term or a new connection to the leader. Those that
+    /// were lost on their way to an etcd leader would otherwise hold their turns until they time out.
+    pub(crate) fn begin_epoch(&self) {
         if let Some([writes, long_writes, _reads]) = &self.gates {
-            writes.begin_term(term);
-            long_writes.begin_term(term);
+            writes.begin_epoch();
+            long_writes.begin_epoch();
         }
     }
 

@@ -215,18 +215,10 @@ impl PrefixQuotas {
     /// Waits until this member has applied what the cluster has committed. Only this reveals that a
     /// member is behind, for example before it receives a snapshot.
     async fn catch_up(&self) -> Result<(), Failure> {
-        loop {
-            let began_ms = self.status.clock.now_ms();
-            match self.reader.linearizable().await {
-                // etcd never fails a write with this error.
-                Err(failure) if failure.is(Error::LeaderChanged) => {}
-                Err(failure) => return Err(failure),
-                Ok(()) => {
-                    self.current_until_ms.fetch_max(began_ms + CURRENT_MS, Relaxed);
-                    return Ok(());
-                }
-            }
-        }
+        let began_ms = self.status.clock.now_ms();
+        self.reader.linearizable().await?;
+        self.current_until_ms.fetch_max(began_ms + CURRENT_MS, Relaxed);
+        Ok(())
     }
 
     async fn wait_for_count(&self) -> Result<(), Failure> {

@@ -182,13 +182,17 @@ pub struct Proposer {
 pub async fn expire_waits(proposer: Arc<Proposer>, clients: Arc<Clients>) {
     let progress = &proposer.status.progress;
     let mut leader = progress.watch_leader();
+    let mut last_route = None;
     loop {
         let now_ms = proposer.status.clock.now_ms();
         let left =
             proposer.waiters.expire(now_ms).map(|at_ms| Duration::from_millis(at_ms - now_ms));
         let holds_memory = clients.sweep(now_ms);
-        if progress.leader() != MemberId(0) {
-            clients.begin_term(progress.term().0);
+        let route = (progress.term(), proposer.status.active_since(progress.leader()));
+        if (route.1.is_some() || proposer.status.leads())
+            && last_route.replace(route) != Some(route)
+        {
+            clients.begin_epoch();
         }
         let is_busy = holds_memory || left.is_some_and(|left| left <= EXPIRY_IDLE);
         tokio::select! {

@@ -110,7 +110,6 @@ fn report_failure(reader: &Reader, failed: Failed) -> Failure {
         );
     }
     match failed {
-        Failed::LeaderChanged => Error::LeaderChanged.into(),
         Failed::Unconfirmed | Failed::Unapplied => Error::Timeout.into(),
         Failed::Stopped => Error::Stopped.into(),
     }

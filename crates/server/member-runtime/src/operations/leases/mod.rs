@@ -64,20 +64,11 @@ pub async fn time_to_live(
     request: LeaseTimeToLiveRequest,
 ) -> Result<LeaseTimeToLiveResponse, Failure> {
     let unknown = LeaseTimeToLiveResponse { id: request.id, ttl: -1, ..Default::default() };
-    if handle.status.leads() {
-        handle.status.catch_up().await?;
-        return match time_to_live_here(handle, request).await {
-            Ok(found) => Ok(found),
-            Err(LeaseFailure::NotFound) => Ok(unknown),
-            // The leader has changed. Clients know how to handle this error.
-            Err(LeaseFailure::NotPrimary) => Err(Error::LeaderChanged.into()),
-            Err(LeaseFailure::Failed(failure)) => Err(failure),
-        };
-    }
     let deadline = Instant::now() + handle.limits().request_timeout;
     while Instant::now() < deadline {
         let leader = handle.status.wait_leader(deadline).await?;
         if leader.id == handle.member() {
+            handle.status.catch_up().await?;
             match time_to_live_here(handle, request).await {
                 Ok(found) => return Ok(found),
                 Err(LeaseFailure::NotFound) => return Ok(unknown),
@@ -85,7 +76,11 @@ pub async fn time_to_live(
             }
         } else {
             for url in &leader.peer_urls {
-                match handle.peers.time_to_live(url, request, time_left(deadline)).await {
+                let response = tokio::select! {
+                    response = handle.peers.time_to_live(url, request, time_left(deadline)) => response,
+                    () = handle.progress().wait_leader(|current| current != leader.id) => break,
+                };
+                match response {
                     Ok(found) => return Ok(found),
                     Err(LeaseError::NotFound) => return Ok(unknown),
                     Err(LeaseError::Retry(error)) => {

@@ -9,7 +9,7 @@ use api::{
 use member_core::renewals::Confirmation;
 use tokio::time::{Instant, sleep};
 
-use super::{LeaseFailure, RETRY, Renewed, forward, not_primary};
+use super::{LeaseFailure, RETRY, Renewed, forward};
 use crate::{common::Failure, handle::Handle};
 
 /// The number of leases that are renewed before the task yields.
@@ -22,10 +22,8 @@ pub async fn renew(
     ids: &[LeaseId],
     permit: impl Fn(LeaseId) -> Result<(), Failure>,
 ) -> Result<Vec<Renewed>, Failure> {
-    if handle.status.leads() {
-        if !handle.reader.ensure_leadership().await {
-            return Err(not_primary());
-        }
+    let deadline = Instant::now() + handle.limits().request_timeout;
+    if handle.status.leads() && handle.reader.ensure_leadership().await {
         // A grant or a revocation may be committed but not applied yet.
         let caught_up = handle.status.catch_up().await;
         if handle.limits().slow_keep_alive {
@@ -37,7 +35,6 @@ pub async fn renew(
             Err(LeaseFailure::NotPrimary | LeaseFailure::NotFound) => {}
         }
     }
-    let deadline = Instant::now() + handle.limits().request_timeout;
     while Instant::now() < deadline {
         let leader = handle.status.wait_leader(deadline).await?;
         let permitted = permitted(ids, &permit)?;

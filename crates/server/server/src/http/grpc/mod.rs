@@ -204,9 +204,15 @@ impl Grpc {
             input.begin(headers, metrics.as_ref())?;
             Ok(method.dispatch(&self.member, call, input))
         });
+        let status = &self.member.status;
+        let awaits_election = status.progress.leader() == MemberId(0) && requires_leader(headers);
         let serving = calls::within(
             record,
             trace::within(span, async move {
+                // Boxing keeps the futures of all other calls small.
+                if awaits_election && serving.is_ok() && !Box::pin(status.has_leader()).await {
+                    return Err(Error::NoLeader.into());
+                }
                 match call.deadline {
                     None => serving?.await,
                     Some(at) => timeout_at(at, serving?).await.unwrap_or(Err(Failure::DEADLINE)),
@@ -235,7 +241,10 @@ impl Grpc {
         let version = headers.get("client-api-version");
         let version = std::str::from_utf8(version.map_or(&[], HeaderValue::as_bytes))
             .map_err(|_| Error::InvalidClientApiVersion)?;
-        if requires_leader(headers) && status.progress.leader() == MemberId(0) {
+        if requires_leader(headers)
+            && status.progress.leader() == MemberId(0)
+            && status.election_deadline().is_none()
+        {
             return Err(Error::NoLeader.into());
         }
         self.member.admission.admit_call(call.path)?;

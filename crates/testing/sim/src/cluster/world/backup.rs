@@ -277,7 +277,7 @@ impl World {
         bytes_max: usize,
     ) -> Result<Response, Failure> {
         let Some(live) = &self.slots[&member].live else { return Ok(Response::Gone) };
-        let applied = live.workers.apply.at();
+        let applied = live.workers.apply.at().min(live.workers.env.durable);
         let replaced = live.workers.env.disk.replaced;
         let fs = std::sync::Arc::new(live.workers.env.disk.fs.clone());
         let mut follower = Follower::new(fs, &wal_dir(), from);
@@ -342,7 +342,7 @@ impl Live {
             leads: self.leads() && knows_all,
             last: positions.last,
             committed: positions.committed,
-            readable: applied.min(positions.persisted),
+            readable: applied.min(env.durable.0),
             first: RaftIndex(first.unwrap_or(0)),
             applied,
             revision: env.shared.store.revision(),

@@ -48,7 +48,9 @@ impl World {
     /// The members that clients use. During the faults, these include former and future members.
     fn reachable(&self) -> Vec<u64> {
         let members = self.members();
-        self.running().into_iter().filter(|id| self.faulty || members.contains(id)).collect()
+        let avoided = self.single_fault.unwrap_or_default().avoided;
+        let is_used = |id: &u64| (self.faulty || members.contains(id)) && *id != avoided;
+        self.running().into_iter().filter(is_used).collect()
     }
 
     fn free_probe(&self) -> Option<usize> {
@@ -150,7 +152,9 @@ impl World {
         let operation = self.history.begin(call, caller, self.now_us);
         self.clients[client].pending = Some(operation);
         let timeout_us = TIMEOUTS_US[self.rng.random_range(0..TIMEOUTS_US.len())];
-        self.after(timeout_us, Event::GiveUp { client, operation });
+        if self.single_fault.is_none() {
+            self.after(timeout_us, Event::GiveUp { client, operation });
+        }
         operation
     }
 

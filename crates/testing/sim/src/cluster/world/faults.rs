@@ -238,6 +238,9 @@ impl World {
         let Some(live) = slot.live.take() else { return Ok(off_us) };
         slot.disk = Some(live.crash(seed));
         slot.paused_until_us = 0;
+        if killed {
+            self.close_sockets(member);
+        }
         self.disconnect_clients(member);
         self.after(off_us, Event::Start { member });
         Ok(off_us)
@@ -278,6 +281,7 @@ impl World {
             Err(fatal) => return self.found_corruption(member, fatal),
         }
         slot.paused_until_us = 0;
+        self.close_sockets(member);
         self.disconnect_clients(member);
         self.after(off_us, Event::Start { member });
         Ok(())
@@ -300,6 +304,10 @@ impl World {
                 };
                 if cut && from != to {
                     self.cut.insert((*from, *to));
+                    // A firewall that rejects connections makes a running member look dead.
+                    if self.rng.random_bool(0.3) {
+                        self.after(0, Event::Gone { member: *from, observer: *to });
+                    }
                 }
             }
         }

@@ -1,14 +1,20 @@
 //! The simulated network, which delays, loses, duplicates and reorders messages, and cuts links.
 
-use api::{ids::MemberId, raftpb::MessageType};
+use api::{
+    ids::MemberId,
+    raftpb::{Message, MessageType},
+};
 use rand::Rng;
 
 use super::{Event, World};
 use crate::{cluster::member::Packet, verdict::Failure};
 
 impl World {
-    pub(super) fn send(&mut self, from: u64, packet: Packet) {
+    pub(super) fn send(&mut self, from: u64, mut packet: Packet) {
         let to = packet.message.to;
+        if self.lacks_fences(from) {
+            hide_fences(&mut packet.message);
+        }
         let is_snapshot = packet.database.is_some();
         let message = &packet.message;
         if message.r#type() == MessageType::MsgVoteResp && !message.reject {
@@ -37,8 +43,30 @@ impl World {
             let delay = self.delay();
             self.after(delay, Event::Deliver(Box::new(packet.clone())));
         }
-        let delay = self.delay();
+        let mut delay = self.delay();
+        if is_proposal && self.faulty && self.rng.random_range(0..2000) < self.swarm.loss {
+            self.count("proposals that arrive very late");
+            delay += self.rng.random_range(0..3_000_000);
+        }
+        if self.single_fault.is_some() {
+            let last_us = self.arrivals_us.entry((from, to)).or_default();
+            *last_us = (self.now_us + delay).max(*last_us);
+            delay = *last_us - self.now_us;
+        }
         self.after(delay, Event::Deliver(Box::new(packet)));
+    }
+
+    /// Returns whether the member stands for etcd or an earlier oxetcd in its current life.
+    fn lacks_fences(&self, member: u64) -> bool {
+        self.is_mixed && (member + self.slots[&member].life).is_multiple_of(2)
+    }
+
+    /// Lets the others notice that a member's process has ended, after its last messages.
+    pub(super) fn close_sockets(&mut self, member: u64) {
+        for observer in self.running() {
+            let delay = self.swarm.delay_us.1 + self.rng.random_range(0..15_000);
+            self.after(delay, Event::Gone { member, observer });
+        }
     }
 
     pub(super) fn delay(&mut self) -> u64 {
@@ -47,10 +75,13 @@ impl World {
         self.rng.random_range(least..most)
     }
 
-    pub(super) fn deliver(&mut self, packet: Packet) -> Result<(), Failure> {
+    pub(super) fn deliver(&mut self, mut packet: Packet) -> Result<(), Failure> {
         let (from, to) = (packet.message.from, packet.message.to);
         if self.cut.contains(&(from, to)) || self.is_removed(to, from) {
             return Ok(());
+        }
+        if self.lacks_fences(to) {
+            hide_fences(&mut packet.message);
         }
         self.report.messages += 1;
         if let Some(pilots) = &mut self.pilots {
@@ -65,5 +96,13 @@ impl World {
     pub(super) fn is_removed(&self, member: u64, other: u64) -> bool {
         let live = self.live(member);
         live.is_some_and(|live| live.workers.env.shared.membership().is_removed(MemberId(other)))
+    }
+}
+
+/// Removes a leader's offer to accept fenced proposals.
+fn hide_fences(message: &mut Message) {
+    use MessageType::{MsgApp, MsgHeartbeat, MsgSnap};
+    if matches!(message.r#type(), MsgApp | MsgHeartbeat | MsgSnap) {
+        message.reject_hint = 0;
     }
 }

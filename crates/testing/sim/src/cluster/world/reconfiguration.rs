@@ -116,6 +116,7 @@ impl World {
             return Ok(());
         }
         self.operator.checked_at.insert(change.id, checked_at);
+        self.with(member, |live| live.workers.env.waiting.extend([change.id]))?;
         self.feed(member, Input::ProposeConfChange { change, checked_at })
     }
 

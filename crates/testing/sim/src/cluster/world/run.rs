@@ -36,6 +36,7 @@ pub fn run(seed: u64) -> Result<Report, Failure> {
     let mut rng = StdRng::seed_from_u64(seed);
     let swarm = Swarm::draw(&mut rng);
     let mut world = World::new(rng, swarm.clone());
+    world.is_mixed = seed % 5 == 2;
     world.backup = Backup::draw(seed);
     if swarm.tuning.lmdb {
         world.count(if swarm.tuning.is_shipped {
@@ -49,7 +50,12 @@ pub fn run(seed: u64) -> Result<Report, Failure> {
     world.draw_priorities(seed);
     world.run_with_faults()?;
     world.try_recoveries(seed)?;
-    world.finish()
+    let mut report = world.finish()?;
+    if seed.is_multiple_of(2) {
+        super::single_fault::run(seed)?;
+        report.faults.insert("single faults that no client may notice", 1);
+    }
+    Ok(report)
 }
 
 impl World {
@@ -96,6 +102,9 @@ impl World {
             hashes: BTreeMap::new(),
             next_member: swarm.members + 1,
             faulty: true,
+            single_fault: None,
+            is_mixed: false,
+            arrivals_us: BTreeMap::new(),
             pilots: None,
             priorities: None,
             quiet: false,

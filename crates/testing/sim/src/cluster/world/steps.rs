@@ -8,7 +8,7 @@ use member_core::reads::Reads;
 use raft_node::Input;
 use rand::Rng;
 
-use super::{Event, Slot, Task, World, faults::is_planned};
+use super::{Event, Slot, Task, World, faults::is_planned, single_fault::SLOW_SYNC_US};
 use crate::{
     cluster::{
         history,
@@ -50,6 +50,9 @@ impl World {
             Event::SnapshotStatus { from, to, delivered } => {
                 let to = MemberId(to);
                 self.feed(from, Input::SnapshotStatus { to, delivered })?;
+            }
+            Event::Gone { member, observer } => {
+                self.feed(observer, Input::Gone(MemberId(member)))?
             }
             Event::Retry { member, operation, request, caller } => {
                 self.send_change(member, operation, *request, caller)?;
@@ -116,6 +119,7 @@ impl World {
         let member = match event {
             Event::Task { member, .. } => member,
             Event::SnapshotStatus { from, .. } => from,
+            Event::Gone { observer, .. } => observer,
             Event::Deliver(packet) => &packet.message.to,
             _ => return None,
         };
@@ -135,7 +139,8 @@ impl World {
 
     pub(super) fn start(&mut self, member: u64) -> Result<(), Failure> {
         let seed = self.rng.random();
-        let pace = self.rng.random_range(900..1100);
+        let pace =
+            self.rng.random_range(if self.single_fault.is_some() { 1000..1010 } else { 900..1100 });
         let slot = self.slot(member);
         let Some(disk) = slot.disk.take() else { return Ok(()) };
         match Live::start(slot.identity.clone(), disk, seed) {
@@ -269,6 +274,9 @@ impl World {
         let slow_disk = self.swarm.slow_disk.filter(is_slow_disk);
         // Only one factor applies, because both together would outlast the run.
         sync_us *= slow_disk.map_or(if slow { 100 } else { 1 }, |(_, times)| times);
+        if self.single_fault.is_some_and(|it| it.slow == member) {
+            sync_us = SLOW_SYNC_US;
+        }
         let mut apply_us = self.rng.random_range(1..500);
         let stalls = self.faulty && self.rng.random_range(0..1000) < self.swarm.apply_stalls;
         let stall_us = self.rng.random_range(1..STALL_US_MAX);
@@ -354,6 +362,14 @@ impl World {
             Output::FirstCommit => self.notify_reads(member, Reads::first_commit)?,
             Output::ServesReads => self.read_at_once(member)?,
             Output::Dropped(id) => self.respond(member, id, history::Reply::Refused),
+            Output::Unknown(id) => {
+                self.count("proposals whose outcome is reported as unknown");
+                let operation = self.history.by_id.get(&id).copied();
+                let client = self.clients.iter().position(|client| client.pending == operation);
+                if let (Some(client), Some(operation)) = (client, operation) {
+                    self.client_gives_up(client, operation);
+                }
+            }
             Output::Expired(leases, term) => {
                 // The server first confirms its leadership, which can be slow.
                 let slow = self.rng.random_bool(0.2);

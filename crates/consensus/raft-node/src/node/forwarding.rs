@@ -1,0 +1,197 @@
+//! Passes proposals to the leader, in such a way that a lost one can be sent again (`in_flight.rs`).
+//!
+//! In etcd, a forwarded proposal has no term, and any later leader may append it. A *fenced* one is
+//! appended on arrival by the leader of its term, or never. The protocol uses fields that etcd and
+//! raft-rs neither set nor read in these messages, apart from the term:
+//!
+//! ```text
+//! MsgApp, MsgHeartbeat, MsgSnap  reject_hint  1: the leader of this term accepts fenced proposals
+//! MsgProp                        term         the term in which it is valid
+//!                                index        its number, which rises with each message of a sender
+//! MsgHeartbeatResp               index        asks the leader to close the numbers up to this one
+//! MsgHeartbeat                   log_term     the highest closed number, up to which it appends nothing more
+//!                                index        the end of the leader's log
+//! ```
+//!
+//! A fenced proposal can reach etcd or an earlier oxetcd only if that has replaced the leader's binary. It
+//! then leads no longer in that term and knows no other leader of it, so it drops the message.
+
+use std::collections::BTreeMap;
+
+use mutants::{Mutant, is_on};
+
+use super::Node;
+use crate::{
+    convert::{self, Entry, EntryType, Message, MessageType, StateRole},
+    in_flight::Delivery,
+    output::Output,
+    proposals::Proposal,
+};
+
+const ACCEPTS_FENCED: u64 = 1;
+
+#[derive(Debug, Default)]
+pub(super) struct Fences {
+    /// The last term whose leader has said that it accepts fenced proposals.
+    accepted_in: u64,
+    /// The term in which this leader has last closed numbers of each member, and the highest of them.
+    closed: BTreeMap<u64, (u64, u64)>,
+}
+
+impl Fences {
+    fn closed(&self, member: u64, term: u64) -> u64 {
+        self.closed.get(&member).filter(|closed| closed.0 == term).map_or(0, |closed| closed.1)
+    }
+}
+
+impl Node {
+    pub(super) fn propose(&mut self, ticket: u64, entry: Entry, out: &mut Vec<Output>) {
+        if self.proposals.is_full(&entry) {
+            self.flush_proposals();
+        }
+        if self.proposals.is_full(&entry) {
+            return out.push(Output::Dropped { ticket });
+        }
+        self.proposals.push(Proposal { ticket: Some(ticket), since_ms: self.now_ms, entry });
+    }
+
+    /// Returns whether Raft would accept a proposal now, either to append it or to forward it to the
+    /// leader.
+    pub(super) fn can_propose(&self) -> bool {
+        let raft = &self.raw.raft;
+        match raft.state {
+            StateRole::Leader => raft.lead_transferee.is_none() && !self.leaving,
+            StateRole::Follower => raft.leader_id != 0,
+            StateRole::Candidate | StateRole::PreCandidate => false,
+        }
+    }
+
+    /// Passes the queued proposals to Raft, in messages of the configured size.
+    pub(super) fn flush_proposals(&mut self) {
+        if self.proposals.len() == 0 || !self.can_propose() {
+            return;
+        }
+        let leads = self.leads();
+        let delivery = match leads || self.fences.accepted_in == self.raw.raft.term {
+            true => Delivery::Fenced,
+            false => Delivery::Unfenced,
+        };
+        loop {
+            let batch = self.proposals.take_batch(self.config.max_size_per_msg);
+            if batch.is_empty() {
+                break;
+            }
+            self.send_proposals(batch, delivery);
+        }
+        // The leader turns a conf change into an empty entry while another is unapplied.
+        if leads && !is_on(Mutant::StaleChangeAccepted) {
+            self.proposals.discard_outdated(self.conf_index);
+        }
+        while !(leads && self.raw.raft.has_pending_conf()) {
+            let Some(change) = self.proposals.take_conf_change() else { break };
+            self.send_proposals(vec![change], delivery);
+        }
+        self.fill_pipelines();
+    }
+
+    /// Appends proposals or forwards them in one message. [`Node::can_propose`] must hold.
+    pub(super) fn send_proposals(&mut self, proposals: Vec<Proposal>, delivery: Delivery) {
+        let entries = proposals.iter().map(|proposal| proposal.entry.clone()).collect();
+        let mut message = convert::local_message(MessageType::MsgPropose, entries);
+        message.from = self.raw.raft.id;
+        let (term, leads) = (self.raw.raft.term, self.leads());
+        if !leads || self.has_other_members() {
+            let number = self.in_flight.send(proposals, delivery, term, &self.config, self.now_ms);
+            if !leads && delivery != Delivery::Unfenced {
+                let to = self.raw.raft.leader_id;
+                return self.raw.raft.msgs.push(Message { to, term, index: number, ..message });
+            }
+        }
+        self.raw.raft.step(message).expect("raft takes proposals when it can");
+    }
+
+    /// Removes the entries of a forwarded proposal that Raft must not get now.
+    pub(super) fn screen_proposal(&mut self, message: &mut Message) {
+        let (can_propose, leads, raft) = (self.can_propose(), self.leads(), &self.raw.raft);
+        let term = std::mem::take(&mut message.term);
+        let is_fenced = term != 0 && (term == raft.term || !is_on(Mutant::FenceIgnored));
+        let is_open =
+            message.index > self.fences.closed(message.from, term) || is_on(Mutant::ClosedAccepted);
+        for entry in std::mem::take(&mut message.entries) {
+            let is_change = entry.entry_type != EntryType::EntryNormal;
+            if is_fenced {
+                let is_current = entry.index >= self.conf_index || entry.index == 0;
+                let is_current = is_current || is_on(Mutant::StaleChangeAccepted);
+                let fits = !is_change || (is_current && !raft.has_pending_conf());
+                if leads && can_propose && term == raft.term && is_open && fits {
+                    message.entries.push(entry);
+                }
+            } else if can_propose && !(is_change && leads) {
+                message.entries.push(entry);
+            } else if !self.proposals.is_full(&entry) {
+                // Its sender will not repeat it. Raft would drop it during a leadership transfer, and
+                // would replace a membership change with an empty entry while another one is unapplied.
+                self.proposals.push(Proposal { ticket: None, since_ms: self.now_ms, entry });
+            }
+        }
+    }
+
+    /// Adds the fields above to outgoing messages.
+    pub(super) fn write_fences(&self, messages: &mut [Message]) {
+        let raft = &self.raw.raft;
+        for message in messages.iter_mut().filter(|message| message.term == raft.term) {
+            if convert::is_from_leader(message) {
+                message.reject_hint = ACCEPTS_FENCED;
+            }
+            match message.msg_type {
+                MessageType::MsgHeartbeat => {
+                    if let closed @ 1.. = self.fences.closed(message.to, raft.term) {
+                        (message.log_term, message.index) = (closed, raft.raft_log.last_index());
+                    }
+                }
+                MessageType::MsgHeartbeatResponse if self.fences.accepted_in == raft.term => {
+                    message.index = self.in_flight.overdue;
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// Reads those fields from a received message.
+    pub(super) fn read_fences(&mut self, message: &Message) {
+        if convert::is_from_leader(message) && message.reject_hint == ACCEPTS_FENCED {
+            self.fences.accepted_in = self.fences.accepted_in.max(message.term);
+            if message.msg_type == MessageType::MsgHeartbeat {
+                self.in_flight.closed(message.term, message.log_term, message.index);
+            }
+        } else if message.msg_type == MessageType::MsgHeartbeatResponse
+            && message.term == self.raw.raft.term
+            && message.index > self.fences.closed(message.from, message.term)
+            && self.raw.raft.prs().get(message.from).is_some()
+        {
+            self.fences.closed.insert(message.from, (message.term, message.index));
+        }
+    }
+
+    /// Queues the lost proposals again, and reports those whose outcome cannot be known. Returns whether
+    /// it has queued any.
+    pub(super) fn resend_lost(
+        &mut self,
+        is_awaited: impl Fn(u64) -> bool,
+        out: &mut Vec<Output>,
+    ) -> bool {
+        let oldest_ms = self.now_ms.saturating_sub(self.config.waiting_timeout_ms);
+        let changed_at = self.conf_changes.back().map_or(0, |index| *index).max(self.conf_index);
+        let missing = self.in_flight.review(&self.config, self.now_ms, |proposal| {
+            // The proposer of a membership change that another has overtaken must check it again.
+            let is_overtaken = proposal.is_conf_change() && proposal.entry.index < changed_at;
+            !is_overtaken
+                && proposal.since_ms >= oldest_ms
+                && proposal.ticket.is_some_and(&is_awaited)
+        });
+        out.extend(missing.unknown.into_iter().map(|ticket| Output::Unknown { ticket }));
+        let has_lost = !missing.lost.is_empty();
+        self.proposals.put_back(missing.lost);
+        has_lost
+    }
+}
