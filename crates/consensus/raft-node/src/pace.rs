@@ -7,7 +7,8 @@
 //! - Each appended byte adds more than one byte to the bucket for each waiting follower, so a
 //!   follower catches up under any load.
 //! - Uncommitted entries and the most recent committed ones are never limited.
-//! - The limit is suspended while commits are stalled or leadership is being transferred.
+//! - The limit is suspended while the quorum needs a limited follower, commits are stalled, or
+//!   leadership is being transferred.
 
 use std::cell::Cell;
 

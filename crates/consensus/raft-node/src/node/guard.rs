@@ -164,10 +164,18 @@ impl Node {
     pub fn keep_pace(&mut self, now_ms: u64) {
         let raft = &self.raw.raft;
         let committed = raft.raft_log.committed;
-        // After half an election timeout without a commit, the quorum may depend on a rate-limited
-        // follower.
-        let is_stalled = self.stuck.1 >= self.config.election_tick / 2;
-        let suspended = is_stalled || raft.lead_transferee.is_some();
+        // The quorum may depend on a rate-limited follower if an entry has waited for a whole tick. It
+        // does if too few reachable voters have the committed entries.
+        let is_stalled = self.stuck.1 >= 2;
+        let lacks_quorum = || {
+            let current = raft.prs().iter().filter(|(_, progress)| {
+                progress.state == ProgressState::Replicate && progress.matched >= committed
+            });
+            !raft.prs().has_quorum(&current.map(|(id, _)| *id).collect())
+        };
+        let suspended = is_stalled
+            || raft.lead_transferee.is_some()
+            || self.due_in_ms().is_some() && lacks_quorum();
         let waiting = self.waiting;
         let pace = &mut self.raw.mut_store().pace;
         pace.observe(committed, suspended);

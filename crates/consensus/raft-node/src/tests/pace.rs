@@ -91,9 +91,21 @@ fn a_follower_that_the_quorum_needs_is_not_paced() {
     network.tick();
     write(&mut network, leader, 1);
     assert_eq!(network.members[&leader].machine.payloads.len(), 1600, "nothing commits yet");
-    network.ticks(8);
-    assert_eq!(network.members[&leader].machine.payloads.len(), 1601, "50 MiB in under a second");
+    network.ticks(3);
+    assert_eq!(network.members[&leader].machine.payloads.len(), 1601, "50 MiB in three ticks");
     assert_eq!(network.members[&away].machine.payloads.len(), 1601);
+}
+
+#[test]
+fn the_limit_ends_as_soon_as_the_other_follower_is_unreachable() {
+    let (mut network, leader, other, away) = behind(320, 6);
+    network.heal();
+    network.ticks(2);
+    assert!(network.members[&away].machine.payloads.len() < 320);
+    network.isolate(other);
+    network.act(leader, Input::Unreachable(MemberId(other)));
+    write(&mut network, leader, 1);
+    assert_eq!(network.members[&leader].machine.payloads.len(), 321);
 }
 
 #[test]
