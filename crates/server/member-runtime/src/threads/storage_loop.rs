@@ -18,14 +18,10 @@ use member_core::{
 
 use super::snapshots;
 use crate::{
-    common::{Inbox, clock, fatal},
-    disk::space,
+    common::{Inbox, NodeEvent, clock, fatal},
+    disk::{flush, measure, parts, refresh_size, space},
     handle::Handle,
     telemetry::metrics::Compactions,
-};
-use crate::{
-    common::{NodeEvent, Pacer},
-    disk::{flush, measure, parts, refresh_size},
 };
 
 /// The interval at which free space is measured while idle, because other programs can fill the disks
@@ -168,7 +164,7 @@ fn count_step(compactions: &Compactions, began: Instant, removed: usize) {
 }
 
 /// Replaces the backend with a received snapshot. Nothing else writes meanwhile, because the apply
-/// thread waits for this and the window is locked.
+/// thread waits for this and the window is locked. It is never paced, because this member's clients wait too.
 fn restore(handle: &Handle, at: (RaftIndex, Term), v2: Vec<Op>) -> Vec<(LeaseId, Bytes)> {
     let (index, term) = at;
     let path = received::received_path(&handle.snap_dir, index);
@@ -179,12 +175,7 @@ fn restore(handle: &Handle, at: (RaftIndex, Term), v2: Vec<Op>) -> Vec<(LeaseId,
     let comparing = crate::peers::RECEIVED_FILES.lock();
     let db = received::open(&*handle.fs, &path).unwrap_or_else(|error| broken(&error));
     drop(comparing);
-    let bytes = std::fs::metadata(&path).map_or(0, |file| file.len());
-    let mut pacer = Pacer::over(bytes);
-    let imported = backend::image::import(&db).inspect(|op| {
-        handle.store.disks.store_pulse.beat();
-        pacer.pass(handle.progress().stopping(), op.as_ref().map_or(0, Op::bytes));
-    });
+    let imported = backend::image::import(&db).inspect(|_| handle.store.disks.store_pulse.beat());
     let store = &handle.shared().store;
     // The window is discarded along with its scheduled flush, so later writes must schedule a new one.
     handle.progress().disarm_flush();
