@@ -114,12 +114,6 @@ impl Transport {
         }
     }
 
-    /// Removes all peers, for example before adding the members from a snapshot.
-    pub fn remove_all(&self) {
-        let removed = std::mem::take(&mut self.shared.members.write().peers);
-        drop(removed);
-    }
-
     /// Adds a remote, which can be sent messages until it becomes a peer. Does nothing if the
     /// member is already known, or if there are [`REMOTES_MAX`] remotes.
     pub fn add_remote(&self, id: MemberId, urls: &[String]) -> Result<(), UrlError> {

@@ -76,7 +76,7 @@ async fn a_member_that_does_not_know_the_sender_gets_posts_and_can_reply() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restarted_peer_is_reconnected() {
     let (a, mut b) = pair().await;
-    b.transport.remove_all();
+    b.transport.remove_peer(a.id);
     b.stop_listening().await;
     until("loss", || a.transport.active_since(b.id).is_none()).await;
     assert_eq!(a.transport.stats().peer(b.id).active.get(), 0);

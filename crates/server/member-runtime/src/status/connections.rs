@@ -76,13 +76,18 @@ impl Connections {
         }
     }
 
-    /// Replaces all peers after a snapshot has replaced the membership.
+    /// Updates the peers after a snapshot has replaced the membership. Those that remain keep their
+    /// connections, because the quorum may depend on the messages in them.
     pub(crate) fn replace_all<'a>(&self, own: MemberId, members: impl Iterator<Item = &'a Member>) {
         let Some(transport) = self.transport() else { return };
-        transport.remove_all();
+        let mut former = transport.peer_ids();
         for member in members.filter(|member| member.id != own) {
-            self.add(member.id, &member.peer_urls);
+            match former.extract_if(.., |id| *id == member.id).next() {
+                Some(id) => self.update(id, &member.peer_urls),
+                None => self.add(member.id, &member.peer_urls),
+            }
         }
+        former.into_iter().for_each(|id| transport.remove_peer(id));
     }
 
     pub fn send(&self, messages: Vec<Message>) {
