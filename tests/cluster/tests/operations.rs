@@ -5,6 +5,7 @@ mod admission;
 mod audit;
 mod autopilot;
 mod backup;
+mod catch_up;
 mod certificates;
 mod doctor;
 mod evidence;

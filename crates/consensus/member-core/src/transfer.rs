@@ -9,15 +9,16 @@
 
 pub mod received;
 
-use std::io;
+use std::{collections::VecDeque, io};
 
 use api::{
-    ids::ClusterId,
+    ids::{ClusterId, MemberId, RaftIndex},
     raftpb::{Snapshot, SnapshotMetadata},
 };
 use backend::{Backend, Op, ReadTx, image::Image, schema};
 use membership::Membership;
 use mutants::{Mutant, is_on};
+use raft_node::{PeerProgress, ReplicationState, Status};
 
 /// The state of the backend that is being sent.
 pub struct Outgoing<'b> {
@@ -53,6 +54,49 @@ impl<'b> Outgoing<'b> {
     }
 }
 
+/// Decides from samples of the sender's Raft state whether the quorum needs the recipient of a snapshot.
+/// The transfer is not paced then, because the clients that pacing protects are waiting for it.
+pub struct Need {
+    recipient: MemberId,
+    /// The time within which a healthy voter acknowledges an entry and a heartbeat.
+    patience_ms: u64,
+    /// The time, the last index and the progress of recent samples. Only the first can be older than
+    /// `patience_ms`.
+    samples: VecDeque<(u64, RaftIndex, Vec<PeerProgress>)>,
+}
+
+impl Need {
+    pub fn new(recipient: MemberId, heartbeat_ms: u64) -> Need {
+        Need { recipient, patience_ms: 2 * heartbeat_ms, samples: VecDeque::new() }
+    }
+
+    /// Takes a sample, and returns whether writes depend on the recipient now.
+    pub fn is_urgent(&mut self, status: &Status, peers: &[PeerProgress], now_ms: u64) -> bool {
+        if peers.is_empty() {
+            // This member may be elected again, and the recipient takes one transfer from it at a time.
+            return status.leader.0 == 0;
+        }
+        self.samples.push_back((now_ms, status.positions.last, peers.to_vec()));
+        let is_due = |sample: &(u64, _, _)| sample.0 + self.patience_ms <= now_ms;
+        while self.samples.get(1).is_some_and(is_due) {
+            self.samples.pop_front();
+        }
+        let due = self.samples.front().filter(|sample| is_due(sample));
+        let keeps_up = |peer: &&PeerProgress| {
+            let is_late = due.is_some_and(|(_, last, before)| {
+                let is_silent =
+                    before.iter().any(|it| (it.id, it.heartbeats) == (peer.id, peer.heartbeats));
+                peer.matched < *last || is_silent && peer.id != status.id
+            });
+            peer.state == ReplicationState::Replicate && !is_late
+        };
+        let voters = || peers.iter().filter(|peer| !peer.learner);
+        let has_quorum = voters().filter(keeps_up).count() > voters().count() / 2;
+        status.transferee == Some(self.recipient)
+            || !has_quorum && voters().any(|peer| peer.id == self.recipient)
+    }
+}
+
 /// Returns the Raft snapshot that belongs to the state in a read transaction.
 pub fn describe(view: &dyn ReadTx, cluster: ClusterId) -> io::Result<Snapshot> {
     let (index, term) =
@@ -74,3 +118,6 @@ pub fn v2_rows(data: &[u8]) -> Result<Vec<Op>, String> {
     }
     Ok(ops)
 }
+
+#[cfg(test)]
+mod tests;

@@ -30,12 +30,15 @@ impl Pacer {
         Pacer { rate, began: Instant::now(), done: 0 }
     }
 
-    /// Counts `bytes` as done, and sleeps until the next piece is due, unless the member is
-    /// `stopping`.
-    pub(crate) fn pass(&mut self, stopping: bool, bytes: usize) {
+    /// Counts `bytes` as done, and sleeps until the next piece is due. Work that is done in a
+    /// hurry is not counted, so no later pause makes up for it.
+    pub(crate) fn pass(&mut self, hurries: bool, bytes: usize) {
+        if hurries {
+            return;
+        }
         self.done += bytes as u64;
         let pause = self.ahead(Instant::now());
-        if pause >= PAUSE_MIN && !stopping {
+        if pause >= PAUSE_MIN {
             std::thread::sleep(pause);
         }
     }
@@ -65,6 +68,13 @@ mod tests {
         assert_eq!(pacer.ahead(start + Duration::from_millis(700)), Duration::ZERO);
         pacer.done = 12 << 20;
         assert_eq!(pacer.ahead(start + Duration::from_millis(700)), Duration::from_millis(500));
+    }
+
+    #[test]
+    fn hurried_work_causes_no_later_pause() {
+        let mut pacer = Pacer::over(100 << 20);
+        pacer.pass(true, 50 << 20);
+        assert_eq!(pacer.ahead(pacer.began), Duration::ZERO);
     }
 
     #[test]

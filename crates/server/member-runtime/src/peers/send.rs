@@ -1,15 +1,16 @@
 //! Sends the backend to a follower that is too far behind for the Raft log. `member_core::transfer`
-//! decides what is sent, and this module paces it.
+//! decides what is sent and whether it is urgent, and this module paces it otherwise.
 
 use std::io;
 
 use api::{ids::MemberId, raftpb::Message};
 use bytes::Bytes;
-use member_core::transfer::Outgoing;
+use member_core::transfer::{Need, Outgoing};
 use rafthttp::SnapshotBody;
+use tokio::sync::oneshot;
 
 use crate::{
-    common::{NodeEvent, Pacer},
+    common::{NodeEvent, Pacer, node_event::Inspection},
     disk::{self, space},
     handle::Handle,
 };
@@ -24,6 +25,46 @@ const PLAN_RATE: f64 = (256 << 20) as f64;
 
 /// Chunks that may wait for the connection.
 const CHUNKS_MAX: usize = 16;
+
+/// The interval at which a transfer samples the Raft state.
+const SAMPLE_MS: u64 = 20;
+
+/// Keeps track of whether a transfer is urgent, without ever waiting for the node thread.
+struct Urgency<'h> {
+    handle: &'h Handle,
+    to: MemberId,
+    need: Need,
+    asked: Option<oneshot::Receiver<Inspection>>,
+    ask_at_ms: u64,
+    is_urgent: bool,
+}
+
+impl Urgency<'_> {
+    fn new(handle: &Handle, to: MemberId) -> Urgency<'_> {
+        let need = Need::new(to, handle.limits().heartbeat.as_millis() as u64);
+        Urgency { handle, to, need, asked: None, ask_at_ms: 0, is_urgent: false }
+    }
+
+    fn hurries(&mut self) -> bool {
+        let now_ms = self.handle.status.clock.now_ms();
+        if let Some(seen) = self.asked.as_mut().and_then(|asked| asked.try_recv().ok()) {
+            let is_urgent = self.need.is_urgent(&seen.status, &seen.peers, now_ms);
+            if is_urgent && !self.is_urgent {
+                tracing::info!(
+                    "remote-peer-id" = %self.to,
+                    "lifted the rate limit of a snapshot, because writes depend on its recipient"
+                );
+            }
+            (self.asked, self.is_urgent) = (None, is_urgent);
+        }
+        if self.asked.is_none() && self.ask_at_ms <= now_ms {
+            let (sender, asked) = oneshot::channel();
+            self.handle.node_inbox.push_always(NodeEvent::Inspect(sender));
+            (self.asked, self.ask_at_ms) = (Some(asked), now_ms + SAMPLE_MS);
+        }
+        self.is_urgent || self.handle.progress().stopping()
+    }
+}
 
 /// Starts sending a snapshot to the recipient of `message`. Raft is always notified of the outcome.
 pub(super) fn snapshot(handle: &Handle, message: Message) {
@@ -43,8 +84,9 @@ pub(super) fn snapshot(handle: &Handle, message: Message) {
 fn send(handle: &Handle, mut message: Message) -> io::Result<()> {
     let flush = || disk::flush(&handle.store);
     let outgoing = Outgoing::open(&*handle.store.backend, handle.cluster(), flush)?;
+    let mut urgency = Urgency::new(handle, MemberId(message.to));
     let mut pacer = Pacer::at_rate(PLAN_RATE);
-    let image = outgoing.image(&mut |bytes| pacer.pass(handle.progress().stopping(), bytes))?;
+    let image = outgoing.image(&mut |bytes| pacer.pass(urgency.hurries(), bytes))?;
     message.snapshot = Some(outgoing.snapshot.clone());
     let Some(transport) = handle.status.network.transport() else {
         return Err(io::ErrorKind::NotConnected.into());
@@ -55,7 +97,7 @@ fn send(handle: &Handle, mut message: Message) -> io::Result<()> {
     // If the receiver disconnects, the feed fails, and the transport reports that to Raft.
     let mut pacer = Pacer::over(image.bytes());
     let mut send = |chunk: Bytes| {
-        pacer.pass(handle.progress().stopping(), chunk.len());
+        pacer.pass(urgency.hurries(), chunk.len());
         if space::keeper::pins_too_much(&handle.store, outgoing.view()) {
             return Err(io::Error::other(TOO_SLOW));
         }
