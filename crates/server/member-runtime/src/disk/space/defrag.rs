@@ -178,10 +178,17 @@ fn take_steps(handle: &Handle, spare: u64) -> Result<(), Failure> {
             Defragmented::Held | Defragmented::Released => {}
             Defragmented::Done => return outcome,
         }
-        std::thread::sleep(pause(step, took));
+        std::thread::sleep(rest(step, took, keeper::trouble(&handle.store).is_some()));
     }
     handle.store.backend.abandon_defragmentation();
     Err(Error::Stopped.into())
+}
+
+/// Returns the pause after a step. While a full disk rejects puts, clients wait for the space, so only a
+/// step that could do nothing is followed by one.
+fn rest(step: Defragmented, took: Duration, is_disk_full: bool) -> Duration {
+    let hurries = is_disk_full && !matches!(step, Defragmented::Held);
+    if hurries { Duration::ZERO } else { pause(step, took) }
 }
 
 fn check_free_space(handle: &Handle, needed: u64) -> Result<(), Failure> {
@@ -200,4 +207,16 @@ fn check_free_space(handle: &Handle, needed: u64) -> Result<(), Failure> {
 
 fn failed(error: impl std::fmt::Display) -> Failure {
     Failure::new(Code::Unknown, error.to_string().into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_disk_ends_the_pauses_but_causes_no_busy_wait() {
+        let pauses = |step, is_disk_full| !rest(step, Duration::ZERO, is_disk_full).is_zero();
+        assert!(pauses(Defragmented::Copied(1), false) && pauses(Defragmented::Held, true));
+        assert!(!pauses(Defragmented::Copied(1), true) && !pauses(Defragmented::Released, true));
+    }
 }
