@@ -443,12 +443,24 @@ pub struct SharedSetting {
     #[prost(string, tag = "2")]
     pub value: ::prost::alloc::string::String,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct InspectRequest {
     /// Also returns the result of HashKV for this revision, which learners otherwise reject. Only
     /// administrators may set it.
     #[prost(int64, optional, tag = "1")]
     pub hash_revision: ::core::option::Option<i64>,
+    /// Makes the member connect to these peers. The response then has only `links`.
+    #[prost(uint64, repeated, tag = "2")]
+    pub link_targets: ::prost::alloc::vec::Vec<u64>,
+}
+/// The result of opening a new connection to the peer URLs of another member.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Link {
+    #[prost(uint64, tag = "1")]
+    pub target: u64,
+    /// Why no URL worked; empty if one did.
+    #[prost(string, tag = "2")]
+    pub error: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct InspectResponse {
@@ -543,6 +555,9 @@ pub struct InspectResponse {
     /// What limits have refused recently, newest first.
     #[prost(message, repeated, tag = "54")]
     pub refusals: ::prost::alloc::vec::Vec<Refusals>,
+    /// One for each of the `link_targets` that is a peer of this member.
+    #[prost(message, repeated, tag = "72")]
+    pub links: ::prost::alloc::vec::Vec<Link>,
 }
 /// What one client, prefix or method caused within the window of a TopResponse.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

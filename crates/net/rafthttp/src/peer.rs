@@ -33,7 +33,7 @@ use crate::{
 
 /// A member of the cluster. Dropping it stops its tasks.
 pub(crate) struct Peer {
-    pipe: Pipe,
+    pub(crate) pipe: Pipe,
     msgapp: Arc<Outbox>,
     message: Arc<Outbox>,
     pipeline: Pipeline,

@@ -1,16 +1,22 @@
 //! Probes a peer to measure the round-trip time and clock drift, and warns while it does not
-//! respond.
+//! respond. [`Transport::check_link`] probes it on demand.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use api::ids::MemberId;
 use go_text::moment;
-use http::{Method, StatusCode};
+use http::{HeaderMap, Method, StatusCode};
 use http_stack::base::Connection;
-use tokio::time::{Instant, interval_at, sleep};
+use tokio::{
+    task::JoinSet,
+    time::{Instant, interval_at, sleep, timeout},
+};
 
 use crate::{
     exchange::{ExchangeError, connect, read_body, request, within},
+    headers,
     pipeline::Pipe,
+    transport::Transport,
     url::PeerUrl,
 };
 
@@ -19,6 +25,58 @@ pub(crate) const PATH: &str = "/raft/probing";
 const WEIGHT: f64 = 0.125;
 /// The clock drift above which a warning is logged.
 const DRIFT_NANOS_MAX: i128 = 1_000_000_000;
+/// The time limit for checking a link, which includes a second attempt after a pause.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
+const CHECK_PAUSE: Duration = Duration::from_millis(500);
+
+impl Transport {
+    /// Checks that a new connection reaches a peer at one of its URLs. Returns `None` if it is no peer.
+    ///
+    /// The streams do not prove that: they outlive a new firewall rule or an expired certificate. The
+    /// periodic probes are seconds old, and would blame a peer that has just restarted.
+    pub async fn check_link(&self, id: MemberId) -> Option<Result<(), String>> {
+        let (pipe, mut checks) = (self.peer(id)?.pipe.clone(), JoinSet::new());
+        for url in pipe.picker.all() {
+            let pipe = pipe.clone();
+            let check = async move {
+                let attempts = async {
+                    reach(&pipe, &url).await.err()?;
+                    sleep(CHECK_PAUSE).await;
+                    Some(reach(&pipe, &url).await.err()?.to_string())
+                };
+                let late = |_| Some(format!("no response within {CHECK_TIMEOUT:?}"));
+                timeout(CHECK_TIMEOUT, attempts).await.unwrap_or_else(late)
+            };
+            checks.spawn_on(check, &self.shared.config.runtime);
+        }
+        let mut errors = Vec::new();
+        while let Some(checked) = checks.join_next().await {
+            let Some(error) = checked.ok()? else { return Some(Ok(())) };
+            errors.push(error);
+        }
+        errors.sort();
+        errors.dedup();
+        Some(Err(errors.join(", ")))
+    }
+}
+
+/// Sends a probe that names its recipient over a new connection.
+async fn reach(pipe: &Pipe, url: &PeerUrl) -> Result<(), ExchangeError> {
+    let mut request = request(Method::GET, url, PATH, http_stack::base::empty())?;
+    request.headers_mut().insert(headers::RAFT_TO, headers::id_value(pipe.peer.0));
+    let mut connection = connect(&pipe.config, url, CHECK_TIMEOUT).await?;
+    let reason = match connection.send(request).await?.status() {
+        StatusCode::OK => return Ok(()),
+        StatusCode::PRECONDITION_FAILED => format!("another member listens at {url}"),
+        status => format!("{url} responds with {status}"),
+    };
+    Err(std::io::Error::other(reason).into())
+}
+
+/// Returns whether a probe names another recipient than `own`. Periodic probes name none.
+pub(crate) fn is_misdirected(request: &HeaderMap, own: MemberId) -> bool {
+    request.get(headers::RAFT_TO).is_some_and(|to| *to != headers::id_value(own.0))
+}
 
 /// The two probers of each peer, named as in etcd.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -149,6 +149,10 @@ impl Picker {
         *self.state.lock() = Picked { urls, at: 0 };
     }
 
+    pub(crate) fn all(&self) -> Vec<Arc<PeerUrl>> {
+        self.state.lock().urls.clone()
+    }
+
     pub(crate) fn pick(&self) -> Arc<PeerUrl> {
         let state = self.state.lock();
         state.urls[state.at].clone()

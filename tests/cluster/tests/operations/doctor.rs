@@ -65,6 +65,35 @@ fn a_removed_member_among_the_endpoints_is_reported_and_rejoins_as_printed() -> 
 }
 
 #[test]
+fn a_peer_url_that_is_closed_or_leads_to_another_member_is_reported() -> Result<()> {
+    Cluster::with(options(3)?, async |cluster| {
+        let (ctl, console) = (Ctl::at(cluster, 0)?, test_ports::reserve()?.to_string());
+        cluster.member(2).once = vec![
+            format!("--listen-peer-urls=http://{}", test_ports::reserve()?),
+            format!("--listen-console-urls=http://{console}"),
+        ];
+        cluster.restart(2).await?;
+        let broken = format!("cannot connect to {}", cluster.member(2).name());
+        ctl.prints("doctor", 10, &[&broken, "connection refused"]).await?;
+        // This member reaches both others, so only they can tell its console.
+        let overview = async || {
+            let body = cluster::http::ask(&console, "GET /api/overview", &[], "").await?.body;
+            ensure!(body.contains(&broken), "{body}");
+            Ok(())
+        };
+        patiently(overview).await?;
+
+        let urls = [1, 2].map(|slot| cluster.member(slot).peer_url().to_owned());
+        cluster.member(1).once = vec![format!("--listen-peer-urls={}", urls.join(","))];
+        cluster.restart(1).await?;
+        ctl.prints("doctor", 10, &[&broken, "another member listens at"]).await?;
+
+        cluster.restart_all().await?;
+        ctl.prints("doctor", 0, &["healthy: 3 of 3"]).await
+    })
+}
+
+#[test]
 fn a_suspended_member_is_not_reported_as_down_and_the_wait_is_announced() -> Result<()> {
     Cluster::with(options(3)?, async |cluster| {
         let leader = cluster.wait_leader(READY_LIMIT).await?;

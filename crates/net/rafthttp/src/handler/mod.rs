@@ -58,6 +58,9 @@ impl Transport {
         Served::Response(match path {
             RAFT => self.serve_post(request).await,
             SNAPSHOT => self.serve_snapshot(request).await,
+            probe::PATH if probe::is_misdirected(request.headers(), self.shared.config.member) => {
+                text(StatusCode::PRECONDITION_FAILED, "to field mismatch")
+            }
             probe::PATH => probing(),
             _ if path.starts_with(STREAM) => self.serve_stream(&request),
             _ => text(StatusCode::NOT_FOUND, "404 page not found"),

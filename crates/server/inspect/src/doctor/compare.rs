@@ -249,7 +249,7 @@ async fn hash(
     let response: Result<Option<HashKvResponse>, Error> = match visit.status.is_learner {
         false => client.hash_kv(HashKvRequest { revision }).await.map(Some),
         true if visit.is_inspected() => {
-            let request = InspectRequest { hash_revision: Some(revision) };
+            let request = InspectRequest { hash_revision: Some(revision), ..Default::default() };
             client.inspect_with(request).await.map(|response| response.hash)
         }
         true => Ok(None),

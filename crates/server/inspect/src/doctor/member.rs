@@ -84,7 +84,7 @@ fn participation(visits: &Visits, member: &Member) -> Option<Finding> {
     };
     let seen = visits.replication(member.id).filter(is_informed);
     let is_unreported = visits.unreported.contains(&member.id);
-    let responds = visit.is_some() || visits.rejects_logins(member) || is_unreported;
+    let responds = visits.responds(member);
     let why =
         failure.map_or("its client URL does not point to it".to_owned(), |it| cause(&it.error));
     let (code, problem, remedy) = match seen.map(|seen| (seen.state(), seen)) {

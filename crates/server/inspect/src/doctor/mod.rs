@@ -10,6 +10,7 @@ mod cluster;
 mod compare;
 mod data;
 mod finding;
+mod links;
 mod member;
 mod migration;
 mod query;
@@ -35,6 +36,7 @@ pub fn examine(access: Access, commands: Commands, hashes: bool) -> Result<Visit
     let mut querier = Querier { access, clients: Default::default() };
     let mut visits = querier.visit_all(commands)?;
     if cluster::several(&visits).is_none() {
+        querier.check_links(&mut visits)?;
         visits.comparison = compare::run(&querier, &visits, hashes)?;
     }
     // Hashing reads every row, so it can find corruption that the earlier `Inspect` did not report.
@@ -55,6 +57,7 @@ pub fn diagnose(visits: &Visits) -> Vec<Finding> {
     let mut findings = data::findings(visits);
     findings.extend(cluster::findings(visits));
     findings.extend(member::findings(visits));
+    findings.extend(links::findings(visits));
     findings.extend(storage::findings(visits));
     findings.extend(usage::findings(visits));
     findings.extend(certificates::findings(visits));

@@ -10,7 +10,7 @@ use std::{
 use api::{
     error::Error as Etcd,
     etcdserverpb::{MemberListRequest, RangeRequest, StatusRequest},
-    oxetcdpb::InspectResponse,
+    oxetcdpb::{InspectRequest, InspectResponse},
 };
 use client::{
     client::Client,
@@ -37,6 +37,8 @@ const FIRST_REPORT: Duration = Duration::from_secs(1);
 const NEXT_REPORT: Duration = Duration::from_secs(5);
 /// How long an endpoint that has timed out may take to accept a plain connection.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a member tries to connect to its peers, which is added to the time limit of that call.
+const LINK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How the doctor reaches the members.
 pub struct Access<'a> {
@@ -116,6 +118,26 @@ impl Querier<'_> {
             let is_same = |old: &&mut Visit| old.endpoint == fresh.endpoint && old.id == fresh.id;
             if let Some(old) = visits.responded.iter_mut().find(is_same) {
                 *old = fresh;
+            }
+        }
+        Ok(())
+    }
+
+    /// Has each member connect to the others. Those have responded already, so a member that was still
+    /// starting is not mistaken for a broken link, and one that is down is not waited for again.
+    pub(super) fn check_links(&self, visits: &mut Visits) -> Result<(), Failure> {
+        let running = visits.members().iter().filter(|member| visits.responds(member));
+        let link_targets = running.map(|member| member.id).collect();
+        let request = InspectRequest { link_targets, ..Default::default() };
+        let calls = visits.of_members().filter(|visit| visit.is_inspected()).map(|visit| {
+            let limit = self.access.timeout + LINK_TIMEOUT;
+            let client = self.clients[&visit.endpoint].with_timeout(limit);
+            let (id, request) = (visit.id, request.clone());
+            (visit.endpoint.clone(), async move { (id, client.inspect_with(request).await) })
+        });
+        for (id, response) in self.wait_for("a check of the links", calls.collect())? {
+            if let Some(visit) = visits.responded.iter_mut().find(|visit| visit.id == id) {
+                visit.inspection.links = response.unwrap_or_default().links;
             }
         }
         Ok(())

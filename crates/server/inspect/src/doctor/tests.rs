@@ -3,7 +3,9 @@
 
 use api::{
     etcdserverpb::{DowngradeInfo, Member},
-    oxetcdpb::{AutopilotSettings, MemberSetup, Replication, SharedSetting, replication::State},
+    oxetcdpb::{
+        AutopilotSettings, Link, MemberSetup, Replication, SharedSetting, replication::State,
+    },
 };
 use go_text::quote::shell_word;
 
@@ -26,6 +28,8 @@ fn healthy() -> Visits {
         visit.inspection.shared_settings = vec![setting("backup-url", "file:///b")];
         visit.inspection.replication =
             (1..=3).map(|id| Replication { id, match_index: 9, ..Default::default() }).collect();
+        let link = |target| Link { target, error: String::new() };
+        visit.inspection.links = (1..=3).filter(|target| *target != id).map(link).collect();
         visit
     };
     Visits { responded: (1..=3).map(visit).collect(), ..Visits::default() }
@@ -56,7 +60,7 @@ fn each_fault_gives_one_finding() {
     check("healthy", 0, |_| ());
     check("no-leader", 20, |all| all.iter_mut().for_each(|visit| visit.serves = false));
     check("not-serving", 10, |all| all[2].serves = false);
-    check("client-url", 10, |all| all.truncate(2));
+    check_all(&["client-url", "unchecked"], 10, |visits| visits.responded.truncate(2));
     check("damaged", 20, |all| all[1].inspection.damage = "2 backend rows are corrupt".to_owned());
     check("disk-full", 20, |all| all[1].status.errors.push("no space left on device".into()));
     let stall = "the disk of the log has not answered for 12s";
@@ -88,20 +92,44 @@ fn a_leader_that_does_not_report_is_named_and_counted() {
         visits.responded.remove(0);
         (visits.unreported, visits.is_from_peers) = (vec![1], true);
     };
-    let text = check_all(&["partly-checked", "unchecked"], 0, under_etcd);
+    let text = check_all(&["partly-checked", "unchecked", "unchecked"], 0, under_etcd);
     assert!(text.contains("3 of 3 voting members are serving, m1 (1) is the leader"), "{text}");
-    let text = check_all(&["down", "unchecked"], 10, |visits| {
+    let text = check_all(&["down", "unchecked", "unchecked"], 10, |visits| {
         under_etcd(visits);
         visits.responded.pop();
     });
     assert!(text.contains("one more failure will cause a loss of quorum"), "{text}");
-    let text = check_all(&["down", "unchecked"], 10, |visits| {
+    let text = check_all(&["down", "unchecked", "unchecked"], 10, |visits| {
         under_etcd(visits);
         let member = |id| Member { id, name: format!("m{id}"), ..Member::default() };
         visits.responded[0].inspection.members.extend([4, 5].map(member));
         visits.unreported.push(4);
     });
     assert!(text.contains("failure tolerance is at most 1"), "{text}");
+}
+
+#[test]
+fn each_direction_of_each_link_is_reported_as_broken_or_unchecked() {
+    for (from, at) in (0..3).flat_map(|from| [(from, 0), (from, 1)]) {
+        let (a, b) = (from + 1, healthy().responded[from].inspection.links[at].target);
+        let text =
+            check("peer-link", 10, |all| all[from].inspection.links[at].error = "refused".into());
+        assert!(text.contains(&format!(": m{a} ({a}) cannot connect to m{b} ({b})")), "{text}");
+        let text = check_all(&["partly-checked", "unchecked"], 0, |visits| {
+            visits.responded[from].inspection.links.remove(at);
+        });
+        assert!(text.contains(&format!("links from m{a} ({a}) to m{b} ({b}) were not")), "{text}");
+    }
+}
+
+#[test]
+fn a_member_that_is_down_is_not_reported_as_a_broken_link() {
+    let text = check_all(&["down", "unchecked"], 10, |visits| {
+        visits.responded.pop();
+        visits.responded[0].inspection.replication[2].set_state(State::Silent);
+        visits.responded[0].inspection.links[1].error = "refused".into();
+    });
+    assert!(text.contains("the links to and from m3 (3) were not checked"), "{text}");
 }
 
 #[test]
@@ -127,7 +155,7 @@ fn a_member_is_not_behind_just_because_the_leader_is_new() {
     };
     check("healthy", 0, |all| all[0].inspection.replication[2] = behind(250));
     check("behind", 10, |all| all[0].inspection.replication[2] = behind(1_250));
-    check("down", 10, |all| {
+    check_all(&["down", "unchecked"], 10, |Visits { responded: all, .. }| {
         all[0].inspection.replication[2] = behind(250);
         all.truncate(2);
     });
@@ -135,7 +163,7 @@ fn a_member_is_not_behind_just_because_the_leader_is_new() {
 
 #[test]
 fn a_replacement_that_has_not_started_is_not_to_be_removed() {
-    let text = check("healing", 10, |all| {
+    let text = check_all(&["healing", "unchecked"], 10, |Visits { responded: all, .. }| {
         all[0].inspection.members.push(Member { id: 4, is_learner: true, ..Member::default() });
         all[0].inspection.replacements.push(4);
     });

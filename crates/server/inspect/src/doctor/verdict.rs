@@ -6,14 +6,15 @@ use super::{
         Level::{Healthy, Note, Warning},
         PARTLY_CHECKED,
     },
+    links,
     visits::{Skipped, Visit, Visits},
 };
 
-const UNCHECKED: &str = "unchecked";
+pub(super) const UNCHECKED: &str = "unchecked";
 
 /// Adds the findings about skipped checks and, if there is no problem, the verdict.
 pub(super) fn conclude(visits: &Visits, findings: &mut Vec<Finding>) {
-    let gaps = [uncompared(visits), uninspected(visits)].concat();
+    let gaps = [uncompared(visits), uninspected(visits), links::unchecked(visits)].concat();
     let is_complete = gaps.is_empty();
     findings.extend(gaps);
     if findings.iter().all(|finding| finding.level.exit_code() == 0) {

@@ -219,6 +219,13 @@ impl Visits {
         self.failure(member).is_some_and(|failure| failure.error.is(Etcd::NotSupportedForLearner))
     }
 
+    /// Returns whether a member has responded in any way.
+    pub fn responds(&self, member: &Member) -> bool {
+        self.of(member.id).is_some()
+            || self.rejects_logins(member)
+            || self.unreported.contains(&member.id)
+    }
+
     /// Returns a member's name and ID, for use in a sentence.
     pub fn name(&self, id: u64) -> String {
         let mut known = self.responded.iter().flat_map(|visit| &visit.inspection.members);

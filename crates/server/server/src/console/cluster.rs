@@ -10,7 +10,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use api::etcdserverpb::Member;
+use api::{etcdserverpb::Member, oxetcdpb::Link};
 use futures_util::future::{join_all, select_ok};
 use http::{HeaderMap, Method, StatusCode};
 use inspect::{doctor::unix_ms, top::Absence};
@@ -155,6 +155,9 @@ pub(crate) struct Known {
     outcome: Option<(Instant, Option<Absence>)>,
     queried_at: Option<Instant>,
     is_asking: bool,
+    /// Its links to the other members, or `None` until there is a current result.
+    pub(crate) links: Option<Vec<Link>>,
+    is_checking_links: bool,
 }
 
 impl Known {
@@ -208,12 +211,16 @@ impl Cluster {
     pub(crate) async fn poll(self: &Arc<Self>, token: Option<&str>, waits: bool) -> Snapshot {
         let members = self.peers.members();
         self.refresh(&members, token);
-        let is_expected =
-            |known: &Known| known.is_asking && !matches!(known.outcome, Some((_, Some(_))));
+        let is_expected = |known: &Known| {
+            (known.is_asking || known.is_checking_links)
+                && !matches!(known.outcome, Some((_, Some(_))))
+        };
         let is_settled = |it: &Snapshot| !it.members.iter().any(|(_, known)| is_expected(known));
         self.wait(&members, SHORT_WAIT, is_settled).await;
         if waits {
-            self.wait(&members, 2 * ASK_TIMEOUT, |it| it.pending() == 0).await;
+            let has_links =
+                |it: &Snapshot| it.members.iter().all(|(_, known)| known.links.is_some());
+            self.wait(&members, 2 * ASK_TIMEOUT, |it| it.pending() == 0 && has_links(it)).await;
         }
         self.snapshot(&members)
     }
@@ -235,13 +242,35 @@ impl Cluster {
     fn refresh(self: &Arc<Self>, members: &[Member], token: Option<&str>) {
         let mut all = self.known.lock();
         all.retain(|id, _| members.iter().any(|member| member.id == *id));
+        // A failed link to a member that is down would still be shown when that member is back.
+        let now = Instant::now();
+        let is_down =
+            |known: &Known| matches!(known.current(now), Some(Err(Absence::Unreachable(_))));
+        let mut targets = Vec::from_iter(members.iter().map(|member| member.id));
+        targets.retain(|id| !all.get(id).is_some_and(is_down));
         for member in members {
             let known = all.entry(member.id).or_default();
             if !known.is_asking && known.queried_at.is_none_or(|at| at.elapsed() >= REFRESH) {
                 (known.is_asking, known.queried_at) = (true, Some(Instant::now()));
                 executor::spawn(self.clone().ask(member.clone(), token.map(str::to_owned)));
+                if known.current(now).is_none() {
+                    known.links = None;
+                }
+                if !std::mem::replace(&mut known.is_checking_links, true) {
+                    executor::spawn(self.clone().check_links(member.clone(), targets.clone()));
+                }
             }
         }
+    }
+
+    /// This is a request of its own, so that a link that times out does not delay the member's report.
+    async fn check_links(self: Arc<Self>, member: Member, link_targets: Vec<u64>) {
+        let wanted = ReportRequest { link_targets, ..ReportRequest::default() };
+        let report = self.peers.ask_once(&member, wanted, None).await.unwrap_or_default();
+        if let Some(known) = self.known.lock().get_mut(&member.id) {
+            (known.links, known.is_checking_links) = (Some(report.links), false);
+        }
+        self.generation.send_modify(|generation| *generation += 1);
     }
 
     async fn ask(self: Arc<Self>, member: Member, token: Option<String>) {

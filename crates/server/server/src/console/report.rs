@@ -10,7 +10,9 @@ use std::{collections::BTreeMap, time::Duration};
 use api::{
     error::Error,
     ids::LeaseId,
-    oxetcdpb::{BackupStatusResponse, InspectResponse, TopResponse, WatchersResponse, Writer},
+    oxetcdpb::{
+        BackupStatusResponse, InspectResponse, Link, TopResponse, WatchersResponse, Writer,
+    },
 };
 use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt, Limited};
@@ -55,6 +57,9 @@ pub(crate) struct ReportRequest {
     /// The leases whose holders are wanted.
     #[prost(uint64, repeated, tag = "8")]
     pub(crate) leases: Vec<u64>,
+    /// The members to which the links are to be checked.
+    #[prost(uint64, repeated, tag = "9")]
+    pub(crate) link_targets: Vec<u64>,
 }
 
 #[derive(Clone, Message)]
@@ -83,6 +88,8 @@ pub(crate) struct Report {
     /// The clients to which this member granted the requested leases.
     #[prost(btree_map = "uint64, string", tag = "10")]
     pub(crate) holders: BTreeMap<u64, String>,
+    #[prost(message, repeated, tag = "11")]
+    pub(crate) links: Vec<Link>,
 }
 
 /// A period that the backup can restore, in Unix milliseconds.
@@ -187,7 +194,8 @@ impl Reporter {
         if self.handle.progress().stopping() {
             return Err(Failure::from(Error::Stopped).into());
         }
-        let mut report = Report::default();
+        let links = operations::links(&self.handle, &wanted.link_targets).await;
+        let mut report = Report { links, ..Report::default() };
         if wanted.wants_state {
             report.serves = self.handle.progress().is_ready()
                 && !self.handle.status.is_learner()

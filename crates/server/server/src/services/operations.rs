@@ -7,10 +7,11 @@ use api::{
     error::Code,
     etcdserverpb::{AlarmRequest, InternalRaftRequest},
     oxetcdpb::{
-        FinalizeMigrationRequest, FinalizeMigrationResponse, InspectRequest, InspectResponse,
+        FinalizeMigrationRequest, FinalizeMigrationResponse, InspectRequest, InspectResponse, Link,
         SetAutopilotRequest, SetAutopilotResponse,
     },
 };
+use futures_util::future::join_all;
 use member_runtime::{
     auth::Caller,
     common::clock::unix_ms,
@@ -67,12 +68,27 @@ pub(crate) async fn describe(member: &Handle, is_admin: bool) -> Result<InspectR
     Ok(response)
 }
 
+/// Checks the links from this member to those of `targets` that are its peers.
+pub(crate) async fn links(member: &Handle, targets: &[u64]) -> Vec<Link> {
+    let Some(transport) = &member.status.network.transport() else { return Vec::new() };
+    let peers = transport.peer_ids().into_iter().filter(|id| targets.contains(&id.0));
+    let checks = peers.map(|id| async move {
+        let error = transport.check_link(id).await?.err().unwrap_or_default();
+        Some(Link { target: id.0, error })
+    });
+    join_all(checks).await.into_iter().flatten().collect()
+}
+
 pub(crate) async fn inspect(
     member: &Handle,
     caller: &Caller,
     request: InspectRequest,
 ) -> Result<InspectResponse> {
     member.auth.require_user(caller).await?;
+    if !request.link_targets.is_empty() {
+        let links = links(member, &request.link_targets).await;
+        return Ok(InspectResponse { links, ..InspectResponse::default() });
+    }
     let admin = member.auth.require_admin(caller).await;
     let is_admin = admin.is_ok();
     let mut hash = None;

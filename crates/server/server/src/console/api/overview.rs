@@ -54,7 +54,8 @@ fn visits(snapshot: &Snapshot, own: u64, user: Option<&str>) -> Visits {
     for (member, known) in &snapshot.members {
         match known.current(snapshot.now) {
             Some(Ok(Received { report, round_trip })) => {
-                let inspection = report.inspected.clone().unwrap_or_default();
+                let mut inspection = report.inspected.clone().unwrap_or_default();
+                inspection.links = known.links.clone().unwrap_or_default();
                 let visit = Visit::new(endpoint(member), inspection, Some(*round_trip));
                 visits.reached.push((endpoint(member), member.id));
                 visits.responded.push(Visit { serves: report.serves, ..visit });
