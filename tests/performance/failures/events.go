@@ -1,0 +1,128 @@
+// The failures that are measured.
+
+package main
+
+import (
+	"bytes"
+	"crypto/rand"
+	"fmt"
+	"os"
+	"slices"
+	"syscall"
+	"time"
+)
+
+type event struct {
+	name, title string
+	// prepare starts the cluster.
+	prepare func(*cluster) scene
+}
+
+type scene struct {
+	// The members that have clients, and the one among them whose disk is slow, if any.
+	loaded []*member
+	slow   *member
+	// strike causes the failure, and returns when it has taken full effect.
+	strike func()
+	// finish, if set, runs after the last response. It panics unless the failure was the intended one.
+	finish func()
+}
+
+var events = []event{
+	{"kill", "The leader is killed", toLeader((*member).kill)},
+	{"freeze", "The leader freezes", toLeader(freeze)},
+	{"cut", "The leader is cut off", cut},
+	{"term", "The leader gets SIGTERM", toLeader(terminate)},
+	{"remove", "The leader is removed", remove},
+	{"slow-leader", "The leader's syncs take 300 ms", slowSyncs(true)},
+	{"slow-follower", "A follower's syncs take 300 ms", slowSyncs(false)},
+	{"snapshot", "The quorum waits for a snapshot of 200 MB", snapshot},
+}
+
+func toLeader(fault func(*member)) func(*cluster) scene {
+	return func(c *cluster) scene {
+		leader, followers := c.start()
+		return scene{loaded: followers, strike: func() { fault(leader) }}
+	}
+}
+
+func freeze(m *member) {
+	check(m.process.Signal(syscall.SIGSTOP))
+	// Its threads do not stop at once.
+	time.Sleep(100 * time.Millisecond)
+}
+
+func terminate(m *member) {
+	check(m.process.Signal(syscall.SIGTERM))
+	m.awaitExit()
+}
+
+// cut drops the packets of both directions, on the peer connections that the leader has opened or accepted.
+func cut(c *cluster) scene {
+	table := fmt.Sprint("ip cut", c.members[0].peerPort)
+	rule := "add rule " + table + " out "
+	run("nft", fmt.Sprintf("add table %s; add chain %[1]s out { type filter hook output priority 0; }", table))
+	for _, m := range c.members {
+		run("nft", rule+fmt.Sprintf("ct state new meta skgid %d ct mark set %[1]d", m.group()))
+	}
+	leader, followers := c.start()
+	drop := fmt.Sprintf("%s ct mark %d drop; %[1]s tcp sport %[3]d drop; %[1]s tcp dport %[3]d drop", rule, leader.group(), leader.peerPort)
+	return scene{loaded: followers, strike: func() { run("nft", drop) }, finish: func() { run("nft", "delete table "+table) }}
+}
+
+func remove(c *cluster) scene {
+	// The check refuses to remove a member in the first five seconds of a cluster.
+	leader, followers := c.start("--strict-reconfig-check=false")
+	return scene{loaded: followers, strike: func() {
+		must(followers[0].client.MemberRemove(c.ctx, leader.id))
+		leader.awaitExit()
+	}}
+}
+
+func slowSyncs(leads bool) func(*cluster) scene {
+	return func(c *cluster) scene {
+		// Only this member gets the filter, before it is known who will lead.
+		slow := c.members[0]
+		slow.disk = &disk{}
+		if leader, followers := c.start(); leads && leader != slow {
+			c.transferTo(slow)
+		} else if !leads && leader == slow {
+			c.transferTo(followers[0])
+		}
+		return scene{loaded: c.members, slow: slow, strike: func() {
+			slow.disk.slow.Store(true)
+			time.Sleep(2 * time.Second)
+		}, finish: func() {
+			if slow.disk.delayed.Load() == 0 {
+				panic("no sync was delayed")
+			}
+			slow.disk.slow.Store(false)
+		}}
+	}
+}
+
+// snapshot fills a bare quorum, and then exchanges one of its followers for a member that has missed everything.
+func snapshot(c *cluster) scene {
+	leader, followers := c.start("--snapshot-count=100", "--snapshot-catchup-entries=100")
+	down, up := followers[:len(followers)/2], followers[len(followers)/2:]
+	for _, m := range down {
+		m.kill()
+	}
+	value := make([]byte, 1_000_000)
+	for n := range 200 {
+		rand.Read(value)
+		must(leader.client.Put(c.ctx, fmt.Sprint("large/", n), string(value)))
+	}
+	// These entries push the large ones out of the Raft log.
+	for range 200 {
+		must(leader.client.Put(c.ctx, "small", ""))
+	}
+	return scene{loaded: slices.Concat([]*member{leader}, up[1:]), strike: func() {
+		up[0].kill()
+		down[0].start()
+	}, finish: func() {
+		if !bytes.Contains(must(os.ReadFile(down[0].log)), []byte("received and saved database snapshot")) {
+			panic("the follower did not receive a snapshot")
+		}
+	}}
+}

@@ -1,0 +1,117 @@
+// The requests and the watch of one member's client.
+
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+)
+
+const requestLimit = 10 * time.Second
+
+type request struct {
+	kind, key    string
+	began, ended time.Time
+	err          error
+}
+
+func (r request) wrote() bool { return r.kind == "write" && r.err == nil }
+
+type load struct {
+	member  *member
+	pending sync.WaitGroup
+	// The number of events that the watch has delivered, and whether it has ended.
+	watched    atomic.Int64
+	watchEnded atomic.Bool
+
+	mutex    sync.Mutex
+	requests []request
+}
+
+// startLoad starts requests at a fixed rate until `sending` ends, whatever has become of the earlier ones.
+func startLoad(ctx, sending context.Context, m *member, interval time.Duration) *load {
+	l := &load{member: m}
+	lease := must(m.client.Grant(ctx, 30))
+	go l.watch(ctx)
+	l.pending.Go(func() {
+		tick := time.Tick(interval)
+		for n := 0; sending.Err() == nil; n++ {
+			key := fmt.Sprint(m.name, "/", n)
+			l.send("write", key, func(ctx context.Context) (any, error) {
+				// Both branches write, so that a second copy shows in the key's version.
+				put := clientv3.OpPut(key, "v")
+				return m.client.Txn(ctx).If(clientv3.Compare(clientv3.ModRevision(key), "=", 0)).Then(put).Else(put).Commit()
+			})
+			l.send("read", "", func(ctx context.Context) (any, error) { return m.client.Get(ctx, "ready") })
+			if n%10 == 0 {
+				l.send("renewal", "", func(ctx context.Context) (any, error) { return m.client.KeepAliveOnce(ctx, lease.ID) })
+			}
+			<-tick
+		}
+	})
+	return l
+}
+
+func (l *load) send(kind, key string, call func(context.Context) (any, error)) {
+	began := time.Now()
+	l.pending.Go(func() {
+		ctx, cancel := context.WithTimeout(context.Background(), requestLimit)
+		defer cancel()
+		_, err := call(ctx)
+		l.record(request{kind: kind, key: key, began: began, err: err})
+	})
+}
+
+func (l *load) watch(ctx context.Context) {
+	err := errors.New("ended")
+	for response := range l.member.client.Watch(clientv3.WithRequireLeader(ctx), l.member.name+"/", clientv3.WithPrefix(), clientv3.WithRev(1)) {
+		l.watched.Add(int64(len(response.Events)))
+		if response.Err() != nil {
+			err = response.Err()
+		}
+	}
+	l.record(request{kind: "watch", began: time.Now(), err: err})
+	l.watchEnded.Store(true)
+}
+
+func (l *load) record(r request) {
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	r.ended = time.Now()
+	l.requests = append(l.requests, r)
+}
+
+// history returns the requests in the order in which they ended.
+func (l *load) history() []request {
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	return l.requests
+}
+
+// awaitWrite waits until a write that began after the given time has succeeded.
+func (l *load) awaitWrite(after time.Time) {
+	await("a write on "+l.member.name, func(context.Context) bool {
+		return slices.ContainsFunc(l.history(), func(r request) bool { return r.wrote() && r.began.After(after) })
+	})
+}
+
+// versions returns how often each write was applied, once the watch has delivered exactly as many events.
+func (l *load) versions() map[string]int64 {
+	versions := map[string]int64{}
+	await("one watch event for each write on "+l.member.name, func(ctx context.Context) bool {
+		var total int64
+		for _, kv := range must(l.member.client.Get(ctx, l.member.name+"/", clientv3.WithPrefix())).Kvs {
+			versions[string(kv.Key)] = kv.Version
+			total += kv.Version
+		}
+		return l.watched.Load() == total || l.watchEnded.Load()
+	})
+	return versions
+}

@@ -1,0 +1,99 @@
+// Command failures measures what etcd's Go client notices when a member fails, and prints a Markdown table.
+//
+//	failures [-oxetcd PATH] [-etcd PATH] [-events a,b] [-variants a,b] [-rounds N] [-logs DIR]
+//
+// It exits with 1 if oxetcd fails a request or recovers more slowly than etcd, or if a round cannot be measured.
+// It needs root, ip, nft and Linux 5.19. `docs/reference/performance.md` describes the method.
+package main
+
+import (
+	"flag"
+	"fmt"
+	"log"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+)
+
+type server struct{ name, binary string }
+
+func main() {
+	log.SetFlags(0)
+	oxetcd := flag.String("oxetcd", "", "the oxetcd `binary`")
+	etcd := flag.String("etcd", "", "the `binary` of etcd 3.6 or later")
+	rounds := flag.Int("rounds", 3, "the `number` of rounds for each event, variant and server")
+	logs := flag.String("logs", "", "a `directory` in which to keep the server logs")
+	chosenEvents := choice("events", events, func(e event) string { return e.name })
+	chosenVariants := choice("variants", variants, func(v variant) string { return v.name })
+	flag.Parse()
+	servers := slices.DeleteFunc([]server{{"oxetcd", *oxetcd}, {"etcd", *etcd}}, func(s server) bool { return s.binary == "" })
+	if len(servers) == 0 || *rounds < 1 || flag.NArg() > 0 {
+		log.Print("expected -oxetcd, -etcd or both, at least one round, and no other arguments")
+		flag.Usage()
+		os.Exit(2)
+	}
+	for _, s := range servers {
+		if _, err := os.Stat(s.binary); err != nil {
+			log.Fatalf("invalid -%s: %v", s.name, err)
+		}
+	}
+	work, began := isolate(), time.Now()
+	if *logs == "" {
+		*logs = work
+	}
+	check(os.MkdirAll(*logs, 0o755))
+
+	var rows []row
+	var running sync.WaitGroup
+	for _, v := range *chosenVariants {
+		for _, e := range *chosenEvents {
+			r := row{v, e, map[string]results{}}
+			for _, s := range servers {
+				r.cells[s.name] = make(results, *rounds)
+			}
+			rows = append(rows, r)
+			for n := range *rounds {
+				for _, s := range servers {
+					name := fmt.Sprintf("%s-%s-%s-%d", v.name, e.name, s.name, n+1)
+					machine.Lock()
+					c := newCluster(s, v, filepath.Join(work, name), filepath.Join(*logs, name))
+					running.Go(func() {
+						defer machine.Unlock()
+						r.cells[s.name][n] = round(c, e)
+						log.Printf("[%.0f s] %s: %v", time.Since(began).Seconds(), name, r.cells[s.name][n])
+					})
+				}
+			}
+		}
+	}
+	running.Wait()
+	printTable(servers, rows)
+	if problems := judge(rows); len(problems) > 0 {
+		log.Fatalf("\n%s\nFAIL: %d problems in %d rows", strings.Join(problems, "\n"), len(problems), len(rows))
+	}
+	log.Printf("\nPASS: %d rows in %.0f s", len(rows), time.Since(began).Seconds())
+}
+
+// choice defines a flag that selects items by name. By default, all are selected.
+func choice[T any](flagName string, all []T, nameOf func(T) string) *[]T {
+	var names []string
+	for _, item := range all {
+		names = append(names, nameOf(item))
+	}
+	chosen := all
+	flag.Func(flagName, "a `list` of some of "+strings.Join(names, ","), func(list string) error {
+		chosen = nil
+		for name := range strings.SplitSeq(list, ",") {
+			index := slices.Index(names, name)
+			if index < 0 {
+				return fmt.Errorf("unknown name %q", name)
+			}
+			chosen = append(chosen, all[index])
+		}
+		return nil
+	})
+	return &chosen
+}
