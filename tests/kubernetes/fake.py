@@ -3,6 +3,7 @@
 
 fake.py kubelets N     N nodes that renew their leases, run the pods bound to them and report events, until stopped
 fake.py churn NS N     N writes by four clients: a watch must replay to the list, and a list must show the write before it
+fake.py steady NAME    five clients that each write and read a ConfigMap twice a second, until stopped
 """
 
 import base64
@@ -11,6 +12,7 @@ import http.client
 import json
 import os
 import queue
+import random
 import ssl
 import sys
 import threading
@@ -297,8 +299,25 @@ def churn(namespace: str, count: int) -> None:
     assert seen == versions(call("GET", path)[1]["items"]), "the watch does not replay to the list"
 
 
+def steady(prefix: str) -> None:
+    path = "/api/v1/namespaces/default/configmaps"
+
+    def client(name: str) -> None:
+        call("POST", path, {"metadata": {"name": name}})
+        while True:
+            call("PATCH", f"{path}/{name}", {"data": {"time": now(".%f")}}, MERGE)
+            call("GET", f"{path}/{name}")
+            # Random pauses spread the clients out again after they have all waited for an election.
+            time.sleep(random.random())
+
+    for number in range(5):
+        threading.Thread(target=client, args=(f"{prefix}-{number}",)).start()
+
+
 if __name__ == "__main__":
     if sys.argv[1] == "kubelets":
         kubelets(int(sys.argv[2]))
+    elif sys.argv[1] == "steady":
+        steady(sys.argv[2])
     else:
         churn(sys.argv[2], int(sys.argv[3]))
