@@ -18,7 +18,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [sim, mutants, torture, kubeadm, soak, fuzz]
+        part: [sim, mutants, torture, kubeadm, failures, soak, fuzz]
     # The torture test needs Debian, root, FUSE and network namespaces, and the kubeadm nodes need cgroups.
     container:
       image: rust:1.95-bookworm
@@ -26,10 +26,15 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - run: git config --global --add safe.directory "$PWD"
-      - if: matrix.part == 'kubeadm'
+      - if: matrix.part == 'kubeadm' || matrix.part == 'failures'
         uses: mamba-org/setup-micromamba@v2
-      - if: matrix.part == 'kubeadm'
+      - if: matrix.part == 'kubeadm' || matrix.part == 'failures'
         run: apt-get -qq update && apt-get -qq install -y python3-venv
+      - if: matrix.part == 'failures'
+        uses: actions/setup-go@v5
+        with:
+          go-version: "1.26"
+          cache: false
       - run: .ci/nightly ${{ matrix.part }}
         env:
           NIGHTLY_FIRST_SEED: ${{ inputs.first-seed }}
