@@ -19,6 +19,7 @@ mod requests;
 mod responses;
 mod snapshots;
 mod start;
+mod stop;
 mod takeover;
 mod traced;
 mod wal_files;

@@ -16,7 +16,7 @@ use member_runtime::{operations::leases, peers::versions};
 use super::*;
 use crate::{periodic::cluster_version::downgrade::downgrade, services::lock};
 
-fn grant(id: i64, ttl: i64) -> InternalRaftRequest {
+pub(super) fn grant(id: i64, ttl: i64) -> InternalRaftRequest {
     InternalRaftRequest { lease_grant: Some(LeaseGrantRequest { id, ttl }), ..Default::default() }
 }
 

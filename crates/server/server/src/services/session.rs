@@ -117,8 +117,11 @@ impl Session {
 }
 
 /// As in etcd, the error of an inner call reaches the client with its text but with the code
-/// Unknown.
+/// Unknown. A stop keeps its code, which makes clients try another member.
 fn as_unknown(error: Failure) -> Failure {
+    if error.is(Error::Stopped) {
+        return error;
+    }
     failure(Code::Unknown, error.message().to_owned())
 }
 
@@ -270,7 +273,7 @@ impl Events {
             }
             let item = tokio::select! {
                 item = poll_fn(|cx| self.subscription.poll_item(cx)) => item.ok_or_else(lost)?,
-                () = status.progress.wait_stopping() => return Err(lost()),
+                () = status.progress.wait_stopping() => return Err(Error::Stopped.into()),
             };
             if let Item::Delivery(delivery) = &item {
                 let metrics = &self.subscription.commands.member.observers().metrics;

@@ -180,7 +180,8 @@ async fn serve(gateway: Gateway, upgrade: OnUpgrade, uri: http::Uri, headers: He
         () = read => {}
         // A client that does not read would not receive the closing message either.
         () = gateway.connection.evicted() => return,
-        () = gateway.status.progress.wait_stopping() => {}
+        // A closing message would say that the call has finished.
+        () = gateway.status.progress.wait_stopping() => return,
     }
     let _gone = sink.close().await;
 }

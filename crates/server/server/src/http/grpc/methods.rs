@@ -38,6 +38,9 @@ pub(in crate::http) enum Flag {
     UrgentIfSmall,
     /// The method is served before the member has joined a quorum, to diagnose why it has not.
     BeforeReady,
+    /// The stream has a last message, so it may still succeed while the member stops. Any other stream then
+    /// ends with `server stopped`, whatever its service returns, because clients take OK as final.
+    Finite,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -105,7 +108,7 @@ methods! {
     Put "/etcdserverpb.KV/Put" Unary kv::put [Fast, UrgentIfSmall];
     DeleteRange "/etcdserverpb.KV/DeleteRange" Unary kv::delete_range [Fast];
     Txn "/etcdserverpb.KV/Txn" Unary kv::txn [Fast, UrgentIfSmall];
-    RangeStream "/etcdserverpb.KV/RangeStream" ServerStream kv::range_stream;
+    RangeStream "/etcdserverpb.KV/RangeStream" ServerStream kv::range_stream [Finite];
     Compact "/etcdserverpb.KV/Compact" Unary kv::compact;
 
     Watch "/etcdserverpb.Watch/Watch" BidiStream watch::watch(connection, measuring, metadata);
@@ -127,7 +130,7 @@ methods! {
     Defragment "/etcdserverpb.Maintenance/Defragment" Unary maintenance::defragment(metadata);
     Hash "/etcdserverpb.Maintenance/Hash" Unary maintenance::hash;
     HashKv "/etcdserverpb.Maintenance/HashKV" Unary maintenance::hash_kv;
-    Snapshot "/etcdserverpb.Maintenance/Snapshot" ServerStream maintenance::snapshot(metadata) [Learner];
+    Snapshot "/etcdserverpb.Maintenance/Snapshot" ServerStream maintenance::snapshot(metadata) [Learner, Finite];
     MoveLeader "/etcdserverpb.Maintenance/MoveLeader" Unary maintenance::move_leader;
     Downgrade "/etcdserverpb.Maintenance/Downgrade" Unary maintenance::downgrade;
 

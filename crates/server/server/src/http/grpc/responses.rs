@@ -10,7 +10,7 @@ use std::{
     task::{Context, Poll, ready},
 };
 
-use api::error::Code;
+use api::error::{Code, Error};
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use flate2::{Compression, write::GzEncoder};
 use futures_util::{Stream, future::BoxFuture, stream};
@@ -34,7 +34,7 @@ use parking_lot::Mutex;
 use prost::Message;
 use tonic::{Status, body::Body};
 
-use super::{Accounts, Call, end_record, requests::Received};
+use super::{Accounts, Call, end_record, methods::Flag, requests::Received};
 use crate::services::{
     Part, failure,
     kv::{Pieces, Reply},
@@ -280,6 +280,7 @@ pub(super) fn respond(
         cutoff,
         encoder,
         is_stream: call.is_stream(),
+        is_endless: call.is_stream() && !call.has(Flag::Finite),
         failure: None,
         is_finished: false,
         member: member.clone(),
@@ -299,6 +300,7 @@ struct Responses {
     cutoff: Option<BoxFuture<'static, Failure>>,
     encoder: Encoder,
     is_stream: bool,
+    is_endless: bool,
     /// The error that follows the encoded messages.
     failure: Option<Failure>,
     is_finished: bool,
@@ -374,6 +376,9 @@ impl HttpBody for Responses {
         }
         if this.source.is_some() {
             return Poll::Pending;
+        }
+        if this.is_endless && this.member.progress().stopping() {
+            this.failure = Some(Error::Stopped.into());
         }
         Poll::Ready(Some(match this.failure.take() {
             // No status can follow a part of a message. The stream is reset, and the client resumes.

@@ -1,0 +1,119 @@
+//! Tests of what clients see when their member stops.
+
+use api::{
+    error::Error,
+    etcdserverpb::{
+        LeaseKeepAliveRequest, WatchRequest, lease_client::LeaseClient, watch_client::WatchClient,
+    },
+    health::{HealthCheckRequest, health_client::HealthClient},
+    v3electionpb::{CampaignRequest, LeaderRequest, election_client::ElectionClient},
+    v3lockpb::{LockRequest, lock_client::LockClient},
+};
+use futures_util::stream::pending;
+use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    net::TcpStream,
+};
+use tonic::{Code, Response, Status, Streaming, transport::Channel};
+
+use super::{
+    races::grant,
+    requests::{all, stalled},
+    *,
+};
+
+async fn connect(rig: &Rig, number: usize) -> Channel {
+    Channel::from_shared(rig.client_url(number)).unwrap().connect().await.unwrap()
+}
+
+async fn end_of<M>(stream: Result<Response<Streaming<M>>, Status>) -> Result<(), Status> {
+    let mut stream = stream.unwrap().into_inner();
+    while stream.message().await?.is_some() {}
+    Ok(())
+}
+
+#[track_caller]
+fn assert_stopped<T: std::fmt::Debug>(result: Result<T, Status>) {
+    let status = result.unwrap_err();
+    assert_eq!((status.code(), status.message()), (Code::Unavailable, Error::Stopped.message()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn streams_and_waiting_calls_end_as_unavailable() {
+    let rig = Rig::serving(1).launch().await;
+    for lease in [1, 2, 3] {
+        rig.handle(1).proposer.propose(grant(lease, 600)).await.unwrap();
+    }
+    let channel = connect(&rig, 1).await;
+    let mut locks = LockClient::new(channel.clone());
+    let mut elections = ElectionClient::new(channel.clone());
+    let door = |lease| LockRequest { name: "door".into(), lease };
+    locks.lock(door(1)).await.unwrap();
+    let observe = elections.observe(LeaderRequest { name: "door".into() }).await;
+    let renewals = pending::<LeaseKeepAliveRequest>();
+    let keep_alive = LeaseClient::new(channel.clone()).lease_keep_alive(renewals).await;
+    let watch = WatchClient::new(channel.clone()).watch(pending::<WatchRequest>()).await;
+    let health = HealthClient::new(channel).watch(HealthCheckRequest::default()).await;
+    let candidate = CampaignRequest { name: "door".into(), lease: 3, value: "".into() };
+    let (lock, campaign, ()) =
+        tokio::join!(locks.lock(door(2)), elections.campaign(candidate), async {
+            let are_queued = || rig.value(1, "door/2").and(rig.value(1, "door/3")).is_some();
+            eventually("both calls wait", are_queued).await;
+            rig.handle(1).progress().set_stopping();
+        });
+    assert_stopped(end_of(keep_alive).await);
+    assert_stopped(end_of(observe).await);
+    assert_stopped(end_of(watch).await);
+    assert_stopped(end_of(health).await);
+    assert_stopped(lock);
+    assert_stopped(campaign);
+    rig.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_snapshot_and_a_streamed_range_may_finish() {
+    let rig = Rig::serving(1).launch().await;
+    rig.put_keys(20, |_| "v".repeat(100 << 10)).await;
+    let snapshot = stalled(rig.client_ports[0], "Maintenance/Snapshot", &()).await;
+    let range = stalled(rig.client_ports[0], "KV/RangeStream", &all()).await;
+    rig.handle(1).progress().set_stopping();
+    for response in [range, snapshot] {
+        let mut body = response.into_body();
+        while let Some(Ok(data)) = body.data().await {
+            let _closed = body.flow_control().release_capacity(data.len());
+        }
+        // On a slow machine, the connection may be closed first.
+        if let Ok(Some(trailers)) = body.trailers().await {
+            assert_eq!(trailers["grpc-status"], "0");
+        }
+    }
+    rig.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn streams_of_the_gateway_do_not_end_as_if_they_had_finished() {
+    let rig = Rig::serving(1).launch().await;
+    rig.put(1, "/leader", "").await;
+    let observe = async |method: &str, rest: &[u8]| {
+        let mut socket = TcpStream::connect(("127.0.0.1", rig.client_ports[0])).await.unwrap();
+        let head = format!("{method} /v3/election/observe HTTP/1.1\r\nhost: localhost\r\n");
+        socket.write_all(&[head.as_bytes(), rest].concat()).await.unwrap();
+        socket.peek(&mut [0]).await.unwrap();
+        socket
+    };
+    let plain = observe("POST", b"content-length: 2\r\n\r\n{}").await;
+    let upgrade = b"connection: upgrade\r\nupgrade: websocket\r\nsec-websocket-version: 13\r\n\
+        sec-websocket-key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n";
+    let websocket = observe("GET", upgrade).await;
+    rig.handle(1).progress().set_stopping();
+    let text_of = async |mut socket: TcpStream| {
+        let mut all = Vec::new();
+        socket.read_to_end(&mut all).await.unwrap();
+        String::from_utf8_lossy(&all).into_owned()
+    };
+    let text = text_of(plain).await;
+    assert!(text.contains(r#"{"error":{"code":14,"#), "{text}");
+    let text = text_of(websocket).await;
+    assert!(text.starts_with("HTTP/1.1 101") && text.ends_with("\r\n\r\n"), "{text:?}");
+    rig.end().await;
+}
