@@ -11,6 +11,7 @@ mod disk;
 mod failures;
 mod isolation;
 mod lists;
+mod locks;
 mod logins;
 mod membership;
 mod races;

@@ -2,8 +2,7 @@
 
 use api::{
     etcdserverpb::{
-        DeleteRangeRequest, DowngradeRequest, LeaseGrantRequest, LeaseRevokeRequest,
-        downgrade_request::DowngradeAction,
+        DowngradeRequest, LeaseGrantRequest, LeaseRevokeRequest, downgrade_request::DowngradeAction,
     },
     ids::LeaseId,
     membershippb::ClusterVersionSetRequest,
@@ -42,38 +41,6 @@ async fn with_quick_leases() -> (Rig, usize) {
     lessor.promote(handle.progress().term(), 0, 0);
     *handle.shared().lessor.lock() = lessor;
     (rig, leader)
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn an_abandoned_lock_call_does_not_release_the_lock_that_its_retry_holds() {
-    let rig = Rig::new(1).launch().await;
-    let (handle, caller) = (rig.handle(1), member_runtime::auth::Caller::default());
-    wait_for_version(handle, "3.7").await;
-    let lock =
-        |lease| Box::pin(lock::lock(handle, &caller, LockRequest { name: "door".into(), lease }));
-    for lease in [1, 2] {
-        handle.proposer.propose(grant(lease, 600)).await.unwrap();
-    }
-    lock(1).await.unwrap();
-    let mut abandoned = lock(2);
-    eventually("the first call has its place in the queue", || {
-        assert!(abandoned.as_mut().now_or_never().is_none());
-        rig.value(1, "door/2").is_some()
-    })
-    .await;
-    // Results are delivered in order, so the call has seen its own after this.
-    rig.put(1, "other", "").await;
-    assert!(abandoned.as_mut().now_or_never().is_none());
-    let delete_range = Some(DeleteRangeRequest { key: "door/1".into(), ..Default::default() });
-    let unlock = InternalRaftRequest { delete_range, ..Default::default() };
-    handle.proposer.propose(unlock).await.unwrap();
-    lock(2).await.unwrap();
-
-    let applied = handle.progress().applied();
-    drop(abandoned);
-    eventually("the first call has withdrawn", || handle.progress().applied() > applied).await;
-    assert!(rig.value(1, "door/2").is_some(), "the key of the holder was deleted");
-    rig.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -3,7 +3,7 @@
 
 use api::{
     error::Code,
-    etcdserverpb::{ResponseHeader, TxnRequest, response_op::Response as OpResponse},
+    etcdserverpb::{ResponseHeader, TxnRequest},
     kv::RawKeyValue,
     mvccpb::event::EventType,
     range::{KeyRange, prefix_end},
@@ -20,8 +20,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use super::{
     Messages, Result, failure,
     session::{
-        Contender, Session, created_at, first, first_created, get, prefix_of, put_op, range_op,
-        release, session_key,
+        Contender, Session, created_at, first_created, prefix_of, put_op, release, session_key,
     },
 };
 
@@ -38,29 +37,10 @@ pub(crate) async fn campaign(
     let lease = session.lease(lease).await?;
     let prefix = prefix_of(&name);
     let key = session_key(&prefix, lease);
-    let response = session
-        .txn(TxnRequest {
-            compare: vec![created_at(&key, 0)],
-            success: vec![put_op(&key, value.clone(), lease)],
-            failure: vec![range_op(get(&key))],
-        })
-        .await?;
-    let header = response.header;
-    let mut rev = header.map_or(0, |header| header.revision);
-    let own = match response.responses.first().and_then(|op| op.response.as_ref()) {
-        Some(OpResponse::ResponseRange(range)) => first(range),
-        _ => None,
-    };
-    if let Some(own) = &own {
-        rev = own.create_revision;
-    }
-    let contender = Contender::new(&session, prefix, &key, rev);
-    if own.is_some_and(|own| own.value != value) {
-        set_value(&session, &key, rev, value, lease).await?;
-    }
-    contender.wait().await?.ok_or_else(not_leader)?;
-    let leader = Some(LeaderKey { name, key, rev, lease });
-    Ok(CampaignResponse { header, leader })
+    let won = Contender::new(session, prefix, &key, lease, Some(value)).win().await?;
+    let (place, _) = won.ok_or_else(not_leader)?;
+    let leader = Some(LeaderKey { name, key, rev: place.created, lease });
+    Ok(CampaignResponse { header: place.header, leader })
 }
 
 pub(crate) async fn proclaim(

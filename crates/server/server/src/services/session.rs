@@ -15,12 +15,14 @@ use api::{
         compare::{CompareResult, CompareTarget, TargetUnion},
         range_request::{SortOrder, SortTarget},
         request_op::Request as Op,
+        response_op::Response as OpResponse,
     },
     kv::KeyValue,
     mvccpb::{Event, event::EventType},
     range::{KeyRange, prefix_end},
 };
 use bytes::Bytes;
+use futures_util::future::{BoxFuture, FutureExt as _, Shared};
 use member_runtime::{auth::Caller, common::Failure, handle::Handle, threads::Item};
 use watch::{
     delivery::Delivery,
@@ -152,12 +154,12 @@ pub(super) fn first_created(prefix: &Bytes) -> RangeRequest {
     }
 }
 
-pub(super) fn get(key: &Bytes) -> RangeRequest {
+fn get(key: &Bytes) -> RangeRequest {
     RangeRequest { key: key.clone(), ..Default::default() }
 }
 
 /// Returns the first key-value of a response.
-pub(super) fn first(response: &RangeResponse) -> Option<KeyValue> {
+fn first(response: &RangeResponse) -> Option<KeyValue> {
     let raw = response.kvs.first()?;
     Some(raw.decode().expect("stored key-values are valid"))
 }
@@ -179,7 +181,18 @@ pub(super) fn put_op(key: &Bytes, value: Bytes, lease: i64) -> RequestOp {
     RequestOp { request: Some(Op::RequestPut(put)) }
 }
 
-pub(super) fn range_op(range: RangeRequest) -> RequestOp {
+/// Returns a put that changes only the revision and the version of a key.
+fn touch_op(key: &Bytes) -> RequestOp {
+    let put = PutRequest {
+        key: key.clone(),
+        ignore_value: true,
+        ignore_lease: true,
+        ..Default::default()
+    };
+    RequestOp { request: Some(Op::RequestPut(put)) }
+}
+
+fn range_op(range: RangeRequest) -> RequestOp {
     RequestOp { request: Some(Op::RequestRange(range)) }
 }
 
@@ -193,55 +206,110 @@ pub(super) fn release(key: &Bytes, created: i64) -> TxnRequest {
     }
 }
 
-/// A key that waits in the queue of a name. It is withdrawn if its request fails, times out or is cancelled.
+/// The state of a key after a call has written it.
+#[derive(Clone, Copy)]
+pub(super) struct Place {
+    pub(super) header: Option<ResponseHeader>,
+    pub(super) created: i64,
+    written: i64,
+    is_oldest: bool,
+}
+
+/// One call's claim to a name. Its key is withdrawn if the call fails, times out or is cancelled.
+///
+/// All calls with one lease share the key, and none may delete it once another, on any member, has reported
+/// success. So every call writes the key, and only the last writer may withdraw it. A call that finds the key
+/// already the oldest never does, and a winner that is not the last writer writes it again.
 pub(super) struct Contender {
-    /// The session, until the wait is over.
-    session: Option<Session>,
+    session: Session,
     prefix: Bytes,
     key: Bytes,
-    created: i64,
+    /// The write of the key. It outlives a cancelled call, because it may be applied anyway.
+    entry: Shared<BoxFuture<'static, Result<Place>>>,
+    has_won: bool,
 }
 
 impl Contender {
-    /// Takes charge of `key`, which was created at the revision `created`.
-    pub(super) fn new(session: &Session, prefix: Bytes, key: &Bytes, created: i64) -> Contender {
-        Contender { session: Some(session.clone()), prefix, key: key.clone(), created }
-    }
-
-    /// Waits until all older keys are deleted, and returns the header of the read that then found the key.
-    /// Returns `None` if the key has lost its place, even if it was created again.
-    pub(super) async fn wait(mut self) -> Result<Option<ResponseHeader>> {
-        let session = self.session.as_ref().expect("a contender waits only once");
-        session.wait_deletes(&self.prefix, self.created - 1).await?;
-        let own = session.range(get(&self.key)).await?;
-        self.session = None;
-        let has_place = first(&own).is_some_and(|own| own.create_revision == self.created);
-        Ok(own.header.filter(|_| has_place))
-    }
-
-    /// Returns a transaction that deletes the key unless it is the oldest. All calls with one lease share
-    /// the key, so another call, on any member, may have reported by then that the oldest key has won.
-    fn withdrawal(&self) -> TxnRequest {
-        let is_oldest = Compare {
-            result: CompareResult::Greater as i32,
-            range_end: prefix_end(&self.prefix),
-            ..created_at(&self.prefix, self.created - 1)
+    /// Without a `value`, a new key is empty and an existing one keeps its value.
+    pub(super) fn new(
+        session: Session,
+        prefix: Bytes,
+        key: &Bytes,
+        lease: i64,
+        value: Option<Bytes>,
+    ) -> Contender {
+        let put = |value| put_op(key, value, lease);
+        let reads = [range_op(get(key)), range_op(first_created(&prefix))];
+        let and_read = |write| [write].into_iter().chain(reads.clone()).collect();
+        let txn = TxnRequest {
+            compare: vec![created_at(key, 0)],
+            success: and_read(put(value.clone().unwrap_or_default())),
+            failure: and_read(value.map_or_else(|| touch_op(key), put)),
         };
-        let request = Some(Op::RequestTxn(release(&self.key, self.created)));
-        TxnRequest {
-            compare: vec![is_oldest],
-            success: vec![],
-            failure: vec![RequestOp { request }],
+        let writer = session.clone();
+        let entry = async move {
+            let TxnResponse { header, responses, .. } = writer.txn(txn).await?;
+            let [own, oldest] = [1, 2].map(|at| match &responses[at].response {
+                Some(OpResponse::ResponseRange(range)) => {
+                    first(range).expect("the key was just put")
+                }
+                other => unreachable!("a range resulted in {other:?}"),
+            });
+            let (created, written) = (own.create_revision, own.mod_revision);
+            Ok(Place { header, created, written, is_oldest: oldest.create_revision == created })
+        };
+        Contender {
+            session,
+            prefix,
+            key: key.clone(),
+            entry: entry.boxed().shared(),
+            has_won: false,
         }
+    }
+
+    /// Writes the key and waits until all older ones are deleted. Also returns the header of the request that
+    /// then found the key. Returns `None` if the key has lost its place, even if it was created again.
+    pub(super) async fn win(mut self) -> Result<Option<(Place, Option<ResponseHeader>)>> {
+        let place = self.entry.clone().await?;
+        let mut header = place.header;
+        if !place.is_oldest {
+            self.session.wait_deletes(&self.prefix, place.created - 1).await?;
+            let own = self.session.range(get(&self.key)).await?;
+            header = own.header;
+            if first(&own).is_none_or(|own| own.mod_revision != place.written) {
+                let compare = vec![created_at(&self.key, place.created)];
+                let touch =
+                    TxnRequest { compare, success: vec![touch_op(&self.key)], failure: Vec::new() };
+                let touched = self.session.txn(touch).await?;
+                if !touched.succeeded {
+                    return Ok(None);
+                }
+                header = touched.header;
+            }
+        }
+        self.has_won = true;
+        Ok(Some((place, header)))
     }
 }
 
 impl Drop for Contender {
     fn drop(&mut self) {
-        let Some(session) = self.session.take() else { return };
+        if self.has_won {
+            return;
+        }
         let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
-        let withdrawal = self.withdrawal();
+        let (session, key, entry) = (self.session.clone(), self.key.clone(), self.entry.clone());
         runtime.spawn(async move {
+            let Ok(Place { created, written, is_oldest, .. }) = entry.await else { return };
+            if is_oldest && created != written {
+                return;
+            }
+            let mut withdrawal = release(&key, created);
+            withdrawal.compare.push(Compare {
+                target: CompareTarget::Mod as i32,
+                target_union: Some(TargetUnion::ModRevision(written)),
+                ..created_at(&key, created)
+            });
             if let Err(error) = session.txn(withdrawal).await {
                 tracing::debug!(
                     error = error.message(),
