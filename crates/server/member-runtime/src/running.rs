@@ -206,6 +206,16 @@ impl Threads {
         self.disks.join().expect(joined);
         self.handle.proposer.waiters.forget();
     }
+
+    /// Fails every proposal once the member has been removed, because no result can reach it. This never
+    /// returns, since a write that was admitted before the stop may still be proposed.
+    pub async fn fail_proposals_once_removed(&self) {
+        self.handle.progress().wait_removed().await;
+        loop {
+            self.handle.proposer.waiters.forget();
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    }
 }
 
 fn spawn(

@@ -160,7 +160,10 @@ impl Member {
             }
         }
         handle.progress().set_stopping();
-        while tasks.join_next().await.is_some() {}
+        tokio::select! {
+            () = async { while tasks.join_next().await.is_some() {} } => {}
+            () = self.threads.fail_proposals_once_removed() => {}
+        }
         self.threads.stop();
         handle.status.network.stop();
         handle.progress().set_peers_stopping();

@@ -3,13 +3,15 @@
 use api::{
     error::Error,
     etcdserverpb::{
-        LeaseKeepAliveRequest, WatchRequest, lease_client::LeaseClient, watch_client::WatchClient,
+        LeaseKeepAliveRequest, WatchRequest, kv_client::KvClient, lease_client::LeaseClient,
+        watch_client::WatchClient,
     },
     health::{HealthCheckRequest, health_client::HealthClient},
     v3electionpb::{CampaignRequest, LeaderRequest, election_client::ElectionClient},
     v3lockpb::{LockRequest, lock_client::LockClient},
 };
-use futures_util::stream::pending;
+use futures_util::{future::join_all, stream::pending};
+use member_runtime::operations::members;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpStream,
@@ -115,5 +117,24 @@ async fn streams_of_the_gateway_do_not_end_as_if_they_had_finished() {
     assert!(text.contains(r#"{"error":{"code":14,"#), "{text}");
     let text = text_of(websocket).await;
     assert!(text.starts_with("HTTP/1.1 101") && text.ends_with("\r\n\r\n"), "{text:?}");
+    rig.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_removed_member_fails_its_writes_instead_of_waiting_for_them() {
+    let rig = Rig::serving(3).with("strict-reconfig-check", false).launch().await;
+    let (leader, gone) = (rig.leader().await, rig.follower().await);
+    let kv = KvClient::new(connect(&rig, gone).await);
+    // The writes are large enough for some to wait in the fair queue.
+    let put =
+        PutRequest { key: "k".into(), value: vec![0; 200 << 10].into(), ..Default::default() };
+    rig.isolate(gone);
+    let writes = join_all((0..20).map(|_| async { kv.clone().put(put.clone()).await }));
+    let (results, ()) = tokio::join!(writes, async {
+        let pending = &rig.handle(gone).observers().metrics.proposals_pending;
+        eventually("writes are in flight", || pending.get() > 1).await;
+        members::remove(rig.handle(leader), rig.handle(gone).member()).await.unwrap();
+    });
+    results.into_iter().for_each(assert_stopped);
     rig.end().await;
 }
