@@ -14,8 +14,8 @@ use crate::Url;
 use crate::settings::{Config, DEFAULT_NAME};
 use crate::urls::{UrlList, UrlsMap};
 
-/// How long to retry a host name that does not resolve.
-const RESOLVE_FOR: Duration = Duration::from_secs(30);
+/// How long a start retries host names that do not resolve, in total.
+pub const RESOLVE_FOR: Duration = Duration::from_secs(30);
 
 /// How much history automatic compaction keeps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,7 +69,8 @@ impl Config {
         let mut advertised = self.initial_advertise_peer_urls.texts();
         advertised.sort();
         let in_cluster: Vec<String> = in_cluster.iter().map(Url::to_string).collect();
-        let Err(why) = same_addresses(&advertised, &in_cluster) else {
+        let Err(why) = same_addresses(&advertised, &in_cluster, Instant::now() + RESOLVE_FOR)
+        else {
             return Ok(());
         };
         let own = |url: &&String| format!("{}={url}", self.name);
@@ -176,8 +177,8 @@ fn adopt_host(advertised: &mut UrlList, default: &UrlList, listen: &UrlList, hos
 }
 
 /// Checks that two sorted lists of URLs refer to the same addresses, resolving host names if
-/// necessary. The error describes the difference.
-pub fn same_addresses(ours: &[String], theirs: &[String]) -> Result<(), String> {
+/// necessary. Failed lookups are retried until `deadline`. The error describes the difference.
+pub fn same_addresses(ours: &[String], theirs: &[String], deadline: Instant) -> Result<(), String> {
     if ours.len() != theirs.len() {
         return Err(format!("len({}) != len({})", quote_list(ours), quote_list(theirs)));
     }
@@ -185,7 +186,8 @@ pub fn same_addresses(ours: &[String], theirs: &[String]) -> Result<(), String> 
         return Ok(());
     }
     let resolve = |urls: &[String]| {
-        let mut all = urls.iter().map(|url| resolve(url)).collect::<Result<Vec<_>, _>>()?;
+        let mut all =
+            urls.iter().map(|url| resolve(url, deadline)).collect::<Result<Vec<_>, _>>()?;
         all.sort();
         Ok::<_, String>(all)
     };
@@ -196,26 +198,24 @@ pub fn same_addresses(ours: &[String], theirs: &[String]) -> Result<(), String> 
     }
 }
 
-fn resolve(text: &str) -> Result<String, String> {
+fn resolve(text: &str, deadline: Instant) -> Result<String, String> {
     let url = Url::parse(text)?;
     if url.is_unix() || url.hostname() == "localhost" {
         return Ok(text.to_string());
     }
     let failed = |why: String| format!("failed to resolve {} ({why})", quote(text));
-    let mut addresses =
-        look_up(&url, RESOLVE_FOR).map_err(|error| failed(error::system(&error)))?;
+    let mut addresses = look_up(&url, deadline).map_err(|error| failed(error::system(&error)))?;
     let address = addresses.next().ok_or_else(|| failed("no address".to_string()))?;
     Ok(Url::from_parts(url.scheme(), &address.to_string()).to_string())
 }
 
-/// Resolves a host, retrying every second for up to `limit` and logging each failure. A member may
+/// Resolves a host, retrying every second until `deadline` and logging each failure. A member may
 /// start before its own DNS record is published.
-fn look_up(url: &Url, limit: Duration) -> std::io::Result<std::vec::IntoIter<SocketAddr>> {
+fn look_up(url: &Url, deadline: Instant) -> std::io::Result<std::vec::IntoIter<SocketAddr>> {
     const PAUSE: GoDuration = GoDuration::from_secs(1);
-    let began = Instant::now();
     loop {
         let error = match url.host().to_socket_addrs() {
-            Err(error) if began.elapsed() < limit => error,
+            Err(error) if Instant::now() < deadline => error,
             result => return result,
         };
         let text = error::system(&error);

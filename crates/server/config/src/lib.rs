@@ -30,7 +30,7 @@ mod systemd;
 mod urls;
 mod validate;
 
-pub use bootstrap::{Retention, same_addresses};
+pub use bootstrap::{RESOLVE_FOR, Retention, same_addresses};
 pub use gates::{FeatureGates, GATES, Gate, Stage};
 pub use go_text::duration::GoDuration;
 pub use go_text::url::Url;

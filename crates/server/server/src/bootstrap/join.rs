@@ -1,7 +1,7 @@
 //! The first start of a member that was added to a running cluster. It learns its ID from the other
 //! members.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
 use membership::{Member, Membership};
@@ -51,14 +51,15 @@ async fn find_self(
     client: &PeerClient,
     local: Membership,
 ) -> Result<(Membership, Vec<Member>)> {
-    let mut failure = None;
+    let (mut failure, mut deadline) = (None, None);
     for url in urls_of_others(local.members(), settings.config.name()) {
         let Some((cluster, remotes)) = client.cluster_of(&[url], FETCH).await else { continue };
         let existing = Membership::from_members(cluster, settings.learners_max, remotes.clone());
         let shown = describe(&existing);
         let local = local.clone();
-        let matched =
-            executor::blocking(move || local.with_ids_of(&existing, config::same_addresses));
+        let deadline = *deadline.get_or_insert_with(|| Instant::now() + config::RESOLVE_FOR);
+        let same = move |a: &[String], b: &[String]| config::same_addresses(a, b, deadline);
+        let matched = executor::blocking(move || local.with_ids_of(&existing, same));
         match matched.await.context("failed to compare the peer URLs")? {
             Ok(matched) => return Ok((matched, remotes)),
             Err(error) => {

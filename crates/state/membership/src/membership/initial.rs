@@ -155,9 +155,13 @@ impl Membership {
         for member in existing.members() {
             let theirs = sorted(&member.peer_urls);
             let mut reason = String::new();
-            let ours = self.members().find(|ours| {
-                let compared = same(&theirs, &sorted(&ours.peer_urls));
-                compared.map_err(|difference| reason = difference).is_ok()
+            // Equal URLs need no lookup, which would wait for the name of a dead member.
+            let equal = self.members().find(|ours| sorted(&ours.peer_urls) == theirs);
+            let ours = equal.or_else(|| {
+                self.members().find(|ours| {
+                    let compared = same(&theirs, &sorted(&ours.peer_urls));
+                    compared.map_err(|difference| reason = difference).is_ok()
+                })
             });
             let Some(ours) = ours else {
                 let urls = member.peer_urls.join(" ");

@@ -77,3 +77,12 @@ fn joining_takes_over_the_ids_of_the_running_cluster() {
     assert!(text.starts_with("PeerURLs: no match found for existing member ("), "{text}");
     assert!(text.contains(", [http://c:1]), last resolver error (resolved urls: "), "{text}");
 }
+
+#[test]
+fn a_join_resolves_no_names_if_the_urls_are_equal() {
+    let urls = "a=http://a:1,b=http://b:1,c=http://dead:1";
+    let cluster = |token| Membership::from_initial_cluster(urls, token, 1).unwrap();
+    let existing = cluster("theirs");
+    let joined = cluster("ours").with_ids_of(&existing, |a, b| panic!("resolved {a:?} and {b:?}"));
+    assert!(joined.unwrap().members().eq(existing.members()));
+}
