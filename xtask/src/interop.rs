@@ -2,6 +2,7 @@
 
 mod ctl;
 mod go;
+mod jetcd;
 mod normalise;
 mod patroni;
 mod server;
@@ -58,6 +59,10 @@ pub(crate) fn run(parts: &[String]) -> Result<()> {
     }
     if wanted("way-back") {
         way_back(&oxetcd)?;
+    }
+    // This runs only if it is named, because it needs Java and Maven.
+    if parts.iter().any(|part| part == "jetcd") {
+        jetcd::run(&oxetcd)?;
     }
     // This runs only if it is named, because it needs PostgreSQL.
     if parts.iter().any(|part| part == "patroni") {

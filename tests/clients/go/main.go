@@ -3,6 +3,7 @@
 // Usage: go [-cacert F -cert F -key F] [-through-proxy] ENDPOINT,ENDPOINT...
 // With -logins N it measures N clients that log in at once instead, on a member without users.
 // With -leases N it keeps N leases alive through one endpoint for -seconds S and says how many were lost.
+// With -restart it checks what survives a rolling restart, which its caller performs.
 // Each check of each run has a prefix of its own. Exits non-zero after the first failure.
 package main
 
@@ -79,6 +80,7 @@ func main() {
 	storm := flag.Int("logins", 0, "measure so many clients that log in at once")
 	leases := flag.Int("leases", 0, "keep so many leases alive and count those that are lost")
 	seconds := flag.Int("seconds", 120, "for how long")
+	restarts := flag.Bool("restart", false, "check what survives a rolling restart")
 	flag.Parse()
 	security, err := tlsConfig(*cacert, *cert, *key)
 	if err != nil {
@@ -94,6 +96,12 @@ func main() {
 	if *leases > 0 {
 		if err := keepers(endpoints[0], *leases, time.Duration(*seconds)*time.Second); err != nil {
 			fail("leases", err)
+		}
+		return
+	}
+	if *restarts {
+		if err := restart(endpoints); err != nil {
+			fail("restart", err)
 		}
 		return
 	}

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 
-use super::server::Server;
+use super::server::{Server, restart_under};
 use crate::shell::{capture, command, root, run as sh};
 
 /// The oldest minor release of Go that builds the client library.
@@ -19,8 +19,10 @@ pub(super) fn run(oxetcd: &Path) -> Result<()> {
     check(&program, &["-through-proxy"], &[&proxy]).context("Go client, through a proxy")?;
     drop((proxy, one));
     // The client does not repeat a write that an election has interrupted.
-    let three = Server::start_three(oxetcd, &["server", "--election-timeout=5000"])?;
+    let mut three = Server::start_three(oxetcd, &["server", "--election-timeout=5000"])?;
     check(&program, &[], &three.iter().collect::<Vec<_>>()).context("Go client, three members")?;
+    let endpoints = three.iter().map(Server::endpoint).collect::<Vec<_>>().join(",");
+    restart_under("Go client", command(&program).args(["-restart", &endpoints]), &mut three)?;
     drop(three);
     let secure = Server::start_as(oxetcd, &["server"], true)?;
     // The names of etcdctl's flags, with one dash.

@@ -2,6 +2,7 @@
 
 use std::{
     fs::{self, File},
+    io::{BufRead as _, BufReader},
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
     time::{Duration, Instant},
@@ -9,11 +10,12 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 
-use crate::shell::{command, root};
+use crate::shell::{command, root, run as sh};
 
 /// A running member or proxy. Dropping it kills the process and removes its directory.
 pub(crate) struct Server {
     child: Child,
+    command: Command,
     /// The directory of its data and log, which is removed with it.
     pub(crate) dir: PathBuf,
     /// The client port on 127.0.0.1.
@@ -125,7 +127,15 @@ impl Server {
         member.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
         let child =
             member.spawn().with_context(|| format!("start {}", member.get_program().display()))?;
-        Ok(Server { child, dir, port, tls })
+        Ok(Server { child, command: member, dir, port, tls })
+    }
+
+    /// Stops the member with SIGTERM, starts it again and waits until it serves.
+    fn restart(&mut self) -> Result<()> {
+        sh(command("sh").args(["-c", &format!("kill {}", self.child.id())]))?;
+        self.child.wait()?;
+        self.child = self.command.stderr(File::create(self.dir.join("log"))?).spawn()?;
+        self.wait_ready(READY)
     }
 
     pub(crate) fn endpoint(&self) -> String {
@@ -170,6 +180,25 @@ impl Drop for Server {
         let _reaped = self.child.wait();
         let _cleaned = fs::remove_dir_all(&self.dir);
     }
+}
+
+/// Starts a client, restarts each member once the client has printed `ready`, and then closes the client's
+/// input. The client must succeed.
+pub(super) fn restart_under(
+    name: &str,
+    client: &mut Command,
+    members: &mut [Server],
+) -> Result<()> {
+    client.stdin(Stdio::piped()).stdout(Stdio::piped());
+    let mut client = client.spawn().with_context(|| format!("start {name}"))?;
+    let output = BufReader::new(client.stdout.as_mut().expect("the output is piped"));
+    let is_ready = output.lines().map_while(Result::ok).any(|line| line == "ready");
+    let restarted = members.iter_mut().try_for_each(Server::restart);
+    let status = client.wait()?;
+    restarted?;
+    ensure!(is_ready && status.success(), "{name} failed in a rolling restart: {status}");
+    println!("{name}: a lease, a watch and a waiting lock survived a rolling restart");
+    Ok(())
 }
 
 fn free_port() -> Result<u16> {
