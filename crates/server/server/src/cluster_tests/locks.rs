@@ -146,10 +146,17 @@ async fn a_cancelled_call_of_the_holder_releases_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_call_keeps_waiting_when_the_leader_changes() {
+async fn a_call_keeps_waiting_when_the_leader_is_lost_during_its_read() {
     check(true, async |door| {
-        let call = door.waiting().await;
-        door.rig.make_leader(door.rig.follower().await).await;
+        let (rig, follower) = (door.rig, door.rig.follower().await);
+        let mut call = door.call(2);
+        assert!(call.as_mut().now_or_never().is_none());
+        door.settle().await;
+        rig.isolate(follower);
+        assert!(call.as_mut().now_or_never().is_none());
+        rig.time_out(follower).await;
+        rig.rejoin(follower);
+        rig.make_leader(follower).await;
         door.release().await;
         call.await;
     })
