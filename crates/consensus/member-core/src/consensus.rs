@@ -233,6 +233,7 @@ impl Consensus {
                 self.disk.end(*ready);
             }
             Input::Message(message) if self.leads() => self.priority.receive(message, now_ms),
+            Input::Gone(_) if self.disk.is_stalled() => return,
             Input::Applied { index } => self.snapshots.applied(*index),
             Input::SnapshotStatus { delivered: true, .. } => {
                 self.snapshots.transfer_finished(now_ms)

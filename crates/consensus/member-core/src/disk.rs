@@ -47,6 +47,11 @@ impl DiskWatch {
         }
     }
 
+    /// Returns whether the last check found a stall.
+    pub(crate) fn is_stalled(&self) -> bool {
+        self.found_at_ms.is_some()
+    }
+
     /// Called with each tick. `behind` is set if the commit index is ahead of this disk.
     pub(crate) fn check(&mut self, now_ms: u64, leads: bool, behind: bool) -> Verdict {
         let behind_since = behind.then(|| self.behind_since_ms.unwrap_or(now_ms));

@@ -75,6 +75,8 @@ pub struct Node {
     restoring: Option<u64>,
     /// Whether this leader has removed itself and is transferring leadership.
     leaving: bool,
+    /// The other member that was removed last, or 0.
+    last_removed: u64,
     /// The number of followers that wait for the rate limit (see `pace`).
     waiting: usize,
     /// Rotates which of them is served first.
@@ -130,6 +132,7 @@ impl Node {
             shared_commit: 0,
             restoring: None,
             leaving: false,
+            last_removed: 0,
             waiting: 0,
             turn: 0,
             stuck: (0, 0),
@@ -313,6 +316,7 @@ impl Node {
         let needs_response = !self.only_announces_commit(&message);
         let queued = self.raw.raft.msgs.len();
         let _ = self.raw.step(message);
+        self.leave_removed_leader();
         if !needs_response {
             self.drop_acknowledgement(queued);
         }
@@ -355,8 +359,8 @@ impl Node {
             if self.leaving {
                 self.hand_over();
             } else if change.change_type == ConfChangeType::RemoveNode && changed.is_ok() {
-                // The transport rejects its messages from now on, even a transfer of leadership.
-                self.member_gone(change.node_id);
+                self.last_removed = change.node_id;
+                self.leave_removed_leader();
             }
         }
         let conf_state = self.raw.raft.prs().conf().to_conf_state();

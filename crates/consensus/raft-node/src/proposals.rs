@@ -73,12 +73,14 @@ impl Proposals {
     }
 
     /// Takes the oldest proposals, up to `max_size` bytes in total but at least one if there is any.
+    /// Either all of them are this member's own, or none is.
     pub(crate) fn take_batch(&mut self, max_size: u64) -> Vec<Proposal> {
         let mut size = 0;
         let fits = self.normal.iter().take_while(|waiting| {
             let first = size == 0;
             size += payload_len(&waiting.entry) as u64 + 1;
-            first || size <= max_size
+            first
+                || (size <= max_size && waiting.ticket.is_some() == self.normal[0].ticket.is_some())
         });
         let count = fits.count();
         let batch: Vec<Proposal> = self.normal.drain(..count).collect();

@@ -66,21 +66,26 @@ impl Node {
         }
     }
 
+    /// This is `false` for a leader that runs etcd or an earlier oxetcd.
+    pub(super) fn leader_accepts_fenced(&self) -> bool {
+        self.fences.accepted_in == self.raw.raft.term
+    }
+
     /// Passes the queued proposals to Raft, in messages of the configured size.
     pub(super) fn flush_proposals(&mut self) {
         if self.proposals.len() == 0 || !self.can_propose() {
             return;
         }
         let leads = self.leads();
-        let delivery = match leads || self.fences.accepted_in == self.raw.raft.term {
+        let has_fence = leads || self.leader_accepts_fenced();
+        // Nobody would send another member's proposal again, so its next recipient must not drop it.
+        let delivery = |proposal: &Proposal| match has_fence && proposal.ticket.is_some() {
             true => Delivery::Fenced,
             false => Delivery::Unfenced,
         };
         loop {
             let batch = self.proposals.take_batch(self.config.max_size_per_msg);
-            if batch.is_empty() {
-                break;
-            }
+            let Some(delivery) = batch.first().map(delivery) else { break };
             self.send_proposals(batch, delivery);
         }
         // The leader turns a conf change into an empty entry while another is unapplied.
@@ -89,6 +94,7 @@ impl Node {
         }
         while !(leads && self.raw.raft.has_pending_conf()) {
             let Some(change) = self.proposals.take_conf_change() else { break };
+            let delivery = delivery(&change);
             self.send_proposals(vec![change], delivery);
         }
         self.fill_pipelines();
@@ -149,7 +155,7 @@ impl Node {
                         (message.log_term, message.index) = (closed, raft.raft_log.last_index());
                     }
                 }
-                MessageType::MsgHeartbeatResponse if self.fences.accepted_in == raft.term => {
+                MessageType::MsgHeartbeatResponse if self.leader_accepts_fenced() => {
                     message.index = self.in_flight.overdue;
                 }
                 _ => {}

@@ -40,11 +40,19 @@ impl Node {
     /// Forgets the leader and begins a contest, if `member` is the leader that this one follows.
     pub(super) fn member_gone(&mut self, member: u64) {
         let follows = member != 0 && member == self.raw.raft.leader_id && !self.leads();
-        if !follows || is_on(Mutant::DeadLeaderAwaited) {
+        // A leader that only seems gone keeps renewing leases. etcd does that without a quorum until its
+        // election timeout, which is longer than a prompt successor would extend them.
+        if !follows || !self.leader_accepts_fenced() || is_on(Mutant::DeadLeaderAwaited) {
             return;
         }
         self.raw.raft.leader_id = 0;
         self.begin_contest(self.now_ms);
+    }
+
+    /// Treats a removed leader as gone, because the transport rejects its messages from now on, even a
+    /// transfer of leadership. This is repeated after those that had passed the transport before.
+    pub(super) fn leave_removed_leader(&mut self) {
+        self.member_gone(self.last_removed);
     }
 
     /// Counts a tick. The clock alone does not show that the leader is silent, because this member may

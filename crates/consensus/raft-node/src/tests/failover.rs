@@ -21,6 +21,12 @@ fn intercept(network: &mut Network, follower: u64, data: &'static str) -> Messag
     network.member(follower).outbox.pop().expect("it is forwarded")
 }
 
+/// Returns a message in the sender's term that has no other fields.
+fn message(network: &Network, kind: MessageType, from: u64, to: u64) -> Message {
+    let term = network.members[&from].node.status().term.0;
+    Message { r#type: kind as i32, term, from, to, ..Message::default() }
+}
+
 fn unknown(network: &Network, id: u64) -> usize {
     network.members[&id].trace.iter().filter(|it| matches!(it, Output::Unknown { .. })).count()
 }
@@ -100,9 +106,7 @@ fn a_proposal_that_a_snapshot_may_contain_is_reported_instead_of_sent_again() {
 fn a_leader_that_offers_no_fence_gets_proposals_as_from_etcd() {
     let (mut network, leader, follower) = cluster();
     network.restart(follower);
-    let (r#type, term) =
-        (MessageType::MsgHeartbeat as i32, network.member(leader).node.status().term.0);
-    network.arrive(Message { r#type, term, from: leader, to: follower, ..Message::default() });
+    network.arrive(message(&network, MessageType::MsgHeartbeat, leader, follower));
     let late = intercept(&mut network, follower, "a");
     assert_eq!((late.term, late.index), (0, 0));
     network.transfer(follower);
@@ -171,4 +175,37 @@ fn a_member_gets_ahead_of_its_disk_up_to_a_limit() {
         network.member(slow).unstall();
         assert_eq!(network.member(slow).machine.payloads.len(), 3);
     }
+}
+
+#[test]
+fn a_leader_that_may_be_etcd_is_given_its_election_timeout() {
+    let (mut network, leader, follower) = cluster();
+    network.restart(follower);
+    let heartbeat = message(&network, MessageType::MsgHeartbeat, leader, follower);
+    network.arrive(heartbeat);
+    network.act(follower, Input::Gone(MemberId(leader)));
+    assert_eq!(network.member(follower).node.status().leader.0, leader);
+}
+
+#[test]
+fn a_proposal_from_etcd_is_passed_on_without_a_fence() {
+    let (mut network, leader, follower) = cluster();
+    let from_etcd = Message { term: 0, index: 0, ..intercept(&mut network, follower, "a") };
+    network.member(follower).cancelled.insert(0);
+    network.member(leader).step(Input::TransferLeader(MemberId(follower)));
+    network.arrive(from_etcd);
+    network.deliver_and(|it| assert!(it.r#type() != MessageType::MsgProp || it.term == 0));
+    network.assert_payloads(&["a"]);
+}
+
+#[test]
+fn a_late_message_does_not_bring_back_a_removed_leader() {
+    let (mut network, leader, follower) = cluster();
+    network.lose(MessageType::MsgTimeoutNow);
+    network.act(leader, super::change_from_etcd(ConfChangeType::ConfChangeRemoveNode, leader));
+    let heartbeat = message(&network, MessageType::MsgHeartbeat, leader, follower);
+    network.arrive(heartbeat);
+    network.isolate(leader);
+    network.tick();
+    assert!(network.leader().is_some_and(|next| next != leader));
 }
