@@ -138,8 +138,17 @@ async fn promote_with_leader(
     token: Option<&HeaderValue>,
 ) -> Result<Vec<Member>, Failure> {
     let deadline = Deadline::now() + handle.limits().request_timeout;
+    let is_learner = || handle.shared().membership().member(id).map(|member| member.is_learner);
+    let (was_learner, mut is_retry) = (is_learner() == Some(true), false);
     while Deadline::now() < deadline {
         let leader = handle.status.wait_leader(deadline).await?;
+        // An attempt whose response was lost may have succeeded.
+        if std::mem::replace(&mut is_retry, true) && was_learner {
+            handle.reader.linearizable().await?;
+            if is_learner() == Some(false) {
+                return Ok(handle.shared().membership().members().cloned().collect());
+            }
+        }
         for url in &leader.peer_urls {
             let promotion = if leader.id == handle.member() {
                 match check_in_sync(handle, id).await {
