@@ -14,7 +14,7 @@
 //!
 //! Invariants:
 //! - Jobs become durable in the order in which they were submitted.
-//! - A snapshot record is durable before any file that it supersedes is deleted.
+//! - A snapshot record, and a commit index that covers it, are durable before any file that it supersedes is deleted.
 //! - The backend installs a snapshot from the leader only when a restart would open the WAL at that
 //!   snapshot. The record takes effect only with the commit index of the following ready.
 
@@ -275,6 +275,11 @@ impl<T> WalWriter<T> {
                 Ok(WalStep::SnapshotFileWritten)
             }
             NextStep::Record(record, token) => {
+                if token.is_none() {
+                    // A restart ignores a record above the commit index. After a crash, that index can be
+                    // behind the backend until a leader commits another entry.
+                    self.wal.raise_commit(record.index).attempt("failed to write to the WAL")?;
+                }
                 self.wal
                     .save_snapshot(&record)
                     .attempt("failed to record a snapshot in the WAL")?;

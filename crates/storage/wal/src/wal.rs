@@ -305,6 +305,13 @@ impl Wal {
         })
     }
 
+    /// Buffers a commit index, unless the last hard state already covers it.
+    pub fn raise_commit(&mut self, commit: u64) -> Result<(), Error> {
+        let raised =
+            (self.hard_state.commit < commit).then_some(HardState { commit, ..self.hard_state });
+        self.save(raised.as_ref(), &[])
+    }
+
     /// Appends and syncs a snapshot record, which states that the entries up to it are stored
     /// elsewhere.
     pub fn save_snapshot(&mut self, snapshot: &walpb::Snapshot) -> Result<(), Error> {

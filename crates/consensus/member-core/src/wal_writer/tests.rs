@@ -141,3 +141,13 @@ fn a_commit_index_becomes_durable_on_request() {
     run(&mut log, &fs, vec![synced(request(6, Some(4), Vec::new()))]);
     assert_eq!((on_file(), log.stats().syncs), (4, syncs + 5), "a ready can require the sync");
 }
+
+#[test]
+fn a_snapshot_of_a_backend_that_is_ahead_of_the_commit_index_is_valid_before_the_purge() {
+    let fs = MemFs::new();
+    let mut log = log(&fs, Keep { segments: 1, snapshots: 1 });
+    let last = vec![Entry { index: 41, term: 1, ..Entry::default() }];
+    run(&mut log, &fs, vec![save(1, 1..=40), WalJob::Persist(request(2, None, last))]);
+    let steps = run(&mut log, &fs, vec![WalJob::RecordSnapshot(snapshot(41))]);
+    assert_eq!(steps, [("written", 0), ("released", 41)]);
+}
