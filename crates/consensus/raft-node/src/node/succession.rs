@@ -26,6 +26,8 @@ pub(super) struct Succession {
     heard_ms: u64,
     silent_ticks: usize,
     contest: Option<Contest>,
+    /// The last request for a pre-vote since then that arrived before this member noticed the loss.
+    early_request: Option<Message>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -99,8 +101,14 @@ impl Node {
         self.contest().map(|contest| contest.turn_ms.saturating_sub(self.now_ms))
     }
 
-    /// Campaigns if it is this member's turn, and returns whether it did.
+    /// Responds to an early request, or campaigns if it is this member's turn. Returns whether it did either.
     pub(super) fn take_turn(&mut self) -> bool {
+        if self.contest().is_some()
+            && let Some(request) = self.succession.early_request.take()
+            && self.follow_contest(&request)
+        {
+            return self.raw.step(request).is_ok();
+        }
         if self.turn_in_ms() != Some(0) {
             return false;
         }
@@ -123,10 +131,13 @@ impl Node {
                 let (leader, term, heard_ms) = (message.from, message.term, self.now_ms);
                 self.succession = Succession { leader, term, heard_ms, ..Succession::default() };
             }
-            MessageType::MsgRequestPreVote
-                if message.term - 1 == term && self.contest().is_some() =>
-            {
-                return self.meet_rival(message);
+            MessageType::MsgRequestPreVote if message.term - 1 == term => {
+                if self.contest().is_some() {
+                    return self.meet_rival(message);
+                }
+                if self.raw.raft.leader_id != 0 {
+                    self.succession.early_request = Some(message.clone());
+                }
             }
             // The vote may be split after all. It is repeated once, unless a leader appears first.
             MessageType::MsgRequestVote
@@ -147,7 +158,7 @@ impl Node {
         let rival_log = (request.log_term, request.index);
         if raft.state == StateRole::PreCandidate {
             if (own_log, Reverse(raft.id)) > (rival_log, Reverse(request.from)) {
-                // The rival may have ignored this member's request, before it noticed the loss itself.
+                // A rival that runs etcd forgets a request that arrives before its own timeout.
                 self.move_turn(self.now_ms);
                 return false;
             }

@@ -209,3 +209,13 @@ fn a_late_message_does_not_bring_back_a_removed_leader() {
     network.tick();
     assert!(network.leader().is_some_and(|next| next != leader));
 }
+
+#[test]
+fn a_member_that_notices_the_loss_late_backs_the_first_candidate() {
+    let (mut network, leader, first) = cluster();
+    network.isolate(leader);
+    network.act(first, Input::Gone(MemberId(leader)));
+    network.tick();
+    network.act(6 - leader - first, Input::Gone(MemberId(leader)));
+    assert_eq!(network.leader(), Some(first));
+}

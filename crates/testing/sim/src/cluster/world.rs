@@ -132,15 +132,24 @@ pub(super) enum Event {
 /// The work that the threads and timers of a real member would do.
 pub(super) enum Task {
     Tick,
+    /// The timer that Raft has asked for between two ticks.
+    Timer,
     Write,
     Apply,
     Flush,
     Leases,
     Watch,
     Reads,
-    Revoke { leases: Vec<i64>, term: Term, decided: (u64, u64) },
+    Revoke {
+        leases: Vec<i64>,
+        term: Term,
+        decided: (u64, u64),
+    },
     Ship,
-    Shipped { number: u64, response: Box<Response> },
+    Shipped {
+        number: u64,
+        response: Box<Response>,
+    },
 }
 
 /// One member across all its lives.
@@ -154,6 +163,8 @@ struct Slot {
     paused_until_us: u64,
     /// The state machine starts no work until then.
     stalled_until_us: u64,
+    /// When its earliest [`Task::Timer`] runs.
+    timer_us: u64,
     writing: bool,
     applying: bool,
     /// The offset of its monotonic clock from the simulated time.

@@ -151,6 +151,7 @@ impl World {
             life: 0,
             paused_until_us: 0,
             stalled_until_us: 0,
+            timer_us: 0,
             writing: false,
             applying: false,
             clock_ahead_ms: self.rng.random_range(0..100_000),

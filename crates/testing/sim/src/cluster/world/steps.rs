@@ -85,6 +85,7 @@ impl World {
                 self.dial_peers(member);
                 self.feed(member, Input::Tick)
             }
+            Task::Timer => self.attempt(member, |live| live.settle(now_ms)),
             Task::Write => self.write(member),
             Task::Apply => {
                 self.slot(member).applying = false;
@@ -230,6 +231,7 @@ impl World {
             self.handle_output(member, output)?;
         }
         self.schedule_jobs(member);
+        self.set_timer(member);
         Ok(())
     }
 
@@ -263,6 +265,16 @@ impl World {
             return Ok(());
         }
         fail(Check::Hashes, format!("member {member} differs from others after entry {index}"))
+    }
+
+    fn set_timer(&mut self, member: u64) {
+        let due_in_ms = self.live(member).and_then(|live| live.consensus.node().due_in_ms());
+        let Some(delay_us) = due_in_ms.map(|ms| ms.max(1) * 1000) else { return };
+        let due_us = self.now_us + delay_us;
+        if !(self.now_us + 1..=due_us).contains(&self.slots[&member].timer_us) {
+            self.slot(member).timer_us = due_us;
+            self.schedule(delay_us, member, Task::Timer);
+        }
     }
 
     /// Schedules the next jobs of the WAL and the state machine.
