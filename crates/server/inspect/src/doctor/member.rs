@@ -69,9 +69,11 @@ fn participation(visits: &Visits, member: &Member) -> Option<Finding> {
     if visit.is_none() && failure.is_some_and(|failure| failure.is_unresponsive) {
         let problem = format!(
             "{name} accepts connections but does not respond, so its process exists: its disk may \
-             be stalled, or it may be suspended, starting or healing itself"
+             be stalled, or it may be suspended, starting or healing itself. With password \
+             authentication, it may also be cut off from the other members"
         );
-        let remedy = "check its server log, its storage device and the kernel log on its host";
+        let remedy = "check its server log, its storage device and the kernel log on its host, and \
+                      that the other members can reach its peer port";
         return Some(Warning.of("unresponsive", problem, remedy));
     }
     // The findings about lost quorum and about a stalled disk explain everything else.
