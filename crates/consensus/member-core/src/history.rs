@@ -59,13 +59,13 @@ impl History for StoreHistory<'_> {
         self.store.events_of(from, max_bytes, self.pin).map_err(|error| self.error(error))
     }
 
-    fn value(&self, at: Revision) -> Option<RawKeyValue> {
+    fn value(&self, at: Revision) -> Result<Option<RawKeyValue>, HistoryError> {
         match self.store.value(at) {
-            Ok(value) => value,
-            Err(ReadError::Compacted | ReadError::Future) => None,
-            // The backend has recorded the corruption. The event gets no previous value, as after a
-            // compaction.
-            Err(ReadError::Storage(error)) if error.is_corruption() => None,
+            Ok(value) => Ok(value),
+            Err(ReadError::Compacted | ReadError::Future) => Ok(None),
+            Err(ReadError::Storage(error)) if error.is_corruption() => {
+                Err(self.error(ReadError::Storage(error)))
+            }
             Err(error) => (self.fail)(&error),
         }
     }

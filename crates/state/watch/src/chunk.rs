@@ -4,7 +4,10 @@
 //! value is looked up at most once, and only if a watcher wants it. Both caches are cleared when
 //! they exceed twice the size of the largest delivery.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, btree_map::Entry},
+    sync::Arc,
+};
 
 use api::{
     event::{Changes, Event, EventKind},
@@ -13,7 +16,10 @@ use api::{
     range::KeyRange,
 };
 
-use crate::{history::History, watcher::Watcher};
+use crate::{
+    history::{History, HistoryError},
+    watcher::Watcher,
+};
 
 /// The built events for each selection of positions. See [`Chunk::build`].
 type Built = BTreeMap<Vec<u32>, Option<Arc<[mvccpb::Event]>>>;
@@ -87,7 +93,8 @@ impl<'a> Chunk<'a> {
     }
 
     /// Builds the events at these positions in their wire form, for as many whole revisions as
-    /// `sizes` allow. Returns `None` if the first revision alone is too large.
+    /// `sizes` allow. Returns `None` if the first revision alone is too large, or has a previous value that
+    /// cannot be read. The stream then reads that revision itself, and reports any error to its client.
     pub(crate) fn build(
         &mut self,
         positions: &[u32],
@@ -113,7 +120,10 @@ impl<'a> Chunk<'a> {
                 }
                 whole = at;
             }
-            let prev_kv = if prev_kv { self.replaced(*position) } else { None };
+            let Ok(prev_kv) = (if prev_kv { self.replaced(*position) } else { Ok(None) }) else {
+                built.truncate(whole);
+                break;
+            };
             replaced_bytes += prev_kv.as_ref().map_or(0, |kv| kv.0.len());
             let event = wire_form(event, prev_kv);
             bytes += memory_of(&event);
@@ -130,17 +140,23 @@ impl<'a> Chunk<'a> {
         built
     }
 
-    fn replaced(&mut self, position: u32) -> Option<RawKeyValue> {
+    fn replaced(&mut self, position: u32) -> Result<Option<RawKeyValue>, HistoryError> {
         let (event, history) = (self.events[position as usize], self.history);
-        self.replaced.entry(position).or_insert_with(|| replaced_by(event, history)).clone()
+        Ok(match self.replaced.entry(position) {
+            Entry::Occupied(known) => known.get().clone(),
+            Entry::Vacant(place) => place.insert(replaced_by(event, history)?).clone(),
+        })
     }
 }
 
 /// Returns the value that an event replaced. etcd reads it at the preceding revision, and omits it
 /// if that revision is compacted, even if the value still exists.
-pub(crate) fn replaced_by(event: &Event, history: &dyn History) -> Option<RawKeyValue> {
+pub(crate) fn replaced_by(
+    event: &Event,
+    history: &dyn History,
+) -> Result<Option<RawKeyValue>, HistoryError> {
     let readable = event.revision.main > history.compact_revision();
-    event.prev.filter(|_| readable).and_then(|prev| history.value(prev))
+    event.prev.filter(|_| readable).map_or(Ok(None), |prev| history.value(prev))
 }
 
 pub(crate) fn wire_form(event: &Event, prev_kv: Option<RawKeyValue>) -> mvccpb::Event {

@@ -31,7 +31,7 @@ pub trait History {
     fn events_of(&self, from: Revision, max_bytes: usize) -> Result<Vec<Event>, HistoryError>;
 
     /// Returns the key-value that was put at `at`, or `None` if it has been compacted.
-    fn value(&self, at: Revision) -> Option<RawKeyValue>;
+    fn value(&self, at: Revision) -> Result<Option<RawKeyValue>, HistoryError>;
 }
 
 #[derive(Debug, thiserror::Error)]

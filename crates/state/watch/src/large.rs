@@ -65,7 +65,7 @@ impl Pieces {
                 continue;
             };
             if self.spec.range.contains(&event.key) && self.spec.admits(&event) {
-                let prev_kv = self.spec.prev_kv.then(|| replaced_by(&event, history)).flatten();
+                let prev_kv = if self.spec.prev_kv { replaced_by(&event, history)? } else { None };
                 let event = wire_form(&event, prev_kv);
                 taken += memory_of(&event);
                 events.push(event);

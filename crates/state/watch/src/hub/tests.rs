@@ -478,3 +478,18 @@ fn previous_values_count_for_the_size_of_a_delivery_and_a_larger_revision_is_onl
     }
     assert!(pieces.is_done());
 }
+
+#[test]
+fn an_event_whose_previous_value_is_corrupt_fails_instead_of_lacking_it() {
+    let mut world = World::new(1, 100);
+    world.write(&[("a", Some("1"))]);
+    world.write(&[("a", Some("2"))]);
+    world.store.has_corrupt_values = true;
+    world.watch(0, 0, WatcherSpec { prev_kv: true, ..spec("a", "b", Start::At(2)) });
+    world.sync();
+    let deliveries = world.take(0);
+    let [Delivery::Events { .. }, Delivery::Large { events, .. }] = &deliveries[..] else {
+        panic!("the second revision is not left to the stream")
+    };
+    assert!(crate::large::Pieces::new(events).read(&world.store, 1).is_err());
+}

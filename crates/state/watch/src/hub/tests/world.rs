@@ -30,6 +30,7 @@ pub(super) struct Store {
     values: BTreeMap<Revision, RawKeyValue>,
     compacted: Option<i64>,
     pub(super) broken: bool,
+    pub(super) has_corrupt_values: bool,
     pub(super) value_reads: Cell<usize>,
     pub(super) event_reads: Cell<usize>,
 }
@@ -135,9 +136,12 @@ impl History for Store {
         Ok(changes[0].events.iter().skip(from.sub as usize).take(2).cloned().collect())
     }
 
-    fn value(&self, at: Revision) -> Option<RawKeyValue> {
+    fn value(&self, at: Revision) -> Result<Option<RawKeyValue>, HistoryError> {
         self.value_reads.set(self.value_reads.get() + 1);
-        self.values.get(&at).cloned()
+        if self.has_corrupt_values {
+            return Err(HistoryError::Failed("corrupt".into()));
+        }
+        Ok(self.values.get(&at).cloned())
     }
 }
 

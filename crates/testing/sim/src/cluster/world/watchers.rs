@@ -197,6 +197,12 @@ impl World {
                         watching.progress(stream, &shared.store);
                     }
                     for delivery in watching.take(stream, batch) {
+                        if matches!(delivery, Delivery::Large { .. }) {
+                            // This hub has no size limit, so it has failed to read a previous value.
+                            let failure =
+                                Failure::new(Check::Storage, "a previous value is unreadable");
+                            return self.found_corruption(member, failure);
+                        }
                         watcher.receive(delivery, compacted)?;
                     }
                     if leaves || !may_connect || watcher.at.is_none() {
