@@ -115,7 +115,14 @@ fn a_stalled_disk_is_never_reported_as_a_dead_member() -> Result<()> {
         let (ctl, follower) = (Ctl::at(cluster, leader)?, (leader + 1) % 3);
         cluster.member(follower).freeze_disk()?;
         cluster.put_patiently(leader, "key", "value").await?;
-        ctl.prints("doctor", 20, &["is running, but its disk is stalled"]).await?;
+        ctl.prints("doctor", 20, &["has not answered for", "is running, but its disk is stalled"])
+            .await?;
+        let host = cluster.member(follower).client_url().replace("http://", "");
+        for (request, text) in [("GET /readyz", "has not answered"), ("GET /version", "etcdserver")]
+        {
+            let body = cluster::http::ask(&host, request, &[], "").await?.body;
+            ensure!(body.contains(text), "{request}: {body}");
+        }
         cluster.member(follower).thaw_disk()?;
         cluster.wait_equal(READY_LIMIT).await.map(drop)
     })

@@ -178,6 +178,12 @@ async fn problem(member: &Handle, query: &Form) -> Option<String> {
 
 /// Reads one key, linearizably unless `serializable`.
 async fn probe(member: &Handle, serializable: bool) -> Result<(), String> {
+    // Reads continue for a while on a stalled disk, but the member is of no use to the quorum.
+    if !serializable
+        && let Some(stall) = member_runtime::disk::space::stalls::troubles(&member.store).next()
+    {
+        return Err(stall);
+    }
     let read = async {
         if !serializable {
             member.reader.linearizable().await?;

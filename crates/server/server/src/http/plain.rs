@@ -10,7 +10,11 @@ use http_stack::{
     Incoming,
     reply::{go_error, method_not_allowed, reply},
 };
-use member_runtime::{disk::StoreHandle, handle::Handle, telemetry::metrics::exposition};
+use member_runtime::{
+    disk::{StoreHandle, space::stalls},
+    handle::Handle,
+    telemetry::metrics::exposition,
+};
 use tonic::body::Body;
 
 use super::health;
@@ -42,7 +46,7 @@ pub(crate) async fn route(
             if request.method() != Method::GET {
                 return method_not_allowed("GET");
             }
-            reply(StatusCode::OK, "application/json", version_json(&member.store))
+            reply(StatusCode::OK, "application/json", version_json(&member.store).await)
         }
         _ => go_error(StatusCode::NOT_FOUND, "404 page not found"),
     }
@@ -66,27 +70,34 @@ fn gzipped(text: &[u8]) -> Vec<u8> {
 }
 
 /// Returns the versions of the server, the cluster and the storage schema.
-pub(crate) fn version_json(handle: &StoreHandle) -> String {
-    versions(handle, version::SERVER, "")
+pub(crate) async fn version_json(handle: &StoreHandle) -> String {
+    versions(handle, version::SERVER, "").await
 }
 
 /// Returns the versions for peers. A reversible member reports the etcd release that it can be
 /// rolled back to.
-pub(crate) fn peer_version_json(handle: &StoreHandle) -> String {
+pub(crate) async fn peer_version_json(handle: &StoreHandle) -> String {
     let release = handle.reversible.release(&handle.status.shared.membership());
     match release {
-        Some(release) => versions(handle, &release.to_string(), r#","oxetcdReversible":true"#),
-        None => version_json(handle),
+        Some(release) => {
+            versions(handle, &release.to_string(), r#","oxetcdReversible":true"#).await
+        }
+        None => version_json(handle).await,
     }
 }
 
-fn versions(handle: &StoreHandle, server: &str, more: &str) -> String {
+async fn versions(handle: &StoreHandle, server: &str, more: &str) -> String {
     let cluster =
         handle.status.shared.membership().cluster_version().map(|version| version.to_string());
     let cluster = cluster.as_deref().unwrap_or("not_decided");
     // Peers rely on the server and cluster versions, so those are reported even if this row is
-    // corrupt.
-    let storage = storage::version(handle).ok().flatten().map(|version| version.to_string());
+    // corrupt. A read transaction can block on a stalled disk, which a connection's thread must not.
+    let store = handle.clone();
+    let read = move || match stalls::troubles(&store).next() {
+        None => storage::version(&store).ok().flatten().map(|version| version.to_string()),
+        Some(_) => None,
+    };
+    let storage = executor::blocking(read).await.ok().flatten();
     let storage = storage.as_deref().unwrap_or("unknown");
     format!(r#"{{"etcdserver":"{server}","etcdcluster":"{cluster}","storage":"{storage}"{more}}}"#)
 }
