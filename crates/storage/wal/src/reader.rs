@@ -189,7 +189,8 @@ impl<'a> Reader<'a> {
                 self.mismatch(record.crc, crc)
             });
         }
-        let kind = Kind::new(record.r#type).ok_or(Error::UnexpectedBlockType(record.r#type))?;
+        let kind = Kind::new(record.r#type).filter(|kind| kind.fits(&record.data));
+        let kind = kind.ok_or(Error::UnexpectedBlockType(record.r#type))?;
         Ok(Found { kind, record, crc, end: body + size + padding })
     }
 

@@ -17,7 +17,8 @@ use api::{
     raftpb::{ConfState, Entry, HardState},
     walpb,
 };
-use prost::encoding::encode_varint;
+use bytes::Bytes;
+use prost::{Message as _, encoding::encode_varint};
 
 /// The size of the length word, and the alignment of frames.
 pub(crate) const FRAME_BYTES: u64 = 8;
@@ -36,6 +37,22 @@ impl Kind {
         [Kind::Metadata, Kind::Entry, Kind::State, Kind::Crc, Kind::Snapshot]
             .into_iter()
             .find(|kind| *kind as i64 == number)
+    }
+
+    /// Returns whether a record of this kind can have this data. The checksum does not cover the kind, and
+    /// one flipped bit exchanges an entry's type, term and index for a hard state's term, vote and commit.
+    pub(crate) fn fits(self, data: &Bytes) -> bool {
+        let as_entry = || Entry::decode(data.clone()).unwrap_or_default();
+        match self {
+            // Only a normal entry, whose type is 0, can be empty.
+            Kind::Entry if matches!(data[..], [0x08, 1..=0xff, ..]) => !as_entry().data.is_empty(),
+            // A hard state has no payload, and no vote in term 0.
+            Kind::State => {
+                let Entry { r#type: term, term: vote, data: payload, .. } = as_entry();
+                payload.is_empty() && (term != 0 || vote == 0)
+            }
+            _ => true,
+        }
     }
 }
 

@@ -301,3 +301,24 @@ fn only_a_full_disk_lets_a_repair_do_without_its_copy() {
         }
     }
 }
+
+#[test]
+fn a_flipped_bit_that_exchanges_an_entry_and_a_hard_state_is_corruption() {
+    let fs = disk();
+    let mut wal = create(&fs, 4096);
+    wal.save(Some(&state(1, 1)), &[entry(1, 1, 20)]).unwrap();
+    wal.save(Some(&state(2, 2)), &[entry(2, 2, 0)]).unwrap();
+    drop(wal);
+    let path = dir().join(&names(&fs)[0]);
+    let whole = fs.read(&path).unwrap();
+    // The type follows the length word and the tag of its field.
+    let types = words(&whole).into_iter().map(|(at, _)| at + 9);
+    let types: Vec<usize> = types.filter(|at| matches!(whole[*at], 2 | 3)).collect();
+    assert!(types.len() >= 4);
+    for at in types {
+        let fs = fs.crash_clone(0);
+        fs.open(&path, OpenMode::Write).unwrap().write_at(&[whole[at] ^ 1], at as u64).unwrap();
+        let opened = open(&fs, &snapshot(0, 0)).map(drop);
+        assert!(matches!(opened, Err(Error::UnexpectedBlockType(_))), "at {at}: {opened:?}");
+    }
+}
