@@ -199,9 +199,12 @@ impl Kept {
         let piece = index.read().piece(&bounds, PIECE_KEYS);
         self.rest = piece.walk(|entry| {
             let compacted = self.compacted;
-            let old = |main| entry.hashed_at(main).filter(|version| version.main <= compacted);
-            self.any |= entry.hashed_at(self.at).is_some()
-                || (self.counts_deletes && entry.is_deleted_in(self.at));
+            // A delete that precedes a put at the compact revision is in the index only until it is pruned.
+            let newest =
+                |main| if main == compacted { entry.at(main) } else { entry.hashed_at(main) };
+            let old = |main| newest(main).filter(|version| version.main <= compacted);
+            self.any |=
+                newest(self.at).is_some() || (self.counts_deletes && entry.is_deleted_in(self.at));
             if let Some(version) = old(self.at) {
                 self.found.push(version.revision());
             }

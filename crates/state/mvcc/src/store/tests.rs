@@ -369,3 +369,29 @@ fn extreme_numbers_on_the_disk_do_not_overflow() {
     backend.commit(&[meta::put_finished_compact(i64::MAX)]).unwrap();
     assert!(matches!(Store::open(Arc::new(backend)), Err(Error::Corrupt { .. })));
 }
+
+#[test]
+fn a_key_that_is_recreated_at_the_compact_revision_is_hashed_alike_before_and_after_pruning() {
+    for is_deleted_later in [false, true] {
+        let (backend, window, mut ops) = (MemBackend::new(), Window::new(), Vec::new());
+        let (store, key) = (open(&backend).store, KeyRange::Single("a".into()));
+        put(&store, &mut ops, "a", "1");
+        let mut txn = store.write(&mut ops);
+        txn.delete_range(&key);
+        txn.put("a".into(), "2".into(), LeaseId(0));
+        txn.end();
+        if is_deleted_later {
+            let mut txn = store.write(&mut ops);
+            txn.delete_range(&key);
+            txn.end();
+        }
+        store.compact(3, &mut ops).unwrap();
+        let before = store.hash_kv(0).unwrap();
+        while store.compacting().is_some() || !ops.is_empty() {
+            window.append(std::mem::take(&mut ops), (RaftIndex(1), Term(1)), store.revision());
+            store.committed(window.flush(&backend).unwrap().unwrap().revision);
+            store.compaction_step(10, &mut ops).unwrap();
+        }
+        assert_eq!(store.hash_kv(0).unwrap(), before, "deleted later: {is_deleted_later}");
+    }
+}
