@@ -10,7 +10,7 @@ use mvcc::RangeQuery;
 use tonic::body::Body;
 
 use crate::v2http::Form;
-use member_runtime::{common::Failure, handle::Handle, telemetry::trace};
+use member_runtime::{common::Failure, disk::space::stalls, handle::Handle, telemetry::trace};
 
 const TEXT: &str = "text/plain; charset=utf-8";
 
@@ -179,9 +179,7 @@ async fn problem(member: &Handle, query: &Form) -> Option<String> {
 /// Reads one key, linearizably unless `serializable`.
 async fn probe(member: &Handle, serializable: bool) -> Result<(), String> {
     // Reads continue for a while on a stalled disk, but the member is of no use to the quorum.
-    if !serializable
-        && let Some(stall) = member_runtime::disk::space::stalls::troubles(&member.store).next()
-    {
+    if !serializable && let Some(stall) = stalls::troubles(&member.store).next() {
         return Err(stall);
     }
     let read = async {

@@ -271,7 +271,7 @@ impl Connection {
 
 impl Clients {
     /// Stops counting the writes in flight, after a new term or a new connection to the leader. Those that
-    /// were lost on their way to an etcd leader would otherwise hold their turns until they time out.
+    /// an etcd leader never received would otherwise hold their turns until they time out.
     pub(crate) fn begin_epoch(&self) {
         if let Some([writes, long_writes, _reads]) = &self.gates {
             writes.begin_epoch();

@@ -53,7 +53,7 @@ impl From<Failure> for LeaseFailure {
     }
 }
 
-/// Returns etcd's error for a member that is not the primary lessor. Clients retry after it.
+/// Returns etcd's error for a member that is not the primary lessor. Forwarding members retry after it.
 pub fn not_primary() -> Failure {
     Failure::new(Code::Unknown, "not a primary lessor".into())
 }
