@@ -158,11 +158,29 @@ fn a_rejected_request_has_no_effect_on_members_that_are_real_etcd() -> Result<()
         rejected(&alice, vec![write.clone(), read("a", 2)], "has been compacted").await?;
         rejected(&alice, vec![write.clone(), read("b", 0)], "permission denied").await?;
         rejected(&root, vec![delete.clone(), keep], "key not found").await?;
-        ensure!(own.maintenance.alarm(with_token(alarm(77), &root)).await.is_err());
+        if Binary::reference()?.release() < (3, 7) {
+            ensure!(own.maintenance.alarm(with_token(alarm(77), &root)).await.is_err());
+        }
         own.maintenance.alarm(with_token(alarm(pb::AlarmType::Nospace as i32), &root)).await?;
         let nested = requests::nested(success(vec![write.clone()]));
         rejected(&alice, vec![nested], "database space exceeded").await?;
         rejected(&alice, vec![delete.clone()], "permission denied").await
+    })
+}
+
+/// The cluster version does not tell whether a member runs etcd 3.7, or will after a rollback.
+#[test]
+fn a_transaction_that_would_crash_etcd_is_never_proposed() -> Result<()> {
+    Cluster::with(Options::of(Binary::under_test()?, 1), async |cluster| {
+        let keep = put_op(pb::PutRequest { ignore_value: true, ..put_request("a", "") });
+        // The state machine would accept this, because the branch does not run.
+        let txn = pb::TxnRequest {
+            failure: vec![requests::delete("a", "\0"), keep],
+            ..Default::default()
+        };
+        let status = cluster.connection(0).kv.txn(txn).await.expect_err("it is rejected");
+        ensure!(status.message().contains("key not found"), "{status}");
+        Ok(())
     })
 }
 

@@ -80,12 +80,17 @@ impl Rewrite {
 
 /// Returns whether etcd before 3.7 may treat a proposed transaction differently, whoever sent it.
 pub fn is_ambiguous(txn: &TxnRequest) -> bool {
-    ops(txn).any(names_revision) || hidden_put(txn).is_some() || keeps_deleted(txn, &mut Vec::new())
+    ops(txn).any(names_revision) || hidden_put(txn).is_some() || may_crash_etcd(txn)
 }
 
 /// Returns whether the cluster may have members that run etcd 3.5 or 3.6.
 pub fn has_older_members(shared: &Shared) -> bool {
     shared.membership().cluster_version().is_some_and(|version| version < SAME_RULES_FROM)
+}
+
+/// Returns whether a transaction can make any etcd release panic, including 3.7.
+pub fn may_crash_etcd(txn: &TxnRequest) -> bool {
+    keeps_deleted(txn, &mut Vec::new())
 }
 
 /// Rejects a request that must not be proposed while the cluster [has older members](has_older_members).
@@ -99,7 +104,7 @@ pub fn check(
     request: &InternalRaftRequest,
 ) -> Result<(), ApplyError> {
     machine::admit(request, shared, || who.clone())?;
-    if request.txn.as_ref().is_some_and(|txn| keeps_deleted(txn, &mut Vec::new())) {
+    if request.txn.as_ref().is_some_and(may_crash_etcd) {
         return Err(Error::KeyNotFound.into());
     }
     if let Some(alarm) = &request.alarm

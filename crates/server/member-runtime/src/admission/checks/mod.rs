@@ -132,8 +132,10 @@ impl Admission {
         }
         let mut who = who.unwrap_or_default();
 
-        // 10. Members that run an older etcd will apply it as this member does.
-        if compat::has_older_members(shared) {
+        // 10. Members that run etcd will apply it as this member does.
+        if compat::has_older_members(shared)
+            || matches!(write, Proposal::Txn(txn) if compat::may_crash_etcd(txn))
+        {
             who = Box::pin(self.check_for_older_members(caller, who, write)).await?;
         }
 
