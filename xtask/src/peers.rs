@@ -111,6 +111,9 @@ fn etcd(pin: &Pin) -> Result<PathBuf> {
 /// Downloads and unpacks etcd's packages. apt uses the system's keys, but keeps its source list and
 /// its state in `work`.
 fn download(suite: &str, work: &Path, bin: &Path) -> Result<()> {
+    if work.exists() {
+        fs::remove_dir_all(work).context("remove the files of an interrupted download")?;
+    }
     for dir in ["lists/partial", "cache/archives/partial", "deb", "tree"] {
         fs::create_dir_all(work.join(dir)).context("create a work folder")?;
     }

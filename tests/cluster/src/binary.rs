@@ -48,8 +48,16 @@ impl Binary {
         Binary::reference_at(&reference_path()?)
     }
 
+    /// Returns the reference for a test of something that only etcd 3.5 does.
+    pub fn reference_3_5() -> Result<Binary> {
+        let etcd = Binary::reference()?;
+        ensure!(etcd.release() == (3, 5), "this test needs etcd 3.5, not {}", etcd.version);
+        Ok(etcd)
+    }
+
     /// Like [`Binary::at`], but fails unless the executable is a real etcd that can judge oxetcd.
     pub fn reference_at(path: &Path) -> Result<Binary> {
+        let path = &std::path::absolute(path)?;
         ensure!(path.is_file(), "the reference etcd {} is not a file", path.display());
         Binary::at(path)?.into_reference()
     }
@@ -78,6 +86,8 @@ impl Binary {
 
     /// Runs the executable at `path` with `--version` to identify it.
     pub fn at(path: &Path) -> Result<Binary> {
+        // A bare name would be looked up in `PATH`, and another program would run than was checked.
+        let path = &std::path::absolute(path)?;
         ensure!(path.is_file(), "no executable at {}: build it first: cargo build", path.display());
         let output = Command::new(path).arg("--version").output();
         let output = output.with_context(|| format!("run {}", path.display()))?;

@@ -170,7 +170,7 @@ fn a_snapshot_from_the_leader_includes_the_keys() -> Result<()> {
 #[test]
 #[ignore = "needs etcd"]
 fn keys_are_shared_with_members_of_etcd() -> Result<()> {
-    let reference = Binary::reference()?;
+    let reference = Binary::reference_3_5()?;
     let mut options = options(3)?;
     options.flags.extend(reference.short_log_flags(100, 20));
     let own = options.binaries[0].clone();

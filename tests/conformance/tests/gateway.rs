@@ -241,7 +241,6 @@ const REQUESTS: &str = include_str!("gateway/requests.txt");
 const NEWER: &[&str] = &[
     "/v3/maintenance/status",
     "/v3/maintenance/hashkv",
-    "/v3/maintenance/defragment",
     "/v3/maintenance/downgrade",
     "\"sort_order\":9",
     "POST /v3 |",
@@ -310,6 +309,10 @@ async fn comparable_response(
             break;
         };
         without_own(&mut value);
+        // Defragment has a header since etcd 3.8, and Status names the server's patch release.
+        for (path, field) in [("/defragment", "header"), ("/status", "version")] {
+            value.as_object_mut().filter(|_| line.ends_with(path)).map(|it| it.remove(field));
+        }
         values.push(value);
     }
     Ok((response.status, response.header("content-type").map(str::to_owned), values))

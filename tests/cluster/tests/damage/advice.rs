@@ -152,7 +152,7 @@ fn the_printed_commands_overcome_wrong_owners_and_modes() -> Result<()> {
 #[test]
 #[ignore = "needs etcd"]
 fn peers_that_run_etcd_3_5_are_refused_before_anything_changes() -> Result<()> {
-    let (ours, theirs) = (Binary::under_test()?, Binary::reference()?);
+    let (ours, theirs) = (Binary::under_test()?, Binary::reference_3_5()?);
     let options = Options::of(ours.clone(), 3).flag("--strict-reconfig-check=false");
     let binaries = vec![ours, theirs.clone(), theirs];
     Cluster::with(Options { binaries, ..options }, async |cluster| {

@@ -14,11 +14,17 @@ use tokio::{
 
 use crate::harness::TIMEOUT;
 
-/// The executable that `OXETCD_REFERENCE_ETCD` names.
+/// The executable that `OXETCD_REFERENCE_ETCD` names, or else the fetched one.
 pub fn binary() -> PathBuf {
-    let named = std::env::var_os("OXETCD_REFERENCE_ETCD").map(PathBuf::from);
-    let path = named.expect("this test needs etcd: set OXETCD_REFERENCE_ETCD to its path");
-    assert!(path.is_file(), "OXETCD_REFERENCE_ETCD is not a file: {}", path.display());
+    let fetched = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../target/peers/3.5/bin/etcd");
+    let path =
+        std::path::absolute(std::env::var_os("OXETCD_REFERENCE_ETCD").unwrap_or(fetched.into()))
+            .unwrap();
+    assert!(
+        path.is_file(),
+        "no etcd at {}: run `cargo xtask peers etcd`, or set OXETCD_REFERENCE_ETCD",
+        path.display()
+    );
     assert!(
         matches!(minor_version(&path), Some(5..=7)),
         "{} cannot be the reference: set OXETCD_REFERENCE_ETCD to a real etcd from 3.5 to 3.7",
