@@ -53,7 +53,11 @@ impl Row {
         let outcome = run();
         mutants::switch(None);
         let failure = outcome.err()?;
-        if failure.check != self.mutant.check() {
+        // A panic counts only in the crate that has the mutant.
+        let source = format!("/{}/src/", self.mutant.place().split([':', ' ']).next()?);
+        if failure.check != self.mutant.check()
+            || failure.check == Check::Assertion && !failure.what.contains(&source)
+        {
             *self.others.entry(failure.check).or_default() += 1;
             return None;
         }
@@ -109,6 +113,17 @@ mod tests {
         assert!(row.catch(|| fail(Check::EarlyExpiry, "")).is_none());
         assert!(row.catch(|| Ok(())).is_none());
         assert_eq!(row.others, BTreeMap::from([(Check::ChangeChecked, 1)]));
+    }
+
+    #[test]
+    fn a_panic_in_another_crate_is_no_catch() {
+        let mutant = Mutant::CheckpointOverflow;
+        let mut row = Row { mutant, caught: None, others: BTreeMap::new() };
+        let at = |file| {
+            move || if mutants::is_on(mutant) { fail(Check::Assertion, file) } else { Ok(()) }
+        };
+        assert!(row.catch(at("crates/state/mvcc/src/lib.rs")).is_some());
+        assert!(row.catch(at("crates/testing/sim/src/lib.rs")).is_none());
     }
 
     #[test]

@@ -124,6 +124,7 @@ impl Live {
                 identity,
                 shared,
                 faults,
+                planned: Vec::new(),
                 disk,
                 backend,
                 window: Window::new(),

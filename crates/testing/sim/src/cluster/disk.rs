@@ -207,11 +207,12 @@ pub(super) fn image_with_v2(view: &dyn ReadTx) -> Result<Bytes, Error> {
 pub(super) struct Failing {
     inner: Arc<dyn Backend>,
     fails: AtomicBool,
+    pub(super) has_failed: AtomicBool,
 }
 
 impl Failing {
     pub(super) fn new(inner: Arc<dyn Backend>) -> Failing {
-        Failing { inner, fails: AtomicBool::new(false) }
+        Failing { inner, fails: false.into(), has_failed: false.into() }
     }
 
     /// Makes the next commit fail with a full disk.
@@ -230,6 +231,7 @@ impl Backend for Failing {
         // failure is fatal.
         let is_seal = ops.iter().all(|op| op.bucket() == Bucket::Checkpoint);
         if !is_seal && self.fails.swap(false, Ordering::Relaxed) {
+            self.has_failed.store(true, Ordering::Relaxed);
             return Err(Error::Engine("No space left on device".into()));
         }
         self.inner.commit(ops)

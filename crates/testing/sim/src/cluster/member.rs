@@ -92,6 +92,8 @@ pub(super) struct Ended {
     pub(super) outputs: Vec<Output>,
     /// The final applied index.
     pub(super) applied: Result<RaftIndex, Failure>,
+    /// Whether an injected disk fault has caused its failure.
+    pub(super) is_injected: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -263,7 +265,9 @@ impl Live {
 
     /// Makes the `nth` next operation of this kind on the WAL's files fail.
     pub(super) fn plan_disk_failure(&mut self, operation: Operation, nth: u64, fault: Fault) {
-        self.workers.env.faults.fail(operation, nth, fault);
+        let env = &mut self.workers.env;
+        env.planned.push((operation, env.faults.count(operation) + nth));
+        env.faults.fail(operation, nth, fault);
     }
 
     /// Simulates a power loss during a WAL write, after bytes were written and before they were
@@ -284,10 +288,11 @@ impl Live {
         workers.env.now_ms = now_ms;
         let done = workers.finish();
         let applied = workers.apply.at().0;
-        let Workers { wal, env, .. } = workers;
+        let Workers { wal, mut env, .. } = workers;
         let closed = wal.close().map_err(|error| Failure::new(Check::Storage, error));
         let applied = done.and(closed).map(|()| applied);
-        Ended { disk: env.disk.after_crash(Some(seed)), outputs: env.outputs, applied }
+        let is_injected = applied.as_ref().is_err_and(|fatal| env.is_injected(fatal));
+        Ended { disk: env.disk.after_crash(Some(seed)), outputs: env.outputs, applied, is_injected }
     }
 
     /// Returns the disk after a power loss. Without a seed, only the process is killed, so unsynced

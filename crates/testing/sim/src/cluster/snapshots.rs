@@ -61,7 +61,7 @@ impl Environment {
         {
             match self.store_database(index, chunks) {
                 Ok(()) => {}
-                Err(error) if error.raw_os_error().is_some() => {
+                Err(error) if error.raw_os_error().is_some() && self.take_fired() => {
                     self.outputs.push(Output::Counted("snapshots that the disk did not take"));
                     return Ok(false);
                 }

@@ -3,7 +3,7 @@
 
 use std::{
     collections::{BTreeSet, VecDeque},
-    sync::Arc,
+    sync::{Arc, atomic::Ordering},
 };
 
 use api::{
@@ -23,7 +23,7 @@ use member_core::{
     wal_writer::{PersistRequest, WalJob, WalStep, WalWriter},
 };
 use raft_node::{Input, Refusal, Role};
-use vfs::fault::FaultFs;
+use vfs::fault::{FaultFs, Operation};
 
 use super::{
     disk::{Disk, Failing},
@@ -54,6 +54,8 @@ pub(super) struct Environment {
     pub(super) identity: Identity,
     pub(super) shared: Shared,
     pub(super) faults: FaultFs,
+    /// The operations of `faults` that fail, each with its number.
+    pub(super) planned: Vec<(Operation, u64)>,
     pub(super) disk: Disk,
     pub(super) backend: Arc<Failing>,
     pub(super) window: Window,
@@ -319,6 +321,20 @@ impl Workers {
 }
 
 impl Environment {
+    /// Returns whether an injected fault of the files has occurred since the last call.
+    pub(super) fn take_fired(&mut self) -> bool {
+        self.planned
+            .extract_if(.., |(operation, nth)| self.faults.count(*operation) >= *nth)
+            .count()
+            > 0
+    }
+
+    /// Returns whether an injected disk fault explains a failure.
+    pub(super) fn is_injected(&mut self, fatal: &Failure) -> bool {
+        fatal.check == Check::Storage
+            && (self.take_fired() || self.backend.has_failed.load(Ordering::Relaxed))
+    }
+
     fn leader_changed(&mut self, leader: MemberId, role: Role) {
         self.leads = role == Role::Leader;
         if std::mem::replace(&mut self.leader, leader) != leader {

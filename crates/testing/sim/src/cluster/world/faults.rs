@@ -19,11 +19,6 @@ const EIO: i32 = 5;
 /// After this long, a membership change has taken effect or is lost.
 const CHANGE_US: u64 = 20_000_000;
 
-/// Returns whether an injected disk fault caused the error.
-pub(super) fn is_planned(fatal: &Failure) -> bool {
-    ["os error 5)", "Input/output", "No space left"].iter().any(|text| fatal.what.contains(text))
-}
-
 impl World {
     pub(super) fn plan_faults(&mut self) {
         for kind in FaultKind::ALL {
@@ -271,13 +266,13 @@ impl World {
         let (now_ms, seed) = (self.clock(member), self.rng.random());
         let off_us = self.rng.random_range(1_000..2_000_000);
         let Some(live) = self.slot(member).live.take() else { return Ok(()) };
-        let Ended { disk, outputs, applied } = live.end(seed, now_ms);
+        let Ended { disk, outputs, applied, is_injected } = live.end(seed, now_ms);
         self.handle_visible_outputs(member, outputs)?;
         let slot = self.slot(member);
         slot.disk = Some(disk);
         match applied {
             Ok(applied) => slot.kept = applied,
-            Err(fatal) if is_planned(&fatal) => {}
+            Err(_) if is_injected => {}
             Err(fatal) => return self.found_corruption(member, fatal),
         }
         slot.paused_until_us = 0;

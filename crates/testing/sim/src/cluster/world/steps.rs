@@ -8,7 +8,7 @@ use member_core::reads::Reads;
 use raft_node::Input;
 use rand::Rng;
 
-use super::{Event, Slot, Task, World, faults::is_planned, single_fault::SLOW_SYNC_US};
+use super::{Event, Slot, Task, World, single_fault::SLOW_SYNC_US};
 use crate::{
     cluster::{
         history,
@@ -221,8 +221,9 @@ impl World {
         };
         let outputs = std::mem::take(&mut live.workers.env.outputs);
         if let Err(fatal) = outcome {
+            let is_injected = live.workers.env.is_injected(&fatal);
             self.handle_visible_outputs(member, outputs)?;
-            return match is_planned(&fatal) {
+            return match is_injected {
                 true => self.crash(member, false),
                 false => self.found_corruption(member, fatal),
             };
