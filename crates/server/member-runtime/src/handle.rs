@@ -16,18 +16,20 @@ use member_core::renewals::Renewals;
 use parking_lot::Mutex;
 
 use crate::{
-    admission::{
-        Proposer, RangeReaders, Reader, calls::Clients, checks::Admission, limits::Limits,
-    },
+    admission::Admission,
     auth::Authenticator,
     backup::view::Backup,
+    calls::Clients,
     common::{
         Inbox, NodeEvent,
         node_event::{self, Inspection},
     },
     disk::StoreHandle,
+    limits::Limits,
     operations::leases::waiting::Waiting,
     peers::client::PeerClient,
+    proposals::Proposer,
+    reads::{RangeReaders, Reader},
     status::{MemberStatus, Monitoring, Progress},
     telemetry::Observers,
     threads::{Backlog, WatchCommand},

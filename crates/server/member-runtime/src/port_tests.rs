@@ -19,11 +19,11 @@ use prost::Message as _;
 use tempfile::TempDir;
 
 use crate::{
-    admission::limits::Limits,
     auth::Caller,
     common::{Failure, NodeEvent},
     disk::space::keeper,
     handle::{Handle, HandleParts},
+    limits::Limits,
     operations::{
         leases::{self, LeaseFailure},
         members,

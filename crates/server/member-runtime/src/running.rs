@@ -26,12 +26,8 @@ use tokio::sync::Semaphore;
 use wal::Wal;
 
 use crate::{
-    admission::{
-        Proposer, RangeReaders, Reader,
-        calls::Clients,
-        limits::{APPLY_READ_BYTES, APPLY_READ_KEYS, Limits},
-    },
     auth, backup,
+    calls::Clients,
     common::{Inbox, NodeEvent},
     disk::{
         self, CompactionProgress, CorruptRows, StoreHandle, StoreParts,
@@ -39,7 +35,10 @@ use crate::{
         space::{Disks, stalls},
     },
     handle::{Handle, HandleParts},
+    limits::{APPLY_READ_BYTES, APPLY_READ_KEYS, Limits},
     peers::{self, client::PeerClient},
+    proposals::Proposer,
+    reads::{RangeReaders, Reader},
     status::{MemberStatus, Progress},
     telemetry::Observers,
     threads::{

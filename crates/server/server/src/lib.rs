@@ -70,8 +70,7 @@ pub fn main(args: Vec<OsString>, allocator: Allocator) -> ExitCode {
         Err(status) => return ExitCode::from(u8::try_from(status).unwrap_or(1)),
     };
     datadir::create_files_as_owner(config.data_dir().as_ref());
-    let is_small =
-        member_runtime::admission::limits::Limits::new(&config).memory_bytes <= SMALL_MEMORY_BYTES;
+    let is_small = member_runtime::limits::Limits::new(&config).memory_bytes <= SMALL_MEMORY_BYTES;
     (allocator.retain_for)(if is_small { 0 } else { RETAIN_MS });
     let runtime = runtime_builder(&config).build();
     let result = runtime
@@ -91,9 +90,7 @@ pub fn main(args: Vec<OsString>, allocator: Allocator) -> ExitCode {
 /// Configures the runtime for peer connections and periodic tasks.
 fn runtime_builder(config: &Config) -> tokio::runtime::Builder {
     let mut builder = tokio::runtime::Builder::new_multi_thread();
-    builder
-        .worker_threads(member_runtime::admission::limits::Limits::new(config).task_threads())
-        .enable_all();
+    builder.worker_threads(member_runtime::limits::Limits::new(config).task_threads()).enable_all();
     builder
 }
 

@@ -114,7 +114,7 @@ impl Member {
         }
         drop(server);
         // Requests still time out during shutdown, so this task outlives the others.
-        let expiring = member_runtime::admission::expire_waits(
+        let expiring = member_runtime::proposals::expire_waits(
             handle.proposer.clone(),
             handle.clients.clone(),
         );

@@ -7,9 +7,9 @@ use membership::Version;
 use tokio::time::{sleep, timeout};
 
 use member_runtime::{
-    admission::{Outcome, Proposer},
     operations::v2,
     peers::versions,
+    proposals::{Outcome, Proposer},
 };
 
 const RETRY: Duration = Duration::from_millis(500);

@@ -9,7 +9,7 @@ use std::{
 use config::Config;
 use datadir::DataDir;
 use http_stack::Versions;
-use member_runtime::{admission::limits::Limits, backup::Keep};
+use member_runtime::{backup::Keep, limits::Limits};
 
 use crate::tls_setup::Security;
 

@@ -1,17 +1,223 @@
-//! Admits requests to a member: their records, the limits and checks that they must pass, and the
-//! wait for their results.
+//! Decides whether, and when, a client's write is proposed.
+//!
+//! `Admission::admit` has every check, in order. All of them act before the proposal, so a refused write
+//! has no effect, and the state machine never depends on them. The decisions use the proposer's and this
+//! module's own state, and never a metric. A refusal is reported when its call ends
+//! (`calls/refusals.rs`).
 
-pub mod calls;
-pub mod checks;
-pub mod limits;
-mod lists;
-mod proposal;
-mod reader;
-pub mod slow;
-mod waiters;
+mod deletion;
+mod demand;
+mod quotas;
+mod rules;
+mod turns;
 
-pub use self::{
-    lists::{Lists, Payer, RangeReaders, Read, TimedPin, WHOLE_BYTES_MAX},
-    proposal::{Outcome, Proposal, Proposer, expire_waits},
-    reader::Reader,
+use std::sync::{Arc, atomic::Ordering::Relaxed};
+
+use api::error::Error;
+use apply::{compat, quota, validate};
+use auth::Identity;
+
+pub(crate) use self::quotas::PrefixQuotas;
+use self::{demand::Demand, quotas::Reserved, turns::WriteTurn};
+use crate::{
+    auth::{Authenticator, Caller},
+    common::{Failure, Proposal},
+    disk::StoreHandle,
+    proposals::{Outcome, Proposer},
+    reads::Reader,
+    status::MemberStatus,
+    telemetry::audit::Audit,
 };
+
+/// The port through which the writes of clients reach Raft.
+pub struct Admission {
+    status: Arc<MemberStatus>,
+    auth: Arc<Authenticator>,
+    proposer: Arc<Proposer>,
+    reader: Arc<Reader>,
+    store: StoreHandle,
+    audit: Arc<Audit>,
+    pub(crate) quotas: PrefixQuotas,
+}
+
+/// A write that may be proposed, and what it holds until it has been applied.
+struct Admitted<'a> {
+    who: Identity,
+    turn: WriteTurn,
+    reserved: Option<Box<Reserved<'a>>>,
+}
+
+impl Admission {
+    pub(crate) fn new(
+        auth: Arc<Authenticator>,
+        proposer: Arc<Proposer>,
+        reader: Arc<Reader>,
+        store: StoreHandle,
+    ) -> Admission {
+        let status = proposer.status.clone();
+        Admission {
+            quotas: PrefixQuotas::new(status.clone(), reader.clone()),
+            audit: store.observers.audit.clone(),
+            status,
+            auth,
+            proposer,
+            reader,
+            store,
+        }
+    }
+
+    /// Admits a client's request, proposes it and waits for its result. The entry carries the user's name,
+    /// and the state machine checks the permissions.
+    pub fn propose(
+        &self,
+        caller: &Caller,
+        request: impl Into<Proposal>,
+    ) -> impl Future<Output = Outcome> + Send {
+        // Converting outside the future keeps a large request out of it.
+        let proposal = request.into();
+        async move {
+            let Admitted { who, mut turn, reserved } = self.admit(caller, &proposal).await?;
+            self.proposer.begin_turn(&mut turn);
+            let outcome = self.proposer.propose_for(who, proposal).await;
+            drop(reserved);
+            self.proposer.end_turn(turn, outcome.is_ok());
+            outcome
+        }
+    }
+
+    /// Refuses a write, or waits until it may be proposed. The first four steps are in etcd's order, so
+    /// that a request with several faults gets the same error.
+    async fn admit(&self, caller: &Caller, write: &Proposal) -> Result<Admitted<'_>, Failure> {
+        let shared = &self.status.shared;
+
+        // 1. It fits into the backend's quota and on the disk.
+        self.store.check_quota(backend_cost(write)).await?;
+
+        // 2. It is well formed.
+        self.validate(write)?;
+
+        // 3. The WAL, the state machine and the backend keep up.
+        self.proposer.check_pressure_on(write)?;
+
+        // 4. Its credentials are valid.
+        let mut who = self.auth.identify(caller).await?;
+        if who.is_none() && is_of_lease(write) && shared.auth().is_enabled() {
+            return Err(Error::UserEmpty.into());
+        }
+        let anonymous = Identity::anonymous();
+        self.store.observers.note_subjects(write);
+
+        // 5. Its work in log order is bounded.
+        let demand = Demand::of(write, &self.status, who.as_ref().unwrap_or(&anonymous))?;
+
+        // 6. The memory budget has capacity for its entry.
+        demand.reserve_memory()?;
+
+        // 7. It fits into the quotas of its prefixes. Boxing keeps the futures of other writes small.
+        let reserved = match self.quotas.may_limit(write) {
+            true => {
+                Box::pin(self.quotas.reserve(write, who.as_ref().unwrap_or(&anonymous))).await?
+            }
+            false => None,
+        };
+
+        // 8. It is its turn in the fair queue.
+        let turn = self.proposer.take_turn(&demand).await?;
+
+        // 9. Its identity is still current, because users or roles may have changed during the waits.
+        if who.as_ref().is_some_and(|who| who.revision != shared.auth().revision()) {
+            who = self.auth.identify(caller).await?;
+        }
+        let mut who = who.unwrap_or_default();
+
+        // 10. Members that run etcd will apply it as this member does.
+        if compat::has_older_members(shared)
+            || matches!(write, Proposal::Txn(txn) if compat::may_crash_etcd(txn))
+        {
+            who = Box::pin(self.check_for_older_members(caller, who, write)).await?;
+        }
+
+        // 11. The audit log can record it, if it must.
+        self.audit.admit_proposal()?;
+
+        Ok(Admitted { who, turn, reserved })
+    }
+
+    /// Refuses a call to any method, before its request is decoded, if it must be audited and cannot be.
+    pub fn admit_call(&self, path: &str) -> Result<(), Failure> {
+        self.audit.admit(path)
+    }
+
+    /// Notes that a client reads, so that long writes leave time for others.
+    pub fn note_read(&self) {
+        // Reads on all threads share this flag, so it is written only when it changes.
+        if !self.proposer.has_reads.load(Relaxed) {
+            self.proposer.has_reads.store(true, Relaxed);
+        }
+    }
+
+    fn validate(&self, write: &Proposal) -> Result<(), Error> {
+        match write {
+            Proposal::Put(put) => validate::check_put(put),
+            Proposal::DeleteRange(delete) => validate::check_delete_range(delete),
+            Proposal::Txn(txn) => validate::check_txn(txn, self.status.limits.txn_ops_max),
+            Proposal::Other(_) => Ok(()),
+        }
+    }
+
+    /// Rejects a request that members with an older etcd release would apply although this one would
+    /// not. Returns the identity with which the request has passed.
+    async fn check_for_older_members(
+        &self,
+        caller: &Caller,
+        mut who: Identity,
+        write: &Proposal,
+    ) -> Result<Identity, Failure> {
+        let (shared, request) = (&self.status.shared, write.to_request());
+        if compat::check(shared, &who, &request).is_err() {
+            // This member may be behind.
+            self.reader.linearizable().await?;
+            who = self.auth.identify(caller).await?.unwrap_or_default();
+            compat::check(shared, &who, &request)?;
+        }
+        Ok(who)
+    }
+}
+
+/// Admits and runs a write of the v2 API that adds `bytes`. Only steps 1, 3, 6 and 8 of
+/// [`Admission::admit`] apply to it.
+pub(crate) async fn propose_v2(
+    store: &StoreHandle,
+    bytes: usize,
+    through_raft: impl Future<Output = Outcome>,
+) -> Outcome {
+    let (proposer, demand) = (&store.proposer, Demand::of_bytes(bytes));
+    let admitted = async {
+        store.check_quota(bytes as u64).await?;
+        proposer.check_pressure()?;
+        demand.reserve_memory()?;
+        proposer.take_turn(&demand).await
+    };
+    // The record of a v2 call ends with an HTTP status, which does not name the limit.
+    let report = |failure: &Failure| _ = crate::calls::note(|call| call.failed(failure));
+    let mut turn = admitted.await.inspect_err(report)?;
+    proposer.begin_turn(&mut turn);
+    let outcome = through_raft.await;
+    proposer.end_turn(turn, outcome.is_ok());
+    outcome
+}
+
+/// Returns the bytes that a write needs in the backend's quota.
+fn backend_cost(write: &Proposal) -> u64 {
+    match write {
+        Proposal::Put(put) => quota::put_cost(put),
+        Proposal::Txn(txn) => quota::txn_cost(txn),
+        Proposal::Other(request) if request.lease_grant.is_some() => quota::LEASE_COST,
+        Proposal::DeleteRange(_) | Proposal::Other(_) => 0,
+    }
+}
+
+/// Returns whether a write grants or revokes a lease. The state machine does not require a user for that.
+fn is_of_lease(write: &Proposal) -> bool {
+    write.revokes() || matches!(write, Proposal::Other(request) if request.lease_grant.is_some())
+}

@@ -23,8 +23,8 @@ use tokio::{
 };
 
 use crate::{
-    admission::limits::{PASSWORDS_KEPT_MAX, PASSWORDS_WAITING_MAX, PASSWORDS_WAITING_OF_USER_MAX},
     common::Failure,
+    limits::{PASSWORDS_KEPT_MAX, PASSWORDS_WAITING_MAX, PASSWORDS_WAITING_OF_USER_MAX},
 };
 
 type Digest = [u8; 32];

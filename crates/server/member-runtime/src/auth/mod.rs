@@ -30,9 +30,12 @@ use tokio::{
 };
 
 use crate::{
-    admission::{Outcome, Proposal, Proposer, Reader, calls, limits::LOGINS_AT_ONCE_MAX},
     auth::jwt::Provider,
-    common::{Failure, clock::since_epoch},
+    calls,
+    common::{Failure, Proposal, clock::since_epoch},
+    limits::LOGINS_AT_ONCE_MAX,
+    proposals::{Outcome, Proposer},
+    reads::Reader,
     status::MemberStatus,
 };
 

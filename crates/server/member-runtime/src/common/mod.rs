@@ -7,13 +7,16 @@ mod inbox;
 pub(crate) mod mounts;
 pub(crate) mod node_event;
 mod pacer;
+mod proposal;
 mod request_id;
 pub(crate) mod resources;
+pub(crate) mod series;
 
 pub use self::{
     failure::Failure,
     fatal::{fatal, restart_if_embedded},
     inbox::Inbox,
+    proposal::Proposal,
 };
 pub(crate) use self::{
     inbox::{Gather, StandIn},

@@ -6,8 +6,8 @@ use tokio::sync::Semaphore;
 
 use super::{CompactionProgress, CorruptRows, reversible::Reversible, space::Disks};
 use crate::{
-    admission::Proposer,
     common::{Inbox, NodeEvent},
+    proposals::Proposer,
     status::MemberStatus,
     telemetry::Observers,
 };

@@ -9,9 +9,10 @@ use bytes::Bytes;
 use v2store::{Code, Event};
 
 use crate::{
-    admission::{Proposer, checks},
+    admission,
     common::{Failure, clock},
     handle::Handle,
+    proposals::Proposer,
 };
 
 /// The interval at which the leader expires keys.
@@ -50,7 +51,7 @@ pub fn get(handle: &Handle, path: &str, recursive: bool) -> Result<Arc<Event>, V
 pub async fn propose(handle: &Handle, request: V2Request) -> Result<Arc<Event>, V2Failure> {
     let grows = matches!(&request.method[..], b"PUT" | b"POST");
     let cost = if grows { request.path.len() + request.val.len() } else { 0 };
-    match checks::propose_v2(&handle.store, cost, through_raft(handle, request)).await? {
+    match admission::propose_v2(&handle.store, cost, through_raft(handle, request)).await? {
         Response::V2(result) => result.map_err(V2Failure::Store),
         other => panic!("a request of the v2 API is answered with an event: {other:?}"),
     }

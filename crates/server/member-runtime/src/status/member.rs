@@ -15,8 +15,8 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::{connections::Connections, events::MemberEvents, progress::Progress};
 use crate::{
-    admission::limits::Limits,
     common::{Failure, clock::Clock},
+    limits::Limits,
 };
 
 /// The number of Raft ticks that a leader may miss before it has to confirm its leadership.

@@ -6,6 +6,7 @@ pub mod metrics;
 mod observers;
 #[allow(unsafe_code, reason = "the profiler needs a signal handler")]
 pub mod profile;
+pub mod slow;
 #[allow(clippy::disallowed_methods, reason = "traces are exported on the runtime of the member")]
 pub mod trace;
 pub mod usage;

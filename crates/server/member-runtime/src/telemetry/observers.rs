@@ -17,9 +17,9 @@ use super::{
     usage::Usage,
     v2_stats::V2Stats,
 };
-use crate::admission::{
-    Proposal,
+use crate::{
     calls::{self, Consumer, Record},
+    common::Proposal,
 };
 
 /// The instrumentation of one member. It only observes: `admission` decides about requests.

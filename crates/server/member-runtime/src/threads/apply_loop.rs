@@ -31,10 +31,9 @@ use super::{
     worker::WorkerThread,
 };
 use crate::{
-    admission::slow,
     common::{Inbox, NodeEvent, clock, fatal},
     handle::Handle,
-    telemetry::{describe, metrics::Metrics},
+    telemetry::{describe, metrics::Metrics, slow},
 };
 
 pub(crate) enum ApplyJob {

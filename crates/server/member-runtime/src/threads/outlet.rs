@@ -10,7 +10,7 @@ use member_core::fair::memory::SMALL_BYTES;
 use tokio::sync::mpsc;
 use watch::delivery::{Delivery, Full};
 
-use crate::admission::calls::{self, Connection, Need};
+use crate::calls::{self, Connection, Need};
 
 /// Bytes of events that may wait for one slow stream.
 const STREAM_BYTES_MAX: usize = 4 << 20;

@@ -9,7 +9,7 @@ use api::{
 };
 
 use super::*;
-use member_runtime::admission::limits::LOGINS_AT_ONCE_MAX;
+use member_runtime::limits::LOGINS_AT_ONCE_MAX;
 
 /// Starts a member with authentication enabled and the user root, whose password is `r`.
 async fn with_root() -> Rig {

@@ -3,12 +3,14 @@
 use api::etcdserverpb::{LeaseGrantRequest, RangeRequest, TxnRequest};
 use http::Request;
 use http_body_util::{BodyExt as _, Full};
-use member_runtime::telemetry::trace::collector::{Collector, Seen};
+use member_runtime::{
+    calls::{Clients, Ends},
+    telemetry::trace::collector::{Collector, Seen},
+};
 use prost::Message;
 use tonic::body::Body;
 
 use super::{requests::framed, *};
-use member_runtime::admission::calls::{Clients, Ends};
 
 use crate::http::grpc::Grpc;
 

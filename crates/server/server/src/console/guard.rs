@@ -3,7 +3,7 @@
 use std::{net::IpAddr, sync::Arc};
 
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header, uri::Authority};
-use member_runtime::admission::calls::Ends;
+use member_runtime::calls::Ends;
 
 use crate::console::reply::ApiError;
 

@@ -12,8 +12,7 @@ use futures_util::future::join_all;
 use hyper::{server::conn::http1, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use member_runtime::{
-    admission::calls::Ends, common::clock::unix_ms, handle::Handle,
-    telemetry::metrics::totals::Totals,
+    calls::Ends, common::clock::unix_ms, handle::Handle, telemetry::metrics::totals::Totals,
 };
 use tls::Acceptor;
 use tokio::{

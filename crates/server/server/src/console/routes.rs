@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use http::{Method, Request, Response, StatusCode, request::Parts};
 use http_stack::reply::go_error;
 use hyper::body::Incoming;
-use member_runtime::admission::calls::{BodyError, Connection, Reservation};
+use member_runtime::calls::{BodyError, Connection, Reservation};
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 use tonic::body::Body;

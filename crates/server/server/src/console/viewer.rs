@@ -8,8 +8,8 @@ use std::{
 use client::Client;
 use http::{Extensions, HeaderMap, HeaderValue, header};
 use member_runtime::{
-    admission::calls::Connection,
     auth::{Caller, CommonName},
+    calls::Connection,
 };
 use tonic::{Status, body::Body, metadata::MetadataMap};
 

@@ -5,7 +5,7 @@ use std::{io, sync::Arc, time::Duration};
 use executor::Cores;
 use http::Extensions;
 use http_stack::{Settings, Versions, base::limits::SILENCE};
-use member_runtime::{admission::calls::Ends, auth::CommonName, handle::Handle};
+use member_runtime::{auth::CommonName, calls::Ends, handle::Handle};
 use tls::Acceptor;
 use tokio::sync::{Semaphore, mpsc, watch};
 

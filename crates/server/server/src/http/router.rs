@@ -26,7 +26,7 @@ use super::{
     plain,
 };
 use member_runtime::{
-    admission::calls::{self, Connection, Ends, Limit, Need, Record},
+    calls::{self, Connection, Ends, Limit, Need, Record},
     common::Failure,
     handle::Handle,
 };

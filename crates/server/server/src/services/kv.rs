@@ -22,15 +22,12 @@ use apply::{
 };
 use bytes::Bytes;
 use member_runtime::{
-    admission::{
-        Lists, Proposal, Read,
-        calls::{self, CallRequest, ResponseSummary},
-        slow,
-    },
     auth::Caller,
-    common::Failure,
+    calls::{self, CallRequest, ResponseSummary},
+    common::{Failure, Proposal},
     handle::Handle,
-    telemetry::{describe, trace},
+    reads::{Lists, Read},
+    telemetry::{describe, slow, trace},
 };
 use mvcc::{ListSize, RangeQuery};
 use prost::Message;

@@ -12,7 +12,7 @@ use api::{
 };
 use go_text::quote::{escape, quote};
 use member_runtime::{
-    admission::calls, auth::Caller, common::Failure, handle::Handle, telemetry::usage::reports,
+    auth::Caller, calls, common::Failure, handle::Handle, telemetry::usage::reports,
 };
 
 use super::{Result, failure};

@@ -23,8 +23,8 @@ use api::{
 };
 use futures_util::{Stream, StreamExt as _};
 use member_runtime::{
-    admission::calls::Connection,
     auth::Caller,
+    calls::Connection,
     common::Failure,
     handle::Handle,
     telemetry::{

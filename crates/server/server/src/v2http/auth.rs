@@ -182,7 +182,7 @@ impl V2 {
             tracing::warn!("user-name" = %name, "incorrect password");
             return None;
         }
-        member_runtime::admission::calls::note(|call| call.identified(name));
+        member_runtime::calls::note(|call| call.identified(name));
         Some(user)
     }
 

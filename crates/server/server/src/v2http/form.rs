@@ -10,7 +10,7 @@ use go_text::{
 use http::{Method, Request, header};
 use hyper::body::Body;
 
-use member_runtime::admission::{
+use member_runtime::{
     calls::{self, BodyError, Need},
     limits::V2_BODY_BYTES_MAX,
 };

@@ -8,8 +8,8 @@ use http::{HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::Full;
 use http_stack::{Incoming, reply::method_not_allowed};
 use member_runtime::{
-    admission::limits::V2_PATH_PARTS_MAX,
     common::clock,
+    limits::V2_PATH_PARTS_MAX,
     operations::v2::{self, V2Failure},
 };
 use tonic::body::Body;

@@ -7,12 +7,10 @@ use http::{Response, StatusCode};
 use http_body_util::StreamBody;
 use hyper::body::Frame;
 use member_runtime::{
-    admission::{
-        calls::{self, Limit},
-        limits::{V2_WATCHER_EVENTS_MAX, V2_WATCHERS_MAX},
-    },
+    calls::{self, Limit},
     common::Failure,
     handle::Handle,
+    limits::{V2_WATCHER_EVENTS_MAX, V2_WATCHERS_MAX},
 };
 use tokio::sync::mpsc;
 use tonic::{Status, body::Body};

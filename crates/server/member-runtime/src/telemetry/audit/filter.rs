@@ -7,7 +7,7 @@ use api::{
 use config::{AuditConfig, AuditFilters};
 use go_text::quote::quote;
 
-use crate::admission::calls::KeyUse;
+use crate::calls::KeyUse;
 
 /// The methods that change nothing and copy no snapshot. Every other method is a write, so that a new
 /// one is audited unless it is added here.

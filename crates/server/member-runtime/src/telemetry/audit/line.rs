@@ -7,7 +7,7 @@ use tonic::Code;
 
 use super::{anonymous::Kind, writer::Gap};
 use crate::{
-    admission::calls::{Details, KeyUse},
+    calls::{Details, KeyUse},
     common::clock::unix_ns,
 };
 

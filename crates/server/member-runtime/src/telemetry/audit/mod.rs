@@ -35,7 +35,7 @@ use self::{
     writes::Writes,
 };
 use crate::{
-    admission::calls::{self, CallRequest, Connection, Details, Record, short_method},
+    calls::{self, CallRequest, Connection, Details, Record, short_method},
     common::Failure,
     status::MemberStatus,
 };

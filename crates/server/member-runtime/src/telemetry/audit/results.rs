@@ -11,10 +11,8 @@ use tonic::Code;
 
 use super::{Audit, line::Line, subjects, writes::Write};
 use crate::{
-    admission::{
-        Proposal,
-        calls::{self, Details},
-    },
+    calls::{self, Details},
+    common::Proposal,
     telemetry::usage::Usage,
 };
 

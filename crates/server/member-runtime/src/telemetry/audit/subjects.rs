@@ -10,7 +10,7 @@ use api::{
 use bytes::Bytes;
 use go_text::escape::{Part, unescape};
 
-use crate::admission::calls::{CallRequest, Details, KeyUse, Record, ResponseSummary};
+use crate::calls::{CallRequest, Details, KeyUse, Record, ResponseSummary};
 
 /// Returns a use of keys outside of a transaction's branches.
 pub(crate) fn key_use(op: &'static str, key: &Bytes, range_end: &Bytes) -> KeyUse {

@@ -4,14 +4,13 @@
 //! scrape.
 
 mod backup;
-mod declare;
 pub mod exposition;
 mod grpc;
 mod histogram_cache;
 mod network;
 mod process;
 #[cfg(test)]
-mod reference;
+pub(crate) mod reference;
 mod scraped;
 pub mod sent;
 pub mod series;

@@ -66,7 +66,7 @@ thread_local! {
 }
 
 /// Records a metric as it is registered. A scrape would omit those that have no samples yet.
-pub(super) fn record(collector: &dyn Collector) {
+pub(crate) fn record(collector: &dyn Collector) {
     for (desc, family) in collector.desc().into_iter().zip(collector.collect()) {
         let kind = format!("{:?}", family.get_field_type()).to_lowercase();
         let labels = desc.variable_labels.iter().cloned().collect();

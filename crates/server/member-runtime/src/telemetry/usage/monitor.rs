@@ -15,7 +15,7 @@ use mvcc::SizeStep;
 use tokio::time::{sleep, timeout};
 
 use super::tally::{Sample, Usage};
-use crate::{admission::checks::rules, disk, handle::Handle};
+use crate::{disk, handle::Handle};
 
 const INTERVAL: Duration = Duration::from_secs(5);
 /// The versions that one step counts, and the time after which counting pauses for as long again.
@@ -88,7 +88,7 @@ async fn count(handle: &Handle) {
 
 /// Logs a prefix once when it is nearly full, and once when it starts to reject writes.
 fn warn(uses: &[QuotaUse], warned: &mut BTreeSet<(Bytes, bool)>) {
-    let full = uses.iter().filter(|used| rules::is_nearly_full(used));
+    let full = uses.iter().filter(|used| super::is_nearly_full(used));
     let before = std::mem::take(warned);
     for used in full {
         warned.extend([(used.prefix.clone(), false), (used.prefix.clone(), used.rejecting)]);

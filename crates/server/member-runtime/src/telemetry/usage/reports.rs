@@ -25,7 +25,6 @@ use super::{
     tally::shortened_key,
 };
 use crate::{
-    admission::checks::rules,
     common::clock::unix_ms,
     handle::Handle,
     threads::{Surveyed, WatchCommand},
@@ -140,7 +139,7 @@ pub async fn inspect(handle: &Handle, response: &mut InspectResponse) {
     let shared = handle.shared();
     response.audit_error = handle.observers().audit.error().unwrap_or_default();
     response.full_quotas = handle.admission.quotas.uses();
-    response.full_quotas.retain(rules::is_nearly_full);
+    response.full_quotas.retain(super::is_nearly_full);
     let quota = u64::try_from(handle.limits().quota_bytes).unwrap_or(u64::MAX);
     let is_alarmed = shared.alarms().has(AlarmType::Nospace);
     if is_alarmed || handle.progress().db_counted() >= quota / 5 * 4 {

@@ -15,7 +15,7 @@ use watch::delivery::StreamId;
 
 use super::{meter::Meter, sketch::Counts};
 use crate::{
-    admission::calls::{Cost, Record, short_method},
+    calls::{Cost, Record, short_method},
     common::clock::{Clock, unix_ms},
 };
 

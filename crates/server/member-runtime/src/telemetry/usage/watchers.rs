@@ -7,7 +7,7 @@ use watch::delivery::{Delivery, StreamId};
 
 use super::{sketch::Counts, tally::Usage};
 use crate::{
-    admission::calls::{self, Connection, Cost},
+    calls::{self, Connection, Cost},
     telemetry::observers::Observers,
 };
 

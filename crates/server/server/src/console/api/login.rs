@@ -6,7 +6,7 @@ use api::{error::Error as Etcd, etcdserverpb::AuthenticateRequest};
 use client::Code;
 use http::{StatusCode, header};
 use member_runtime::{
-    admission::calls::{Connection, Limit},
+    calls::{Connection, Limit},
     common::Failure,
 };
 use serde::Deserialize;

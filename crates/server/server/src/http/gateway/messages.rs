@@ -13,7 +13,7 @@ use http_stack::{
 };
 use hyper::body::Frame;
 use member_runtime::{
-    admission::calls::{Connection, Limit, Need, Reservation},
+    calls::{Connection, Limit, Need, Reservation},
     common::Failure,
 };
 use tokio::{sync::mpsc, task::JoinHandle};

@@ -17,7 +17,7 @@ use http::{HeaderValue, Method as Verb, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt as _, BodyStream, Full, StreamBody};
 use http_stack::{Incoming, grpc::PREFIX_BYTES, payload::keeping, reply::reply};
 use hyper::body::Frame;
-use member_runtime::{admission::calls::Connection, status::MemberStatus};
+use member_runtime::{calls::Connection, status::MemberStatus};
 use tokio::sync::mpsc;
 use tokio_stream::{StreamExt as _, wrappers::ReceiverStream};
 use tonic::{Code, Status, body::Body};

@@ -20,7 +20,7 @@ use http_stack::{
     payload::{Payload, keeping},
     wait_for_capacity,
 };
-use member_runtime::admission::calls::{CALL_BYTES, Connection};
+use member_runtime::calls::{CALL_BYTES, Connection};
 use tonic::Status;
 
 use super::{

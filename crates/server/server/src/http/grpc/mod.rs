@@ -21,14 +21,11 @@ use futures_util::future::BoxFuture;
 use http::{HeaderMap, HeaderValue, Request, Response, request::Parts};
 use http_stack::grpc::{deadline, set_message, split_path, unknown_method, unknown_service};
 use member_runtime::{
-    admission::{
-        calls::{self, Connection, Need, Record},
-        slow,
-    },
     auth::Caller,
+    calls::{self, Connection, Need, Record},
     common::Failure,
     handle::Handle,
-    telemetry::{metrics, trace},
+    telemetry::{metrics, slow, trace},
 };
 use tokio::{
     sync::Semaphore,

@@ -21,7 +21,7 @@ use http_stack::{
 use hyper::body::Body as _;
 use member_core::fair::memory::SMALL_BYTES;
 use member_runtime::{
-    admission::calls::{self, Need, Reservation},
+    calls::{self, Need, Reservation},
     common::Failure,
     telemetry::metrics::{self, Traffic},
 };
@@ -258,7 +258,7 @@ impl Requests {
 mod tests {
     use http_body_util::StreamBody;
     use hyper::body::Frame;
-    use member_runtime::admission::calls::{Clients, Ends};
+    use member_runtime::calls::{Clients, Ends};
 
     use super::*;
 

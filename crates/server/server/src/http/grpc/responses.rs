@@ -22,12 +22,10 @@ use http_stack::{
 };
 use hyper::body::{Body as HttpBody, Frame};
 use member_runtime::{
-    admission::{
-        WHOLE_BYTES_MAX,
-        calls::{CallRequest, Connection, Record},
-    },
+    calls::{CallRequest, Connection, Record},
     common::Failure,
     handle::Handle,
+    reads::WHOLE_BYTES_MAX,
     telemetry::metrics,
 };
 use parking_lot::Mutex;

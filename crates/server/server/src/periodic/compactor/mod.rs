@@ -20,7 +20,7 @@ use api::{
 use config::{GoDuration, Retention};
 
 use by_revision::ByRevision;
-use member_runtime::admission::Proposer;
+use member_runtime::proposals::Proposer;
 use periodic::Periodic;
 
 pub(crate) enum Compactor {

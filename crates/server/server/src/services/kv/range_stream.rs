@@ -9,12 +9,10 @@ use apply::validate;
 use auth::Identity;
 use futures_util::{StreamExt as _, stream};
 use member_runtime::{
-    admission::{
-        Payer,
-        calls::{self, CallRequest},
-    },
     auth::Caller,
+    calls::{self, CallRequest},
     handle::Handle,
+    reads::Payer,
     telemetry::trace::{self, Span},
 };
 use mvcc::RangeQuery;

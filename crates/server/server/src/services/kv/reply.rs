@@ -1,7 +1,7 @@
 //! The responses of the KV service. A long one is encoded piece by piece while it is sent.
 //!
 //! The message of a long response has one empty key-value in place of each list
-//! (`member_runtime::admission::Read`). Everything around the lists is encoded in advance, with the lengths
+//! (`member_runtime::reads::Read`). Everything around the lists is encoded in advance, with the lengths
 //! that the lists will have. Large values are not copied into their piece, and compressed ones are
 //! decompressed straight into it, so that it is encrypted and sent while it is still in the CPU's cache.
 //!
@@ -22,7 +22,7 @@ use http_stack::{
     grpc::PREFIX_BYTES,
     payload::{Builder, Payload, SHARED_MIN_BYTES},
 };
-use member_runtime::{admission::Lists, common::Failure};
+use member_runtime::{common::Failure, reads::Lists};
 use mvcc::{ListSize, Value};
 use prost::{
     Message,

@@ -17,11 +17,9 @@ use bytes::BytesMut;
 use futures_util::{StreamExt as _, stream};
 use member_core::history::StoreHistory;
 use member_runtime::{
-    admission::{
-        TimedPin,
-        calls::{Connection, Limit, Need, Reservation},
-    },
+    calls::{Connection, Limit, Need, Reservation},
     common::{Failure, fatal},
+    reads::TimedPin,
     status::MemberStatus,
 };
 use mvcc::{Pin, ReadError};

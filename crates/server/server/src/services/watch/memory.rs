@@ -3,7 +3,7 @@
 use std::{collections::HashMap, sync::Arc};
 
 use api::{error::Error, range::KeyRange};
-use member_runtime::admission::calls::{Connection, Need, Reservation};
+use member_runtime::calls::{Connection, Need, Reservation};
 use watch::request::Action;
 
 /// The memory of one watcher apart from its keys.

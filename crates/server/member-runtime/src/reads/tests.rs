@@ -1,6 +1,11 @@
 //! Compares long reads with ranges that are read as one, and checks which thread reads them.
 
-use std::{future::Future, pin::pin, sync::mpsc, task::Context, task::Poll, task::Waker};
+use std::{
+    future::Future,
+    pin::pin,
+    sync::mpsc,
+    task::{Context, Poll, Waker},
+};
 
 use api::ids::LeaseId;
 use backend::{Backend as _, Op, mem::MemBackend};
@@ -9,11 +14,8 @@ use mvcc::{Compaction, Opened, SortOrder, SortTarget};
 
 use super::*;
 use crate::{
-    admission::{
-        calls::{Clients, Ends, Record},
-        limits::Limits,
-    },
-    telemetry::metrics::series::Isolation,
+    calls::{Clients, Ends, Isolation, Record},
+    limits::Limits,
 };
 
 const THREADS: usize = 1;

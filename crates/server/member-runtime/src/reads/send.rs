@@ -17,7 +17,7 @@ use super::{
     take_memory, take_turn,
 };
 use crate::{
-    admission::calls::{Reservation, Share},
+    calls::{Reservation, Share},
     common::Failure,
 };
 

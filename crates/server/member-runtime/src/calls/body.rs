@@ -83,7 +83,7 @@ mod tests {
     use http_body_util::Full;
 
     use super::*;
-    use crate::admission::calls::{Clients, Ends};
+    use crate::calls::{Clients, Ends};
 
     #[tokio::test]
     async fn a_body_is_counted_with_its_fields_and_refused_without_capacity() {

@@ -29,8 +29,8 @@ use super::{
     rules::{self, Charge, Rules},
 };
 use crate::{
-    admission::{proposal::Proposal, reader::Reader},
-    common::Failure,
+    common::{Failure, Proposal},
+    reads::Reader,
     status::MemberStatus,
 };
 

@@ -242,7 +242,7 @@ mod tests {
     use prometheus::core::Collector as _;
 
     use super::*;
-    use crate::admission::calls::{Ends, Need, Record};
+    use crate::calls::{Ends, Need, Record};
 
     #[test]
     fn each_refusal_is_reported_once_under_its_limit_and_other_failures_are_not() {

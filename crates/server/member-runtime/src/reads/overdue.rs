@@ -13,7 +13,7 @@ use mvcc::{Pin, Store};
 use tokio::sync::oneshot;
 
 use crate::{
-    admission::calls::{Connection, Limit},
+    calls::{Connection, Limit},
     common::Failure,
 };
 

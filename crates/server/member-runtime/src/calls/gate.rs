@@ -239,7 +239,7 @@ mod tests {
     use futures_util::FutureExt as _;
 
     use super::*;
-    use crate::admission::calls::{Clients, Ends};
+    use crate::calls::{Clients, Ends};
 
     const LARGE: u64 = 1 << 20;
 

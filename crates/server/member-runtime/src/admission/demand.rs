@@ -20,11 +20,8 @@ use mvcc::{Meter, RangeQuery};
 use prost::Message as _;
 
 use crate::{
-    admission::{
-        calls::{self, Need},
-        proposal::Proposal,
-    },
-    common::Failure,
+    calls::{self, Need},
+    common::{Failure, Proposal},
     status::MemberStatus,
 };
 

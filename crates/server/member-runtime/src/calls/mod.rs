@@ -14,6 +14,7 @@ mod clients;
 mod details;
 mod gate;
 mod memory;
+mod metrics;
 mod refusals;
 mod share;
 
@@ -36,6 +37,7 @@ pub use self::{
     details::{Details, KeyUse},
     gate::{Queue, Turn},
     memory::Reservation,
+    metrics::Isolation,
     refusals::Limit,
     share::Share,
 };

@@ -11,8 +11,10 @@ use config::GoDuration;
 use prometheus::IntCounter;
 use prost::Message;
 
-use super::calls::{CallRequest, Record, ResponseSummary};
-use crate::telemetry::describe;
+use crate::{
+    calls::{CallRequest, Record, ResponseSummary},
+    telemetry::describe,
+};
 
 /// The number of operations in a request, its size and its description.
 struct Figures {

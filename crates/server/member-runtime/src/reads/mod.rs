@@ -10,6 +10,7 @@
 //!
 //! Invariant: the passes together return what one read would have returned, or they fail.
 
+mod linearizable;
 mod measure;
 mod overdue;
 mod send;
@@ -23,9 +24,11 @@ use executor::{Workers, priority};
 use member_core::fair::{self, memory::SMALL_BYTES};
 use mvcc::{Meter, Pin, RangeQuery, RangeResult, ReadError, SELECTED_KEY_BYTES, Store, Value};
 
-pub use self::{overdue::TimedPin, send::Lists};
-use super::calls::{self, Client, Connection, Need, Queue, Reservation, Turn};
-use crate::common::Failure;
+pub use self::{linearizable::Reader, overdue::TimedPin, send::Lists};
+use crate::{
+    calls::{self, Client, Connection, Need, Queue, Reservation, Turn},
+    common::Failure,
+};
 
 /// The keys and bytes that a connection's thread reads for one request.
 const INLINE: (usize, usize) = (2048, 256 << 10);

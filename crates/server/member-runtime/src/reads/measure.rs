@@ -17,7 +17,7 @@ use super::{
     Lists, PAGE_BYTES, Payer, RangeReaders, Read, bytes_of, send::Rest, take_memory, take_turn,
 };
 use crate::{
-    admission::calls::{self, Need, Reservation, Share, Turn},
+    calls::{self, Need, Reservation, Share, Turn},
     common::Failure,
 };
 

@@ -17,21 +17,10 @@ use api::{
 use bytes::Bytes;
 use mvcc::Sizes;
 
-/// The use of a quota at which it is reported.
-const WARNING_PERCENT: u128 = 80;
+use crate::telemetry::usage::percent;
+
 /// The most prefixes that are listed for a pattern with a wildcard.
 const LISTED_MAX: usize = 200;
-
-/// Returns the percentage of its quota that a prefix uses; 0 if it has no limit.
-fn percent(used: &QuotaUse) -> u128 {
-    let limit = used.quota.as_ref().map_or(0, |quota| quota.limit);
-    (u128::from(used.bytes) * 100).checked_div(limit.into()).unwrap_or(0)
-}
-
-/// Returns whether an operator should know about a prefix.
-pub(crate) fn is_nearly_full(used: &QuotaUse) -> bool {
-    used.rejecting || percent(used) >= WARNING_PERCENT
-}
 
 /// What a write adds to one limited prefix.
 pub(super) struct Charge<'a> {

@@ -6,32 +6,32 @@ use prometheus::{
 };
 
 /// Exponential buckets: the first bound, the factor, and the number of buckets.
-pub(super) type Buckets = (f64, f64, usize);
+pub(crate) type Buckets = (f64, f64, usize);
 
 /// The columns of a row. The labels and buckets are empty if the row has none.
-pub(super) struct Row {
-    pub(super) name: &'static str,
-    pub(super) help: &'static str,
-    pub(super) labels: &'static [&'static str],
-    pub(super) buckets: &'static [Buckets],
+pub(crate) struct Row {
+    pub(crate) name: &'static str,
+    pub(crate) help: &'static str,
+    pub(crate) labels: &'static [&'static str],
+    pub(crate) buckets: &'static [Buckets],
 }
 
 impl Row {
-    pub(super) fn register<M: Metric>(&self, registry: &Registry) -> M {
+    pub(crate) fn register<M: Metric>(&self, registry: &Registry) -> M {
         let mut options = HistogramOpts::new(self.name, self.help);
         if let &[(start, factor, count)] = self.buckets {
             options.buckets = exponential_buckets(start, factor, count).expect("valid buckets");
         }
         let metric = M::create(options, self.labels).expect("a valid metric");
         #[cfg(test)]
-        super::reference::record(&metric);
+        crate::telemetry::metrics::reference::record(&metric);
         registry.register(Box::new(metric.clone())).expect("metric names are distinct");
         metric
     }
 }
 
 /// A type that a row can have.
-pub(super) trait Metric: Collector + Clone + 'static {
+pub(crate) trait Metric: Collector + Clone + 'static {
     fn create(options: HistogramOpts, labels: &[&str]) -> prometheus::Result<Self>;
 }
 
@@ -77,7 +77,7 @@ macro_rules! series {
 
         impl $group {
             pub(crate) fn new($registry: &Registry $(, $parameter: $parameter_type)*) -> $group {
-                $(let $field: prometheus::$type = super::declare::Row {
+                $(let $field: prometheus::$type = $crate::common::series::Row {
                     name: $name,
                     help: $help,
                     labels: &[$($($label),*)?],
@@ -88,4 +88,4 @@ macro_rules! series {
         }
     )*};
 }
-pub(super) use series;
+pub(crate) use series;

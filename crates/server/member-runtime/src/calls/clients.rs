@@ -26,7 +26,7 @@ use super::{
     memory::{Account, Budget},
     refusals::Recent,
 };
-use crate::{admission::limits::Limits, common::Failure, telemetry::metrics::series::Isolation};
+use crate::{calls::Isolation, common::Failure, limits::Limits};
 
 /// The name of a client that has no address, because it uses a unix socket.
 const LOCAL: &str = "local";

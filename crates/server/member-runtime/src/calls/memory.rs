@@ -23,7 +23,7 @@ use super::{
     CALL_BYTES, Limit,
     clients::{Clients, Connection},
 };
-use crate::{admission::limits::Limits, common::Failure};
+use crate::{common::Failure, limits::Limits};
 
 /// The shared counters change only when a connection crosses a multiple of this size, which small calls
 /// rarely do.
@@ -380,7 +380,7 @@ mod tests {
     use futures_util::FutureExt as _;
 
     use super::*;
-    use crate::admission::calls::Ends;
+    use crate::calls::Ends;
 
     #[test]
     fn only_a_stalled_connection_is_closed_and_only_when_memory_is_short() {

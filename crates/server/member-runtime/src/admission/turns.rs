@@ -11,11 +11,9 @@ use member_core::fair::admission::{WRITE_WINDOW_MIN, pause_after_long_write};
 
 use super::demand::Demand;
 use crate::{
-    admission::{
-        calls::{self, Queue, Turn},
-        proposal::Proposer,
-    },
+    calls::{self, Queue, Turn},
     common::Failure,
+    proposals::Proposer,
 };
 
 /// A write below this cost is used to measure the cluster's latency, and is not worth delaying.

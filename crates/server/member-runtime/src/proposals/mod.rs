@@ -1,9 +1,7 @@
 //! The [`Proposer`], which encodes a request, passes it to the node thread and waits for its result.
-//!
-//! Every request is encoded as an `InternalRaftRequest`. That struct has a field for every kind of
-//! request and is expensive to move, so the frequent kinds are encoded directly from a [`Proposal`].
 
 mod raft_control;
+mod waiters;
 
 use std::{
     sync::{
@@ -16,8 +14,7 @@ use std::{
 use api::{
     error::Error,
     etcdserverpb::{
-        AlarmRequest, AlarmType, DeleteRangeRequest, InternalRaftRequest, PutRequest,
-        RequestHeader, TxnRequest, alarm_request::AlarmAction,
+        AlarmRequest, AlarmType, InternalRaftRequest, RequestHeader, alarm_request::AlarmAction,
     },
     ids::{MemberId, Term},
 };
@@ -26,96 +23,14 @@ use auth::Identity;
 use backend::Window;
 use bytes::Bytes;
 use prometheus::IntGauge;
-use prost::{Message, encoding::message};
 
-use super::{
-    calls::{self, CallRequest, Clients},
-    waiters::{Ended, Wait, Waiters},
-};
+use self::waiters::{Ended, Wait, Waiters};
 use crate::{
-    common::{Failure, Inbox, NodeEvent, RequestIds, clock},
+    calls::{self, CallRequest, Clients},
+    common::{Failure, Inbox, NodeEvent, Proposal, RequestIds, clock},
     status::MemberStatus,
     telemetry::Observers,
 };
-
-/// The field numbers in `InternalRaftRequest`.
-const PUT: u32 = 4;
-const DELETE_RANGE: u32 = 5;
-const TXN: u32 = 6;
-const HEADER: u32 = 100;
-
-/// A request to propose, without its header.
-#[derive(Debug)]
-pub enum Proposal {
-    Put(PutRequest),
-    DeleteRange(DeleteRangeRequest),
-    Txn(TxnRequest),
-    Other(Box<InternalRaftRequest>),
-}
-
-impl From<InternalRaftRequest> for Proposal {
-    fn from(request: InternalRaftRequest) -> Proposal {
-        Proposal::Other(Box::new(request))
-    }
-}
-
-impl Proposal {
-    fn kind(&self) -> RequestKind {
-        match self {
-            Proposal::Put(_) => RequestKind::Put,
-            Proposal::DeleteRange(_) => RequestKind::DeleteRange,
-            Proposal::Txn(_) => RequestKind::Txn,
-            Proposal::Other(request) => RequestKind::of(request),
-        }
-    }
-
-    /// Returns whether this request revokes a lease.
-    pub(crate) fn revokes(&self) -> bool {
-        matches!(self, Proposal::Other(request) if request.lease_revoke.is_some())
-    }
-
-    /// Returns a copy of the request in the form that the state machine sees.
-    pub(crate) fn to_request(&self) -> Box<InternalRaftRequest> {
-        let mut request = Box::<InternalRaftRequest>::default();
-        match self {
-            Proposal::Put(put) => request.put = Some(put.clone()),
-            Proposal::DeleteRange(delete) => request.delete_range = Some(delete.clone()),
-            Proposal::Txn(txn) => request.txn = Some(txn.clone()),
-            Proposal::Other(other) => request.clone_from(other),
-        }
-        request
-    }
-
-    /// Encodes the request with its header. Returns `None` if the result would exceed `bytes_max`.
-    pub fn encode(self, header: RequestHeader, bytes_max: usize) -> Option<Vec<u8>> {
-        match self {
-            Proposal::Put(put) => encode(PUT, &put, &header, bytes_max),
-            Proposal::DeleteRange(delete) => encode(DELETE_RANGE, &delete, &header, bytes_max),
-            Proposal::Txn(txn) => encode(TXN, &txn, &header, bytes_max),
-            Proposal::Other(mut request) => {
-                request.header = Some(header);
-                let size = request.encoded_len();
-                (size <= bytes_max).then(|| request.encode_to_vec())
-            }
-        }
-    }
-}
-
-fn encode(
-    number: u32,
-    request: &impl Message,
-    header: &RequestHeader,
-    bytes_max: usize,
-) -> Option<Vec<u8>> {
-    let size = message::encoded_len(number, request) + message::encoded_len(HEADER, header);
-    if size > bytes_max {
-        return None;
-    }
-    let mut data = Vec::with_capacity(size);
-    message::encode(number, request, &mut data);
-    message::encode(HEADER, header, &mut data);
-    Some(data)
-}
 
 /// The interval of [`expire_waits`] while a request is about to time out or clients hold memory.
 const EXPIRY: Duration = Duration::from_millis(100);
@@ -170,11 +85,11 @@ pub struct Proposer {
     pub(crate) waiters: Waiters<Outcome>,
     pending: AtomicUsize,
     /// Whether a client has read since the last long write began.
-    pub(super) has_reads: AtomicBool,
+    pub(crate) has_reads: AtomicBool,
     /// The inbox of the node thread, for tests that play that thread.
     pub(crate) node_inbox: Arc<Inbox<NodeEvent>>,
     /// Only its size is read, because proposals are rejected while the backend is far behind.
-    pub(super) window: Arc<Window>,
+    pub(crate) window: Arc<Window>,
 }
 
 /// Periodically fails the requests that have timed out, and closes connections that have stalled with
@@ -396,34 +311,5 @@ impl Proposer {
             return Error::TimeoutDueToConnectionLost.into();
         }
         Error::Timeout.into()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn proposals_are_encoded_like_internal_raft_requests() {
-        let header = RequestHeader { id: 7 << 50, username: "who".into(), auth_revision: 3 };
-        let put = PutRequest { key: "k".into(), value: "v".into(), lease: 5, ..Default::default() };
-        let delete = DeleteRangeRequest { key: "k".into(), prev_kv: true, ..Default::default() };
-        let txn = TxnRequest::default();
-        let whole = InternalRaftRequest { header: Some(header.clone()), ..Default::default() };
-        let pairs = [
-            (Proposal::Put(put.clone()), InternalRaftRequest { put: Some(put), ..whole.clone() }),
-            (
-                Proposal::DeleteRange(delete.clone()),
-                InternalRaftRequest { delete_range: Some(delete), ..whole.clone() },
-            ),
-            (Proposal::Txn(txn.clone()), InternalRaftRequest { txn: Some(txn), ..whole.clone() }),
-            (Proposal::from(InternalRaftRequest::default()), whole),
-        ];
-        for (proposal, request) in pairs {
-            let bytes = request.encode_to_vec();
-            assert_eq!(proposal.encode(header.clone(), bytes.len()), Some(bytes));
-        }
-        let large = Proposal::Put(PutRequest { value: vec![0; 90].into(), ..Default::default() });
-        assert_eq!(large.encode(header, 90), None);
     }
 }
