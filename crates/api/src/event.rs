@@ -36,6 +36,39 @@ pub struct Event {
 pub struct Changes {
     /// The main revision of the transaction.
     pub revision: i64,
-    /// The changes, which all receivers share.
+    /// The changes except for the `unlisted` ones. All receivers share them.
     pub events: Arc<[Event]>,
+    /// The deletions that are too many to hold in memory. They are read from the store in pages.
+    pub unlisted: Option<Box<Unlisted>>,
+}
+
+impl Changes {
+    /// Returns the number of changes, whether they are listed or not.
+    pub fn count(&self) -> usize {
+        self.events.len() + self.unlisted.as_ref().map_or(0, |unlisted| unlisted.count)
+    }
+}
+
+/// A summary of deletions.
+#[derive(Clone, Debug, Default)]
+pub struct Unlisted {
+    /// The number of deletions.
+    pub count: usize,
+    /// The lowest deleted key.
+    pub lowest: Vec<u8>,
+    /// The highest deleted key.
+    pub highest: Vec<u8>,
+}
+
+impl Unlisted {
+    /// Adds the deletion of `key`.
+    pub fn add(&mut self, key: &[u8]) {
+        if self.count == 0 || *key < *self.lowest {
+            key.clone_into(&mut self.lowest);
+        }
+        if *key > *self.highest {
+            key.clone_into(&mut self.highest);
+        }
+        self.count += 1;
+    }
 }

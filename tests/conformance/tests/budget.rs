@@ -101,7 +101,7 @@ fn watch_call() -> http::Request<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_revision_above_the_budget_is_sent_whole_within_the_budget() -> Result<()> {
-    let (mut member, mut client) = filled(&[]).await?;
+    let (mut member, mut client) = filled(&["--quota-backend-bytes=30000000"]).await?;
     let (mut live, _) = WatchStream::create(&client, with_previous()).await?;
     let (response, mut requests) =
         connect(&member, 1000).await?.send_request(watch_call(), false)?;
@@ -131,19 +131,22 @@ async fn a_revision_above_the_budget_is_sent_whole_within_the_budget() -> Result
     client.kv.compact(pb::CompactionRequest { revision: NEXT + 1, physical: false }).await?;
     read_to(KEYS * VALUE_BYTES).await?;
 
-    // The stalled watcher delays the compaction only for a short time, and its message is not completed.
-    client.put("k-last", "v").await?;
-    client.compact(NEXT + 2).await?;
-    member.log_with(r#""limit":"stalled""#).await;
+    // The stalled watcher delays the compaction only until the backend fills up.
+    assert!(!member.log().contains("finished scheduled compaction"));
+    while !member.log().contains("the backend is filling up") {
+        client.put("other", vec![b'v'; VALUE_BYTES]).await?;
+    }
+    member.log_with("finished scheduled compaction").await;
     while let Ok(data) = stalled.data().await.context("the stream ended without a reset")? {
         stalled.flow_control().release_capacity(data.len())?;
     }
+    member.log_with(r#""limit":"stalled""#).await;
     member.assert_no_crash();
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn watchers_resume_at_a_large_revision_or_are_advised_to_skip_it() -> Result<()> {
+async fn watchers_resume_at_a_large_revision() -> Result<()> {
     let (mut member, mut client) = filled(&[]).await?;
     client.kv.delete_range(delete_request("k", "l")).await?;
     client.put("k-later", "v").await?;
@@ -162,17 +165,9 @@ async fn watchers_resume_at_a_large_revision_or_are_advised_to_skip_it() -> Resu
     let fragments = deletions(&mut stream).await?;
     assert_eq!(fragments.iter().position(|it| !it.fragment), Some(fragments.len() - 1));
 
-    // A compressed message has to be in memory as a whole.
+    // A message that is not in memory is sent uncompressed.
     let (mut stream, _) = WatchStream::create(&client, with_previous()).await?;
-    let notice = stream.next().await?;
-    assert_eq!(
-        (notice.canceled, notice.compact_revision, notice.events.len()),
-        (true, NEXT + 1, 0)
-    );
-    assert!(notice.cancel_reason.contains(FLAG), "{notice:?}");
-    stream.expect_silence().await?;
-    stream.send_create(pb::WatchCreateRequest { start_revision: NEXT + 1, ..with_previous() })?;
-    assert!(stream.next().await?.created);
+    assert_eq!(deletions(&mut stream).await?.len(), 1);
     assert_eq!(stream.next().await?.events.len(), 1);
     Ok(())
 }
@@ -226,14 +221,42 @@ async fn previous_values_of_many_small_revisions_arrive_in_short_responses() -> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_paused_watcher_gets_every_event_and_previous_value_despite_compactions() -> Result<()> {
+    let (member, mut client) = filled(&[]).await?;
+    let (mut paused, _) = WatchStream::create(&member.client().await, with_previous()).await?;
+    for number in 0..KEYS {
+        client.delete(format!("k{number:03}")).await?;
+        let revision = NEXT + number as i64;
+        client.kv.compact(pb::CompactionRequest { revision, physical: false }).await?;
+    }
+    let (mut late, _) = WatchStream::create(&client, with_previous()).await?;
+    assert_eq!(late.next().await?.compact_revision, NEXT + KEYS as i64 - 1);
+    deletions(&mut paused).await?;
+    client.put("last", "v").await?;
+    client.compact(NEXT + KEYS as i64).await?;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_burst_of_writes_of_three_times_the_budget_waits() -> Result<()> {
+    let (_member, client) = Member::with_client(&[FLAG]).await;
+    let puts = (0..48).map(|number| {
+        let mut kv = client.kv.clone();
+        async move { kv.put(put_request(&format!("k{number}"), vec![b'v'; BUDGET / 16])).await }
+    });
+    futures_util::future::try_join_all(puts).await?;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn unread_stream_requests_are_counted_and_then_stopped() -> Result<()> {
-    const STREAMS: usize = 32;
-    const STREAM_BYTES: usize = 3 << 20;
+    const STREAMS: usize = 1000;
+    const STREAM_BYTES: usize = 96 << 10;
     let member = Member::under_test(&["--client-memory-bytes=67108864"]).await;
     let mut sender = connect(&member, 0).await?;
     // The member stops reading a stream once its replies to these are not read.
     let refused =
-        framed(pb::WatchCreateRequest { range_end: "a".into(), ..watch_key("k") }).repeat(1000);
+        framed(pb::WatchCreateRequest { range_end: "a".into(), ..watch_key("k") }).repeat(500);
     let filler = framed(watch_key(vec![b'k'; 16_000])).repeat(STREAM_BYTES / 16_000);
     let (refused, filler, mut streams) = (Bytes::from(refused), Bytes::from(filler), Vec::new());
     for _ in 0..STREAMS {
@@ -247,7 +270,7 @@ async fn unread_stream_requests_are_counted_and_then_stopped() -> Result<()> {
     used(&member, 24 << 20).await?;
     member.client().await.put("other", "v").await?;
     let mut unsent = 0;
-    for (_, requests) in &mut streams {
+    for (_, requests) in &mut streams[..32] {
         // A stream gets capacity only after everything that is queued on it.
         requests.reserve_capacity(1);
         let capacity =

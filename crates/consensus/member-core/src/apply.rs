@@ -24,6 +24,11 @@ use bytes::Bytes;
 
 use crate::snapshots::Cuts;
 
+/// The memory of an uncommitted row apart from its key and value, including its part of an event.
+pub const ROW_BYTES: usize = 300;
+/// The memory of rows at which a batch ends. Small entries can delete many keys or copy large values.
+const BATCH_BYTES: usize = 8 << 20;
+
 pub type At = (RaftIndex, Term);
 
 /// Connects the [`Applier`] to the rest of the member. The methods are called in the order of this
@@ -34,7 +39,7 @@ pub trait ApplyHooks {
     fn context(&mut self, payload: &Payload) -> Context;
     /// Records metrics and logs for an applied entry. `kind` is `None` if the entry is not a request.
     fn observe(&mut self, entry: &Entry, kind: Option<RequestKind>, applied: &Applied);
-    /// Appends the batch's backend operations to the write-behind window.
+    /// Appends the batch's backend operations to the write-behind window. It may wait for a commit.
     fn buffer_ops(&mut self, ops: Vec<Op>, at: At);
     fn run_effect(&mut self, effect: Effect);
     /// Reports that a snapshot from the leader has replaced the membership.
@@ -74,8 +79,15 @@ impl Applier {
     }
 
     /// Applies entries that were committed together.
-    pub fn run(&mut self, entries: &[Entry], hooks: &mut impl ApplyHooks) {
-        let Some(last) = entries.last() else { return };
+    pub fn run(&mut self, mut entries: &[Entry], hooks: &mut impl ApplyHooks) {
+        while !entries.is_empty() {
+            entries = &entries[self.run_batch(entries, hooks)..];
+        }
+    }
+
+    /// Applies the first entries, and returns their number.
+    fn run_batch(&mut self, entries: &[Entry], hooks: &mut impl ApplyHooks) -> usize {
+        let mut bytes = 0;
         let mut results = Vec::with_capacity(entries.len());
         // Most entries change one key, which takes two rows.
         let mut ops = Vec::with_capacity(2 * entries.len());
@@ -86,11 +98,16 @@ impl Applier {
             let (kind, context) = (payload.request_kind(), hooks.context(&payload));
             let mut applied = self.machine.apply_decoded(entry, payload, context);
             hooks.observe(entry, kind, &applied);
+            bytes += applied.ops.iter().map(|op| ROW_BYTES + op.bytes()).sum::<usize>();
             ops.append(&mut applied.ops);
             changes.extend(applied.changes.take());
             results.push(applied);
+            self.at = (RaftIndex(entry.index), Term(entry.term));
+            if bytes > BATCH_BYTES {
+                break;
+            }
         }
-        self.at = (RaftIndex(last.index), Term(last.term));
+        let count = results.len();
         hooks.buffer_ops(ops, self.at);
         for effect in results.iter_mut().flat_map(|applied| mem::take(&mut applied.effects)) {
             if let Effect::ClusterVersion { version, last: Some(last) } = &effect
@@ -110,6 +127,7 @@ impl Applier {
             self.cuts.done(self.at.0);
             hooks.create_snapshot(self.at);
         }
+        count
     }
 
     /// Installs a snapshot from the leader that ends with the entry `at`. `install` replaces the

@@ -1,4 +1,4 @@
-//! Paces a compaction by the bytes that it writes.
+//! Paces a compaction by the bytes that it writes, and decides how long it waits for slow readers.
 //!
 //! Deleting 1,000 adjacent revisions rewrites a few dozen pages, but deleting 1,000 scattered ones
 //! rewrites thousands. A sync of the WAL waits behind such a commit, and it stalls for much longer once
@@ -67,6 +67,36 @@ impl Pace {
     }
 }
 
+/// How long a compaction waits for readers when writes are already rejected, or memory is running out.
+pub const SCARCE_WAIT_MS: u64 = 2000;
+/// How long it waits for them if a request needs its rows to be gone.
+const AWAITED_WAIT_MS: u64 = 60_000;
+
+/// A compaction that waits for readers.
+#[derive(Clone, Copy, Debug)]
+pub struct Delay {
+    pub waited_ms: u64,
+    /// The growth of the backend since compactions have fallen behind.
+    pub grown: u64,
+    pub is_scarce: bool,
+    pub is_awaited: bool,
+}
+
+impl Delay {
+    /// Returns why the readers must give way, if they must. `fits` says whether the backend can grow by some
+    /// bytes. Readers get a quarter of the free space, so that the compaction has the time of the rest.
+    pub fn must_end(&self, fits: impl Fn(u64) -> bool) -> Option<&'static str> {
+        if self.is_scarce {
+            (self.waited_ms >= SCARCE_WAIT_MS).then_some("the member is out of space or memory")
+        } else if !fits(3 * self.grown) {
+            Some("the backend is filling up")
+        } else {
+            (self.is_awaited && self.waited_ms >= AWAITED_WAIT_MS)
+                .then_some("a physical compaction was requested")
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -105,6 +135,18 @@ mod tests {
         // The next compaction starts with small steps again.
         pace.after(&Step { finished: Some(7), ..step }, took, STEP_BYTES, true);
         assert_eq!(pace.deletions(), DELETIONS_MIN);
+    }
+
+    #[test]
+    fn readers_give_way_only_when_their_space_is_needed() {
+        let ends = |waited_ms, grown, is_scarce, is_awaited| {
+            Delay { waited_ms, grown, is_scarce, is_awaited }
+                .must_end(|bytes| grown + bytes <= 100)
+                .is_some()
+        };
+        assert!(!ends(u64::MAX, 25, false, false) && ends(0, 26, false, false));
+        assert!(!ends(100, 101, true, true) && ends(2000, 0, true, false));
+        assert!(!ends(59_000, 0, false, true) && ends(60_000, 0, false, true));
     }
 
     #[test]

@@ -6,25 +6,19 @@ use api::{
     ids::Revision,
     kv::RawKeyValue,
 };
-use mvcc::{Pin, ReadError, Store};
+use mvcc::{ReadError, Store};
 use watch::history::{History, HistoryError};
 
 #[derive(Clone, Copy)]
 pub struct StoreHistory<'a> {
     store: &'a Store,
-    pin: Option<&'a Pin>,
     fail: fn(&ReadError) -> !,
 }
 
 impl<'a> StoreHistory<'a> {
     /// `fail` stops the member if the backend cannot be read at all.
     pub fn new(store: &'a Store, fail: fn(&ReadError) -> !) -> StoreHistory<'a> {
-        StoreHistory { store, pin: None, fail }
-    }
-
-    /// Lets [`History::events_of`] read the compacted revisions that `pin` retains.
-    pub fn with(self, pin: Option<&'a Pin>) -> StoreHistory<'a> {
-        StoreHistory { pin, ..self }
+        StoreHistory { store, fail }
     }
 
     fn error(&self, error: ReadError) -> HistoryError {
@@ -43,7 +37,11 @@ impl History for StoreHistory<'_> {
     }
 
     fn compact_revision(&self) -> i64 {
-        self.store.compact_revision_with(self.pin)
+        self.store.compact_revision()
+    }
+
+    fn oldest_revision(&self) -> i64 {
+        self.store.oldest_watchable()
     }
 
     fn events(
@@ -56,7 +54,7 @@ impl History for StoreHistory<'_> {
     }
 
     fn events_of(&self, from: Revision, max_bytes: usize) -> Result<Vec<Event>, HistoryError> {
-        self.store.events_of(from, max_bytes, self.pin).map_err(|error| self.error(error))
+        self.store.events_of(from, max_bytes).map_err(|error| self.error(error))
     }
 
     fn value(&self, at: Revision) -> Result<Option<RawKeyValue>, HistoryError> {

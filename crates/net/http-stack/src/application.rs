@@ -44,10 +44,19 @@ pub trait Application: Clone + Send + Sync + Unpin + 'static {
     }
 
     /// Counts the `bytes` of requests that have arrived and that no service has read, whenever that amount
-    /// `has_grown` or shrunk. The second result is whether the client may send that much more. Otherwise
-    /// flow control stops it.
-    fn hold_unread(&self, _bytes: usize, _has_grown: bool) -> (Option<Held>, bool) {
-        (None, true)
+    /// `has_grown` or shrunk.
+    fn hold_unread(&self, _bytes: usize, _has_grown: bool) -> Held {
+        Box::new(())
+    }
+
+    /// Returns whether the client may send more despite its unread data. Otherwise flow control stops it.
+    fn takes_more_unread(&self) -> bool {
+        true
+    }
+
+    /// Returns the most that the application wants to receive on a stream that it does not read.
+    fn stream_window(&self) -> usize {
+        usize::MAX
     }
 
     /// Notes that a stream was refused, because the connection has as many as it may have.

@@ -356,8 +356,11 @@ impl Replay {
         let context = Context { now_ms: 0, has_waiter: false, size_in_use: 0, unix_ns };
         let applied = self.machine.apply(entry, context);
         if let Some(changes) = &applied.changes {
-            let (revision, events) = (changes.revision, &changes.events[..]);
-            observe(&Change { index, revision, time_ms, is_time_exact, events });
+            let revision = changes.revision;
+            let observed = self.shared.store.each_page(changes, |events| {
+                observe(&Change { index, revision, time_ms, is_time_exact, events });
+            });
+            observed.expect("the newest revision is in memory");
         }
         if let Some(seek) = &mut self.seek
             && applied.ops.iter().any(|op| is_restored(op.bucket()))

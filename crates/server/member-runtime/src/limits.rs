@@ -85,34 +85,24 @@ pub struct Limits {
     /// The number of new entries from which a single member persists and applies them on separate
     /// threads.
     pub one_thread_entries_max: usize,
-    /// The memory budget of all clients (`--client-memory-bytes`).
+    /// The largest that the memory budget of all clients can be (`--client-memory-bytes`).
     pub client_memory_bytes: usize,
     /// The bytes of applied entries that stay in memory for lagging followers.
     pub raft_log_bytes_max: usize,
     /// Replaces `raft_log_bytes_max` while a follower receives or installs a snapshot.
     pub held_log_bytes_max: usize,
-    /// The bytes of proposals that may wait for a leader.
-    pub leaderless_bytes_max: usize,
-    /// The bytes of entries that may wait to be sent to one peer.
-    pub peer_stream_bytes_max: usize,
-    /// The recent changes that stay in memory for reads and watchers.
+    /// The recent changes that stay in memory for reads and watchers. As many bytes may wait for the
+    /// watch thread, and beyond that watchers catch up from history.
     pub recent: mvcc::RecentLimits,
     /// The uncommitted bytes of the window from which large client writes wait.
     pub window_bytes_wait: usize,
-    /// The uncommitted bytes of the window above which proposals are refused.
-    pub window_bytes_max: usize,
+    /// The bytes that may wait for the node thread, for the WAL, or for the backend. Beyond that, peer
+    /// messages are dropped, which Raft tolerates, and proposals are refused.
+    pub queue_bytes_max: usize,
     /// When the window is committed (`--backend-batch-interval` and `--backend-batch-limit`).
     pub commits: commits::Rule,
-    /// The bytes of applied changes that may wait for the watch thread. Beyond that, watchers catch
-    /// up from history.
-    pub watch_backlog_bytes_max: usize,
-    /// The bytes of proposals and entries that may wait for the WAL.
-    pub unsynced_bytes_max: usize,
-    /// The bytes of peer messages that may wait for the node thread. Further messages are dropped,
-    /// which Raft tolerates.
-    pub peer_bytes_max: usize,
     /// The bytes of entries that may wait for the WAL or the state machine on a follower. It drops
-    /// further entries, and the leader sends them again.
+    /// further entries, and the leader sends them again. It also bounds those that wait for a leader or a peer.
     pub backlog_bytes_max: usize,
     /// The number of responses that may be queued for one watch stream.
     pub watch_stream_max: usize,
@@ -196,20 +186,15 @@ impl Limits {
             // single thread has always applied everything that is committed.
             one_thread_entries_max: thresholds::ONE_THREAD_ENTRIES_MAX,
             client_memory_bytes: match config.client_memory_bytes() {
-                0 => memory / 4,
+                0 => member_core::fair::memory::budget(memory, 0),
                 bytes => usize::try_from(bytes).unwrap_or(usize::MAX),
             },
             raft_log_bytes_max: share(16, 256),
             held_log_bytes_max: (memory / 8).max((memory / 2).saturating_sub(96 << 20)),
-            leaderless_bytes_max: share(8, 64),
-            peer_stream_bytes_max: (memory / 8).min(rafthttp::config::STREAM_BYTES_MAX),
             recent: mvcc::RecentLimits { bytes: recent.bytes.min(memory / 16), ..recent },
             window_bytes_wait,
-            window_bytes_max: share(4, 256),
+            queue_bytes_max: share(4, 256),
             commits: commit_rule(config, catchup_entries, window_bytes_wait),
-            watch_backlog_bytes_max: share(16, 32),
-            unsynced_bytes_max: share(4, 256),
-            peer_bytes_max: share(4, 256),
             backlog_bytes_max: share(8, 128),
             watch_stream_max: 128,
             grpc_bytes_max: request_bytes_max.saturating_add(GRPC_OVERHEAD_BYTES),

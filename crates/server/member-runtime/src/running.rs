@@ -300,7 +300,7 @@ pub(crate) fn handle_parts(
         snap_dir: options.snap_dir.clone(),
         fs: options.fs.clone(),
         clients,
-        lists: Arc::new(RangeReaders::new(limits.background_threads(), limits.request_timeout)),
+        lists: Arc::new(RangeReaders::new(limits.background_threads())),
         backup: Arc::default(),
     })
 }
@@ -320,7 +320,7 @@ fn start_network(
         peer_urls: options.peer_urls.clone(),
         dial: options.dial.clone(),
         runtime: handle.tasks().clone(),
-        stream_bytes_max: options.limits.peer_stream_bytes_max,
+        stream_bytes_max: options.limits.backlog_bytes_max.min(rafthttp::config::STREAM_BYTES_MAX),
         timing: rafthttp::Timing { stalled: options.peer_stalled, ..rafthttp::Timing::default() },
     };
     let sink = Arc::new(peers::MemberSink(handle.clone()));
@@ -381,7 +381,7 @@ fn node_loop(
         pre_vote: options.config.pre_vote(),
         max_log_bytes: options.limits.raft_log_bytes_max as u64,
         max_held_log_bytes: options.limits.held_log_bytes_max as u64,
-        max_waiting_bytes: options.limits.leaderless_bytes_max,
+        max_waiting_bytes: options.limits.backlog_bytes_max,
         waiting_timeout_ms: options.limits.request_timeout.as_millis() as u64,
         ..raft_node::Config::new(member, rand::rng().random())
     };

@@ -57,11 +57,11 @@ impl Reads {
         let oldest =
             |query: &RangeQuery| query.revision - i64::from(query.changes_visible.is_some());
         let Some(oldest) = queries.iter().map(oldest).min() else { return response };
-        let pin = store.pin(oldest);
+        let pin = store.pin(oldest).ok();
         for query in &mut queries {
-            query.pinned = Some(pin.generation());
+            query.pinned = true;
         }
-        Response::Unfinished(Box::new(Unfinished::new(response, positions, queries, Some(pin))))
+        Response::Unfinished(Box::new(Unfinished::new(response, positions, queries, pin)))
     }
 }
 
@@ -89,6 +89,11 @@ impl Unfinished {
 
     pub fn queries(&self) -> &[RangeQuery] {
         &self.queries
+    }
+
+    /// Returns the position of each query among the ranges, puts and deletions of the response.
+    pub fn positions(&self) -> &[usize] {
+        &self.positions
     }
 
     /// Returns the pin that keeps the queries' revisions readable, if the response is to a write.

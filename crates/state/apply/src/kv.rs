@@ -129,12 +129,9 @@ pub(crate) fn delete_in(
 ) -> Result<DeleteRangeResponse, ReadError> {
     let range = KeyRange::new(request.key.clone(), request.range_end.clone());
     let previous = reads.next(txn, request.prev_kv.then(|| RangeQuery::new(range.clone())));
-    let deleted = txn.delete_range(&range);
-    for key in &deleted {
-        move_lease(lessor, &key.key, key.meta.lease, NO_LEASE);
-    }
+    let deleted =
+        txn.delete_each(&range, |key, meta| move_lease(lessor, key, meta.lease, NO_LEASE));
     let prev_kvs = previous?.kvs;
-    let deleted = deleted.len() as i64;
     Ok(DeleteRangeResponse { header: header(txn.revision()), deleted, prev_kvs })
 }
 

@@ -6,7 +6,6 @@ use api::{
         LeaseRevokeRequest, LeaseRevokeResponse,
     },
     ids::LeaseId,
-    range::KeyRange,
 };
 use membership::Version;
 
@@ -42,7 +41,7 @@ pub(crate) fn revoke(
     if !keys.is_empty() {
         let mut txn = shared.store.write(&mut out.ops);
         for key in keys {
-            txn.delete_range(&KeyRange::Single(key));
+            txn.delete(&key);
         }
         out.changes = txn.end();
     }

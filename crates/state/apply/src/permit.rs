@@ -131,8 +131,7 @@ impl Permit<'_> {
         if id == LeaseId(0) || self.auth.check_admin(self.who).is_ok() {
             return Ok(());
         }
-        let keys = self.lessor.lock().keys(id).unwrap_or_default();
-        keys.iter().try_for_each(|key| check(key))
+        self.lessor.lock().each_key(id).try_for_each(check)
     }
 }
 

@@ -99,7 +99,7 @@ pub(crate) struct Lease {
     pub(crate) due: u64,
     /// Its deadline in the checkpoint queue, if it is queued.
     pub(crate) checkpoint_due: Option<u64>,
-    keys: BTreeSet<Bytes>,
+    keys: BTreeSet<Box<[u8]>>,
 }
 
 impl Lease {
@@ -192,7 +192,7 @@ impl Lessor {
     }
 
     /// Removes a lease and returns the keys to delete, in ascending order.
-    pub fn revoke(&mut self, id: LeaseId, ops: &mut Vec<Op>) -> Result<Vec<Bytes>, Error> {
+    pub fn revoke(&mut self, id: LeaseId, ops: &mut Vec<Op>) -> Result<BTreeSet<Box<[u8]>>, Error> {
         let lease = self.leases.remove(&id).ok_or(Error::NotFound)?;
         if self.is_primary() {
             self.expiries.remove(lease.due, id);
@@ -201,7 +201,7 @@ impl Lessor {
             self.checkpoints.remove(at, id);
         }
         ops.push(schema::lease::delete(id));
-        Ok(lease.keys.into_iter().collect())
+        Ok(lease.keys)
     }
 
     /// Attaches a key, unless the lease does not exist. The key is copied, so that a lease never
@@ -210,7 +210,7 @@ impl Lessor {
         if let Some(lease) = self.leases.get_mut(&id)
             && !lease.keys.contains(key)
         {
-            lease.keys.insert(Bytes::copy_from_slice(key));
+            lease.keys.insert(key.into());
         }
     }
 
@@ -349,12 +349,17 @@ impl Lessor {
 
     /// The keys attached to a lease, in ascending order.
     pub fn keys(&self, id: LeaseId) -> Option<Vec<Bytes>> {
-        Some(self.leases.get(&id)?.keys.iter().cloned().collect())
+        Some(self.leases.get(&id)?.keys.iter().cloned().map(Bytes::from).collect())
+    }
+
+    /// Iterates over the same keys without copying them.
+    pub fn each_key(&self, id: LeaseId) -> impl Iterator<Item = &[u8]> {
+        self.leases.get(&id).into_iter().flat_map(|lease| lease.keys.iter().map(|key| &**key))
     }
 
     /// Iterates over the leases from `from` on in the order of IDs, each with its first key.
-    pub fn first_keys(&self, from: LeaseId) -> impl Iterator<Item = (LeaseId, Option<&Bytes>)> {
-        self.leases.range(from..).map(|(id, lease)| (*id, lease.keys.first()))
+    pub fn first_keys(&self, from: LeaseId) -> impl Iterator<Item = (LeaseId, Option<&[u8]>)> {
+        self.leases.range(from..).map(|(id, lease)| (*id, lease.keys.first().map(|key| &**key)))
     }
 
     /// Returns all leases, ordered by expiry on the primary and by ID on other members.

@@ -17,6 +17,7 @@
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests may use threads and files"))]
 
 mod checkpoint;
+mod deletions;
 mod error;
 mod index;
 mod meter;
@@ -38,7 +39,7 @@ pub use raw::key_and_value_bytes;
 pub use recent::RecentLimits;
 pub use sizes::{Listing, Size, SizeStep, Sizes};
 pub use store::{
-    CheckpointStep, Checkpointer, Compaction, CompactionStep, Cursor, Deleted, HashKv, ListSize,
-    Opened, Pin, Replaced, Stats, Store, Value, WriteTxn, revision_of,
+    CheckpointStep, Checkpointer, Compaction, CompactionStep, Cursor, HashKv, ListSize, Opened,
+    Pin, Replaced, Stats, Store, Value, WriteTxn, revision_of,
 };
 pub use threads::Threads;

@@ -47,8 +47,8 @@ pub struct RangeQuery {
     pub max_create_revision: i64,
     /// Reads in the middle of the transaction at `revision`: only this many of its changes are visible.
     pub changes_visible: Option<i64>,
-    /// The generation of a [`Pin`](crate::Pin) that keeps everything that the read needs.
-    pub pinned: Option<u64>,
+    /// Whether the reader has a [`Pin`](crate::Pin), and may read compacted revisions that still exist.
+    pub pinned: bool,
 }
 
 impl RangeQuery {
@@ -68,7 +68,7 @@ impl RangeQuery {
             min_create_revision: 0,
             max_create_revision: 0,
             changes_visible: None,
-            pinned: None,
+            pinned: false,
         }
     }
 
@@ -135,7 +135,7 @@ impl From<&RangeRequest> for RangeQuery {
             min_create_revision: request.min_create_revision,
             max_create_revision: request.max_create_revision,
             changes_visible: None,
-            pinned: None,
+            pinned: false,
         }
     }
 }

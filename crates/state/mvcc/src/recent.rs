@@ -12,14 +12,19 @@
 
 use std::{
     collections::VecDeque,
-    sync::atomic::{AtomicUsize, Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
 };
 
 use api::{
-    event::{Changes, EventKind},
+    event::{Changes, Event, EventKind},
     ids::Revision,
     kv::RawKeyValue,
 };
+
+use crate::deletions::Run;
 
 /// Reads are rare if there are fewer than this many for each revision. A watcher with `prev_kv` alone
 /// causes up to one.
@@ -30,7 +35,7 @@ const SHRINKAGE: usize = 16;
 /// The limits on the committed revisions that stay in memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecentLimits {
-    /// The approximate memory limit.
+    /// The approximate memory limit. A transaction lists its deletions up to an eighth of it.
     pub bytes: usize,
     /// The most main revisions.
     pub revisions: usize,
@@ -42,9 +47,11 @@ impl Default for RecentLimits {
     }
 }
 
+type Events = Arc<[Event]>;
+
 pub(crate) struct Recent {
-    /// The transactions, each with its [`cost`].
-    transactions: VecDeque<(Changes, usize)>,
+    /// The transactions, each with its [`cost`] and its unlisted deletions.
+    transactions: VecDeque<(Changes, usize, Vec<Arc<Run>>)>,
     pub(crate) bytes: usize,
     pub(crate) limits: RecentLimits,
     period: Period,
@@ -76,13 +83,13 @@ impl Recent {
     }
 
     /// Adds the newest revision.
-    pub(crate) fn push(&mut self, changes: Changes) {
-        if let Some((last, _)) = self.transactions.back() {
+    pub(crate) fn push(&mut self, changes: Changes, runs: Vec<Arc<Run>>) {
+        if let Some((last, ..)) = self.transactions.back() {
             assert_eq!(changes.revision, last.revision + 1, "recent revisions are consecutive");
         }
         let bytes = cost(&changes);
         self.bytes += bytes;
-        self.transactions.push_back((changes, bytes));
+        self.transactions.push_back((changes, bytes, runs));
         let period = &mut self.period;
         period.revisions += 1;
         period.bytes += bytes;
@@ -110,7 +117,7 @@ impl Recent {
         while (self.bytes > self.limits.bytes / part
             || self.transactions.len() > self.limits.revisions / part)
             && self.first().is_some_and(|first| self.is_committed(first))
-            && let Some((oldest, bytes)) = self.transactions.pop_front()
+            && let Some((oldest, bytes, _)) = self.transactions.pop_front()
         {
             self.bytes -= bytes;
             removed.push(oldest);
@@ -124,7 +131,7 @@ impl Recent {
     }
 
     pub(crate) fn first(&self) -> Option<i64> {
-        self.transactions.front().map(|(changes, _)| changes.revision)
+        self.transactions.front().map(|(changes, ..)| changes.revision)
     }
 
     /// The transactions from main revision `from` on.
@@ -133,7 +140,7 @@ impl Recent {
         self.transactions
             .iter()
             .skip(usize::try_from(skip).unwrap_or(usize::MAX))
-            .map(|(changes, _)| changes)
+            .map(|(changes, ..)| changes)
     }
 
     /// Returns the transactions that may not be in the backend yet. Cloning them is cheap.
@@ -144,20 +151,33 @@ impl Recent {
     /// Returns the value of a put, or `None` if the revision is not in the ring.
     pub(crate) fn value(&self, revision: Revision) -> Option<RawKeyValue> {
         let at = usize::try_from(revision.main.checked_sub(self.first()?)?).ok()?;
-        let event = self.transactions.get(at)?.0.events.get(usize::try_from(revision.sub).ok()?)?;
-        (event.kind == EventKind::Put).then(|| event.kv.clone())
+        value_in(&self.transactions.get(at)?.0.events, revision)
     }
+
+    /// Returns the listed events of a transaction, and its first run that ends after `from`.
+    pub(crate) fn at(&self, from: Revision) -> Option<(Events, Option<Arc<Run>>)> {
+        let at = usize::try_from(from.main.checked_sub(self.first()?)?).ok()?;
+        let (changes, _, runs) = self.transactions.get(at)?;
+        let run = runs.get(runs.partition_point(|run| run.end() <= from.sub));
+        Some((changes.events.clone(), run.cloned()))
+    }
+}
+
+/// Returns the value that one of a transaction's events put at `revision`.
+pub(crate) fn value_in(events: &[Event], revision: Revision) -> Option<RawKeyValue> {
+    let event = &events[events.binary_search_by_key(&revision, |event| event.revision).ok()?];
+    (event.kind == EventKind::Put).then(|| event.kv.clone())
 }
 
 /// Estimates the memory of a transaction.
 fn cost(changes: &Changes) -> usize {
-    let event = std::mem::size_of::<api::event::Event>();
-    changes.events.iter().map(|change| change.kv.0.len() + event).sum::<usize>() + 64
+    changes.events.iter().map(|change| change.kv.0.len()).sum::<usize>()
+        + size_of::<Event>() * changes.count()
+        + 64
 }
 
 #[cfg(test)]
 mod tests {
-    use api::event::Event;
     use bytes::Bytes;
 
     use super::*;
@@ -170,7 +190,7 @@ mod tests {
             revision: Revision { main: revision, sub: 0 },
             prev: None,
         };
-        Changes { revision, events: [event].into() }
+        Changes { revision, events: [event].into(), unlisted: None }
     }
 
     #[test]
@@ -179,7 +199,7 @@ mod tests {
         let mut recent = Recent::new(1, limits);
         for revision in 2..100 {
             recent.count_reads(2);
-            recent.push(changes(revision, 1 << 20));
+            recent.push(changes(revision, 1 << 20), Vec::new());
         }
         assert_eq!(recent.first(), Some(2));
         recent.committed(50);
@@ -197,7 +217,7 @@ mod tests {
         assert_eq!(since(0).len(), (100 - first) as usize);
         for revision in 100..200 {
             recent.count_reads(2);
-            recent.push(changes(revision, 1));
+            recent.push(changes(revision, 1), Vec::new());
             recent.committed(revision - 1);
         }
         assert_eq!(recent.first(), Some(165));
@@ -211,7 +231,7 @@ mod tests {
             (0..reads).for_each(|_| recent.count_reads(1));
             for _ in 0..writes {
                 revision += 1;
-                recent.push(changes(revision, 1));
+                recent.push(changes(revision, 1), Vec::new());
                 recent.committed(revision);
             }
             recent.since(0).count()

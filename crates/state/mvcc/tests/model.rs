@@ -239,7 +239,12 @@ impl Pair {
             let Some(last) = piece.last() else { break };
             assert!(last.revision >= next);
             next = last.revision + 1;
-            got.extend(piece.iter().flat_map(|changes| changes.events.iter().cloned()));
+            for changes in &piece {
+                self.member
+                    .store
+                    .each_page(changes, |events| got.extend_from_slice(events))
+                    .unwrap();
+            }
         }
         // At the compact revision itself, events that the compaction removes may or may not remain.
         let compacted = self.model.compacted;

@@ -113,8 +113,8 @@ fn a_cursor_continues_after_a_replacement_only_if_its_revision_is_still_there() 
         laggard.flush();
         let (store, meter) = (&laggard.store, &mut Meter::up_to(usize::MAX));
         let expected = store.range(&all()).unwrap().kvs.into_iter().map(Value::Plain);
-        let pin = store.try_pin(store.revision()).unwrap();
-        let query = RangeQuery { pinned: Some(pin.generation()), ..all() };
+        let _pin = store.pin(0).unwrap();
+        let query = RangeQuery { pinned: true, ..all() };
         let mut cursor = store.cursor(&query, meter).unwrap().unwrap();
         let first = cursor.read(store, 1, meter).unwrap();
         let ops = dump(&*leader.backend).into_iter().map(Ok);

@@ -42,9 +42,9 @@ pub(crate) struct Chunk<'a> {
     by_key: Option<Vec<u32>>,
     /// The previous values that have been looked up, by position.
     replaced: BTreeMap<u32, Option<RawKeyValue>>,
-    plain: Built,
-    with_prev: Built,
-    /// The memory of the three maps.
+    /// The built events, by the revision after which they have previous values.
+    built: BTreeMap<i64, Built>,
+    /// The memory of both maps.
     kept_bytes: usize,
 }
 
@@ -55,8 +55,7 @@ impl<'a> Chunk<'a> {
             events: changes.iter().flat_map(|change| change.events.iter()).collect(),
             by_key: None,
             replaced: BTreeMap::new(),
-            plain: BTreeMap::new(),
-            with_prev: BTreeMap::new(),
+            built: BTreeMap::new(),
             kept_bytes: 0,
         }
     }
@@ -98,15 +97,19 @@ impl<'a> Chunk<'a> {
     pub(crate) fn build(
         &mut self,
         positions: &[u32],
-        prev_kv: bool,
+        watcher: &Watcher,
         sizes: Sizes,
     ) -> Option<Arc<[mvccpb::Event]>> {
-        let known = if prev_kv { &self.with_prev } else { &self.plain };
-        if let Some(built) = known.get(positions) {
+        let after = if watcher.spec.prev_kv {
+            watcher.compacted.max(self.revision(0) - 1)
+        } else {
+            i64::MAX
+        };
+        if let Some(built) = self.built.get(&after).and_then(|known| known.get(positions)) {
             return built.clone();
         }
         if self.kept_bytes / 2 > sizes.bytes_max {
-            (self.replaced, self.plain, self.with_prev, self.kept_bytes) = Default::default();
+            (self.replaced, self.built, self.kept_bytes) = Default::default();
         }
         let most = sizes.bytes_max / size_of::<mvccpb::Event>();
         let mut built = Vec::with_capacity(positions.len().min(most));
@@ -120,6 +123,7 @@ impl<'a> Chunk<'a> {
                 }
                 whole = at;
             }
+            let prev_kv = event.revision.main > after;
             let Ok(prev_kv) = (if prev_kv { self.replaced(*position) } else { Ok(None) }) else {
                 built.truncate(whole);
                 break;
@@ -135,8 +139,7 @@ impl<'a> Chunk<'a> {
         }
         let built = (!built.is_empty()).then(|| Arc::from(built));
         self.kept_bytes += bytes + size_of_val(positions);
-        let known = if prev_kv { &mut self.with_prev } else { &mut self.plain };
-        known.insert(positions.to_vec(), built.clone());
+        self.built.entry(after).or_default().insert(positions.to_vec(), built.clone());
         built
     }
 
@@ -149,13 +152,13 @@ impl<'a> Chunk<'a> {
     }
 }
 
-/// Returns the value that an event replaced. etcd reads it at the preceding revision, and omits it
-/// if that revision is compacted, even if the value still exists.
+/// Returns the value that an event replaced. As in etcd, it belongs to the preceding revision,
+/// and is omitted if that one is gone.
 pub(crate) fn replaced_by(
     event: &Event,
     history: &dyn History,
 ) -> Result<Option<RawKeyValue>, HistoryError> {
-    let readable = event.revision.main > history.compact_revision();
+    let readable = event.revision.main > history.oldest_revision();
     event.prev.filter(|_| readable).map_or(Ok(None), |prev| history.value(prev))
 }
 

@@ -14,8 +14,11 @@ pub trait History {
     /// Returns the newest revision that can be read.
     fn revision(&self) -> i64;
 
-    /// Returns the oldest revision that can be replayed, or -1 before the first compaction.
+    /// Returns the oldest revision at which a new watcher can start, or -1 before the first compaction.
     fn compact_revision(&self) -> i64;
+
+    /// Returns the oldest revision that existing watchers can read (see `WatchHub::oldest_needed`).
+    fn oldest_revision(&self) -> i64;
 
     /// Returns consecutive revisions starting at `from`, up to `max_revisions` and about
     /// `max_bytes`. It returns at least one if there is any.

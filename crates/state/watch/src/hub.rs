@@ -19,6 +19,7 @@
 //! between batches while there is more to do.
 
 mod catch_up;
+mod large;
 mod live;
 mod progress;
 #[cfg(test)]
@@ -26,13 +27,16 @@ mod tests;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::Arc,
+    sync::Weak,
 };
+
+use mutants::{Mutant, is_on};
 
 use crate::{
     chunk::{Chunk, Sizes},
     delivery::{Delivery, Sink, StreamId, WatcherKey},
     group::Group,
+    history::History,
     large::Large,
     scheduler::Scheduler,
     watcher::{Slot, State, Watcher, WatcherSpec},
@@ -106,6 +110,8 @@ pub struct WatchHub {
     /// See `unreadable()`.
     unreadable: Option<StreamId>,
     delivered_events: u64,
+    /// The large revisions that streams may still be sending.
+    sending: Vec<Weak<Large>>,
 }
 
 impl WatchHub {
@@ -124,6 +130,7 @@ impl WatchHub {
             scheduler: Scheduler::default(),
             unreadable: None,
             delivered_events: 0,
+            sending: Vec::new(),
         }
     }
 
@@ -154,13 +161,14 @@ impl WatchHub {
     }
 
     /// Adds a watcher. Returns false if its stream is not open. The caller must have assigned the
-    /// ID (`request::StreamState`) and queued the `created` response.
-    pub fn create(&mut self, key: WatcherKey, spec: WatcherSpec) -> bool {
+    /// ID (`request::StreamState`) and queued the `created` response. `compacted` is the compact
+    /// revision at the time of the request.
+    pub fn create(&mut self, key: WatcherKey, spec: WatcherSpec, compacted: i64) -> bool {
         if !self.streams.contains_key(&key.stream) {
             return false;
         }
         let cursor = spec.start.first_revision();
-        let watcher = Watcher { key, spec, state: State::Serving, cursor, quiet: true };
+        let watcher = Watcher { key, spec, state: State::Serving, cursor, compacted, quiet: true };
         let slot = match self.free.pop() {
             Some(slot) => slot,
             None => {
@@ -207,6 +215,19 @@ impl WatchHub {
         self.behind || self.scheduler.is_ready()
     }
 
+    /// Returns the oldest revision that the undelivered events and their previous values need. It leaves out
+    /// the watchers whose history is already gone.
+    pub fn oldest_needed(&self, history: &dyn History) -> i64 {
+        let waiting = self.scheduler.waiting().map(|slot| self.watcher(slot));
+        let waiting = waiting
+            .filter(|it| it.cursor >= it.compacted && !is_on(Mutant::SlowWatchersUnpinned))
+            .map(|it| it.cursor);
+        let sending = self.sending.iter().filter_map(Weak::upgrade).map(|large| large.first.main);
+        let oldest = history.oldest_revision();
+        let cursors = waiting.chain(sending).filter(|cursor| *cursor >= oldest);
+        cursors.map(|cursor| cursor - 1).fold(self.revision, i64::min).max(oldest)
+    }
+
     pub fn stats(&self) -> Stats {
         Stats {
             streams: self.streams.len(),
@@ -236,7 +257,7 @@ impl WatchHub {
     /// Makes a watcher synced or waiting, depending on its cursor.
     fn enlist(&mut self, slot: Slot) {
         let (stream, cursor) = (self.watcher(slot).key.stream, self.watcher(slot).cursor);
-        let state = if cursor > self.revision {
+        let state = if cursor > self.revision && cursor >= self.watcher(slot).compacted {
             self.synced.add(&self.watcher(slot).spec.range.clone(), slot);
             State::Synced
         } else {
@@ -279,6 +300,16 @@ impl WatchHub {
         taken
     }
 
+    fn offer_events(&mut self, slot: Slot, delivery: Delivery, sink: &mut dyn Sink) -> bool {
+        let count = delivery.count();
+        let taken = self.offer(self.watcher(slot).key.stream, delivery, sink);
+        if taken {
+            self.watcher_mut(slot).quiet = false;
+            self.delivered_events += count as u64;
+        }
+        taken
+    }
+
     /// Offers a watcher these events of the chunk. If its queue fills up, the error is the first
     /// revision that was not accepted.
     fn deliver(
@@ -298,20 +329,17 @@ impl WatchHub {
             if self.scheduler.is_blocked(stream) {
                 return Err(revision);
             }
-            let delivery = match chunk.build(positions, spec.prev_kv, sizes) {
+            let delivery = match chunk.build(positions, self.watcher(slot), sizes) {
                 Some(events) => Delivery::Events { watch_id, header_revision, events, fragment },
                 None => {
                     let count = positions.partition_point(|at| chunk.revision(*at) == revision);
-                    let large = Large { header_revision, revision, count, spec: spec.clone() };
-                    Delivery::Large { watch_id, events: Arc::new(large) }
+                    self.large(slot, chunk.events[*first as usize].revision, count, header_revision)
                 }
             };
             let count = delivery.count();
-            if !self.offer(stream, delivery, sink) {
+            if !self.offer_events(slot, delivery, sink) {
                 return Err(revision);
             }
-            self.watcher_mut(slot).quiet = false;
-            self.delivered_events += count as u64;
             positions = &positions[count..];
         }
         Ok(())

@@ -4,7 +4,7 @@
 //! the key space. The hub therefore delivers only a description, and the stream reads the events from
 //! history while it sends them.
 
-use std::vec::IntoIter;
+use std::{sync::Arc, vec::IntoIter};
 
 use api::{event::Event, ids::Revision, mvccpb};
 
@@ -15,13 +15,15 @@ use crate::{
 };
 
 /// The bytes of events that are read from history at a time, without their previous values.
-const BATCH_BYTES: usize = 64 << 10;
+pub(crate) const BATCH_BYTES: usize = 64 << 10;
 
-/// Describes the events of one revision for one watcher.
+/// Describes the events of one revision for one watcher. The hub keeps them from being compacted
+/// for as long as this exists.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Large {
     pub header_revision: i64,
-    pub revision: i64,
+    /// The position of the first event.
+    pub first: Revision,
     /// The number of events that the watcher receives.
     pub count: usize,
     pub spec: WatcherSpec,
@@ -30,7 +32,7 @@ pub struct Large {
 /// Reads the events of a [`Large`] piece by piece.
 #[derive(Debug)]
 pub struct Pieces {
-    spec: WatcherSpec,
+    large: Arc<Large>,
     batch: IntoIter<Event>,
     /// The position after `batch`.
     next: Revision,
@@ -38,17 +40,20 @@ pub struct Pieces {
 }
 
 impl Pieces {
-    pub fn new(large: &Large) -> Pieces {
-        let (spec, next) = (large.spec.clone(), Revision { main: large.revision, sub: 0 });
-        Pieces { spec, batch: IntoIter::default(), next, left: large.count }
+    pub fn new(large: &Arc<Large>) -> Pieces {
+        Pieces {
+            large: large.clone(),
+            batch: IntoIter::default(),
+            next: large.first,
+            left: large.count,
+        }
     }
 
     pub fn is_done(&self) -> bool {
         self.left == 0
     }
 
-    /// Reads the next events until they take `bytes` of memory. After a compaction at exactly this revision,
-    /// they lack their previous values.
+    /// Reads the next events until they take `bytes` of memory.
     pub fn read(
         &mut self,
         history: &dyn History,
@@ -64,8 +69,9 @@ impl Pieces {
                 self.batch = batch.into_iter();
                 continue;
             };
-            if self.spec.range.contains(&event.key) && self.spec.admits(&event) {
-                let prev_kv = if self.spec.prev_kv { replaced_by(&event, history)? } else { None };
+            if self.large.spec.range.contains(&event.key) && self.large.spec.admits(&event) {
+                let prev_kv =
+                    if self.large.spec.prev_kv { replaced_by(&event, history)? } else { None };
                 let event = wire_form(&event, prev_kv);
                 taken += memory_of(&event);
                 events.push(event);

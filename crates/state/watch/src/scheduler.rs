@@ -43,6 +43,10 @@ impl Scheduler {
         self.waiting
     }
 
+    pub(crate) fn waiting(&self) -> impl Iterator<Item = Slot> {
+        self.queues.values().flat_map(|queue| queue.waiting.values().copied())
+    }
+
     /// Whether a watcher can be served now.
     pub(crate) fn is_ready(&self) -> bool {
         !self.turns.is_empty()

@@ -1,5 +1,7 @@
 //! The backend's buckets, and the operations that change them.
 
+use std::{borrow::Cow, fmt, sync::Arc};
+
 use bytes::Bytes;
 
 /// A table of the backend.
@@ -87,28 +89,82 @@ impl Bucket {
 /// A change to one row. Cloning shares the bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Op {
-    Put { bucket: Bucket, key: Bytes, value: Bytes },
-    Delete { bucket: Bucket, key: Bytes },
+    Put {
+        bucket: Bucket,
+        key: Bytes,
+        value: Bytes,
+    },
+    Delete {
+        bucket: Bucket,
+        key: Bytes,
+    },
+    /// Stands for several puts. Code that takes rows apart first calls [`Op::rows`].
+    Generated(Arc<Generated>),
 }
 
+/// Puts that take no memory until they are committed.
+pub struct Generated {
+    pub bucket: Bucket,
+    pub first_key: Bytes,
+    pub count: usize,
+    /// The combined length of their keys and values.
+    pub bytes: usize,
+    pub generate: Box<dyn Fn() -> Vec<Op> + Send + Sync>,
+}
+
+impl fmt::Debug for Generated {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} rows of {:?} from {:?}", self.count, self.bucket, self.first_key)
+    }
+}
+
+impl PartialEq for Generated {
+    fn eq(&self, other: &Generated) -> bool {
+        (self.generate)() == (other.generate)()
+    }
+}
+
+impl Eq for Generated {}
+
 impl Op {
-    /// Returns the combined length of the key and value.
+    /// Returns the puts and deletes that this stands for.
+    pub fn rows(&self) -> impl Iterator<Item = Cow<'_, Op>> {
+        let (own, generated) = match self {
+            Op::Generated(rows) => (None, (rows.generate)()),
+            _ => (Some(Cow::Borrowed(self)), Vec::new()),
+        };
+        own.into_iter().chain(generated.into_iter().map(Cow::Owned))
+    }
+
+    /// Returns the value of a put.
+    pub fn value(&self) -> Option<&Bytes> {
+        match self {
+            Op::Put { value, .. } => Some(value),
+            Op::Delete { .. } => None,
+            Op::Generated(_) => unreachable!("generated rows have no single value"),
+        }
+    }
+
+    /// Returns the combined length of the key and value that it holds in memory.
     pub fn bytes(&self) -> usize {
         match self {
             Op::Put { key, value, .. } => key.len() + value.len(),
             Op::Delete { key, .. } => key.len(),
+            Op::Generated(rows) => rows.first_key.len(),
         }
     }
 
     pub fn bucket(&self) -> Bucket {
         match self {
             Op::Put { bucket, .. } | Op::Delete { bucket, .. } => *bucket,
+            Op::Generated(rows) => rows.bucket,
         }
     }
 
     pub fn key(&self) -> &Bytes {
         match self {
             Op::Put { key, .. } | Op::Delete { key, .. } => key,
+            Op::Generated(rows) => &rows.first_key,
         }
     }
 }

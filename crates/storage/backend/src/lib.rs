@@ -25,7 +25,7 @@ mod stored;
 mod window;
 
 pub use backend::{Backend, Defragmented, ReadTx, Size, Visit, to_bytes};
-pub use bucket::{Bucket, Op};
+pub use bucket::{Bucket, Generated, Op};
 pub use corruption::CorruptRow;
 pub use db_sum::{DbSum, SUM_SUFFIX};
 pub use error::Error;

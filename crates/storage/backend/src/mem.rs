@@ -76,8 +76,8 @@ impl Backend for MemBackend {
         ops.iter().try_for_each(check_key)?;
         let mut maps = self.maps.write();
         let mut broken = self.broken.write();
-        for op in ops {
-            apply(&mut maps, op);
+        for op in ops.iter().flat_map(Op::rows) {
+            apply(&mut maps, &op);
             if !broken.is_empty() {
                 broken.remove(&(op.bucket(), op.key().clone()));
             }
@@ -112,9 +112,9 @@ impl Backend for MemBackend {
 
 fn apply(maps: &mut Maps, op: &Op) {
     let map = Arc::make_mut(&mut maps[op.bucket() as usize]);
-    match op {
-        Op::Put { key, value, .. } => map.insert(key.clone(), value.clone()),
-        Op::Delete { key, .. } => map.remove(key),
+    match op.value() {
+        Some(value) => map.insert(op.key().clone(), value.clone()),
+        None => map.remove(op.key()),
     };
 }
 

@@ -46,11 +46,15 @@ impl Queued {
     fn count(&mut self, ops: &[Op]) {
         for op in ops {
             let bucket = op.bucket();
-            self.bytes += op.bytes();
-            self.ops += usize::from(bucket != Bucket::Revision);
+            let (rows, bytes) = match op {
+                Op::Generated(rows) => (rows.count, rows.bytes),
+                _ => (1, op.bytes()),
+            };
+            self.bytes += bytes;
+            self.ops += if bucket == Bucket::Revision { 0 } else { rows };
             self.has_metadata |= !matches!(bucket, Bucket::Key | Bucket::Revision | Bucket::Lease);
-            if matches!(op, Op::Put { bucket: Bucket::Key, .. }) {
-                self.growth += ELEMENT_BYTES + op.bytes() as u64;
+            if bucket == Bucket::Key && !matches!(op, Op::Delete { .. }) {
+                self.growth += ELEMENT_BYTES * rows as u64 + bytes as u64;
             }
         }
     }

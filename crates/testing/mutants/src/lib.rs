@@ -202,6 +202,10 @@ mutants! {
         "a removed member exits after a second, although a remaining voter still needs its vote";
     PrevKvDropped = "prev-kv-dropped", "oxetcd", "mvcc::Store::events", PreviousValues,
         "events that are read from the backend lack their previous values";
+    PinsIgnored = "pins-ignored", "oxetcd", "mvcc::Store::pin", Reads,
+        "a compaction removes the revision of a list that is still being read";
+    SlowWatchersUnpinned = "slow-watchers-unpinned", "oxetcd", "watch::WatchHub::oldest_needed", WatchCompaction,
+        "a compaction removes the events of a watcher whose queue is full";
     FenceIgnored = "fence-ignored", "oxetcd", "raft_node::Node::screen_proposal", ExactlyOnce,
         "a proposal for an earlier term is accepted, although its sender sends it again";
     ClosedAccepted = "closed-accepted", "oxetcd", "raft_node::Node::screen_proposal", ExactlyOnce,

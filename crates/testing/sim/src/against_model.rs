@@ -45,7 +45,11 @@ pub fn run(seed: u64, steps: u64) -> Result<Report, String> {
         compare_responses(&expected, &applied).map_err(|what| {
             at_step(format!("{what}\nrequest {request:?}\nexpected {expected:?}\ngot {applied:?}"))
         })?;
-        compare_changes(&model, applied.changes.as_ref()).map_err(at_step)?;
+        compare_changes(
+            &model,
+            applied.changes.as_ref().map(|it| listed(&member.shared().store, it)).as_ref(),
+        )
+        .map_err(at_step)?;
         report.requests += 1;
         report.refused += u64::from(expected.is_err());
         if rng.random_bool(0.05) {
@@ -93,6 +97,15 @@ fn compare_responses(
     } else {
         Err("the answers differ".to_owned())
     }
+}
+
+/// Returns a transaction with all its events.
+fn listed(store: &mvcc::Store, changes: &Changes) -> Changes {
+    let mut events = Vec::new();
+    store
+        .each_page(changes, |page| events.extend_from_slice(page))
+        .expect("the revision is readable");
+    Changes { revision: changes.revision, events: events.into(), unlisted: None }
 }
 
 /// Checks that the events for watchers are the changes of the model's last transaction.
@@ -166,7 +179,7 @@ fn compare_history(model: &Model, member: &Member) -> Result<(), String> {
         if events.is_empty() {
             return Ok(ControlFlow::Break(()));
         }
-        for changes in &events {
+        for changes in events.iter().map(|changes| listed(store, changes)) {
             let expected = model.keys.changes(changes.revision);
             // Compaction may have removed superseded changes of the compacted revision itself.
             let whole = changes.revision > model.keys.compacted;

@@ -140,15 +140,16 @@ pub fn memory(seed: u64) -> Result<(), String> {
     let limit = rng.random_range(64 << 20..1 << 30);
     let clients = rng.random_range(1..4);
     let mut held = vec![0; rng.random_range(1..30)];
-    let usage = |held: &[usize], connection: usize, bytes: usize| Usage {
+    let usage = |held: &[usize], connection: usize| Usage {
         limit,
-        total: held.iter().sum::<usize>() + bytes,
-        client: held.iter().skip(connection % clients).step_by(clients).sum::<usize>() + bytes,
-        connection: held[connection] + bytes,
+        lasting: 0,
+        total: held.iter().sum(),
+        client: held.iter().skip(connection % clients).step_by(clients).sum(),
+        connection: held[connection],
     };
     for _ in 0..1000 {
         let (connection, bytes) = (rng.random_range(0..held.len()), 1 << rng.random_range(17..26));
-        if usage(&held, connection, bytes).allows(bytes, Need::Ordinary) {
+        if usage(&held, connection).allows(bytes, Need::Ordinary) {
             held[connection] += bytes;
         }
     }
@@ -157,7 +158,7 @@ pub fn memory(seed: u64) -> Result<(), String> {
     }
     held.push(0);
     let (waiting, bytes) = (held.len() - 1, response_max(limit));
-    while !usage(&held, waiting, bytes).allows(bytes, Need::Ordinary) {
+    while !usage(&held, waiting).allows(bytes, Need::Ordinary) {
         let closed =
             to_close(limit, held.iter().copied().zip(0..).collect::<Vec<(usize, usize)>>());
         if closed.is_empty() {

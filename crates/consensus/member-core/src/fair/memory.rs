@@ -1,4 +1,4 @@
-//! Decides which clients and connections may take more of the shared memory budget.
+//! Sizes the clients' memory budget, and decides which of them may take more of it.
 //!
 //! A consumer may hold a multiple of the memory that is still free (the dynamic thresholds of
 //! Choudhury and Hahne). As the budget fills, the largest consumer therefore stops first and some
@@ -9,75 +9,60 @@ const GUARANTEED_BYTES: usize = 64 << 10;
 /// Requests up to this size are still granted when larger ones of the same connection are not.
 pub const SMALL_BYTES: usize = 32 << 10;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Need {
-    /// A lease renewal or a health check. These may exceed the budget by a sixteenth.
-    Urgent,
-    /// A request, a response, or the next events of a watch stream.
-    Ordinary,
-    /// A watcher or an open stream, which may last forever without stalling.
-    Lasting,
-    /// More events for a watch stream that has not sent the previous ones. They can be read from
-    /// history later, so they get only the first half of what watchers and streams leave.
-    Backlog,
+/// Returns the budget of a member that may use `limit`, and needs `own` for itself. A quarter remains for
+/// the page cache and for growth between two measurements. Clients always get enough to delete keys.
+pub fn budget(limit: usize, own: usize) -> usize {
+    (limit / 4 * 3).saturating_sub(own).max(limit / 16)
 }
 
-/// The memory in use, including the bytes that are being requested.
+/// Updates the estimate of the member's `own` memory when the process has `used`, and clients have
+/// `reserved`. It falls slowly, because reserved memory may not have been allocated yet.
+pub fn own_memory(own: usize, used: usize, reserved: usize) -> usize {
+    (own - own / 32).clamp(used.saturating_sub(reserved), used)
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Need {
+    /// A lease renewal, a health check, or data that has arrived anyway. It may exceed the budget a little.
+    Urgent,
+    /// A call, the next page of a response, or the next events of a watch stream.
+    Ordinary,
+    /// A watcher or an open stream. Waiting never frees these, so they must leave memory for their events.
+    Lasting,
+    /// Reading ahead of the consumer: more events, pages or requests. This gets the first half of the budget.
+    Ahead,
+}
+
+/// The memory in use.
 #[derive(Clone, Copy, Debug)]
 pub struct Usage {
     pub limit: usize,
-    /// The memory of all clients.
+    /// The memory of all clients that was taken as [`Need::Lasting`], and all other memory.
+    pub lasting: usize,
     pub total: usize,
-    /// The memory of the requesting client.
+    /// The requesting client's part of `total`.
     pub client: usize,
-    /// The memory of the requesting connection.
-    pub connection: usize,
-}
-
-/// The parts of the corresponding fields of [`Usage`] that were taken as [`Need::Lasting`].
-#[derive(Clone, Copy, Debug)]
-pub struct Lasting {
-    pub total: usize,
-    pub client: usize,
+    /// The requesting connection's part of `lasting` or of `total`, whichever it requests.
     pub connection: usize,
 }
 
 impl Usage {
-    /// Like [`Usage::allows`], where some of the memory is `lasting`. That may take seven eighths of the
-    /// budget. All other needs share the rest as if it were the whole budget, so that a connection's
-    /// watchers do not count against their own events.
-    pub fn allows_alongside(&self, lasting: Lasting, bytes: usize, need: Need) -> bool {
-        if need == Need::Lasting {
-            let fits = lasting.total + bytes <= self.limit / 8 * 7;
-            return (fits || self.connection <= GUARANTEED_BYTES) && self.allows(bytes, need);
-        }
-        let rest = Usage {
-            limit: self.limit.saturating_sub(lasting.total).max(self.limit / 8),
-            total: self.total.saturating_sub(lasting.total),
-            client: self.client.saturating_sub(lasting.client),
-            connection: self.connection.saturating_sub(lasting.connection),
-        };
-        rest.allows(bytes, need)
-    }
-
+    /// Returns whether the connection may take `bytes` more.
     pub fn allows(&self, bytes: usize, need: Need) -> bool {
-        if self.connection <= GUARANTEED_BYTES {
-            return true;
+        let least = self.limit / 8;
+        let limit = self.limit.saturating_sub(self.lasting).max(least);
+        // Whatever its size, a request is granted once nothing else is in use.
+        let bytes = bytes.min(response_max(limit));
+        let (connection, free) =
+            (self.connection + bytes, limit.saturating_sub(self.total + bytes));
+        match need {
+            _ if connection <= GUARANTEED_BYTES => true,
+            Need::Urgent => self.total + bytes <= limit + least,
+            Need::Ordinary if bytes <= SMALL_BYTES => connection / 64 < free,
+            Need::Ordinary => connection / 4 < free && (self.client + bytes) / 7 < free,
+            Need::Lasting => connection / 16 < free.min(limit - least),
+            Need::Ahead => free >= limit / 2,
         }
-        let free = self.limit.saturating_sub(self.total);
-        if need == Need::Backlog && free < self.limit / 2 {
-            return false;
-        }
-        if need == Need::Urgent {
-            return self.total <= self.limit.saturating_add(self.limit / 16);
-        }
-        if need == Need::Lasting {
-            return self.connection / 2 < free && self.client / 3 < free;
-        }
-        if bytes <= SMALL_BYTES {
-            return self.connection / 64 < free;
-        }
-        self.connection / 4 < free && self.client / 7 < free
     }
 }
 
@@ -107,7 +92,7 @@ mod tests {
     const MIB: usize = 1 << 20;
 
     fn usage(total: usize, client: usize, connection: usize) -> Usage {
-        Usage { limit: 100 * MIB, total, client, connection }
+        Usage { limit: 100 * MIB, lasting: 0, total, client, connection }
     }
 
     #[test]
@@ -118,7 +103,7 @@ mod tests {
         assert!(!allows(80 * MIB, MIB));
         assert!(allows(10 * MIB, 10 * MIB));
         assert!(usage(90 * MIB, 90 * MIB, 90 * MIB).allows(4096, Need::Ordinary));
-        assert!(!usage(51 * MIB, MIB, MIB).allows(4096, Need::Backlog));
+        assert!(!usage(51 * MIB, MIB, MIB).allows(4096, Need::Ahead));
     }
 
     #[test]
@@ -126,27 +111,34 @@ mod tests {
         assert!(usage(200 * MIB, 200 * MIB, 8192).allows(8192, Need::Ordinary));
         assert!(!usage(101 * MIB, 101 * MIB, 90 * MIB).allows(8192, Need::Ordinary));
         assert!(usage(101 * MIB, 101 * MIB, 90 * MIB).allows(8192, Need::Urgent));
-        assert!(!usage(70 * MIB, 70 * MIB, 70 * MIB).allows(512, Need::Lasting));
+        assert!(!usage(100 * MIB, MIB, MIB).allows(512, Need::Lasting));
     }
 
     #[test]
     fn watchers_leave_capacity_for_their_events() {
-        let allows = |mebibytes: usize, connection: usize, bytes, need| {
-            let total = mebibytes * MIB;
-            let lasting = Lasting { total, client: connection, connection };
-            let usage = usage(total + bytes, connection + bytes, connection + bytes);
-            usage.allows_alongside(lasting, bytes, need)
+        let with = |lasting: usize, connection: usize| Usage {
+            lasting: lasting * MIB,
+            ..usage(0, 0, connection * MIB)
         };
-        assert!(allows(66, 66 * MIB, 4 * MIB, Need::Backlog));
-        assert!(allows(87, 66 * MIB, 7 * MIB, Need::Ordinary));
-        assert!(allows(87, MIB, 512, Need::Lasting));
-        assert!(!allows(88, MIB, 512, Need::Lasting));
+        assert!(
+            with(80, 80).allows(512, Need::Lasting) && !with(83, 83).allows(512, Need::Lasting)
+        );
+        assert!(with(87, 1).allows(512, Need::Lasting) && !with(88, 1).allows(512, Need::Lasting));
+        assert!(with(66, 0).allows(4 * MIB, Need::Ahead));
+        assert!(with(200, 0).allows(20 * MIB, Need::Ordinary), "the budget has shrunk");
     }
 
     #[test]
     fn the_largest_response_fits_into_an_unused_budget() {
-        let bytes = response_max(100 * MIB);
-        assert!(usage(bytes + MIB, bytes + MIB, bytes + MIB).allows(bytes, Need::Ordinary));
+        assert!(usage(MIB, MIB, MIB).allows(response_max(100 * MIB), Need::Ordinary));
+    }
+
+    #[test]
+    fn the_budget_is_what_the_member_itself_leaves() {
+        assert_eq!([32, 160, 250].map(|own| budget(256, own)), [160, 32, 16]);
+        assert_eq!(own_memory(32, 150, 50), 100, "it rises at once");
+        assert_eq!(own_memory(100, 40, 0), 40, "and falls with the process");
+        assert_eq!(own_memory(96, 96, 80), 93, "but not because of a reservation");
     }
 
     #[test]

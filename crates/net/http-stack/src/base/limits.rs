@@ -30,7 +30,8 @@ use std::time::Duration;
 
 use hyper::{client::conn::http2 as client, server::conn::http1};
 
-/// A server's receive window for each stream. The largest ordinary request fits into it.
+/// A server's receive window for each stream. The largest ordinary request fits into it. A member
+/// with little memory uses a smaller one.
 pub const STREAM_WINDOW_BYTES: u32 = 4 << 20;
 /// A server's initial receive window for each connection. In etcd's gRPC library, a call that is
 /// not read blocks no other call. This server achieves that by enlarging the window by the unread

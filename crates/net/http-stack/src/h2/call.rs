@@ -6,7 +6,10 @@ use bytes::{Bytes, BytesMut};
 use h2::{RecvStream, server::SendResponse};
 use http::request::Parts;
 
-use super::exchange::{Received, UnreadBody};
+use super::{
+    exchange::{Received, UnreadBody},
+    unread::{self, Unread},
+};
 use crate::{Application, Held, framing, grpc::PREFIX_BYTES, payload::Payload};
 
 /// A call on the fast path whose request has arrived.
@@ -24,6 +27,8 @@ pub(super) struct Call {
     stream: RecvStream,
     respond: SendResponse<Payload>,
     is_refused: bool,
+    /// The cost of the frames that were read in this turn of the connection.
+    read: isize,
     /// Receives the stream if the message is complete but the client has not closed its side.
     pub(super) rest: Option<UnreadBody>,
 }
@@ -44,8 +49,11 @@ impl Call {
     }
 
     /// Converts the call into an ordinary request.
-    pub(super) fn into_request(self) -> (Parts, Received, SendResponse<Payload>) {
-        (self.head, Received::new(self.data, self.stream), self.respond)
+    pub(super) fn into_request(self, unread: &Unread) -> (Parts, Received, SendResponse<Payload>) {
+        let counted = unread.follow(self.stream.stream_id().as_u32(), self.read);
+        let mut body = Received::new(self.data, self.stream);
+        body.counted = Some(counted);
+        (self.head, body, self.respond)
     }
 }
 
@@ -74,8 +82,15 @@ impl<M> Receiving<M> {
         stream: RecvStream,
         respond: SendResponse<Payload>,
     ) -> Receiving<M> {
-        let call =
-            Call { head, data: Bytes::new(), stream, respond, is_refused: false, rest: None };
+        let call = Call {
+            head,
+            data: Bytes::new(),
+            stream,
+            respond,
+            is_refused: false,
+            read: 0,
+            rest: None,
+        };
         Receiving { method, call, pieces: BytesMut::new(), is_gone: false, held: None }
     }
 
@@ -84,6 +99,7 @@ impl<M> Receiving<M> {
     pub(super) fn is_whole(&mut self, application: &impl Application) -> bool {
         let receive_max = application.receive_max();
         let mut cx = Context::from_waker(Waker::noop());
+        self.call.read = 0;
         loop {
             if self.call.data.len().max(self.pieces.len()) > receive_max + PREFIX_BYTES {
                 return true;
@@ -93,10 +109,7 @@ impl<M> Receiving<M> {
                     self.call.rest = Some(UnreadBody::default());
                     return true;
                 }
-                Poll::Pending => {
-                    self.call.is_refused = !self.reserve(application);
-                    return self.call.is_refused;
-                }
+                Poll::Pending => return false,
                 Poll::Ready(None) => return true,
                 Poll::Ready(Some(Err(_))) => {
                     self.is_gone = true;
@@ -104,7 +117,12 @@ impl<M> Receiving<M> {
                 }
                 Poll::Ready(Some(Ok(data))) => {
                     let _over = self.call.stream.flow_control().release_capacity(data.len());
+                    self.call.read += unread::cost(data.len());
                     self.add(data);
+                    if !self.has_message() && !self.reserve(application) {
+                        self.call.is_refused = true;
+                        return true;
+                    }
                 }
             }
         }
@@ -128,7 +146,7 @@ impl<M> Receiving<M> {
         };
         let expected = length.min(application.receive_max()) + PREFIX_BYTES;
         self.held = application.hold_message(expected);
-        if self.held.is_some() && !self.pieces.is_empty() {
+        if self.held.is_some() {
             self.pieces.reserve(expected.saturating_sub(self.pieces.len()));
         }
         self.held.is_some()

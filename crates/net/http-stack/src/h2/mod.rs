@@ -33,7 +33,10 @@ use std::{
 
 use crate::{
     application::{Application, Held, Work},
-    base::{Io, limits::CONNECTION_WINDOW_BYTES},
+    base::{
+        Io,
+        limits::{CONNECTION_WINDOW_BYTES, STREAM_WINDOW_BYTES},
+    },
     body::Incoming,
     connection::{Broken, Settings},
     grpc,
@@ -95,7 +98,7 @@ async fn drive<S: Io, A: Application>(
     known: Extensions,
     settings: &Settings,
 ) -> Result<(), Broken> {
-    let mut library = match builder(settings).handshake(socket).await {
+    let mut library = match builder(settings, application.stream_window()).handshake(socket).await {
         Ok(library) => library,
         Err(error) => {
             // A client that uses another protocol still receives the server's first frame.
@@ -127,9 +130,11 @@ async fn drive<S: Io, A: Application>(
     connection.await
 }
 
-fn builder(settings: &Settings) -> h2::server::Builder {
+fn builder(settings: &Settings, window: usize) -> h2::server::Builder {
     let mut builder = h2::server::Builder::new();
     crate::base::limits::http2_server(&mut builder);
+    // A client may use the protocol's default window before it has received this setting.
+    builder.initial_window_size(window.clamp(64 << 10, STREAM_WINDOW_BYTES as usize) as u32);
     builder.max_concurrent_streams(settings.concurrent_streams_max);
     builder
 }
@@ -252,7 +257,8 @@ impl<S: Io, A: Application> Connection<S, A> {
                 self.calls.push(Receiving::new(method, head, stream, respond));
             }
             _ => {
-                let counted = (!stream.is_end_stream()).then(|| self.unread.follow(self.accepted));
+                let counted =
+                    (!stream.is_end_stream()).then(|| self.unread.follow(self.accepted, 0));
                 let mut body = Received::new(Bytes::new(), stream);
                 body.counted = counted;
                 self.serve(head, body, respond);
@@ -271,7 +277,7 @@ impl<S: Io, A: Application> Connection<S, A> {
                 at += 1;
                 continue;
             }
-            // The general path reserves the memory of a message again, and responds if that fails.
+            // The general path waits for the memory of a message.
             let is_whole = is_whole && !self.calls[at].is_refused();
             // A call is dropped if its client has cancelled it.
             let Some((method, call)) = self.calls.swap_remove(at).take() else { continue };
@@ -280,7 +286,7 @@ impl<S: Io, A: Application> Connection<S, A> {
             }
             let message = call.message(self.application.receive_max()).filter(|_| is_whole);
             let Some(message) = message else {
-                let (head, body, respond) = call.into_request();
+                let (head, body, respond) = call.into_request(&self.unread);
                 self.serve(head, body, respond);
                 continue;
             };

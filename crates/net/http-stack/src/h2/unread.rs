@@ -16,7 +16,7 @@ use crate::application::{Application, Held};
 const UNIT_BYTES: usize = 64 << 10;
 
 /// Returns the memory that an unread frame with a payload of `bytes` takes.
-fn cost(bytes: usize) -> isize {
+pub(super) fn cost(bytes: usize) -> isize {
     if bytes == 0 { 0 } else { (bytes + FRAME_BYTES as usize) as isize }
 }
 
@@ -97,9 +97,11 @@ pub(super) struct Unread {
 }
 
 impl Unread {
-    /// Begins to count a stream of which nothing has been read.
-    pub(super) fn follow(&self, stream: u32) -> Counted {
-        self.streams.lock().each.insert(stream, 0);
+    /// Begins to count a stream. `read` is the cost of the frames that were read from it in this turn.
+    pub(super) fn follow(&self, stream: u32, read: isize) -> Counted {
+        let mut streams = self.streams.lock();
+        streams.each.insert(stream, 0);
+        streams.add(stream, -read);
         Counted { streams: self.streams.clone(), stream }
     }
 
@@ -123,15 +125,16 @@ impl Unread {
     pub(super) fn report(&mut self, application: &impl Application) -> Option<u32> {
         let total = self.streams.lock().total;
         let bytes = usize::try_from(total).unwrap_or(0) / UNIT_BYTES * UNIT_BYTES;
-        if bytes == self.bytes {
+        if bytes != self.bytes {
+            self.held = None;
+            self.held = Some(application.hold_unread(bytes, bytes > self.bytes));
+            self.bytes = bytes;
+        }
+        if bytes == self.granted || bytes > self.granted && !application.takes_more_unread() {
             return None;
         }
-        self.held = None;
-        let may_grow;
-        (self.held, may_grow) = application.hold_unread(bytes, bytes > self.bytes);
-        self.bytes = bytes;
-        self.granted = if may_grow { bytes } else { self.granted.min(bytes) };
-        Some(self.granted.min(UNREAD_MAX_BYTES as usize) as u32)
+        self.granted = bytes;
+        Some(bytes.min(UNREAD_MAX_BYTES as usize) as u32)
     }
 }
 
@@ -151,10 +154,10 @@ mod tests {
             let head = Head { length: payload.len(), kind: DATA, flags, stream };
             arrivals.received(&[&head.encode()[..], payload].concat());
         }
-        let first = unread.follow(1);
+        let first = unread.follow(1, 0);
         unread.count(&mut arrivals, 3);
         assert_eq!(total(), cost(3) + cost(1));
-        let last = unread.follow(5);
+        let last = unread.follow(5, 0);
         last.read(2);
         unread.count(&mut arrivals, u32::MAX);
         first.read(3);

@@ -116,7 +116,7 @@ flags! {
          cert:NAME=WEIGHT or addr:IP=WEIGHT. Weights range from 1, the default, to 1000.";
         "client-memory-bytes" => client_memory_bytes: u64 = 0, Uint("uint64"), Extension,
         "Memory in bytes that the requests, responses and watch backlogs of all clients may use \
-         together; 0 means a quarter of the memory that is available to the process.";
+         together; 0 means whatever the member itself leaves of three quarters of its memory.";
         "max-cpus" => max_cpus: u64 = 0, Uint("uint"), Extension,
         "Number of CPUs by which the member's thread pools are sized. 0 means the CPUs that the \
          process's affinity and cgroup quota allow, or GOMAXPROCS if that is lower.";

@@ -15,6 +15,7 @@ use member_core::fair::{
     admission::{
         COMPARED_BYTES_MAX, OVERLAP_MAX, VISITS_MAX, is_lease_object, is_long_write, overlap,
     },
+    memory::SMALL_BYTES,
 };
 use mvcc::{Meter, RangeQuery};
 use prost::Message as _;
@@ -27,6 +28,8 @@ use crate::{
 
 /// The memory of one decoded operation or comparison of a transaction.
 const OP_BYTES: usize = 256;
+/// The memory by which a deletion enlarges the key index until it is compacted.
+const TOMBSTONE_BYTES: usize = 64;
 /// The work of comparing a value and of deleting a key, in visited keys.
 const VALUE_WORK: u64 = 4;
 const DELETE_WORK: u64 = 8;
@@ -50,6 +53,8 @@ enum Pass {
 pub(super) struct Demand {
     bytes: usize,
     operations: usize,
+    /// The most keys that its ranges delete.
+    deleted: usize,
     /// The work that must be done in log order, in visited keys.
     keys: u64,
     /// Whether the write takes no turn at all.
@@ -122,9 +127,26 @@ impl Demand {
             call.visited(self.keys);
             let need = if self.is_urgent { Need::Urgent } else { Need::Ordinary };
             // The request and the entry that is made of it exist at the same time.
-            call.reserve(2 * self.bytes + OP_BYTES * self.operations, need)
+            let decoded = OP_BYTES * self.operations;
+            call.connection.check_fits("the request", 2 * self.bytes + decoded)?;
+            // A large request has waited for its memory before it was read.
+            let is_reserved = self.bytes > SMALL_BYTES.max(decoded);
+            if is_reserved { Ok(()) } else { call.reserve(self.bytes + decoded, need) }
         });
         reserved.unwrap_or(Ok(()))
+    }
+
+    /// Refuses a long deletion whose tombstones would not fit into the key index.
+    pub(super) fn check_tombstones(&self) -> Result<(), Failure> {
+        let refuse = |call: &mut calls::Record| {
+            let (keys, most) =
+                (self.deleted, call.connection.clients.spare_memory() / TOMBSTONE_BYTES);
+            (keys > most).then(|| call.connection.too_large(format!(
+                "etcdserver: the member has memory to delete {most} keys at once, but not {keys}; delete \
+                 them in parts and compact after each, or give the member more memory"
+            )))
+        };
+        self.is_long().then(|| calls::note(refuse)?).flatten().map_or(Ok(()), Err)
     }
 
     pub(super) fn cost(&self) -> u64 {
@@ -237,6 +259,7 @@ impl Estimate<'_> {
         if depth > OVERLAP_MAX && bytes > COMPARED_BYTES_MAX {
             return Err(too_expensive(&format!("read more than {COMPARED_BYTES_MAX} bytes")));
         }
+        self.demand.deleted = store.stats().keys.min(deleted as usize);
         self.demand.keys += visits + (VALUE_WORK - 1) * values + (DELETE_WORK - 1) * deleted;
         Ok(())
     }

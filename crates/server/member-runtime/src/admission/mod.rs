@@ -121,8 +121,9 @@ impl Admission {
             false => None,
         };
 
-        // 8. It is its turn in the fair queue.
+        // 8. It is its turn in the fair queue, and the writes before it have left memory for applying it.
         let turn = self.proposer.take_turn(&demand).await?;
+        demand.check_tombstones()?;
 
         // 9. Its identity is still current, because users or roles may have changed during the waits.
         if who.as_ref().is_some_and(|who| who.revision != shared.auth().revision()) {

@@ -215,25 +215,15 @@ fn shortage(
     if handle.store.backend.size()?.free < disk_bytes {
         return Ok(Some("not enough free disk space for a test restore"));
     }
-    let read = |name: &str| fs::read_to_string(name).ok();
-    let (used, free) = memory(resources::memory_bytes() as u64, read);
+    let (used, free) = memory(resources::memory_bytes() as u64, &resources::read);
     Ok((free < memory_bytes(used)).then_some("not enough memory for a test restore"))
 }
 
-/// Returns the memory that the process uses, and how much more it can get under its `limit` and from the
-/// machine. With limited address space that is nothing, because the member's backend maps most of it.
-fn memory(limit: u64, read: impl Fn(&str) -> Option<String>) -> (u64, u64) {
-    let number = |name, label: &str| {
-        let text = read(name)?;
-        let line = text.lines().find_map(|line| line.strip_prefix(label))?;
-        line.split_whitespace().next()?.parse::<u64>().ok()
-    };
-    let used = number("/proc/self/status", "RssAnon:").unwrap_or(0) << 10;
-    let machine = number("/proc/meminfo", "MemAvailable:").map_or(u64::MAX, |kib| kib << 10);
-    match number("/proc/self/limits", "Max address space") {
-        Some(_) => (used, 0),
-        None => (used, limit.saturating_sub(used).min(machine)),
-    }
+/// Returns the used and the free memory. With limited address space nothing is free, because the member's
+/// backend maps most of it.
+fn memory(limit: u64, read: resources::Read<'_>) -> (u64, u64) {
+    let (used, free) = resources::used_and_free(limit, read);
+    (used, resources::field(read, "/proc/self/limits", "Max address space").map_or(free, |_| 0))
 }
 
 /// Reads every byte that a restore would read, checks the checksums, and records the verification.
@@ -261,7 +251,7 @@ mod tests {
         let memory = |limit: u64, addresses: &str| {
             let text =
                 format!("RssAnon:\t 1 kB\nMemAvailable: 8 kB\nMax address space {addresses} 9");
-            super::memory(limit, |_| Some(text.clone()))
+            super::memory(limit, &|_| Some(text.clone()))
         };
         assert_eq!(memory(3072, "unlimited"), (1024, 2048));
         assert_eq!(memory(1 << 20, "unlimited"), (1024, 8192));

@@ -46,8 +46,8 @@ impl Connection {
                 self.refuse(Limit::RequestSize, Failure::new(Code::InvalidArgument, text.into()));
                 return Err(BodyError::TooLong);
             }
-            // A buffer that grows doubles its capacity.
-            memory.grow_to(2 * length, Need::Ordinary).map_err(BodyError::Refused)?;
+            let left = body.size_hint().lower().min((bytes_max - length) as u64) as usize;
+            memory.receive(length, left).await.map_err(BodyError::Refused)?;
             whole.extend_from_slice(&data);
         }
         whole.shrink_to_fit();
@@ -59,7 +59,7 @@ impl Connection {
         };
         let fields = fields + whole.iter().filter(|byte| **byte == b'&').count();
         let parsed = 2 * whole.len() + FIELD_BYTES * fields;
-        memory.grow_to(parsed, Need::Ordinary).map_err(BodyError::Refused)?;
+        memory.grow_to(parsed, Need::Urgent).map_err(BodyError::Refused)?;
         Ok((whole.into(), memory))
     }
 }

@@ -10,7 +10,7 @@ use std::{
     net::SocketAddr,
     sync::{
         Arc, OnceLock, Weak,
-        atomic::{AtomicIsize, AtomicU64, AtomicUsize, Ordering},
+        atomic::{AtomicIsize, AtomicU64, Ordering},
     },
     time::Instant,
 };
@@ -49,15 +49,13 @@ pub struct Client {
     pub(super) weight: u32,
     /// The memory of the connections with this certificate or address, in the budget's units.
     pub(super) memory: AtomicIsize,
-    /// The bytes of `memory` that watchers and open streams hold.
-    pub(super) lasting: AtomicUsize,
 }
 
 pub struct Connection {
     /// A number that no other client or connection of this member has.
     pub id: u64,
     pub ends: Ends,
-    pub(super) clients: Arc<Clients>,
+    pub(crate) clients: Arc<Clients>,
     pub(super) account: Account,
     /// The cost of its running and waiting requests in each queue.
     pub(super) outstanding: [AtomicU64; 3],
@@ -135,7 +133,6 @@ impl Clients {
         metrics: Isolation,
     ) -> Clients {
         let windows = [WRITE_WINDOW_MIN, LONG_WRITE_WINDOW, READ_WINDOW * readers as u64];
-        metrics.memory_limit.set(i64::try_from(limits.client_memory_bytes).unwrap_or(i64::MAX));
         Clients {
             next_id: AtomicU64::new(0),
             by_name: Mutex::default(),
@@ -146,6 +143,15 @@ impl Clients {
             budget: Budget::new(limits),
             refusals: Recent::new(metrics.refusals.clone()),
             metrics,
+        }
+    }
+
+    /// Stops counting the writes in flight, after a new term or a new connection to the leader. Those that
+    /// an etcd leader never received would otherwise hold their turns until they time out.
+    pub(crate) fn begin_epoch(&self) {
+        if let Some([writes, long_writes, _reads]) = &self.gates {
+            writes.begin_epoch();
+            long_writes.begin_epoch();
         }
     }
 
@@ -197,13 +203,8 @@ impl Clients {
         // Enabling authentication turns `cert:NAME` into `user:NAME`, which must not lose its weight.
         let of_certificate = || self.weights.get(&format!("cert:{}", name.strip_prefix("user:")?));
         let weight = self.weights.get(&name).or_else(of_certificate).copied().unwrap_or(1);
-        let client = Arc::new(Client {
-            id,
-            name: name.into(),
-            weight,
-            memory: AtomicIsize::new(0),
-            lasting: AtomicUsize::new(0),
-        });
+        let client =
+            Arc::new(Client { id, name: name.into(), weight, memory: AtomicIsize::new(0) });
         by_name.insert(client.name.clone(), Arc::downgrade(&client));
         client
     }

@@ -1,57 +1,75 @@
-//! Counts the memory that each connection holds against the budget of all clients.
-//! [`member_core::fair::memory`] decides whether a connection may take more.
+//! Counts the memory that each connection holds against the budget of all clients, and makes work wait for
+//! it. [`member_core::fair::memory`] sizes the budget, and decides whether a connection may take more.
 //!
 //! Invariants:
-//! - No task waits for memory while holding a turn or the memory of a response, so there is no
-//!   deadlock.
-//! - Memory that only the client can free, by reading or by sending, is marked with its age. If it
-//!   is held for several seconds while other requests lack memory, its connection is closed.
+//! - No task waits for memory while holding a turn or the memory of a response, so there is no deadlock.
+//! - A connection is closed only if others have waited in vain for memory that only its client can free.
 
 use std::{
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicIsize, AtomicUsize, Ordering::Relaxed},
+        atomic::{
+            AtomicBool, AtomicIsize, AtomicUsize,
+            Ordering::{Relaxed, SeqCst},
+        },
     },
     time::Duration,
 };
 
 use api::error::{Code, Error};
-use member_core::fair::memory::{Lasting, Need, SMALL_BYTES, Usage, response_max, to_close};
-use tokio::{sync::Notify, time::Instant};
+use member_core::fair::memory::{
+    Need, SMALL_BYTES, Usage, budget, own_memory, response_max, to_close,
+};
+use parking_lot::Mutex;
+use tokio::{
+    sync::{Notify, OwnedSemaphorePermit, Semaphore},
+    time::{Instant, sleep},
+};
 
 use super::{
     CALL_BYTES, Limit,
     clients::{Clients, Connection},
 };
-use crate::{common::Failure, limits::Limits};
+use crate::{
+    common::{Failure, resources},
+    limits::Limits,
+};
 
 /// The shared counters change only when a connection crosses a multiple of this size, which small calls
 /// rarely do.
 const UNIT_BYTES: usize = 16 << 10;
-/// The number of seconds that ages distinguish. Older memory appears young again, but only for a while.
-const AGES: usize = 8;
-/// The age in seconds from which memory counts as stalled.
-const STALLED_AGE: usize = 4;
+/// The length of a shortage after which stalled connections are closed.
+const STALLED_MS: u64 = 4000;
 /// The interval at which a request that waits for memory tries again.
 const RETRY: Duration = Duration::from_millis(10);
 
 /// The budget of all clients.
 pub(super) struct Budget {
-    limit: usize,
-    /// The memory in use, in units. It may be negative for a moment, because two threads can report the
-    /// changes of one connection in either order.
+    limits: Limits,
+    limit: AtomicUsize,
+    /// The memory that the member uses for itself.
+    own: AtomicUsize,
+    /// The memory in use without `lasting`, in units. It may be negative for a moment, because two threads
+    /// can report the changes of one connection in either order.
     used: AtomicIsize,
-    /// The bytes of `used` that watchers and open streams hold.
+    /// The bytes that watchers and open streams hold.
     lasting: AtomicUsize,
-    /// The least memory held by a connection that has lacked more since the last sweep, or `usize::MAX`.
-    least_refused: AtomicUsize,
-    second: AtomicUsize,
+    /// The units of large requests that are read although others wait, and the number of those so far.
+    lane: Arc<Semaphore>,
+    passed: AtomicUsize,
+    /// Whether any connection has lacked memory since the last sweep, and when that was first noticed.
+    lacks: AtomicBool,
+    short_since: Mutex<Option<u64>>,
+}
+
+fn lane_bytes(limits: &Limits) -> usize {
+    (limits.client_memory_bytes / 16).clamp(4 << 20, 1 << 30)
 }
 
 impl Budget {
     /// Creates the budget, and warns if it cannot hold the largest request that the flags allow.
     pub(super) fn new(limits: &Limits) -> Budget {
-        let limit = limits.client_memory_bytes;
+        let limit = limits.client_memory_bytes.min(budget(limits.memory_bytes, 0));
         // A write and the entry that is made of it exist at the same time.
         let largest = response_max(limit).saturating_sub(CALL_BYTES) / 2;
         if largest < limits.request_bytes_max {
@@ -65,11 +83,15 @@ impl Budget {
             );
         }
         Budget {
-            limit,
-            used: AtomicIsize::new(0),
-            lasting: AtomicUsize::new(0),
-            least_refused: AtomicUsize::new(usize::MAX),
-            second: AtomicUsize::new(0),
+            limits: limits.clone(),
+            limit: limit.into(),
+            own: 0.into(),
+            used: 0.into(),
+            lasting: 0.into(),
+            lane: Arc::new(Semaphore::new(lane_bytes(limits) / UNIT_BYTES)),
+            passed: 0.into(),
+            lacks: false.into(),
+            short_since: Mutex::default(),
         }
     }
 }
@@ -78,10 +100,14 @@ impl Budget {
 #[derive(Default)]
 pub(super) struct Account {
     held: AtomicUsize,
-    /// The bytes of `held` that watchers and open streams hold.
+    /// The bytes that watchers and open streams hold, which are not part of `held`.
     lasting: AtomicUsize,
-    /// The bytes that wait for the client, by the second in which they began to.
-    by_second: [AtomicUsize; AGES],
+    /// The bytes that wait for the client to read or send, and those that it has freed during a shortage.
+    unsent: AtomicUsize,
+    sent: AtomicUsize,
+    lacks: AtomicBool,
+    /// Lets one request at a time wait for the lane, so that connections take turns.
+    line: tokio::sync::Mutex<()>,
     is_evicted: AtomicBool,
     evicted: Notify,
 }
@@ -93,8 +119,14 @@ fn bytes(units: &AtomicIsize) -> usize {
 impl Connection {
     /// Counts memory that is already allocated.
     pub fn hold(self: &Arc<Self>, bytes: usize) -> Reservation {
-        self.take(bytes);
-        Reservation { connection: self.clone(), bytes, since: None, is_lasting: false }
+        self.count(bytes);
+        Reservation {
+            connection: self.clone(),
+            bytes,
+            is_unsent: false,
+            is_lasting: false,
+            lane: None,
+        }
     }
 
     /// Counts a part of a response that waits for the client to read it.
@@ -104,79 +136,97 @@ impl Connection {
         reservation
     }
 
-    /// Reserves memory. The error is "too many requests", or names the flag if `bytes` can never fit.
-    pub fn reserve(self: &Arc<Self>, bytes: usize, need: Need) -> Result<Reservation, Failure> {
-        self.try_reserve(bytes, need).ok_or_else(|| self.lacks(bytes))
-    }
-
     /// Reserves memory if the budget allows that now. It does not report a refusal.
     pub fn try_reserve(self: &Arc<Self>, bytes: usize, need: Need) -> Option<Reservation> {
-        let mut reservation =
-            Reservation { connection: self.clone(), bytes: 0, since: None, is_lasting: false };
+        let mut reservation = self.hold(0);
         reservation.try_grow_to(bytes, need).then_some(reservation)
     }
 
-    /// Waits for memory for at most `timeout`.
-    pub async fn wait_for_memory(
-        self: &Arc<Self>,
-        bytes: usize,
-        timeout: Duration,
-    ) -> Result<Reservation, Failure> {
-        let deadline = Instant::now() + timeout;
-        while Instant::now() < deadline {
-            tokio::time::sleep(RETRY).await;
-            if let Some(reservation) = self.try_reserve(bytes, Need::Ordinary) {
-                return Ok(reservation);
+    /// Waits for the memory of a response.
+    pub async fn wait_for_memory(self: &Arc<Self>, bytes: usize) -> Reservation {
+        loop {
+            match self.try_reserve(bytes, Need::Ordinary) {
+                Some(reservation) => return reservation,
+                None => sleep(RETRY).await,
+            }
+        }
+    }
+
+    /// Waits until a request of `bytes` may be read. Meanwhile flow control stops its client.
+    ///
+    /// Clients send the frames of their requests in turns, so the waiting ones need memory too before any
+    /// other completes. Beyond half of the budget, requests therefore pass through a narrow lane.
+    pub async fn wait_to_receive(self: Arc<Self>, bytes: usize) -> Result<Reservation, Failure> {
+        self.check_fits("the request", bytes)?;
+        if bytes <= SMALL_BYTES || self.could_take(bytes, 0, Need::Ahead) {
+            return Ok(self.hold(bytes));
+        }
+        let budget = &self.clients.budget;
+        let (fits, mut moved) = (bytes <= lane_bytes(&budget.limits), Instant::now());
+        let mut lane = std::pin::pin!(async {
+            let _first = self.account.line.lock().await;
+            budget.lane.clone().acquire_many_owned((bytes / UNIT_BYTES) as u32).await.ok()
+        });
+        while moved.elapsed() < budget.limits.request_timeout {
+            let passed = budget.passed.load(Relaxed);
+            if !fits && let Some(memory) = self.try_reserve(bytes, Need::Ordinary) {
+                return Ok(memory);
+            }
+            tokio::select! {
+                permit = &mut lane, if fits => {
+                    budget.passed.fetch_add(1, Relaxed);
+                    let mut memory = self.hold(bytes);
+                    memory.lane = permit;
+                    return Ok(memory);
+                }
+                () = sleep(if fits { 100 * RETRY } else { RETRY }) => {}
+            }
+            if budget.passed.load(Relaxed) > passed {
+                moved = Instant::now();
+            } else if let Some(memory) = self.try_reserve(bytes, Need::Ordinary) {
+                budget.passed.fetch_add(1, Relaxed);
+                return Ok(memory);
             }
         }
         Err(self.exhausted())
     }
 
-    /// Returns the memory that the connection holds.
+    /// Returns the memory of the connection's requests, responses and events.
     pub(crate) fn held(&self) -> usize {
         self.account.held.load(Relaxed)
     }
 
     /// Returns the most memory that one response may need.
     pub fn response_max(&self) -> usize {
-        response_max(self.clients.budget.limit)
+        response_max(self.clients.budget.limit.load(Relaxed))
     }
 
-    /// Counts and returns the error for a response that needs more than [`Connection::response_max`].
-    pub(crate) fn too_large(&self) -> Failure {
-        self.clients.metrics.refused_too_large.inc();
-        let (most, limit) = (self.response_max(), self.clients.budget.limit);
-        let text = format!(
-            "etcdserver: the response would need more than {most} bytes of memory, which is the most \
-             that one response may use with --client-memory-bytes={limit}; request fewer keys at a time"
-        );
-        self.refuse(Limit::TooLarge, Failure::new(Code::ResourceExhausted, text.into()))
-    }
-
-    /// Reports and returns the error for something, such as "the request", that needs more `bytes` than
-    /// [`Connection::response_max`].
-    pub fn never_fits(&self, what: &str, bytes: usize) -> Failure {
-        self.clients.metrics.refused_too_large.inc();
-        let (most, limit) = (self.response_max(), self.clients.budget.limit);
-        let text = format!(
+    /// Refuses something, such as "the request", that needs more `bytes` than waiting can provide.
+    pub fn check_fits(&self, what: &str, bytes: usize) -> Result<(), Failure> {
+        let (most, limit) = (self.response_max(), self.clients.budget.limit.load(Relaxed));
+        if bytes <= most {
+            return Ok(());
+        }
+        Err(self.too_large(format!(
             "etcdserver: {what} needs {bytes} bytes of memory, but at most {most} can be used at once \
              with --client-memory-bytes={limit}"
-        );
+        )))
+    }
+
+    pub(crate) fn too_large(&self, text: String) -> Failure {
+        self.clients.metrics.refused_too_large.inc();
         self.refuse(Limit::TooLarge, Failure::new(Code::ResourceExhausted, text.into()))
     }
 
-    /// Reports and returns the error for a request that could not reserve its `bytes`.
-    pub(super) fn lacks(&self, bytes: usize) -> Failure {
-        if bytes > self.response_max() {
-            self.never_fits("the request", bytes)
-        } else {
-            self.exhausted()
-        }
+    fn exhausted(&self) -> Failure {
+        self.clients.metrics.refused_exhausted.inc();
+        let text = format!("{}: the member is short of memory", Error::TooManyRequests.message());
+        self.refuse(Limit::Memory, Failure::new(Code::ResourceExhausted, text.into()))
     }
 
     /// Closes the connection because of the memory that it holds.
     pub fn evict(&self) {
-        if self.account.is_evicted.swap(true, std::sync::atomic::Ordering::SeqCst) {
+        if self.account.is_evicted.swap(true, SeqCst) {
             return;
         }
         self.clients.metrics.closed.inc();
@@ -192,111 +242,85 @@ impl Connection {
     /// Resolves when the connection must be closed, because it has stalled with memory that others need.
     pub async fn evicted(&self) {
         let notified = self.account.evicted.notified();
-        if !self.account.is_evicted.load(std::sync::atomic::Ordering::SeqCst) {
+        if !self.account.is_evicted.load(SeqCst) {
             notified.await;
         }
     }
 
-    fn exhausted(&self) -> Failure {
-        self.clients.metrics.refused_exhausted.inc();
-        self.refuse(Limit::Memory, Error::TooManyRequests.into())
-    }
-
-    /// Returns whether the connection could take `more` after others have taken `promised`. If it could
-    /// not, stalled connections will be closed.
+    /// Returns whether the connection could take `more` after others have taken `promised`.
     pub fn could_take(&self, more: usize, promised: usize, need: Need) -> bool {
-        self.allows(more, more, promised, need)
-    }
-
-    fn allows(&self, size: usize, uncounted: usize, promised: usize, need: Need) -> bool {
-        let budget = &self.clients.budget;
+        let (budget, account) = (&self.clients.budget, &self.account);
         let usage = Usage {
-            limit: budget.limit,
-            total: bytes(&budget.used) + uncounted + promised,
-            client: bytes(&self.anonymous.memory) + uncounted,
-            connection: self.held() + uncounted,
+            limit: budget.limit.load(Relaxed),
+            lasting: budget.lasting.load(Relaxed),
+            total: bytes(&budget.used) + promised,
+            client: bytes(&self.anonymous.memory),
+            connection: if need == Need::Lasting {
+                account.lasting.load(Relaxed)
+            } else {
+                self.held()
+            },
         };
-        let lasting = Lasting {
-            total: budget.lasting.load(Relaxed),
-            client: self.anonymous.lasting.load(Relaxed),
-            connection: self.account.lasting.load(Relaxed),
-        };
-        let allows = usage.allows_alongside(lasting, size, need);
-        if !allows && need != Need::Backlog {
-            budget.least_refused.fetch_min(self.held(), Relaxed);
+        let allows = usage.allows(more, need);
+        if !allows && need != Need::Ahead {
+            budget.lacks.store(true, Relaxed);
+            account.lacks.store(true, Relaxed);
         }
         allows
     }
 
-    /// Takes memory that the caller returns with [`Connection::give_back`].
-    pub(crate) fn try_take(&self, bytes: usize, need: Need) -> bool {
-        if !self.could_take(bytes, 0, need) {
-            return false;
+    /// Adds to the memory that the connection holds. A negative `change` has wrapped around.
+    pub(crate) fn count(&self, change: usize) {
+        let before = self.account.held.fetch_add(change, Relaxed);
+        let units =
+            (before.wrapping_add(change) / UNIT_BYTES) as isize - (before / UNIT_BYTES) as isize;
+        if units != 0 {
+            self.clients.budget.used.fetch_add(units, Relaxed);
+            self.anonymous.memory.fetch_add(units, Relaxed);
         }
-        self.take(bytes);
-        // Two threads may have passed the first check together.
-        let is_allowed = bytes <= SMALL_BYTES || self.allows(bytes, 0, 0, need);
-        if !is_allowed {
-            self.give_back(bytes);
-        }
-        is_allowed
-    }
-
-    pub(crate) fn take(&self, bytes: usize) {
-        let before = self.account.held.fetch_add(bytes, Relaxed);
-        self.report(before, before + bytes);
-    }
-
-    pub(crate) fn give_back(&self, bytes: usize) {
-        let before = self.account.held.fetch_sub(bytes, Relaxed);
-        self.report(before, before - bytes);
-    }
-
-    fn report(&self, before: usize, after: usize) {
-        let change = (after / UNIT_BYTES) as isize - (before / UNIT_BYTES) as isize;
-        if change != 0 {
-            self.clients.budget.used.fetch_add(change, Relaxed);
-            self.anonymous.memory.fetch_add(change, Relaxed);
-        }
-    }
-
-    /// Estimates the memory that stalled streams hold. The events that queue behind a stalled frame have
-    /// no age, so each stalled byte stands for up to sixteen.
-    fn stalled_bytes(&self, second: usize) -> usize {
-        let of_age = |age| &self.account.by_second[(second + AGES - age) % AGES];
-        let stalled: usize = (STALLED_AGE..AGES).map(|age| of_age(age).load(Relaxed)).sum();
-        self.held().min(stalled.saturating_mul(16))
     }
 }
 
 impl Clients {
-    /// Stops counting the writes in flight, after a new term or a new connection to the leader. Those that
-    /// an etcd leader never received would otherwise hold their turns until they time out.
-    pub(crate) fn begin_epoch(&self) {
-        if let Some([writes, long_writes, _reads]) = &self.gates {
-            writes.begin_epoch();
-            long_writes.begin_epoch();
-        }
+    /// Returns how much the member's own memory could still grow without clients.
+    pub(crate) fn spare_memory(&self) -> usize {
+        (self.budget.limits.memory_bytes / 8 * 7).saturating_sub(self.budget.own.load(Relaxed))
     }
 
-    /// Advances the ages, and closes stalled connections if any request has lacked memory since the
-    /// last call. Returns whether memory is in use or was refused.
+    /// Sizes the budget by what the process uses, and closes stalled connections after a shortage. Returns
+    /// whether clients hold memory.
     pub(crate) fn sweep(&self, now_ms: u64) -> bool {
-        let (budget, second) = (&self.budget, (now_ms / 1000) as usize);
-        budget.second.store(second, Relaxed);
+        let this = &self.budget;
+        let reserved = bytes(&this.used) + this.lasting.load(Relaxed);
+        let (used, free) =
+            resources::used_and_free(this.limits.memory_bytes as u64, &resources::read);
+        let own = own_memory(this.own.load(Relaxed), used as usize, reserved);
+        let limit = budget((used + free) as usize, own).min(this.limits.client_memory_bytes);
+        this.own.store(own, Relaxed);
+        this.limit.store(limit, Relaxed);
+        self.metrics.memory_used.set(reserved as i64);
+        self.metrics.memory_limit.set(limit as i64);
         self.refusals.lock().expire(std::time::Instant::now());
-        self.metrics.memory_used.set(bytes(&budget.used) as i64);
-        let least_refused = budget.least_refused.swap(usize::MAX, Relaxed);
-        if least_refused == usize::MAX {
-            return bytes(&budget.used) > 0;
+
+        let (mut since, is_over) = (this.short_since.lock(), reserved > limit + limit / 8);
+        let waited = since.map_or(u64::MAX, |since| now_ms - since);
+        if (this.lacks.swap(false, Relaxed) || is_over) && waited >= STALLED_MS {
+            *since = Some(now_ms);
+            let (mut stalled, mut is_needed) = (Vec::new(), is_over);
+            for open in self.connections() {
+                let Account { sent, unsent, lacks, .. } = &open.account;
+                let (unsent, lacks) = (unsent.load(Relaxed), lacks.swap(false, Relaxed));
+                // A connection that frees a sixteenth of its memory is merely slow.
+                match sent.swap(0, Relaxed) < unsent / 16 {
+                    true => stalled.push((open.held(), open)),
+                    false => is_needed |= lacks,
+                }
+            }
+            if is_needed && waited < 2 * STALLED_MS {
+                to_close(limit, stalled).iter().for_each(|connection| connection.evict());
+            }
         }
-        // A connection is closed only for the sake of a smaller one.
-        let stalled = self.connections().into_iter().map(|open| (open.stalled_bytes(second), open));
-        let stalled = stalled.filter(|(bytes, _)| *bytes > least_refused).collect();
-        for connection in to_close(budget.limit, stalled) {
-            connection.evict();
-        }
-        true
+        reserved > 0
     }
 }
 
@@ -304,10 +328,11 @@ impl Clients {
 pub struct Reservation {
     connection: Arc<Connection>,
     bytes: usize,
-    /// The second in which it began to wait for the client.
-    since: Option<u8>,
+    /// Whether only the client can free it.
+    is_unsent: bool,
     /// Whether it was first taken as [`Need::Lasting`].
     is_lasting: bool,
+    lane: Option<OwnedSemaphorePermit>,
 }
 
 impl Reservation {
@@ -315,63 +340,66 @@ impl Reservation {
         self.bytes
     }
 
-    /// Grows to at least `bytes`, or fails like [`Connection::reserve`].
+    /// Grows to at least `bytes` or fails at once. It is for memory that waiting would not save.
     pub fn grow_to(&mut self, bytes: usize, need: Need) -> Result<(), Failure> {
-        if self.try_grow_to(bytes, need) { Ok(()) } else { Err(self.connection.lacks(bytes)) }
+        self.connection.check_fits("the request", bytes)?;
+        if self.try_grow_to(bytes, need) { Ok(()) } else { Err(self.connection.exhausted()) }
+    }
+
+    /// Grows with a request body, of which `received` bytes have arrived and at least `left` follow. It
+    /// waits once, when the body turns out to be large.
+    pub async fn receive(&mut self, received: usize, left: usize) -> Result<(), Failure> {
+        // A buffer that grows doubles its capacity.
+        let bytes = 2 * (received + left);
+        if self.bytes <= SMALL_BYTES && bytes > SMALL_BYTES {
+            self.set_waits_for_client(false);
+            *self = self.connection.clone().wait_to_receive(bytes).await?;
+        }
+        self.set_waits_for_client(true);
+        self.grow_to(bytes, Need::Urgent)
     }
 
     /// Grows to at least `bytes` if the budget allows that now. It does not report a refusal.
     pub(crate) fn try_grow_to(&mut self, bytes: usize, need: Need) -> bool {
-        if bytes <= self.bytes {
-            return true;
+        if bytes > self.bytes && self.connection.could_take(bytes - self.bytes, 0, need) {
+            self.is_lasting |= self.bytes == 0 && need == Need::Lasting;
+            self.resize(bytes);
         }
-        if !self.connection.try_take(bytes - self.bytes, need) {
-            return false;
-        }
-        if self.bytes == 0 {
-            self.is_lasting = need == Need::Lasting;
-        }
-        self.count(bytes);
-        true
+        bytes <= self.bytes
     }
 
-    /// Shrinks to at most `bytes`.
-    pub fn shrink_to(&mut self, bytes: usize) {
-        if bytes < self.bytes {
-            self.connection.give_back(self.bytes - bytes);
-            self.count(bytes);
-        }
-    }
-
-    /// Notes whether only the client can free this memory. It keeps its age for as long as that is so.
+    /// Notes whether only the client can free this memory.
     pub fn set_waits_for_client(&mut self, waits: bool) {
-        if waits == self.since.is_some() {
-            return;
+        if std::mem::replace(&mut self.is_unsent, waits) != waits {
+            let (before, after) = if waits { (0, self.bytes) } else { (self.bytes, 0) };
+            self.count_unsent(before, after);
         }
-        let bytes = self.bytes;
-        self.count(0);
-        self.since =
-            waits.then(|| (self.connection.clients.budget.second.load(Relaxed) % AGES) as u8);
-        self.count(bytes);
     }
 
-    fn count(&mut self, bytes: usize) {
+    /// Changes the size without asking the budget.
+    pub fn resize(&mut self, bytes: usize) {
         let (connection, change) = (&self.connection, bytes.wrapping_sub(self.bytes));
-        if let Some(since) = self.since {
-            connection.account.by_second[usize::from(since)].fetch_add(change, Relaxed);
+        if self.is_unsent {
+            self.count_unsent(self.bytes, bytes);
         }
         if self.is_lasting {
             connection.account.lasting.fetch_add(change, Relaxed);
-            connection.anonymous.lasting.fetch_add(change, Relaxed);
             connection.clients.budget.lasting.fetch_add(change, Relaxed);
+        } else {
+            connection.count(change);
         }
         self.bytes = bytes;
+    }
+
+    fn count_unsent(&self, before: usize, after: usize) {
+        self.connection.account.unsent.fetch_add(after.wrapping_sub(before), Relaxed);
+        self.connection.account.sent.fetch_add(before.saturating_sub(after), Relaxed);
     }
 }
 
 impl Drop for Reservation {
     fn drop(&mut self) {
-        self.shrink_to(0);
+        self.resize(0);
     }
 }
 
@@ -380,28 +408,60 @@ mod tests {
     use futures_util::FutureExt as _;
 
     use super::*;
-    use crate::calls::Ends;
+    use crate::calls::{Ends, Isolation};
+
+    const MIB: usize = 1 << 20;
+
+    fn connections<const N: usize>() -> [Arc<Connection>; N] {
+        let config = config::Config::default();
+        let limits = Limits { client_memory_bytes: 30 * MIB, ..Limits::new(&config) };
+        let clients =
+            Arc::new(Clients::new(&config, &limits, 1, Isolation::new(&Default::default())));
+        std::array::from_fn(|at| clients.connect(Ends::default(), Some(&at.to_string())))
+    }
 
     #[test]
     fn only_a_stalled_connection_is_closed_and_only_when_memory_is_short() {
-        let clients = Arc::new(Clients::default());
-        let [stalled, busy, other] =
-            ["a", "b", "c"].map(|name| clients.connect(Ends::default(), Some(name)));
-        let third = clients.budget.limit / 3;
-        let held = (stalled.hold_unsent(third), busy.hold(third));
+        let [stalled, slow, other] = connections();
+        let mut held = (stalled.hold_unsent(10 * MIB), slow.hold_unsent(15 * MIB));
         let is_evicted = |connection: &Connection| connection.evicted().now_or_never().is_some();
-        let lack = || {
-            assert!(other.reserve(third, Need::Ordinary).err().unwrap().is(Error::TooManyRequests))
+        let lack = |connection: &Arc<Connection>, at| {
+            assert!(connection.try_reserve(10 * MIB, Need::Ordinary).is_none());
+            other.clients.sweep(at);
         };
-        lack();
-        clients.sweep(3000);
-        clients.sweep(5000);
+        lack(&stalled, 0);
+        lack(&stalled, 5000);
+        lack(&other, 20_000);
+        lack(&other, 23_000);
+        other.clients.sweep(24_000);
         assert!(!is_evicted(&stalled));
-        lack();
-        clients.sweep(5100);
-        assert_eq!([&stalled, &busy, &other].map(|open| is_evicted(open)), [true, false, false]);
+        held.1.resize(13 * MIB);
+        lack(&other, 24_100);
+        assert_eq!([&stalled, &slow, &other].map(|open| is_evicted(open)), [true, false, false]);
         drop(held);
-        assert_eq!((bytes(&clients.budget.used), stalled.held()), (0, 0));
-        assert_eq!(stalled.stalled_bytes(5), 0);
+        assert_eq!((bytes(&other.clients.budget.used), stalled.held()), (0, 0));
+        assert_eq!(stalled.account.unsent.load(Relaxed), 0);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn requests_wait_while_others_finish_and_are_refused_when_none_does() {
+        let [greedy, modest] = connections();
+        let (mut burst, began) = (tokio::task::JoinSet::new(), Instant::now());
+        for greedy in std::iter::repeat_n(greedy.clone(), 500) {
+            burst.spawn(async move {
+                let _memory = greedy.clone().wait_to_receive(MIB).await.unwrap();
+                assert!(greedy.held() < 20 * MIB);
+                sleep(Duration::from_millis(500)).await;
+            });
+        }
+        sleep(RETRY).await;
+        modest.clone().wait_to_receive(MIB).await.unwrap();
+        assert!(began.elapsed() < Duration::from_secs(1), "it waited behind the whole burst");
+        burst.join_all().await;
+
+        let _stuck =
+            (greedy.hold(26 * MIB), greedy.clone().wait_to_receive(4 * MIB).await.unwrap());
+        let refusal = greedy.wait_to_receive(MIB).await.err().unwrap();
+        assert!(refusal.message().ends_with("short of memory"), "{refusal:?}");
     }
 }

@@ -102,9 +102,7 @@ pub struct Record {
     /// Whether the call is a stream or a long poll, whose duration is not a latency.
     pub is_stream: bool,
     /// The memory of the call and its request.
-    memory: Reservation,
-    /// The bytes of the request that the transport counts until the call ends.
-    received: usize,
+    pub memory: Reservation,
     began: Instant,
     ended: Option<Instant>,
     key: Option<Bytes>,
@@ -123,7 +121,6 @@ impl Record {
     pub fn new(connection: Arc<Connection>, method: Cow<'static, str>, is_stream: bool) -> Record {
         Record {
             memory: connection.hold(0),
-            received: 0,
             connection,
             user: None,
             method,
@@ -181,18 +178,10 @@ impl Record {
         self.details.get_or_insert_default()
     }
 
-    /// Makes sure that the call has reserved memory for itself and for `bytes` of its request. The error is
-    /// "too many requests", or names the flag if the request can never fit.
+    /// Makes sure that the call has reserved memory for itself and for `bytes` of its request, which has
+    /// arrived. It fails at once, because a waiting call would need the same memory.
     pub fn reserve(&mut self, bytes: usize, need: Need) -> Result<(), Failure> {
-        match self.memory.try_grow_to(CALL_BYTES + bytes.saturating_sub(self.received), need) {
-            true => Ok(()),
-            false => Err(self.connection.lacks(CALL_BYTES + bytes)),
-        }
-    }
-
-    /// Notes that the transport counts `bytes` of the request, so that they are not reserved twice.
-    pub fn received(&mut self, bytes: usize) {
-        self.received = bytes;
+        self.memory.grow_to(CALL_BYTES + bytes, need)
     }
 
     /// Attributes the call to an authenticated user.

@@ -35,10 +35,9 @@ impl Share {
             (u128::from(whole) * bytes as u128 / unsent.max(bytes).max(1) as u128) as u64
         };
         let held = self.memory.bytes();
-        self.memory.shrink_to(held - part(held as u64) as usize);
         // The rest waits for the client from now on.
-        self.memory.set_waits_for_client(false);
         self.memory.set_waits_for_client(true);
+        self.memory.resize(held - part(held as u64) as usize);
         self.turn.take_if(|_| Instant::now() > self.turn_until);
         if let Some(turn) = &mut self.turn {
             turn.release(part(turn.cost()));

@@ -28,30 +28,46 @@ fn choose_cpus(flag: u64, go_max_procs: Option<&str>, available: usize) -> usize
 /// Returns the smallest of the machine's memory, the limits of the process's cgroup and its ancestors,
 /// and the process's limit on its data (`ulimit -d`).
 pub(crate) fn memory_bytes() -> usize {
-    let read = |path: &Path| fs::read_to_string(path).ok();
     usize::try_from(smallest_limit(&read).unwrap_or(UNKNOWN_BYTES)).unwrap_or(usize::MAX)
 }
 
-fn smallest_limit(read: &dyn Fn(&Path) -> Option<String>) -> Option<u64> {
-    let field = |file: &str, name: &str| {
-        let text = read(Path::new(file))?;
-        let line = text.lines().find_map(|line| line.strip_prefix(name))?;
-        line.split_whitespace().next()?.parse::<u64>().ok()
-    };
+/// Returns the memory that the process uses, and how much more it can get under its `limit` and from the
+/// machine.
+pub(crate) fn used_and_free(limit: u64, read: Read<'_>) -> (u64, u64) {
+    let used = field(read, "/proc/self/status", "RssAnon:").unwrap_or(0) << 10;
+    let machine = field(read, "/proc/meminfo", "MemAvailable:").map_or(u64::MAX, |kib| kib << 10);
+    (used, limit.saturating_sub(used).min(machine))
+}
+
+/// Reads a file of the kernel. Tests replace it.
+pub(crate) type Read<'a> = &'a dyn Fn(&Path) -> Option<String>;
+
+pub(crate) fn read(path: &Path) -> Option<String> {
+    fs::read_to_string(path).ok()
+}
+
+pub(crate) fn field(read: Read<'_>, file: &str, name: &str) -> Option<u64> {
+    let text = read(Path::new(file))?;
+    text.lines().find_map(|line| line.strip_prefix(name))?.split_whitespace().next()?.parse().ok()
+}
+
+fn smallest_limit(read: Read<'_>) -> Option<u64> {
     let mut limits = vec![
-        field("/proc/meminfo", "MemTotal:").map(|kib| kib.saturating_mul(1024)),
-        field("/proc/self/limits", "Max data size"),
+        field(read, "/proc/meminfo", "MemTotal:").map(|kib| kib.saturating_mul(1024)),
+        field(read, "/proc/self/limits", "Max data size"),
     ];
     for line in read(Path::new("/proc/self/cgroup")).unwrap_or_default().lines() {
-        let (root, file, group) = match line.splitn(3, ':').collect::<Vec<_>>()[..] {
-            [_, "", group] => ("/sys/fs/cgroup", "memory.max", group),
-            [_, "memory", group] => ("/sys/fs/cgroup/memory", "memory.limit_in_bytes", group),
+        let (root, files, group) = match line.splitn(3, ':').collect::<Vec<_>>()[..] {
+            [_, "", group] => ("/sys/fs/cgroup", &["memory.max", "memory.high"][..], group),
+            [_, "memory", group] => {
+                ("/sys/fs/cgroup/memory", &["memory.limit_in_bytes"][..], group)
+            }
             _ => continue,
         };
         // A container may see its own group at the root, under a path that does not exist for it.
         for group in Path::new(group.trim_start_matches('/')).ancestors() {
-            let text = read(&Path::new(root).join(group).join(file));
-            limits.push(text.and_then(|text| text.trim().parse().ok()));
+            let texts = files.iter().map(|file| read(&Path::new(root).join(group).join(file)));
+            limits.extend(texts.map(|text| text?.trim().parse().ok()));
         }
     }
     limits.into_iter().flatten().min()
@@ -78,6 +94,8 @@ mod tests {
             ("/sys/fs/cgroup/pods/memory.max", "700\n"),
         ];
         assert_eq!(limit(&version_2), Some(700));
+        let high = [("/sys/fs/cgroup/pods/a/memory.high", "650\n")];
+        assert_eq!(limit(&[&version_2[..], &high].concat()), Some(650));
         let version_1 = [
             ("/proc/self/cgroup", "3:cpu:/x\n4:memory:/docker/hidden\n"),
             ("/sys/fs/cgroup/memory/memory.limit_in_bytes", "600\n"),

@@ -1,11 +1,11 @@
 //! The first pass of a long read, which finds the length of its response.
 //!
 //! It keeps the first values, so that a response for which there is enough memory is read only once.
-//! From the first page that it cannot keep, it looks up only lengths, and leaves the values to `send.rs`.
+//! From the first page that it cannot keep, it looks up only lengths, and leaves the values to `lists.rs`.
 
 use std::{collections::VecDeque, sync::Arc};
 
-use api::{error::Code, kv::RawKeyValue};
+use api::error::Code;
 use executor::{LargeResponse, priority};
 use member_core::fair;
 use mvcc::{
@@ -13,9 +13,7 @@ use mvcc::{
     SortTarget, Store, Value,
 };
 
-use super::{
-    Lists, PAGE_BYTES, Payer, RangeReaders, Read, bytes_of, send::Rest, take_memory, take_turn,
-};
+use super::{Lists, PAGE_BYTES, Payer, RangeReaders, Read, bytes_of, lists::Rest, take_turn};
 use crate::{
     calls::{self, Need, Reservation, Share, Turn},
     common::Failure,
@@ -45,7 +43,8 @@ pub(super) async fn read(
     pin: Option<Arc<Pin>>,
 ) -> Result<Read<Vec<RangeResult>>, Failure> {
     let payer = Payer::current();
-    let pin = pin.map_or_else(|| super::pin(store, queries).map(Arc::new), Ok)?;
+    let named = queries.iter().map(|query| query.revision).filter(|revision| *revision > 0).min();
+    let pin = pin.map_or_else(|| store.pin(named.unwrap_or(0)).map(Arc::new), Ok)?;
     let bytes_max = payer.as_ref().map_or(usize::MAX, |payer| payer.connection.response_max());
     let (mut sorting_bytes, mut sorting) = (SORTING_BYTES, None);
     let (pass, ranges) = 'attempt: loop {
@@ -53,21 +52,25 @@ pub(super) async fn read(
         let mut ranges = Vec::with_capacity(queries.len());
         for query in queries {
             let held = pass.meter.bytes;
-            let query = RangeQuery { pinned: Some(pin.generation()), ..query.clone() };
+            let query = RangeQuery { pinned: true, ..query.clone() };
             let range;
             (pass, range) = pass.measure(readers, &query).await?;
             if let Some(range) = range {
                 ranges.push(range);
                 continue;
             }
-            if let Some(payer) = payer.as_ref().filter(|_| sorting_bytes >= bytes_max) {
-                return Err(payer.connection.too_large());
-            }
             // A task must not wait for memory while holding a turn or other memory.
             drop((pass, sorting.take()));
             let expected = held + sorted_keys(store, &query) * (SELECTED_KEY_BYTES + 8);
-            sorting_bytes = expected.max(2 * sorting_bytes).min(bytes_max);
-            sorting = take_memory(payer.as_ref(), sorting_bytes, readers.timeout).await?;
+            // The estimate may be too high, so a sort is refused only after the most memory was too little.
+            let most = if sorting_bytes < bytes_max { bytes_max } else { usize::MAX };
+            sorting_bytes = expected.max(2 * sorting_bytes).min(most);
+            if let Some(Payer { connection, .. }) = &payer {
+                if sorting_bytes > bytes_max {
+                    connection.check_fits("sorting this many keys", sorting_bytes)?;
+                }
+                sorting = Some(connection.wait_for_memory(sorting_bytes).await);
+            }
             continue 'attempt;
         }
         break (pass, ranges);
@@ -79,10 +82,11 @@ pub(super) async fn read(
     let mut lists = Lists::new(sizes, kept, memory.map(|memory| Share::new(memory, turn, long)));
     if !rest.is_empty() {
         let sorted = payer.as_ref().map(|payer| payer.connection.hold(meter.bytes));
-        let (readers, store) = (readers.clone(), store.clone());
-        lists.continue_with(Rest { readers, store, payer, cursors: rest, pin, _sorted: sorted });
+        let longest = lists.sizes.iter().map(|size| size.longest).max().unwrap_or(0);
+        let rest = Rest { cursors: rest.into(), _pin: pin, _sorted: sorted };
+        lists.rest = Some(readers.pages(store, payer, (PAGE_BYTES + longest).min(total), rest));
     }
-    Ok((ranges, Some(Box::new(lists))))
+    Ok(Read { result: ranges, lists: Some(Box::new(lists)) })
 }
 
 fn limited(query: &RangeQuery, keys: usize) -> usize {
@@ -97,7 +101,7 @@ fn sorted_keys(store: &Store, query: &RangeQuery) -> usize {
 
 /// Estimates the work of a read that returns at most `bytes_max`, from the current number of keys in its
 /// range and the size of the first of them.
-pub(super) fn cost(store: &Store, query: &RangeQuery, bytes_max: usize) -> u64 {
+fn cost(store: &Store, query: &RangeQuery, bytes_max: usize) -> u64 {
     let all = store.keys_in(&query.range);
     if query.count_only {
         return fair::cost(0, 0, all as u64 / 8);
@@ -133,8 +137,8 @@ struct Pass {
     turn: Option<Turn>,
     /// Counts the visited keys, and the memory of sorted ones.
     meter: Meter,
-    /// The sizes of the lists that are complete and not empty, and their sum.
-    sizes: VecDeque<ListSize>,
+    /// The sizes of the lists that are complete, and their sum.
+    sizes: Vec<ListSize>,
     total: usize,
     kept: VecDeque<Vec<Value>>,
     /// The memory of `kept`, and how much it may still grow.
@@ -150,7 +154,7 @@ impl Pass {
             store: store.clone(),
             turn: None,
             meter: Meter::up_to(sorting),
-            sizes: VecDeque::new(),
+            sizes: Vec::new(),
             total: 0,
             kept: VecDeque::new(),
             memory: payer.as_ref().map(|payer| payer.connection.hold(0)),
@@ -182,10 +186,9 @@ impl Pass {
             // The turn of the values that are kept lasts while they are sent. Other steps take their own.
             pass.turn.take_if(|_| !pass.rest.is_empty());
             if cursor.is_done() {
-                let kvs = vec![RawKeyValue::default(); usize::from(size.keys > 0)];
-                pass.sizes.extend((size.keys > 0).then_some(size));
+                pass.sizes.push(size);
                 pass.total += size.bytes;
-                return Ok((pass, Some(RangeResult { kvs, ..cursor.result() })));
+                return Ok((pass, Some(cursor.result())));
             }
             if !pass.rest.is_empty() {
                 pass.turn = take_turn(pass.payer.as_ref(), fair::cost(0, 0, STEP_KEYS)).await;
@@ -229,8 +232,7 @@ impl Pass {
     fn keep(&mut self, page: Vec<Value>) -> bool {
         let bytes = bytes_of(&page);
         if let Some(memory) = &mut self.memory {
-            if bytes > self.keep_left || !memory.try_grow_to(memory.bytes() + bytes, Need::Backlog)
-            {
+            if bytes > self.keep_left || !memory.try_grow_to(memory.bytes() + bytes, Need::Ahead) {
                 return false;
             }
             self.keep_left -= bytes;

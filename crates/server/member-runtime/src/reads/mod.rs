@@ -6,27 +6,34 @@
 //!
 //! A gRPC message begins with its length, so a first pass (`measure.rs`) goes over all keys before
 //! anything is sent. It keeps the values while memory is plentiful, and only adds up the lengths of the
-//! others. A second pass (`send.rs`) reads those as fast as the client takes them.
+//! others. A second pass (`lists.rs`) reads those as fast as the client takes them, in the loop of `pages.rs`.
+//! Range streams (`chunks.rs`) and large watch revisions (`events.rs`) use the same loop.
 //!
 //! Invariant: the passes together return what one read would have returned, or they fail.
 
+mod chunks;
+mod events;
 mod linearizable;
+mod lists;
 mod measure;
-mod overdue;
-mod send;
+mod pages;
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc};
 
-use api::{error::Error, etcdserverpb::TxnRequest, kv::RawKeyValue, range::KeyRange};
+use api::{error::Error, etcdserverpb::TxnRequest, range::KeyRange};
 use apply::txn::ReadOnly;
-use bytes::BytesMut;
 use executor::{Workers, priority};
 use member_core::fair::{self, memory::SMALL_BYTES};
-use mvcc::{Meter, Pin, RangeQuery, RangeResult, ReadError, SELECTED_KEY_BYTES, Store, Value};
+use mvcc::{Meter, Pin, RangeQuery, RangeResult, SELECTED_KEY_BYTES, Store, Value};
 
-pub use self::{linearizable::Reader, overdue::TimedPin, send::Lists};
+pub(crate) use self::events::history;
+pub use self::{
+    linearizable::Reader,
+    lists::{Kvs, Lists},
+    pages::{Pages, Source},
+};
 use crate::{
-    calls::{self, Client, Connection, Need, Queue, Reservation, Turn},
+    calls::{self, Client, Connection, Need, Queue, Turn},
     common::Failure,
 };
 
@@ -42,17 +49,23 @@ const BUSY_BYTES: usize = 8 << 20;
 pub const WHOLE_BYTES_MAX: usize = 256 << 10;
 /// The size of the key-values that are read, encoded and sent at a time.
 const PAGE_BYTES: usize = 128 << 10;
-/// The size at which a chunk of a stream ends before its limit.
-const CHUNK_BYTES: usize = 4 << 20;
 
-/// The results of some queries. If there are [`Lists`], those have the key-values, and each result
-/// that is not empty has one empty key-value in their place.
-pub type Read<A> = (A, Option<Box<Lists>>);
+/// A result, and the key-values that it lacks because they are sent in pages.
+pub struct Read<A> {
+    pub result: A,
+    pub lists: Option<Box<Lists>>,
+}
+
+impl<A> Read<A> {
+    pub fn map<B>(self, change: impl FnOnce(A) -> B) -> Read<B> {
+        Read { result: change(self.result), lists: self.lists }
+    }
+}
 
 /// The client on whose account ranges are read.
 #[derive(Clone)]
 pub struct Payer {
-    connection: Arc<Connection>,
+    pub connection: Arc<Connection>,
     client: Arc<Client>,
 }
 
@@ -71,50 +84,20 @@ async fn take_turn(payer: Option<&Payer>, cost: u64) -> Option<Turn> {
     Some(Turn::request(&payer.connection, Queue::LongRead, cost, false)?.wait(&payer.client).await)
 }
 
-/// Reserves memory, for which it waits at most `timeout`.
-async fn take_memory(
-    payer: Option<&Payer>,
-    bytes: usize,
-    timeout: Duration,
-) -> Result<Option<Reservation>, Failure> {
-    let Some(Payer { connection, .. }) = payer else { return Ok(None) };
-    let bytes = bytes.min(connection.response_max());
-    match connection.try_reserve(bytes, Need::Ordinary) {
-        Some(memory) => Ok(Some(memory)),
-        None => connection.wait_for_memory(bytes, timeout).await.map(Some),
-    }
-}
-
 /// Returns the memory of a page once it is decompressed.
 fn bytes_of(page: &[Value]) -> usize {
     page.iter().map(|value| SELECTED_KEY_BYTES + value.length()).sum()
 }
 
-/// Keeps everything that `queries` read from being removed by a compaction.
-fn pin(store: &Store, queries: &[RangeQuery]) -> Result<Pin, ReadError> {
-    let named = queries.iter().map(|query| query.revision).filter(|revision| *revision > 0).min();
-    loop {
-        match store.try_pin(named.unwrap_or(i64::MAX).min(store.revision())) {
-            Some(pin) => return Ok(pin),
-            None if named.is_some_and(|named| named < store.compact_revision()) => {
-                return Err(ReadError::Compacted);
-            }
-            None => {}
-        }
-    }
-}
-
 /// The threads for long reads. They stop when this is dropped.
 pub struct RangeReaders {
     readers: Workers,
-    /// The longest wait for memory before a response has begun.
-    timeout: Duration,
 }
 
 impl RangeReaders {
-    /// Creates a pool of at most `threads` threads. A read waits for memory for at most `timeout`.
-    pub(crate) fn new(threads: usize, timeout: Duration) -> RangeReaders {
-        RangeReaders { readers: Workers::new("range", threads, priority::set_background), timeout }
+    /// Creates a pool of at most `threads` threads.
+    pub(crate) fn new(threads: usize) -> RangeReaders {
+        RangeReaders { readers: Workers::new("range", threads, priority::set_background) }
     }
 
     async fn run<T: Send + 'static>(
@@ -132,16 +115,16 @@ impl RangeReaders {
     ) -> Result<Read<RangeResult>, Failure> {
         let queries = std::slice::from_ref(&query);
         let mut meter = allowance(queries);
-        if let Some(mut result) = store.range_within(&query, &mut meter)?
-            && let Some(lists) = keep_short(std::slice::from_mut(&mut result), &meter)
+        if let Some(result) = store.range_within(&query, &mut meter)?
+            && let Some(read) = keep_short([result], &meter)
         {
-            return Ok((result, lists));
+            return Ok(read.map(|[result]| result));
         }
         loop {
             match Box::pin(measure::read(self, store, queries, None)).await {
                 // To its client, the read happened after the snapshot that has removed its revision.
                 Err(failure) if failure.is(Error::Compacted) && query.revision <= 0 => {}
-                read => return read.map(|(mut results, lists)| (results.swap_remove(0), lists)),
+                read => return Ok(read?.map(|mut results| results.swap_remove(0))),
             }
         }
     }
@@ -155,41 +138,12 @@ impl RangeReaders {
     ) -> Result<Read<Vec<RangeResult>>, Failure> {
         let mut meter = allowance(queries);
         let short = queries.iter().map(|query| store.range_within(query, &mut meter).transpose());
-        if let Some(mut results) = short.collect::<Option<Result<Vec<_>, _>>>().transpose()?
-            && let Some(lists) = keep_short(&mut results, &meter)
+        if let Some(results) = short.collect::<Option<Result<Vec<_>, _>>>().transpose()?
+            && let Some(read) = keep_short(results, &meter)
         {
-            return Ok((results, lists));
+            return Ok(read);
         }
         Box::pin(measure::read(self, store, queries, pin)).await
-    }
-
-    /// Reads one chunk of a stream in key order, which has fewer keys than its limit if they are large.
-    /// The caller must encode it without waiting, so that its memory is counted again.
-    pub async fn chunk(
-        self: &Arc<Self>,
-        payer: Option<&Payer>,
-        store: &Arc<Store>,
-        query: RangeQuery,
-    ) -> Result<RangeResult, Failure> {
-        let (readers, payer, store) = (self.clone(), payer.cloned(), store.clone());
-        // Nothing polls a stream while its client does not read, so a task holds the turn.
-        let read = executor::spawn(async move {
-            let memory = take_memory(payer.as_ref(), CHUNK_BYTES, readers.timeout).await?;
-            let turn = take_turn(payer.as_ref(), measure::cost(&store, &query, CHUNK_BYTES)).await;
-            let read = readers.run(move || {
-                let _held = (memory, turn);
-                loop {
-                    match read_chunk(&store, &query) {
-                        Err(ReadError::Compacted) if query.revision <= 0 => {}
-                        read => return read,
-                    }
-                }
-            });
-            Ok::<_, Failure>(read.await??)
-        });
-        let (result, visited) = read.await.map_err(|_| api::error::Error::Stopped)??;
-        calls::note(|call| call.visited(visited as u64));
-        Ok(result)
     }
 
     /// Evaluates the comparisons of the current call's read-only transaction at `revision`.
@@ -226,31 +180,6 @@ impl RangeReaders {
     }
 }
 
-/// Returns a chunk and the number of keys that were visited for it.
-fn read_chunk(store: &Store, query: &RangeQuery) -> Result<(RangeResult, usize), ReadError> {
-    let mut meter = Meter::up_to(usize::MAX);
-    let mut cursor = store.cursor(query, &mut meter)?.expect("the meter has no limit");
-    let (mut kvs, mut bytes) = (Vec::new(), 0);
-    // At the limit, the cursor still has to find out whether there are more keys.
-    while !cursor.is_done() && (bytes < CHUNK_BYTES || kvs.len() as i64 == query.limit) {
-        let page = cursor.read(store, PAGE_BYTES, &mut meter)?;
-        bytes += bytes_of(&page);
-        for value in page {
-            kvs.push(match value {
-                Value::Plain(raw) => raw,
-                Value::Compressed(value) => {
-                    let mut raw = BytesMut::new();
-                    value.append_to(&mut raw)?;
-                    RawKeyValue(raw.freeze())
-                }
-            });
-        }
-        priority::yield_now();
-    }
-    let result = cursor.result();
-    Ok((RangeResult { kvs, more: result.more || !cursor.is_done(), ..result }, meter.keys))
-}
-
 /// Returns what the connection's thread may read for these queries.
 fn allowance(queries: &[RangeQuery]) -> Meter {
     let is_busy = || calls::note(|call| call.connection.held() > BUSY_BYTES) == Some(true);
@@ -265,7 +194,7 @@ fn allowance(queries: &[RangeQuery]) -> Meter {
 
 /// Charges the current call for a read on the connection's thread, and moves the key-values of a
 /// long response to its lists. Returns `None` if the results must be discarded for lack of memory.
-fn keep_short(results: &mut [RangeResult], meter: &Meter) -> Option<Option<Box<Lists>>> {
+fn keep_short<A: AsMut<[RangeResult]>>(mut result: A, meter: &Meter) -> Option<Read<A>> {
     let memory = calls::note(|call| {
         call.visited(meter.keys as u64);
         let is_small = meter.bytes <= SMALL_BYTES;
@@ -276,7 +205,9 @@ fn keep_short(results: &mut [RangeResult], meter: &Meter) -> Option<Option<Box<L
         None => None,
     };
     // A shorter response is encoded without waiting, and its memory is then counted again.
-    Some((meter.bytes > WHOLE_BYTES_MAX).then(|| Box::new(Lists::take_from(results, memory))))
+    let lists = (meter.bytes > WHOLE_BYTES_MAX)
+        .then(|| Box::new(Lists::take_from(result.as_mut(), memory)));
+    Some(Read { result, lists })
 }
 
 #[cfg(test)]

@@ -58,7 +58,7 @@ fn put(store: &Store, key: impl Into<Bytes>, value: Vec<u8>) {
 }
 
 fn readers() -> Arc<RangeReaders> {
-    Arc::new(RangeReaders::new(THREADS, Duration::from_secs(60)))
+    Arc::new(RangeReaders::new(THREADS))
 }
 
 /// Connects to a member whose clients have `budget` bytes.
@@ -81,13 +81,12 @@ async fn begin(
 
 /// Puts the key-values of the lists into their results, and checks their measured sizes.
 async fn complete(
-    (mut results, lists): Read<Vec<RangeResult>>,
+    Read { result: mut results, lists }: Read<Vec<RangeResult>>,
 ) -> Result<Vec<RangeResult>, Failure> {
     let Some(mut lists) = lists else { return Ok(results) };
     let mut sizes = lists.sizes.clone().into_iter();
-    for result in results.iter_mut().filter(|result| !result.kvs.is_empty()) {
+    for result in &mut results {
         let (measured, mut size) = (sizes.next().unwrap(), mvcc::ListSize::default());
-        result.kvs.clear();
         while size.keys < measured.keys {
             for value in lists.next_page().await? {
                 size.add(value.length());
@@ -124,7 +123,7 @@ async fn two_passes_return_what_one_read_returns() {
     }
     for queries in queries {
         let read = begin(&connection, &store, &queries).await.unwrap();
-        second_passes += usize::from(!read.1.as_ref().unwrap().is_in_memory());
+        second_passes += usize::from(!read.lists.as_ref().unwrap().is_in_memory());
         assert!(connection.held() < BUDGET);
         let expected: Vec<_> = queries.iter().map(|query| store.range(query).unwrap()).collect();
         assert!(complete(read).await.unwrap() == expected, "{queries:?}");
@@ -166,12 +165,15 @@ async fn only_a_sort_whose_keys_exceed_the_budget_is_refused() {
 async fn a_chunk_of_large_values_ends_early_and_reports_that_there_are_more() {
     let store = store(0);
     for number in 0..8 {
-        put(&store, key(number), vec![7; CHUNK_BYTES / 4]);
+        put(&store, key(number), vec![7; chunks::CHUNK_BYTES / 4]);
     }
-    for (first, limit, expected) in [(0, 8, (4, true)), (0, 4, (4, true)), (4, 4, (4, false))] {
+    for (first, limit, expected) in
+        [(0, 8, (4, false, false)), (0, 4, (4, true, true)), (4, 4, (4, false, true))]
+    {
         let query = RangeQuery { range: KeyRange::From(key(first)), limit, ..all() };
-        let chunk = readers().chunk(None, &store, query).await.unwrap();
-        assert_eq!((chunk.kvs.len(), chunk.more), expected);
+        let (chunk, is_last) =
+            readers().chunks(&store, query, 1 << 20).unwrap().next().await.unwrap();
+        assert_eq!((chunk.kvs.len(), chunk.more, is_last), expected);
     }
 }
 
@@ -213,19 +215,21 @@ async fn a_compaction_waits_for_a_response_that_is_being_read() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stalled_response_fails_only_if_it_delays_a_compaction() {
+async fn a_stalled_response_fails_only_if_the_member_needs_the_space() {
     let backend = Arc::new(MemBackend::new());
     let store = store_in(backend.clone(), KEYS);
     let connection = connect(BUDGET);
-    let stall = || tokio::time::sleep(Duration::from_secs(25));
-    let read = begin(&connection, &store, &[all()]).await.unwrap();
-    stall().await;
-    assert!(complete(read).await.is_ok());
+    let stall = || tokio::time::sleep(std::time::Duration::from_secs(3600));
     let read = begin(&connection, &store, &[all()]).await.unwrap();
     compact(&store, &backend);
     stall().await;
+    assert_eq!(steps(&store, &backend), Compaction::More);
+    assert!(complete(read).await.is_ok());
+    let read = begin(&connection, &store, &[all()]).await.unwrap();
+    compact(&store, &backend);
+    store.override_pins(store.revision());
     assert_eq!(steps(&store, &backend), Compaction::Done);
-    assert!(complete(read).await.err().unwrap().message().contains("read too slowly"));
+    assert!(complete(read).await.err().unwrap().is(Error::Compacted));
 }
 
 fn poll<F: Future>(future: std::pin::Pin<&mut F>) -> Poll<F::Output> {
@@ -256,7 +260,9 @@ async fn the_calling_thread_serves_only_short_reads() {
     let held = occupied(&lists).await;
     let short = RangeQuery { range: KeyRange::Span(key(0), key(200)), ..all() };
     let mut short = pin!(lists.range(&store, short));
-    let Poll::Ready(Ok((result, None))) = poll(short.as_mut()) else { panic!("it waits") };
+    let Poll::Ready(Ok(Read { result, lists: None })) = poll(short.as_mut()) else {
+        panic!("it waits")
+    };
     assert_eq!(result.kvs.len(), 200);
     let newest =
         RangeQuery { order: SortOrder::Descend, target: SortTarget::Mod, limit: 1, ..all() };
@@ -267,7 +273,7 @@ async fn the_calling_thread_serves_only_short_reads() {
     let mut long = pin!(lists.range(&store, all()));
     assert!(poll(long.as_mut()).is_pending());
     drop(held);
-    assert_eq!(long.await.unwrap().1.unwrap().sizes[0].keys, 3000);
+    assert_eq!(long.await.unwrap().lists.unwrap().sizes[0].keys, 3000);
     let name = lists.run(|| std::thread::current().name().map(str::to_owned)).await.unwrap();
     assert!(name.unwrap().starts_with("range-"));
 }

@@ -19,7 +19,7 @@ use apply::{Applied, ApplyError, Context, Effect, Payload, RequestKind, Response
 use backend::Op;
 use config::GoDuration;
 use member_core::{
-    apply::{Applier, ApplyHooks, At, RequestResult},
+    apply::{Applier, ApplyHooks, At, ROW_BYTES, RequestResult},
     commits::Urgency,
 };
 use membership::Version;
@@ -175,12 +175,21 @@ impl ApplyHooks for MemberHooks<'_> {
     fn buffer_ops(&mut self, ops: Vec<Op>, at: At) {
         self.handle.store.window.append(ops, at, self.handle.shared().store.revision());
         storage_loop::appended(self.handle, &self.outputs.storage);
+        // Admission bounds the size of entries, but not the rows that they turn into.
+        let window = &self.handle.store.window;
+        let bytes = window.pending_bytes() + 2 * ROW_BYTES * window.pending_ops();
+        if bytes > self.handle.limits().queue_bytes_max {
+            crate::disk::flush(&self.handle.store);
+        }
     }
 
     fn run_effect(&mut self, effect: Effect) {
         let handle = self.handle;
         match effect {
-            Effect::Compact { .. } => self.outputs.storage.push_always(StorageEvent::Compact),
+            Effect::Compact { .. } => {
+                handle.watch.push_always(WatchCommand::Resume);
+                self.outputs.storage.push_always(StorageEvent::Compact);
+            }
             Effect::ConfChange(change) => {
                 handle.node_inbox.push_always(NodeEvent::ConfChange { change })
             }
@@ -226,7 +235,7 @@ impl ApplyHooks for MemberHooks<'_> {
         let handle = self.handle;
         let (backlog, inbox) = (&handle.watch_backlog, &handle.watch);
         if !backlog.try_deliver(inbox, &changes, &handle.shared().store, &handle.watch_stats) {
-            backlog.hand_over(inbox, changes, handle.limits().watch_backlog_bytes_max);
+            backlog.hand_over(inbox, changes, handle.limits().recent.bytes);
         }
     }
 

@@ -16,7 +16,6 @@ use api::event::Changes;
 use executor::Shortcut;
 #[cfg(test)]
 use interleave::{Mutex, MutexGuard};
-use member_core::history::StoreHistory;
 use mvcc::Store;
 #[cfg(not(test))]
 use parking_lot::{Mutex, MutexGuard};
@@ -26,7 +25,7 @@ use watch::{
 };
 
 use super::{WatchCommand, outlet::Outlet};
-use crate::common::{Inbox, fatal};
+use crate::{common::Inbox, reads::history};
 
 /// The most memory of one delivery, whatever the budget.
 const DELIVERY_BYTES_MAX: usize = 64 << 20;
@@ -49,11 +48,6 @@ impl Sink for Outlets {
         }
         offered
     }
-}
-
-/// Returns the key space as the hub reads it.
-pub(super) fn history(store: &Store) -> StoreHistory<'_> {
-    StoreHistory::new(store, |error| fatal("failed to read a previous value for watchers", error))
 }
 
 /// All watchers and their streams.
@@ -81,7 +75,7 @@ impl Backlog {
     /// they are counted, so one delivery may take only a small part of the clients' memory `budget`.
     pub(super) fn open(&self, revision: i64, budget: usize) {
         let mut hub = WatchHub::new(revision, Budget::ETCD);
-        hub.limit_deliveries((budget / 16).min(DELIVERY_BYTES_MAX));
+        hub.limit_deliveries((budget / 32).min(DELIVERY_BYTES_MAX));
         *self.lock() = Some(Watchers { hub, outlets: Outlets::default() });
     }
 
@@ -170,7 +164,7 @@ mod tests {
         let request = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
         for action in StreamState::new().handle(request, hub.revision(), |_| Ok(())) {
             if let Action::Create { watch_id, spec } = action {
-                assert!(hub.create(WatcherKey { stream, watch_id }, spec));
+                assert!(hub.create(WatcherKey { stream, watch_id }, spec, -1));
             }
         }
     }

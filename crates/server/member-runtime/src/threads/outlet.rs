@@ -42,7 +42,7 @@ pub struct Outlet {
 impl Drop for Outlet {
     fn drop(&mut self) {
         if let Some(connection) = &self.connection {
-            connection.give_back(*self.charged.get_mut());
+            connection.count(self.charged.get_mut().wrapping_neg());
         }
     }
 }
@@ -100,13 +100,14 @@ impl Outlet {
     /// small events are still batched while other streams have used up the memory for backlogs.
     fn need(&self, bytes: usize) -> Need {
         let charged = self.charged.load(Ordering::Relaxed);
-        if charged == 0 || charged + bytes <= SMALL_BYTES { Need::Ordinary } else { Need::Backlog }
+        if charged == 0 || charged + bytes <= SMALL_BYTES { Need::Ordinary } else { Need::Ahead }
     }
 
     fn try_charge(&self, bytes: usize) -> bool {
         let Some(connection) = self.connection.as_ref().filter(|_| bytes > 0) else { return true };
-        let is_taken = connection.try_take(bytes, self.need(bytes));
+        let is_taken = connection.could_take(bytes, 0, self.need(bytes));
         if is_taken {
+            connection.count(bytes);
             self.charged.fetch_add(bytes, Ordering::Relaxed);
         } else {
             self.wanted.store(bytes, Ordering::Relaxed);
@@ -117,7 +118,7 @@ impl Outlet {
     fn refund(&self, bytes: usize) {
         if let Some(connection) = self.connection.as_ref().filter(|_| bytes > 0) {
             self.charged.fetch_sub(bytes, Ordering::Relaxed);
-            connection.give_back(bytes);
+            connection.count(bytes.wrapping_neg());
         }
     }
 

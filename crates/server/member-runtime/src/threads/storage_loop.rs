@@ -12,7 +12,7 @@ use backend::Op;
 use bytes::Bytes;
 use member_core::{
     commits::{Schedule, Urgency},
-    compaction::Pace,
+    compaction::{Delay, Pace},
     transfer::received,
 };
 
@@ -67,6 +67,7 @@ pub(crate) fn run(handle: &Handle, inbox: &Arc<Inbox<StorageEvent>>) {
     let (mut batch, mut schedule) = (Vec::new(), Schedule::default());
     let mut step_at = first_step(handle);
     let mut pace = Pace::new(handle.limits().compaction_batch, handle.limits().compaction_pause);
+    let mut waiting = Waiting::default();
     let mut look_at = Instant::now() + IDLE_LOOK;
     loop {
         let wait_ms = schedule.due_ms(rule).map(|due_ms| due_ms.saturating_sub(now_ms()));
@@ -102,7 +103,45 @@ pub(crate) fn run(handle: &Handle, inbox: &Arc<Inbox<StorageEvent>>) {
             return;
         }
         if is_due(step_at) {
+            waiting.check(handle);
             step_at = compaction_step(handle, &mut pace);
+            waiting.size.take_if(|_| step_at.is_none());
+        }
+    }
+}
+
+/// Follows compactions that wait for slow readers.
+#[derive(Default)]
+struct Waiting {
+    /// The smallest size of the backend since compactions have had to wait.
+    size: Option<u64>,
+    /// The compaction that waits, and the time at which it began to.
+    since: (i64, u64),
+}
+
+impl Waiting {
+    /// Overrides the readers' pins if the member cannot afford them any longer.
+    fn check(&mut self, handle: &Handle) {
+        let Some(revision) = handle.shared().store.pinned_compaction() else { return };
+        let (now_ms, size) = (handle.status.clock.now_ms(), handle.progress().db_counted());
+        if self.since.0 != revision {
+            self.since = (revision, now_ms);
+        }
+        let fits = |bytes| space::keeper::fits(&handle.store, bytes);
+        let delay = Delay {
+            waited_ms: now_ms - self.since.1,
+            grown: size - *self.size.insert(self.size.unwrap_or(size).min(size)),
+            is_scarce: !fits(1)
+                || handle.clients.spare_memory() < handle.limits().memory_bytes / 16,
+            is_awaited: handle.store.compactions.is_awaited(),
+        };
+        if let Some(reason) = delay.must_end(fits) {
+            tracing::warn!(
+                "compact-revision" = revision,
+                reason,
+                "a compaction no longer waits for slow readers and watchers"
+            );
+            handle.shared().store.override_pins(revision);
         }
     }
 }
@@ -125,6 +164,9 @@ fn compaction_step(handle: &Handle, pace: &mut Pace) -> Option<Instant> {
     let began = Instant::now();
     let step = parts(&handle.store).compact(handle.limits().compaction_batch, pace.deletions());
     let mut step = step.unwrap_or_else(|error| fatal("failed to compact the backend", &error))?;
+    if step.is_blocked {
+        return Some(began + pace.after(&step, Duration::ZERO, 0, false));
+    }
     let first = *handle.observers().metrics.compaction_began.lock().get_or_insert(began);
     let written = if step.must_flush { bytes_written_by(|| flush(&handle.store)) } else { 0 };
     count_step(&handle.observers().metrics.compactions, began, step.removed);
@@ -139,7 +181,7 @@ fn compaction_step(handle: &Handle, pace: &mut Pace) -> Option<Instant> {
             "finished scheduled compaction"
         );
     }
-    step.is_behind |= space::keeper::is_space_scarce(&handle.store);
+    step.is_behind |= !space::keeper::fits(&handle.store, handle.progress().db_counted() / 4);
     let is_awaited = handle.store.compactions.is_awaited();
     let pause = pace.after(&step, began.elapsed(), written.saturating_sub(of_clients), is_awaited);
     handle.shared().store.compacting().map(|_| Instant::now() + pause)

@@ -19,14 +19,15 @@ pub enum WatchCommand {
     /// A client opened a stream.
     Open(StreamId, Arc<Outlet>),
     Close(StreamId),
-    Create(WatcherKey, Box<WatcherSpec>),
+    /// Add a watcher, which was requested at this compact revision.
+    Create(WatcherKey, Box<WatcherSpec>, i64),
     /// Remove a watcher. The reply confirms that it will send no more events.
     Cancel(WatcherKey, oneshot::Sender<()>),
     /// A client requests a progress notification. The reply confirms that the request was processed.
     Progress(StreamId, oneshot::Sender<()>),
     /// A stream that was full has capacity again.
     HasCapacity(StreamId),
-    /// Changes were delivered by another thread, and have left work for this one.
+    /// Another thread has delivered changes or applied a compaction, and has left work for this one.
     Resume,
     /// A task asks for a list of all watchers.
     Survey(oneshot::Sender<Vec<Surveyed>>),

@@ -22,11 +22,12 @@ use super::{
 };
 use crate::{common::fatal, handle::Handle};
 
-/// The interval at which streams that lack memory check the budget again.
+/// The interval at which streams that lack memory check the budget again, and a compaction that waits for
+/// watchers learns of their progress.
 const MEMORY_RETRY: Duration = Duration::from_millis(20);
 
 fn history(handle: &Handle) -> StoreHistory<'_> {
-    super::backlog::history(&handle.shared().store)
+    crate::reads::history(&handle.shared().store)
 }
 
 /// Returns whether the history could not be read because rows are corrupt.
@@ -65,6 +66,7 @@ pub(crate) fn run(handle: &Handle) {
     handle
         .watch_backlog
         .open(handle.shared().store.revision(), handle.limits().client_memory_bytes);
+    handle.shared().store.pin_for_watchers(i64::MAX);
     let _close = Close(handle);
     let mut timers =
         Timers { ticks: BTreeSet::new(), tick_of: BTreeMap::new(), retry_at: Instant::now() };
@@ -82,6 +84,11 @@ pub(crate) fn run(handle: &Handle) {
         }
         let now = Instant::now();
         watch.tick(now);
+        if watch.delays_compaction()
+            && (now >= watch.timers.retry_at || watch.hub.stats().slow_watchers == 0)
+        {
+            handle.shared().store.pin_for_watchers(watch.hub.oldest_needed(&history(handle)));
+        }
         watch.retry_starved(now);
         let has_more = watch.hub.needs_sync() && watch.sync(&history(handle));
         deadline = if has_more { Some(now) } else { watch.next_deadline() };
@@ -110,8 +117,14 @@ impl WatchLoop<'_> {
         }
     }
 
+    fn delays_compaction(&self) -> bool {
+        let store = &self.handle.shared().store;
+        store.oldest_watchable() < store.compact_revision()
+    }
+
     fn next_deadline(&self) -> Option<Instant> {
-        let retry = (!self.outlets.starved.is_empty()).then_some(self.timers.retry_at);
+        let retry = (!self.outlets.starved.is_empty() || self.delays_compaction())
+            .then_some(self.timers.retry_at);
         self.timers.ticks.first().map(|(at, _)| *at).into_iter().chain(retry).min()
     }
 
@@ -155,8 +168,8 @@ impl WatchLoop<'_> {
                     self.timers.ticks.remove(&(at, stream));
                 }
             }
-            WatchCommand::Create(key, spec) => {
-                self.hub.create(key, *spec);
+            WatchCommand::Create(key, spec, compacted) => {
+                self.hub.create(key, *spec, compacted);
             }
             WatchCommand::Cancel(key, done) => {
                 self.hub.cancel(key);

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use http::{HeaderValue, Method, Request, Response, StatusCode, Uri, header, request::Parts};
 use http_stack::{
     Application, Held, Incoming, UnaryCall, Work,
+    base::limits::CONNECTION_WINDOW_BYTES,
     grpc::{is_call, not_grpc, not_post},
 };
 use hyper::body::Body as _;
@@ -195,22 +196,31 @@ impl Application for Router {
     }
 
     fn hold_message(&self, bytes: usize) -> Option<Held> {
-        let mut memory = self.connection.try_reserve(bytes, Need::Ordinary)?;
+        let mut memory = self.connection.try_reserve(bytes, Need::Ahead)?;
         memory.set_waits_for_client(true);
         Some(Box::new(memory))
+    }
+
+    fn stream_window(&self) -> usize {
+        // Each request that waits for memory holds this much.
+        self.member.limits().client_memory_bytes / 1024
     }
 
     fn hold_buffer(&self, bytes: usize) -> Held {
         Box::new(self.connection.hold(bytes))
     }
 
-    fn hold_unread(&self, bytes: usize, has_grown: bool) -> (Option<Held>, bool) {
+    fn hold_unread(&self, bytes: usize, has_grown: bool) -> Held {
         let held = self.connection.hold_unsent(bytes);
         // Flow control cannot take back what it has already allowed.
         if has_grown && !self.connection.could_take(0, 0, Need::Urgent) {
             self.connection.evict();
         }
-        (Some(Box::new(held)), self.connection.could_take(0, 0, Need::Backlog))
+        Box::new(held)
+    }
+
+    fn takes_more_unread(&self) -> bool {
+        self.connection.could_take(CONNECTION_WINDOW_BYTES as usize / 2, 0, Need::Ordinary)
     }
 
     fn refused_stream(&self) {

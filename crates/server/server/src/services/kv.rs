@@ -26,10 +26,10 @@ use member_runtime::{
     calls::{self, CallRequest, ResponseSummary},
     common::{Failure, Proposal},
     handle::Handle,
-    reads::{Lists, Read},
+    reads::{Kvs, Read},
     telemetry::{describe, slow, trace},
 };
-use mvcc::{ListSize, RangeQuery};
+use mvcc::{RangeQuery, RangeResult};
 use prost::Message;
 
 pub(crate) use self::{
@@ -63,15 +63,17 @@ pub(crate) async fn range(
         began.elapsed(),
         error,
         || {
-            let summary = result.as_ref().map_or(String::new(), |(response, lists)| {
-                let (count, bytes) =
-                    (count_of(response, &mut sizes(lists)), size_of_response(response, lists));
-                format!("range_response_count:{count} size:{bytes}")
+            let summary = result.as_ref().map_or(String::new(), |read| {
+                format!(
+                    "{} size:{}",
+                    count_of(&read.result, places(read).next()),
+                    size_of_response(read)
+                )
             });
             (describe::range(&request), summary)
         },
     );
-    let (response, lists) = result?;
+    let Read { result: response, lists } = result?;
     note_response(response.count, true, response.header);
     Ok(Reply::new(response, lists))
 }
@@ -86,12 +88,12 @@ pub(crate) async fn put(
     let span = trace::child("put", || trace::key_only(&request.key));
     let proposal = member.admission.propose(caller, Proposal::Put(request));
     match complete(member, trace::within(span, proposal).await?).await? {
-        (Applied::Put(mut response), lists) => {
+        Read { result: Applied::Put(mut response), lists } => {
             member.status.complete_header(&mut response.header);
             note_response(0, true, response.header);
             Ok(Reply::new(response, lists))
         }
-        (other, _) => unreachable!("a put resulted in {other:?}"),
+        Read { result: other, .. } => unreachable!("a put resulted in {other:?}"),
     }
 }
 
@@ -104,12 +106,12 @@ pub(crate) async fn delete_range(
     let span = trace::child("delete_range", || trace::deletion(&request));
     let proposal = member.admission.propose(caller, Proposal::DeleteRange(request));
     match complete(member, trace::within(span, proposal).await?).await? {
-        (Applied::DeleteRange(mut response), lists) => {
+        Read { result: Applied::DeleteRange(mut response), lists } => {
             member.status.complete_header(&mut response.header);
             note_response(response.deleted, true, response.header);
             Ok(Reply::new(response, lists))
         }
-        (other, _) => unreachable!("a delete resulted in {other:?}"),
+        Read { result: other, .. } => unreachable!("a delete resulted in {other:?}"),
     }
 }
 
@@ -128,7 +130,7 @@ pub(crate) async fn txn(
         member.admission.note_read();
     }
     let span = trace::child("txn", || trace::transaction(&request, read_only));
-    let (mut response, lists) = if read_only {
+    let Read { result: mut response, lists } = if read_only {
         let began = Instant::now();
         calls::note(|call| call.set_request(CallRequest::Reads(request.clone())));
         let read = trace::within(span, Box::pin(read_only_txn(member, caller, &request))).await;
@@ -145,8 +147,8 @@ pub(crate) async fn txn(
     } else {
         let proposal = member.admission.propose(caller, Proposal::Txn(request));
         match complete(member, trace::within(span, proposal).await?).await? {
-            (Applied::Txn(response), lists) => (response, lists),
-            (other, _) => unreachable!("a transaction resulted in {other:?}"),
+            Read { result: Applied::Txn(response), lists } => Read { result: response, lists },
+            Read { result: other, .. } => unreachable!("a transaction resulted in {other:?}"),
         }
     };
     member.status.complete_header(&mut response.header);
@@ -156,15 +158,17 @@ pub(crate) async fn txn(
 
 /// Performs the reads that the state machine has left in the response to a write.
 async fn complete(member: &Handle, applied: Applied) -> Result<Read<Applied>> {
-    let Applied::Unfinished(unfinished) = applied else { return Ok((applied, None)) };
+    let Applied::Unfinished(unfinished) = applied else {
+        return Ok(Read { result: applied, lists: None });
+    };
     Box::pin(finish(member, unfinished)).await.map_err(Failure::after_write)
 }
 
 async fn finish(member: &Handle, unfinished: Box<Unfinished>) -> Result<Read<Applied>> {
     let store = &member.status.shared.store;
-    let (ranges, lists) =
-        member.lists.ranges(store, unfinished.queries(), unfinished.pin()).await?;
-    Ok((unfinished.finish(ranges), lists))
+    let mut read = member.lists.ranges(store, unfinished.queries(), unfinished.pin()).await?;
+    read.lists.iter_mut().for_each(|lists| lists.positions = unfinished.positions().to_vec());
+    Ok(read.map(|ranges| unfinished.finish(ranges)))
 }
 
 pub(crate) async fn compact(
@@ -233,54 +237,42 @@ async fn read(
     }
     let who = member.auth.permitted(caller, |permit| permit.range(request)).await?;
     let reading = Instant::now();
-    let result = read_current(member, request).await;
+    let result = member.lists.range(&member.shared().store, RangeQuery::from(request)).await;
     let requests = &member.observers().metrics.requests;
     requests.observe_range(result.is_ok(), reading.elapsed());
     member.observers().metrics.observe_request("Range", result.is_ok(), began.elapsed());
     member.auth.still_permitted(&who)?;
-    result
+    Ok(result?.map(|range| range_response(member, range)))
 }
 
-fn sizes(lists: &Option<Box<Lists>>) -> impl Iterator<Item = &ListSize> {
-    lists.iter().flat_map(|lists| &lists.sizes)
+fn places<A>(read: &Read<A>) -> impl Iterator<Item = Kvs> {
+    read.lists.iter().flat_map(|lists| lists.places())
 }
 
-/// Returns the number of key-values in a range, which may have the next of `sizes`.
-fn count_of<'a>(range: &RangeResponse, sizes: &mut impl Iterator<Item = &'a ListSize>) -> usize {
-    let list = reply::is_gap(&range.kvs).then(|| sizes.next()).flatten();
-    list.map_or(range.kvs.len(), |size| size.keys)
+/// Formats the number of key-values in a range as etcd's log does.
+fn count_of(range: &RangeResponse, place: Option<Kvs>) -> String {
+    let count = if let Some(Kvs::Paged(size)) = place { size.keys } else { range.kvs.len() };
+    format!("range_response_count:{count}")
 }
 
-/// Returns the size of a response for the log. Each list replaces an empty key-value of two bytes.
-fn size_of_response(message: &impl Message, lists: &Option<Box<Lists>>) -> usize {
-    message.encoded_len() + sizes(lists).map(|size| size.bytes - 2).sum::<usize>()
+fn size_of_response(read: &Read<impl Message>) -> usize {
+    let sizes = read.lists.iter().flat_map(|lists| &lists.sizes);
+    read.result.encoded_len() + sizes.map(|size| size.bytes).sum::<usize>()
 }
 
 /// Formats the sizes of a transaction's reads as etcd's log does.
-fn sizes_of_reads((txn, lists): &Read<TxnResponse>) -> String {
-    let mut sizes = sizes(lists);
-    let counts = txn.responses.iter().filter_map(|response| match &response.response {
-        Some(OpResponse::ResponseRange(range)) => {
-            Some(format!("range_response_count:{}", count_of(range, &mut sizes)))
-        }
+fn sizes_of_reads(read: &Read<TxnResponse>) -> String {
+    let mut places = places(read);
+    let counts = read.result.responses.iter().filter_map(|response| match &response.response {
+        Some(OpResponse::ResponseRange(range)) => Some(count_of(range, places.next())),
         _ => None,
     });
-    let counts = counts.collect::<Vec<_>>().join(" ");
-    format!("responses:<{counts}> size:{}", size_of_response(txn, lists))
+    format!("responses:<{}> size:{}", counts.collect::<Vec<_>>().join(" "), size_of_response(read))
 }
 
-/// Reads a range from the current state. If a compaction overtakes a read of the current revision, the
-/// read is repeated, so that the client sees it as having happened after the compaction.
-async fn read_current(member: &Handle, request: &RangeRequest) -> Result<Read<RangeResponse>> {
-    let store = &member.status.shared.store;
-    let (range, lists) = member.lists.range(store, RangeQuery::from(request)).await?;
-    let response = RangeResponse {
-        header: Some(member.status.header(range.revision)),
-        kvs: range.kvs,
-        more: range.more,
-        count: range.count,
-    };
-    Ok((response, lists))
+fn range_response(member: &Handle, range: RangeResult) -> RangeResponse {
+    let RangeResult { kvs, more, count, revision } = range;
+    RangeResponse { header: Some(member.status.header(revision)), kvs, more, count }
 }
 
 async fn read_only_txn(
@@ -304,8 +296,8 @@ async fn read_only_txn(
     };
     member.auth.still_permitted(&who)?;
     let read = read?;
-    member.observers().metrics.ranges.inc_by(read.0.responses.len() as u64);
-    member.observers().metrics.txns.inc_by(u64::from(read.0.responses.len() > 1));
+    member.observers().metrics.ranges.inc_by(read.result.responses.len() as u64);
+    member.observers().metrics.txns.inc_by(u64::from(read.result.responses.len() > 1));
     Ok(read)
 }
 
@@ -318,8 +310,8 @@ async fn read_only_at(
     let succeeded = member.lists.all_hold(store, revision, request).await?;
     let branch = ReadOnly::at(store, revision).branch(request, succeeded)?;
     match finish(member, Box::new(branch)).await? {
-        (Applied::Txn(response), lists) => Ok((response, lists)),
-        (other, _) => unreachable!("a transaction resulted in {other:?}"),
+        Read { result: Applied::Txn(response), lists } => Ok(Read { result: response, lists }),
+        Read { result: other, .. } => unreachable!("a transaction resulted in {other:?}"),
     }
 }
 

@@ -23,17 +23,13 @@ use api::{
 };
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, FutureExt as _, Shared};
-use member_runtime::{auth::Caller, common::Failure, handle::Handle, threads::Item};
+use member_runtime::{auth::Caller, common::Failure, handle::Handle, reads::Pages, threads::Item};
 use watch::{
     delivery::Delivery,
-    large::Pieces,
     watcher::{Start, WatcherSpec},
 };
 
-use super::{
-    Result, failure, kv, lease,
-    watch::{Subscription, large},
-};
+use super::{Result, failure, kv, lease, watch::Subscription};
 
 /// The TTL of the lease that is granted if the client has none.
 const LEASE_TTL_S: i64 = 60;
@@ -321,11 +317,13 @@ impl Drop for Contender {
     }
 }
 
+type EventPages = Pages<(Vec<Event>, bool)>;
+
 /// The events of one watcher that the member has created for a session.
 pub(super) struct Events {
     subscription: Subscription,
     /// The rest of a large revision, with the revision of its header.
-    large: Option<(i64, Pieces)>,
+    large: Option<(i64, EventPages)>,
 }
 
 impl Events {
@@ -334,9 +332,9 @@ impl Events {
         let lost = || failure(Code::Unknown, "lost watcher waiting for delete");
         let status = self.subscription.commands.member.status.clone();
         loop {
-            if let Some((revision, pieces)) = self.large.take().filter(|(_, it)| !it.is_done()) {
-                let (events, pieces) = large::read(&status, pieces, None).await?;
-                self.large = Some((revision, pieces));
+            if let Some((revision, mut pages)) = self.large.take() {
+                let (events, is_last) = pages.next().await.map_err(as_unknown)?;
+                self.large = (!is_last).then_some((revision, pages));
                 return Ok((revision, events.into()));
             }
             let item = tokio::select! {
@@ -352,7 +350,9 @@ impl Events {
                     return Ok((header_revision, events));
                 }
                 Item::Delivery(Delivery::Large { events, .. }) => {
-                    self.large = Some((events.header_revision, Pieces::new(&events)));
+                    let pages =
+                        self.subscription.commands.member.lists.events(&status, None, &events);
+                    self.large = Some((events.header_revision, pages));
                 }
                 Item::Delivery(Delivery::Compacted { .. }) => {
                     return Err(as_unknown(Error::Compacted.into()));

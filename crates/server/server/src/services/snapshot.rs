@@ -31,8 +31,8 @@ use super::{Result, failure};
 /// The number of messages that may wait for the connection.
 const QUEUED_MAX: usize = 8;
 
-/// A transfer is aborted if its client reads nothing for this long. Its read transaction keeps free
-/// space from being reused, and other snapshots may be waiting.
+/// A transfer is aborted if its client reads nothing for this long while it is in the way of another
+/// snapshot or of a defragmentation.
 const STALLED_MAX: Duration = Duration::from_secs(120);
 /// The interval at which a blocked sender checks whether to abort.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -40,7 +40,8 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// The reason why a transfer was aborted. It bypasses the queue, which is full at that point.
 type AbortReason = Arc<OnceLock<&'static str>>;
 
-const STALLED: &str = "snapshot aborted: the client read no data for two minutes";
+const STALLED: &str = "snapshot aborted: the client read no data for two minutes, and delayed \
+                       other snapshots or a defragmentation";
 const TOO_SLOW: &str = "snapshot aborted: the download was so slow that it prevented too much free \
                         space in the backend from being reused; request a new snapshot";
 
@@ -175,6 +176,8 @@ fn send_view(
         "storage-version" = version,
         "sending database snapshot to client"
     );
+    let is_in_the_way =
+        || handle.snapshots.available_permits() == 0 || space::defrag::is_requested(handle);
     let post = |remaining_bytes: u64, blob: Bytes| -> io::Result<()> {
         let (header, version) = (Some(handle.status.header(0)), version.clone());
         let mut message = Ok(SnapshotResponse { header, remaining_bytes, blob, version });
@@ -186,7 +189,9 @@ fn send_view(
             match handle.tasks.block_on(sender.send_timeout(message, CHECK_INTERVAL)) {
                 Ok(()) => return Ok(()),
                 Err(SendTimeoutError::Closed(_)) => return Err(io::ErrorKind::BrokenPipe.into()),
-                Err(SendTimeoutError::Timeout(_)) if began.elapsed() > STALLED_MAX => {
+                Err(SendTimeoutError::Timeout(_))
+                    if began.elapsed() > STALLED_MAX && is_in_the_way() =>
+                {
                     break STALLED;
                 }
                 Err(SendTimeoutError::Timeout(kept)) => message = kept,

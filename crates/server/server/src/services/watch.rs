@@ -3,7 +3,7 @@
 //! A task for each stream checks its requests and passes them to the watch thread. The replies to
 //! those requests and the watch thread's events share one queue, which [`Responses`] reads.
 
-pub(super) mod large;
+mod large;
 mod memory;
 mod permissions;
 mod subscription;
@@ -11,7 +11,6 @@ mod subscription;
 use std::{
     collections::{HashMap, HashSet, VecDeque},
     pin::Pin,
-    sync::Arc,
     task::{Context, Poll, ready},
     time::Instant,
 };
@@ -24,9 +23,9 @@ use api::{
 use futures_util::{Stream, StreamExt as _};
 use member_runtime::{
     auth::Caller,
-    calls::Connection,
     common::Failure,
     handle::Handle,
+    reads::Payer,
     telemetry::{
         metrics::sent::SentEvents,
         trace::{self, Span},
@@ -34,8 +33,7 @@ use member_runtime::{
     },
     threads::Item,
 };
-use tokio::sync::{Semaphore, oneshot};
-use tonic::metadata::MetadataMap;
+use tokio::sync::oneshot;
 use watch::{
     delivery::Delivery,
     request::{Action, StreamState},
@@ -50,21 +48,16 @@ use super::{Messages, Result};
 
 type Part = super::Part<WatchResponse>;
 
-/// The streams of one listener that may measure a piece of a large revision at the same time.
-pub(crate) const MEASURING_MAX: usize = 2;
-
 pub(crate) async fn watch(
     member: &Handle,
     caller: &Caller,
     requests: Messages<WatchRequest>,
-    connection: &Arc<Connection>,
-    measuring: &Arc<Semaphore>,
-    metadata: &MetadataMap,
 ) -> Result<Responses> {
+    let payer = Payer::current().expect("a watch stream is a call");
     let subscription = Subscription::open(member);
     let commands = subscription.commands.clone();
     let account = WatchStream::new(member.observers().clone(), commands.stream);
-    let (caller, memory) = (caller.clone(), WatcherMemory::new(connection.clone()));
+    let (caller, memory) = (caller.clone(), WatcherMemory::new(payer.connection.clone()));
     let (end, ended) = oneshot::channel();
     // The task runs until the client disconnects or the member stops.
     executor::spawn(trace::within(trace::current(), async move {
@@ -80,9 +73,7 @@ pub(crate) async fn watch(
         subscription,
         ended: Some(ended),
         fragments: VecDeque::new(),
-        connection: connection.clone(),
-        measuring: measuring.clone(),
-        takes_pieces: !http_stack::grpc::is_gzip(metadata.as_ref()),
+        payer,
         large: None,
         dropped: HashSet::new(),
         sent: SentEvents::new(&member.observers().metrics),
@@ -200,10 +191,7 @@ pub(crate) struct Responses {
     ended: Option<oneshot::Receiver<Failure>>,
     /// The remaining fragments of a response.
     fragments: VecDeque<WatchResponse>,
-    connection: Arc<Connection>,
-    measuring: Arc<Semaphore>,
-    /// Whether a response may be sent in pieces, which is impossible if it is compressed.
-    takes_pieces: bool,
+    payer: Payer,
     /// The rest of a large revision.
     large: Option<Messages<Part>>,
     /// The watchers that were canceled in place of a large revision. As after a compaction, they keep their
@@ -295,16 +283,10 @@ impl Stream for Responses {
                 Item::Delivery(Delivery::Large { watch_id, events }) => {
                     this.sent.add(events.count, metrics);
                     let large = events.clone();
-                    let sending = Sending {
-                        status: this.member.status.clone(),
-                        connection: this.connection.clone(),
-                        measuring: this.measuring.clone(),
-                        large,
-                        empty: this
-                            .complete(response::response(Delivery::Large { watch_id, events })),
-                        takes_pieces: this.takes_pieces,
-                    };
-                    this.large = Some(sending.parts());
+                    let empty =
+                        this.complete(response::response(Delivery::Large { watch_id, events }));
+                    let (member, payer) = (this.member.clone(), this.payer.clone());
+                    this.large = Some(Sending { member, payer, large, empty }.parts());
                 }
                 Item::Delivery(delivery) => break this.unpack(delivery),
                 Item::Reply(response) => {

@@ -11,7 +11,7 @@ use http::{Method, Request, header};
 use hyper::body::Body;
 
 use member_runtime::{
-    calls::{self, BodyError, Need},
+    calls::{self, BodyError},
     limits::V2_BODY_BYTES_MAX,
 };
 
@@ -108,11 +108,10 @@ where
     B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
 {
     let connection = calls::note(|call| call.connection.clone()).expect("a v2 request is a call");
-    let kept = connection.read_body(body, V2_BODY_BYTES_MAX).await.and_then(|(body, memory)| {
-        let bytes = memory.bytes();
-        drop(memory);
-        let reserved = calls::note(|call| call.reserve(bytes, Need::Ordinary)).transpose();
-        reserved.map(|_| body).map_err(BodyError::Refused)
+    let kept = connection.read_body(body, V2_BODY_BYTES_MAX).await.map(|(body, mut memory)| {
+        memory.resize(memory.bytes() + calls::CALL_BYTES);
+        calls::note(|call| call.memory = memory);
+        body
     });
     kept.map_err(|error| match error {
         BodyError::TooLong => "http: POST too large".to_owned(),

@@ -149,7 +149,10 @@ fn keys_belong_to_a_lease_until_detached() {
     lessor.detach(LeaseId(1), b"c");
     lessor.attach(LeaseId(2), b"z");
     let mut ops = Vec::new();
-    assert_eq!(lessor.revoke(LeaseId(1), &mut ops).unwrap(), ["a", "b"]);
+    assert_eq!(
+        lessor.revoke(LeaseId(1), &mut ops).unwrap(),
+        [b"a"[..].into(), b"b"[..].into()].into()
+    );
     assert_eq!(ops.len(), 1);
     assert_eq!(lessor.revoke(LeaseId(1), &mut ops), Err(Error::NotFound));
     assert_eq!(lessor.count(), 0);

@@ -171,6 +171,12 @@ impl Store {
         queue.waiting.back().or(queue.running.as_ref()).map(|request| request.revision)
     }
 
+    /// Returns the revision of the next compaction, if it waits for readers.
+    pub fn pinned_compaction(&self) -> Option<i64> {
+        let next = self.compaction.queue.lock().waiting.front()?.revision;
+        self.pins.block(next).then_some(next)
+    }
+
     pub fn has_waiting_compaction(&self) -> bool {
         !self.compaction.queue.lock().waiting.is_empty()
     }
@@ -322,6 +328,7 @@ impl Store {
             return Ok(None);
         }
         queue.running = queue.waiting.pop_front();
+        self.pins.oldest.fetch_max(request.revision, Ordering::SeqCst);
         let phase = match request.hashed {
             true => Phase::Keep(Kept::of_compaction(request.revision, request.previous)),
             false => Phase::of_index(),

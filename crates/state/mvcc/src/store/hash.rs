@@ -56,13 +56,13 @@ impl Store {
             let hash = self.hash_of(match previous {
                 Some(previous) => Kept::of_compaction(revision, previous),
                 None => Kept::new(self.resolve(revision, current)?, compacted),
-            })?;
+            });
             // Otherwise a compaction or a replacement has interfered, and the loop retries.
             if !self.generations.changed_since(generation)
                 && self.compact_revision() == compacted
                 && self.hashes_from(revision) == previous
             {
-                return Ok(hash);
+                return hash;
             }
         }
     }
@@ -94,16 +94,20 @@ impl Store {
         // revision.
         let uncommitted = self.recent.read().uncommitted();
         let newest = self.scan(&mut hasher, Revision::default(), &mut |_| false)?;
-        for changes in uncommitted.iter().filter(|changes| changes.revision > newest.main) {
-            for event in changes.events.iter().filter(|event| event.revision.main <= at) {
-                let deleted = event.kind == EventKind::Delete;
-                let stored = RevisionKey::new(event.revision, deleted);
-                let value = match deleted {
-                    true => Parts { key: &event.key, ..Parts::default() }.encode(),
-                    false => event.kv.clone(),
-                };
-                hasher.add(event.revision, &stored, &value.0);
-            }
+        for changes in
+            uncommitted.iter().filter(|changes| (newest.main + 1..=at).contains(&changes.revision))
+        {
+            self.each_page(changes, |events| {
+                for event in events {
+                    let deleted = event.kind == EventKind::Delete;
+                    let stored = RevisionKey::new(event.revision, deleted);
+                    let value = match deleted {
+                        true => Parts { key: &event.key, ..Parts::default() }.encode(),
+                        false => event.kv.clone(),
+                    };
+                    hasher.add(event.revision, &stored, &value.0);
+                }
+            })?;
         }
         Ok(hasher.finish())
     }

@@ -13,13 +13,18 @@ use backend::{
 };
 use bytes::Bytes;
 
-use super::{Pin, Store};
+use super::Store;
 use crate::{
     ReadError,
-    raw::{self, Parts},
+    deletions::{self, Listing},
+    raw,
 };
 
+const PAGE_BYTES: usize = 64 << 10;
 const INVALID_ROW: &str = "invalid revision or key-value pair";
+
+/// The revision and the events of a transaction that is being read from the backend.
+type Group = (i64, Vec<Event>, Listing);
 
 /// A batch of whole transactions that is being filled up to its limits.
 struct Batch {
@@ -36,6 +41,7 @@ impl Batch {
 
     fn push(&mut self, changes: Changes) {
         self.bytes += changes.events.iter().map(|event| event.kv.0.len()).sum::<usize>();
+        self.bytes += size_of::<Event>() * (changes.count() - changes.events.len());
         self.transactions.push(changes);
     }
 }
@@ -64,7 +70,7 @@ impl Store {
     }
 
     /// Reads whole transactions from main revision `from`, oldest first, until a limit is reached.
-    /// It returns at least one if there is any. Fails if `from` is below the compact revision.
+    /// It returns at least one if there is any. Fails if `from` is below [`Store::oldest_watchable`].
     pub fn events(
         &self,
         from: i64,
@@ -80,37 +86,58 @@ impl Store {
         }
     }
 
-    /// Reads the events of one transaction, from the sub revision of `from` until they reach
-    /// `max_bytes`. It returns at least one if there is any. Fails if the revision is compacted and
-    /// `pin` does not protect it.
-    pub fn events_of(
-        &self,
-        from: Revision,
-        max_bytes: usize,
-        pin: Option<&Pin>,
-    ) -> Result<Vec<Event>, ReadError> {
+    /// Reads about `max_bytes` of one transaction's events, from the sub revision of `from`. It returns at
+    /// least one if there is any. Fails if a compaction has begun to remove the revision.
+    pub fn events_of(&self, from: Revision, max_bytes: usize) -> Result<Vec<Event>, ReadError> {
         loop {
             let generation = self.generations.now();
             let events = self.events_of_once(from, max_bytes);
-            let is_compacted = from.main < self.compact_revision_with(pin);
+            let events = self.check_retained(from.main).and(events);
             if !self.generations.changed_since(generation) {
-                return if is_compacted { Err(ReadError::Compacted) } else { events };
+                return events;
             }
         }
     }
 
-    fn events_of_once(&self, from: Revision, max_bytes: usize) -> Result<Vec<Event>, ReadError> {
+    /// Visits all events of a transaction in order, including the unlisted ones.
+    pub fn each_page(
+        &self,
+        changes: &Changes,
+        mut visit: impl FnMut(&[Event]),
+    ) -> Result<(), ReadError> {
+        if changes.unlisted.is_none() {
+            visit(&changes.events);
+            return Ok(());
+        }
+        let mut next = Revision { main: changes.revision, sub: 0 };
+        while let events @ [.., last] = &self.events_of(next, PAGE_BYTES)?[..] {
+            next.sub = last.revision.sub + 1;
+            visit(events);
+        }
+        Ok(())
+    }
+
+    fn events_of_once(
+        &self,
+        mut from: Revision,
+        max_bytes: usize,
+    ) -> Result<Vec<Event>, ReadError> {
         let (mut events, mut bytes) = (Vec::new(), 0);
         let mut add = |event: Event| {
             bytes += size_of::<Event>() + event.kv.0.len();
             events.push(event);
             if bytes < max_bytes { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         };
-        let recent = self.recent.read().since(from.main).next().cloned();
-        if let Some(changes) = recent.filter(|changes| changes.revision == from.main) {
-            let first = changes.events.partition_point(|event| event.revision.sub < from.sub);
-            let _is_full = changes.events[first..].iter().cloned().try_for_each(add);
-            return Ok(events);
+        let in_ring = |from| self.recent.read().at(from);
+        while let Some((listed, run)) = in_ring(from) {
+            let listed = listed[listed.partition_point(|event| event.revision < from)..].iter();
+            let listed =
+                listed.take_while(|it| run.as_ref().is_none_or(|run| it.revision < run.first));
+            let unlisted = run.iter().flat_map(|run| run.events()).filter(|it| it.revision >= from);
+            match (listed.cloned().chain(unlisted).try_for_each(&mut add), &run) {
+                (ControlFlow::Continue(()), Some(run)) => from.sub = run.end(),
+                _ => return Ok(events),
+            }
         }
         let mut is_valid = true;
         let tx = self.backend.read()?;
@@ -135,7 +162,7 @@ impl Store {
         max_revisions: usize,
         max_bytes: usize,
     ) -> Result<Vec<Changes>, ReadError> {
-        self.check_readable(from)?;
+        self.check_watchable(from)?;
         let mut batch = Batch {
             transactions: Vec::new(),
             bytes: 0,
@@ -171,7 +198,7 @@ impl Store {
             }
         }
         self.recent.read().count_reads(batch.transactions.len());
-        self.check_readable(from)?;
+        self.check_watchable(from)?;
         Ok(batch.transactions)
     }
 
@@ -179,38 +206,46 @@ impl Store {
     fn replay(&self, from: i64, batch: &mut Batch) -> Result<i64, ReadError> {
         let tx = self.backend.read()?;
         let start = RevisionKey::new(Revision { main: from, sub: 0 }, false);
-        let mut group: Vec<Event> = Vec::new();
+        let mut group: Option<Group> = None;
         let mut failure = None;
         tx.scan(Bucket::Key, &start, &mut |stored, value| {
             let Some((revision, event)) = event(stored, value) else {
                 failure = Some(INVALID_ROW);
                 return ControlFlow::Break(());
             };
-            if group.last().is_some_and(|last| last.revision.main != revision.main) {
-                batch.push(self.transaction(&mut group));
+            if let Some(group) = group.take_if(|(main, ..)| *main != revision.main) {
+                batch.push(self.transaction(group));
                 if batch.is_full() {
                     return ControlFlow::Break(());
                 }
             }
-            group.push(event);
+            let (_, events, listing) = group.get_or_insert_with(|| {
+                (revision.main, Vec::new(), Listing::new(self.listed_bytes))
+            });
+            if event.kind == EventKind::Put || listing.lists(&event.key) {
+                events.push(event);
+            }
             ControlFlow::Continue(())
         })?;
         if let Some(what) = failure {
             return Err(Error::Corrupt { bucket: Bucket::Key.name(), what }.into());
         }
-        if !group.is_empty() {
-            batch.push(self.transaction(&mut group));
+        if let Some(group) = group {
+            batch.push(self.transaction(group));
         }
         Ok(batch.transactions.last().map_or(from, |last| last.revision + 1))
     }
 
     /// Builds a transaction from its events, and fills in their previous revisions.
-    fn transaction(&self, group: &mut Vec<Event>) -> Changes {
+    fn transaction(&self, (revision, mut events, listing): Group) -> Changes {
         if !mutants::is_on(mutants::Mutant::PrevKvDropped) {
-            self.find_replaced(group);
+            self.find_replaced(&mut events);
         }
-        let revision = group[0].revision.main;
-        Changes { revision, events: std::mem::take(group).into() }
+        Changes { revision, events: events.into(), unlisted: listing.unlisted }
+    }
+
+    fn check_watchable(&self, from: i64) -> Result<(), ReadError> {
+        if from < self.oldest_watchable() { Err(ReadError::Compacted) } else { Ok(()) }
     }
 
     fn find_replaced(&self, events: &mut [Event]) {
@@ -227,9 +262,7 @@ fn event(stored: &[u8], value: &[u8]) -> Option<(Revision, Event)> {
     let raw = RawKeyValue(Bytes::copy_from_slice(value));
     let key = raw::key(&raw)?;
     let event = if deleted {
-        let kv = Parts { key: &key, mod_revision: revision.main, ..Parts::default() }.encode();
-        let key = raw::key_of_encoded(&kv, key.len());
-        Event { kind: EventKind::Delete, key, kv, revision, prev: None }
+        deletions::event(&key, revision, None)
     } else {
         Event { kind: EventKind::Put, key, kv: raw, revision, prev: None }
     };

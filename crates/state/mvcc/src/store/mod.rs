@@ -38,7 +38,7 @@ pub use pins::Pin;
 pub use read::{Cursor, ListSize, Value};
 pub use replace::Replaced;
 pub use restore::revision_of;
-pub use write::{Deleted, WriteTxn};
+pub use write::WriteTxn;
 
 /// The approximate number of keys that a reader takes from the index at a time.
 const PIECE_KEYS: usize = thresholds::RANGE_PIECE_KEYS;
@@ -46,7 +46,9 @@ const PIECE_KEYS: usize = thresholds::RANGE_PIECE_KEYS;
 /// A member's key space, which the writer and all readers share.
 pub struct Store {
     backend: Arc<dyn Backend>,
-    index: RwLock<Index>,
+    index: Arc<RwLock<Index>>,
+    /// The memory up to which the deletions of one transaction are listed as events.
+    listed_bytes: usize,
     recent: RwLock<Recent>,
     /// The last published main revision. It is updated after the ring.
     current: AtomicI64,
@@ -60,7 +62,7 @@ pub struct Store {
     /// Held during a write. There is only one writer.
     writer: Mutex<RowBuilder>,
     generations: replace::Generations,
-    pins: pins::Pins,
+    pins: Arc<pins::Pins>,
     /// Returns how the index was built when the store was opened.
     pub origin: Origin,
     /// The checkpoint from which the store was opened, and the index's change count that it covers.

@@ -1,87 +1,110 @@
-//! Keeps revisions readable for a short time, even if a compaction is applied meanwhile.
+//! Keeps revisions readable for the responses and watchers that have begun before their compaction.
 //!
-//! The reads in a write's response may run after the write has been applied. The write has taken effect
-//! by then, so they must not fail because the next entry compacts their revision. Likewise, a long
-//! response is read while it is sent, and cannot start again.
+//! A compaction takes effect for new requests at once, but removes nothing while an older revision is
+//! pinned. Pins are overridden when the member needs the space, and by a snapshot from the leader.
+//!
+//! Invariant: `oldest` rises before anything is removed, so a read that checks it afterwards was complete.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicI64, Ordering::SeqCst},
+    },
+};
 
+use mutants::{Mutant, is_on};
 use parking_lot::Mutex;
 
 use super::Store;
+use crate::ReadError;
 
-/// The number of pins on each revision.
-#[derive(Debug, Default)]
-pub(super) struct Pins(Arc<Mutex<BTreeMap<i64, usize>>>);
+#[derive(Debug)]
+pub(super) struct Pins {
+    /// The number of pins on each revision.
+    counts: Mutex<BTreeMap<i64, usize>>,
+    /// The oldest revision that watchers need.
+    watched: AtomicI64,
+    /// Compactions up to this revision ignore pins.
+    overridden: AtomicI64,
+    /// The revision of the last compaction that has begun.
+    pub(super) oldest: AtomicI64,
+}
 
 impl Pins {
-    /// Returns whether a compaction at `revision` would remove something that is pinned.
+    pub(super) fn new(oldest: i64) -> Pins {
+        let (watched, overridden) = (i64::MAX.into(), (-1).into());
+        Pins { counts: Mutex::default(), watched, overridden, oldest: oldest.into() }
+    }
+
+    /// Returns whether a compaction at `revision` has to wait.
     pub(super) fn block(&self, revision: i64) -> bool {
-        self.0.lock().first_key_value().is_some_and(|(pinned, _)| *pinned < revision)
+        let (counts, oldest) = (self.counts.lock(), self.oldest.load(SeqCst));
+        let pinned = counts.range(oldest..).next().map_or(i64::MAX, |(at, _)| *at);
+        let pinned = if is_on(Mutant::PinsIgnored) { i64::MAX } else { pinned };
+        pinned.min(self.watched.load(SeqCst).max(oldest)) < revision
+            && revision > self.overridden.load(SeqCst)
     }
 }
 
-/// Postpones the removal of a revision and all later ones until it is dropped. Other readers see a
-/// compaction immediately, as usual.
+/// Postpones the removal of a revision and all later ones until it is dropped.
 #[derive(Debug)]
 pub struct Pin {
-    pins: Pins,
+    pins: Arc<Pins>,
     revision: i64,
-    generation: u64,
-}
-
-impl Pin {
-    /// Returns the oldest revision that it keeps.
-    pub fn revision(&self) -> i64 {
-        self.revision
-    }
-
-    /// Returns the value for [`RangeQuery::pinned`](crate::RangeQuery::pinned).
-    pub fn generation(&self) -> u64 {
-        self.generation
-    }
 }
 
 impl PartialEq for Pin {
     fn eq(&self, other: &Pin) -> bool {
-        (self.revision, self.generation) == (other.revision, other.generation)
+        self.revision == other.revision
     }
 }
 
 impl Drop for Pin {
     fn drop(&mut self) {
-        let mut pins = self.pins.0.lock();
-        let count = pins.get_mut(&self.revision).expect("a pin is counted until it is dropped");
+        let mut counts = self.pins.counts.lock();
+        let count = counts.get_mut(&self.revision).expect("a pin is counted until it is dropped");
         *count -= 1;
         if *count == 0 {
-            pins.remove(&self.revision);
+            counts.remove(&self.revision);
         }
     }
 }
 
 impl Store {
-    /// Pins a revision that is not compacted. Only the writer may call this, so that no compaction
-    /// begins at the same time. A snapshot from the leader ignores pins.
-    pub fn pin(&self, revision: i64) -> Pin {
-        *self.pins.0.lock().entry(revision).or_default() += 1;
-        Pin { pins: Pins(self.pins.0.clone()), revision, generation: self.generations.now() }
+    /// Pins a revision, or the current one for 0 or less. Fails if it is compacted.
+    pub fn pin(&self, requested: i64) -> Result<Pin, ReadError> {
+        loop {
+            let revision = self.revision().min(if requested > 0 { requested } else { i64::MAX });
+            *self.pins.counts.lock().entry(revision).or_default() += 1;
+            let pin = Pin { pins: self.pins.clone(), revision };
+            // A compaction publishes its revision before it checks for pins, so one sees the other.
+            match self.check_readable(revision) {
+                Err(_) if revision != requested => {}
+                checked => return checked.map(|()| pin),
+            }
+        }
     }
 
-    /// Returns the compact revision as the holder of `pin` sees it.
-    pub fn compact_revision_with(&self, pin: Option<&Pin>) -> i64 {
-        let compacted = self.compact_revision();
-        let pin = pin.filter(|pin| pin.generation == self.generations.now());
-        pin.map_or(compacted, |pin| pin.revision.min(compacted))
+    /// Keeps `revision` and all later ones for watchers, until the next call. Any later compaction waits
+    /// for that call too, because a new watcher may start at any revision that is not compacted.
+    pub fn pin_for_watchers(&self, revision: i64) {
+        self.pins.watched.store(revision.min(self.compact_revision()), SeqCst);
     }
 
-    /// Pins a revision on any thread. Returns `None` if it is compacted, or if a snapshot was being
-    /// installed, after which the caller may try again.
-    pub fn try_pin(&self, revision: i64) -> Option<Pin> {
-        let pin = self.pin(revision);
-        // The generation of an installation spans two states, so reads must not trust it.
-        let is_settled = !self.generations.changed_since(pin.generation);
-        // A compaction publishes its revision before it checks for pins, so at least one sees the
-        // other.
-        (is_settled && revision >= self.compact_revision()).then_some(pin)
+    /// Returns the oldest revision that existing watchers can read.
+    pub fn oldest_watchable(&self) -> i64 {
+        let watched = self.pins.watched.load(SeqCst).min(self.compact_revision());
+        watched.max(self.pins.oldest.load(SeqCst))
+    }
+
+    /// Lets the compactions up to `revision` proceed. The readers of older revisions then fail.
+    pub fn override_pins(&self, revision: i64) {
+        self.pins.overridden.fetch_max(revision, SeqCst);
+    }
+
+    /// Fails if a compaction has begun to remove `revision`.
+    pub(super) fn check_retained(&self, revision: i64) -> Result<(), ReadError> {
+        if revision < self.pins.oldest.load(SeqCst) { Err(ReadError::Compacted) } else { Ok(()) }
     }
 }

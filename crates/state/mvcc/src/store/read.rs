@@ -134,10 +134,8 @@ impl View<'_> {
 
     /// Fails if a compaction may have removed something that a read at main revision `at` needs.
     fn check_readable(&self, query: &RangeQuery, at: i64) -> Result<(), ReadError> {
-        if query.pinned.is_some_and(|pinned| pinned == self.store.generations.now()) {
-            return Ok(());
-        }
-        self.store.check_readable(at - i64::from(query.changes_visible.is_some()))
+        let at = at - i64::from(query.changes_visible.is_some());
+        if query.pinned { self.store.check_retained(at) } else { self.store.check_readable(at) }
     }
 
     fn read(&self, query: &RangeQuery, at: i64, meter: &mut Meter) -> Result<RangeResult, Stop> {
@@ -261,8 +259,7 @@ impl View<'_> {
     }
 
     fn own_value(&self, revision: Revision) -> Option<RawKeyValue> {
-        let event = self.own.get(usize::try_from(revision.sub).ok()?)?;
-        (event.revision == revision).then(|| event.kv.clone())
+        crate::recent::value_in(self.own, revision)
     }
 }
 

@@ -153,6 +153,7 @@ impl Store {
         let current = index.newest_loaded().max(compacted);
         let unfinished_compaction = (scheduled > finished).then_some(scheduled);
         self.compacted.store(compacted, Ordering::Release);
+        self.pins.oldest.store(compacted, Ordering::Release);
         let old = std::mem::replace(&mut *self.index.write(), index);
         {
             let mut recent = self.recent.write();

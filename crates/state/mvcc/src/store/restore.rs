@@ -66,7 +66,8 @@ impl Store {
         let unfinished_compaction = (scheduled > finished).then_some(scheduled);
         let store = Store {
             backend,
-            index: RwLock::new(index),
+            index: Arc::new(RwLock::new(index)),
+            listed_bytes: recent.bytes / 8,
             recent: RwLock::new(Recent::new(current, recent)),
             current: current.into(),
             compacted: compacted.into(),
@@ -74,7 +75,7 @@ impl Store {
             hash_compactions: true.into(),
             hashes: Mutex::default(),
             writer: Mutex::default(),
-            pins: Default::default(),
+            pins: Arc::new(super::pins::Pins::new(compacted)),
             generations: Default::default(),
             origin,
             opened_from,

@@ -6,11 +6,11 @@
 
 use std::{
     ops::{ControlFlow, Deref},
-    sync::atomic::Ordering,
+    sync::{Arc, atomic::Ordering},
 };
 
 use api::{
-    event::{Event, EventKind},
+    event::{Changes, EventKind},
     ids::Revision,
     range::KeyRange,
 };
@@ -22,10 +22,10 @@ use backend::{
     },
 };
 use bytes::Bytes;
-use prost::encoding::encoded_len_varint;
 
 use super::Store;
 use crate::{
+    deletions::{Run, row_bytes},
     index::Bounds,
     sizes::{Change, SizeStep, Sizes, Stored},
 };
@@ -45,15 +45,6 @@ impl Stored {
             Err(error) => Err(error),
         }
     }
-}
-
-fn size_of_event(event: &Event) -> u64 {
-    let row = match (event.kind, event.key.len()) {
-        (EventKind::Put, _) => key::KEY_BYTES + event.kv.0.len(),
-        (EventKind::Delete, 0) => key::TOMBSTONE_BYTES,
-        (EventKind::Delete, key) => key::TOMBSTONE_BYTES + 1 + encoded_len_varint(key as u64) + key,
-    };
-    (ELEMENT_BYTES + row) as u64
 }
 
 impl Store {
@@ -138,14 +129,24 @@ impl Store {
 
     /// Adds the events of a transaction to the sizes and makes its revision the current one. One lock
     /// covers both, so that a new ledger counts each revision exactly once.
-    pub(super) fn publish(&self, revision: i64, events: &[Event]) {
+    pub(super) fn publish(&self, changes: &Changes, runs: &[Arc<Run>]) {
         let mut sizes = self.sizes.lock();
         if sizes.is_tracked() {
-            for event in events {
-                sizes.change(&event.key, event.revision, Change::Add(size_of_event(event)));
+            let mut add = |key: &[u8], revision, row: usize| {
+                sizes.change(key, revision, Change::Add((ELEMENT_BYTES + row) as u64));
+            };
+            for event in changes.events.iter() {
+                let row = match event.kind {
+                    EventKind::Put => key::KEY_BYTES + event.kv.0.len(),
+                    EventKind::Delete => row_bytes(&event.key),
+                };
+                add(&event.key, event.revision, row);
+            }
+            for run in runs {
+                run.map(|key, revision, _| add(key, revision, row_bytes(key)));
             }
         }
-        self.current.store(revision, Ordering::Release);
+        self.current.store(changes.revision, Ordering::Release);
     }
 
     /// Subtracts versions that a compaction has removed from the index, but not from the backend yet.

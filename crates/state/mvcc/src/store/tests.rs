@@ -67,9 +67,9 @@ fn changes_are_seen_by_readers_only_after_the_end() {
     );
     assert_eq!(store.range(&all()).unwrap().count, 0);
     assert_eq!(store.revision(), 1);
-    let deleted = txn.delete_range(&KeyRange::From("a".into()));
-    assert_eq!(deleted.len(), 2);
-    assert_eq!(deleted[0].meta.version, 2);
+    let mut deleted = Vec::new();
+    assert_eq!(txn.delete_each(&KeyRange::From("a".into()), |_, meta| deleted.push(meta)), 2);
+    assert_eq!(deleted[0].version, 2);
     let changes = txn.end().unwrap();
     assert_eq!(changes.revision, 2);
     let subs: Vec<i64> = changes.events.iter().map(|event| event.revision.sub).collect();

@@ -1,6 +1,6 @@
 //! The write transaction, which publishes all changes of one entry atomically.
 
-use std::ops::ControlFlow;
+use std::{ops::ControlFlow, sync::Arc};
 
 use api::{
     event::{Changes, Event, EventKind},
@@ -9,7 +9,7 @@ use api::{
     range::KeyRange,
 };
 use backend::{
-    Op,
+    Bucket, Op,
     schema::{
         key::RevisionKey,
         revision::{Record, RowBuilder},
@@ -21,6 +21,7 @@ use parking_lot::MutexGuard;
 use super::{PIECE_KEYS, Store, read::View};
 use crate::{
     KeyMeta, Meter, RangeQuery, RangeResult, ReadError,
+    deletions::{self, Listing, Run},
     index::Bounds,
     raw::{self, Parts},
 };
@@ -31,7 +32,17 @@ impl Store {
     pub fn write<'a>(&'a self, ops: &'a mut Vec<Op>) -> WriteTxn<'a> {
         let writer = self.writer.try_lock().expect("the store has one writer at a time");
         let main = self.revision() + 1;
-        WriteTxn { store: self, ops, main, events: Vec::new(), writer }
+        WriteTxn {
+            store: self,
+            ops,
+            main,
+            count: 0,
+            events: Vec::new(),
+            listing: Listing::new(self.listed_bytes),
+            runs: Vec::new(),
+            run: None,
+            writer,
+        }
     }
 }
 
@@ -42,15 +53,14 @@ pub struct WriteTxn<'a> {
     ops: &'a mut Vec<Op>,
     /// The main revision of its changes.
     main: i64,
+    /// The number of changes.
+    count: i64,
     events: Vec<Event>,
+    listing: Listing,
+    /// The deletions that are not in `events`: the complete runs, and the one that may still grow.
+    runs: Vec<Arc<Run>>,
+    run: Option<Run>,
     writer: MutexGuard<'a, RowBuilder>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Deleted {
-    pub key: Bytes,
-    /// The key's last version. Its value is at `meta.modified`.
-    pub meta: KeyMeta,
 }
 
 impl WriteTxn<'_> {
@@ -76,7 +86,7 @@ impl WriteTxn<'_> {
         if query.revision > 0 {
             return query;
         }
-        let changes_visible = self.changed().then_some(self.events.len() as i64);
+        let changes_visible = self.changed().then_some(self.count);
         RangeQuery { revision: self.revision(), changes_visible, ..query }
     }
 
@@ -131,6 +141,8 @@ impl WriteTxn<'_> {
     /// Puts a key with the given lease (0 for none), and returns its previous version.
     pub fn put(&mut self, key: Bytes, value: Bytes, lease: LeaseId) -> Option<KeyMeta> {
         let revision = self.next_revision();
+        self.count += 1;
+        self.end_run();
         let (before, version) = self.store.index.write().put(&key, revision, lease.0);
         let parts = Parts {
             key: &key,
@@ -160,19 +172,35 @@ impl WriteTxn<'_> {
         before
     }
 
-    /// Deletes the existing keys of a range in key order. Each deletion has its own sub revision.
-    pub fn delete_range(&mut self, range: &KeyRange) -> Vec<Deleted> {
-        let mut keys = Vec::new();
+    /// Deletes the existing keys of a range in key order, and returns their number. Each deletion has its
+    /// own sub revision.
+    pub fn delete_range(&mut self, range: &KeyRange) -> i64 {
+        self.delete_each(range, |_, _| ())
+    }
+
+    /// Works like [`WriteTxn::delete_range`], and reports each key with its last version.
+    pub fn delete_each(
+        &mut self,
+        range: &KeyRange,
+        mut deleted: impl FnMut(&[u8], KeyMeta),
+    ) -> i64 {
         if let KeyRange::Single(key) = range {
-            keys.push(key.clone());
-        } else {
-            self.each_current(range, |key, _| keys.push(Bytes::copy_from_slice(key)));
+            return self.delete(key).inspect(|meta| deleted(key, *meta)).is_some().into();
         }
-        let deleted = keys.into_iter().filter_map(|key| {
-            let meta = self.delete(&key)?;
-            Some(Deleted { key, meta })
-        });
-        deleted.collect()
+        let (mut rest, mut buffer, before) = (Some(Bounds::from(range)), Vec::new(), self.count);
+        while let Some(bounds) = rest {
+            // The piece keeps the old state of one chunk, which the first deletion copies.
+            let piece = self.store.index.read().piece(&bounds, 1);
+            rest = piece.walk(|entry| {
+                if let Some(meta) = entry.current() {
+                    let key = entry.key_in(&mut buffer);
+                    self.delete(key);
+                    deleted(key, meta);
+                }
+                ControlFlow::Continue(())
+            });
+        }
+        self.count - before
     }
 
     /// Returns the revision of this transaction's changes, or the current revision if it has made none.
@@ -181,7 +209,7 @@ impl WriteTxn<'_> {
     }
 
     pub fn changed(&self) -> bool {
-        !self.events.is_empty()
+        self.count > 0
     }
 
     /// Makes the changes visible to readers and returns them, or returns `None` if there are none.
@@ -189,29 +217,44 @@ impl WriteTxn<'_> {
         if !self.changed() {
             return None;
         }
-        let events = std::mem::take(&mut self.events);
-        let changes = Changes { revision: self.main, events: events.into() };
-        self.store.recent.write().push(changes.clone());
-        self.store.publish(self.main, &changes.events);
+        self.end_run();
+        self.count = 0;
+        let (events, unlisted) =
+            (std::mem::take(&mut self.events).into(), self.listing.unlisted.take());
+        let changes = Changes { revision: self.main, events, unlisted };
+        self.store.recent.write().push(changes.clone(), self.runs.clone());
+        self.store.publish(&changes, &self.runs);
         Some(changes)
     }
 
-    fn delete(&mut self, key: &[u8]) -> Option<KeyMeta> {
+    /// Deletes a key if it exists, and returns its last version.
+    pub fn delete(&mut self, key: &[u8]) -> Option<KeyMeta> {
         let revision = self.next_revision();
         let before = self.store.index.write().delete(key, revision)?;
-        let tombstone = Parts { key, ..Parts::default() }.encode();
-        let record = Record { key, create_revision: 0, version: 0, lease: 0 };
-        self.ops.extend(self.writer.rows(RevisionKey::new(revision, true), tombstone.0, &record));
-        let kv = Parts { key, mod_revision: revision.main, ..Parts::default() }.encode();
-        let prev = self.replaced(key, revision, before);
-        self.events.push(Event {
-            kind: EventKind::Delete,
-            key: raw::key_of_encoded(&kv, key.len()),
-            kv,
-            revision,
-            prev,
-        });
+        self.count += 1;
+        if self.listing.lists(key) {
+            let tombstone = Parts { key, ..Parts::default() }.encode();
+            let record = Record { key, create_revision: 0, version: 0, lease: 0 };
+            self.ops.extend(self.writer.rows(
+                RevisionKey::new(revision, true),
+                tombstone.0,
+                &record,
+            ));
+            self.events.push(deletions::event(key, revision, self.replaced(key, revision, before)));
+        } else {
+            if self.run.as_ref().is_some_and(|run| !run.takes(key)) {
+                self.end_run();
+            }
+            self.run.get_or_insert_with(|| Run::new(&self.store.index, revision)).add(key);
+        }
         Some(before)
+    }
+
+    fn end_run(&mut self) {
+        if let Some(run) = self.run.take().map(Arc::new) {
+            self.ops.extend([Bucket::Key, Bucket::Revision].map(|bucket| run.op(bucket)));
+            self.runs.push(run);
+        }
     }
 
     /// Returns the revision of the previous value that watchers receive when a change replaces
@@ -224,22 +267,8 @@ impl WriteTxn<'_> {
         index.get(key).and_then(|entry| entry.replaced_by(revision))
     }
 
-    /// Visits the keys of a range that exist now.
-    fn each_current(&self, range: &KeyRange, mut visit: impl FnMut(&[u8], KeyMeta)) {
-        let (mut rest, mut buffer) = (Some(Bounds::from(range)), Vec::new());
-        while let Some(bounds) = rest {
-            let piece = self.store.index.read().piece(&bounds, PIECE_KEYS);
-            rest = piece.walk(|entry| {
-                if let Some(meta) = entry.current() {
-                    visit(entry.key_in(&mut buffer), meta);
-                }
-                ControlFlow::Continue(())
-            });
-        }
-    }
-
     fn next_revision(&self) -> Revision {
-        Revision { main: self.main, sub: self.events.len() as i64 }
+        Revision { main: self.main, sub: self.count }
     }
 
     fn view(&self) -> View<'_> {
@@ -250,7 +279,7 @@ impl WriteTxn<'_> {
 impl Drop for WriteTxn<'_> {
     fn drop(&mut self) {
         assert!(
-            self.events.is_empty() || std::thread::panicking(),
+            self.count == 0 || std::thread::panicking(),
             "a write transaction with changes must be ended"
         );
     }

@@ -7,10 +7,11 @@
 
 use std::collections::VecDeque;
 
-use super::{Budget, SyncState, WatchHub};
+use super::{Budget, SyncState, WatchHub, large::listed};
 use crate::{
     chunk::Chunk,
     delivery::{Delivery, Sink, StreamId},
+    group::Group,
     history::{History, HistoryError},
     scheduler::Turn,
     watcher::State,
@@ -35,7 +36,7 @@ impl WatchHub {
         self.unreadable = None;
         if self.behind {
             match self.advance(history, sink) {
-                Err(HistoryError::Compacted { compact_revision }) => self.skip_to(compact_revision),
+                Err(HistoryError::Compacted { .. }) => self.skip_to(history.oldest_revision()),
                 outcome => outcome?,
             }
         }
@@ -71,37 +72,75 @@ impl WatchHub {
     ) -> Result<(), HistoryError> {
         let Budget { max_revisions, max_bytes, .. } = self.budget;
         let (mut revisions, mut bytes) = (0, 0);
-        let mut compact_revision = history.compact_revision();
         while let Some(turn) = turns.front()
             && revisions < max_revisions
             && bytes < max_bytes
         {
             let watcher = self.watcher(turn.slot);
             let cursor = watcher.cursor;
-            if self.scheduler.is_blocked(watcher.key.stream) || cursor < compact_revision {
+            let oldest = history.oldest_revision().max(watcher.compacted);
+            if self.scheduler.is_blocked(watcher.key.stream) || cursor < oldest {
                 let turn = turns.pop_front().expect("looked at above");
-                self.skip_or_drop(turn, compact_revision, sink);
+                self.skip_or_drop(turn, history.compact_revision(), sink);
                 continue;
             }
             let current = history.revision();
             assert!(cursor <= current, "watch hub: a waiting watcher has history to read");
             let changes = match history.events(cursor, max_revisions, max_bytes) {
-                Err(HistoryError::Compacted { compact_revision: moved }) => {
-                    assert!(moved > cursor, "watch hub: history after a compaction is refused");
-                    compact_revision = moved;
+                Err(HistoryError::Compacted { .. }) if cursor < history.oldest_revision() => {
                     continue;
                 }
                 outcome => outcome?,
             };
+            if let Some(first) = changes.first().filter(|first| first.unlisted.is_some()) {
+                return self.serve_unlisted(cursor, first.revision, turns, history, sink);
+            }
+            let changes = listed(&changes);
             let events = changes.iter().flat_map(|change| change.events.iter());
             bytes += events.map(|event| event.kv.0.len()).sum::<usize>();
             revisions += changes.len();
             let last = changes.last().map_or(current, |change| change.revision);
             let header_revision = last.max(current);
-            let chunk = Chunk::new(&changes, history);
+            let chunk = Chunk::new(changes, history);
             let mut batch = Batch { chunk, first: cursor, last, header_revision };
             self.serve_from(&mut batch, turns, sink);
         }
+        Ok(())
+    }
+
+    /// Returns whether a watcher's next revision is one of `first..=last`, and it may read that.
+    fn is_at(&self, turn: Turn, first: i64, last: i64) -> bool {
+        let watcher = self.watcher(turn.slot);
+        (first.max(watcher.compacted)..=last).contains(&watcher.cursor)
+    }
+
+    /// Serves a revision with unlisted events, which is the first at or after `cursor`.
+    fn serve_unlisted(
+        &mut self,
+        cursor: i64,
+        revision: i64,
+        turns: &mut VecDeque<Turn>,
+        history: &dyn History,
+        sink: &mut dyn Sink,
+    ) -> Result<(), HistoryError> {
+        let mut group = Group::new();
+        for turn in turns.iter().filter(|turn| self.is_at(**turn, cursor, revision)) {
+            group.add(&self.watcher(turn.slot).spec.range, turn.slot);
+        }
+        let header_revision = history.revision().max(revision);
+        let full = match self.offer_unlisted(revision, header_revision, Some(&group), history, sink)
+        {
+            Err(HistoryError::Compacted { .. }) => return Ok(()),
+            outcome => outcome?,
+        };
+        turns.retain(|turn| {
+            let is_served = self.is_at(*turn, cursor, revision) && !full.contains(&turn.slot);
+            if is_served {
+                self.watcher_mut(turn.slot).cursor = revision + 1;
+                self.enlist(turn.slot);
+            }
+            !is_served
+        });
         Ok(())
     }
 
@@ -114,8 +153,7 @@ impl WatchHub {
     ) {
         for _ in 0..turns.len() {
             let turn = turns.pop_front().expect("as many as were counted");
-            let cursor = self.watcher(turn.slot).cursor;
-            if batch.first <= cursor && cursor <= batch.last {
+            if self.is_at(turn, batch.first, batch.last) {
                 self.serve_one(turn, batch, sink);
             } else {
                 turns.push_back(turn);
@@ -142,9 +180,9 @@ impl WatchHub {
     /// compacted.
     fn skip_or_drop(&mut self, turn: Turn, compact_revision: i64, sink: &mut dyn Sink) {
         let slot = turn.slot;
-        let (key, cursor) = (self.watcher(slot).key, self.watcher(slot).cursor);
+        let key = self.watcher(slot).key;
         let notice = Delivery::Compacted { watch_id: key.watch_id, compact_revision };
-        if cursor >= compact_revision || !self.offer(key.stream, notice, sink) {
+        if !self.offer(key.stream, notice, sink) {
             self.put_back(turn);
             return;
         }

@@ -6,7 +6,7 @@
 use api::{event::Changes, ids::Revision};
 use mutants::{Mutant, is_on};
 
-use super::{Budget, WatchHub};
+use super::{Budget, WatchHub, large::listed};
 use crate::{
     chunk::Chunk,
     delivery::Sink,
@@ -24,7 +24,8 @@ const HITS_MAX: usize = if cfg!(test) { 8 } else { 1 << 19 };
 
 impl WatchHub {
     /// Delivers applied changes, which must be in order. Revisions that the hub has seen are
-    /// skipped. After a gap, the rest is left to be read from history.
+    /// skipped. From a gap or an unlisted event on, the rest
+    /// is left to be read from history.
     pub fn notify(&mut self, changes: &[Changes], history: &dyn History, sink: &mut dyn Sink) {
         let seen = changes.partition_point(|change| change.revision <= self.revision);
         let unseen = &changes[seen..];
@@ -32,7 +33,8 @@ impl WatchHub {
             return;
         }
         let expected = self.revision + 1..;
-        let next = unseen.iter().zip(expected).take_while(|(change, at)| change.revision == *at);
+        let next =
+            listed(unseen).iter().zip(expected).take_while(|(change, at)| change.revision == *at);
         let next = next.count();
         self.behind = next < unseen.len();
         self.dispatch(&unseen[..next], history, sink);
@@ -86,17 +88,20 @@ impl WatchHub {
             current >= self.revision,
             "watch hub: notified of a revision before it can be read"
         );
-        if current > self.revision {
+        if !self.has_watchers() {
+            self.revision = current;
+        } else if current > self.revision {
             let from = self.revision + 1;
-            let compact_revision = history.compact_revision();
-            if from < compact_revision {
-                return Err(HistoryError::Compacted { compact_revision });
-            }
             let Budget { max_revisions, max_bytes, .. } = self.budget;
             let changes = history.events(from, max_revisions, max_bytes)?;
-            self.dispatch(&changes, history, sink);
+            self.dispatch(listed(&changes), history, sink);
             if changes.is_empty() {
                 self.revision = current;
+            } else if let Some(&Changes { revision, .. }) = changes.get(listed(&changes).len()) {
+                for slot in self.offer_unlisted(revision, revision, None, history, sink)? {
+                    self.unsync(slot, revision);
+                }
+                self.revision = revision;
             }
         }
         self.behind &= self.revision < current;

@@ -419,7 +419,7 @@ fn a_closed_stream_leaves_nothing_behind() {
     assert_eq!((stats.streams, stats.watchers), (1, 1));
     assert_eq!(world.hub.blocked_streams().collect::<Vec<_>>(), [StreamId(1)]);
     let gone = WatcherKey { stream: StreamId(0), watch_id: 5 };
-    assert!(!world.hub.create(gone, spec("a", "", Start::At(2))));
+    assert!(!world.hub.create(gone, spec("a", "", Start::At(2)), -1));
     assert!(!world.hub.cancel(gone));
     world.take(1);
     world.sync();

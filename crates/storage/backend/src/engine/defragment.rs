@@ -21,7 +21,7 @@ use parking_lot::{Mutex, MutexGuard, RwLock};
 use super::{
     copy::{Copy, ROW_BYTES, Row},
     error::io,
-    limits::{CATCH_UP_BYTES_MAX, CHANGED_ROWS_MAX},
+    limits::{CATCH_UP_BYTES_MAX, CHANGED_ROWS_MAX, GENERATED_ROWS_MAX},
     store::{
         DataFile,
         file::{DATA_NAME, LmdbOptions},
@@ -50,7 +50,7 @@ enum Changes {
         rows: Vec<Row>,
         bytes: usize,
     },
-    /// The backend's contents were replaced.
+    /// The backend's contents were replaced, or one commit has added very many rows.
     Replaced,
     /// More than [`CHANGED_ROWS_MAX`] rows have changed.
     TooMany,
@@ -73,10 +73,15 @@ impl Current {
         // values.
         let mut changes = self.changes.lock();
         if let Changes::Tracked { rows, bytes } = &mut *changes {
-            rows.extend(ops.iter().map(|op| (op.bucket(), op.key().to_vec())));
-            let puts = ops.iter().filter(|op| matches!(op, Op::Put { .. }));
-            // The extra eighth covers checksums and the keys of pieces.
-            *bytes += puts.map(|op| op.bytes() * 9 / 8 + ROW_BYTES).sum::<usize>();
+            for (at, op) in ops.iter().flat_map(Op::rows).enumerate() {
+                if at > ops.len() + GENERATED_ROWS_MAX {
+                    *changes = Changes::Replaced;
+                    return committed.map(drop);
+                }
+                rows.push((op.bucket(), op.key().to_vec()));
+                // The extra eighth covers checksums and the keys of pieces.
+                *bytes += op.value().map_or(0, |_| op.bytes() * 9 / 8 + ROW_BYTES);
+            }
             *bytes -= committed.as_ref().unwrap_or(&0);
             if rows.len() > CHANGED_ROWS_MAX {
                 *changes = Changes::TooMany;

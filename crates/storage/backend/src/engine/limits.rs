@@ -1,8 +1,9 @@
 //! The limits of the LMDB backend, and the reasons for their values.
 //!
 //! LMDB has two more. A key has at most 511 bytes, so `long` stores longer ones separately. A
-//! transaction keeps at most 131,071 dirty pages (512 MB) in memory and spills the rest, but the
-//! transactions of `Window` and `replace` have only a few megabytes.
+//! transaction keeps at most 4,095 dirty pages (16 MiB) in memory, and writes the others to unused
+//! parts of the file before it commits. With the default of 512 MiB, one large deletion would exhaust a
+//! small member.
 
 use crate::Bucket;
 
@@ -44,6 +45,9 @@ pub(super) const CATCH_UP_BYTES_MAX: usize = 8 << 20;
 /// The most changed rows, of about 64 bytes each, that may wait for the next defragmentation step.
 /// Beyond that, the defragmentation is abandoned.
 pub(super) const CHANGED_ROWS_MAX: usize = 2 << 20;
+
+/// A commit that generates more rows makes a defragmentation start again, instead of tracking them.
+pub(super) const GENERATED_ROWS_MAX: usize = 200_000;
 
 /// With less free disk space, read transactions on a replaced file are asked to end, because they
 /// keep the whole file allocated.

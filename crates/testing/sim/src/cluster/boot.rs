@@ -116,7 +116,7 @@ impl Live {
             vote: (0, 0),
             voted: false,
             env: Environment {
-                watching: Watching::new(shared.store.revision(), tuning.watch),
+                watching: Watching::new(&shared.store, tuning.watch),
                 waiters,
                 is_holding: mirror.is_some(),
                 mirror,

@@ -234,19 +234,13 @@ fn hash_ops(ops: &[Op]) -> u32 {
         hash = crc32c::crc32c_append(hash ^ bytes.len() as u32, bytes);
     };
     // Members save their v2 stores at different times, so that bucket may differ.
-    for op in ops.iter().filter(|op| op.bucket() != Bucket::V2) {
-        match op {
-            Op::Put { bucket, key, value } => {
-                add(bucket.name().as_bytes());
-                add(key);
-                add(value);
-            }
-            Op::Delete { bucket, key } => {
-                add(bucket.name().as_bytes());
-                add(key);
-                add(b"deleted");
-            }
-        }
+    let mut rows: Vec<_> =
+        ops.iter().flat_map(Op::rows).filter(|op| op.bucket() != Bucket::V2).collect();
+    rows.sort_by_key(|op| op.bucket() as usize);
+    for op in rows {
+        add(op.bucket().name().as_bytes());
+        add(op.key());
+        add(op.value().map_or(b"deleted", |value| value));
     }
     hash
 }

@@ -75,6 +75,7 @@ impl Live {
         self.run_mirror(now_ms)?;
         let env = &mut self.workers.env;
         let finished = |backend: &dyn Backend| meta::read_finished_compact(&*backend.read()?);
+        env.watching.pin(&env.shared.store, now_ms.is_multiple_of(16));
         let step = env.parts().compact(steps.compaction_batch, steps.compaction_batch)?;
         super::sizes::step(env.parts(), now_ms + steps.compaction_batch as u64);
         let before =

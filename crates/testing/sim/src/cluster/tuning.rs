@@ -118,7 +118,7 @@ impl Tuning {
                 _ => shipped.commits,
             },
             recent: RecentLimits {
-                bytes: one_of(rng, &[4 << 10, shipped.recent.bytes]),
+                bytes: one_of(rng, &[2 << 10, shipped.recent.bytes]),
                 revisions: one_of(
                     rng,
                     &[0, 10, shipped.recent.revisions, shipped.recent.revisions],

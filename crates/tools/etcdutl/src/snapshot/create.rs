@@ -198,6 +198,7 @@ fn edits(
         match op {
             Op::Put { key, value, .. } => edit.put(key, value),
             Op::Delete { key, .. } => edit.delete(key),
+            Op::Generated(_) => unreachable!("only a deletion of keys generates rows"),
         }
     }
     Ok(edits)

@@ -10,7 +10,10 @@ use api::error::{Code, Error};
 use backend::{Defragmented, Size};
 use config::{Config, GoDuration};
 use go_text::size;
-use member_core::defrag::{STEP_BYTES, Trigger, pause};
+use member_core::{
+    compaction::SCARCE_WAIT_MS,
+    defrag::{STEP_BYTES, Trigger, pause},
+};
 use tokio::sync::oneshot;
 
 use super::{COMMIT_BYTES, keeper};
@@ -50,6 +53,10 @@ pub async fn request(handle: &StoreHandle, timeout: Duration) -> Result<(), Fail
     }
 }
 
+pub fn is_requested(handle: &StoreHandle) -> bool {
+    !handle.disks.requests.lock().is_empty()
+}
+
 /// Returns how many bytes a requested defragmentation would release. Returns 0 if its copy would not fit,
 /// or if the backend would soon take those bytes again.
 pub fn gain(handle: &StoreHandle) -> u64 {
@@ -77,9 +84,8 @@ pub async fn run(handle: Handle, config: Config) {
     while !handle.progress().stopping() {
         let (allocated, in_use) = handle.progress().db_size();
         let size = Size { allocated, in_use, ..Size::default() };
-        let is_requested = !handle.store.disks.requests.lock().is_empty();
         let spare = |usual| spare(&handle.store, usual);
-        if is_requested {
+        if is_requested(&handle.store) {
             defragment(&handle, "request", spare(REQUESTED_SPARE_BYTES)).await;
         } else if trigger.is_due(size, handle.status.clock.now_ms()) {
             defragment(&handle, "--auto-defrag-percent", spare(SPARE_BYTES)).await;
@@ -98,11 +104,17 @@ async fn defragment(handle: &Handle, cause: &'static str, spare: u64) {
     // compactions that came before it.
     let oldest = handle.store.disks.requests.lock().iter().map(|(revision, _)| *revision).min();
     let awaited = oldest.unwrap_or_else(|| handle.shared().store.compact_revision());
-    while tokio::time::timeout(CHECK_INTERVAL, handle.store.compactions.wait(awaited))
-        .await
-        .is_err()
-    {
-        if handle.store.disks.is_disk_full() || handle.progress().stopping() {
+    let mut pinned_ms = 0;
+    while handle.store.compactions.finished() < awaited && pinned_ms < 2 * SCARCE_WAIT_MS {
+        // A compaction may wait for slow readers indefinitely, and this is no reason to abort them.
+        if handle.shared().store.pinned_compaction().is_some_and(|pinned| pinned <= awaited) {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+            pinned_ms += 10;
+        } else if tokio::time::timeout(CHECK_INTERVAL, handle.store.compactions.wait(awaited))
+            .await
+            .is_err()
+            && (handle.store.disks.is_disk_full() || handle.progress().stopping())
+        {
             break;
         }
     }

@@ -39,11 +39,9 @@ fn space(handle: &StoreHandle) -> Space {
     }
 }
 
-/// Returns whether writes are rejected for lack of space, or would be once the data grew by a quarter.
-pub(crate) fn is_space_scarce(handle: &StoreHandle) -> bool {
-    let space = space(handle);
-    space.lacks(space.counted / 4).is_some()
-        || handle.status.shared.alarms().has(AlarmType::Nospace)
+/// Returns whether writes are accepted, and still would be after the data has grown by `bytes`.
+pub(crate) fn fits(handle: &StoreHandle, bytes: u64) -> bool {
+    space(handle).lacks(bytes).is_none() && !handle.status.shared.alarms().has(AlarmType::Nospace)
 }
 
 impl StoreHandle {
@@ -75,6 +73,9 @@ async fn recheck(handle: &StoreHandle, cost: u64) -> Result<(), Failure> {
     // With the alarm on, the write is refused in any case.
     let has_alarm = || handle.status.shared.alarms().has(AlarmType::Nospace);
     if !has_alarm() {
+        // No slow reader is worth a rejected write.
+        let store = &handle.status.shared.store;
+        store.override_pins(store.compact_revision());
         count(handle, || has_alarm() || space(handle).lacks(cost).is_none()).await;
     }
     match space(handle).lacks(cost) {
@@ -122,7 +123,7 @@ pub(crate) fn while_full<T>(
         let is_full = matches!(done, Err(backend::Error::Full(_)));
         handle.disks.disk_full.store(is_full, Ordering::Relaxed);
         let may_wait = !handle.status.progress.stopping()
-            && handle.window.pending_bytes() <= handle.status.limits.window_bytes_max;
+            && handle.window.pending_bytes() <= handle.status.limits.queue_bytes_max;
         if !is_full || !may_wait {
             return done;
         }

@@ -70,6 +70,13 @@ pub(crate) fn of_changes(changes: &Changes, details: &mut Details) {
         let op = if is_deleted { "delete" } else { "put" };
         details.keys.push(key_use(op, &event.key, &Bytes::new()));
     }
+    if let Some(rest) = &changes.unlisted {
+        let (key, end) = (rest.lowest.clone().into(), [&rest.highest[..], &[0]].concat().into());
+        details.deleted += rest.count as i64;
+        details
+            .keys
+            .push(KeyUse { deleted: Some(rest.count as i64), ..key_use("delete", &key, &end) });
+    }
 }
 
 /// Returns the keys of a request that was served without a proposal.

@@ -102,7 +102,7 @@ impl Metrics {
         if request == RequestKind::Txn {
             self.txns.inc();
             self.puts.inc_by(count);
-            self.deletes.inc_by(changes.events.len() as u64 - count);
+            self.deletes.inc_by(changes.count() as u64 - count);
         }
     }
 

@@ -220,7 +220,7 @@ fn count_leases(handle: &Handle, clients: &mut Loads, prefixes: &mut Loads) -> u
     while let Some(first) = from {
         let lessor = handle.shared().lessor.lock();
         let leases = lessor.first_keys(first).take(LEASES_AT_ONCE + 1);
-        let mut leases: Vec<_> = leases.map(|(id, key)| (id, key.cloned())).collect();
+        let mut leases: Vec<_> = leases.map(|(id, key)| (id, key.map(<[u8]>::to_vec))).collect();
         drop(lessor);
         from = if leases.len() > LEASES_AT_ONCE { leases.pop().map(|it| it.0) } else { None };
         let grants = handle.observers().usage.grants.lock();

@@ -11,9 +11,9 @@ use http_stack::{
     framing::{self, Decoder},
     grpc::{PREFIX_BYTES, too_large},
 };
-use hyper::body::Frame;
+use hyper::body::{Body as _, Frame};
 use member_runtime::{
-    calls::{Connection, Limit, Need, Reservation},
+    calls::{Connection, Limit, Reservation},
     common::Failure,
 };
 use tokio::{sync::mpsc, task::JoinHandle};
@@ -88,9 +88,8 @@ impl Values {
                 }
                 Some(Ok(frame)) => {
                     if let Ok(data) = frame.into_data() {
-                        // A buffer that grows doubles its capacity.
-                        self.memory.grow_to(2 * (pending + data.len()), Need::Ordinary)?;
-                        self.memory.set_waits_for_client(true);
+                        let left = self.body.size_hint().lower().min(self.limit as u64) as usize;
+                        self.memory.receive(pending + data.len(), left).await?;
                         self.splitter.push(&data);
                     }
                 }
@@ -106,13 +105,17 @@ fn decoded(method: &Method, value: &[u8]) -> Result<Bytes, Status> {
 }
 
 /// Returns the gRPC body of a call with one request. That is the first value, or an empty message
-/// if there is none.
-pub(super) async fn single(method: &Method, mut values: Values) -> Result<Body, Status> {
+/// if there is none. The reservation keeps other requests waiting until the call ends.
+pub(super) async fn single(
+    method: &Method,
+    mut values: Values,
+) -> Result<(Body, Reservation), Status> {
     let frame = match values.next().await? {
         Some(value) => decoded(method, &value)?,
         None => framed(&[]),
     };
-    Ok(Body::new(Full::new(frame)))
+    values.memory.resize(0);
+    Ok((Body::new(Full::new(frame)), values.memory))
 }
 
 /// Returns the gRPC body of a call with a stream of requests. As in etcd, an invalid value closes
@@ -127,6 +130,8 @@ pub(super) fn stream(method: &'static Method, mut values: Values) -> (Body, Feed
                 Ok(None) => return,
                 Err(status) => Err(status),
             };
+            // The stream may last forever, so it must not delay other requests.
+            values.memory = values.connection.hold(values.memory.bytes());
             match frame {
                 Ok(frame) => {
                     if frames.send(frame).await.is_err() {

@@ -66,12 +66,13 @@ impl Gateway {
         let (parts, body) = request.into_parts();
         let metadata = headers::metadata(&parts.headers)?;
         let limit = self.status.limits.grpc_bytes_max.saturating_mul(JSON_FACTOR);
-        let (body, feeding) = if method.client_streams {
-            let (body, feeding) =
-                messages::stream(method, Values::new(body, limit, &self.connection));
-            (body, Some(feeding))
+        let values = Values::new(body, limit, &self.connection);
+        let (body, feeding, _memory) = if method.client_streams {
+            let (body, feeding) = messages::stream(method, values);
+            (body, Some(feeding), None)
         } else {
-            (messages::single(method, Values::new(body, limit, &self.connection)).await?, None)
+            let (body, memory) = messages::single(method, values).await?;
+            (body, None, Some(memory))
         };
         let mut call = Request::post(method.path).body(body).expect("paths are URIs");
         *call.headers_mut() = metadata;

@@ -111,7 +111,7 @@ methods! {
     RangeStream "/etcdserverpb.KV/RangeStream" ServerStream kv::range_stream [Finite];
     Compact "/etcdserverpb.KV/Compact" Unary kv::compact;
 
-    Watch "/etcdserverpb.Watch/Watch" BidiStream watch::watch(connection, measuring, metadata);
+    Watch "/etcdserverpb.Watch/Watch" BidiStream watch::watch;
 
     LeaseGrant "/etcdserverpb.Lease/LeaseGrant" Unary lease::grant;
     LeaseRevoke "/etcdserverpb.Lease/LeaseRevoke" Unary lease::revoke [Urgent];

@@ -27,10 +27,7 @@ use member_runtime::{
     handle::Handle,
     telemetry::{metrics, slow, trace},
 };
-use tokio::{
-    sync::Semaphore,
-    time::{Instant, sleep_until, timeout_at},
-};
+use tokio::time::{Instant, sleep_until, timeout_at};
 use tonic::{Status, body::Body, metadata::MetadataMap};
 
 pub(super) use self::responses::InPieces;
@@ -39,7 +36,6 @@ use self::{
     requests::{Input, Requests},
     responses::Output,
 };
-use crate::services::watch;
 
 /// The memory of the two buffers of a call that has HTTP bodies. It is also the size up to which a request
 /// counts as small.
@@ -48,7 +44,6 @@ const BUFFER_BYTES: usize = 16 << 10;
 /// Serves the gRPC calls of one listener.
 pub(crate) struct Grpc {
     member: Handle,
-    measuring: Arc<Semaphore>,
 }
 
 /// The facts about a call that its headers and its connection provide.
@@ -60,8 +55,6 @@ struct Call<'a> {
     metadata: MetadataMap,
     deadline: Option<Instant>,
     connection: &'a Arc<Connection>,
-    /// Limits the watch streams that measure a large revision at the same time.
-    measuring: &'a Arc<Semaphore>,
 }
 
 impl Call<'_> {
@@ -117,7 +110,7 @@ fn end_record(mut record: Record, status: Option<&Status>, member: &Handle) {
 
 impl Grpc {
     pub(crate) fn new(member: &Handle) -> Grpc {
-        Grpc { member: member.clone(), measuring: Arc::new(Semaphore::new(watch::MEASURING_MAX)) }
+        Grpc { member: member.clone() }
     }
 
     /// Serves a call whose messages are in HTTP bodies.
@@ -165,7 +158,7 @@ impl Grpc {
         let deadline = deadline(&head.headers).map(|timeout| Instant::now() + timeout);
         let metadata = MetadataMap::from_headers(head.headers);
         let caller = Caller::new(&metadata, &head.extensions);
-        Call { path, method, caller, metadata, deadline, connection, measuring: &self.measuring }
+        Call { path, method, caller, metadata, deadline, connection }
     }
 
     /// Runs a call in etcd's order: counts it, starts its span, admits or rejects it, and runs its service
@@ -245,7 +238,9 @@ impl Grpc {
             return Err(Error::NoLeader.into());
         }
         self.member.admission.admit_call(call.path)?;
-        record.reserve(bytes, call.need(bytes))?;
+        // A larger message has had its memory since its first frame.
+        record.reserve(bytes.min(BUFFER_BYTES), call.need(bytes))?;
+        record.memory.resize(calls::CALL_BYTES + bytes);
         Ok(version)
     }
 

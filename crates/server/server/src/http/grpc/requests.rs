@@ -12,16 +12,15 @@ use std::{
 use api::error::{Code, Error};
 use bytes::{Buf as _, Bytes, BytesMut};
 use flate2::bufread::MultiGzDecoder;
-use futures_util::stream;
+use futures_util::{FutureExt as _, future::BoxFuture, stream};
 use http::HeaderMap;
 use http_stack::{
     framing,
     grpc::{ENCODING, PREFIX_BYTES, is_gzip, too_large, unknown_encoding},
 };
 use hyper::body::Body as _;
-use member_core::fair::memory::SMALL_BYTES;
 use member_runtime::{
-    calls::{self, Need, Reservation},
+    calls::{Connection, Reservation},
     common::Failure,
     telemetry::metrics::{self, Traffic},
 };
@@ -29,7 +28,7 @@ use parking_lot::Mutex;
 use prost::Message;
 use tonic::body::Body;
 
-use super::{Call, methods::Kind};
+use super::{BUFFER_BYTES, Call, methods::Kind};
 use crate::services::{Messages, failure};
 
 /// The request side of a call.
@@ -107,7 +106,7 @@ fn internal(text: &'static str) -> Failure {
 pub(super) struct Received {
     /// The bytes that have not been added to the call's record.
     unreported: u64,
-    /// The memory of the largest message so far.
+    /// The memory of the last message.
     memory: Reservation,
 }
 
@@ -127,7 +126,8 @@ pub(super) struct Requests {
     is_stream: bool,
     /// The size limit of a message, both before and after decompression.
     limit: usize,
-    need: Need,
+    connection: Arc<Connection>,
+    waiting: Option<BoxFuture<'static, Result<Reservation, Failure>>>,
     traffic: Option<Traffic>,
     pub(super) received: Arc<Mutex<Received>>,
 }
@@ -142,7 +142,8 @@ impl Requests {
             is_gzip: is_gzip(call.headers()),
             is_stream: call.method.is_some_and(|method| method.kind() == Kind::BidiStream),
             limit,
-            need: call.need(0),
+            connection: call.connection.clone(),
+            waiting: None,
             traffic: None,
             received: Arc::new(Mutex::new(received)),
         }
@@ -151,7 +152,7 @@ impl Requests {
     /// Returns the next message, uncompressed and without its prefix, or `None` at the end of the body.
     fn poll_message(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<Bytes>, Failure>> {
         loop {
-            if let Some(message) = self.take_message()? {
+            if let Some(message) = ready!(self.take_message(cx))? {
                 return Poll::Ready(Ok(Some(message)));
             }
             let Some(frame) = ready!(Pin::new(&mut self.body).poll_frame(cx)) else {
@@ -165,39 +166,54 @@ impl Requests {
         }
     }
 
-    /// Removes the next message from the buffer, if all of it has arrived.
-    fn take_message(&mut self) -> Result<Option<Bytes>, Failure> {
+    /// Removes the next message from the buffer, if all of it has arrived. It is pending while the message
+    /// waits for memory.
+    fn take_message(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<Bytes>, Failure>> {
         if self.current.is_none()
             && let Some((flag, length)) = framing::prefix(&self.buffer)
         {
-            self.reserve(flag, length)?;
             self.check_prefix(flag, length)?;
+            self.received.lock().memory = ready!(self.reserve(flag, length, cx))?;
             self.buffer.advance(PREFIX_BYTES);
             self.buffer.reserve(length.saturating_sub(self.buffer.len()));
             self.current = Some((flag != 0, length));
         }
-        let Some((is_compressed, length)) = self.current else { return Ok(None) };
-        let is_incomplete = self.buffer.len() < length;
-        self.received.lock().memory.set_waits_for_client(is_incomplete);
-        if is_incomplete {
-            return Ok(None);
-        }
-        self.current = None;
+        let Some((is_compressed, length)) =
+            self.current.take_if(|(_, it)| *it <= self.buffer.len())
+        else {
+            self.received.lock().memory.set_waits_for_client(self.current.is_some());
+            return Poll::Ready(Ok(None));
+        };
         self.traffic.iter().for_each(|traffic| traffic.add(1, length));
         let message = self.buffer.split_to(length).freeze();
-        if is_compressed { self.inflate(&message).map(Some) } else { Ok(Some(message)) }
+        let message = if is_compressed { self.inflate(&message)? } else { message };
+        let memory = &mut self.received.lock().memory;
+        memory.set_waits_for_client(false);
+        memory.resize(message.len());
+        if self.is_stream && length > BUFFER_BYTES / 4 {
+            // The stream may last forever, so it must not keep the buffer or delay other requests.
+            (*memory, self.buffer) = (self.connection.hold(0), self.buffer[..].into());
+        }
+        Poll::Ready(Ok(Some(message)))
     }
 
     /// Reserves the memory of a message before it is allocated.
-    fn reserve(&self, flag: u8, length: usize) -> Result<(), Failure> {
+    fn reserve(
+        &mut self,
+        flag: u8,
+        length: usize,
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<Reservation, Failure>> {
+        if flag == 0 && self.buffer.len() >= PREFIX_BYTES + length {
+            return Poll::Ready(Ok(self.connection.hold(length)));
+        }
         // The uncompressed size is not known yet, so it is estimated.
-        let expected = if flag == 0 { length } else { length.saturating_mul(8) };
-        let is_large = self.need == Need::Urgent && expected > SMALL_BYTES;
-        let need = if is_large { Need::Ordinary } else { self.need };
-        let memory = &mut self.received.lock().memory;
-        memory.grow_to(expected.min(self.limit), need)?;
-        calls::note(|record| record.received(memory.bytes()));
-        Ok(())
+        let bytes = if flag == 0 { length } else { length.saturating_mul(8).min(self.limit) };
+        let wait = || self.connection.clone().wait_to_receive(bytes).boxed();
+        self.waiting.get_or_insert_with(wait).poll_unpin(cx).map(|memory| {
+            self.waiting = None;
+            memory
+        })
     }
 
     fn check_prefix(&self, flag: u8, length: usize) -> Result<(), Failure> {
@@ -274,7 +290,6 @@ mod tests {
             metadata: Default::default(),
             deadline: None,
             connection: &connection,
-            measuring: &Arc::new(tokio::sync::Semaphore::new(0)),
         };
         let mut requests =
             Requests::new(Body::new(StreamBody::new(stream::iter(frames))), &call, 3);

@@ -1,7 +1,7 @@
 //! The responses of the KV service. A long one is encoded piece by piece while it is sent.
 //!
-//! The message of a long response has one empty key-value in place of each list
-//! (`member_runtime::reads::Read`). Everything around the lists is encoded in advance, with the lengths
+//! The message of a long response lacks its lists of key-values (`member_runtime::reads::Kvs`).
+//! Everything around them is encoded in advance, with the lengths
 //! that the lists will have. Large values are not copied into their piece, and compressed ones are
 //! decompressed straight into it, so that it is encrypted and sent while it is still in the CPU's cache.
 //!
@@ -15,14 +15,16 @@ use api::{
     etcdserverpb::{
         DeleteRangeResponse, PutResponse, RangeResponse, TxnResponse, response_op::Response as Op,
     },
-    kv::RawKeyValue,
 };
 use bytes::{Buf as _, BufMut as _, BytesMut};
 use http_stack::{
     grpc::PREFIX_BYTES,
     payload::{Builder, Payload, SHARED_MIN_BYTES},
 };
-use member_runtime::{common::Failure, reads::Lists};
+use member_runtime::{
+    common::Failure,
+    reads::{Kvs, Lists},
+};
 use mvcc::{ListSize, Value};
 use prost::{
     Message,
@@ -44,7 +46,7 @@ impl<M: Outlined> Reply<M> {
     /// Combines a message with the lists that it lacks.
     pub(super) fn new(message: M, lists: Option<Box<Lists>>) -> Reply<M> {
         let Some(lists) = lists else { return Reply::Whole(message) };
-        let mut outline = message.outline(&mut lists.sizes.iter().copied());
+        let mut outline = message.outline(&mut lists.places());
         let length = outline.length;
         let prefixed = u32::try_from(length).expect("the lists have less than 2 GiB");
         outline.parts.push_front(Part::Bytes([&[0], &prefixed.to_be_bytes()[..]].concat()));
@@ -151,8 +153,8 @@ pub(crate) struct Outline {
     length: usize,
 }
 
-/// The sizes of the lists that have no place yet.
-type Sizes<'a> = &'a mut dyn Iterator<Item = ListSize>;
+/// The places of the key-values of the operations that are not encoded yet.
+type Places<'a> = &'a mut dyn Iterator<Item = Kvs>;
 
 impl Outline {
     fn of(message: &impl Message) -> Outline {
@@ -166,11 +168,12 @@ impl Outline {
         self
     }
 
-    /// Appends the list that `field` stands for.
-    fn then_list(mut self, field: u32, sizes: Sizes<'_>) -> Outline {
-        let size = sizes.next().expect("each empty key-value stands for a list");
-        self.length += size.bytes;
-        self.parts.push_back(Part::List(field, size));
+    /// Appends the list of the next operation as `field`, unless the message has had it.
+    fn then_list(mut self, field: u32, places: Places<'_>) -> Outline {
+        if let Some(Kvs::Paged(size)) = places.next() {
+            self.length += size.bytes;
+            self.parts.push_back(Part::List(field, size));
+        }
         self
     }
 
@@ -185,55 +188,41 @@ impl Outline {
     }
 }
 
-/// Returns whether these key-values stand for a list. A real key-value is never empty.
-pub(super) fn is_gap(kvs: &[RawKeyValue]) -> bool {
-    matches!(kvs, [only] if only.0.is_empty())
-}
-
 /// A message that may have gaps for lists.
 pub(crate) trait Outlined: Message + Default {
-    /// Encodes the message, and gives its gaps the next `sizes`.
-    fn outline(self, sizes: Sizes<'_>) -> Outline;
+    /// Encodes the message, and gives its gaps the next `places`.
+    fn outline(self, places: Places<'_>) -> Outline;
 }
 
 impl Outlined for RangeResponse {
-    fn outline(self, sizes: Sizes<'_>) -> Outline {
-        if !is_gap(&self.kvs) {
-            return Outline::of(&self);
-        }
-        let head = RangeResponse { header: self.header, ..RangeResponse::default() };
+    fn outline(self, places: Places<'_>) -> Outline {
         let tail = RangeResponse { header: None, kvs: Vec::new(), ..self };
-        Outline::of(&head).then_list(2, sizes).then(Outline::of(&tail))
+        let head = RangeResponse { more: false, count: 0, ..self };
+        Outline::of(&head).then_list(2, places).then(Outline::of(&tail))
     }
 }
 
 impl Outlined for PutResponse {
-    fn outline(self, sizes: Sizes<'_>) -> Outline {
-        match is_gap(self.prev_kv.as_slice()) {
-            true => Outline::of(&PutResponse { prev_kv: None, ..self }).then_list(2, sizes),
-            false => Outline::of(&self),
-        }
+    fn outline(self, places: Places<'_>) -> Outline {
+        Outline::of(&self).then_list(2, places)
     }
 }
 
 impl Outlined for DeleteRangeResponse {
-    fn outline(self, sizes: Sizes<'_>) -> Outline {
-        if !is_gap(&self.prev_kvs) {
-            return Outline::of(&self);
-        }
-        Outline::of(&DeleteRangeResponse { prev_kvs: Vec::new(), ..self }).then_list(3, sizes)
+    fn outline(self, places: Places<'_>) -> Outline {
+        Outline::of(&self).then_list(3, places)
     }
 }
 
 impl Outlined for TxnResponse {
-    fn outline(mut self, sizes: Sizes<'_>) -> Outline {
+    fn outline(mut self, places: Places<'_>) -> Outline {
         let responses = std::mem::take(&mut self.responses);
         responses.into_iter().fold(Outline::of(&self), |outline, op| {
             let op = match op.response {
-                Some(Op::ResponseRange(range)) => range.outline(sizes).into_field(1),
-                Some(Op::ResponsePut(put)) => put.outline(sizes).into_field(2),
-                Some(Op::ResponseDeleteRange(delete)) => delete.outline(sizes).into_field(3),
-                Some(Op::ResponseTxn(inner)) => inner.outline(sizes).into_field(4),
+                Some(Op::ResponseRange(range)) => range.outline(places).into_field(1),
+                Some(Op::ResponsePut(put)) => put.outline(places).into_field(2),
+                Some(Op::ResponseDeleteRange(delete)) => delete.outline(places).into_field(3),
+                Some(Op::ResponseTxn(inner)) => inner.outline(places).into_field(4),
                 None => Outline::of(&()),
             };
             outline.then(op.into_field(3))
@@ -244,6 +233,7 @@ impl Outlined for TxnResponse {
 #[cfg(test)]
 mod tests {
     use api::etcdserverpb::{ResponseHeader, ResponseOp};
+    use api::kv::RawKeyValue;
     use mvcc::RangeResult;
 
     use super::*;
@@ -278,7 +268,8 @@ mod tests {
             let mut results =
                 [list(keys, bytes), list(1, bytes), list(keys, 130), list(0, 0), list(2, bytes)];
             let expected = txn(&results).encode_to_vec();
-            let lists = Box::new(Lists::take_from(&mut results, None));
+            let mut lists = Box::new(Lists::take_from(&mut results, None));
+            lists.positions = vec![0, 2, 3, 4, 5];
             let Reply::Large(mut pieces) = Reply::new(txn(&results), Some(lists)) else { panic!() };
             assert_eq!(pieces.length, expected.len());
             let mut whole = Vec::new();

@@ -24,10 +24,9 @@ impl WatcherMemory {
 
     pub(super) fn reserve(&mut self, range: &KeyRange) -> Result<(), Error> {
         let end = if let KeyRange::Span(_, end) = range { end.len() } else { 0 };
-        let reserved =
-            self.connection.reserve(WATCHER_BYTES + range.start().len() + end, Need::Lasting);
-        self.next = Some(reserved.map_err(|_| Error::TooManyRequests)?);
-        Ok(())
+        let memory = self.next.insert(self.connection.hold(0));
+        let bytes = WATCHER_BYTES + range.start().len() + end;
+        memory.grow_to(bytes, Need::Lasting).map_err(|_| Error::TooManyRequests)
     }
 
     pub(super) fn follow(&mut self, action: &Action) {

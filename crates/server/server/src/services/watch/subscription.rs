@@ -17,7 +17,7 @@ use tokio::sync::{mpsc, oneshot};
 use watch::{
     delivery::{StreamId, WatcherKey},
     request::Action,
-    watcher::WatcherSpec,
+    watcher::{Start, WatcherSpec},
 };
 
 /// The next stream ID. The IDs never leave the process.
@@ -78,7 +78,12 @@ impl Commands {
 
     pub(in crate::services) fn create(&self, watch_id: i64, spec: WatcherSpec) {
         let key = WatcherKey { stream: self.stream, watch_id };
-        self.send(WatchCommand::Create(key, Box::new(spec)));
+        // A watcher that names no revision is up to date, whatever has happened since its request.
+        let compacted = match spec.start {
+            Start::After(_) => -1,
+            Start::At(_) => self.member.shared().store.compact_revision(),
+        };
+        self.send(WatchCommand::Create(key, Box::new(spec), compacted));
     }
 
     /// Performs an action. For a cancellation or a progress request, it waits for the watch thread.

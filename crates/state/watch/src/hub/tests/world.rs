@@ -46,7 +46,7 @@ impl Store {
             events.extend(self.change(Bytes::copy_from_slice(key.as_bytes()), *value, revision));
         }
         assert!(!events.is_empty(), "a transaction that changes nothing has no revision");
-        let changes = Changes { revision: main, events: events.into() };
+        let changes = Changes { revision: main, events: events.into(), unlisted: None };
         self.changes.push(changes.clone());
         changes
     }
@@ -106,6 +106,10 @@ impl History for Store {
 
     fn compact_revision(&self) -> i64 {
         self.compacted.unwrap_or(-1)
+    }
+
+    fn oldest_revision(&self) -> i64 {
+        self.compact_revision()
     }
 
     fn events(
@@ -200,7 +204,7 @@ impl World {
     /// Creates a watcher as the service does.
     pub(super) fn watch(&mut self, stream: u64, watch_id: i64, spec: WatcherSpec) {
         let key = WatcherKey { stream: StreamId(stream), watch_id };
-        assert!(self.hub.create(key, spec));
+        assert!(self.hub.create(key, spec, -1));
     }
 
     /// Creates a watcher that starts after the current revision.
@@ -268,7 +272,7 @@ fn shown(delivery: &Delivery) -> String {
             format!("{watch_id}@{header_revision}: {}", events.join(" "))
         }
         Delivery::Large { watch_id, events } => {
-            format!("{watch_id} large {} of {}", events.count, events.revision)
+            format!("{watch_id} large {} of {}", events.count, events.first.main)
         }
         Delivery::Compacted { watch_id, compact_revision } => {
             format!("{watch_id} compacted {compact_revision}")

@@ -66,7 +66,8 @@ impl DataFile {
         let (mut row, mut compressed) = (Vec::new(), Vec::new());
         let before = self.logical_size(txn, to)?;
         let (mut added, mut removed, mut shortened) = (0, 0, 0);
-        for op in ops {
+        for op in ops.into_iter().flat_map(Op::rows) {
+            let op = &*op;
             let (bucket, key) = (op.bucket(), &op.key()[..]);
             if let Op::Put { value, .. } = op {
                 added += logical::of_row(bucket, key.len(), value.len());

@@ -29,9 +29,9 @@ type Rows = [BTreeMap<Bytes, Bytes>; Bucket::ALL.len()];
 fn apply(rows: &mut Rows, ops: &[Op]) {
     for op in ops {
         let bucket = &mut rows[op.bucket() as usize];
-        match op {
-            Op::Put { key, value, .. } => bucket.insert(key.clone(), value.clone()),
-            Op::Delete { key, .. } => bucket.remove(key),
+        match op.value() {
+            Some(value) => bucket.insert(op.key().clone(), value.clone()),
+            None => bucket.remove(op.key()),
         };
     }
 }

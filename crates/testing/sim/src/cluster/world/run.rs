@@ -261,6 +261,7 @@ impl World {
                 let mut flushes = 0;
                 while !live.is_settled() {
                     flushes += 1;
+                    live.workers.env.watching.pin(&live.workers.env.shared.store, true);
                     if flushes > FLUSHES_MAX {
                         return fail(
                             Check::Hashes,

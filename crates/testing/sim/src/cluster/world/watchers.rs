@@ -3,8 +3,8 @@
 //!
 //! Each is checked against etcd's watch guarantees. It receives every event of its range exactly
 //! once and in order, with each transaction complete, and resumes after a disconnection. No event
-//! at or below a progress notification follows it. Only a compaction may drop events, and the
-//! watcher is then notified.
+//! at or below a progress notification follows it. Only a compaction that precedes the watcher or
+//! overrides its pin may drop events, and the watcher is then notified.
 
 use std::collections::BTreeSet;
 
@@ -34,7 +34,7 @@ use crate::{
 struct Segment {
     first: i64,
     events: Vec<mvccpb::Event>,
-    /// For each event, the highest compaction that any member had applied when it arrived.
+    /// For each event, the highest compaction that had not waited for the watcher when it arrived.
     compacted: Vec<i64>,
 }
 
@@ -100,9 +100,7 @@ impl Watcher {
                 segment.events.extend(events.iter().cloned());
                 segment.compacted.resize(segment.events.len(), compacted);
             }
-            Delivery::Large { .. } => {
-                return fail(Check::WatchEvents, "a hub without a limit described events");
-            }
+            Delivery::Large { .. } => unreachable!("the stream reads a large revision"),
             Delivery::Progress { revision, .. } => {
                 if revision + 1 < self.next {
                     return fail(
@@ -113,7 +111,7 @@ impl Watcher {
                 self.next = revision + 1;
             }
             Delivery::Compacted { compact_revision, .. } => {
-                if compact_revision <= self.next {
+                if compact_revision <= self.next || compacted < self.next {
                     return fail(
                         Check::WatchCompaction,
                         format!("compacted at {compact_revision}, but {} was wanted", self.next),
@@ -167,7 +165,6 @@ impl World {
     pub(super) fn watch_turn(&mut self, member: u64) -> Result<(), Failure> {
         let life = self.slots[&member].life;
         let may_connect = self.faulty || self.is_member(member);
-        let compacted = self.compactions.last().copied().unwrap_or(0);
         for at in 0..self.watchers.len() {
             let batch = self.rng.random_range(0..4);
             let leaves = self.faulty && self.rng.random_bool(0.002);
@@ -185,7 +182,9 @@ impl World {
             }
             let stream = StreamId(at as u64);
             let Environment { watching, shared, .. } = &mut live.workers.env;
-            if let Err(failure) = watching.sync(&shared.store) {
+            if let Err(failure) =
+                watching.sync(&shared.store).and_then(|()| watching.read_list(&shared.store))
+            {
                 return self.found_corruption(member, failure);
             }
             match watcher.at {
@@ -196,14 +195,12 @@ impl World {
                     if asks {
                         watching.progress(stream, &shared.store);
                     }
-                    for delivery in watching.take(stream, batch) {
-                        if matches!(delivery, Delivery::Large { .. }) {
-                            // This hub has no size limit, so it has failed to read a previous value.
-                            let failure =
-                                Failure::new(Check::Storage, "a previous value is unreadable");
-                            return self.found_corruption(member, failure);
-                        }
-                        watcher.receive(delivery, compacted)?;
+                    let taken = match watching.take(stream, batch, &shared.store) {
+                        Ok(taken) => taken,
+                        Err(failure) => return self.found_corruption(member, failure),
+                    };
+                    for delivery in taken {
+                        watcher.receive(delivery, watching.excused(stream))?;
                     }
                     if leaves || !may_connect || watcher.at.is_none() {
                         watching.close(stream);
@@ -211,7 +208,7 @@ impl World {
                     }
                 }
                 None if connects => {
-                    watching.open(stream, watcher.spec());
+                    watching.open(stream, watcher.spec(), &shared.store);
                     watcher.at = Some((member, life, stream));
                 }
                 _ => {}

@@ -144,7 +144,7 @@ fn deleting_the_longest_unsplit_row_subtracts_its_logical_size() {
     let store = open(dir.path(), true);
     let noise = |bytes| match put(0, bytes, 100) {
         Op::Put { value, .. } => [&value[..], &[0; 20_000]].concat(),
-        Op::Delete { .. } => unreachable!(),
+        _ => unreachable!(),
     };
     // The compressed lengths of these values cover the range around the limit for unsplit values.
     for (main, bytes) in (1..).zip(WHOLE_BYTES_MAX - 250..WHOLE_BYTES_MAX - 100) {

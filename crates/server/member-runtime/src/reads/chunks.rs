@@ -1,0 +1,85 @@
+//! Reads the chunks of a `RangeStream` (`docs/internals/spec/grpc.md`, section 4.3). As in etcd, the number
+//! of keys in a chunk adapts, so that its size stays near the request size limit.
+
+use std::sync::Arc;
+
+use api::kv::RawKeyValue;
+use bytes::BytesMut;
+use mvcc::{
+    Cursor, ListSize, Meter, Pin, RangeQuery, RangeResult, SELECTED_KEY_BYTES, Store, Value,
+};
+
+use super::{PAGE_BYTES, Pages, Payer, RangeReaders, Source};
+use crate::common::Failure;
+
+const FIRST_CHUNK_KEYS: usize = 10;
+/// The memory at which a chunk ends before it has all its keys.
+pub(super) const CHUNK_BYTES: usize = 4 << 20;
+
+struct Chunks {
+    query: RangeQuery,
+    /// It is created with the first chunk, because it counts the keys.
+    cursor: Option<Cursor>,
+    /// The key-values that did not fit into the last chunk.
+    page: std::vec::IntoIter<Value>,
+    keys: usize,
+    target_bytes: usize,
+    _pin: Pin,
+}
+
+impl RangeReaders {
+    /// Reads a range for the current call in chunks of about `target_bytes`. The flag marks the last one.
+    pub fn chunks(
+        self: &Arc<Self>,
+        store: &Arc<Store>,
+        query: RangeQuery,
+        target_bytes: usize,
+    ) -> Result<Pages<(RangeResult, bool)>, Failure> {
+        let (_pin, query) = (store.pin(query.revision)?, RangeQuery { pinned: true, ..query });
+        let (page, keys) = (Default::default(), FIRST_CHUNK_KEYS);
+        let chunks = Chunks { query, cursor: None, page, keys, target_bytes, _pin };
+        Ok(self.pages(store, Payer::current(), CHUNK_BYTES, chunks))
+    }
+}
+
+impl Source for Chunks {
+    type Page = (RangeResult, bool);
+
+    fn is_done(&self) -> bool {
+        self.page.len() == 0 && self.cursor.as_ref().is_some_and(Cursor::is_done)
+    }
+
+    fn read(&mut self, store: &Store) -> Result<(Self::Page, usize), Failure> {
+        let meter = &mut Meter::up_to(usize::MAX);
+        if self.cursor.is_none() {
+            self.cursor = store.cursor(&self.query, meter)?;
+        }
+        let cursor = self.cursor.as_mut().expect("the meter has no limit");
+        let (mut kvs, mut size, mut bytes) = (Vec::new(), ListSize::default(), 0);
+        loop {
+            // Even a full chunk has to find out whether it is the last.
+            while self.page.len() == 0 && !cursor.is_done() {
+                self.page = cursor.read(store, PAGE_BYTES, meter)?.into_iter();
+                executor::priority::yield_now();
+            }
+            let is_full = kvs.len() == self.keys || bytes >= CHUNK_BYTES;
+            let Some(value) = (if is_full { None } else { self.page.next() }) else { break };
+            size.add(value.length());
+            bytes += SELECTED_KEY_BYTES + value.length();
+            kvs.push(match value {
+                Value::Plain(raw) => raw,
+                Value::Compressed(value) => {
+                    let mut raw = BytesMut::new();
+                    value.append_to(&mut raw)?;
+                    RawKeyValue(raw.freeze())
+                }
+            });
+        }
+        self.keys = match size.bytes {
+            bytes if bytes < self.target_bytes / 2 => 2 * size.keys,
+            bytes if bytes > 2 * self.target_bytes => (size.keys / 2).max(1),
+            _ => size.keys,
+        };
+        Ok(((RangeResult { kvs, ..cursor.result() }, self.is_done()), bytes))
+    }
+}

@@ -1,0 +1,56 @@
+//! Reads the events of a large revision from history (see [`watch::large`]).
+
+use std::sync::Arc;
+
+use api::{error::Error, mvccpb::Event};
+use member_core::history::StoreHistory;
+use mvcc::{ReadError, Store};
+use prost::Message as _;
+use watch::{
+    history::HistoryError,
+    large::{Large, Pieces},
+};
+
+use super::{PAGE_BYTES, Pages, Payer, RangeReaders, Source};
+use crate::{
+    common::{Failure, fatal},
+    status::MemberStatus,
+};
+
+/// Returns the key space as watchers read it.
+pub(crate) fn history(store: &Store) -> StoreHistory<'_> {
+    StoreHistory::new(store, |error| fatal("failed to read a previous value for watchers", error))
+}
+
+impl RangeReaders {
+    /// Reads the events of a large revision. The flag marks the last page.
+    pub fn events(
+        self: &Arc<Self>,
+        member: &MemberStatus,
+        payer: Option<Payer>,
+        large: &Arc<Large>,
+    ) -> Pages<(Vec<Event>, bool)> {
+        // A page with a larger value is counted once it has been read.
+        self.pages(&member.shared.store, payer, 4 * PAGE_BYTES, Pieces::new(large))
+    }
+}
+
+impl Source for Pieces {
+    type Page = (Vec<Event>, bool);
+
+    fn is_done(&self) -> bool {
+        Pieces::is_done(self)
+    }
+
+    fn read(&mut self, store: &Store) -> Result<(Self::Page, usize), Failure> {
+        let events =
+            Pieces::read(self, &history(store), 2 * PAGE_BYTES).map_err(|error| match error {
+                HistoryError::Compacted { .. } => Failure::from(Error::Compacted),
+                HistoryError::Failed(error) => {
+                    error.downcast::<ReadError>().map_or(Error::Corrupt.into(), |it| (*it).into())
+                }
+            })?;
+        let bytes = events.iter().map(|event| size_of::<Event>() + event.encoded_len()).sum();
+        Ok(((events, Pieces::is_done(self)), bytes))
+    }
+}

@@ -1,0 +1,127 @@
+//! Hands the key-values of a long response to its sender, page by page.
+
+use std::{collections::VecDeque, sync::Arc};
+
+use api::error::Code;
+use mvcc::{Cursor, ListSize, Meter, Pin, RangeResult, Store, Value};
+
+use super::{PAGE_BYTES, Pages, Source, bytes_of};
+use crate::{
+    calls::{Reservation, Share},
+    common::Failure,
+};
+
+/// Where the key-values of a range, a put or a deletion in a response are.
+#[derive(Clone, Copy, Debug)]
+pub enum Kvs {
+    /// The message has them, if there are any.
+    InMessage,
+    /// They are the next ones of [`Lists::next_page`].
+    Paged(ListSize),
+}
+
+/// The key-values of a long response, which form one or more lists.
+pub struct Lists {
+    /// The size of each query's list, and its position among the response's operations.
+    pub sizes: Vec<ListSize>,
+    pub positions: Vec<usize>,
+    /// The first pages, their memory, and the resources that they hold.
+    kept: VecDeque<Vec<Value>>,
+    kept_bytes: usize,
+    share: Option<Share>,
+    /// The other pages.
+    pub(super) rest: Option<Pages<Vec<Value>>>,
+}
+
+impl Lists {
+    pub(super) fn new(
+        sizes: Vec<ListSize>,
+        kept: VecDeque<Vec<Value>>,
+        share: Option<Share>,
+    ) -> Lists {
+        let kept_bytes = kept.iter().map(|page| bytes_of(page)).sum();
+        Lists { positions: (0..sizes.len()).collect(), sizes, kept, kept_bytes, share, rest: None }
+    }
+
+    /// Takes the key-values out of complete results.
+    pub fn take_from(results: &mut [RangeResult], memory: Option<Reservation>) -> Lists {
+        let (mut sizes, mut kept) = (Vec::new(), VecDeque::new());
+        for result in results {
+            let kvs = std::mem::take(&mut result.kvs);
+            let (mut size, mut page, mut page_end) = (ListSize::default(), Vec::new(), PAGE_BYTES);
+            for kv in kvs {
+                size.add(kv.0.len());
+                page.push(Value::Plain(kv));
+                if size.bytes >= page_end {
+                    let next = Vec::with_capacity(page.len());
+                    kept.push_back(std::mem::replace(&mut page, next));
+                    page_end = size.bytes + PAGE_BYTES;
+                }
+            }
+            kept.push_back(page);
+            sizes.push(size);
+        }
+        Lists::new(sizes, kept, memory.map(|memory| Share::new(memory, None, None)))
+    }
+
+    /// Returns the place of each operation's key-values, in the order of the response.
+    pub fn places(&self) -> impl Iterator<Item = Kvs> {
+        (0..).map(|position| match self.positions.binary_search(&position) {
+            Ok(at) if self.sizes[at].keys > 0 => Kvs::Paged(self.sizes[at]),
+            _ => Kvs::InMessage,
+        })
+    }
+
+    /// Returns whether all key-values have been read already.
+    pub fn is_in_memory(&self) -> bool {
+        self.rest.is_none()
+    }
+
+    /// Returns whether [`Lists::next_page`] certainly does not wait.
+    pub fn has_page_ready(&self) -> bool {
+        !self.kept.is_empty()
+    }
+
+    /// Returns the next key-values, which the caller must count against the memory budget before it
+    /// waits. It is an error to ask for more than the lists have.
+    pub async fn next_page(&mut self) -> Result<Vec<Value>, Failure> {
+        if let Some(page) = self.kept.pop_front() {
+            let bytes = bytes_of(&page);
+            if let Some(share) = &mut self.share {
+                share.sent(bytes, self.kept_bytes);
+            }
+            self.kept_bytes -= bytes;
+            return Ok(page);
+        }
+        let text = "etcdserver: the response has fewer keys than were counted";
+        self.rest.as_mut().ok_or(Failure::new(Code::Internal, text.into()))?.next().await
+    }
+
+    /// Returns the resources that the response holds.
+    pub fn share(&mut self) -> Option<&mut Share> {
+        self.share.as_mut()
+    }
+}
+
+/// The second pass of a response.
+pub(super) struct Rest {
+    pub(super) cursors: VecDeque<Cursor>,
+    pub(super) _pin: Arc<Pin>,
+    /// The memory of the sorted keys in the cursors.
+    pub(super) _sorted: Option<Reservation>,
+}
+
+impl Source for Rest {
+    type Page = Vec<Value>;
+
+    fn is_done(&self) -> bool {
+        self.cursors.is_empty()
+    }
+
+    fn read(&mut self, store: &Store) -> Result<(Vec<Value>, usize), Failure> {
+        let page = self.cursors[0].read(store, PAGE_BYTES, &mut Meter::up_to(usize::MAX))?;
+        self.cursors.pop_front_if(|cursor| cursor.is_done());
+        let bytes = bytes_of(&page);
+        Ok((page, bytes))
+    }
+}

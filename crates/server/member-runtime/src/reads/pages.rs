@@ -1,0 +1,97 @@
+//! The paging loop of everything that is read while it is sent: large ranges, range streams, and the events
+//! of large revisions.
+//!
+//! A task stays one page ahead of the sender. For each page it waits for memory and for a turn in the fair
+//! queue, and reads on a background thread. In between it holds no lock and no read transaction, so a client
+//! may pause for as long as it likes.
+
+use std::sync::Arc;
+
+use api::error::{Code, Error};
+use member_core::fair;
+use mvcc::Store;
+use tokio::sync::mpsc;
+
+use super::{Payer, RangeReaders, take_turn};
+use crate::{
+    calls::{Limit, Reservation},
+    common::Failure,
+};
+
+/// A position in something long. It keeps its revision from being compacted.
+pub trait Source: Send + 'static {
+    type Page: Send;
+
+    fn is_done(&self) -> bool;
+
+    /// Returns the next page, and the memory that it takes.
+    fn read(&mut self, store: &Store) -> Result<(Self::Page, usize), Failure>;
+}
+
+/// The pages of a [`Source`]. Dropping this drops the source.
+pub struct Pages<T>(mpsc::Receiver<Result<(T, Option<Reservation>), Failure>>);
+
+impl<T> Pages<T> {
+    /// Returns the next page, which the caller must count against the memory budget before it waits. It is
+    /// an error to ask for more than the source has.
+    pub async fn next(&mut self) -> Result<T, Failure> {
+        let missing = Failure::new(Code::Internal, "etcdserver: the response ended early".into());
+        Ok(self.0.recv().await.ok_or(missing)??.0)
+    }
+}
+
+impl RangeReaders {
+    /// Starts to read a source whose pages need at most `bytes_max` each.
+    pub fn pages<S: Source>(
+        self: &Arc<Self>,
+        store: &Arc<Store>,
+        payer: Option<Payer>,
+        bytes_max: usize,
+        mut source: S,
+    ) -> Pages<S::Page> {
+        let (readers, store, (sender, pages)) = (self.clone(), store.clone(), mpsc::channel(1));
+        executor::spawn(async move {
+            let connection = payer.as_ref().map(|payer| &payer.connection);
+            let all = async {
+                let mut bytes = 0;
+                while !source.is_done()
+                    && let Ok(slot) = sender.reserve().await
+                {
+                    let memory = match connection {
+                        Some(connection) => Some(connection.wait_for_memory(bytes_max).await),
+                        None => None,
+                    };
+                    let turn = take_turn(payer.as_ref(), fair::cost(0, bytes as u64, 250)).await;
+                    let store = store.clone();
+                    let read = readers.run(move || {
+                        let _turn = turn;
+                        source.read(&store).map(|page| (page, source))
+                    });
+                    let page;
+                    ((page, bytes), source) = read.await??;
+                    slot.send(Ok((page, connection.map(|it| it.hold_unsent(bytes)))));
+                    drop(memory);
+                }
+                Ok::<_, Failure>(())
+            };
+            let read = tokio::select! {
+                read = all => read,
+                () = sender.closed() => Ok(()),
+            };
+            let Err(failure) = read else { return };
+            if let Some(connection) = connection.filter(|_| failure.is(Error::Compacted)) {
+                let text = "aborted a slowly read response, because a compaction had to remove its revision";
+                connection.refuse(Limit::Stalled, Failure::new(Code::Internal, text.into()));
+            } else if !failure.is(Error::FutureRev) {
+                let client = payer.as_ref().map(|payer| &*payer.client.name);
+                tracing::warn!(
+                    client,
+                    error = failure.message(),
+                    "aborted a response that was partly sent"
+                );
+            }
+            let _gone = sender.send(Err(failure)).await;
+        });
+        Pages(pages)
+    }
+}
