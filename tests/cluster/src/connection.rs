@@ -12,7 +12,10 @@ use tonic::{
     transport::{Channel, Endpoint},
 };
 
-use crate::requests::{put_request, range_request};
+use crate::{
+    requests::{put_request, range_request},
+    throttle::Throttle,
+};
 
 const CONNECT_LIMIT: Duration = Duration::from_secs(3);
 /// A connection whose call timeout is at most this long is probed with frequent pings.
@@ -44,6 +47,26 @@ impl Server {
         };
         endpoint.connect_with_connector_lazy(tower::service_fn(connect))
     }
+
+    /// Like [`Server::channel`], but the channel reads only as fast as `throttle` allows.
+    fn throttled_channel(&self, endpoint: &Endpoint, throttle: &Throttle) -> Channel {
+        let (server, throttle) = (self.clone(), throttle.clone());
+        let connect = move |_| {
+            let (Server { address, tls }, throttle) = (server.clone(), throttle.clone());
+            async move {
+                let stream = if let Some(connector) = tls {
+                    let (host, port) = address.rsplit_once(':').expect("host and port");
+                    throttle.wrap(connector.connect(tls::Scheme::Tls, host, port.parse()?).await?)
+                } else {
+                    let stream = tokio::net::TcpStream::connect(address).await?;
+                    stream.set_nodelay(true)?;
+                    throttle.wrap(stream)
+                };
+                anyhow::Ok(hyper_util::rt::TokioIo::new(stream))
+            }
+        };
+        endpoint.connect_with_connector_lazy(tower::service_fn(connect))
+    }
 }
 
 /// The clients of all services of one endpoint. They share one HTTP/2 connection, which is opened
@@ -62,7 +85,19 @@ pub struct Connection {
 impl Connection {
     /// Returns a connection whose calls time out after `limit`.
     pub fn to(server: &Server, limit: Duration) -> Result<Connection> {
-        let address = &server.address;
+        Connection::over(&server.address, limit, |endpoint| server.channel(endpoint))
+    }
+
+    /// Like [`Connection::to`], for a client that reads only as fast as `throttle` allows.
+    pub fn throttled(server: &Server, limit: Duration, throttle: &Throttle) -> Result<Connection> {
+        Connection::over(&server.address, limit, |it| server.throttled_channel(it, throttle))
+    }
+
+    fn over(
+        address: &str,
+        limit: Duration,
+        open: impl Fn(&Endpoint) -> Channel,
+    ) -> Result<Connection> {
         // A client with a short limit detects a dead connection soon. Pings must not end the calls of a more
         // patient one: a member may stall for seconds, and it disconnects clients that keep pinging it.
         let [interval, timeout] = match limit > SHORT_LIMIT {
@@ -75,8 +110,8 @@ impl Connection {
             .http2_keep_alive_interval(interval)
             .keep_alive_timeout(timeout)
             .keep_alive_while_idle(false);
-        let watching = server.channel(&endpoint);
-        let channel = server.channel(&endpoint.timeout(limit));
+        let watching = open(&endpoint);
+        let channel = open(&endpoint.timeout(limit));
         let size = usize::MAX;
         Ok(Connection {
             kv: KvClient::new(channel.clone()).max_decoding_message_size(size),
@@ -105,6 +140,17 @@ impl Connection {
         let response = self.kv.clone().range(request).await?.into_inner();
         let kv = response.kvs.first().map(|kv| kv.decode().expect("the server sends whole pairs"));
         Ok(kv.map(|kv| String::from_utf8_lossy(&kv.value).into_owned()))
+    }
+
+    /// Reads a range with `RangeStream`, and returns the last chunk with the keys of all.
+    pub async fn range_stream(&self, range: pb::RangeRequest) -> Result<pb::RangeResponse, Status> {
+        let mut chunks = self.kv.clone().range_stream(range).await?.into_inner();
+        let (mut kvs, mut last) = (Vec::new(), pb::RangeResponse::default());
+        while let Some(chunk) = chunks.message().await? {
+            last = chunk.range_response.unwrap_or_default();
+            kvs.append(&mut last.kvs);
+        }
+        Ok(pb::RangeResponse { kvs, ..last })
     }
 
     /// Renews a lease once, on a new stream, and returns the TTL in the response.

@@ -8,6 +8,8 @@
 //! | [`certificates`] | CAs and certificates for mutual TLS |
 //! | [`connection`], [`http`] | gRPC and HTTP clients |
 //! | [`requests`] | Builders for requests |
+//! | [`throttle`] | Slow and paused clients |
+//! | [`dataset`] | Many keys, and checks that results have all of them |
 //! | [`disk`] | A disk that can stall |
 //! | [`volatile`] | A disk that can lose unsynced data, or be full, slow or failing |
 //! | [`cgroup`] | A memory limit for a member |
@@ -35,6 +37,7 @@ pub mod cgroup;
 pub mod chaos;
 pub mod cluster;
 pub mod connection;
+pub mod dataset;
 pub mod disk;
 pub mod history;
 pub mod http;
@@ -47,6 +50,7 @@ pub mod process;
 pub mod recovery;
 pub mod requests;
 pub mod rollback;
+pub mod throttle;
 pub mod torture;
 pub mod upgrade;
 pub mod volatile;
