@@ -1,14 +1,16 @@
-//! Members with values of 1 MB, under the memory limit of a small container.
+//! Members with values of 1 MB or with a million keys, under the memory limit of a small container.
 
-use std::time::Duration;
+use std::{path::Path, time::Duration};
 
-use anyhow::{Result, ensure};
-use api::etcdserverpb as pb;
+use anyhow::{Context, Result, bail, ensure};
+use api::{error::Error, etcdserverpb as pb};
 use cluster::{
     binary::Binary,
     cluster::{Cluster, Options, READY_LIMIT},
     connection::Connection,
+    dataset::{Dataset, watch},
     measure::noise,
+    process::{command, stdout_of},
     requests::{put_op, put_request, success},
 };
 
@@ -17,6 +19,10 @@ const PAUSE: Duration = Duration::from_millis(300);
 const CLIENTS: usize = 6;
 /// All clients together write more than the limit.
 const WRITES_PER_CLIENT: usize = 24;
+/// How long an unoptimized member may take for one step with a million keys.
+const PATIENCE: Duration = Duration::from_secs(600);
+/// The lease of those keys. Its TTL begins again at each start.
+const LEASE: pb::LeaseGrantRequest = pb::LeaseGrantRequest { id: 1, ttl: 20 };
 
 /// Has each client send transactions with a value of 1 MB. Unless they are `effective`, they change nothing.
 async fn write(cluster: &mut Cluster, slots: &[usize], effective: bool) -> Result<()> {
@@ -101,5 +107,124 @@ fn three_members_stay_within_the_limit_while_a_follower_stalls_and_catches_up() 
         cluster.restart(follower).await?;
         cluster.wait_ready(5 * READY_LIMIT).await?;
         cluster.wait_equal(5 * READY_LIMIT).await.map(drop)
+    })
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Deletion {
+    Prefix,
+    Revocation,
+    Expiry,
+}
+
+/// Replaces the directory `to` with a copy of `from`.
+fn copy(from: &Path, to: &Path) -> Result<()> {
+    if to.exists() {
+        std::fs::remove_dir_all(to)?;
+    }
+    stdout_of(command("cp").arg("-a").arg(from).arg(to)).map(drop)
+}
+
+/// Runs `work` with a time limit. If the member has died, that is the error.
+async fn survive<T>(cluster: &mut Cluster, work: impl Future<Output = Result<T>>) -> Result<T> {
+    let result = tokio::time::timeout(PATIENCE, work).await.context("no result in time");
+    // A process that is killed closes its connections before it has exited.
+    tokio::time::sleep(PAUSE).await;
+    cluster.member(0).ensure_alive()?;
+    result?
+}
+
+/// Puts all keys with one lease, and keeps it alive meanwhile.
+async fn fill(mut connection: Connection, data: &Dataset) -> Result<()> {
+    connection.lease.lease_grant(LEASE).await?;
+    let renew = async {
+        while connection.renew(LEASE.id).await? > 0 {
+            tokio::time::sleep(PAUSE).await;
+        }
+        bail!("the lease has expired")
+    };
+    tokio::select! {
+        result = data.fill(&connection, LEASE.id) => result,
+        result = renew => result,
+    }
+}
+
+/// Deletes all keys under two watchers, which must get every event.
+async fn delete_watched(mut connection: Connection, data: &Dataset, how: Deletion) -> Result<()> {
+    ensure!(connection.renew(LEASE.id).await? > 0, "the lease has expired");
+    let mut watchers = tokio::task::JoinSet::new();
+    for prev_kv in [false, true] {
+        let (stream, data) =
+            (watch(&connection, Dataset::watcher(prev_kv), 1).await?, data.clone());
+        watchers.spawn(async move { data.receive(stream, None, prev_kv).await });
+    }
+    let revocation = pb::LeaseRevokeRequest { id: LEASE.id };
+    let result = match how {
+        Deletion::Prefix => connection.kv.delete_range(Dataset::deletion(false)).await.map(drop),
+        Deletion::Revocation => connection.lease.lease_revoke(revocation).await.map(drop),
+        Deletion::Expiry => Ok(()),
+    };
+    // An unoptimized member may take longer than the request timeout. The events prove the deletion.
+    if let Err(status) = result {
+        ensure!(status.message() == Error::Timeout.message(), "{status}");
+    }
+    watchers.join_all().await.into_iter().collect()
+}
+
+/// Returns the revision and the hash of a member, which must have no keys left.
+async fn emptied_state(mut connection: Connection) -> Result<(i64, u32)> {
+    let count = pb::RangeRequest { count_only: true, ..Dataset::range() };
+    let left = connection.kv.range(count).await?.get_ref().count;
+    ensure!(left == 0, "{left} keys are left");
+    let response = connection.hash_kv(0).await?;
+    Ok((response.header.context("no header")?.revision, response.hash))
+}
+
+/// Starts the member on a copy of the data directory `filled`, deletes all keys, and replays that entry.
+async fn delete_and_replay(
+    cluster: &mut Cluster,
+    filled: &Path,
+    data: &Dataset,
+    how: Deletion,
+) -> Result<()> {
+    let (server, data_dir) = (cluster.server(0), cluster.member(0).data_dir());
+    let connect = || Connection::to(&server, PATIENCE);
+    copy(filled, &data_dir)?;
+    cluster.member(0).start()?;
+    cluster.wait_ready(PATIENCE).await?;
+    survive(cluster, delete_watched(connect()?, data, how)).await?;
+    let before = survive(cluster, emptied_state(connect()?)).await?;
+
+    // With the earlier backend, the state is that of a kill between the WAL's sync and the next commit.
+    cluster.member(0).kill();
+    copy(&filled.join("member/snap"), &data_dir.join("member/snap"))?;
+    cluster.member(0).start()?;
+    cluster.wait_ready(PATIENCE).await.context("replay")?;
+    let after = survive(cluster, emptied_state(connect()?)).await.context("replay")?;
+    ensure!(after == before, "the replay led to {after:?} instead of {before:?}");
+    let resume = async {
+        let create = pb::WatchCreateRequest { start_revision: after.0, ..Dataset::watcher(false) };
+        data.receive(watch(&connect()?, create, 1).await?, None, false).await
+    };
+    survive(cluster, resume).await.context("resume a watcher after the replay")?;
+    cluster.member(0).kill();
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs root and memory cgroups and disk space"]
+fn a_million_keys_are_deleted_watched_and_replayed_within_256_mib() -> Result<()> {
+    let options = Options { memory_limit: Some(256 << 20), ..Options::under_test(1)? };
+    Cluster::with(options, async |cluster| {
+        let (data, filled) = (Dataset::new(1_000_000, 4), cluster.directory.join("filled"));
+        let connection = Connection::to(&cluster.server(0), PATIENCE)?;
+        survive(cluster, fill(connection, &data)).await.context("fill")?;
+        cluster.member(0).terminate().await?;
+        std::fs::rename(cluster.member(0).data_dir(), &filled)?;
+        for how in [Deletion::Prefix, Deletion::Revocation, Deletion::Expiry] {
+            let result = delete_and_replay(cluster, &filled, &data, how).await;
+            result.with_context(|| format!("{how:?}"))?;
+        }
+        Ok(())
     })
 }
