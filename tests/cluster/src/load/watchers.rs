@@ -171,9 +171,10 @@ async fn follow(
     let mut last_heard = Instant::now();
     let mut last_revision = record.start_revision - 1;
     let mut final_deadline = None;
+    let mut awaits_fragment = false;
     loop {
         let target = shared.target.load(Ordering::Relaxed);
-        if until.is_none() && target > 0 && last_revision >= target {
+        if until.is_none() && target > 0 && last_revision >= target && !awaits_fragment {
             return End::Complete;
         }
         let over = until.is_some_and(|until| Instant::now() > until || shared.stopped());
@@ -204,6 +205,7 @@ async fn follow(
                 shared.watched.fetch_max(last_revision, Ordering::Relaxed);
             }
         }
+        awaits_fragment = response.fragment;
         let canceled = matches!(message.kind, Kind::Canceled { .. });
         record.messages.push(message);
         if canceled {
