@@ -7,7 +7,10 @@
 //! This shares no code with the simulator's model or with [`super::store`], so that they cannot
 //! share bugs.
 
-use std::cmp::Ordering;
+use std::{
+    cmp::Ordering,
+    hash::{Hash, Hasher},
+};
 
 use bytes::Bytes;
 
@@ -31,13 +34,21 @@ pub(crate) struct State {
 }
 
 /// An existing key. Its revisions are 0 while they are unknown.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 struct Cell {
     value: Bytes,
     create: i64,
     modified: i64,
     version: i64,
     lease: i64,
+}
+
+/// The search hashes a state at every step, so only the beginning of a value counts.
+impl Hash for Cell {
+    fn hash<H: Hasher>(&self, hasher: &mut H) {
+        let Cell { value, create, modified, version, lease } = self;
+        (&value[..value.len().min(32)], value.len(), create, modified, version, lease).hash(hasher);
+    }
 }
 
 /// An operation whose keys have been resolved to indexes in the group.

@@ -251,9 +251,13 @@ pub fn in_range(key: &[u8], start: &[u8], end: &[u8]) -> bool {
     }
 }
 
-/// Converts a key or value to text for messages.
+/// Converts a key or value to text for messages. A long one is shortened.
 pub fn show(bytes: &[u8]) -> String {
-    String::from_utf8_lossy(bytes).into_owned()
+    const SHOWN: usize = 100;
+    match bytes.len() {
+        ..=SHOWN => String::from_utf8_lossy(bytes).into_owned(),
+        length => format!("{}... ({length} bytes)", bytes[..SHOWN].escape_ascii()),
+    }
 }
 
 impl fmt::Display for Operation {
