@@ -1,5 +1,6 @@
 //! Generates load on a cluster, and records the requests and responses as a [`History`].
 
+pub(crate) mod bulk;
 mod convert;
 mod keys;
 mod leases;
@@ -48,6 +49,8 @@ pub struct Plan {
     pub kept_leases: u32,
     /// The number of short-lived watchers that exist at a time.
     pub watchers: u32,
+    /// Whether a client writes, slowly reads and deletes several megabytes at a time.
+    pub bulk: bool,
     /// Determines the requests.
     pub seed: u64,
     /// The request timeout of the clients.
@@ -70,6 +73,7 @@ impl Default for Plan {
             leases: 4,
             kept_leases: 0,
             watchers: 4,
+            bulk: false,
             seed: 1,
             timeout: Duration::from_secs(4),
             keep: 20_000,
@@ -165,6 +169,9 @@ impl Load {
         }
         for number in 0..plan.kept_leases {
             writers.spawn(leases::keep(shared.clone(), number));
+        }
+        if plan.bulk {
+            writers.spawn(bulk::run(shared.clone()));
         }
         if plan.keep > 0 {
             writers.spawn(keys::compact(shared.clone()));

@@ -136,14 +136,14 @@ fn put_result(response: &pb::PutResponse, prev: bool) -> Result<StepResult> {
 
 fn pair(raw: &RawKeyValue) -> Result<Kv> {
     let kv = raw.decode().context("a pair that cannot be decoded")?;
-    Ok(Kv {
+    Ok(super::bulk::share_memory(Kv {
         key: kv.key,
         value: kv.value,
         create_revision: kv.create_revision,
         mod_revision: kv.mod_revision,
         version: kv.version,
         lease: kv.lease,
-    })
+    }))
 }
 
 fn revision(header: Option<pb::ResponseHeader>) -> i64 {

@@ -32,7 +32,7 @@ pub(super) struct Client {
     number: u32,
     pub(super) rng: SmallRng,
     connections: Vec<Option<Connection>>,
-    endpoint: usize,
+    pub(super) endpoint: usize,
     /// The last modification revision that it saw for each key.
     revisions: HashMap<Bytes, i64>,
     unique: u64,

@@ -264,6 +264,7 @@ impl<'a> Run<'a> {
         self.plan.epoch += 1;
         let mut evidence = Evidence::collect(self.cluster, load).await;
         self.ensure_no_crash()?;
+        let paged = load::bulk::whole_responses(&evidence.history);
         self.model.complete(&mut evidence.history);
         let judgement = evidence.judge(Some(&self.scenario.directory))?;
         let (true, Some(report), Ok((revision, ..))) =
@@ -272,6 +273,7 @@ impl<'a> Run<'a> {
             return Err(anyhow!("{judgement}").context(Claim::History));
         };
         self.tally.held(Claim::History);
+        (0..paged).for_each(|_| self.tally.held(Claim::Paging));
         self.tally.requests += judgement.requests.0;
         self.nemesis.log(&format!(
             "{} requests up to revision {revision} are consistent",

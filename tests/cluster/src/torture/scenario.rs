@@ -148,6 +148,7 @@ impl Scenario {
             rate: self.rate,
             leases: 2,
             watchers: 1,
+            bulk: self.config.paging,
             seed: self.seed,
             keep,
             ..load::Plan::default()
@@ -184,6 +185,7 @@ impl Scenario {
             (self.config.backup, format!("--backup-url={bucket}")),
             (self.config.self_heal, "--self-heal".to_owned()),
             (self.config.short_log, "--snapshot-catchup-entries=20".to_owned()),
+            (self.config.paging, format!("--client-memory-bytes={}", 16 << 20)),
         ];
         let flags: Vec<_> = flags.into_iter().filter_map(|(on, flag)| on.then_some(flag)).collect();
         (0..self.scratch()).for_each(|slot| cluster.member(slot).oxetcd_flags.clone_from(&flags));

@@ -67,6 +67,8 @@ pub struct Config {
     pub keep: i64,
     /// The memory limit of each oxetcd member, in MiB.
     pub memory_mib: Option<u64>,
+    /// Whether oxetcd has the smallest memory budget, and a client slowly reads large responses.
+    pub paging: bool,
 }
 
 /// A procedure or a check that the chaos test does not have.
@@ -163,7 +165,10 @@ pub fn draw(seed: u64, has: Facilities) -> (Config, Vec<Step>) {
         short_log: rng.random_bool(0.6),
         keep: *[0, 100, 500].choose(rng).expect("there are choices"),
         memory_mib: [128, 128, 256].get(rng.random_range(0..6)).copied().filter(|_| has.cgroups),
+        paging: false,
     };
+    // Slow readers are to meet compactions. A random choice here would change every schedule.
+    let config = Config { paging: config.keep > 0 && seed.is_multiple_of(2), ..config };
     (config, (0..STEPS).map(|_| step(&config, has, rng)).collect())
 }
 
@@ -177,6 +182,7 @@ pub fn draw_swaps(seed: u64, has: Facilities) -> (Config, Vec<Step>) {
         short_log: rng.random_bool(0.8),
         // A small database is renewed often.
         keep: 100,
+        paging: false,
         ..draw(seed, has).0
     };
     let steps = (0..STEPS).map(|_| {

@@ -9,6 +9,8 @@ use clap::ValueEnum;
 pub enum Claim {
     /// Responses are linearizable, watches and leases keep their guarantees, and hashes agree.
     History,
+    /// A response that is too large to keep within the memory budget has every key.
+    Paging,
     /// If the doctor finds nothing, every endpoint takes a write and hashes agree.
     Doctor,
     /// If the backup's status is healthy, a restore succeeds and reaches the reported revision.
