@@ -14,18 +14,13 @@ use tonic::Code;
 
 use super::{
     anonymous::Anonymous,
-    filter::{self, Filter},
+    filter::{self, Class, Filter},
     line::{self, Line},
     restart::{self, Note},
     writer::{self, Gap, Queue},
 };
 use crate::{common::clock::Clock, status::MemberStatus};
 
-/// The methods that are never rejected, because an operator needs them to find out what is wrong.
-pub(super) const DIAGNOSTIC: &[&str] = &["Inspect", "Status", "Check", "Top", "Authenticate"];
-/// The methods that are rejected only at their proposal, when all filters can be applied.
-pub(super) const PROPOSING: &[&str] =
-    &["Put", "DeleteRange", "Txn", "LeaseGrant", "LeaseRevoke", "Alarm"];
 /// How long a member that starts or stops waits for records to be written.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -47,12 +42,13 @@ impl Log {
     pub(super) fn open(
         member: &str,
         config: &AuditConfig,
+        rpcs: &[(&'static str, Class)],
         status: &Arc<MemberStatus>,
         note: Note,
         lost: Option<u64>,
         has_served: bool,
     ) -> anyhow::Result<Log> {
-        let filter = Filter::new(config).map_err(anyhow::Error::msg)?;
+        let filter = Filter::new(config, rpcs).map_err(anyhow::Error::msg)?;
         let path = Path::new(&config.path);
         // In an append-only file the partial record stays, and the next one begins a new line.
         let was_torn = restart::remove_partial_record(path).unwrap_or(false);
@@ -113,11 +109,12 @@ impl Log {
         }
         // Under the policy to reject, the records of admitted calls are never dropped. Calls that are not
         // held back could grow the queue without bound.
-        let name = filter::name_of(line.method);
         let may_drop = !self.rejects
-            || name == "Watch"
-            || DIAGNOSTIC.contains(&name)
-            || PROPOSING.contains(&name) && !line.details.is_proposed;
+            || match self.filter.class(line.method) {
+                Class::Diagnosis | Class::Login => true,
+                Class::Proposal => !line.details.is_proposed,
+                Class::Read | Class::Write => filter::name_of(line.method) == "Watch",
+            };
         let is_limited = self.is_anonymous(line);
         let kind = [line.client, line.method, client::error::code_name(line.code)];
         TEXT.with_borrow_mut(|text| {
@@ -138,7 +135,7 @@ impl Log {
         let has_changed = line.details.deleted > 0
             || line.details.revision != 0 && line.keys.iter().any(|used| used.op == "put");
         if has_changed
-            || line.details.is_proposed && line.method.starts_with("/v2/")
+            || line.details.is_proposed && line.method.starts_with("v2/")
             || line.code == Code::Ok && ["Authenticate", "PUT", "POST", "DELETE"].contains(&name)
         {
             return false;
