@@ -238,10 +238,13 @@ async fn a_paused_watcher_gets_every_event_and_previous_value_despite_compaction
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_burst_of_writes_of_three_times_the_budget_waits() -> Result<()> {
+async fn a_burst_of_writes_of_six_times_the_budget_waits() -> Result<()> {
     let (_member, client) = Member::with_client(&[FLAG]).await;
-    let puts = (0..48).map(|number| {
+    let puts = (0..96).map(|number| {
         let mut kv = client.kv.clone();
+        if number % 2 == 0 {
+            kv = kv.send_compressed(CompressionEncoding::Gzip);
+        }
         async move { kv.put(put_request(&format!("k{number}"), vec![b'v'; BUDGET / 16])).await }
     });
     futures_util::future::try_join_all(puts).await?;

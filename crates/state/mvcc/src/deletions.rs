@@ -11,6 +11,7 @@ use std::{ops::ControlFlow, sync::Arc};
 use api::{
     event::{Event, EventKind, Unlisted},
     ids::Revision,
+    range::{KeyRange, prefix_end},
 };
 use backend::{
     Bucket, Generated, Op,
@@ -19,7 +20,6 @@ use backend::{
         revision::Record,
     },
 };
-use bytes::Bytes;
 use parking_lot::RwLock;
 use prost::encoding::encoded_len_varint;
 
@@ -30,6 +30,8 @@ use crate::{
 
 /// The memory of the events at which a run ends.
 const RUN_BYTES: usize = 64 << 10;
+/// The length to which the bounds of a run are cut, so that long keys are not all copied.
+const BOUND_BYTES: usize = 2048;
 
 /// Returns the event of a deletion.
 pub(crate) fn event(key: &[u8], revision: Revision, prev: Option<Revision>) -> Event {
@@ -93,13 +95,25 @@ impl Run {
         self.bytes += row_bytes(key);
     }
 
+    pub(crate) fn close(mut self) -> Arc<Run> {
+        for key in [&mut self.keys.lowest, &mut self.keys.highest] {
+            *key = key[..key.len().min(BOUND_BYTES)].to_vec();
+        }
+        Arc::new(self)
+    }
+
     /// Converts each deletion that has not been compacted.
     pub(crate) fn map<T>(
         &self,
         mut convert: impl FnMut(&[u8], Revision, &Entry<'_>) -> T,
     ) -> Vec<T> {
-        let end = Some([&self.keys.highest[..], &[0]].concat().into());
-        let mut rest = Some(Bounds { start: Bytes::copy_from_slice(&self.keys.lowest), end });
+        let Unlisted { lowest, highest, .. } = &self.keys;
+        let end = if highest.len() < BOUND_BYTES {
+            [highest, &[0][..]].concat().into()
+        } else {
+            prefix_end(highest)
+        };
+        let mut rest = Some(Bounds::from(&KeyRange::new(lowest.clone().into(), end)));
         let (mut all, mut buffer) = (Vec::with_capacity(self.keys.count), Vec::new());
         while let Some(bounds) = rest {
             let piece = self.index.read().piece(&bounds, thresholds::RANGE_PIECE_KEYS);

@@ -52,6 +52,8 @@ enum Pass {
 #[derive(Debug, Default)]
 pub(super) struct Demand {
     bytes: usize,
+    /// The part of `bytes` that is copied from stored values.
+    copied: usize,
     operations: usize,
     /// The most keys that its ranges delete.
     deleted: usize,
@@ -136,17 +138,22 @@ impl Demand {
         reserved.unwrap_or(Ok(()))
     }
 
-    /// Refuses a long deletion whose tombstones would not fit into the key index.
-    pub(super) fn check_tombstones(&self) -> Result<(), Failure> {
-        let refuse = |call: &mut calls::Record| {
-            let (keys, most) =
-                (self.deleted, call.connection.clients.spare_memory() / TOMBSTONE_BYTES);
-            (keys > most).then(|| call.connection.too_large(format!(
-                "etcdserver: the member has memory to delete {most} keys at once, but not {keys}; delete \
-                 them in parts and compact after each, or give the member more memory"
-            )))
+    /// Refuses a write whose copied values or tombstones would not fit once it is committed.
+    pub(super) fn check_growth(&self) -> Result<(), Failure> {
+        let check = |call: &mut calls::Record| {
+            let most = call.connection.clients.spare_memory() / TOMBSTONE_BYTES;
+            if self.is_long() && self.deleted > most {
+                return Err(call.connection.too_large(format!(
+                    "etcdserver: the member has memory to delete only {most} keys at once; delete them in \
+                     parts and compact after each, or give the member more memory"
+                )));
+            }
+            call.reserve(self.copied, Need::Ordinary)
         };
-        self.is_long().then(|| calls::note(refuse)?).flatten().map_or(Ok(()), Err)
+        (self.is_long() || self.copied > SMALL_BYTES)
+            .then(|| calls::note(check))
+            .flatten()
+            .unwrap_or(Ok(()))
     }
 
     pub(super) fn cost(&self) -> u64 {
@@ -200,6 +207,7 @@ impl Estimate<'_> {
         // This size is reserved, so an upper bound would refuse transactions that fit.
         let value = if put.ignore_value { self.look_up(&put.key) } else { put.value.len() };
         self.demand.bytes += put.key.len() + value;
+        self.demand.copied += if put.ignore_value { value } else { 0 };
     }
 
     fn add_deletion(&mut self, delete: &DeleteRangeRequest) {

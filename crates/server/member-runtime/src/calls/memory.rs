@@ -17,6 +17,7 @@ use std::{
 };
 
 use api::error::{Code, Error};
+use http_stack::base::limits::CONNECTION_WINDOW_BYTES;
 use member_core::fair::memory::{
     Need, SMALL_BYTES, Usage, budget, own_memory, response_max, to_close,
 };
@@ -186,6 +187,10 @@ impl Connection {
             } else if let Some(memory) = self.try_reserve(bytes, Need::Ordinary) {
                 budget.passed.fetch_add(1, Relaxed);
                 return Ok(memory);
+            } else if fits && self.account.unsent.load(Relaxed) >= CONNECTION_WINDOW_BYTES as usize
+            {
+                // The waiting requests have used up the connection's window, so no other can complete.
+                break;
             }
         }
         Err(self.exhausted())

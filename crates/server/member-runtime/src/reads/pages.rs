@@ -40,6 +40,16 @@ impl<T> Pages<T> {
     }
 }
 
+impl Payer {
+    /// Reports a response that has lost its revision, and returns its error.
+    pub fn report_compacted(&self) -> Error {
+        let text =
+            "aborted a slowly read response, because a compaction had to remove its revision";
+        self.connection.refuse(Limit::Stalled, Failure::new(Code::Internal, text.into()));
+        Error::Compacted
+    }
+}
+
 impl RangeReaders {
     /// Starts to read a source whose pages need at most `bytes_max` each.
     pub fn pages<S: Source>(
@@ -79,9 +89,8 @@ impl RangeReaders {
                 () = sender.closed() => Ok(()),
             };
             let Err(failure) = read else { return };
-            if let Some(connection) = connection.filter(|_| failure.is(Error::Compacted)) {
-                let text = "aborted a slowly read response, because a compaction had to remove its revision";
-                connection.refuse(Limit::Stalled, Failure::new(Code::Internal, text.into()));
+            if let Some(payer) = payer.as_ref().filter(|_| failure.is(Error::Compacted)) {
+                payer.report_compacted();
             } else if !failure.is(Error::FutureRev) {
                 let client = payer.as_ref().map(|payer| &*payer.client.name);
                 tracing::warn!(

@@ -105,32 +105,26 @@ pub(crate) fn run(handle: &Handle, inbox: &Arc<Inbox<StorageEvent>>) {
         if is_due(step_at) {
             waiting.check(handle);
             step_at = compaction_step(handle, &mut pace);
-            waiting.size.take_if(|_| step_at.is_none());
+            waiting.0.take_if(|_| step_at.is_none());
         }
     }
 }
 
-/// Follows compactions that wait for slow readers.
+/// The time since which compactions have had to wait for readers, and the smallest size of the backend in it.
 #[derive(Default)]
-struct Waiting {
-    /// The smallest size of the backend since compactions have had to wait.
-    size: Option<u64>,
-    /// The compaction that waits, and the time at which it began to.
-    since: (i64, u64),
-}
+struct Waiting(Option<(u64, u64)>);
 
 impl Waiting {
     /// Overrides the readers' pins if the member cannot afford them any longer.
     fn check(&mut self, handle: &Handle) {
         let Some(revision) = handle.shared().store.pinned_compaction() else { return };
         let (now_ms, size) = (handle.status.clock.now_ms(), handle.progress().db_counted());
-        if self.since.0 != revision {
-            self.since = (revision, now_ms);
-        }
+        let (since_ms, least) = self.0.get_or_insert((now_ms, size));
+        *least = size.min(*least);
         let fits = |bytes| space::keeper::fits(&handle.store, bytes);
         let delay = Delay {
-            waited_ms: now_ms - self.since.1,
-            grown: size - *self.size.insert(self.size.unwrap_or(size).min(size)),
+            waited_ms: now_ms - *since_ms,
+            grown: size - *least,
             is_scarce: !fits(1)
                 || handle.clients.spare_memory() < handle.limits().memory_bytes / 16,
             is_awaited: handle.store.compactions.is_awaited(),

@@ -203,7 +203,7 @@ impl Application for Router {
 
     fn stream_window(&self) -> usize {
         // Each request that waits for memory holds this much.
-        self.member.limits().client_memory_bytes / 1024
+        self.member.limits().client_memory_bytes / 2048
     }
 
     fn hold_buffer(&self, bytes: usize) -> Held {
@@ -212,8 +212,9 @@ impl Application for Router {
 
     fn hold_unread(&self, bytes: usize, has_grown: bool) -> Held {
         let held = self.connection.hold_unsent(bytes);
-        // Flow control cannot take back what it has already allowed.
-        if has_grown && !self.connection.could_take(0, 0, Need::Urgent) {
+        // Flow control cannot take back what it has already allowed. A client with a few waiting requests is spared.
+        let is_large = bytes > 4 * self.stream_window().max(64 << 10);
+        if has_grown && is_large && !self.connection.could_take(0, 0, Need::Urgent) {
             self.connection.evict();
         }
         Box::new(held)

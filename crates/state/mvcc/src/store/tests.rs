@@ -395,3 +395,30 @@ fn a_key_that_is_recreated_at_the_compact_revision_is_hashed_alike_before_and_af
         assert_eq!(store.hash_kv(0).unwrap(), before, "deleted later: {is_deleted_later}");
     }
 }
+
+#[test]
+fn a_large_deletion_generates_the_rows_and_events_of_keys_of_any_length() {
+    for (count, common) in
+        [(40_000_u32, vec![b'k']), (1500, vec![b'k'; 2044]), (50, vec![0xff; 100_000])]
+    {
+        let (backend, mut ops) = (MemBackend::new(), Vec::new());
+        let store = open(&backend).store;
+        let keys: Vec<Bytes> =
+            (0..count).map(|at| [&common[..], &at.to_be_bytes()].concat().into()).collect();
+        let mut txn = store.write(&mut ops);
+        keys.iter().for_each(|key| _ = txn.put(key.clone(), "v".into(), LeaseId(0)));
+        txn.end();
+        let mut txn = store.write(&mut ops);
+        txn.delete_range(&all().range);
+        let changes = txn.end().unwrap();
+        assert!(changes.unlisted.is_some());
+        backend.commit(&ops).unwrap();
+        for store in [&store, &open(&backend).store] {
+            let mut deleted = Vec::new();
+            store
+                .each_page(&changes, |page| deleted.extend(page.iter().map(|it| it.key.clone())))
+                .unwrap();
+            assert!(deleted == keys && store.range(&all()).unwrap().count == 0);
+        }
+    }
+}

@@ -251,7 +251,7 @@ impl WriteTxn<'_> {
     }
 
     fn end_run(&mut self) {
-        if let Some(run) = self.run.take().map(Arc::new) {
+        if let Some(run) = self.run.take().map(Run::close) {
             self.ops.extend([Bucket::Key, Bucket::Revision].map(|bucket| run.op(bucket)));
             self.runs.push(run);
         }

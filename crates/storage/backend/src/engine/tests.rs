@@ -402,3 +402,25 @@ fn a_commit_keeps_the_order_within_a_bucket() {
     assert_eq!(tx.get(Bucket::Meta, b"b").unwrap().as_deref(), Some(&b"2"[..]));
     assert_eq!(tx.get(Bucket::Key, b"k").unwrap().as_deref(), Some(&b"2"[..]));
 }
+
+#[test]
+fn a_commit_with_more_dirty_pages_than_stay_in_memory_is_atomic() {
+    let (dir, backend) = empty();
+    let row = |at: u32, byte| put(Bucket::Lease, &at.reverse_bits().to_be_bytes(), &[byte; 1000]);
+    let rows = |byte| (0..30_000).map(|at| row(at, byte)).collect::<Vec<_>>();
+    backend.commit(&rows(1)).unwrap();
+    backend.commit(&rows(2)).unwrap();
+    let generate = Box::new(|| panic!("the commit is interrupted"));
+    let last = crate::Generated {
+        bucket: Bucket::Lease,
+        first_key: "k".into(),
+        count: 1,
+        bytes: 1,
+        generate,
+    };
+    let interrupted = [rows(3), vec![Op::Generated(last.into())]].concat();
+    std::thread::spawn(move || backend.commit(&interrupted)).join().unwrap_err();
+    let backend = LmdbBackend::open(dir.path(), options()).unwrap();
+    let found = entries(&*backend.read().unwrap(), Bucket::Lease, b"");
+    assert!(found.len() == 30_000 && found.iter().all(|(_, value)| *value == [2; 1000]));
+}

@@ -20,7 +20,7 @@ use http_stack::{
 };
 use hyper::body::Body as _;
 use member_runtime::{
-    calls::{Connection, Reservation},
+    calls::{Connection, Need, Reservation},
     common::Failure,
     telemetry::metrics::{self, Traffic},
 };
@@ -173,22 +173,36 @@ impl Requests {
             && let Some((flag, length)) = framing::prefix(&self.buffer)
         {
             self.check_prefix(flag, length)?;
-            self.received.lock().memory = ready!(self.reserve(flag, length, cx))?;
+            self.received.lock().memory = match flag {
+                0 if self.buffer.len() >= PREFIX_BYTES + length => self.connection.hold(length),
+                0 => ready!(self.reserve(length, cx))?,
+                // The uncompressed size is not known yet, so it is estimated.
+                _ => ready!(self.reserve(length.saturating_mul(8).min(self.limit), cx))?,
+            };
             self.buffer.advance(PREFIX_BYTES);
             self.buffer.reserve(length.saturating_sub(self.buffer.len()));
             self.current = Some((flag != 0, length));
         }
-        let Some((is_compressed, length)) =
-            self.current.take_if(|(_, it)| *it <= self.buffer.len())
+        let Some((is_compressed, length)) = self.current.filter(|(_, it)| *it <= self.buffer.len())
         else {
             self.received.lock().memory.set_waits_for_client(self.current.is_some());
             return Poll::Ready(Ok(None));
         };
+        // gzip ends with the uncompressed size.
+        if let Some(size) = self.buffer[..length].last_chunk().filter(|_| is_compressed)
+            && let bytes = self.limit.min(u32::from_le_bytes(*size) as usize)
+            && bytes > self.received.lock().memory.bytes()
+        {
+            self.received.lock().memory = self.connection.hold(length);
+            self.received.lock().memory = ready!(self.reserve(bytes, cx))?;
+        }
+        self.current = None;
         self.traffic.iter().for_each(|traffic| traffic.add(1, length));
         let message = self.buffer.split_to(length).freeze();
         let message = if is_compressed { self.inflate(&message)? } else { message };
         let memory = &mut self.received.lock().memory;
         memory.set_waits_for_client(false);
+        memory.grow_to(message.len(), Need::Urgent)?;
         memory.resize(message.len());
         if self.is_stream && length > BUFFER_BYTES / 4 {
             // The stream may last forever, so it must not keep the buffer or delay other requests.
@@ -200,15 +214,9 @@ impl Requests {
     /// Reserves the memory of a message before it is allocated.
     fn reserve(
         &mut self,
-        flag: u8,
-        length: usize,
+        bytes: usize,
         cx: &mut Context<'_>,
     ) -> Poll<Result<Reservation, Failure>> {
-        if flag == 0 && self.buffer.len() >= PREFIX_BYTES + length {
-            return Poll::Ready(Ok(self.connection.hold(length)));
-        }
-        // The uncompressed size is not known yet, so it is estimated.
-        let bytes = if flag == 0 { length } else { length.saturating_mul(8).min(self.limit) };
         let wait = || self.connection.clone().wait_to_receive(bytes).boxed();
         self.waiting.get_or_insert_with(wait).poll_unpin(cx).map(|memory| {
             self.waiting = None;

@@ -105,7 +105,7 @@ impl Sending {
             left = left
                 .checked_sub(bytes)
                 .filter(|it| (*it == 0) == is_last)
-                .ok_or(Error::Compacted)?;
+                .ok_or_else(|| self.payer.report_compacted())?;
             data.reserve(bytes);
             api::encode::append(&page, bytes, &mut data);
             Ok(Part::Piece { data: data.freeze(), is_last })
