@@ -18,7 +18,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [sim, mutants, torture, kubeadm, failures, soak, fuzz]
+        part: [sim, mutants, torture, kubeadm, failures, limits, soak, fuzz]
     # The torture test needs Debian, root, FUSE and network namespaces, and the kubeadm nodes need cgroups.
     container:
       image: rust:1.95-bookworm

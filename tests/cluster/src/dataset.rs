@@ -6,7 +6,6 @@ use anyhow::{Context, Result, anyhow, ensure};
 use api::{etcdserverpb as pb, kv::RawKeyValue, mvccpb::event::EventType};
 use bytes::Bytes;
 use tokio::task::JoinSet;
-use tokio_stream::StreamExt as _;
 use tonic::Streaming;
 
 use crate::{
@@ -165,7 +164,8 @@ pub async fn watch(
 ) -> Result<Streaming<pb::WatchResponse>> {
     let requests = tokio_stream::iter(std::iter::repeat_n(watch_request(create), watchers));
     let mut client = connection.watch.clone();
-    let mut stream = client.watch(requests.chain(tokio_stream::pending())).await?.into_inner();
+    // With an open request side, the call would outlive its stream and burden later cases.
+    let mut stream = client.watch(requests).await?.into_inner();
     for _ in 0..watchers {
         ensure!(next_response(&mut stream).await?.created, "a watcher was not created");
     }

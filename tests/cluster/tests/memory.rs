@@ -211,12 +211,15 @@ async fn delete_and_replay(
     Ok(())
 }
 
+/// `.ci/nightly` deletes a million keys within 256 MiB, which takes an unoptimized member too long.
 #[test]
 #[ignore = "needs root and memory cgroups and disk space"]
-fn a_million_keys_are_deleted_watched_and_replayed_within_256_mib() -> Result<()> {
-    let options = Options { memory_limit: Some(256 << 20), ..Options::under_test(1)? };
+fn many_keys_are_deleted_watched_and_replayed_in_bounded_memory() -> Result<()> {
+    let is_full = std::env::var_os("OXETCD_MILLION_KEYS").is_some();
+    let (keys, mib) = if is_full { (1_000_000, 256) } else { (150_000, 96) };
+    let options = Options { memory_limit: Some(mib << 20), ..Options::under_test(1)? };
     Cluster::with(options, async |cluster| {
-        let (data, filled) = (Dataset::new(1_000_000, 4), cluster.directory.join("filled"));
+        let (data, filled) = (Dataset::new(keys, 4), cluster.directory.join("filled"));
         let connection = Connection::to(&cluster.server(0), PATIENCE)?;
         survive(cluster, fill(connection, &data)).await.context("fill")?;
         cluster.member(0).terminate().await?;
