@@ -21,6 +21,8 @@ const ALIGN_MAX: usize = 16;
 
 /// `mi_option_purge_delay`: the milliseconds for which free pages are retained.
 const PURGE_DELAY: std::ffi::c_int = 15;
+/// `mi_option_page_reclaim_on_free`: whether a thread takes back a full page when it frees a block in it.
+const RECLAIM_ON_FREE: std::ffi::c_int = 35;
 
 unsafe extern "C" {
     fn mi_option_set_default(option: std::ffi::c_int, value: std::ffi::c_long);
@@ -47,6 +49,11 @@ pub(crate) fn give_back() {
 pub(crate) fn retain_for(millis: u16) {
     // SAFETY: this stores one number, which mimalloc reads whenever it frees a page.
     unsafe { mi_option_set_default(PURGE_DELAY, millis.into()) };
+    if millis == 0 {
+        // Such pages would stay with an idle thread after others have emptied them, as a compaction does.
+        // SAFETY: this also stores one number.
+        unsafe { mi_option_set_default(RECLAIM_ON_FREE, -1) };
+    }
 }
 
 /// Returns whether mimalloc gives a block of this size the alignment by default. Blocks below

@@ -231,3 +231,59 @@ fn many_keys_are_deleted_watched_and_replayed_in_bounded_memory() -> Result<()> 
         Ok(())
     })
 }
+
+#[test]
+#[ignore = "needs root and memory cgroups and disk space"]
+fn a_member_accepts_only_as_many_keys_with_a_lease_as_it_can_delete() -> Result<()> {
+    let options = Options { memory_limit: Some(96 << 20), ..Options::under_test(1)? };
+    Cluster::with(options, async |cluster| {
+        let mut connection = Connection::to(&cluster.server(0), PATIENCE)?;
+        let data = Dataset::new(1_000_000, 4);
+        let refusal = survive(cluster, fill(connection.clone(), &data))
+            .await
+            .err()
+            .context("all keys fit")?;
+        ensure!(format!("{refusal:#}").contains("keys with leases"), refusal);
+        // The lease expires, because nobody renews it any more.
+        let count = pb::RangeRequest { count_only: true, serializable: true, ..Dataset::range() };
+        let expiry = async {
+            while connection.kv.range(count.clone()).await?.get_ref().count > 0 {
+                tokio::time::sleep(5 * PAUSE).await;
+            }
+            // This waits for the commit of the deletions.
+            Ok(connection.maintenance.hash(pb::HashRequest {}).await.map(drop)?)
+        };
+        survive(cluster, expiry).await
+    })
+}
+
+#[test]
+#[ignore = "needs root and memory cgroups"]
+fn requests_that_wait_for_a_member_to_become_ready_are_limited() -> Result<()> {
+    let options = Options { memory_limit: Some(96 << 20), ..Options::under_test(2)? };
+    Cluster::with(options, async |cluster| {
+        (0..2).for_each(|slot| cluster.member(slot).kill());
+        cluster.member(0).start()?;
+        let (server, mut puts) = (cluster.server(0), tokio::task::JoinSet::new());
+        let first = async {
+            while tokio::net::TcpStream::connect(&server.address).await.is_err() {
+                tokio::time::sleep(PAUSE).await;
+            }
+            let put = put_request("k", noise(200_000));
+            for _ in 0..500 {
+                let kv = Connection::to(&server, PATIENCE)?.kv;
+                for (mut kv, put) in std::iter::repeat_n((kv, put.clone()), 3) {
+                    puts.spawn(async move { kv.put(put).await });
+                }
+            }
+            let mut refused = 0;
+            while refused < 500 {
+                let status =
+                    puts.join_next().await.context("all ended")??.err().context("served")?;
+                refused += usize::from(status.code() == tonic::Code::Unavailable);
+            }
+            Ok(())
+        };
+        survive(cluster, first).await
+    })
+}

@@ -191,6 +191,15 @@ fn responses_of_any_size_are_served_and_watchers_wherever_etcd_serves_them() -> 
     compare(&loads::fixed(), Case::has_watchers)
 }
 
+#[test]
+#[ignore = "needs root and memory cgroups and etcd and disk space"]
+fn more_connections_and_streams_than_fit_do_not_kill_a_member() -> Result<()> {
+    let burst = loads::Burst { puts: 1400, value_bytes: 200_000, connections: 700 };
+    let cases =
+        vec![Case::Burst(burst), Case::Watch { streams: 6000, watchers: 1, value_bytes: 1000 }];
+    compare(&[Load { seed: None, memory_mib: 112, keys: 1, value_bytes: 1, cases }], |_| true)
+}
+
 /// A load that no server can pass would excuse every failure.
 #[test]
 #[ignore = "needs root and memory cgroups and etcd and disk space"]

@@ -6,6 +6,7 @@ use anyhow::Result;
 use api::{
     authpb::{UserAddOptions, permission::Type},
     etcdserverpb::{self as pb, watch_request::RequestUnion},
+    oxetcdpb::{self as own, operations_client::OperationsClient, usage_client::UsageClient},
 };
 use conformance::{
     authentication::{add_user, allow, enable, login, login_with, with_token},
@@ -222,7 +223,7 @@ async fn signed_tokens_outlive_a_restart_but_not_a_change() -> Result<()> {
     let old = (Code::InvalidArgument, "etcdserver: revision of auth store is old".to_owned());
     assert_eq!(refused(get_as(&mut client, &token, "a").await), old);
     assert_eq!(refused(put_as(&mut client, &token, "a").await), old);
-    // Administrative calls do not check the token's auth revision.
+    // etcd's administrative calls do not check the token's auth revision.
     client.auth.user_list(with_token(pb::AuthUserListRequest {}, &root)).await?;
     let token = login(&mut client, "alice").await?;
     put_as(&mut client, &token, "a").await?;
@@ -430,5 +431,28 @@ async fn ghsa_xg4h_6gfc_h4m8_permission_for_one_key_excludes_the_following_keys(
         let response = responses.message().await?.expect("a response");
         assert_eq!(response.canceled, !allowed, "{range_end:?}: {response:?}");
     }
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_methods_that_etcd_lacks_refuse_an_outdated_signed_token() -> Result<()> {
+    let (private, public) = (testdata("p256_sec1.pem"), testdata("p256_pub.pem"));
+    let flag = format!("--auth-token=jwt,sign-method=ES256,priv-key={private},pub-key={public}");
+    let (_member, mut client) = member_with_auth(&[CHEAP, &flag]).await?;
+    let old = login(&mut client, "root").await?;
+    client.auth.role_add(with_token(pb::AuthRoleAddRequest { name: "r".into() }, &old)).await?;
+    let mut usage = UsageClient::new(client.channel.clone());
+    let mut operations = OperationsClient::new(client.channel.clone());
+    let quota = Some(own::Quota { pattern: "/a/".into(), limit: 1000 });
+    let set = own::SetQuotaRequest { quota, remove: false };
+    for (code, text) in [
+        refused(usage.set_quota(with_token(set.clone(), &old)).await),
+        refused(operations.inspect(with_token(own::InspectRequest::default(), &old)).await),
+    ] {
+        assert_eq!(code, Code::InvalidArgument);
+        assert_eq!(text, "etcdserver: revision of auth store is old");
+    }
+    client.maintenance.hash(with_token(pb::HashRequest {}, &old)).await?;
+    usage.set_quota(with_token(set, &login(&mut client, "root").await?)).await?;
     Ok(())
 }

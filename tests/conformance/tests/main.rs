@@ -1,5 +1,6 @@
 //! Tests that one member behaves as etcd does.
 
+mod audit;
 mod auth;
 mod auth_matrix;
 mod authority;

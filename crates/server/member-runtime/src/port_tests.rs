@@ -58,6 +58,7 @@ fn member(change: impl FnOnce(&mut Limits)) -> (Handle, TempDir) {
         reversible: None,
     };
     let mut options = Options {
+        audit_classes: &[],
         limits: Limits::new(&config),
         config,
         peer_urls: Vec::new(),

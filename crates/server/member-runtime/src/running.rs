@@ -54,6 +54,8 @@ use crate::{
 pub struct Options {
     pub config: Config,
     pub limits: Limits,
+    /// The path and the audit class of each gRPC method.
+    pub audit_classes: &'static [(&'static str, crate::telemetry::audit::Class)],
 
     /// `--initial-advertise-peer-urls`.
     pub peer_urls: Vec<String>,
@@ -257,7 +259,7 @@ pub(crate) fn handle_parts(
     let observers = Arc::new(Observers::start(config.name(), config, limits.slow_apply));
     // The first election takes a new cluster to term 2.
     let has_served = term.0 > 1;
-    observers.audit.open(config, &status, &options.snap_dir, has_served)?;
+    observers.audit.open(config, options.audit_classes, &status, &options.snap_dir, has_served)?;
     let metrics = observers.metrics.isolation.clone();
     let clients = Arc::new(Clients::new(config, limits, limits.background_threads(), metrics));
     clients.set_consumer(observers.clone());

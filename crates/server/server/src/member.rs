@@ -237,6 +237,7 @@ fn dialer(settings: &Settings) -> tls::Connector {
 
 fn options(settings: &Settings, dial: Arc<tls::Connector>) -> Options {
     Options {
+        audit_classes: http::grpc::methods::AUDIT_CLASSES,
         config: settings.config.clone(),
         limits: settings.limits.clone(),
 

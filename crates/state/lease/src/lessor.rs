@@ -117,6 +117,8 @@ impl Lease {
 
 #[derive(Debug)]
 pub struct Lessor {
+    /// The number of keys of all leases.
+    pub attached: usize,
     pub(crate) options: Options,
     pub(crate) leases: BTreeMap<LeaseId, Lease>,
     /// The term in which this member is the primary, if it is.
@@ -133,6 +135,7 @@ impl Lessor {
     pub fn new(options: Options) -> Lessor {
         Lessor {
             options,
+            attached: 0,
             leases: BTreeMap::new(),
             primary: None,
             expiries: Deadlines::default(),
@@ -201,6 +204,7 @@ impl Lessor {
             self.checkpoints.remove(at, id);
         }
         ops.push(schema::lease::delete(id));
+        self.attached -= lease.keys.len();
         Ok(lease.keys)
     }
 
@@ -211,12 +215,13 @@ impl Lessor {
             && !lease.keys.contains(key)
         {
             lease.keys.insert(key.into());
+            self.attached += 1;
         }
     }
 
     pub fn detach(&mut self, id: LeaseId, key: &[u8]) {
         if let Some(lease) = self.leases.get_mut(&id) {
-            lease.keys.remove(key);
+            self.attached -= usize::from(lease.keys.remove(key));
         }
     }
 

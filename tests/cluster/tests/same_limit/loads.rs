@@ -13,7 +13,7 @@ use rand::{
 /// A member with its data, and the cases that it gets one after the other.
 #[derive(Clone)]
 pub(super) struct Load {
-    seed: Option<u64>,
+    pub(super) seed: Option<u64>,
     pub(super) memory_mib: usize,
     pub(super) keys: usize,
     pub(super) value_bytes: usize,

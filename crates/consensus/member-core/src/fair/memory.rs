@@ -56,6 +56,8 @@ impl Usage {
         let (connection, free) =
             (self.connection + bytes, limit.saturating_sub(self.total + bytes));
         match need {
+            // There can be any number of connections, so their guarantees must not add up for good.
+            Need::Lasting if self.lasting > self.limit + least => false,
             _ if connection <= GUARANTEED_BYTES => true,
             Need::Urgent => self.total + bytes <= limit + least,
             Need::Ordinary if bytes <= SMALL_BYTES => connection / 64 < free,
@@ -124,6 +126,9 @@ mod tests {
             with(80, 80).allows(512, Need::Lasting) && !with(83, 83).allows(512, Need::Lasting)
         );
         assert!(with(87, 1).allows(512, Need::Lasting) && !with(88, 1).allows(512, Need::Lasting));
+        assert!(
+            with(112, 0).allows(512, Need::Lasting) && !with(113, 0).allows(512, Need::Lasting)
+        );
         assert!(with(66, 0).allows(4 * MIB, Need::Ahead));
         assert!(with(200, 0).allows(20 * MIB, Need::Ordinary), "the budget has shrunk");
     }

@@ -20,7 +20,7 @@ const PROTOBUF: &[u8] = b"k8s\0";
 /// What an update's value shows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Deletion {
-    /// The object is being deleted or evicted.
+    /// The object is being deleted or evicted, or loses an owner, which cannot be deleted before that.
     Marked,
     /// The object is encrypted or compressed, so any update may belong to its deletion.
     Possible,
@@ -43,10 +43,12 @@ struct Object {
 struct Metadata {
     #[prost(bytes = "bytes", optional, tag = "9")]
     deletion_timestamp: Option<Bytes>,
+    #[prost(bytes = "bytes", repeated, tag = "13")]
+    owner_references: Vec<Bytes>,
 }
 
-/// Returns the put of a transaction that updates an existing object as part of its deletion.
-pub(super) fn update(txn: &TxnRequest) -> Option<(&PutRequest, Deletion)> {
+/// Returns the put of a transaction that updates an existing object.
+pub(super) fn update(txn: &TxnRequest) -> Option<&PutRequest> {
     let ([compare], [only]) = (&txn.compare[..], &txn.success[..]) else { return None };
     let Some(Request::RequestPut(put)) = &only.request else { return None };
     let is_update = compare.key == put.key
@@ -55,26 +57,38 @@ pub(super) fn update(txn: &TxnRequest) -> Option<(&PutRequest, Deletion)> {
         && compare.result == CompareResult::Equal as i32
         && matches!(compare.target_union, Some(TargetUnion::ModRevision(1..)))
         && txn.failure.iter().all(|op| matches!(op.request, Some(Request::RequestRange(_))));
-    Some((put, is_update.then(|| shown_by(&put.value))??))
+    is_update.then_some(put)
 }
 
-fn shown_by(value: &[u8]) -> Option<Deletion> {
+pub(super) fn shown_by(value: &[u8], stored: &[u8]) -> Option<Deletion> {
     if value.starts_with(ENCRYPTED) || value.starts_with(COMPRESSED) {
         return Some(Deletion::Possible);
     }
     let contains = |text: &[u8]| value.windows(text.len()).any(|window| window == text);
     let is_marked = match value.strip_prefix(PROTOBUF) {
         // An eviction gives a pod this condition before it deletes it.
-        Some(envelope) => has_timestamp(envelope) || contains(b"DisruptionTarget"),
+        Some(envelope) => {
+            metadata(envelope).is_some_and(|it| it.deletion_timestamp.is_some())
+                || contains(b"DisruptionTarget")
+        }
         // Custom resources are JSON or CBOR.
         None => contains(b"deletionTimestamp"),
     };
-    is_marked.then_some(Deletion::Marked)
+    (is_marked || owners(value) < owners(stored)).then_some(Deletion::Marked)
 }
 
-fn has_timestamp(envelope: &[u8]) -> bool {
-    let metadata = Envelope::decode(envelope).ok().and_then(|it| it.object?.metadata);
-    metadata.is_some_and(|metadata| metadata.deletion_timestamp.is_some())
+fn metadata(envelope: &[u8]) -> Option<Metadata> {
+    Envelope::decode(envelope).ok()?.object?.metadata
+}
+
+/// Returns a number that falls when an object loses an owner. Each owner reference has a `uid`.
+fn owners(value: &[u8]) -> usize {
+    let count = |text: &[u8]| value.windows(text.len()).filter(|window| *window == text).count();
+    match value.strip_prefix(PROTOBUF) {
+        Some(envelope) => metadata(envelope).map_or(0, |it| it.owner_references.len()),
+        None if count(b"ownerReferences") > 0 => count(b"uid"),
+        None => 0,
+    }
 }
 
 #[cfg(test)]
@@ -94,7 +108,24 @@ mod tests {
             (b"k8s\0\x12\xff", None),
         ];
         for (value, expected) in cases {
-            assert_eq!(shown_by(value), expected, "{}", value.escape_ascii());
+            assert_eq!(shown_by(value, value), expected, "{}", value.escape_ascii());
+        }
+    }
+
+    #[test]
+    fn orphaning_a_dependent_belongs_to_the_deletion_of_its_owner() {
+        let cases: [(&[u8], &[u8]); 3] = [
+            (b"k8s\0\x12\x07\x0a\x05\x0a\x01p\x6a\x00", b"k8s\0\x12\x05\x0a\x03\x0a\x01p"),
+            (br#"{"ownerReferences":[{"uid":"a"}],"uid":"c"}"#, br#"{"uid":"c"}"#),
+            (
+                br#"{"ownerReferences":[{"uid":"a"},{"uid":"b"}]}"#,
+                br#"{"ownerReferences":[{"uid":"b"}]}"#,
+            ),
+        ];
+        for (owned, orphaned) in cases {
+            assert_eq!(shown_by(orphaned, owned), Some(Deletion::Marked));
+            assert_eq!(shown_by(owned, orphaned), None);
+            assert_eq!(shown_by(owned, owned), None);
         }
     }
 }

@@ -30,6 +30,8 @@ use crate::{
 const OP_BYTES: usize = 256;
 /// The memory by which a deletion enlarges the key index until it is compacted.
 const TOMBSTONE_BYTES: usize = 64;
+/// The memory outside the budget suffices to delete this many keys.
+const FEW_KEYS: usize = 50_000;
 /// The work of comparing a value and of deleting a key, in visited keys.
 const VALUE_WORK: u64 = 4;
 const DELETE_WORK: u64 = 8;
@@ -57,6 +59,8 @@ pub(super) struct Demand {
     operations: usize,
     /// The most keys that its ranges delete.
     deleted: usize,
+    /// Whether it attaches a key to a lease.
+    attaches: bool,
     /// The work that must be done in log order, in visited keys.
     keys: u64,
     /// Whether the write takes no turn at all.
@@ -139,18 +143,25 @@ impl Demand {
     }
 
     /// Refuses a write whose copied values or tombstones would not fit once it is committed.
-    pub(super) fn check_growth(&self) -> Result<(), Failure> {
+    pub(super) fn check_growth(&self, member: &MemberStatus) -> Result<(), Failure> {
+        let attaches = self.attaches && !self.is_urgent;
         let check = |call: &mut calls::Record| {
-            let most = call.connection.clients.spare_memory() / TOMBSTONE_BYTES;
-            if self.is_long() && self.deleted > most {
+            let most = FEW_KEYS + call.connection.clients.spare_memory() / TOMBSTONE_BYTES;
+            if self.deleted > most {
                 return Err(call.connection.too_large(format!(
                     "etcdserver: the member has memory to delete only {most} keys at once; delete them in \
                      parts and compact after each, or give the member more memory"
                 )));
             }
+            // An expiry cannot be refused, so its memory must remain from the start.
+            if attaches && member.shared.lessor.lock().attached > most {
+                let text = "etcdserver: the member would lack the memory to delete more keys with leases when they \
+                            expire; delete keys and compact, or give the member more memory";
+                return Err(call.connection.too_large(text.into()));
+            }
             call.reserve(self.copied, Need::Ordinary)
         };
-        (self.is_long() || self.copied > SMALL_BYTES)
+        (attaches || self.is_long() || self.copied > SMALL_BYTES)
             .then(|| calls::note(check))
             .flatten()
             .unwrap_or(Ok(()))
@@ -207,6 +218,7 @@ impl Estimate<'_> {
         // This size is reserved, so an upper bound would refuse transactions that fit.
         let value = if put.ignore_value { self.look_up(&put.key) } else { put.value.len() };
         self.demand.bytes += put.key.len() + value;
+        self.demand.attaches |= put.lease != 0;
         self.demand.copied += if put.ignore_value { value } else { 0 };
     }
 

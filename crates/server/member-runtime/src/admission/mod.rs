@@ -123,7 +123,7 @@ impl Admission {
 
         // 8. It is its turn in the fair queue, and the writes before it have left memory for applying it.
         let turn = self.proposer.take_turn(&demand).await?;
-        demand.check_growth().or_else(|refusal| {
+        demand.check_growth(&self.status).or_else(|refusal| {
             // A user who may not use these keys learns nothing about their size.
             compat::check(shared, who.as_ref().unwrap_or(&anonymous), &write.to_request())?;
             Err(refusal)

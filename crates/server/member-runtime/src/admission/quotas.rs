@@ -15,6 +15,7 @@ use std::{
 use api::{
     error::{Code, Error},
     etcdserverpb::PutRequest,
+    kv::RawKeyValue,
     oxetcdpb::QuotaUse,
     range::KeyRange,
 };
@@ -266,21 +267,24 @@ impl PrefixQuotas {
     /// Recognizes an update that belongs to the deletion of an object, and hardly enlarges it.
     fn deletion_in(&self, write: &Proposal) -> Option<Deletion> {
         let Proposal::Txn(txn) = write else { return None };
-        let (put, deletion) = deletion::update(txn)?;
+        let put = deletion::update(txn)?;
         // If the object is gone, the comparison fails and nothing is written.
-        let is_small = |stored| put.value.len() as u64 <= stored + DELETION_GROWTH_MAX;
-        self.stored_bytes(&put.key).is_none_or(is_small).then_some(deletion)
+        let Some(stored) = self.stored(&put.key) else {
+            return deletion::shown_by(&put.value, &[]);
+        };
+        let is_small = put.value.len() as u64 <= stored.0.len() as u64 + DELETION_GROWTH_MAX;
+        deletion::shown_by(&put.value, &stored.decode().ok()?.value).filter(|_| is_small)
     }
 
     /// Returns about how many bytes a put adds. One with `ignore_value` stores the current value again.
     fn bytes_of(&self, put: &PutRequest) -> u64 {
-        let stored = if put.ignore_value { self.stored_bytes(&put.key) } else { None };
-        VERSION_BYTES + stored.unwrap_or((put.key.len() + put.value.len()) as u64)
+        let stored = if put.ignore_value { self.stored(&put.key) } else { None };
+        VERSION_BYTES + stored.map_or(put.key.len() + put.value.len(), |kv| kv.0.len()) as u64
     }
 
-    fn stored_bytes(&self, key: &Bytes) -> Option<u64> {
+    fn stored(&self, key: &Bytes) -> Option<RawKeyValue> {
         let query = RangeQuery::new(KeyRange::Single(key.clone()));
-        Some(self.status.shared.store.range(&query).ok()?.kvs.first()?.0.len() as u64)
+        self.status.shared.store.range(&query).ok()?.kvs.pop()
     }
 
     fn note_rejection(&self, prefix: &[u8]) {

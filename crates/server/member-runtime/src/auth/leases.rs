@@ -21,14 +21,13 @@ impl Authenticator {
         Ok(Permit { auth: &auth, lessor: &self.status.shared.lessor, who }.write_lease(id)?)
     }
 
-    /// Checks that the caller may see a lease's TTL and, if it asks for the keys, may read all of
+    /// Checks that a caller that asks for the keys of a lease may read all of
     /// them. In that case it returns the auth revision of the check, for [`Self::still_seen`].
     pub async fn may_see_lease(
         &self,
         caller: &Caller,
         request: &LeaseTimeToLiveRequest,
     ) -> Result<Option<u64>, Failure> {
-        self.require_user(caller).await?;
         if !request.keys {
             return Ok(None);
         }

@@ -146,6 +146,13 @@ impl Authenticator {
         Ok(self.status.shared.auth().check_admin(&who)?)
     }
 
+    /// Rejects a JWT from before the last change to users or roles. A member that is behind accepts a newer one.
+    pub async fn require_current(&self, caller: &Caller) -> Result<(), Failure> {
+        let revision = self.status.shared.auth().revision();
+        let is_old = self.identify(caller).await?.is_some_and(|who| who.revision < revision);
+        if is_old { Err(Error::AuthOldRevision.into()) } else { Ok(()) }
+    }
+
     /// Checks the permissions of a call that is served from local state. Pass the result to
     /// [`Self::still_permitted`] once the response has been built.
     pub async fn permitted(

@@ -61,7 +61,7 @@ pub struct Connection {
     pub(super) outstanding: [AtomicU64; 3],
     /// The client of calls that name no user.
     pub anonymous: Arc<Client>,
-    /// The user that was identified last.
+    /// A cache for [`Connection::client_of`]. Behind a proxy, the next call may have another user.
     user: Mutex<Option<Arc<Client>>>,
     /// The last refusal that [`Connection::refuse`] has reported, with its time.
     pub(super) last_refusal: Mutex<Option<(Instant, Failure)>>,
@@ -78,11 +78,6 @@ impl Connection {
             Some(client) if client.name.strip_prefix("user:") == Some(user) => client.clone(),
             _ => last.insert(self.clients.named(format!("user:{user}"))).clone(),
         }
-    }
-
-    /// Returns the user that was identified last on this connection.
-    pub(super) fn last_user(&self) -> Option<Arc<Client>> {
-        self.user.lock().clone()
     }
 
     pub(super) fn consumer(&self) -> Option<&dyn Consumer> {
@@ -106,7 +101,7 @@ impl fmt::Debug for Connection {
 pub struct Clients {
     next_id: AtomicU64,
     by_name: Mutex<HashMap<Arc<str>, Weak<Client>>>,
-    connections: Mutex<HashMap<u64, Weak<Connection>>>,
+    pub(super) connections: Mutex<HashMap<u64, Weak<Connection>>>,
     consumer: OnceLock<Arc<dyn Consumer>>,
     weights: HashMap<String, u32>,
     /// The queues, or `None` if fair queuing is off.

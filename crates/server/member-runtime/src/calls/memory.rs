@@ -39,6 +39,8 @@ use crate::{
 /// The shared counters change only when a connection crosses a multiple of this size, which small calls
 /// rarely do.
 const UNIT_BYTES: usize = 16 << 10;
+/// What the buffers of an idle connection take once its client sends a large request.
+const BUFFER_BYTES: usize = 128 << 10;
 /// The length of a shortage after which stalled connections are closed.
 const STALLED_MS: u64 = 4000;
 /// The interval at which a request that waits for memory tries again.
@@ -50,11 +52,15 @@ pub(super) struct Budget {
     limit: AtomicUsize,
     /// The memory that the member uses for itself.
     own: AtomicUsize,
+    /// The memory that clients had reserved when that was measured.
+    measured_at: AtomicUsize,
     /// The memory in use without `lasting`, in units. It may be negative for a moment, because two threads
     /// can report the changes of one connection in either order.
     used: AtomicIsize,
     /// The bytes that watchers and open streams hold.
     lasting: AtomicUsize,
+    /// The memory by which the buffers of all connections may grow at any moment.
+    buffers: AtomicUsize,
     /// The units of large requests that are read although others wait, and the number of those so far.
     lane: Arc<Semaphore>,
     passed: AtomicUsize,
@@ -87,13 +93,19 @@ impl Budget {
             limits: limits.clone(),
             limit: limit.into(),
             own: 0.into(),
+            measured_at: 0.into(),
             used: 0.into(),
             lasting: 0.into(),
             lane: Arc::new(Semaphore::new(lane_bytes(limits) / UNIT_BYTES)),
             passed: 0.into(),
+            buffers: 0.into(),
             lacks: false.into(),
             short_since: Mutex::default(),
         }
+    }
+
+    fn reserved(&self) -> usize {
+        bytes(&self.used) + self.lasting.load(Relaxed)
     }
 }
 
@@ -153,6 +165,16 @@ impl Connection {
         }
     }
 
+    /// Refuses a request if not even that part of it fits which its client may send while it waits.
+    pub fn check_can_wait(&self) -> Result<(), Failure> {
+        let buffers = self.clients.budget.buffers.load(Relaxed);
+        if self.could_take(BUFFER_BYTES, buffers, Need::Urgent) {
+            Ok(())
+        } else {
+            Err(self.exhausted())
+        }
+    }
+
     /// Waits until a request of `bytes` may be read. Meanwhile flow control stops its client.
     ///
     /// Clients send the frames of their requests in turns, so the waiting ones need memory too before any
@@ -163,6 +185,7 @@ impl Connection {
             return Ok(self.hold(bytes));
         }
         let budget = &self.clients.budget;
+        self.check_can_wait()?;
         let (fits, mut moved) = (bytes <= lane_bytes(&budget.limits), Instant::now());
         let mut lane = std::pin::pin!(async {
             let _first = self.account.line.lock().await;
@@ -255,10 +278,15 @@ impl Connection {
     /// Returns whether the connection could take `more` after others have taken `promised`.
     pub fn could_take(&self, more: usize, promised: usize, need: Need) -> bool {
         let (budget, account) = (&self.clients.budget, &self.account);
+        // Connections and streams take more than they reserve, and can fill the memory between two sweeps.
+        if budget.reserved() > budget.measured_at.load(Relaxed) + budget.limits.memory_bytes / 128 {
+            self.clients.measure(budget.own.load(Relaxed));
+        }
+        let buffers = if need == Need::Ahead { budget.buffers.load(Relaxed) / 2 } else { 0 };
         let usage = Usage {
             limit: budget.limit.load(Relaxed),
             lasting: budget.lasting.load(Relaxed),
-            total: bytes(&budget.used) + promised,
+            total: bytes(&budget.used) + promised + buffers,
             client: bytes(&self.anonymous.memory),
             connection: if need == Need::Lasting {
                 account.lasting.load(Relaxed)
@@ -287,22 +315,32 @@ impl Connection {
 }
 
 impl Clients {
+    /// Sizes the budget by what the process uses. Returns the reserved memory and the new limit.
+    fn measure(&self, own_min: usize) -> (usize, usize) {
+        let this = &self.budget;
+        let reserved = this.reserved();
+        this.measured_at.store(reserved, Relaxed);
+        let (used, free) =
+            resources::used_and_free(this.limits.memory_bytes as u64, &resources::read);
+        let own = own_memory(this.own.load(Relaxed), used as usize, reserved).max(own_min);
+        let limit = budget((used + free) as usize, own).min(this.limits.client_memory_bytes);
+        this.own.store(own, Relaxed);
+        this.limit.store(limit, Relaxed);
+        let most = limit.saturating_sub(this.lasting.load(Relaxed)) / 4 * 3;
+        this.buffers.store(most.min(BUFFER_BYTES * self.connections.lock().len()), Relaxed);
+        (reserved, limit)
+    }
+
     /// Returns how much the member's own memory could still grow without clients.
     pub(crate) fn spare_memory(&self) -> usize {
         (self.budget.limits.memory_bytes / 8 * 7).saturating_sub(self.budget.own.load(Relaxed))
     }
 
-    /// Sizes the budget by what the process uses, and closes stalled connections after a shortage. Returns
+    /// Resizes the budget, and closes stalled connections after a shortage. Returns
     /// whether clients hold memory.
     pub(crate) fn sweep(&self, now_ms: u64) -> bool {
         let this = &self.budget;
-        let reserved = bytes(&this.used) + this.lasting.load(Relaxed);
-        let (used, free) =
-            resources::used_and_free(this.limits.memory_bytes as u64, &resources::read);
-        let own = own_memory(this.own.load(Relaxed), used as usize, reserved);
-        let limit = budget((used + free) as usize, own).min(this.limits.client_memory_bytes);
-        this.own.store(own, Relaxed);
-        this.limit.store(limit, Relaxed);
+        let (reserved, limit) = self.measure(0);
         self.metrics.memory_used.set(reserved as i64);
         self.metrics.memory_limit.set(limit as i64);
         self.refusals.lock().expire(std::time::Instant::now());

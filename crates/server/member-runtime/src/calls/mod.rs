@@ -216,10 +216,6 @@ impl Record {
             self.cost.bytes_out += bytes_out;
             return;
         }
-        // A stream identifies its user in a task of its own.
-        if self.user.is_none() {
-            self.user = self.connection.last_user();
-        }
         if let Some(consumer) = self.connection.consumer() {
             consumer.streamed(self, bytes_in, bytes_out);
         }

@@ -183,8 +183,7 @@ impl Connection {
     /// Reports that `limit` has refused something on this connection, and returns `failure`. If a call
     /// then ends with that failure, it is not reported a second time.
     pub fn refuse(&self, limit: Limit, failure: Failure) -> Failure {
-        let client = self.last_user().unwrap_or_else(|| self.anonymous.clone());
-        self.report_refusal(&client, limit, failure.message());
+        self.report_refusal(&self.anonymous, limit, failure.message());
         *self.last_refusal.lock() = Some((Instant::now(), failure.clone()));
         failure
     }
@@ -248,6 +247,8 @@ mod tests {
     fn each_refusal_is_reported_once_under_its_limit_and_other_failures_are_not() {
         let clients = Arc::new(Clients::default());
         let connection = clients.connect(Ends::default(), Some("a"));
+        // The user of an earlier call is not blamed.
+        connection.client_of("earlier");
         let call = |work: &dyn Fn(&mut Record) -> Failure| {
             let mut record = Record::new(connection.clone(), "/KV/Put".into(), false);
             let failure = work(&mut record);

@@ -181,6 +181,7 @@ impl Reporter {
                 Some(_) => {
                     timeout(QUORUM_TIMEOUT, self.handle.auth.require_admin(caller)).await
                         == Ok(Ok(()))
+                        && self.handle.auth.require_current(caller).await.is_ok()
                 }
             };
         (!is_entitled).then_some(

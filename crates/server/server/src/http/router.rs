@@ -27,7 +27,7 @@ use super::{
     plain,
 };
 use member_runtime::{
-    calls::{self, Connection, Ends, Limit, Need, Record},
+    calls::{self, CALL_BYTES, Connection, Ends, Limit, Need, Record},
     common::Failure,
     handle::Handle,
 };
@@ -156,6 +156,13 @@ impl Application for Router {
             && !methods::Method::find(request.uri().path())
                 .is_some_and(|it| it.has(Flag::BeforeReady))
         {
+            let _memory = self.connection.hold(CALL_BYTES);
+            if self.connection.check_can_wait().is_err() {
+                // gRPC clients take this for `Unavailable`.
+                let mut response = Response::default();
+                *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
+                return response;
+            }
             tokio::select! {
                 () = self.member.progress().wait_ready() => {}
                 () = self.member.progress().wait_stopping() => {}
@@ -203,7 +210,7 @@ impl Application for Router {
 
     fn stream_window(&self) -> usize {
         // Each request that waits for memory holds this much.
-        self.member.limits().client_memory_bytes / 2048
+        self.member.limits().client_memory_bytes / 4096
     }
 
     fn hold_buffer(&self, bytes: usize) -> Held {

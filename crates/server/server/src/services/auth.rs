@@ -56,6 +56,41 @@ read!(user_list(AuthUserListRequest) -> AuthUserListResponse, auth_user_list, Us
 read!(role_get(AuthRoleGetRequest) -> AuthRoleGetResponse, auth_role_get, RoleGet);
 read!(role_list(AuthRoleListRequest) -> AuthRoleListResponse, auth_role_list, RoleList);
 
+/// Defines a method that proposes its request as `$field`, and then logs `$text` with fields of the request.
+macro_rules! change {
+    ($function:ident($request:ident) -> $response:ident, $field:ident, $text:tt $(, $key:tt = $logged:ident)*) => {
+        pub(crate) async fn $function(
+            member: &Handle,
+            caller: &Caller,
+            request: pb::$request,
+        ) -> Result<pb::$response> {
+            $(let $logged = request.$logged.clone();)*
+            let header = change(member, caller, raft!($field: request)).await?;
+            tracing::info!($($key = $logged,)* $text);
+            Ok(pb::$response { header })
+        }
+    };
+}
+
+change!(enable(AuthEnableRequest) -> AuthEnableResponse, auth_enable,
+    "enabled authentication");
+change!(disable(AuthDisableRequest) -> AuthDisableResponse, auth_disable,
+    "disabled authentication");
+change!(user_delete(AuthUserDeleteRequest) -> AuthUserDeleteResponse, auth_user_delete,
+    "deleted a user", "user-name" = name);
+change!(user_grant_role(AuthUserGrantRoleRequest) -> AuthUserGrantRoleResponse, auth_user_grant_role,
+    "granted a role to a user", "user-name" = user, "added-role-name" = role);
+change!(user_revoke_role(AuthUserRevokeRoleRequest) -> AuthUserRevokeRoleResponse, auth_user_revoke_role,
+    "revoked a role from a user", "user-name" = name, "revoked-role-name" = role);
+change!(role_add(AuthRoleAddRequest) -> AuthRoleAddResponse, auth_role_add,
+    "created a role", "role-name" = name);
+change!(role_delete(AuthRoleDeleteRequest) -> AuthRoleDeleteResponse, auth_role_delete,
+    "deleted a role", "role-name" = role);
+change!(role_grant_permission(AuthRoleGrantPermissionRequest) -> AuthRoleGrantPermissionResponse, auth_role_grant_permission,
+    "granted/updated a permission to a role", "role-name" = name);
+change!(role_revoke_permission(AuthRoleRevokePermissionRequest) -> AuthRoleRevokePermissionResponse, auth_role_revoke_permission,
+    "revoked a permission on range", "role-name" = role);
+
 pub(crate) async fn authenticate(
     member: &Handle,
     _: &Caller,
@@ -64,26 +99,6 @@ pub(crate) async fn authenticate(
     let mut response = member.auth.authenticate(request).await?;
     member.status.complete_header(&mut response.header);
     Ok(response)
-}
-
-pub(crate) async fn enable(
-    member: &Handle,
-    caller: &Caller,
-    request: pb::AuthEnableRequest,
-) -> Result<pb::AuthEnableResponse> {
-    let header = change(member, caller, raft!(auth_enable: request)).await?;
-    tracing::info!("enabled authentication");
-    Ok(pb::AuthEnableResponse { header })
-}
-
-pub(crate) async fn disable(
-    member: &Handle,
-    caller: &Caller,
-    request: pb::AuthDisableRequest,
-) -> Result<pb::AuthDisableResponse> {
-    let header = change(member, caller, raft!(auth_disable: request)).await?;
-    tracing::info!("disabled authentication");
-    Ok(pb::AuthDisableResponse { header })
 }
 
 pub(crate) async fn user_add(
@@ -102,17 +117,6 @@ pub(crate) async fn user_add(
     Ok(pb::AuthUserAddResponse { header })
 }
 
-pub(crate) async fn user_delete(
-    member: &Handle,
-    caller: &Caller,
-    request: pb::AuthUserDeleteRequest,
-) -> Result<pb::AuthUserDeleteResponse> {
-    let name = request.name.clone();
-    let header = change(member, caller, raft!(auth_user_delete: request)).await?;
-    tracing::info!("user-name" = name, "deleted a user");
-    Ok(pb::AuthUserDeleteResponse { header })
-}
-
 pub(crate) async fn user_change_password(
     member: &Handle,
     caller: &Caller,
@@ -126,70 +130,4 @@ pub(crate) async fn user_change_password(
     let header = change(member, caller, raft!(auth_user_change_password: request)).await?;
     tracing::info!("user-name" = name, "changed a password of a user");
     Ok(pb::AuthUserChangePasswordResponse { header })
-}
-
-pub(crate) async fn user_grant_role(
-    member: &Handle,
-    caller: &Caller,
-    request: pb::AuthUserGrantRoleRequest,
-) -> Result<pb::AuthUserGrantRoleResponse> {
-    let (user, role) = (request.user.clone(), request.role.clone());
-    let header = change(member, caller, raft!(auth_user_grant_role: request)).await?;
-    tracing::info!("user-name" = user, "added-role-name" = role, "granted a role to a user");
-    Ok(pb::AuthUserGrantRoleResponse { header })
-}
-
-pub(crate) async fn user_revoke_role(
-    member: &Handle,
-    caller: &Caller,
-    request: pb::AuthUserRevokeRoleRequest,
-) -> Result<pb::AuthUserRevokeRoleResponse> {
-    let (name, role) = (request.name.clone(), request.role.clone());
-    let header = change(member, caller, raft!(auth_user_revoke_role: request)).await?;
-    tracing::info!("user-name" = name, "revoked-role-name" = role, "revoked a role from a user");
-    Ok(pb::AuthUserRevokeRoleResponse { header })
-}
-
-pub(crate) async fn role_add(
-    member: &Handle,
-    caller: &Caller,
-    request: pb::AuthRoleAddRequest,
-) -> Result<pb::AuthRoleAddResponse> {
-    let name = request.name.clone();
-    let header = change(member, caller, raft!(auth_role_add: request)).await?;
-    tracing::info!("role-name" = name, "created a role");
-    Ok(pb::AuthRoleAddResponse { header })
-}
-
-pub(crate) async fn role_delete(
-    member: &Handle,
-    caller: &Caller,
-    request: pb::AuthRoleDeleteRequest,
-) -> Result<pb::AuthRoleDeleteResponse> {
-    let role = request.role.clone();
-    let header = change(member, caller, raft!(auth_role_delete: request)).await?;
-    tracing::info!("role-name" = role, "deleted a role");
-    Ok(pb::AuthRoleDeleteResponse { header })
-}
-
-pub(crate) async fn role_grant_permission(
-    member: &Handle,
-    caller: &Caller,
-    request: pb::AuthRoleGrantPermissionRequest,
-) -> Result<pb::AuthRoleGrantPermissionResponse> {
-    let name = request.name.clone();
-    let header = change(member, caller, raft!(auth_role_grant_permission: request)).await?;
-    tracing::info!("role-name" = name, "granted/updated a permission to a role");
-    Ok(pb::AuthRoleGrantPermissionResponse { header })
-}
-
-pub(crate) async fn role_revoke_permission(
-    member: &Handle,
-    caller: &Caller,
-    request: pb::AuthRoleRevokePermissionRequest,
-) -> Result<pb::AuthRoleRevokePermissionResponse> {
-    let role = request.role.clone();
-    let header = change(member, caller, raft!(auth_role_revoke_permission: request)).await?;
-    tracing::info!("role-name" = role, "revoked a permission on range");
-    Ok(pb::AuthRoleRevokePermissionResponse { header })
 }

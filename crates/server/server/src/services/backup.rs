@@ -18,10 +18,9 @@ const NO_BACKUP: &str =
 
 pub(crate) async fn status(
     member: &Handle,
-    caller: &Caller,
+    _: &Caller,
     _: BackupStatusRequest,
 ) -> Result<BackupStatusResponse> {
-    member.auth.require_admin(caller).await?;
     let backup = running(member)?;
     Ok(BackupStatusResponse {
         header: Some(member.status.header(0)),
@@ -32,10 +31,9 @@ pub(crate) async fn status(
 
 pub(crate) async fn make_base(
     member: &Handle,
-    caller: &Caller,
+    _: &Caller,
     request: MakeBaseRequest,
 ) -> Result<MakeBaseResponse> {
-    member.auth.require_admin(caller).await?;
     let backup = running(member)?;
     if member.status.progress.leader() != member.status.member {
         return Err(Error::NotLeader.into());

@@ -16,18 +16,22 @@ use tonic::metadata::MetadataMap;
 use super::Result;
 
 /// Notes the member that the current call changes, for the audit log.
-fn note_target(member: &Handle, id: MemberId) {
+fn note_target(member: &Handle, id: MemberId) -> Result<()> {
     member.observers().audit.note(|details| details.name("target_member", id));
+    Ok(())
+}
+
+pub(crate) async fn before_add(member: &Handle, request: &MemberAddRequest) -> Result<()> {
+    note_target(member, members::new_member(&request.peer_urls, request.is_learner)?.id)
 }
 
 pub(crate) async fn add(
     member: &Handle,
-    caller: &Caller,
+    _: &Caller,
     request: MemberAddRequest,
 ) -> Result<MemberAddResponse> {
     let new = members::new_member(&request.peer_urls, request.is_learner)?;
-    note_target(member, new.id);
-    member.auth.require_admin(caller).await?;
+    note_target(member, new.id)?;
     let members = members::add(member, &new).await?;
     Ok(MemberAddResponse {
         header: Some(member.status.header_without_revision()),
@@ -36,56 +40,63 @@ pub(crate) async fn add(
     })
 }
 
+pub(crate) async fn before_remove(member: &Handle, request: &MemberRemoveRequest) -> Result<()> {
+    note_target(member, MemberId(request.id))
+}
+
 pub(crate) async fn remove(
     member: &Handle,
-    caller: &Caller,
+    _: &Caller,
     request: MemberRemoveRequest,
 ) -> Result<MemberRemoveResponse> {
-    note_target(member, MemberId(request.id));
-    member.auth.require_admin(caller).await?;
-    let id = MemberId(request.id);
-    let members = members::remove(member, id).await?;
+    let members = members::remove(member, MemberId(request.id)).await?;
     let header = Some(member.status.header_without_revision());
     Ok(MemberRemoveResponse { header, members: to_proto(&members) })
 }
 
+pub(crate) async fn before_update(member: &Handle, request: &MemberUpdateRequest) -> Result<()> {
+    note_target(member, MemberId(request.id))
+}
+
 pub(crate) async fn update(
     member: &Handle,
-    caller: &Caller,
+    _: &Caller,
     request: MemberUpdateRequest,
 ) -> Result<MemberUpdateResponse> {
-    note_target(member, MemberId(request.id));
-    member.auth.require_admin(caller).await?;
     let members = members::update(member, MemberId(request.id), request.peer_urls).await?;
     let header = Some(member.status.header_without_revision());
     Ok(MemberUpdateResponse { header, members: to_proto(&members) })
 }
 
-pub(crate) async fn list(
-    member: &Handle,
-    caller: &Caller,
-    request: MemberListRequest,
-) -> Result<MemberListResponse> {
+pub(crate) async fn before_list(member: &Handle, request: &MemberListRequest) -> Result<()> {
     if request.linearizable {
         member.reader.linearizable().await?;
     }
-    member.auth.require_user(caller).await?;
+    Ok(())
+}
+
+pub(crate) async fn list(
+    member: &Handle,
+    _: &Caller,
+    _: MemberListRequest,
+) -> Result<MemberListResponse> {
     let membership = member.status.shared.membership();
     let members = membership.members().map(membership::Member::to_proto).collect();
     Ok(MemberListResponse { header: Some(member.status.header_without_revision()), members })
 }
 
+pub(crate) async fn before_promote(member: &Handle, request: &MemberPromoteRequest) -> Result<()> {
+    note_target(member, MemberId(request.id))
+}
+
 pub(crate) async fn promote(
     member: &Handle,
-    caller: &Caller,
+    _: &Caller,
     request: MemberPromoteRequest,
     metadata: &MetadataMap,
 ) -> Result<MemberPromoteResponse> {
     let token = token(metadata);
-    note_target(member, MemberId(request.id));
-    member.auth.require_admin(caller).await?;
-    let id = MemberId(request.id);
-    let members = members::promote(member, id, token.as_ref()).await?;
+    let members = members::promote(member, MemberId(request.id), token.as_ref()).await?;
     let header = Some(member.status.header_without_revision());
     Ok(MemberPromoteResponse { header, members: to_proto(&members) })
 }

@@ -77,11 +77,9 @@ pub(crate) async fn observe(
     let (leaders, stream) = mpsc::channel(OBSERVED_MAX);
     let observer = Observer { session, prefix: prefix_of(&request.name), leaders };
     executor::spawn(async move {
-        let client_gone = observer.leaders.clone();
         tokio::select! {
-            () = client_gone.closed() => {}
-            // As in etcd, the stream closes without an error if observing fails.
-            _ended = observer.run() => {}
+            () = observer.leaders.closed() => {}
+            Err(failure) = observer.run() => drop(observer.leaders.send(Err(failure)).await),
         }
     });
     Ok(Box::pin(ReceiverStream::new(stream)))

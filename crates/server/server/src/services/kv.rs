@@ -176,7 +176,6 @@ pub(crate) async fn compact(
     caller: &Caller,
     request: CompactionRequest,
 ) -> Result<CompactionResponse> {
-    member.auth.require_admin(caller).await?;
     let (physical, revision) = (request.physical, request.revision);
     let span = trace::child("compact", || trace::compaction(&request));
     let compaction = Some(request);

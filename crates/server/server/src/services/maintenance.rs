@@ -34,9 +34,8 @@ pub(crate) async fn alarm(
     caller: &Caller,
     request: AlarmRequest,
 ) -> Result<AlarmResponse> {
-    match AlarmAction::try_from(request.action) {
-        Ok(AlarmAction::Get) => member.auth.require_user(caller).await?,
-        _ => member.auth.require_admin(caller).await?,
+    if request.action != AlarmAction::Get as i32 {
+        member.auth.require_admin(caller).await?;
     }
     if AlarmAction::try_from(request.action).is_err() {
         // etcd crashes on such a request, so it must not reach Raft.
@@ -56,10 +55,9 @@ pub(crate) async fn alarm(
 
 pub(crate) async fn status(
     member: &Handle,
-    caller: &Caller,
+    _: &Caller,
     _: StatusRequest,
 ) -> Result<StatusResponse> {
-    member.auth.require_user(caller).await?;
     // A read transaction can block on a stalled disk, which a connection's thread must not.
     let handle = member.store.clone();
     blocking(move || Ok(full_status(&handle))).await
@@ -70,19 +68,17 @@ pub(crate) async fn status(
 /// etcd must not fail here.
 pub(crate) async fn defragment(
     member: &Handle,
-    caller: &Caller,
+    _: &Caller,
     _: DefragmentRequest,
     metadata: &MetadataMap,
 ) -> Result<DefragmentResponse> {
     let deadline = http_stack::grpc::deadline(metadata.as_ref());
-    member.auth.require_admin(caller).await?;
     let timeout = deadline.map_or(NO_TIMEOUT, |deadline| deadline / 5 * 4);
     space::defrag::request(&member.store, timeout).await?;
     Ok(DefragmentResponse { header: Some(member.status.header(0)) })
 }
 
-pub(crate) async fn hash(member: &Handle, caller: &Caller, _: HashRequest) -> Result<HashResponse> {
-    member.auth.require_admin(caller).await?;
+pub(crate) async fn hash(member: &Handle, _: &Caller, _: HashRequest) -> Result<HashResponse> {
     let handle = member.store.clone();
     let began = Instant::now();
     let hash = blocking(move || {
@@ -96,31 +92,28 @@ pub(crate) async fn hash(member: &Handle, caller: &Caller, _: HashRequest) -> Re
 
 pub(crate) async fn hash_kv(
     member: &Handle,
-    caller: &Caller,
+    _: &Caller,
     request: HashKvRequest,
 ) -> Result<HashKvResponse> {
-    member.auth.require_admin(caller).await?;
     hash_history(&member.store, request.revision).await
 }
 
 pub(crate) async fn snapshot(
     member: &Handle,
-    caller: &Caller,
+    _: &Caller,
     _: SnapshotRequest,
     metadata: &MetadataMap,
 ) -> Result<Messages<SnapshotResponse>> {
     // `etcdutl rebuild` also requests the v2 keys, because a member needs them.
     let with_v2 = metadata.contains_key("oxetcd-v2-keys");
-    member.auth.require_admin(caller).await?;
     Ok(Box::pin(super::snapshot::stream(&member.store, with_v2).await))
 }
 
 pub(crate) async fn move_leader(
     member: &Handle,
-    caller: &Caller,
+    _: &Caller,
     request: MoveLeaderRequest,
 ) -> Result<MoveLeaderResponse> {
-    member.auth.require_admin(caller).await?;
     let target = MemberId(request.target_id);
     member.observers().audit.note(|details| details.name("target_member", target));
     if member.status.progress.leader() != member.status.member {
@@ -137,10 +130,9 @@ pub(crate) async fn move_leader(
 
 pub(crate) async fn downgrade(
     member: &Handle,
-    caller: &Caller,
+    _: &Caller,
     request: DowngradeRequest,
 ) -> Result<DowngradeResponse> {
-    member.auth.require_admin(caller).await?;
     cluster_version::downgrade::downgrade(member, request).await
 }
 

@@ -1,5 +1,4 @@
-//! The Usage service, which etcd does not have: load, sizes, watchers, writers and prefix quotas. With
-//! authentication enabled, it requires the root role.
+//! The Usage service, which etcd does not have: load, sizes, watchers, writers and prefix quotas.
 
 use api::{
     error::Code,
@@ -11,9 +10,7 @@ use api::{
     prefix,
 };
 use go_text::quote::{escape, quote};
-use member_runtime::{
-    auth::Caller, calls, common::Failure, handle::Handle, telemetry::usage::reports,
-};
+use member_runtime::{auth::Caller, calls, handle::Handle, telemetry::usage::reports};
 
 use super::{Result, failure};
 
@@ -46,27 +43,24 @@ fn check(member: &Handle, request: &SetQuotaRequest) -> Result<()> {
     ))
 }
 
-pub(crate) async fn top(member: &Handle, caller: &Caller, _: TopRequest) -> Result<TopResponse> {
-    member.auth.require_admin(caller).await?;
+pub(crate) async fn top(member: &Handle, _: &Caller, _: TopRequest) -> Result<TopResponse> {
     Ok(reports::top(member).await)
 }
 
 pub(crate) async fn watchers(
     member: &Handle,
-    caller: &Caller,
+    _: &Caller,
     request: WatchersRequest,
 ) -> Result<WatchersResponse> {
-    member.auth.require_admin(caller).await?;
     Ok(reports::watchers(member, request.limit).await)
 }
 
 pub(crate) async fn writers(
     member: &Handle,
-    caller: &Caller,
+    _: &Caller,
     request: WritersRequest,
 ) -> Result<WritersResponse> {
     let revisions = request.revisions;
-    member.auth.require_admin(caller).await?;
     if revisions.len() > REVISIONS_MAX {
         let message = format!("oxetcd: a request may name at most {REVISIONS_MAX} revisions");
         return Err(failure(Code::InvalidArgument, message));
@@ -76,11 +70,16 @@ pub(crate) async fn writers(
 
 pub(crate) async fn quotas(
     member: &Handle,
-    caller: &Caller,
+    _: &Caller,
     _: QuotasRequest,
 ) -> Result<QuotasResponse> {
-    member.auth.require_admin(caller).await?;
     Ok(reports::counted_quotas(member).await)
+}
+
+/// Names the prefix in the audit record, in case the change is refused.
+pub(crate) async fn before_set_quota(_: &Handle, request: &SetQuotaRequest) -> Result<()> {
+    calls::note(|call| call.touches(&request.quota.clone().unwrap_or_default().pattern));
+    Ok(())
 }
 
 pub(crate) async fn set_quota(
@@ -88,12 +87,8 @@ pub(crate) async fn set_quota(
     caller: &Caller,
     request: SetQuotaRequest,
 ) -> Result<QuotasResponse> {
-    let pattern = request.quota.clone().unwrap_or_default().pattern;
-    // The audit record of a refused change names its prefix.
-    let note = |_: &Failure| _ = calls::note(|call| call.touches(&pattern));
-    member.auth.require_admin(caller).await.inspect_err(note)?;
     member.reader.linearizable().await?;
-    check(member, &request).inspect_err(note)?;
+    check(member, &request)?;
     let (quota, removed) = (request.quota.clone().unwrap_or_default(), request.remove);
     // etcd exits on an entry without a request that it knows. It takes this one for a listing of
     // alarms, which changes nothing.

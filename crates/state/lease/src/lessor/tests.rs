@@ -155,7 +155,7 @@ fn keys_belong_to_a_lease_until_detached() {
     );
     assert_eq!(ops.len(), 1);
     assert_eq!(lessor.revoke(LeaseId(1), &mut ops), Err(Error::NotFound));
-    assert_eq!(lessor.count(), 0);
+    assert_eq!((lessor.count(), lessor.attached), (0, 0));
 }
 
 #[test]

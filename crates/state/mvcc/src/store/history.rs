@@ -54,8 +54,9 @@ impl Store {
         let index = self.index.read();
         let Some(entry) = index.get(key) else { return Vec::new() };
         let mut revisions = Vec::new();
-        for version in entry.versions_through(through) {
-            let is_compacted = through < compacted || version.deleted && version.main < compacted;
+        for version in entry.versions_through(through.max(compacted)) {
+            let is_compacted =
+                through < version.main || version.deleted && version.main < compacted;
             if is_compacted || revisions.len() == limit {
                 break;
             }

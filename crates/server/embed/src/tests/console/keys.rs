@@ -85,6 +85,10 @@ async fn the_history_has_deletions_writers_and_the_version_that_a_compaction_kep
         column(&browser.read("diff?key=/k&from=3&to=7").await["lines"], "text"),
         json!(["two", "four"])
     );
+    let kept = &browser.read("history?key=/k&before=4&writers=true").await["versions"];
+    assert_eq!(column(kept, "revision"), json!(["3"]));
+    assert_eq!(kept[0]["writer"]["client"], "addr:127.0.0.1");
+    assert_eq!(browser.read("history?key=/k&before=3").await["versions"], json!([]));
     assert_eq!(browser.get("key?key=/k&revision=2").await.status, 410);
     assert_eq!(browser.read("changes?after=1").await["has_skipped"], true);
 }

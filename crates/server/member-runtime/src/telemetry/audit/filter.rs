@@ -1,5 +1,7 @@
 //! Decides which calls are audited.
 
+use std::collections::HashMap;
+
 use api::{
     prefix,
     range::{KeyRange, prefix_end},
@@ -7,48 +9,29 @@ use api::{
 use config::{AuditConfig, AuditFilters};
 use go_text::quote::quote;
 
-use crate::calls::KeyUse;
+use crate::calls::{KeyUse, short_method};
 
-/// The methods that change nothing and copy no snapshot. Every other method is a write, so that a new
-/// one is audited unless it is added here.
-const READS: &[&str] = &[
-    "Range",
-    "RangeStream",
-    "Watch",
-    "LeaseKeepAlive",
-    "LeaseTimeToLive",
-    "LeaseLeases",
-    "MemberList",
-    "Status",
-    "Hash",
-    "HashKV",
-    "AuthStatus",
-    "UserGet",
-    "UserList",
-    "RoleGet",
-    "RoleList",
-    "Leader",
-    "Observe",
-    "Check",
-    "Inspect",
-    "Top",
-    "Watchers",
-    "Writers",
-    "Quotas",
-    "GET",
-    "unknown",
-];
-/// The writes that are not methods of etcd's services.
-const OTHER_WRITES: &[&str] =
-    &["FinalizeMigration", "MakeBase", "SetAutopilot", "SetQuota", "PUT", "POST", "DELETE"];
-const SERVICES: &[&str] = &[
-    "etcdserverpb.KV",
-    "etcdserverpb.Lease",
-    "etcdserverpb.Cluster",
-    "etcdserverpb.Maintenance",
-    "etcdserverpb.Auth",
-    "v3electionpb.Election",
-    "v3lockpb.Lock",
+/// Whether a method is audited as a read or a write, and when `--audit-log-on-failure=reject` rejects it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Class {
+    /// It changes nothing and copies no snapshot.
+    Read,
+    Write,
+    /// A write that is rejected only at its proposal, when all filters can be applied.
+    Proposal,
+    /// A read that is never rejected, because an operator needs it to find out what is wrong.
+    Diagnosis,
+    /// A write that is never rejected, for the same reason.
+    Login,
+}
+
+/// The calls that are not gRPC methods.
+const OTHERS: &[(&str, Class)] = &[
+    ("/v2/GET", Class::Read),
+    ("/v2/PUT", Class::Write),
+    ("/v2/POST", Class::Write),
+    ("/v2/DELETE", Class::Write),
+    ("unknown", Class::Read),
 ];
 
 /// Returns the last segment of a method's path, such as `Put`.
@@ -59,6 +42,7 @@ pub(super) fn name_of(path: &str) -> &str {
 /// The filters of the flags.
 #[derive(Debug, Default)]
 pub(super) struct Filter {
+    classes: HashMap<&'static str, Class>,
     writes: bool,
     reads: bool,
     methods: Vec<String>,
@@ -67,7 +51,10 @@ pub(super) struct Filter {
 
 impl Filter {
     /// Reads the flags. The error names a method that does not exist.
-    pub(super) fn new(config: &AuditConfig) -> Result<Filter, String> {
+    pub(super) fn new(
+        config: &AuditConfig,
+        rpcs: &[(&'static str, Class)],
+    ) -> Result<Filter, String> {
         let mut methods = config.methods.clone();
         methods.retain(|word| !word.is_empty());
         let has = |class| methods.iter().any(|word| word == class || word == "all");
@@ -76,11 +63,9 @@ impl Filter {
             return Err("--audit-log-methods is empty, so nothing would be audited".to_owned());
         }
         methods.retain(|word| !["writes", "reads", "all"].contains(&word.as_str()));
-        let exists = |name: &str| {
-            let is_in =
-                |service| go_text::protojson::method(&format!("/{service}/{name}")).is_some();
-            READS.contains(&name) || OTHER_WRITES.contains(&name) || SERVICES.iter().any(is_in)
-        };
+        let classes: HashMap<_, _> =
+            rpcs.iter().chain(OTHERS).map(|&(path, class)| (short_method(path), class)).collect();
+        let exists = |name: &str| classes.keys().any(|path| name_of(path) == name);
         if let Some(name) = methods.iter().find(|name| !exists(name)) {
             return Err(format!(
                 "invalid --audit-log-methods {}: expected writes, reads, all, or the name of a \
@@ -88,14 +73,19 @@ impl Filter {
                 quote(name)
             ));
         }
-        Ok(Filter { writes, reads, methods, lists: config.filters()? })
+        Ok(Filter { classes, writes, reads, methods, lists: config.filters()? })
+    }
+
+    pub(super) fn class(&self, path: &str) -> Class {
+        let short = if path.starts_with('/') { short_method(path) } else { path };
+        self.classes.get(short).copied().unwrap_or(Class::Write)
     }
 
     /// Returns whether a method is audited. `is_read` marks a call that is known to change nothing.
     pub(super) fn has_method(&self, path: &str, is_read: bool) -> bool {
-        let name = name_of(path);
-        let by_class = if is_read || READS.contains(&name) { self.reads } else { self.writes };
-        by_class || self.methods.iter().any(|method| method == name)
+        let is_read = is_read || matches!(self.class(path), Class::Read | Class::Diagnosis);
+        let by_class = if is_read { self.reads } else { self.writes };
+        by_class || self.methods.iter().any(|method| method == name_of(path))
     }
 
     /// Returns whether a client is audited. `origin` is the certificate or address of its connection.
@@ -153,7 +143,15 @@ mod tests {
 
     #[test]
     fn methods_are_selected_by_class_and_name() {
-        let of = |text| Filter::new(&AuditConfig { methods: words(text), ..Default::default() });
+        let rpcs = [
+            ("/etcdserverpb.KV/Put", Class::Proposal),
+            ("/etcdserverpb.KV/Range", Class::Read),
+            ("/etcdserverpb.Lease/LeaseKeepAlive", Class::Read),
+            ("/oxetcdpb.Usage/Top", Class::Diagnosis),
+            ("/new.Service/Top", Class::Write),
+        ];
+        let of =
+            |text| Filter::new(&AuditConfig { methods: words(text), ..Default::default() }, &rpcs);
         let filter = of("writes,Range").unwrap();
         for (path, is_read, audited) in [
             ("/etcdserverpb.KV/Put", false, true),
@@ -162,10 +160,12 @@ mod tests {
             ("/etcdserverpb.Maintenance/Snapshot", false, true),
             ("/etcdserverpb.Lease/LeaseKeepAlive", false, false),
             ("/v2/DELETE", false, true),
+            ("/oxetcdpb.Usage/Top", false, false),
+            ("/new.Service/Top", false, true),
         ] {
             assert_eq!(filter.has_method(path, is_read), audited, "{path}");
         }
-        assert!(of("UserAdd,Campaign,SetQuota").is_ok());
+        assert!(of("Put,Top,POST").is_ok());
         assert!(of("put").unwrap_err().contains("\"put\""));
         assert!(of("").is_err());
     }
@@ -178,7 +178,7 @@ mod tests {
             exclude_clients: words("user:bot"),
             ..Default::default()
         };
-        let filter = Filter::new(&config).unwrap();
+        let filter = Filter::new(&config, &[]).unwrap();
         for (key, end, audited) in [
             ("/r/pods/a", "", true),
             ("/s", "", false),
@@ -205,7 +205,7 @@ mod tests {
             clients: words("addr:0::1"),
             ..Default::default()
         };
-        let filter = Filter::new(&config).unwrap();
+        let filter = Filter::new(&config, &[]).unwrap();
         for (key, end, audited) in [
             ("/s/a", "", true),
             ("/s/a/tmp/x", "", false),
@@ -225,7 +225,7 @@ mod tests {
 
     #[test]
     fn a_certificate_selects_all_of_its_users_and_excludes_only_its_own() {
-        let of = |config| Filter::new(&config).unwrap();
+        let of = |config| Filter::new(&config, &[]).unwrap();
         let only = of(AuditConfig { clients: words("cert:a"), ..Default::default() });
         let except = of(AuditConfig { exclude_clients: words("cert:a"), ..Default::default() });
         for (client, origin, selected, excluded) in [

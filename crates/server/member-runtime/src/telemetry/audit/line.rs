@@ -2,6 +2,7 @@
 
 use std::{cell::RefCell, fmt::Write as _, net::SocketAddr, time::Duration};
 
+use api::error::Error;
 use go_text::{json, quote::escape, time::rfc3339};
 use tonic::Code;
 
@@ -144,8 +145,13 @@ impl Line<'_> {
     /// Returns whether the request was proposed and may have taken effect although the call failed.
     fn is_uncertain(&self) -> bool {
         use Code::{Cancelled, DeadlineExceeded, Unavailable, Unknown};
-        self.details.is_proposed
-            && matches!(self.code, Cancelled | DeadlineExceeded | Unavailable | Unknown)
+        // Locks and elections report every error as `Unknown`, even a denial or a failed comparison.
+        let is_open = |code| matches!(code, Cancelled | DeadlineExceeded | Unavailable | Unknown);
+        let refused =
+            |it: &Error| self.error == Some(it.message()) && !is_open(Code::from(it.code() as i32));
+        let has_lost = self.details.succeeded == Some(false) && self.details.pending.is_empty();
+        let is_settled = self.code == Unknown && (has_lost || Error::ALL.iter().any(refused));
+        self.details.is_proposed && is_open(self.code) && !is_settled
     }
 
     fn may_have_effect(&self) -> bool {

@@ -27,13 +27,8 @@ use bytes::Bytes;
 use config::Config;
 use tonic::Code;
 
-use self::{
-    line::Line,
-    log::{DIAGNOSTIC, Log, PROPOSING},
-    restart::Note,
-    subjects::key_use,
-    writes::Writes,
-};
+pub use self::filter::Class;
+use self::{line::Line, log::Log, restart::Note, subjects::key_use, writes::Writes};
 use crate::{
     calls::{self, CallRequest, Connection, Details, Record, short_method},
     common::Failure,
@@ -75,6 +70,7 @@ impl Audit {
     pub(crate) fn open(
         &self,
         config: &Config,
+        rpcs: &[(&'static str, Class)],
         status: &Arc<MemberStatus>,
         snap_dir: &Path,
         has_served: bool,
@@ -91,7 +87,7 @@ impl Audit {
             }
             return Ok(());
         }
-        let log = Log::open(&self.member, config, status, note, lost, has_served)?;
+        let log = Log::open(&self.member, config, rpcs, status, note, lost, has_served)?;
         assert!(self.log.set(log).is_ok(), "a member opens its audit log once");
         Ok(())
     }
@@ -127,7 +123,7 @@ impl Audit {
         };
         let is_audited = calls::note(|call| {
             let Some(details) = call.details() else { return false };
-            PROPOSING.contains(&filter::name_of(&call.method))
+            log.filter.class(&call.method) == Class::Proposal
                 && log.filter.has_method(&call.method, details.is_read)
                 && log.filter.has_client(&call.client().name, &call.connection.anonymous.name)
                 && log.filter.has_keys(&details.keys)
@@ -234,8 +230,10 @@ impl Audit {
         }
         // A request of the v2 API, or one that was rejected before it was examined.
         let mut details = Cow::Borrowed(details);
-        let has_result = call.response.is_some() || details.succeeded.is_some();
-        if let Some(key) = call.key().filter(|_| keys.is_empty() && !has_result) {
+        let is_examined = call.response.is_some()
+            || details.succeeded.is_some()
+            || details.names.iter().any(|(field, _)| *field == "prefix");
+        if let Some(key) = call.key().filter(|_| keys.is_empty() && !is_examined) {
             match call.method.starts_with("/v2/") {
                 true => keys = subjects::of_v2(key, details.to_mut()).into(),
                 false => {
@@ -268,8 +266,7 @@ impl Log {
         self.rejects
             && self.queue.is_failing()
             && self.filter.has_method(path, false)
-            && !DIAGNOSTIC.contains(&filter::name_of(path))
-            && !PROPOSING.contains(&filter::name_of(path))
+            && matches!(self.filter.class(path), Class::Read | Class::Write)
     }
 
     fn reject(&self) -> Result<(), Failure> {

@@ -7,7 +7,7 @@
 //! - `fast_path.rs` takes the whole request from the connection, and writes to the HTTP/2 stream.
 
 pub(super) mod fast_path;
-pub(super) mod methods;
+pub(crate) mod methods;
 mod requests;
 mod responses;
 

@@ -279,6 +279,7 @@ pub(super) fn respond(
         encoder,
         is_stream: call.is_stream(),
         is_endless: call.is_stream() && !call.has(Flag::Finite),
+        hides_failure: call.has(Flag::HidesFailure),
         failure: None,
         is_finished: false,
         member: member.clone(),
@@ -299,6 +300,7 @@ struct Responses {
     encoder: Encoder,
     is_stream: bool,
     is_endless: bool,
+    hides_failure: bool,
     /// The error that follows the encoded messages.
     failure: Option<Failure>,
     is_finished: bool,
@@ -374,6 +376,12 @@ impl HttpBody for Responses {
         }
         if this.source.is_some() {
             return Poll::Pending;
+        }
+        if this.hides_failure
+            && let Some(failure) = this.failure.take()
+            && let Some(record) = this.record.take()
+        {
+            end_record(record, Some(&Status::from(failure)), &this.member);
         }
         if this.is_endless && this.member.progress().stopping() {
             this.failure = Some(Error::Stopped.into());
