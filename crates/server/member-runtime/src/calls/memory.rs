@@ -386,7 +386,19 @@ impl Reservation {
     /// Grows to at least `bytes` or fails at once. It is for memory that waiting would not save.
     pub fn grow_to(&mut self, bytes: usize, need: Need) -> Result<(), Failure> {
         self.connection.check_fits("the request", bytes)?;
-        if self.try_grow_to(bytes, need) { Ok(()) } else { Err(self.connection.exhausted()) }
+        if !self.try_grow_to(bytes, need) {
+            // Others may have exceeded the budget, which is no reason to refuse a modest client.
+            let budget = &self.connection.clients.budget;
+            let used = budget.own.load(Relaxed) + budget.reserved();
+            let free = (budget.limits.memory_bytes / 16 * 15)
+                .saturating_sub(used)
+                .min(budget.limit.load(Relaxed));
+            if need == Need::Lasting || bytes > SMALL_BYTES || self.connection.held() > free / 32 {
+                return Err(self.connection.exhausted());
+            }
+            self.resize(bytes);
+        }
+        Ok(())
     }
 
     /// Grows with a request body, of which `received` bytes have arrived and at least `left` follow. It
@@ -484,6 +496,14 @@ mod tests {
         drop(held);
         assert_eq!((bytes(&other.clients.budget.used), stalled.held()), (0, 0));
         assert_eq!(stalled.account.unsent.load(Relaxed), 0);
+    }
+
+    #[test]
+    fn small_calls_of_a_modest_client_are_served_after_others_have_exceeded_the_budget() {
+        let [greedy, modest] = connections();
+        let _held = (greedy.hold(40 * MIB), modest.hold(100 * CALL_BYTES));
+        assert!(modest.hold(0).grow_to(CALL_BYTES, Need::Ordinary).is_ok());
+        assert!(greedy.hold(0).grow_to(CALL_BYTES, Need::Ordinary).is_err());
     }
 
     #[tokio::test(start_paused = true)]

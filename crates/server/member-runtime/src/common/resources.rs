@@ -26,7 +26,7 @@ fn choose_cpus(flag: u64, go_max_procs: Option<&str>, available: usize) -> usize
 }
 
 /// Returns the smallest of the machine's memory, the limits of the process's cgroup and its ancestors,
-/// and the process's limit on its data (`ulimit -d`).
+/// and half of its limit on data (`ulimit -d`), which also counts what is mapped but not resident.
 pub(crate) fn memory_bytes() -> usize {
     usize::try_from(smallest_limit(&read).unwrap_or(UNKNOWN_BYTES)).unwrap_or(usize::MAX)
 }
@@ -54,7 +54,7 @@ pub(crate) fn field(read: Read<'_>, file: &str, name: &str) -> Option<u64> {
 fn smallest_limit(read: Read<'_>) -> Option<u64> {
     let mut limits = vec![
         field(read, "/proc/meminfo", "MemTotal:").map(|kib| kib.saturating_mul(1024)),
-        field(read, "/proc/self/limits", "Max data size"),
+        field(read, "/proc/self/limits", "Max data size").map(|bytes| bytes / 2),
     ];
     for line in read(Path::new("/proc/self/cgroup")).unwrap_or_default().lines() {
         let (root, files, group) = match line.splitn(3, ':').collect::<Vec<_>>()[..] {
@@ -87,7 +87,7 @@ mod tests {
     fn the_smallest_limit_counts_wherever_it_is_set() {
         let unlimited = ("/proc/self/limits", "Max data size   unlimited  unlimited  bytes\n");
         assert_eq!(limit(&[unlimited]), Some(8_192_000));
-        assert_eq!(limit(&[("/proc/self/limits", "Max data size  900  1000  bytes\n")]), Some(900));
+        assert_eq!(limit(&[("/proc/self/limits", "Max data size  900  1000  bytes\n")]), Some(450));
         let version_2 = [
             ("/proc/self/cgroup", "0::/pods/a\n"),
             ("/sys/fs/cgroup/pods/a/memory.max", "max\n"),
