@@ -243,7 +243,9 @@ async fn a_burst_of_writes_of_six_times_the_budget_waits() -> Result<()> {
     let puts = (0..96).map(|number| {
         let mut kv = client.kv.clone();
         if number % 2 == 0 {
-            kv = kv.send_compressed(CompressionEncoding::Gzip);
+            kv = kv
+                .send_compressed(CompressionEncoding::Gzip)
+                .accept_compressed(CompressionEncoding::Gzip);
         }
         async move { kv.put(put_request(&format!("k{number}"), vec![b'v'; BUDGET / 16])).await }
     });
