@@ -154,7 +154,7 @@ impl Limits {
             if_zero(config.snapshot_catchup_entries(), defaults.snapshot_catchup_entries());
         // Every queue of entries or values gets a share of the memory, because a fixed limit that suits
         // a large machine would never be reached in a small container.
-        let memory = crate::common::resources::memory_bytes();
+        let memory = vfs::memory::memory_bytes();
         let share =
             |divisor: usize, mebibytes_max: usize| (memory / divisor).min(mebibytes_max << 20);
         let (window_bytes_wait, recent) = (share(16, 224), mvcc::RecentLimits::default());

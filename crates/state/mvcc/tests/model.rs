@@ -301,7 +301,12 @@ fn in_memory() {
 fn in_the_engine() {
     for seed in 101..=102 {
         let dir = tempfile::tempdir().unwrap();
-        let options = LmdbOptions { map_size: 16 << 20, max_readers: 16, compress: true };
+        let options = LmdbOptions {
+            map_size: 16 << 20,
+            max_readers: 16,
+            compress: true,
+            cache_bytes: Some(0),
+        };
         let backend = LmdbBackend::open(dir.path(), options).unwrap();
         let recent = RecentLimits { bytes: 500, revisions: 100 };
         pair(Member::open_with(Arc::new(backend), recent), seed, recent).run(15, true);

@@ -2,6 +2,7 @@
 
 use std::{borrow::Cow, ops::ControlFlow};
 
+use api::ids::Revision;
 use bytes::Bytes;
 use mutants::{Mutant, is_on};
 
@@ -10,11 +11,35 @@ use crate::{Bucket, CorruptRow, Error, KEY_BYTES_MAX, Op, Stored};
 /// The size of bbolt's header for each key-value pair in a leaf page. The logical size includes it.
 pub(crate) const ELEMENT_BYTES: u64 = 16;
 
+/// The bytes after which [`Backend::load`] stops.
+pub const LOAD_BYTES: usize = 4 << 20;
+
+/// The reason for which rows are read from the disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Access {
+    /// A client has asked for them, and may do so again.
+    Lookup,
+    /// They are read once, and should not displace others from memory.
+    Scan,
+}
+
 /// A set of buckets. Readers never wait for writers, and never see part of a commit.
 pub trait Backend: Send + Sync {
     /// Opens a read transaction on the last commit. Keep it short, because freed pages cannot be
     /// reused while it is open.
     fn read(&self) -> Result<Box<dyn ReadTx + '_>, Error>;
+
+    /// Returns the first revision whose value would have to be read from the disk, without waiting for the
+    /// disk. This is a hint, which can miss a value.
+    fn first_uncached(&self, _revisions: &mut dyn Iterator<Item = Revision>) -> Option<Revision> {
+        None
+    }
+
+    /// Reads the values of the first revisions into the page cache, many at a time. Returns their number,
+    /// which is at least one if there is any.
+    fn load(&self, revisions: &[Revision], _access: Access) -> usize {
+        revisions.len()
+    }
 
     /// Applies the operations in order as one transaction, and returns once it is durable. After an
     /// error, none of them is visible.
@@ -101,8 +126,8 @@ pub trait ReadTx {
     /// breaks.
     fn scan(&self, bucket: Bucket, from: &[u8], visit: &mut Visit<'_>) -> Result<(), Error>;
 
-    /// Visits a bucket of revisions from main revision `from` to its end. It is meant for startup:
-    /// the engine may prefetch pages in parallel, at the expense of other readers.
+    /// Visits a bucket of revisions from main revision `from` to its end. It is meant for startup,
+    /// and reads no other bucket from the disk.
     fn scan_revisions(
         &self,
         bucket: Bucket,

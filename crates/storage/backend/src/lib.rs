@@ -24,7 +24,7 @@ pub mod scrub;
 mod stored;
 mod window;
 
-pub use backend::{Backend, Defragmented, ReadTx, Size, Visit, to_bytes};
+pub use backend::{Access, Backend, Defragmented, LOAD_BYTES, ReadTx, Size, Visit, to_bytes};
 pub use bucket::{Bucket, Generated, Op};
 pub use corruption::CorruptRow;
 pub use db_sum::{DbSum, SUM_SUFFIX};

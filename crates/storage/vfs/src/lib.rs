@@ -11,7 +11,10 @@
 pub mod fault;
 mod fs;
 pub mod mem;
+#[allow(clippy::disallowed_methods, reason = "the files of the kernel")]
+pub mod memory;
 #[allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "the real file system")]
 pub mod os;
 
 pub use fs::{File, Fs, OpenMode};
+pub use memory::cache_bytes;

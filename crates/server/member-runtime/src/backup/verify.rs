@@ -30,10 +30,7 @@ use parking_lot::Mutex;
 use restore::{Fetch, Reporter, State};
 
 use super::{base, objects::Objects};
-use crate::{
-    common::{clock::unix_ms, resources},
-    handle::Handle,
-};
+use crate::{common::clock::unix_ms, handle::Handle};
 
 /// The directory of a test restore. It is next to `snap`, because the data directory is the only
 /// place that a member can certainly write to.
@@ -215,15 +212,15 @@ fn shortage(
     if handle.store.backend.size()?.free < disk_bytes {
         return Ok(Some("not enough free disk space for a test restore"));
     }
-    let (used, free) = memory(resources::memory_bytes() as u64, &resources::read);
+    let (used, free) = memory(vfs::memory::memory_bytes() as u64, &vfs::memory::read);
     Ok((free < memory_bytes(used)).then_some("not enough memory for a test restore"))
 }
 
 /// Returns the used and the free memory. With limited address space nothing is free, because the member's
 /// backend maps most of it.
-fn memory(limit: u64, read: resources::Read<'_>) -> (u64, u64) {
-    let (used, free) = resources::used_and_free(limit, read);
-    (used, resources::field(read, "/proc/self/limits", "Max address space").map_or(free, |_| 0))
+fn memory(limit: u64, read: vfs::memory::Read<'_>) -> (u64, u64) {
+    let (used, free) = vfs::memory::used_and_free(limit, read);
+    (used, vfs::memory::field(read, "/proc/self/limits", "Max address space").map_or(free, |_| 0))
 }
 
 /// Reads every byte that a restore would read, checks the checksums, and records the verification.

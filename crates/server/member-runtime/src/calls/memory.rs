@@ -31,10 +31,7 @@ use super::{
     CALL_BYTES, Limit,
     clients::{Clients, Connection},
 };
-use crate::{
-    common::{Failure, resources},
-    limits::Limits,
-};
+use crate::{common::Failure, limits::Limits};
 
 /// The shared counters change only when a connection crosses a multiple of this size, which small calls
 /// rarely do.
@@ -321,7 +318,7 @@ impl Clients {
         let reserved = this.reserved();
         this.measured_at.store(reserved, Relaxed);
         let (used, free) =
-            resources::used_and_free(this.limits.memory_bytes as u64, &resources::read);
+            vfs::memory::used_and_free(this.limits.memory_bytes as u64, &vfs::memory::read);
         let own = own_memory(this.own.load(Relaxed), used as usize, reserved).max(own_min);
         let limit = budget((used + free) as usize, own).min(this.limits.client_memory_bytes);
         this.own.store(own, Relaxed);

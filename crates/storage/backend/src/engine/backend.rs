@@ -6,6 +6,7 @@ use std::{
     sync::Arc,
 };
 
+use api::ids::Revision;
 use parking_lot::Mutex;
 use rustix::{fs::FlockOperation, io::Errno};
 
@@ -15,7 +16,7 @@ use super::{
     limits::MAP_BYTES,
     store::{DataFile, file::LmdbOptions},
 };
-use crate::{Backend, CorruptRow, Defragmented, Error, Op, ReadTx, Size};
+use crate::{Access, Backend, CorruptRow, Defragmented, Error, Op, ReadTx, Size};
 
 /// A directory with an LMDB file, locked by this process.
 pub struct LmdbBackend {
@@ -63,6 +64,14 @@ impl LmdbBackend {
 impl Backend for LmdbBackend {
     fn read(&self) -> Result<Box<dyn ReadTx + '_>, Error> {
         Ok(Box::new(self.file().view()?))
+    }
+
+    fn first_uncached(&self, revisions: &mut dyn Iterator<Item = Revision>) -> Option<Revision> {
+        self.file().first_uncached(revisions)
+    }
+
+    fn load(&self, revisions: &[Revision], access: Access) -> usize {
+        self.file().load(revisions, access)
     }
 
     fn commit(&self, ops: &[Op]) -> Result<(), Error> {

@@ -13,15 +13,13 @@ use heed::{Database, PutFlags, RoTxn, RwTxn, WithoutTls, types::Bytes};
 use super::{
     error::engine,
     store::{
-        DataFile, long,
+        DataFile, LONG, PIECES,
+        ahead::Ahead,
+        long,
         pieces::{self, between},
     },
 };
 use crate::{Bucket, Error};
-
-/// The positions of the two databases that follow the buckets in [`DataFile::databases`].
-const LONG: usize = Bucket::ALL.len();
-const PIECES: usize = LONG + 1;
 
 /// The overhead that is charged per row, so that a step of tiny rows takes no longer than others.
 pub(super) const ROW_BYTES: usize = 64;
@@ -65,7 +63,7 @@ impl Copy {
     ) -> Result<usize, Error> {
         let view = source.view()?;
         let (mut tables, mut copied) = (Vec::new(), 0);
-        self.target.write(|txn| {
+        let step = |txn: &mut RwTxn<'_>| {
             // This closure runs again if the map was full, so it starts from the saved marks.
             (tables, copied) = (self.tables.clone(), 0);
             for (bucket, key) in changed {
@@ -81,11 +79,13 @@ impl Copy {
                     tables[PIECES].recopy(&view.txn, txn, &first, &last)?;
                 }
             }
-            for table in &mut tables {
-                copied += table.extend(&view.txn, txn, budget.saturating_sub(copied))?;
+            for (position, table) in tables.iter_mut().enumerate() {
+                let ahead = Some(view.ahead(position));
+                copied += table.extend(&view.txn, ahead, txn, budget.saturating_sub(copied))?;
             }
             Ok(())
-        })?;
+        };
+        self.target.copying(source, || self.target.write(step))?;
         self.tables = tables;
         Ok(copied)
     }
@@ -97,7 +97,7 @@ impl Copy {
         let view = source.view()?;
         self.target.write(|txn| {
             let mut state = Table { from: source.state, to: self.target.state, mark: Vec::new() };
-            state.extend(&view.txn, txn, usize::MAX).map(drop)
+            state.extend(&view.txn, None, txn, usize::MAX).map(drop)
         })?;
         let copy = self.target.view()?;
         for Table { from, to, .. } in &self.tables {
@@ -139,6 +139,7 @@ impl Table {
     fn extend(
         &mut self,
         source: &RoTxn<'_, WithoutTls>,
+        mut ahead: Option<Ahead<'_>>,
         txn: &mut RwTxn<'_>,
         budget: usize,
     ) -> Result<usize, heed::Error> {
@@ -148,6 +149,7 @@ impl Table {
         let mut copied = 0;
         while copied < budget {
             let Some((key, row)) = rows.next().transpose()? else { break };
+            ahead.iter_mut().for_each(|ahead| ahead.reach(key));
             self.to.put_with_flags(txn, PutFlags::APPEND, key, row)?;
             copied += key.len() + row.len() + ROW_BYTES;
             key.clone_into(&mut self.mark);

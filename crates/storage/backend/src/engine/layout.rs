@@ -15,11 +15,14 @@ pub(super) const VERSION: u32 = 1;
 pub(super) const HEADER: usize = 16;
 /// The offset of the page type in the header.
 pub(super) const KIND: usize = 10;
+/// The offset of the field that says where the offsets of a page's entries end.
+pub(super) const OFFSETS_END: usize = 12;
 /// The size of an entry's header.
 pub(super) const ENTRY: usize = 8;
 /// The size of the record that describes a tree.
 pub(super) const TREE: usize = 48;
-/// The offset of the root's page number in that record.
+/// The offsets of the number of levels and of the root's page number in that record.
+pub(super) const DEPTH: usize = 6;
 pub(super) const ROOT: usize = 40;
 /// The deepest tree that LMDB supports.
 pub(super) const DEPTH_MAX: u16 = 32;

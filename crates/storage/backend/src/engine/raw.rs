@@ -4,7 +4,7 @@ use std::{fs::File, os::unix::fs::FileExt};
 
 use super::layout::{
     BRANCH, DATABASES, DEPTH_MAX, ENTRY, FREE_LIST, HEADER, IS_OVERFLOW, KIND, LEAF, MAGIC,
-    NO_PAGE, ROOT, TRANSACTION, VERSION,
+    NO_PAGE, OFFSETS_END, ROOT, TRANSACTION, VERSION,
 };
 
 /// The number of pages that a commit freed. Older read transactions prevent their reuse.
@@ -84,7 +84,7 @@ impl Page {
 
     /// Returns the offset of the last entry of a branch or leaf page.
     fn last_node(&self) -> Option<usize> {
-        let pointers_end = usize::from(self.u16(12)?);
+        let pointers_end = usize::from(self.u16(OFFSETS_END)?);
         let last = pointers_end.checked_sub(2).filter(|last| *last >= HEADER)?;
         Some(usize::from(self.u16(last)?))
     }

@@ -1,7 +1,8 @@
 //! An open LMDB file and its read transactions. Only the submodules access the file's fields.
 
+pub(super) mod ahead;
+mod cache;
 mod compressed;
-mod fetch;
 pub(super) mod file;
 pub(super) mod format;
 mod logical;
@@ -9,7 +10,9 @@ pub(super) mod long;
 mod map;
 pub(super) mod pieces;
 mod replace;
+mod rows;
 pub(super) mod space;
+mod tree;
 mod view;
 mod write;
 
@@ -36,8 +39,19 @@ use crate::{Bucket, Error, corruption::CorruptionLog};
 /// The key of the engine's record that holds the number of the active generation.
 pub(super) const ACTIVE: &[u8] = b"active";
 
+/// The positions of the two databases that follow the buckets in [`DataFile::databases`].
+pub(super) const LONG: usize = Bucket::ALL.len();
+pub(super) const PIECES: usize = LONG + 1;
+
+/// The ends of the databases' names in each generation.
+const SUFFIXES: [&str; 2] = ["", "'"];
+
 pub(super) struct DataFile {
     pub(super) env: Env<WithoutTls>,
+    /// The database that describes the trees of all others.
+    main: Database<Bytes, Bytes>,
+    page_bytes: usize,
+    cache: cache::Cache,
     /// The buckets of both generations.
     generations: [Vec<Database<Bytes, Bytes>>; 2],
     /// The rows with long keys of both generations.

@@ -16,7 +16,7 @@ use crate::{
 };
 
 pub(super) fn options() -> LmdbOptions {
-    LmdbOptions { map_size: 1 << 20, max_readers: 16, compress: false }
+    LmdbOptions { map_size: 1 << 20, max_readers: 16, compress: false, cache_bytes: None }
 }
 
 fn empty() -> (tempfile::TempDir, LmdbBackend) {
@@ -170,7 +170,8 @@ fn numbered(count: u64, bytes: usize) -> impl Iterator<Item = Result<Op, Error>>
 fn a_replacement_is_atomic() {
     let dir = tempfile::tempdir().unwrap();
     // The map cannot grow while a read transaction is open.
-    let options = LmdbOptions { map_size: 256 << 20, max_readers: 16, compress: false };
+    let options =
+        LmdbOptions { map_size: 256 << 20, max_readers: 16, compress: false, cache_bytes: None };
     let lmdb = LmdbBackend::open(dir.path(), options).unwrap();
     let backends: [&dyn Backend; 2] = [&lmdb, &MemBackend::new()];
     for backend in backends {

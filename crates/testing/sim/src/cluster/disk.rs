@@ -42,8 +42,13 @@ impl Store {
         match self {
             Store::Memory(backend) => Ok(Arc::new(backend.clone())),
             Store::Engine(dir, compress) => {
-                let options =
-                    LmdbOptions { map_size: MAP_BYTES, max_readers: 64, compress: *compress };
+                let options = LmdbOptions {
+                    map_size: MAP_BYTES,
+                    max_readers: 64,
+                    compress: *compress,
+                    // The state of the real page cache must not influence a run.
+                    cache_bytes: Some(u64::MAX),
+                };
                 let opened = LmdbBackend::open(dir.path(), options);
                 Ok(Arc::new(opened?))
             }

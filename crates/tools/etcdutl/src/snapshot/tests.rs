@@ -126,7 +126,8 @@ fn a_restored_data_dir_is_adopted() {
     let dir = given(ETCD_3_5);
     restore(&config(dir.path())).unwrap();
     let snap = dir.path().join("data/member/snap");
-    let options = LmdbOptions { map_size: 1 << 24, max_readers: 8, compress: true };
+    let options =
+        LmdbOptions { map_size: 1 << 24, max_readers: 8, compress: true, cache_bytes: None };
     let adopted = engine::adopt(&snap, options, &mut |_, _| {}).unwrap().unwrap();
     assert_eq!(adopted.consistent.map(|(index, term)| (index.0, term.0)), Some((1, 1)));
     let store = snap.join(STORE_NAME);
@@ -321,7 +322,12 @@ fn migration_sets_and_clears_the_version() {
         let data = dir.path().join("data");
         let snap = data.join("member/snap");
         if adopted {
-            let options = LmdbOptions { map_size: 1 << 24, max_readers: 8, compress: true };
+            let options = LmdbOptions {
+                map_size: 1 << 24,
+                max_readers: 8,
+                compress: true,
+                cache_bytes: None,
+            };
             engine::adopt(&snap, options, &mut |_, _| {}).unwrap();
         }
         let version = || {

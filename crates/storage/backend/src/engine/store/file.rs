@@ -11,12 +11,13 @@ use std::{
     time::Duration,
 };
 
+use api::ids::Revision;
 use heed::{Database, Env, EnvFlags, EnvOpenOptions, MdbError, RwTxn, WithoutTls, types::Bytes};
 use parking_lot::Mutex;
 
-use super::{DataFile, LmdbRead, format, long, pieces, replace, space};
+use super::{DataFile, LmdbRead, SUFFIXES, cache::Cache, format, long, pieces, replace, space};
 use crate::{
-    Backend, Bucket, CorruptRow, Error, Op, ReadTx, Size,
+    Access, Backend, Bucket, CorruptRow, Error, Op, ReadTx, Size,
     engine::{
         error::{engine, io},
         limits::{DATABASES_MAX, MAP_BYTES, MAP_STEP_BYTES, READERS_MAX},
@@ -40,11 +41,18 @@ pub struct LmdbOptions {
     pub max_readers: u32,
     /// Whether new values are compressed if that saves pages. Compressed values can always be read.
     pub compress: bool,
+    /// The size of the page cache to assume, instead of asking the system. A file that fits counts as cached.
+    pub cache_bytes: Option<u64>,
 }
 
 impl Default for LmdbOptions {
     fn default() -> LmdbOptions {
-        LmdbOptions { map_size: MAP_BYTES, max_readers: READERS_MAX, compress: true }
+        LmdbOptions {
+            map_size: MAP_BYTES,
+            max_readers: READERS_MAX,
+            compress: true,
+            cache_bytes: None,
+        }
     }
 }
 
@@ -95,9 +103,10 @@ impl DataFile {
     fn of(env: Env<WithoutTls>, path: &Path, options: LmdbOptions) -> Result<DataFile, Error> {
         let mut txn = env.write_txn().map_err(engine)?;
         let state = env.create_database(&mut txn, Some(STATE)).map_err(engine)?;
+        let main = env.create_database(&mut txn, None).map_err(engine)?;
         let mut generations = [Vec::new(), Vec::new()];
         for bucket in Bucket::ALL {
-            for (buckets, suffix) in generations.iter_mut().zip(["", "'"]) {
+            for (buckets, suffix) in generations.iter_mut().zip(SUFFIXES) {
                 let name = format!("{}{suffix}", bucket.name());
                 buckets.push(env.create_database(&mut txn, Some(&name)).map_err(engine)?);
             }
@@ -111,6 +120,9 @@ impl DataFile {
             long,
             pieces,
             piece_bytes: pieces::piece_bytes(&env),
+            main,
+            page_bytes: env.stat().page_size as usize,
+            cache: Cache::new(options.cache_bytes),
             env,
             state,
             gate: Arc::default(),
@@ -128,6 +140,7 @@ impl DataFile {
             data,
             successor: OnceLock::new(),
         };
+        file.note_length();
         file.locate_map();
         Ok(file)
     }
@@ -168,6 +181,14 @@ impl DataFile {
 impl Backend for Arc<DataFile> {
     fn read(&self) -> Result<Box<dyn ReadTx + '_>, Error> {
         Ok(Box::new(self.view()?))
+    }
+
+    fn first_uncached(&self, revisions: &mut dyn Iterator<Item = Revision>) -> Option<Revision> {
+        self.find_uncached(revisions)
+    }
+
+    fn load(&self, revisions: &[Revision], access: Access) -> usize {
+        self.load_values(revisions, access).unwrap_or(revisions.len())
     }
 
     fn commit(&self, ops: &[Op]) -> Result<(), Error> {

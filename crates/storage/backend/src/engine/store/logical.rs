@@ -145,8 +145,10 @@ impl LmdbRead {
     fn add_up_rows(&self) -> Result<u64, heed::Error> {
         let (mut size, mut forgotten) = (0, 0);
         for bucket in Bucket::ALL.into_iter().filter(|bucket| is_counted(*bucket)) {
+            let mut ahead = self.ahead(bucket as usize);
             for entry in self.bucket(bucket).iter(&self.txn)? {
                 let (key, row) = entry?;
+                ahead.reach(key);
                 self.note_scanned(key);
                 self.note_scanned(row);
                 size +=

@@ -1,11 +1,9 @@
-//! Manages the memory map: unmaps scanned pages, controls readahead, and locks the file in memory
-//! (`--memory-mlock`).
+//! Manages the memory map: unmaps scanned pages, controls readahead, finds the pages that are in memory,
+//! and locks the file there (`--memory-mlock`).
 
 use std::{collections::BTreeSet, io, ops::Range};
 
-use heed::{Database, types::Bytes};
-
-use super::{DataFile, LmdbRead};
+use super::{DataFile, LmdbRead, tree::Extent};
 use crate::{
     Error,
     engine::{error::io as io_error, raw},
@@ -51,13 +49,43 @@ impl DataFile {
         self.advise(std::iter::once(0..usize::MAX), advice);
     }
 
+    pub(super) fn unmap(&self, extent: &Extent) {
+        let addresses = self.map_start().map(|start| start + extent.start..start + extent.end);
+        self.advise(addresses.into_iter(), libc::MADV_DONTNEED);
+    }
+
+    /// Returns the parts of an extent that are not in the page cache, or none if the kernel does not tell.
+    pub(super) fn missing(&self, extent: &Extent) -> Vec<Extent> {
+        let (page_bytes, mut missing) = (rustix::param::page_size(), Vec::new());
+        let Some(map) = self.map_start() else { return missing };
+        let mut at = extent.start / page_bytes * page_bytes;
+        let mut pages = vec![1; (extent.end - at).div_ceil(page_bytes)];
+        // SAFETY: The call does not access the range, and writes one byte for each of its pages.
+        unsafe {
+            libc::mincore((map + at) as *mut libc::c_void, extent.end - at, pages.as_mut_ptr())
+        };
+        for run in pages.chunk_by(|one, next| one & 1 == next & 1) {
+            let end = at + run.len() * page_bytes;
+            missing.extend((run[0] & 1 == 0).then_some(at..end));
+            at = end;
+        }
+        missing
+    }
+
+    /// Returns once the pages of an extent have been read. The caller holds the gate.
+    pub(super) fn wait_for(&self, extent: &Extent) {
+        let Some(map) = self.map_start() else { return };
+        for at in (extent.start..extent.end.min(self.cache.file_bytes())).step_by(self.page_bytes) {
+            // SAFETY: The byte lies within the file and the map, which cannot move while the gate is held.
+            unsafe { ((map + at) as *const u8).read_volatile() };
+        }
+    }
+
     /// Calls `madvise` on the parts of the address ranges that lie in the map. The caller holds the
     /// gate.
     fn advise(&self, addresses: impl Iterator<Item = Range<usize>>, advice: libc::c_int) {
-        let info = self.env.info();
-        let used = (info.last_page_number + 1) * self.env.stat().page_size as usize;
         let Some(start) = self.map_start() else { return };
-        let end = start + used.min(info.map_size);
+        let end = start + self.env.info().map_size;
         for part in addresses.map(|part| part.start.max(start)..part.end.min(end)) {
             // SAFETY: The range is empty or lies within the map, which cannot move while the gate
             // is held. The map is shared and read-only, so neither dropping its pages nor changing
@@ -76,16 +104,15 @@ impl DataFile {
     /// so the address is that of a key minus the key's offset in the file.
     fn compute_map_start(&self) -> Option<usize> {
         let txn = self.env.read_txn().ok()?;
-        let main: Database<Bytes, Bytes> = self.env.open_database(&txn, None).ok()??;
-        let (name, _) = main.first(&txn).ok()??;
-        let page_bytes = self.env.stat().page_size as usize;
-        let offset = raw::first_name_offset(&self.data, page_bytes, txn.id())?;
+        let (name, _) = self.main.first(&txn).ok()??;
+        let offset = raw::first_name_offset(&self.data, self.page_bytes, txn.id())?;
         name.as_ptr().addr().checked_sub(offset)
     }
 
     /// Records the address of a new map, of which nothing is locked yet.
     pub(super) fn locate_map(&self) {
         *self.map_start.lock() = self.compute_map_start();
+        self.review_cache();
         if let Some(locked_bytes) = &mut *self.locked_bytes.lock() {
             *locked_bytes = 0;
         }
@@ -95,6 +122,8 @@ impl DataFile {
     pub(in crate::engine) fn lock_memory(&self) -> Result<(), Error> {
         let _one_writer = self.writer.lock();
         self.locked_bytes.lock().get_or_insert(0);
+        self.cache.is_locked.store(true, std::sync::atomic::Ordering::Relaxed);
+        self.review_cache();
         self.extend_lock()
     }
 

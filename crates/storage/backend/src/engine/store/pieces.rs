@@ -33,7 +33,7 @@ pub(super) const NAMES: [&str; 2] = ["pieces", "pieces'"];
 /// The size of the header of LMDB's overflow pages.
 const PAGE_HEADER_BYTES: usize = 16;
 /// The size of a head: the three fields of [`Head`] and its own checksum.
-const HEAD_BYTES: usize = 16;
+pub(super) const HEAD_BYTES: usize = 16;
 /// The bytes that a piece's key adds to the row key.
 const KEY_OVERHEAD_BYTES: usize = 5;
 const _: () = assert!(thresholds::PIECES_KEY_BYTES_MAX + KEY_OVERHEAD_BYTES == SHORT_BYTES_MAX);

@@ -70,7 +70,9 @@ impl DataFile {
 
     fn empty(&self, txn: &mut RwTxn<'_>, generation: usize) -> Result<(), heed::Error> {
         UnsealedUpTo::forget(self.state, txn, generation)?;
-        self.databases(generation).try_for_each(|bucket| bucket.clear(txn))?;
+        self.with_readahead(|| {
+            self.databases(generation).try_for_each(|bucket| bucket.clear(txn))
+        })?;
         self.set_logical_size(txn, generation, 0)
     }
 

@@ -73,7 +73,7 @@ impl DataFile {
 
     /// Adds the pages that the last commit freed to `freed`. The caller must block commits.
     pub(super) fn count_freed(&self) {
-        let page_bytes = self.env.stat().page_size as usize;
+        let page_bytes = self.page_bytes;
         let Some(last) = raw::freed_by_last_commit(&self.data, page_bytes) else { return };
         if last.commit > self.freed_until.fetch_max(last.commit, Ordering::Relaxed) {
             self.freed.fetch_add(last.pages * page_bytes as u64, Ordering::Release);

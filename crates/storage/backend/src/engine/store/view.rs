@@ -2,7 +2,12 @@
 
 use std::{borrow::Cow, ops::Bound, sync::atomic::Ordering};
 
-use super::{LmdbRead, long, pieces::Head};
+use super::{
+    LmdbRead, PIECES,
+    ahead::Ahead,
+    long,
+    pieces::{HEAD_BYTES, Head, lmdb_key},
+};
 use crate::{
     Bucket, Compressed, Error, KEY_BYTES_MAX, ReadTx, Stored, Visit,
     backend::start_of,
@@ -59,34 +64,7 @@ impl ReadTx for LmdbRead {
     }
 
     fn scan(&self, bucket: Bucket, from: &[u8], visit: &mut Visit<'_>) -> Result<(), Error> {
-        let mut long = self.scan_long(bucket, from)?.into_iter().peekable();
-        let failed = |error| self.file.read_error(bucket, from, error);
-        // LMDB can seek only to a prefix of a long key, so the loop skips the rows before `from`.
-        let start = &from[..from.len().min(long::SHORT_BYTES_MAX)];
-        let start = if start.is_empty() { Bound::Unbounded } else { Bound::Included(start) };
-        let entries = self.bucket(bucket).range(&self.txn, &(start, Bound::Unbounded));
-        for entry in entries.map_err(failed)? {
-            let (key, row) = entry.map_err(failed)?;
-            self.note_scanned(key);
-            self.note_scanned(row);
-            if key < from {
-                continue;
-            }
-            while let Some((key, value)) = long.next_if(|(long, _)| *long < key) {
-                if visit(key, value).is_break() {
-                    return Ok(());
-                }
-            }
-            if visit(key, &self.open(bucket, key, row)?).is_break() {
-                return Ok(());
-            }
-        }
-        for (key, value) in long {
-            if visit(key, value).is_break() {
-                break;
-            }
-        }
-        Ok(())
+        self.scan_with(self.ahead(bucket as usize), bucket, from, visit)
     }
 
     fn scan_revisions(
@@ -95,7 +73,8 @@ impl ReadTx for LmdbRead {
         from: i64,
         visit: &mut Visit<'_>,
     ) -> Result<(), Error> {
-        self.with_pages_fetched(bucket, from, || self.scan(bucket, &start_of(from), visit))
+        // With large values, the kernel's readahead would load the whole file for the 1% that is needed.
+        self.scan_with(Ahead::new(self.tree(bucket as usize)), bucket, &start_of(from), visit)
     }
 
     fn count_revisions(&self) -> Result<u64, Error> {
@@ -120,5 +99,54 @@ impl ReadTx for LmdbRead {
         }
         let since = successor.map_or(0, |(file, then)| file.freed.load(Ordering::Acquire) - then);
         self.file.freed.load(Ordering::Acquire) - self.freed_before + since
+    }
+}
+
+impl LmdbRead {
+    fn scan_with(
+        &self,
+        mut ahead: Ahead<'_>,
+        bucket: Bucket,
+        from: &[u8],
+        visit: &mut Visit<'_>,
+    ) -> Result<(), Error> {
+        let mut pieces = self.ahead(PIECES);
+        let mut long = self.scan_long(bucket, from)?.into_iter().peekable();
+        let failed = |error| self.file.read_error(bucket, from, error);
+        // LMDB can seek only to a prefix of a long key, so the loop skips the rows before `from`.
+        let start = &from[..from.len().min(long::SHORT_BYTES_MAX)];
+        let start = if start.is_empty() { Bound::Unbounded } else { Bound::Included(start) };
+        let entries = self.bucket(bucket).range(&self.txn, &(start, Bound::Unbounded));
+        for entry in entries.map_err(failed)? {
+            let (key, row) = entry.map_err(failed)?;
+            self.note_scanned(key);
+            self.note_scanned(row);
+            if key < from {
+                continue;
+            }
+            ahead.reach(key);
+            if row.len() == HEAD_BYTES
+                && bucket == Bucket::Key
+                && Head::open(&self.file.seals, bucket, key, row).is_some()
+            {
+                for number in [0, u32::MAX] {
+                    pieces.reach(&lmdb_key(bucket, key, number));
+                }
+            }
+            while let Some((key, value)) = long.next_if(|(long, _)| *long < key) {
+                if visit(key, value).is_break() {
+                    return Ok(());
+                }
+            }
+            if visit(key, &self.open(bucket, key, row)?).is_break() {
+                return Ok(());
+            }
+        }
+        for (key, value) in long {
+            if visit(key, value).is_break() {
+                break;
+            }
+        }
+        Ok(())
     }
 }

@@ -1,5 +1,7 @@
 //! Write transactions, and how each operation changes the stored rows.
 
+use std::sync::Arc;
+
 use heed::{MdbError, RwTxn};
 
 use super::{
@@ -32,6 +34,7 @@ impl DataFile {
                 result => {
                     result.map_err(|error| self.write_error(error))?;
                     self.count_freed();
+                    self.note_length();
                     return self.extend_lock();
                 }
             }
@@ -39,7 +42,7 @@ impl DataFile {
     }
 
     /// Commits changes. Returns the bytes by which compression has shortened their values.
-    pub(in crate::engine) fn store(&self, ops: &[Op]) -> Result<usize, Error> {
+    pub(in crate::engine) fn store(self: &Arc<Self>, ops: &[Op]) -> Result<usize, Error> {
         ops.iter().try_for_each(check_key)?;
         // LMDB allocates pages in the order in which they are filled, so sorting by bucket keeps
         // each bucket's pages adjacent. The sort is stable.
@@ -49,7 +52,14 @@ impl DataFile {
         let mut shortened = 0;
         self.write(|txn| {
             let active = self.active(txn)?;
-            shortened = self.apply(txn, active, ordered.iter().copied())?;
+            let mut loaded = 0;
+            let ops = (0..ordered.len()).map(|at| {
+                if at >= loaded {
+                    loaded = at + self.load_deleted(&ordered[at..]).unwrap_or(0);
+                }
+                ordered[at]
+            });
+            shortened = self.apply(txn, active, ops)?;
             Ok(())
         })?;
         Ok(shortened)

@@ -100,7 +100,12 @@ struct Case {
 fn open(dir: &TempDir, draw: &mut Generator) -> (LmdbBackend, bool) {
     let shipped = LmdbOptions::default();
     let map_size = draw.pick(&[shipped.map_size, shipped.map_size, 1 << 16]);
-    let options = LmdbOptions { map_size, compress: draw.below(4) > 0, ..shipped };
+    let options = LmdbOptions {
+        map_size,
+        compress: draw.below(4) > 0,
+        cache_bytes: (draw.below(2) == 0).then_some(0),
+        ..shipped
+    };
     (LmdbBackend::open(dir.path(), options).unwrap(), map_size == shipped.map_size)
 }
 

@@ -17,7 +17,11 @@ use crate::{
 };
 
 fn open(dir: &Path, compress: bool) -> LmdbBackend {
-    LmdbBackend::open(dir, LmdbOptions { map_size: 1 << 20, max_readers: 16, compress }).unwrap()
+    LmdbBackend::open(
+        dir,
+        LmdbOptions { map_size: 1 << 20, max_readers: 16, compress, cache_bytes: None },
+    )
+    .unwrap()
 }
 
 /// Puts a value of which `percent` is incompressible.

@@ -41,7 +41,11 @@ impl Random {
 }
 
 fn open(dir: &Path, compress: bool) -> LmdbBackend {
-    LmdbBackend::open(dir, LmdbOptions { map_size: 64 << 20, max_readers: 16, compress }).unwrap()
+    LmdbBackend::open(
+        dir,
+        LmdbOptions { map_size: 64 << 20, max_readers: 16, compress, cache_bytes: None },
+    )
+    .unwrap()
 }
 
 fn revision_key(main: i64, tombstone: bool) -> Bytes {

@@ -17,8 +17,11 @@ use crate::{
 };
 
 fn open(dir: &Path) -> Arc<DataFile> {
-    DataFile::open(dir, LmdbOptions { map_size: 64 << 20, max_readers: 16, compress: false })
-        .unwrap()
+    DataFile::open(
+        dir,
+        LmdbOptions { map_size: 64 << 20, max_readers: 16, compress: false, cache_bytes: Some(0) },
+    )
+    .unwrap()
 }
 
 fn value(bytes: usize, seed: u8) -> Buf {

@@ -1,0 +1,118 @@
+//! Counts the bytes that reads take from the disk when the file does not fit into memory.
+
+use std::{fs, ops::ControlFlow, sync::Arc};
+
+use api::ids::Revision;
+use rand::{RngCore, SeedableRng, rngs::StdRng, seq::SliceRandom};
+
+use super::*;
+use crate::{
+    Backend, Bucket, Op,
+    engine::LmdbOptions,
+    schema::key::{self, RevisionKey},
+};
+
+/// These sizes are stored in leaves, on overflow pages, and in pieces.
+const VALUE_BYTES: [usize; 3] = [1900, 12_000, 42_000];
+const ALL_BYTES: usize = 3 * SCANNED_BYTES;
+
+/// Returns a file of which nothing is in memory and whose rows lie in no order, and its revisions.
+fn scattered(value_bytes: usize) -> (Arc<DataFile>, Vec<Revision>, tempfile::TempDir) {
+    // The usual temporary directory may have no disk.
+    let dir = tempfile::tempdir_in(std::env::current_exe().unwrap().parent().unwrap()).unwrap();
+    let options = LmdbOptions { compress: false, cache_bytes: Some(0), ..LmdbOptions::default() };
+    let (file, mut random) =
+        (DataFile::open(dir.path(), options).unwrap(), StdRng::seed_from_u64(1));
+    let mut revisions =
+        Vec::from_iter((1..).map(|main| Revision { main, sub: 0 }).take(ALL_BYTES / value_bytes));
+    revisions.shuffle(&mut random);
+    let mut value = vec![0; value_bytes];
+    random.fill_bytes(&mut value);
+    let value = bytes::Bytes::from(value);
+    let put = |revision: &Revision| {
+        key::put(&RevisionKey::new(*revision, false).to_bytes(), value.clone())
+    };
+    file.commit(&Vec::from_iter(revisions.iter().map(put))).unwrap();
+    file.unmap(&(0..file.cache.file_bytes()));
+    file.advise_file(0..file.cache.file_bytes(), Advice::DontNeed);
+    revisions.shuffle(&mut random);
+    // This loads the pages that every transaction needs.
+    assert_eq!(file.first_uncached(&mut revisions.iter().copied()), Some(revisions[0]));
+    (file, revisions, dir)
+}
+
+/// Returns the bytes that `work` reads from the disk, and its faults on pages that it had not requested.
+fn cost(work: impl FnOnce()) -> (usize, usize) {
+    let counts = || {
+        let bytes = vfs::memory::field(&vfs::memory::read, "/proc/thread-self/io", "read_bytes:");
+        let stat = fs::read_to_string("/proc/thread-self/stat").unwrap();
+        let faults = stat.rsplit(')').next().unwrap().split_whitespace().nth(9).unwrap();
+        (bytes.unwrap() as usize, faults.parse::<usize>().unwrap())
+    };
+    let before = counts();
+    work();
+    let after = counts();
+    (after.0 - before.0, after.1 - before.1)
+}
+
+fn cached_bytes(file: &DataFile) -> usize {
+    let all = file.cache.file_bytes();
+    all - file.missing(&(0..all)).iter().map(Extent::len).sum::<usize>()
+}
+
+#[test]
+fn a_load_reads_all_pages_of_its_values_and_a_check_reads_none() {
+    for value_bytes in VALUE_BYTES {
+        let (file, revisions, _dir) = scattered(value_bytes);
+        let (wanted, before) = (&revisions[..80], cached_bytes(&file));
+        assert_eq!(file.load(wanted, Access::Lookup), wanted.len());
+        let loaded = cached_bytes(&file);
+        assert!(
+            loaded - before < wanted.len() * (value_bytes + 3 * file.page_bytes),
+            "{value_bytes}"
+        );
+        assert_eq!(file.first_uncached(&mut wanted.iter().copied()), None);
+        let uncached =
+            revisions.iter().filter_map(|it| file.first_uncached(&mut [*it].into_iter()));
+        assert!(uncached.count() > revisions.len() * 8 / 10);
+        for revision in wanted {
+            let view = file.read().unwrap();
+            assert!(view.get(Bucket::Key, &RevisionKey::new(*revision, false)).unwrap().is_some());
+        }
+        // LMDB may have looked at its other meta page.
+        assert!(cached_bytes(&file) <= loaded + file.page_bytes, "{value_bytes}");
+        assert!(file.load(&revisions, Access::Lookup) < revisions.len() / 4);
+    }
+}
+
+#[test]
+fn a_scan_reads_ahead_once_and_keeps_only_what_was_in_memory() {
+    for value_bytes in VALUE_BYTES {
+        let (file, revisions, _dir) = scattered(value_bytes);
+        let hot = &revisions[..file.load(&revisions[..50], Access::Lookup)];
+        let (mut rows, before) = (0, cached_bytes(&file));
+        let mut count = |_: &[u8], _: &[u8]| {
+            rows += 1;
+            ControlFlow::Continue(())
+        };
+        let (bytes, faults) =
+            cost(|| file.read().unwrap().scan(Bucket::Key, b"", &mut count).unwrap());
+        assert_eq!(rows, revisions.len());
+        assert!(
+            (ALL_BYTES / 2..file.cache.file_bytes() * 5 / 4).contains(&bytes),
+            "{value_bytes}: {bytes}"
+        );
+        assert!(faults < bytes / file.page_bytes / 4, "{value_bytes}: {faults}");
+        assert!(cached_bytes(&file) < before + SCANNED_BYTES * 5 / 4, "{value_bytes}");
+        assert_eq!(file.first_uncached(&mut hot.iter().copied()), None);
+    }
+}
+
+#[test]
+fn deletions_read_only_their_rows() {
+    let (file, revisions, _dir) = scattered(12_000);
+    let ops: Vec<Op> = revisions[..2000].iter().flat_map(|it| key::delete(*it, false)).collect();
+    let (bytes, _) = cost(|| file.commit(&ops).unwrap());
+    assert!(bytes < 2000 * 16_000, "{bytes}");
+    assert!(cached_bytes(&file) < SCANNED_BYTES * 9 / 8);
+}

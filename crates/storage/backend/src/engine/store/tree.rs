@@ -1,0 +1,137 @@
+//! Finds the pages of rows without touching them, which LMDB's API cannot do.
+//!
+//! The results are only hints. A page that does not look as expected ends a walk, and LMDB reports it when it
+//! gets there.
+
+use std::ops::Range;
+
+use super::{LmdbRead, long, pieces};
+use crate::{
+    Bucket,
+    engine::layout::{
+        BRANCH, DEPTH, DEPTH_MAX, ENTRY, HEADER, IS_OVERFLOW, KIND, LEAF, OFFSETS_END, ROOT, TREE,
+        u16_at, u32_at, u64_at,
+    },
+};
+
+/// Consecutive pages, as offsets in the file.
+pub(super) type Extent = Range<usize>;
+
+/// The most bytes of one value that are reported, because its length may be corrupt.
+const VALUE_BYTES_MAX: usize = 2 << 20;
+
+/// The B+tree of one database, as a read transaction sees it.
+#[derive(Clone, Copy)]
+pub(super) struct Tree<'t> {
+    pub(super) view: &'t LmdbRead,
+    map_start: usize,
+    pub(super) root: u64,
+    /// The number of levels, including the leaves.
+    pub(super) depth: usize,
+}
+
+impl LmdbRead {
+    /// Returns the tree at a position of `DataFile::databases`, unless it is empty.
+    pub(super) fn tree(&self, database: usize) -> Option<Tree<'_>> {
+        let names = Bucket::ALL.map(Bucket::name).into_iter();
+        let name = names.chain([long::NAMES[0], pieces::NAMES[0]]).nth(database)?;
+        let name = [name, super::SUFFIXES[self.generation]].concat();
+        let record = self.file.main.get(&self.txn, name.as_bytes()).ok()??.get(..TREE)?;
+        let depth = Some(u16_at(record, DEPTH)).filter(|depth| (1..=DEPTH_MAX).contains(depth))?;
+        let (map_start, root) = (self.file.map_start()?, u64_at(record, ROOT));
+        Some(Tree { view: self, map_start, root, depth: depth.into() })
+    }
+}
+
+impl<'t> Tree<'t> {
+    pub(super) fn extent(&self, page: u64) -> Option<Extent> {
+        self.pages(page, 1)
+    }
+
+    /// Returns the pages of a value that does not fit into its leaf.
+    pub(super) fn overflow(&self, entry: Entry<'_>) -> Option<Extent> {
+        if u16_at(entry.header, 4) & IS_OVERFLOW == 0 {
+            return None;
+        }
+        let first = u64::from_le_bytes(*entry.rest.first_chunk()?);
+        self.pages(first, HEADER + entry.value_bytes().min(VALUE_BYTES_MAX))
+    }
+
+    fn pages(&self, first: u64, bytes: usize) -> Option<Extent> {
+        let file = &self.view.file;
+        let start = usize::try_from(first).ok()?.checked_mul(file.page_bytes)?;
+        let end = start.checked_add(bytes.next_multiple_of(file.page_bytes))?;
+        // A commit is visible before it has recorded the new length.
+        (end <= file.cache.file_bytes() || end <= file.measure()).then_some(start..end)
+    }
+
+    /// Reads a page of a level, where the leaves have level 1. This waits if the page is not in memory.
+    pub(super) fn node(&self, page: u64, level: usize) -> Option<Node<'t>> {
+        let extent = self.extent(page)?;
+        let start = (self.map_start + extent.start) as *const u8;
+        // SAFETY: The page lies within the file and the map. While the transaction is open, the map
+        // cannot move, and no commit changes a page of its trees.
+        let bytes = unsafe { std::slice::from_raw_parts(start, extent.len()) };
+        let kind = if level == 1 { LEAF } else { BRANCH };
+        let offsets = bytes.get(HEADER..u16_at(bytes, OFFSETS_END).into())?.as_chunks().0;
+        (u16_at(bytes, KIND) & (BRANCH | LEAF) == kind).then_some(Node { bytes, offsets })
+    }
+}
+
+/// A branch or leaf page, which iterates over its entries.
+#[derive(Clone, Default)]
+pub(super) struct Node<'t> {
+    bytes: &'t [u8],
+    /// The offsets of the remaining entries.
+    offsets: &'t [[u8; 2]],
+}
+
+impl<'t> Node<'t> {
+    /// Skips the rows before `key`, or the children that have only such rows.
+    pub(super) fn seek(mut self, key: &[u8]) -> Node<'t> {
+        let key_at = |offset: &[u8; 2]| self.entry(*offset).map(|entry| entry.key);
+        let skipped = match self.offsets {
+            // The first key of a branch has no meaning.
+            [_, others @ ..] if u16_at(self.bytes, KIND) & BRANCH != 0 => {
+                others.partition_point(|offset| key_at(offset) <= Some(key))
+            }
+            rows => rows.partition_point(|offset| key_at(offset) < Some(key)),
+        };
+        self.offsets = &self.offsets[skipped..];
+        self
+    }
+
+    fn entry(&self, offset: [u8; 2]) -> Option<Entry<'t>> {
+        let (header, rest) =
+            self.bytes.get(u16::from_le_bytes(offset).into()..)?.split_first_chunk()?;
+        let (key, rest) = rest.split_at_checked(u16_at(header, 6).into())?;
+        Some(Entry { header, key, rest })
+    }
+}
+
+impl<'t> Iterator for Node<'t> {
+    type Item = Entry<'t>;
+
+    fn next(&mut self) -> Option<Entry<'t>> {
+        let offset = self.offsets.split_off_first()?;
+        self.entry(*offset)
+    }
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Entry<'t> {
+    header: &'t [u8; ENTRY],
+    pub(super) key: &'t [u8],
+    rest: &'t [u8],
+}
+
+impl Entry<'_> {
+    /// Returns the page to which the entry of a branch points.
+    pub(super) fn child(self) -> u64 {
+        u64::from(u32_at(self.header, 0)) | u64::from(u16_at(self.header, 4)) << 32
+    }
+
+    pub(super) fn value_bytes(self) -> usize {
+        u32_at(self.header, 0) as usize
+    }
+}
