@@ -57,6 +57,10 @@ impl History for StoreHistory<'_> {
         self.store.events_of(from, max_bytes).map_err(|error| self.error(error))
     }
 
+    fn first_uncached(&self, revisions: &mut dyn Iterator<Item = Revision>) -> Option<Revision> {
+        self.store.first_uncached(revisions)
+    }
+
     fn value(&self, at: Revision) -> Result<Option<RawKeyValue>, HistoryError> {
         match self.store.value(at) {
             Ok(value) => Ok(value),

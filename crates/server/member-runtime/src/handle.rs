@@ -91,8 +91,13 @@ impl Deref for Handle {
 impl Handle {
     pub(crate) fn new(inner: HandleParts) -> Handle {
         let HandleParts { auth, proposer, reader, store, .. } = &inner;
-        let admission =
-            Admission::new(auth.clone(), proposer.clone(), reader.clone(), store.clone());
+        let admission = Admission::new(
+            auth.clone(),
+            proposer.clone(),
+            reader.clone(),
+            inner.lists.clone(),
+            store.clone(),
+        );
         Handle { inner: Arc::new(inner), admission: Arc::new(admission) }
     }
 

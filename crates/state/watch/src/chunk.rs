@@ -35,7 +35,7 @@ pub(crate) struct Sizes {
 
 /// The events of consecutive revisions, in order.
 pub(crate) struct Chunk<'a> {
-    history: &'a dyn History,
+    pub(crate) history: &'a dyn History,
     /// A *position* is an index into this vector.
     pub(crate) events: Vec<&'a Event>,
     /// The positions of the events, ordered by key and then by position. It is built lazily.
@@ -141,6 +141,11 @@ impl<'a> Chunk<'a> {
         self.kept_bytes += bytes + size_of_val(positions);
         self.built.entry(after).or_default().insert(positions.to_vec(), built.clone());
         built
+    }
+
+    /// Whether the previous value of an event has been looked up.
+    pub(crate) fn has_replaced(&self, position: u32) -> bool {
+        self.replaced.contains_key(&position)
     }
 
     fn replaced(&mut self, position: u32) -> Result<Option<RawKeyValue>, HistoryError> {

@@ -35,6 +35,9 @@ pub trait History {
 
     /// Returns the key-value that was put at `at`, or `None` if it has been compacted.
     fn value(&self, at: Revision) -> Result<Option<RawKeyValue>, HistoryError>;
+
+    /// Returns the first revision that would have to be read from the disk. This is only a hint.
+    fn first_uncached(&self, revisions: &mut dyn Iterator<Item = Revision>) -> Option<Revision>;
 }
 
 #[derive(Debug, thiserror::Error)]

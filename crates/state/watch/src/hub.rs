@@ -21,6 +21,7 @@
 mod catch_up;
 mod large;
 mod live;
+mod loads;
 mod progress;
 #[cfg(test)]
 mod tests;
@@ -32,6 +33,7 @@ use std::{
 
 use mutants::{Mutant, is_on};
 
+pub use self::loads::Load;
 use crate::{
     chunk::{Chunk, Sizes},
     delivery::{Delivery, Sink, StreamId, WatcherKey},
@@ -107,6 +109,7 @@ pub struct WatchHub {
     streams: BTreeMap<StreamId, Stream>,
     synced: Group,
     scheduler: Scheduler,
+    loads: loads::Loads,
     /// See `unreadable()`.
     unreadable: Option<StreamId>,
     delivered_events: u64,
@@ -128,6 +131,7 @@ impl WatchHub {
             streams: BTreeMap::new(),
             synced: Group::new(),
             scheduler: Scheduler::default(),
+            loads: loads::Loads::default(),
             unreadable: None,
             delivered_events: 0,
             sending: Vec::new(),
@@ -168,7 +172,16 @@ impl WatchHub {
             return false;
         }
         let cursor = spec.start.first_revision();
-        let watcher = Watcher { key, spec, state: State::Serving, cursor, compacted, quiet: true };
+        let watcher = Watcher {
+            key,
+            spec,
+            state: State::Serving,
+            cursor,
+            compacted,
+            quiet: true,
+            events_loaded: None,
+            values_loaded: None,
+        };
         let slot = match self.free.pop() {
             Some(slot) => slot,
             None => {
@@ -202,7 +215,9 @@ impl WatchHub {
     /// Resumes deliveries to a stream whose queue was full. Calling it for any other stream is
     /// harmless.
     pub fn resume_stream(&mut self, stream: StreamId) {
-        self.scheduler.unblock(stream);
+        if !self.loads.streams.contains(&stream) {
+            self.scheduler.unblock(stream);
+        }
     }
 
     /// Returns the streams that have rejected a delivery and have not been resumed.
@@ -212,7 +227,9 @@ impl WatchHub {
 
     /// Whether `sync` has work that can be done now.
     pub fn needs_sync(&self) -> bool {
-        self.behind || self.scheduler.is_ready()
+        self.behind
+            || self.scheduler.is_ready()
+            || self.loads.delayed.iter().any(|stream| self.scheduler.is_idle(*stream))
     }
 
     /// Returns the oldest revision that the undelivered events and their previous values need. It leaves out
@@ -290,7 +307,9 @@ impl WatchHub {
 
     /// Offers one message. If the queue is full, blocks the stream and returns false.
     fn offer(&mut self, stream: StreamId, delivery: Delivery, sink: &mut dyn Sink) -> bool {
-        if self.scheduler.is_blocked(stream) {
+        let passes =
+            matches!(delivery, Delivery::Progress { .. }) && self.loads.streams.contains(&stream);
+        if self.scheduler.is_blocked(stream) && !passes {
             return false;
         }
         let taken = sink.offer(stream, delivery).is_ok();
@@ -306,6 +325,10 @@ impl WatchHub {
         if taken {
             self.watcher_mut(slot).quiet = false;
             self.delivered_events += count as u64;
+        } else {
+            // What was loaded may be evicted before the client reads on.
+            let watcher = self.watcher_mut(slot);
+            (watcher.events_loaded, watcher.values_loaded) = (None, None);
         }
         taken
     }
@@ -329,7 +352,8 @@ impl WatchHub {
             if self.scheduler.is_blocked(stream) {
                 return Err(revision);
             }
-            let delivery = match chunk.build(positions, self.watcher(slot), sizes) {
+            let ready = self.ready_events(slot, positions, chunk).ok_or(revision)?;
+            let delivery = match chunk.build(ready, self.watcher(slot), sizes) {
                 Some(events) => Delivery::Events { watch_id, header_revision, events, fragment },
                 None => {
                     let count = positions.partition_point(|at| chunk.revision(*at) == revision);

@@ -53,7 +53,16 @@ impl Pieces {
         self.left == 0
     }
 
-    /// Reads the next events until they take `bytes` of memory.
+    /// Returns the revisions of some previous values that are needed next.
+    pub fn next_values(&self) -> impl Iterator<Item = Revision> {
+        self.batch
+            .as_slice()
+            .iter()
+            .take_while(|_| self.large.spec.prev_kv)
+            .filter_map(|it| it.prev)
+    }
+
+    /// Reads the next events until they take `bytes` of memory, or another one has to wait for the disk.
     pub fn read(
         &mut self,
         history: &dyn History,
@@ -61,22 +70,26 @@ impl Pieces {
     ) -> Result<Vec<mvccpb::Event>, HistoryError> {
         let (mut events, mut taken) = (Vec::new(), 0);
         while self.left > 0 && taken < bytes {
+            let spec = &self.large.spec;
+            let next = self.batch.as_slice().first().filter(|_| spec.prev_kv && taken > 0);
+            if next.is_some_and(|next| history.first_uncached(&mut next.prev.into_iter()).is_some())
+            {
+                break;
+            }
             let Some(event) = self.batch.next() else {
-                let batch = history.events_of(self.next, BATCH_BYTES)?;
+                let mut batch = history.events_of(self.next, BATCH_BYTES)?;
                 let compact_revision = self.next.main + 1;
                 let last = batch.last().ok_or(HistoryError::Compacted { compact_revision })?;
                 self.next.sub = last.revision.sub + 1;
+                batch.retain(|event| spec.range.contains(&event.key) && spec.admits(event));
                 self.batch = batch.into_iter();
                 continue;
             };
-            if self.large.spec.range.contains(&event.key) && self.large.spec.admits(&event) {
-                let prev_kv =
-                    if self.large.spec.prev_kv { replaced_by(&event, history)? } else { None };
-                let event = wire_form(&event, prev_kv);
-                taken += memory_of(&event);
-                events.push(event);
-                self.left -= 1;
-            }
+            let prev_kv = if spec.prev_kv { replaced_by(&event, history)? } else { None };
+            let event = wire_form(&event, prev_kv);
+            taken += memory_of(&event);
+            events.push(event);
+            self.left -= 1;
         }
         Ok(events)
     }

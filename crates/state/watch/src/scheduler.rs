@@ -61,6 +61,11 @@ impl Scheduler {
         self.queues.get(&stream).is_some_and(|queue| queue.blocked)
     }
 
+    /// Whether a stream is not blocked and has no waiting watcher.
+    pub(crate) fn is_idle(&self, stream: StreamId) -> bool {
+        !self.queues.contains_key(&stream)
+    }
+
     /// Skips the stream until [`Scheduler::unblock`].
     pub(crate) fn block(&mut self, stream: StreamId) {
         self.queues.entry(stream).or_default().blocked = true;

@@ -89,6 +89,9 @@ pub(crate) struct Watcher {
     pub(crate) compacted: i64,
     /// Whether no event was delivered since the last progress tick.
     pub(crate) quiet: bool,
+    /// The revisions for which events and previous values were last loaded from the disk.
+    pub(crate) events_loaded: Option<i64>,
+    pub(crate) values_loaded: Option<i64>,
 }
 
 impl Watcher {

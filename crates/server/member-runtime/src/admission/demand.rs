@@ -4,7 +4,7 @@
 use api::{
     error::Code,
     etcdserverpb::{DeleteRangeRequest, PutRequest, TxnRequest, request_op::Request as Op},
-    ids::LeaseId,
+    ids::{LeaseId, Revision},
     range::KeyRange,
 };
 use apply::{Permit, txn::comparison_passes};
@@ -66,6 +66,8 @@ pub(super) struct Demand {
     /// Whether the write takes no turn at all.
     pub(super) is_exempt: bool,
     pub(super) is_urgent: bool,
+    /// The stored values that it depends on, and that were not counted because they are not in memory.
+    pub(super) missing: Vec<Revision>,
 }
 
 impl Demand {
@@ -79,9 +81,11 @@ impl Demand {
         write: &Proposal,
         member: &MemberStatus,
         who: &Identity,
+        may_wait: bool,
     ) -> Result<Demand, Failure> {
         let (demand, passes) = (Demand::default(), Vec::new());
-        let mut estimate = Estimate { member, demand, passes, lookups: 0, lookup_bytes: 0 };
+        let mut estimate =
+            Estimate { member, may_wait, demand, passes, lookups: 0, lookup_bytes: 0 };
         match write {
             Proposal::Put(put) => {
                 estimate.add_put(put);
@@ -179,6 +183,8 @@ impl Demand {
 /// A demand that is being added up.
 struct Estimate<'a> {
     member: &'a MemberStatus,
+    /// Whether a lookup may wait for the disk.
+    may_wait: bool,
     demand: Demand,
     /// The passes over ranges of more than one key.
     passes: Vec<(KeyRange, Pass)>,
@@ -241,11 +247,15 @@ impl Estimate<'_> {
         bytes
     }
 
-    fn look_up(&self, key: &Bytes) -> usize {
+    fn look_up(&mut self, key: &Bytes) -> usize {
         let (query, mut meter) =
             (RangeQuery::new(KeyRange::Single(key.clone())), Meter::measure(usize::MAX));
+        if !self.may_wait {
+            meter = meter.without_waiting();
+        }
         // The state machine reports a value that cannot be read.
         let _unreadable = self.member.shared.store.range_within(&query, &mut meter);
+        self.demand.missing.extend(meter.take_missing());
         meter.peak
     }
 

@@ -24,7 +24,7 @@ use crate::{
     common::{Failure, Proposal},
     disk::StoreHandle,
     proposals::{Outcome, Proposer},
-    reads::Reader,
+    reads::{RangeReaders, Reader},
     status::MemberStatus,
     telemetry::audit::Audit,
 };
@@ -35,6 +35,7 @@ pub struct Admission {
     auth: Arc<Authenticator>,
     proposer: Arc<Proposer>,
     reader: Arc<Reader>,
+    lists: Arc<RangeReaders>,
     store: StoreHandle,
     audit: Arc<Audit>,
     pub(crate) quotas: PrefixQuotas,
@@ -52,6 +53,7 @@ impl Admission {
         auth: Arc<Authenticator>,
         proposer: Arc<Proposer>,
         reader: Arc<Reader>,
+        lists: Arc<RangeReaders>,
         store: StoreHandle,
     ) -> Admission {
         let status = proposer.status.clone();
@@ -62,6 +64,7 @@ impl Admission {
             auth,
             proposer,
             reader,
+            lists,
             store,
         }
     }
@@ -107,8 +110,15 @@ impl Admission {
         let anonymous = Identity::anonymous();
         self.store.observers.note_subjects(write);
 
-        // 5. Its work in log order is bounded.
-        let demand = Demand::of(write, &self.status, who.as_ref().unwrap_or(&anonymous))?;
+        // 5. Its work in log order is bounded, and the values that it compares or copies are in memory.
+        let estimate = |may_wait| {
+            Demand::of(write, &self.status, who.as_ref().unwrap_or(&anonymous), may_wait)
+        };
+        let mut demand = estimate(false)?;
+        if !demand.missing.is_empty() {
+            self.lists.loader.values(&shared.store, demand.missing).await;
+            demand = estimate(true)?;
+        }
 
         // 6. The memory budget has capacity for its entry.
         demand.reserve_memory()?;

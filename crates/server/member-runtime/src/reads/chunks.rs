@@ -22,6 +22,8 @@ struct Chunks {
     cursor: Option<Cursor>,
     /// The key-values that did not fit into the last chunk.
     page: std::vec::IntoIter<Value>,
+    /// The key-values, size and memory of a chunk that waits for the disk.
+    open: (Vec<RawKeyValue>, ListSize, usize),
     keys: usize,
     target_bytes: usize,
     _pin: Pin,
@@ -36,8 +38,8 @@ impl RangeReaders {
         target_bytes: usize,
     ) -> Result<Pages<(RangeResult, bool)>, Failure> {
         let (_pin, query) = (store.pin(query.revision)?, RangeQuery { pinned: true, ..query });
-        let (page, keys) = (Default::default(), FIRST_CHUNK_KEYS);
-        let chunks = Chunks { query, cursor: None, page, keys, target_bytes, _pin };
+        let ((page, open), keys) = (Default::default(), FIRST_CHUNK_KEYS);
+        let chunks = Chunks { query, cursor: None, page, open, keys, target_bytes, _pin };
         Ok(self.pages(store, Payer::current(), CHUNK_BYTES, chunks))
     }
 }
@@ -49,16 +51,23 @@ impl Source for Chunks {
         self.page.len() == 0 && self.cursor.as_ref().is_some_and(Cursor::is_done)
     }
 
-    fn read(&mut self, store: &Store) -> Result<(Self::Page, usize), Failure> {
-        let meter = &mut Meter::up_to(usize::MAX);
+    fn read(
+        &mut self,
+        store: &Store,
+        meter: &mut Meter,
+    ) -> Result<Option<(Self::Page, usize)>, Failure> {
         if self.cursor.is_none() {
             self.cursor = store.cursor(&self.query, meter)?;
         }
         let cursor = self.cursor.as_mut().expect("the meter has no limit");
-        let (mut kvs, mut size, mut bytes) = (Vec::new(), ListSize::default(), 0);
+        let (mut kvs, mut size, mut bytes) = std::mem::take(&mut self.open);
         loop {
             // Even a full chunk has to find out whether it is the last.
             while self.page.len() == 0 && !cursor.is_done() {
+                if meter.has_missing() {
+                    self.open = (kvs, size, bytes);
+                    return Ok(None);
+                }
                 self.page = cursor.read(store, PAGE_BYTES, meter)?.into_iter();
                 executor::priority::yield_now();
             }
@@ -80,6 +89,6 @@ impl Source for Chunks {
             bytes if bytes > 2 * self.target_bytes => (size.keys / 2).max(1),
             _ => size.keys,
         };
-        Ok(((RangeResult { kvs, ..cursor.result() }, self.is_done()), bytes))
+        Ok(Some(((RangeResult { kvs, ..cursor.result() }, self.is_done()), bytes)))
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use api::{error::Error, mvccpb::Event};
 use member_core::history::StoreHistory;
-use mvcc::{ReadError, Store};
+use mvcc::{Meter, ReadError, Store};
 use prost::Message as _;
 use watch::{
     history::HistoryError,
@@ -42,7 +42,15 @@ impl Source for Pieces {
         Pieces::is_done(self)
     }
 
-    fn read(&mut self, store: &Store) -> Result<(Self::Page, usize), Failure> {
+    fn read(
+        &mut self,
+        store: &Store,
+        meter: &mut Meter,
+    ) -> Result<Option<(Self::Page, usize)>, Failure> {
+        let next = Vec::from_iter(self.next_values().take(250));
+        if !next.is_empty() && store.prepare(next.into_iter(), meter) == 0 {
+            return Ok(None);
+        }
         let events =
             Pieces::read(self, &history(store), 2 * PAGE_BYTES).map_err(|error| match error {
                 HistoryError::Compacted { .. } => Failure::from(Error::Compacted),
@@ -51,6 +59,6 @@ impl Source for Pieces {
                 }
             })?;
         let bytes = events.iter().map(|event| size_of::<Event>() + event.encoded_len()).sum();
-        Ok(((events, Pieces::is_done(self)), bytes))
+        Ok(Some(((events, Pieces::is_done(self)), bytes)))
     }
 }

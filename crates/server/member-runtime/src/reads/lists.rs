@@ -118,10 +118,14 @@ impl Source for Rest {
         self.cursors.is_empty()
     }
 
-    fn read(&mut self, store: &Store) -> Result<(Vec<Value>, usize), Failure> {
-        let page = self.cursors[0].read(store, PAGE_BYTES, &mut Meter::up_to(usize::MAX))?;
+    fn read(
+        &mut self,
+        store: &Store,
+        meter: &mut Meter,
+    ) -> Result<Option<(Self::Page, usize)>, Failure> {
+        let page = self.cursors[0].read(store, PAGE_BYTES, meter)?;
         self.cursors.pop_front_if(|cursor| cursor.is_done());
         let bytes = bytes_of(&page);
-        Ok((page, bytes))
+        Ok((!page.is_empty() || !meter.has_missing() || self.is_done()).then_some((page, bytes)))
     }
 }

@@ -115,7 +115,7 @@ fn cost(store: &Store, query: &RangeQuery, bytes_max: usize) -> u64 {
         pinned: query.pinned,
         ..RangeQuery::new(query.range.clone())
     };
-    let mut meter = Meter::measure(usize::MAX).visiting(SORTED_KEYS);
+    let mut meter = Meter::measure(usize::MAX).visiting(SORTED_KEYS).without_waiting();
     // The read itself reports any error.
     let sampled =
         store.range_within(&sample, &mut meter).ok().flatten().map_or(0, |it| it.kvs.len());
@@ -153,7 +153,7 @@ impl Pass {
         Pass {
             store: store.clone(),
             turn: None,
-            meter: Meter::up_to(sorting),
+            meter: Meter::up_to(sorting).without_waiting(),
             sizes: Vec::new(),
             total: 0,
             kept: VecDeque::new(),
@@ -190,8 +190,14 @@ impl Pass {
                 pass.total += size.bytes;
                 return Ok((pass, Some(cursor.result())));
             }
-            if !pass.rest.is_empty() {
-                pass.turn = take_turn(pass.payer.as_ref(), fair::cost(0, 0, STEP_KEYS)).await;
+            let must_load = pass.meter.has_missing();
+            if must_load {
+                pass.turn = None;
+                readers.loader.values(&pass.store, pass.meter.take_missing()).await;
+            }
+            if must_load || !pass.rest.is_empty() {
+                let kept = pass.keep_left.min(STEP_PAGES * PAGE_BYTES) as u64;
+                pass.turn = take_turn(pass.payer.as_ref(), fair::cost(0, kept, STEP_KEYS)).await;
             }
             step = readers.run(move || pass.step(cursor, size)).await??;
         }
@@ -209,7 +215,7 @@ impl Pass {
 
     fn step(mut self, mut cursor: Cursor, mut size: ListSize) -> Result<Step, ReadError> {
         for _ in 0..STEP_PAGES {
-            if cursor.is_done() {
+            if cursor.is_done() || self.meter.has_missing() {
                 break;
             }
             if self.rest.is_empty() {

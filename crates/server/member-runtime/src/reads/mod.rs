@@ -9,22 +9,29 @@
 //! others. A second pass (`lists.rs`) reads those as fast as the client takes them, in the loop of `pages.rs`.
 //! Range streams (`chunks.rs`) and large watch revisions (`events.rs`) use the same loop.
 //!
+//! Values that are not in memory are fetched by the threads of `loader.rs`.
+//!
 //! Invariant: the passes together return what one read would have returned, or they fail.
 
 mod chunks;
 mod events;
 mod linearizable;
 mod lists;
+mod loader;
 mod measure;
 mod pages;
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use api::{error::Error, etcdserverpb::TxnRequest, range::KeyRange};
+use api::{
+    error::Error,
+    etcdserverpb::{TxnRequest, compare::CompareTarget},
+    range::KeyRange,
+};
 use apply::txn::ReadOnly;
 use executor::{Workers, priority};
 use member_core::fair::{self, memory::SMALL_BYTES};
-use mvcc::{Meter, Pin, RangeQuery, RangeResult, SELECTED_KEY_BYTES, Store, Value};
+use mvcc::{Meter, Pin, RangeQuery, RangeResult, ReadError, SELECTED_KEY_BYTES, Store, Value};
 
 pub(crate) use self::events::history;
 pub use self::{
@@ -92,12 +99,16 @@ fn bytes_of(page: &[Value]) -> usize {
 /// The threads for long reads. They stop when this is dropped.
 pub struct RangeReaders {
     readers: Workers,
+    pub(crate) loader: loader::Loader,
 }
 
 impl RangeReaders {
     /// Creates a pool of at most `threads` threads.
     pub(crate) fn new(threads: usize) -> RangeReaders {
-        RangeReaders { readers: Workers::new("range", threads, priority::set_background) }
+        RangeReaders {
+            readers: Workers::new("range", threads, priority::set_background),
+            loader: loader::Loader::new(),
+        }
     }
 
     async fn run<T: Send + 'static>(
@@ -107,6 +118,26 @@ impl RangeReaders {
         self.readers.run(work).await.ok_or_else(|| Error::Stopped.into())
     }
 
+    /// Tries to `read` the queries on this thread, and once more if values had to be loaded.
+    async fn short<A: AsMut<[RangeResult]>>(
+        &self,
+        store: &Arc<Store>,
+        queries: &[RangeQuery],
+        read: impl Fn(&mut Meter) -> Result<Option<A>, ReadError>,
+    ) -> Result<Option<Read<A>>, ReadError> {
+        for may_load in [true, false] {
+            let mut meter = allowance(queries);
+            if let Some(results) = read(&mut meter)? {
+                return Ok(keep_short(results, &meter));
+            }
+            if !(may_load && meter.has_missing()) {
+                break;
+            }
+            self.loader.values(store, meter.take_missing()).await;
+        }
+        Ok(None)
+    }
+
     /// Reads one range for the response of the current call.
     pub async fn range(
         self: &Arc<Self>,
@@ -114,10 +145,8 @@ impl RangeReaders {
         query: RangeQuery,
     ) -> Result<Read<RangeResult>, Failure> {
         let queries = std::slice::from_ref(&query);
-        let mut meter = allowance(queries);
-        if let Some(result) = store.range_within(&query, &mut meter)?
-            && let Some(read) = keep_short([result], &meter)
-        {
+        let read = |meter: &mut Meter| Ok(store.range_within(&query, meter)?.map(|it| [it]));
+        if let Some(read) = self.short(store, queries, read).await? {
             return Ok(read.map(|[result]| result));
         }
         loop {
@@ -136,11 +165,19 @@ impl RangeReaders {
         queries: &[RangeQuery],
         pin: Option<Arc<Pin>>,
     ) -> Result<Read<Vec<RangeResult>>, Failure> {
-        let mut meter = allowance(queries);
-        let short = queries.iter().map(|query| store.range_within(query, &mut meter).transpose());
-        if let Some(results) = short.collect::<Option<Result<Vec<_>, _>>>().transpose()?
-            && let Some(read) = keep_short(results, &meter)
-        {
+        let read = |meter: &mut Meter| {
+            let mut results = Vec::with_capacity(queries.len());
+            for query in queries {
+                match store.range_within(query, meter)? {
+                    // The other queries add their values to the same load.
+                    None if meter.has_missing() => {}
+                    None => break,
+                    Some(result) => results.push(result),
+                }
+            }
+            Ok((results.len() == queries.len()).then_some(results))
+        };
+        if let Some(read) = self.short(store, queries, read).await? {
             return Ok(read);
         }
         Box::pin(measure::read(self, store, queries, pin)).await
@@ -159,7 +196,19 @@ impl RangeReaders {
             if !compare.range_end.is_empty() {
                 let same = by_range.entry((&compare.key, &compare.range_end)).or_default();
                 same.compare.push(compare.clone());
-            } else if !ReadOnly::at(store, revision).holds(compare)? {
+                continue;
+            }
+            if matches!(compare.target(), CompareTarget::Value | CompareTarget::Lease) {
+                let query = RangeQuery {
+                    revision,
+                    ..RangeQuery::new(KeyRange::Single(compare.key.clone()))
+                };
+                let mut meter = Meter::measure(usize::MAX).without_waiting();
+                if store.range_within(&query, &mut meter)?.is_none() {
+                    self.loader.values(store, meter.take_missing()).await;
+                }
+            }
+            if !ReadOnly::at(store, revision).holds(compare)? {
                 return Ok(false);
             }
         }
@@ -184,7 +233,9 @@ impl RangeReaders {
 fn allowance(queries: &[RangeQuery]) -> Meter {
     let is_busy = || calls::note(|call| call.connection.held() > BUSY_BYTES) == Some(true);
     let (keys, bytes) = match queries {
-        [RangeQuery { range: KeyRange::Single(_), .. }] => return Meter::up_to(usize::MAX),
+        [RangeQuery { range: KeyRange::Single(_), .. }] => {
+            return Meter::up_to(usize::MAX).without_waiting();
+        }
         _ if is_busy() => INLINE_BUSY,
         [page] if (1..=PAGE_KEYS_MAX).contains(&page.limit) && page.is_cut_by_key() => INLINE_PAGE,
         _ => INLINE,

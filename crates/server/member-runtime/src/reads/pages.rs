@@ -5,11 +5,14 @@
 //! queue, and reads on a background thread. In between it holds no lock and no read transaction, so a client
 //! may pause for as long as it likes.
 
-use std::sync::Arc;
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use api::error::{Code, Error};
 use member_core::fair;
-use mvcc::Store;
+use mvcc::{Meter, Store};
 use tokio::sync::mpsc;
 
 use super::{Payer, RangeReaders, take_turn};
@@ -18,14 +21,21 @@ use crate::{
     common::Failure,
 };
 
+/// The time for which values that were found in memory are expected to stay there.
+const RECHECK: Duration = Duration::from_secs(1);
+
 /// A position in something long. It keeps its revision from being compacted.
 pub trait Source: Send + 'static {
     type Page: Send;
 
     fn is_done(&self) -> bool;
 
-    /// Returns the next page, and the memory that it takes.
-    fn read(&mut self, store: &Store) -> Result<(Self::Page, usize), Failure>;
+    /// Returns the next page and the memory that it takes, or `None` if `meter` has missing values.
+    fn read(
+        &mut self,
+        store: &Store,
+        meter: &mut Meter,
+    ) -> Result<Option<(Self::Page, usize)>, Failure>;
 }
 
 /// The pages of a [`Source`]. Dropping this drops the source.
@@ -63,7 +73,8 @@ impl RangeReaders {
         executor::spawn(async move {
             let connection = payer.as_ref().map(|payer| &payer.connection);
             let all = async {
-                let mut bytes = 0;
+                let (mut bytes, mut meter) = (0, Meter::up_to(usize::MAX).without_waiting());
+                let mut checked = Instant::now();
                 while !source.is_done()
                     && let Ok(slot) = sender.reserve().await
                 {
@@ -71,14 +82,25 @@ impl RangeReaders {
                         Some(connection) => Some(connection.wait_for_memory(bytes_max).await),
                         None => None,
                     };
-                    let turn = take_turn(payer.as_ref(), fair::cost(0, bytes as u64, 250)).await;
-                    let store = store.clone();
-                    let read = readers.run(move || {
-                        let _turn = turn;
-                        source.read(&store).map(|page| (page, source))
-                    });
+                    if checked.elapsed() > RECHECK {
+                        (meter.is_current, checked) = (false, Instant::now());
+                    }
                     let page;
-                    ((page, bytes), source) = read.await??;
+                    (page, bytes) = loop {
+                        let turn =
+                            take_turn(payer.as_ref(), fair::cost(0, bytes as u64, 250)).await;
+                        let moved = store.clone();
+                        let read = readers.run(move || {
+                            let _turn = turn;
+                            source.read(&moved, &mut meter).map(|page| (page, source, meter))
+                        });
+                        let page;
+                        (page, source, meter) = read.await??;
+                        match page {
+                            Some(page) => break page,
+                            None => readers.loader.values(&store, meter.take_missing()).await,
+                        }
+                    };
                     slot.send(Ok((page, connection.map(|it| it.hold_unsent(bytes)))));
                     drop(memory);
                 }

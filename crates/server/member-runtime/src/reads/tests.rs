@@ -3,11 +3,14 @@
 use std::{
     future::Future,
     pin::pin,
-    sync::mpsc,
+    sync::{
+        atomic::{AtomicUsize, Ordering},
+        mpsc,
+    },
     task::{Context, Poll, Waker},
 };
 
-use api::ids::LeaseId;
+use api::ids::{LeaseId, Revision};
 use backend::{Backend as _, Op, mem::MemBackend};
 use bytes::Bytes;
 use mvcc::{Compaction, Opened, SortOrder, SortTarget};
@@ -291,4 +294,63 @@ fn a_sorted_read_with_a_limit_holds_few_keys_and_returns_the_first_of_the_whole_
             assert!(first.kvs == whole.kvs[..150] && first.more && first.count == whole.count);
         }
     }
+}
+
+/// A backend that never has every 97th value in memory, not even after a load.
+struct Cold(Arc<MemBackend>, AtomicUsize);
+
+impl backend::Backend for Cold {
+    fn read(&self) -> Result<Box<dyn backend::ReadTx + '_>, backend::Error> {
+        self.0.read()
+    }
+
+    fn first_uncached(
+        &self,
+        mut revisions: &mut dyn Iterator<Item = Revision>,
+    ) -> Option<Revision> {
+        Iterator::find(&mut revisions, |revision| revision.sub % 97 == 3)
+    }
+
+    fn load(&self, _: &[Revision], _: backend::Access) -> usize {
+        let is_loader = std::thread::current().name().is_some_and(|name| name.starts_with("load-"));
+        self.1.fetch_add(usize::from(!is_loader), Ordering::Relaxed);
+        1
+    }
+
+    fn commit(&self, ops: &[Op]) -> Result<(), backend::Error> {
+        self.0.commit(ops)
+    }
+
+    fn replace(
+        &self,
+        ops: &mut dyn Iterator<Item = Result<Op, backend::Error>>,
+    ) -> Result<(), backend::Error> {
+        self.0.replace(ops)
+    }
+
+    fn size(&self) -> Result<backend::Size, backend::Error> {
+        self.0.size()
+    }
+}
+
+#[tokio::test]
+async fn only_loaders_wait_for_the_disk_and_reads_end_although_nothing_stays_in_memory() {
+    let backend = Arc::new(Cold(Arc::new(MemBackend::new()), AtomicUsize::new(0)));
+    let (warm, readers) = (store_in(backend.0.clone(), KEYS), readers());
+    let cold = Arc::new(Store::open(backend.clone()).unwrap().store);
+    for range in [KeyRange::Single(key(3)), KeyRange::Span(key(0), key(20)), all().range] {
+        let queries = [RangeQuery::new(range.clone()), RangeQuery::new(range)];
+        let expected = warm.range(&queries[0]).unwrap();
+        let record = Record::new(connect(BUDGET), "test".into(), false);
+        let read = calls::within(record, readers.ranges(&cold, &queries, None)).await.0;
+        assert!(complete(read.unwrap()).await.unwrap() == [expected.clone(), expected]);
+        let [mut ours, mut theirs] =
+            [&cold, &warm].map(|store| readers.chunks(store, queries[0].clone(), 50_000).unwrap());
+        while let Ok(chunk) = theirs.next().await {
+            assert!(ours.next().await.unwrap() == chunk);
+        }
+    }
+    assert_eq!(backend.1.load(Ordering::Relaxed), 0, "another thread has waited");
+    let sorted = RangeQuery { target: SortTarget::Value, order: SortOrder::Descend, ..all() };
+    assert!(cold.range(&sorted).unwrap() == warm.range(&sorted).unwrap());
 }

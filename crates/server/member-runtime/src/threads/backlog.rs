@@ -103,7 +103,7 @@ impl Backlog {
         let starved = outlets.starved.len();
         hub.notify(changes, &history(store), outlets);
         *stats.lock() = Some(hub.stats());
-        if hub.needs_sync() || outlets.starved.len() > starved {
+        if hub.needs_sync() || hub.has_loads() || outlets.starved.len() > starved {
             inbox.push_always(WatchCommand::Resume);
         }
         true

@@ -6,6 +6,7 @@ use api::{event::Changes, range::KeyRange};
 use tokio::sync::oneshot;
 use watch::{
     delivery::{StreamId, WatcherKey},
+    hub::Load,
     watcher::WatcherSpec,
 };
 
@@ -27,6 +28,8 @@ pub enum WatchCommand {
     Progress(StreamId, oneshot::Sender<()>),
     /// A stream that was full has capacity again.
     HasCapacity(StreamId),
+    /// What streams were waiting for has been read from the disk.
+    Loaded(Load),
     /// Another thread has delivered changes or applied a compaction, and has left work for this one.
     Resume,
     /// A task asks for a list of all watchers.

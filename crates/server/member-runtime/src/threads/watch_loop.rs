@@ -91,6 +91,7 @@ pub(crate) fn run(handle: &Handle) {
         }
         watch.retry_starved(now);
         let has_more = watch.hub.needs_sync() && watch.sync(&history(handle));
+        watch.start_loads();
         deadline = if has_more { Some(now) } else { watch.next_deadline() };
         *handle.watch_stats.lock() = Some(watch.hub.stats());
     }
@@ -114,6 +115,16 @@ impl WatchLoop<'_> {
                 is_notified && self.hub.needs_sync()
             }
             Err(error) => fatal("failed to read history for watchers", &error),
+        }
+    }
+
+    fn start_loads(&mut self) {
+        for load in self.hub.take_loads() {
+            let handle = self.handle.clone();
+            self.handle.tasks().spawn(async move {
+                handle.lists.loader.for_watchers(&handle.shared().store, load.clone()).await;
+                handle.watch.push_always(WatchCommand::Loaded(load));
+            });
         }
     }
 
@@ -180,6 +191,7 @@ impl WatchLoop<'_> {
                 let _gone = done.send(());
             }
             WatchCommand::HasCapacity(stream) => self.hub.resume_stream(stream),
+            WatchCommand::Loaded(load) => self.hub.loaded(&load),
             WatchCommand::Resume => {}
             WatchCommand::Survey(reply) => drop(reply.send(self.survey())),
             WatchCommand::Stop => unreachable!("handled by the loop"),

@@ -104,6 +104,12 @@ struct Chosen {
     raw: RawKeyValue,
 }
 
+impl Chosen {
+    fn revision(&self) -> Revision {
+        self.version.revision()
+    }
+}
+
 impl View<'_> {
     /// Reads a range, or returns `None` if that exceeds the allowance of `meter`.
     pub(super) fn range(
@@ -253,6 +259,7 @@ impl View<'_> {
         if in_memory.is_some() || revision.main < 0 || revision.sub < 0 {
             return Ok(in_memory);
         }
+        self.store.prepare([revision].into_iter(), &mut Meter::default());
         let tx = self.store.backend.read()?;
         let value = tx.get(Bucket::Key, &RevisionKey::new(revision, false))?;
         Ok(value.map(|value| RawKeyValue(backend::to_bytes(value))))

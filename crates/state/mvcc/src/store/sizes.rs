@@ -15,7 +15,7 @@ use api::{
     range::KeyRange,
 };
 use backend::{
-    Bucket, Error, ReadTx,
+    Access, Bucket, Error, ReadTx,
     schema::{
         key::{self, RevisionKey},
         revision,
@@ -98,7 +98,7 @@ impl Store {
         let (versions, mut next) = read_versions(&*tx, cursor, through, batch.max(1))?;
         let (mut counted, mut bytes) = (Vec::new(), 0);
         let pruned = self.pruned.load(Ordering::Acquire);
-        for version in versions {
+        for version in self.loading(versions, Access::Scan, |version| version.revision) {
             if bytes >= STEP_BYTES_MAX as u64 {
                 next = Some(version.revision);
                 break;
@@ -155,7 +155,9 @@ impl Store {
             return Ok(());
         }
         let tx = self.backend.read()?;
-        let read: Result<Vec<_>, _> = versions.iter().map(|version| version.size(&*tx)).collect();
+        let loaded =
+            self.loading(versions.iter().collect(), Access::Scan, |version| version.revision);
+        let read: Result<Vec<_>, _> = loaded.map(|version| version.size(&*tx)).collect();
         let read = read?;
         drop(tx);
         let mut sizes = self.sizes.lock();

@@ -54,6 +54,7 @@ impl WatchHub {
             self.put_back(turn);
         }
         outcome?;
+        self.send_owed_progress(history, sink);
         Ok(SyncState { more: self.needs_sync(), waiting: self.scheduler.len() })
     }
 
@@ -84,6 +85,9 @@ impl WatchHub {
                 self.skip_or_drop(turn, history.compact_revision(), sink);
                 continue;
             }
+            if self.waits_for_events(turn.slot, history) {
+                continue;
+            }
             let current = history.revision();
             assert!(cursor <= current, "watch hub: a waiting watcher has history to read");
             let changes = match history.events(cursor, max_revisions, max_bytes) {
@@ -97,7 +101,9 @@ impl WatchHub {
             }
             let changes = listed(&changes);
             let events = changes.iter().flat_map(|change| change.events.iter());
-            bytes += events.map(|event| event.kv.0.len()).sum::<usize>();
+            let read: usize = events.map(|event| event.kv.0.len()).sum();
+            self.loads.fitting = (read >= max_bytes).then_some(changes.len());
+            bytes += read;
             revisions += changes.len();
             let last = changes.last().map_or(current, |change| change.revision);
             let header_revision = last.max(current);

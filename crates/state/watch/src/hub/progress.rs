@@ -28,8 +28,11 @@ impl WatchHub {
             return None;
         }
         if !state.watchers.values().all(|slot| self.watcher(*slot).may_report(revision)) {
+            // In etcd, a watcher stays synced while it waits for the disk.
+            self.loads.owed_progress.extend(self.loads.delayed.get(&stream));
             return None;
         }
+        self.loads.owed_progress.remove(&stream);
         let notice = Delivery::Progress { watch_id: NO_WATCH_ID, revision };
         self.offer(stream, notice, sink).then_some(revision)
     }

@@ -69,6 +69,8 @@ pub struct Cursor {
     chosen: Arc<Vec<Chosen>>,
     /// The position of the next key in `chosen`.
     next: usize,
+    /// The position up to which the values were found in memory.
+    ready: usize,
     /// The part of the index that follows `chosen`.
     rest: Option<Bounds>,
     /// The number of keys that the limit allows after `chosen`.
@@ -91,6 +93,7 @@ impl Store {
                 at,
                 chosen: Arc::default(),
                 next: 0,
+                ready: 0,
                 rest: None,
                 left: limit_of(query),
                 count: 0,
@@ -125,7 +128,7 @@ impl Cursor {
     }
 
     /// Reads the next key-values. Without the last one, they need less than `bytes` of memory. The page
-    /// may be empty although the cursor is not done, if the filters reject many keys.
+    /// may be empty although the cursor is not done, if the filters reject many keys or `meter` does not wait.
     pub fn read(
         &mut self,
         store: &Store,
@@ -133,14 +136,14 @@ impl Cursor {
         meter: &mut Meter,
     ) -> Result<Vec<Value>, ReadError> {
         self.step(store, meter, |cursor, view| {
-            let chosen = &cursor.chosen[cursor.next..];
-            let expected = chosen.len().min(WALK_KEYS);
+            let chosen = &cursor.chosen[cursor.next..cursor.ready];
+            let expected = chosen.len();
             let mut values = Values::new(view, &cursor.query, cursor.at, expected);
             let (mut page, mut held) = (Vec::with_capacity(expected), 0);
             for chosen in chosen {
                 let value = match cursor.query.keys_only {
                     true => Value::Plain(chosen.raw.clone()),
-                    false => values.look_up(chosen.version.revision(), Value::Plain, stored)?,
+                    false => values.look_up(chosen.revision(), Value::Plain, stored)?,
                 };
                 held += SELECTED_KEY_BYTES + value.length();
                 page.push(value);
@@ -161,13 +164,12 @@ impl Cursor {
         meter: &mut Meter,
     ) -> Result<(), ReadError> {
         *size = self.step(store, meter, |cursor, view| {
-            let chosen = &cursor.chosen[cursor.next..];
-            let (chosen, mut size) = (&chosen[..chosen.len().min(WALK_KEYS)], *size);
+            let (chosen, mut size) = (&cursor.chosen[cursor.next..cursor.ready], *size);
             let mut values = Values::new(view, &cursor.query, cursor.at, 0);
             for chosen in chosen {
                 size.add(match cursor.query.keys_only {
                     true => chosen.raw.0.len(),
-                    false => values.length(chosen.version.revision())?,
+                    false => values.length(chosen.revision())?,
                 });
             }
             cursor.next += chosen.len();
@@ -189,6 +191,11 @@ impl Cursor {
             let (mut moved, view) = (self.clone(), View { store, current: self.at, own: &[] });
             if moved.next == moved.chosen.len() {
                 meter.visit(moved.walk(store));
+            }
+            if !std::mem::replace(&mut meter.is_current, true) || moved.next == moved.ready {
+                let next = moved.chosen[moved.next..].iter().take(WALK_KEYS).map(Chosen::revision);
+                moved.ready = moved.next
+                    + if self.query.keys_only { next.len() } else { store.prepare(next, meter) };
             }
             let done = work(&mut moved, &view);
             match view.check_readable(&self.query, self.at).and(done) {
@@ -248,7 +255,7 @@ impl Cursor {
             None => rest,
         };
         self.left -= chosen.len();
-        (self.chosen, self.next) = (Arc::new(chosen), 0);
+        (self.chosen, self.next, self.ready) = (Arc::new(chosen), 0, 0);
         visited
     }
 }

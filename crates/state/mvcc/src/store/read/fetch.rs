@@ -108,17 +108,23 @@ impl View<'_> {
     ) -> Result<(), Stop> {
         let held = meter.bytes;
         let others = chosen.len().saturating_sub(SAMPLE_KEYS);
-        for (piece, first) in chosen.chunks_mut(PIECE_KEYS).zip((0..).step_by(PIECE_KEYS)) {
+        let mut end = 0;
+        while end < chosen.len() {
+            let first = end;
+            end += self
+                .store
+                .prepare(chosen[first..].iter().take(PIECE_KEYS).map(Chosen::revision), meter);
+            let piece @ [_, ..] = &mut chosen[first..end] else { return Err(Stop::Exceeded) };
             let mut values = Values::new(self, query, at, piece.len());
             for (chosen, position) in piece.iter_mut().zip(first..) {
                 if position == SAMPLE_KEYS && meter.is_trial() {
                     meter.expect((meter.bytes - held) / SAMPLE_KEYS * others)?;
                 }
                 if meter.measures() {
-                    meter.add(0, values.length(chosen.version.revision())?)?;
+                    meter.add(0, values.length(chosen.revision())?)?;
                     continue;
                 }
-                chosen.raw = values.get(chosen.version.revision())?;
+                chosen.raw = values.get(chosen.revision())?;
                 meter.add(0, chosen.raw.0.len())?;
             }
         }

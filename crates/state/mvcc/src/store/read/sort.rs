@@ -6,7 +6,7 @@
 use std::cmp::{Ordering, Reverse};
 
 use api::kv::KeyValue;
-use backend::Bucket;
+use backend::{Access, Bucket};
 use bytes::Bytes;
 
 use super::{Chosen, View, bytes_of, fetch::Values};
@@ -60,7 +60,12 @@ struct ByValue<'a> {
 
 impl ByValue<'_> {
     fn sort(&self, all: Vec<Chosen>, meter: &mut Meter) -> Result<Vec<Chosen>, Stop> {
-        let (mut all, mut runs) = (all.into_iter(), Vec::new());
+        let store = self.view.store;
+        if meter.is_trial() && store.first_uncached(all.iter().map(Chosen::revision)).is_some() {
+            return Err(Stop::Exceeded);
+        }
+        let (mut all, mut runs) =
+            (store.loading(all, Access::Lookup, Chosen::revision), Vec::new());
         while all.len() > 0 {
             runs.push(self.next_run(&mut all, meter)?);
         }
@@ -134,7 +139,7 @@ impl ByValue<'_> {
     }
 
     fn read(&self, chosen: &Chosen) -> Result<KeyValue, ReadError> {
-        let raw = Values::new(self.view, self.query, self.at, 1).get(chosen.version.revision())?;
+        let raw = Values::new(self.view, self.query, self.at, 1).get(chosen.revision())?;
         raw.decode().map_err(|_| {
             let what = "a value is not a valid KeyValue message";
             backend::Error::Corrupt { bucket: Bucket::Key.name(), what }.into()

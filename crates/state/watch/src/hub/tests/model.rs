@@ -60,6 +60,9 @@ enum Step {
         stream: u64,
     },
     Restored,
+    /// Drops all revisions so far from memory.
+    Evict,
+    Load,
 }
 
 fn step() -> impl Strategy<Value = Step> {
@@ -78,6 +81,8 @@ fn step() -> impl Strategy<Value = Step> {
         2 => stream.clone().prop_map(|stream| Step::Progress { stream }),
         2 => stream.prop_map(|stream| Step::Tick { stream }),
         1 => Just(Step::Restored),
+        1 => Just(Step::Evict),
+        3 => Just(Step::Load),
     ]
 }
 
@@ -175,6 +180,8 @@ struct Model {
     cancelled: BTreeSet<(u64, i64)>,
     /// For each queued stream-wide progress notification, the watchers that existed at the time.
     notices: BTreeMap<u64, VecDeque<Vec<i64>>>,
+    /// The streams that have requested such a notification since their last one.
+    asked: BTreeSet<u64>,
 }
 
 impl Model {
@@ -187,6 +194,7 @@ impl Model {
             next_id: 0,
             cancelled: BTreeSet::new(),
             notices: BTreeMap::new(),
+            asked: BTreeSet::new(),
         }
     }
 
@@ -220,13 +228,26 @@ impl Model {
                 }
             }
             Step::Progress { stream } => {
-                if world.progress(*stream).is_some() {
-                    let ids = self.ids(*stream);
-                    self.notices.entry(*stream).or_default().push_back(ids);
-                }
+                world.progress(*stream);
+                self.asked.insert(*stream);
             }
             Step::Tick { stream } => world.tick(*stream),
             Step::Restored => world.hub.lagged(world.store.revision()),
+            Step::Evict => world.store.cached_from = world.store.revision() + 1,
+            Step::Load => drop(world.load()),
+        }
+        self.note_notices();
+    }
+
+    /// Records the watchers to which new stream-wide progress notifications apply.
+    fn note_notices(&mut self) {
+        for (&StreamId(stream), queue) in &self.world.sink.queues {
+            let (queued, ids) =
+                (queue.iter().filter(|it| it.watch_id() == NO_WATCH_ID), self.ids(stream));
+            let notices = self.notices.entry(stream).or_default();
+            if queued.count() > notices.len() && self.asked.remove(&stream) {
+                notices.push_back(ids);
+            }
         }
     }
 
@@ -328,6 +349,7 @@ impl Model {
         for round in 0.. {
             assert!(round < 10_000, "does not settle");
             self.world.sync();
+            self.step(&Step::Load);
             for stream in 0..STREAMS {
                 self.read(stream, 100);
             }

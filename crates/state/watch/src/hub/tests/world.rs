@@ -17,7 +17,7 @@ use bytes::Bytes;
 use crate::{
     delivery::{Delivery, Full, Sink, StreamId, WatcherKey},
     history::{History, HistoryError},
-    hub::{Budget, WatchHub},
+    hub::{Budget, Load, WatchHub},
     watcher::{Start, WatcherSpec},
 };
 
@@ -30,6 +30,8 @@ pub(super) struct Store {
     values: BTreeMap<Revision, RawKeyValue>,
     compacted: Option<i64>,
     pub(super) broken: bool,
+    /// Older revisions are not in memory.
+    pub(super) cached_from: i64,
     pub(super) has_corrupt_values: bool,
     pub(super) value_reads: Cell<usize>,
     pub(super) event_reads: Cell<usize>,
@@ -140,6 +142,13 @@ impl History for Store {
         Ok(changes[0].events.iter().skip(from.sub as usize).take(2).cloned().collect())
     }
 
+    fn first_uncached(
+        &self,
+        mut revisions: &mut dyn Iterator<Item = Revision>,
+    ) -> Option<Revision> {
+        Iterator::find(&mut revisions, |revision| revision.main < self.cached_from)
+    }
+
     fn value(&self, at: Revision) -> Result<Option<RawKeyValue>, HistoryError> {
         self.value_reads.set(self.value_reads.get() + 1);
         if self.has_corrupt_values {
@@ -241,6 +250,13 @@ impl World {
             }
         }
         panic!("sync does not come to an end");
+    }
+
+    /// Finishes the loads, which leaves nothing in memory, and returns them.
+    pub(super) fn load(&mut self) -> Vec<Load> {
+        let loads = self.hub.take_loads();
+        loads.iter().for_each(|load| self.hub.loaded(load));
+        loads
     }
 
     pub(super) fn progress(&mut self, stream: u64) -> Option<i64> {

@@ -1,0 +1,132 @@
+//! Keeps the hub from waiting for the disk, which would delay every watcher.
+//!
+//! A stream that needs something from the disk is blocked as if its queue were full, while the hub's owner
+//! loads that on another thread. A watcher is then served at least one revision, whether or not it is still in
+//! memory.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use api::ids::Revision;
+
+use super::WatchHub;
+use crate::{
+    chunk::Chunk,
+    delivery::{Sink, StreamId},
+    history::History,
+    watcher::{Slot, State},
+};
+
+/// The most previous values in one load.
+const VALUES_MAX: usize = 250;
+/// The previous values that the hub reads after a load, even if they have been evicted again.
+const UNCHECKED_MAX: usize = 4;
+
+/// Something that must be read from the disk.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Load {
+    /// One budget of events from this revision on.
+    Events(i64),
+    Values(Vec<Revision>),
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Loads {
+    /// The unfinished loads, with the streams that wait for each.
+    waiting: BTreeMap<Load, Vec<StreamId>>,
+    /// Those that the owner has not taken yet.
+    new: Vec<Load>,
+    /// The streams that wait for any of them.
+    pub(super) streams: BTreeSet<StreamId>,
+    /// The number of revisions in the last read from history, if its bytes have limited it.
+    pub(super) fitting: Option<usize>,
+    /// The streams whose watchers were synced until they needed a load, and have not all caught up again.
+    pub(super) delayed: BTreeSet<StreamId>,
+    /// Those of them that have requested a progress notification meanwhile.
+    pub(super) owed_progress: BTreeSet<StreamId>,
+}
+
+impl WatchHub {
+    pub fn has_loads(&self) -> bool {
+        !self.loads.new.is_empty()
+    }
+
+    /// Takes the loads to start. Each must be reported to [`WatchHub::loaded`], even if it fails.
+    pub fn take_loads(&mut self) -> Vec<Load> {
+        std::mem::take(&mut self.loads.new)
+    }
+
+    pub fn loaded(&mut self, load: &Load) {
+        for stream in self.loads.waiting.remove(load).unwrap_or_default() {
+            self.loads.streams.remove(&stream);
+            self.scheduler.unblock(stream);
+        }
+    }
+
+    /// Blocks a waiting watcher's stream if its next events are not in memory, and returns whether it did.
+    pub(super) fn waits_for_events(&mut self, slot: Slot, history: &dyn History) -> bool {
+        let (cursor, loaded) = (self.watcher(slot).cursor, self.watcher(slot).events_loaded);
+        let next = (cursor.max(1)..=history.revision())
+            .take(self.loads.fitting.unwrap_or(self.budget.max_revisions));
+        let mut next = next.map(|main| Revision { main, sub: 0 });
+        let waits = loaded != Some(cursor) && history.first_uncached(&mut next).is_some();
+        if waits {
+            self.watcher_mut(slot).events_loaded = Some(cursor);
+            self.wait_for(slot, Load::Events(cursor));
+        }
+        waits
+    }
+
+    /// Returns a watcher's events before the first revision that needs a previous value from the disk. They are
+    /// empty if the stream must read that revision itself, and `None` if the stream is now blocked.
+    pub(super) fn ready_events<'p>(
+        &mut self,
+        slot: Slot,
+        positions: &'p [u32],
+        chunk: &Chunk<'_>,
+    ) -> Option<&'p [u32]> {
+        let watcher = self.watcher(slot);
+        if !watcher.spec.prev_kv {
+            return Some(positions);
+        }
+        let loaded =
+            positions.partition_point(|at| Some(chunk.revision(*at)) <= watcher.values_loaded);
+        let unread =
+            positions[loaded.min(UNCHECKED_MAX)..].iter().filter(|at| !chunk.has_replaced(**at));
+        let mut events = unread.map(|position| chunk.events[*position as usize]);
+        let values = events.clone().filter_map(|event| event.prev);
+        let uncached = chunk.history.first_uncached(&mut values.clone());
+        let Some(event) = uncached.and_then(|_| events.find(|event| event.prev == uncached)) else {
+            return Some(positions);
+        };
+        let ready = positions.partition_point(|at| chunk.revision(*at) < event.revision.main);
+        if ready > 0 || loaded > 0 {
+            return Some(&positions[..ready]);
+        }
+        self.wait_for(slot, Load::Values(values.take(VALUES_MAX).collect()));
+        self.watcher_mut(slot).values_loaded = Some(event.revision.main);
+        None
+    }
+
+    fn wait_for(&mut self, slot: Slot, load: Load) {
+        let stream = self.watcher(slot).key.stream;
+        if self.watcher(slot).state == State::Synced {
+            self.loads.delayed.insert(stream);
+        }
+        self.scheduler.block(stream);
+        self.loads.streams.insert(stream);
+        if !self.loads.waiting.contains_key(&load) {
+            self.loads.new.push(load.clone());
+        }
+        self.loads.waiting.entry(load).or_default().push(stream);
+    }
+
+    /// Responds to the progress requests of the streams that have caught up after a load.
+    pub(super) fn send_owed_progress(&mut self, history: &dyn History, sink: &mut dyn Sink) {
+        let caught_up = self.loads.delayed.extract_if(.., |stream| self.scheduler.is_idle(*stream));
+        for stream in Vec::from_iter(caught_up) {
+            if self.loads.owed_progress.remove(&stream) {
+                self.progress(stream, history, sink);
+            }
+        }
+    }
+}
