@@ -144,7 +144,7 @@ impl Dataset {
     }
 }
 
-fn key(number: usize) -> String {
+pub fn key(number: usize) -> String {
     format!("{PREFIX}{number:07}")
 }
 
