@@ -188,6 +188,10 @@ impl File for FaultFile {
         self.inner.sync_all()
     }
 
+    fn write_behind(&self, behind: &mut crate::os::WriteBehind, end: u64) -> io::Result<()> {
+        self.inner.write_behind(behind, end)
+    }
+
     fn write_back(&self, from: u64, bytes: u64) {
         self.inner.write_back(from, bytes);
     }

@@ -5,6 +5,8 @@
 
 use std::{io, path::Path};
 
+use crate::os::WriteBehind;
+
 /// How [`Fs::open`] opens a file. Every mode except `Read` allows both reading and writing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OpenMode {
@@ -78,6 +80,11 @@ pub trait File: Send {
 
     /// Hints that the disk should start writing a range. It does not make anything durable.
     fn write_back(&self, _from: u64, _bytes: u64) {}
+
+    /// Calls [`WriteBehind::wrote`] if this is a real file.
+    fn write_behind(&self, _behind: &mut WriteBehind, _end: u64) -> io::Result<()> {
+        Ok(())
+    }
 
     /// Returns whether a sync is cheaper for blocks that were written before than for reserved ones.
     fn has_cheaper_overwrites(&self) -> bool {

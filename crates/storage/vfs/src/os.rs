@@ -3,6 +3,9 @@
 //! Locks are open file description locks, as in etcd on Linux. They exclude etcd and also other
 //! handles in this process. A lock belongs to its handle and survives a rename.
 
+mod bulk;
+mod rate;
+
 use std::{
     fs::{self, DirBuilder, OpenOptions},
     io::{self, ErrorKind},
@@ -19,6 +22,8 @@ use rustix::{
 };
 
 use crate::{File, Fs, OpenMode};
+
+pub use bulk::{SMALL_FILE_BYTES, WriteBehind, drop_behind};
 
 #[derive(Clone, Copy, Debug, Default)]
 pub struct OsFs;
@@ -87,7 +92,7 @@ impl File for OsFile {
         loop {
             match self.0.read_at(buf, offset) {
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                other => return other,
+                other => return other.inspect(|read| drop_behind(&self.0, offset, *read)),
             }
         }
     }
@@ -124,12 +129,12 @@ impl File for OsFile {
     }
 
     fn write_back(&self, from: u64, bytes: u64) {
-        let (Ok(from), Ok(bytes)) = (i64::try_from(from), i64::try_from(bytes)) else { return };
-        // SAFETY: The call takes no pointers, and the descriptor is open. Neither std nor `rustix`
-        // wraps it. The final sync reports any failure.
-        unsafe {
-            libc::sync_file_range(self.0.as_raw_fd(), from, bytes, libc::SYNC_FILE_RANGE_WRITE);
-        }
+        let _reported_by_the_sync =
+            bulk::sync_range(&self.0, from, bytes, libc::SYNC_FILE_RANGE_WRITE);
+    }
+
+    fn write_behind(&self, behind: &mut WriteBehind, end: u64) -> io::Result<()> {
+        behind.wrote(&self.0, end)
     }
 
     fn has_cheaper_overwrites(&self) -> bool {
