@@ -17,6 +17,8 @@ use std::{
 
 use async_trait::async_trait;
 use object_store::{MultipartUpload, PutPayload, PutResult, UploadPart};
+use parking_lot::Mutex;
+use vfs::os::WriteBehind;
 
 /// An object that is being written. If it is dropped before it is complete, its file is removed.
 #[derive(Debug)]
@@ -29,6 +31,7 @@ pub(crate) struct Upload {
 #[derive(Debug)]
 struct Staged {
     file: File,
+    behind: Mutex<WriteBehind>,
     temporary: PathBuf,
     target: PathBuf,
 }
@@ -54,9 +57,11 @@ impl MultipartUpload for Upload {
         self.bytes += data.content_length() as u64;
         Box::pin(blocking(move || {
             let staged = staged.ok_or_else(closed)?;
-            for chunk in &data {
+            let mut behind = staged.behind.lock();
+            for chunk in data.iter().flat_map(|bytes| bytes.chunks(WriteBehind::STEP_BYTES)) {
                 staged.file.write_all_at(chunk, offset)?;
                 offset += chunk.len() as u64;
+                behind.wrote(&staged.file, offset)?;
             }
             Ok(())
         }))
@@ -101,7 +106,8 @@ impl Staged {
         let mode = access.mode & 0o660;
         let file = File::options().write(true).create_new(true).mode(mode).open(&temporary)?;
         let _fails_unless_root = fchown(&file, access.owner, None);
-        Ok(Staged { file, temporary: temporary.into(), target })
+        let behind = Mutex::new(WriteBehind::paced(0));
+        Ok(Staged { file, behind, temporary: temporary.into(), target })
     }
 
     /// Gives the file its name, unless that name exists.

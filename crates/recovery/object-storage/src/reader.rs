@@ -3,7 +3,6 @@
 use std::{
     fs::File,
     io::{self, Read as _},
-    sync::Arc,
 };
 
 use bytes::{Buf as _, Bytes};
@@ -120,23 +119,23 @@ fn body(result: GetResult) -> BoxStream<'static, object_store::Result<Bytes>> {
 
 /// Streams a file in larger chunks than the library, which spawns a blocking task for every 8 KiB.
 fn of_file(file: File) -> BoxStream<'static, object_store::Result<Bytes>> {
-    let file = Arc::new(file);
-    let next = |file: Arc<File>| async move {
+    let next = |(file, offset): (File, u64)| async move {
         let reading = tokio::task::spawn_blocking(move || {
             let mut chunk = vec![0; FILE_CHUNK_BYTES];
-            let read = (&*file).read(&mut chunk);
+            let read = (&file).read(&mut chunk);
             read.map(|bytes| {
                 chunk.truncate(bytes);
-                (Bytes::from(chunk), file)
+                vfs::os::drop_behind(&file, offset, bytes);
+                (Bytes::from(chunk), (file, offset + bytes as u64))
             })
         });
         match reading.await.unwrap_or_else(|error| Err(error.into())) {
             Ok((chunk, _)) if chunk.is_empty() => Ok(None),
-            Ok((chunk, file)) => Ok(Some((chunk, file))),
+            Ok(read) => Ok(Some(read)),
             Err(error) => {
                 Err(object_store::Error::Generic { store: "file", source: Box::new(error) })
             }
         }
     };
-    stream::try_unfold(file, next).boxed()
+    stream::try_unfold((file, 0), next).boxed()
 }

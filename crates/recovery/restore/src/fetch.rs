@@ -28,6 +28,7 @@ use object_storage::{
     envelope::{self, Keys, Opener},
 };
 use tokio::{runtime::Runtime, task::JoinHandle};
+use vfs::os::WriteBehind;
 
 use crate::{Advance, Reporter};
 
@@ -35,7 +36,6 @@ use crate::{Advance, Reporter};
 const AHEAD: usize = 8;
 /// The maximum size of a snapshot, which is that of a backend.
 const SNAPSHOT_BYTES_MAX: u64 = 1 << 42;
-const BUFFER_BYTES: usize = 1 << 20;
 
 pub(crate) enum Fault {
     /// The object no longer exists, as after a merge. Other objects may have its entries.
@@ -186,14 +186,19 @@ impl Fetch {
         let mut opener = Opener::new(&self.keys, &mut source, SNAPSHOT_BYTES_MAX)
             .map_err(|error| Fault::of_bucket(name, &error))?;
         let mut file = File::create(path).map_err(|error| file_error("create", path, &error))?;
-        let mut buffer = vec![0; BUFFER_BYTES];
+        let (mut buffer, mut end) = (vec![0; WriteBehind::STEP_BYTES], 0);
+        let mut behind = match self.cancel {
+            Some(_) => WriteBehind::paced(info.bytes),
+            None => WriteBehind::new(info.bytes),
+        };
         loop {
             self.check_cancelled()?;
             let read = opener.read(&mut buffer).map_err(|error| Fault::of_read(name, error))?;
             if read == 0 {
                 break;
             }
-            let written = file.write_all(&buffer[..read]);
+            end += read as u64;
+            let written = file.write_all(&buffer[..read]).and_then(|()| behind.wrote(&file, end));
             written.map_err(|error| file_error("write", path, &error))?;
         }
         drop(opener);

@@ -17,16 +17,13 @@ use api::{
 use backend::bbolt::Db;
 use backend::{Backend, DbSum, Op, SUM_SUFFIX, image, schema::meta};
 use mutants::{Mutant, is_on};
-use vfs::{File, Fs, OpenMode};
+use vfs::{File, Fs, OpenMode, os::WriteBehind};
 
 use crate::apply::At;
 
 /// The prefix of temporary files. etcd removes the same files when it starts.
 const TEMPORARY: &str = "tmp";
 const DATABASE: &str = ".snap.db";
-/// Writeback is started after this many bytes. A single sync of the whole file at the end would stall
-/// every other user of the disk.
-const WRITE_BACK_BYTES: u64 = 1 << 20;
 
 pub fn received_path(snap_dir: &Path, index: RaftIndex) -> PathBuf {
     snap_dir.join(format!("{:016x}{DATABASE}", index.0))
@@ -65,8 +62,7 @@ pub struct Receiver {
     snap_dir: PathBuf,
     finished: bool,
     written: u64,
-    /// Writeback has been started up to this offset.
-    written_back: u64,
+    behind: WriteBehind,
     sum: DbSum,
 }
 
@@ -74,19 +70,15 @@ impl Receiver {
     pub fn create(fs: &Arc<dyn Fs>, snap_dir: &Path, index: RaftIndex) -> io::Result<Receiver> {
         let (file, temporary) = create_unique(&**fs, snap_dir)?;
         let (fs, snap_dir) = (fs.clone(), snap_dir.to_owned());
-        let (finished, written, written_back, sum) = (false, 0, 0, DbSum::default());
-        Ok(Receiver { fs, file, temporary, index, snap_dir, finished, written, written_back, sum })
+        let (finished, written, behind, sum) = (false, 0, WriteBehind::new(0), DbSum::default());
+        Ok(Receiver { fs, file, temporary, index, snap_dir, finished, written, behind, sum })
     }
 
     pub fn write(&mut self, chunk: &[u8]) -> io::Result<()> {
         self.file.write_at(chunk, self.written)?;
         self.sum.add(chunk);
         self.written += chunk.len() as u64;
-        if self.written - self.written_back >= WRITE_BACK_BYTES {
-            self.file.write_back(self.written_back, self.written - self.written_back);
-            self.written_back = self.written;
-        }
-        Ok(())
+        self.file.write_behind(&mut self.behind, self.written)
     }
 
     /// Checks the database and makes it durable under its final name.

@@ -4,15 +4,12 @@
 use std::{borrow::Cow, io, ops::ControlFlow, path::Path};
 
 use backend::{Backend, Bucket, Op, ReadTx, Visit, image::Image, mem::MemBackend};
-use vfs::{Fs, OpenMode};
+use vfs::{Fs, OpenMode, os::WriteBehind};
 
 use crate::export::{
     UNFINISHED_DB,
     error::{Error, failed},
 };
-
-/// Writeback is started after this many bytes, so that the final sync does not stall the WAL.
-const WRITE_BACK_BYTES: u64 = 1 << 20;
 
 /// Receives the size of each chunk that was written, beginning with 0, and the size of the whole
 /// file. An error cancels the write.
@@ -59,14 +56,11 @@ fn write_file(
     progress(0, image.bytes()).map_err(failed("write", path))?;
     let file = fs.open(path, OpenMode::Truncate).map_err(failed("open", path))?;
     file.preallocate(image.bytes()).map_err(failed("allocate disk space for", path))?;
-    let (mut written, mut begun) = (0, 0);
+    let (mut written, mut behind) = (0, WriteBehind::paced(image.bytes()));
     image.write(&mut |chunk| {
         file.write_at(&chunk, written)?;
         written += chunk.len() as u64;
-        if written - begun >= WRITE_BACK_BYTES {
-            file.write_back(begun, written - begun);
-            begun = written;
-        }
+        file.write_behind(&mut behind, written)?;
         progress(chunk.len() as u64, image.bytes())
     })?;
     file.sync_all().map_err(failed("sync", path))?;

@@ -24,6 +24,7 @@ use go_flags::{
     flag::Kind,
 };
 use go_text::{duration::GoDuration, error, size};
+use vfs::os::WriteBehind;
 
 use crate::{
     global::FLAGS,
@@ -225,6 +226,7 @@ async fn fetch(
     log::line("info", "fetching snapshot", &[("endpoint", endpoint)]);
     let mut version = String::new();
     let mut size = 0;
+    let mut behind = None;
     let mut progress = Progress::new("saving", Unit::Bytes);
     let broken = |why: String| format!("could not write snapshot: {why}");
     while let Some(chunk) = chunks.next().await.map_err(|error| broken(error.to_string()))? {
@@ -233,6 +235,8 @@ async fn fetch(
         }
         target.file().write_all(&chunk.blob).map_err(|error| broken(error.to_string()))?;
         size += chunk.blob.len() as u64;
+        let behind = behind.get_or_insert_with(|| WriteBehind::paced(chunk.remaining_bytes));
+        behind.wrote(target.file(), size).map_err(|error| broken(error.to_string()))?;
         progress.show(size, Some(size.saturating_add(chunk.remaining_bytes)));
     }
     drop(progress);
