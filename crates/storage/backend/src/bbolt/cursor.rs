@@ -7,6 +7,8 @@ use crate::bbolt::{Db, Error, Source, bucket::Root, error::corrupt, node::Node};
 
 /// The deepest tree that is accepted. Real trees have fewer than ten levels.
 pub(crate) const DEPTH_MAX: usize = 32;
+/// The number of children of a branch that are read ahead together.
+const AHEAD: usize = 64;
 
 #[derive(Debug)]
 pub struct Cursor<'d, S> {
@@ -93,6 +95,10 @@ impl<'d, S: Source> Cursor<'d, S> {
                     self.last.extend_from_slice(node.key(node.count - 1));
                 }
             } else if *at < node.count {
+                if at.is_multiple_of(AHEAD) {
+                    let mut pages = (*at..node.count).take(AHEAD).map(|index| node.child(index));
+                    self.db.source.read_ahead(&mut pages, self.db.meta.page_size.into());
+                }
                 let child = node.child(*at);
                 self.push(child)?;
                 continue;

@@ -9,6 +9,9 @@ pub trait Source {
     /// Fills `buf` with the bytes at `offset`; fails if there are fewer.
     fn read_at(&self, offset: u64, buf: &mut [u8]) -> io::Result<()>;
 
+    /// Hints that the tree pages with these IDs are read next. The IDs have not been validated.
+    fn read_ahead(&self, _pages: &mut dyn Iterator<Item = u64>, _page_size: u64) {}
+
     fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -45,5 +48,9 @@ impl<S: Source + ?Sized> Source for &S {
 
     fn read_at(&self, offset: u64, buf: &mut [u8]) -> io::Result<()> {
         (**self).read_at(offset, buf)
+    }
+
+    fn read_ahead(&self, pages: &mut dyn Iterator<Item = u64>, page_size: u64) {
+        (**self).read_ahead(pages, page_size);
     }
 }

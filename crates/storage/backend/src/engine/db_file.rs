@@ -3,12 +3,16 @@
 use std::{
     fs::File,
     io,
+    num::NonZeroU64,
     os::unix::fs::FileExt,
     path::{Path, PathBuf},
     sync::OnceLock,
 };
 
-use rustix::{fs::FlockOperation, io::Errno};
+use rustix::{
+    fs::{Advice, FlockOperation, fadvise},
+    io::Errno,
+};
 
 use super::error::io as io_error;
 use crate::{
@@ -17,6 +21,11 @@ use crate::{
     image,
     mem::MemBackend,
 };
+
+/// The most that is read ahead of one page with its overflow pages.
+const AHEAD_BYTES_MAX: u64 = 256 << 10;
+/// The offset of the number of overflow pages in a page's header.
+const OVERFLOW_AT: u64 = 12;
 
 #[derive(Debug)]
 pub struct DbFile {
@@ -79,7 +88,35 @@ impl Source for DbFile {
         if end.is_none_or(|end| end > self.len) {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
+        vfs::os::drop_behind(&self.file, offset, buf.len());
         self.file.read_exact_at(buf, offset)
+    }
+
+    /// The pages of a file that etcd has used for long are scattered. Reading them one at a time would
+    /// cost two round trips to the disk for each.
+    fn read_ahead(&self, pages: &mut dyn Iterator<Item = u64>, page_size: u64) {
+        if self.len <= vfs::os::SMALL_FILE_BYTES {
+            return;
+        }
+        let offsets: Vec<u64> =
+            pages.filter_map(|id| id.checked_mul(page_size)).filter(|at| *at < self.len).collect();
+        // The kernel reads ahead by itself if the pages are in order.
+        if offsets.windows(2).all(|pair| pair[1].wrapping_sub(pair[0]) <= AHEAD_BYTES_MAX) {
+            return;
+        }
+        let request = |at: u64, pages: u64| {
+            let bytes = NonZeroU64::new((pages * page_size).min(AHEAD_BYTES_MAX));
+            let _only_a_hint = fadvise(&self.file, at, bytes, Advice::WillNeed);
+        };
+        offsets.iter().for_each(|at| request(*at, 1));
+        for at in offsets {
+            let mut overflow = [0_u8; 4];
+            if self.file.read_exact_at(&mut overflow, at + OVERFLOW_AT).is_ok()
+                && overflow != [0; 4]
+            {
+                request(at + page_size, u32::from_le_bytes(overflow).into());
+            }
+        }
     }
 }
 
@@ -95,6 +132,16 @@ pub fn read_cluster_buckets(path: &Path) -> Result<MemBackend, Error> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn reading_ahead_accepts_invalid_pages() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        file.as_file().set_len(2 * vfs::os::SMALL_FILE_BYTES).unwrap();
+        file.as_file().write_all_at(&[0xff; 16], 8192).unwrap();
+        let mut pages = [9000, 2, u64::MAX, 1 << 40].into_iter();
+        DbFile::open(file.path()).unwrap().read_ahead(&mut pages, 4096);
+        assert_eq!(pages.next(), None);
+    }
 
     /// NFS fails an exclusive `flock` with EBADF unless the descriptor is open for writing.
     #[test]
