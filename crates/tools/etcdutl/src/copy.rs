@@ -17,13 +17,12 @@ use backend::{
     bbolt::{Db, Plan, Source, Writer},
 };
 use go_flags::{exit::Failure, progress::Progress};
+use vfs::os::WriteBehind;
 
 use crate::exit::io;
 
 /// A file with more buckets than this is not an etcd database.
 const BUCKETS_MAX: usize = 1000;
-/// The approximate size of each write.
-const BUFFER_BYTES: usize = 1 << 20;
 /// A scan of a backend releases its mapped pages after this many bytes.
 const FORGET_BYTES: usize = 64 << 20;
 
@@ -120,7 +119,8 @@ impl Edit {
 /// A copy whose source has been read once, and whose layout is known.
 pub(crate) struct Copy<'d> {
     db: Option<&'d dyn Rows>,
-    edits: BTreeMap<Vec<u8>, Edit>,
+    /// They may be replaced by edits with the same lengths and positions.
+    pub(crate) edits: BTreeMap<Vec<u8>, Edit>,
     plan: Plan,
 }
 
@@ -130,8 +130,17 @@ impl<'d> Copy<'d> {
         db: Option<&'d dyn Rows>,
         edits: BTreeMap<Vec<u8>, Edit>,
     ) -> Result<Self, Failure> {
+        Copy::plan_checked(db, edits, &mut |_, _| Ok(()))
+    }
+
+    /// Works like [`Copy::plan`], and passes each row of the source's `key` bucket to `check`.
+    pub(crate) fn plan_checked(
+        db: Option<&'d dyn Rows>,
+        edits: BTreeMap<Vec<u8>, Edit>,
+        check: &mut Visit<'_>,
+    ) -> Result<Self, Failure> {
         let mut writer = Writer::measure();
-        feed(db, &edits, &mut writer)?;
+        feed(db, &edits, &mut writer, check)?;
         let plan = writer.finish()?;
         Ok(Copy { db, edits, plan })
     }
@@ -148,13 +157,16 @@ impl<'d> Copy<'d> {
         let open = options.write(true).create_new(true).mode(0o600).open(path);
         let file = open.map_err(|error| io("open", path, &error))?;
         let mut progress = Progress::new("writing the database", self.bytes());
-        let mut buffer = BufWriter::with_capacity(BUFFER_BYTES, &file);
+        let mut buffer = BufWriter::with_capacity(WriteBehind::STEP_BYTES, &file);
+        let (mut behind, mut end) = (WriteBehind::new(self.bytes()), 0);
         let mut sink = |piece: &[u8]| {
             progress.add(piece.len() as u64);
-            buffer.write_all(piece)
+            buffer.write_all(piece)?;
+            end += piece.len() as u64;
+            behind.wrote(&file, end - buffer.buffer().len() as u64)
         };
         let mut writer = Writer::stream(&self.plan, &mut sink)?;
-        feed(self.db, &self.edits, &mut writer)?;
+        feed(self.db, &self.edits, &mut writer, &mut |_, _| Ok(()))?;
         writer.finish()?;
         buffer.flush().map_err(failed)?;
         file.sync_all().map_err(failed)
@@ -166,6 +178,7 @@ fn feed(
     db: Option<&dyn Rows>,
     edits: &BTreeMap<Vec<u8>, Edit>,
     writer: &mut Writer<'_>,
+    check: &mut Visit<'_>,
 ) -> Result<(), Failure> {
     let mut names = db.map(Rows::buckets).transpose()?.unwrap_or_default();
     names.extend(edits.keys().cloned());
@@ -176,6 +189,9 @@ fn feed(
         let mut edited = edit.entries.iter().peekable();
         if let Some(db) = db.filter(|_| !edit.clear) {
             db.scan(&name, &mut |stored, value| {
+                if name.as_slice() == Bucket::Key.name().as_bytes() {
+                    check(stored, value)?;
+                }
                 while let Some((key, value)) = edited.next_if(|(key, _)| &key[..] < stored) {
                     put(writer, key, value.as_deref())?;
                 }

@@ -55,6 +55,9 @@ use crate::{
     exit::make_dir,
 };
 
+/// The highest revision after a bump, which leaves enough for later writes.
+const BUMPED_MAX: i64 = schema::key::REVISION_MAX - (1 << 40);
+
 /// What to restore, and as which member of which cluster.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Restore {
@@ -136,9 +139,17 @@ impl Creation {
     ) -> Result<Written, Failure> {
         let cluster = cluster(config)?;
         let step = Step::begin("Checking the data");
-        let revision = latest_revision(source)?;
+        let mut revision = compacted_revision(source)?;
         let alarms = alarms_of_others(source, &cluster)?;
-        let copy = Copy::plan(Some(source), edits(config, &cluster, revision, &alarms)?)?;
+        // The row of a bump is the last one whatever its revision, so one pass finds both the layout and
+        // the latest revision.
+        let highest = BUMPED_MAX.saturating_sub_unsigned(config.bump_revision);
+        let draft = edits(config, &cluster, highest, &alarms)?;
+        let mut copy = Copy::plan_checked(Some(source), draft, &mut |key, value| {
+            revision = revision.max(key_value(key, &Bytes::copy_from_slice(value))?.0.main);
+            Ok(())
+        })?;
+        copy.edits = edits(config, &cluster, revision, &alarms)?;
         drop(step);
 
         // The directories may have changed while the data was read.
@@ -219,19 +230,15 @@ fn alarms_of_others(
     Ok(alarms)
 }
 
-/// Returns the revision that a member would have with this database, and validates every key on the way.
+/// Returns the revision of the last compaction, or 1 if there was none.
 /// The last row can be older: a recovery bumps the revision through the compaction mark alone.
-fn latest_revision(source: &dyn Rows) -> Result<i64, Failure> {
+fn compacted_revision(source: &dyn Rows) -> Result<i64, Failure> {
     let mut latest = 1;
     source.scan(Bucket::Meta.name().as_bytes(), &mut |key, value| {
         if matches!(key, b"scheduledCompactRev" | b"finishedCompactRev") {
             latest =
                 latest.max(schema::key::decode(value).map_or(0, |(revision, _)| revision.main));
         }
-        Ok(())
-    })?;
-    source.scan(Bucket::Key.name().as_bytes(), &mut |key, value| {
-        latest = latest.max(key_value(key, &Bytes::copy_from_slice(value))?.0.main);
         Ok(())
     })?;
     Ok(latest)
@@ -241,9 +248,7 @@ fn latest_revision(source: &dyn Rows) -> Result<i64, Failure> {
 /// that remember newer revisions than the snapshot has then get a compaction error.
 fn bump(latest: i64, amount: u64) -> Result<[Op; 2], Failure> {
     let new = i64::try_from(amount).ok().and_then(|amount| latest.checked_add(amount));
-    // Leave enough revisions for later writes.
-    let Some(main) = new.filter(|main| *main <= backend::schema::key::REVISION_MAX - (1 << 40))
-    else {
+    let Some(main) = new.filter(|main| *main <= BUMPED_MAX) else {
         return Err(Failure::error("--bump-revision is too large: the revision would overflow"));
     };
     let key = RevisionKey::new(Revision { main, sub: 0 }, false).to_bytes();
