@@ -22,11 +22,12 @@ pub(crate) struct Pacer {
 impl Pacer {
     /// Paces a job of `total` bytes that starts now.
     pub(crate) fn over(total: u64) -> Pacer {
-        let needed = total as f64 / STRETCH_MAX.as_secs_f64();
-        Pacer::at_rate(needed.max(RATE_MIN as f64))
+        Pacer::at_least(RATE_MIN, total)
     }
 
-    pub(crate) fn at_rate(rate: f64) -> Pacer {
+    /// Works like [`Pacer::over`], with another minimum rate.
+    pub(crate) fn at_least(rate_min: u64, total: u64) -> Pacer {
+        let rate = (total as f64 / STRETCH_MAX.as_secs_f64()).max(rate_min as f64);
         Pacer { rate, began: Instant::now(), done: 0 }
     }
 

@@ -19,9 +19,9 @@ use crate::{
 const TOO_SLOW: &str = "the transfer was so slow that it prevented too much free space \
                         in the backend from being reused";
 
-/// The rate in bytes per second at which the backend is scanned to plan the snapshot. Without a
-/// limit, the scan would occupy a whole CPU.
-const PLAN_RATE: f64 = (256 << 20) as f64;
+/// The rate in bytes per second at which a backend of a few gigabytes is scanned to plan the snapshot.
+/// Without a limit, the scan would occupy a whole CPU.
+const PLAN_RATE_MIN: u64 = 256 << 20;
 
 /// Chunks that may wait for the connection.
 const CHUNKS_MAX: usize = 16;
@@ -85,7 +85,7 @@ fn send(handle: &Handle, mut message: Message) -> io::Result<()> {
     let flush = || disk::flush(&handle.store);
     let outgoing = Outgoing::open(&*handle.store.backend, handle.cluster(), flush)?;
     let mut urgency = Urgency::new(handle, MemberId(message.to));
-    let mut pacer = Pacer::at_rate(PLAN_RATE);
+    let mut pacer = Pacer::at_least(PLAN_RATE_MIN, handle.progress().db_counted());
     let image = outgoing.image(&mut |bytes| pacer.pass(urgency.hurries(), bytes))?;
     message.snapshot = Some(outgoing.snapshot.clone());
     let Some(transport) = handle.status.network.transport() else {
