@@ -38,7 +38,7 @@ pub(crate) async fn check_initially(handle: &Handle) -> anyhow::Result<()> {
         Ok(hash) => hash,
         Err(failure) => anyhow::bail!("{own} failed to fetch hash ({})", failure.message()),
     };
-    let peers = peer_hashes(handle, hash.revision).await;
+    let peers = peer_hashes(handle, hash.revision, Duration::ZERO).await;
     let different = compare::different(hash, &peers);
     for peer in &different {
         tracing::warn!(
@@ -76,8 +76,9 @@ pub(crate) async fn check_periodically(handle: Handle, period: Duration) {
 
 /// Compares the members at the current revision, and raises at most one alarm.
 async fn check_now(handle: &Handle) -> Result<(), Failure> {
+    let began = std::time::Instant::now();
     let first = own_hash(handle, 0).await?;
-    let peers = peer_hashes(handle, first.revision).await;
+    let peers = peer_hashes(handle, first.revision, 3 * began.elapsed()).await;
     handle.reader.linearizable().await?;
     let second = own_hash(handle, 0).await?;
     let revision = handle.shared().store.revision();
@@ -111,7 +112,7 @@ async fn check_compaction_hashes(handle: &Handle, checked: &mut i64) {
     let mut count = 0;
     for hash in hashes {
         count += 1;
-        let peers = peer_hashes(handle, hash.revision).await;
+        let peers = peer_hashes(handle, hash.revision, Duration::ZERO).await;
         if peers.is_empty() {
             continue;
         }
@@ -150,13 +151,14 @@ pub(crate) async fn hash(status: &MemberStatus, revision: i64) -> Result<HashKv,
     hashed.expect("hashing does not panic")
 }
 
-/// Fetches the hashes of all other members, sorted by ID.
-async fn peer_hashes(handle: &Handle, revision: i64) -> Vec<PeerHash> {
+/// Fetches the hashes of all other members, sorted by ID. Each gets the time `scan` to read its
+/// backend, in addition to the timeout of a request.
+async fn peer_hashes(handle: &Handle, revision: i64, scan: Duration) -> Vec<PeerHash> {
     let mut requests = JoinSet::new();
     for member in others(handle).into_iter().filter(|member| !member.peer_urls.is_empty()) {
         let handle = handle.clone();
         requests.spawn(async move {
-            let limit = handle.limits().request_timeout;
+            let limit = handle.limits().request_timeout + scan;
             handle.peers.hash_kv(handle.cluster(), &member, revision, limit).await
         });
     }
