@@ -1,4 +1,4 @@
-module oxetcd/tests/performance/failures
+module oxetcd/tests/performance
 
 go 1.26.0
 
