@@ -1,0 +1,185 @@
+// Disks with a limited speed, and cgroups with limited memory.
+
+package main
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"syscall"
+)
+
+const cgroups = "/sys/fs/cgroup"
+
+var isV2 = exists(cgroups + "/cgroup.controllers")
+
+// A group is the directory of a memory cgroup.
+type group string
+
+// runGroup is the parent of all other groups.
+func runGroup() group {
+	if isV2 {
+		return group(fmt.Sprint(cgroups, "/oxetcd-large-", os.Getpid()))
+	}
+	return group(fmt.Sprint(cgroups, "/memory/oxetcd-large-", os.Getpid()))
+}
+
+func (g group) file(name string) string { return string(g) + "/" + name }
+
+func (g group) limit(on bool) {
+	file, value := "memory.limit_in_bytes", "-1"
+	if isV2 {
+		file, value = "memory.max", "max"
+	}
+	if on {
+		value = fmt.Sprint(int64(*memory * (1 << 30)))
+	}
+	write(g.file(file), value)
+}
+
+// evict drops the group's page cache, including mapped pages.
+func (g group) evict() {
+	if isV2 {
+		// The kernel reports an error because it finds less than this amount.
+		_ = os.WriteFile(g.file("memory.reclaim"), []byte("1T"), 0)
+	} else {
+		write(g.file("memory.force_empty"), 1)
+	}
+}
+
+func (g group) command(ctx context.Context, args ...string) *exec.Cmd {
+	c := exec.CommandContext(ctx, "sh", append([]string{"-c", `echo $$ >"$0" && exec "$@"`, g.file("cgroup.procs")}, args...)...)
+	c.Env = []string{"PATH=" + os.Getenv("PATH")}
+	c.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
+	return c
+}
+
+// A disk is ext4 on a loop device, whose sparse file is named after the mount point.
+type disk struct{ path, device string }
+
+// withDisk mounts the disk while use runs, and creates it if necessary.
+func withDisk(name string, kept bool, use func(*disk)) {
+	d := &disk{path: filepath.Join(*dir, name)}
+	file := d.path + ".ext4"
+	require(run("losetup", "--associated", file) == "", "%s is in use: if no other run is active, unmount it and detach it with losetup", file)
+	if !kept {
+		defer os.Remove(file)
+	}
+	if !exists(file) {
+		run("mkfs.ext4", "-q", "-b4096", "-m0", "-N65536", "-Jsize=128", "-Elazy_itable_init=0,lazy_journal_init=0",
+			file, fmt.Sprint(int(*size*5)+4, "G"))
+	}
+	d.device = run("losetup", "--find", "--show", "--direct-io=on", file)
+	defer run("losetup", "--detach", d.device)
+	require(read(d.sys("loop/dio")) == "1", "the file system of %s does not support direct I/O: choose another -dir", *dir)
+	defer write(d.sys("queue/read_ahead_kb"), read(d.sys("queue/read_ahead_kb")))
+	write(d.sys("queue/read_ahead_kb"), *readAhead)
+	check(os.MkdirAll(d.path, 0o700))
+	defer os.Remove(d.path)
+	run("mount", d.device, d.path)
+	defer run("umount", d.path)
+	defer d.trim()
+	defer d.limit(false)
+	use(d)
+}
+
+func (d *disk) sys(name string) string {
+	return filepath.Join("/sys/block", filepath.Base(d.device), name)
+}
+
+func (d *disk) limit(on bool) {
+	device, rate := read(d.sys("dev")), "0"
+	if on {
+		rate = fmt.Sprint(int64(*speed * 1e6))
+	} else if isV2 {
+		rate = "max"
+	}
+	if isV2 {
+		write(runGroup().file("io.max"), device+" rbps="+rate+" wbps="+rate)
+		return
+	}
+	// Version 1 charges writeback to the root group, and a rule does not apply to child groups.
+	_, own, _ := strings.Cut(read("/proc/self/cgroup"), ":blkio:")
+	own, _, _ = strings.Cut(own, "\n")
+	for _, path := range []string{"/", own} {
+		for _, kind := range []string{"read", "write"} {
+			write(filepath.Join(cgroups, "blkio", path, "blkio.throttle."+kind+"_bps_device"), device+" "+rate)
+		}
+	}
+}
+
+// trim returns the space of deleted files to the host.
+func (d *disk) trim() {
+	run("sync", "--file-system", d.path)
+	run("fstrim", d.path)
+}
+
+// remount drops all cached pages of this file system.
+func (d *disk) remount() {
+	run("umount", d.path)
+	run("mount", d.device, d.path)
+}
+
+// traffic is in bytes at the device.
+type traffic struct{ read, written float64 }
+
+func (t traffic) total() float64 { return t.read + t.written }
+
+// meter returns a function that tells the traffic from now on.
+func (d *disk) meter() func() traffic {
+	bytes := func(column int) float64 {
+		return 512 * must(strconv.ParseFloat(strings.Fields(read(d.sys("stat")))[column], 64))
+	}
+	before := traffic{bytes(2), bytes(6)}
+	return func() traffic { return traffic{bytes(2) - before.read, bytes(6) - before.written} }
+}
+
+// hostSpace returns the bytes that the disks occupy in -dir, and those that are free there.
+func hostSpace() (used, free int64) {
+	for _, file := range must(filepath.Glob(*dir + "/*.ext4")) {
+		var stat syscall.Stat_t
+		if syscall.Stat(file, &stat) == nil {
+			used += stat.Blocks * 512
+		}
+	}
+	var stat syscall.Statfs_t
+	check(syscall.Statfs(*dir, &stat))
+	return used, int64(stat.Bavail) * stat.Bsize
+}
+
+func run(args ...string) string {
+	c := exec.Command(args[0], args[1:]...)
+	c.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // Ctrl-C must not interrupt the cleanup.
+	output, err := c.CombinedOutput()
+	require(err == nil, "%s failed: %v: %s", args[0], err, output)
+	return strings.TrimSpace(string(output))
+}
+
+func read(path string) string { return strings.TrimSpace(string(must(os.ReadFile(path)))) }
+
+func write(path string, value any) { check(os.WriteFile(path, fmt.Append(nil, value), 0o644)) }
+
+func exists(path string) bool {
+	_, err := os.Stat(path)
+	return err == nil
+}
+
+func remove(pattern string) {
+	for _, path := range must(filepath.Glob(pattern)) {
+		check(os.RemoveAll(path))
+	}
+}
+
+// largest returns the size of the largest matching file.
+func largest(pattern string) (bytes float64) {
+	for _, path := range must(filepath.Glob(pattern)) {
+		if info, err := os.Stat(path); err == nil {
+			bytes = max(bytes, float64(info.Size()))
+		}
+	}
+	return bytes
+}
