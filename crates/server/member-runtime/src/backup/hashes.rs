@@ -11,6 +11,8 @@ use crate::handle::Handle;
 const EVERY: Duration = Duration::from_secs(3600);
 /// The delay of the first hash, which must exist before the first verification.
 const FIRST: Duration = Duration::from_secs(10);
+/// The most scans for one hash.
+const ATTEMPTS: usize = 3;
 
 pub(super) struct Hashes {
     every: Duration,
@@ -38,6 +40,9 @@ impl Hashes {
 
 /// Hashes the key space. Errors are ignored here, because the backend reports corrupt rows itself.
 pub(super) fn compute(handle: &Handle) -> Option<Event> {
-    let hash = handle.shared().store.hash_kv(0).ok()?;
+    // A restore cannot check a hash that a compaction has overtaken.
+    let mut hashes = (0..ATTEMPTS).map_while(|_| handle.shared().store.hash_kv(0).ok());
+    let hash =
+        hashes.find(|hash| hash.compact_revision == handle.shared().store.compact_revision())?;
     Some(Event::Hash { index: handle.progress().last_committed().0, hash })
 }

@@ -10,7 +10,7 @@ use std::{iter::Peekable, ops::ControlFlow, sync::atomic::Ordering};
 
 use api::{event::EventKind, ids::Revision};
 use backend::{
-    Bucket, Error,
+    Bucket, Error, ReadTx,
     schema::key::{self, RevisionKey},
 };
 use parking_lot::RwLock;
@@ -40,7 +40,7 @@ impl Store {
     /// Hashes the history up to main revision `revision`, where 0 means the current one and a
     /// negative one hashes nothing. Uncommitted revisions are read from the ring, so no flush is
     /// needed. At the revision of a compaction, it returns that compaction's hash, even if the
-    /// compaction has not computed it yet.
+    /// compaction has not computed it yet. A compaction during the scan does not affect the result.
     pub fn hash_kv(&self, revision: i64) -> Result<HashKv, ReadError> {
         loop {
             let previous = self.hashes_from(revision);
@@ -53,16 +53,23 @@ impl Store {
             if revision < 0 {
                 return Ok(Hasher::new(revision, compacted, Runs::new()).finish());
             }
-            let hash = self.hash_of(match previous {
+            let kept = match previous {
                 Some(previous) => Kept::of_compaction(revision, previous),
                 None => Kept::new(self.resolve(revision, current)?, compacted),
-            });
-            // Otherwise a compaction or a replacement has interfered, and the loop retries.
-            if !self.generations.changed_since(generation)
-                && self.compact_revision() == compacted
-                && self.hashes_from(revision) == previous
-            {
-                return hash;
+            };
+            // This must not wait for a replacement, which may itself wait for the read transaction.
+            let is_undisturbed = || {
+                self.generations.now() == generation
+                    && self.compact_revision() == compacted
+                    && self.hashes_from(revision) == previous
+            };
+            if self.generations.changed_since(generation) {
+                continue;
+            }
+            match self.hash_of(kept, &is_undisturbed) {
+                Ok(Some(hash)) => return Ok(hash),
+                Err(error) if is_undisturbed() => return Err(error),
+                _ => {}
             }
         }
     }
@@ -86,14 +93,24 @@ impl Store {
         hashes.drain(..excess);
     }
 
-    fn hash_of(&self, mut kept: Kept) -> Result<HashKv, ReadError> {
+    /// Returns `None` if a compaction or a replacement has interfered.
+    fn hash_of(
+        &self,
+        mut kept: Kept,
+        is_undisturbed: &dyn Fn() -> bool,
+    ) -> Result<Option<HashKv>, ReadError> {
         let at = kept.at;
         while !kept.step(&self.index) {}
         let mut hasher = kept.hasher();
         // This is read before the read transaction is opened, so that together they cover every
         // revision.
         let uncommitted = self.recent.read().uncommitted();
-        let newest = self.scan(&mut hasher, Revision::default(), &mut |_| false)?;
+        let tx = self.backend.read()?;
+        if !is_undisturbed() {
+            return Ok(None);
+        }
+        let newest = Store::scan(&*tx, &mut hasher, Revision::default(), &mut |_| false)?;
+        drop(tx);
         for changes in
             uncommitted.iter().filter(|changes| (newest.main + 1..=at).contains(&changes.revision))
         {
@@ -108,8 +125,12 @@ impl Store {
                     hasher.add(event.revision, &stored, &value.0);
                 }
             })?;
+            // Unlisted events are read from the store as it is now.
+            if changes.unlisted.is_some() && !is_undisturbed() {
+                return Ok(None);
+            }
         }
-        Ok(hasher.finish())
+        Ok(Some(hasher.finish()))
     }
 
     /// Hashes the next rows for a compaction. Returns the revision at which to continue.
@@ -120,7 +141,8 @@ impl Store {
         entries_max: usize,
     ) -> Result<Option<Revision>, Error> {
         let (mut entries, mut bytes) = (0, 0);
-        let newest = self.scan(hasher, from, &mut |entry_bytes| {
+        let tx = self.backend.read()?;
+        let newest = Store::scan(&*tx, hasher, from, &mut |entry_bytes| {
             entries += 1;
             bytes += entry_bytes;
             entries >= entries_max || bytes >= STEP_BYTES_MAX
@@ -132,12 +154,11 @@ impl Store {
     /// Hashes rows from revision `from` until `enough`, which gets the size of each row, returns
     /// true. Returns the last revision hashed.
     fn scan(
-        &self,
+        tx: &dyn ReadTx,
         hasher: &mut Hasher,
         from: Revision,
         enough: &mut dyn FnMut(usize) -> bool,
     ) -> Result<Revision, Error> {
-        let tx = self.backend.read()?;
         let mut newest = from;
         let mut intact = true;
         tx.scan(Bucket::Key, &RevisionKey::new(from, false), &mut |stored, value| {
@@ -258,5 +279,48 @@ impl Hasher {
 
     pub(super) fn finish(&self) -> HashKv {
         HashKv { hash: self.crc, compact_revision: self.compacted, revision: self.at }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use api::ids::LeaseId;
+    use backend::{Backend, mem::MemBackend};
+    use bytes::Bytes;
+
+    use super::*;
+
+    #[test]
+    fn a_compaction_after_the_read_transaction_is_open_does_not_disturb_a_hash() {
+        let backend = MemBackend::new();
+        let store = Store::open(Arc::new(backend.clone())).unwrap().store;
+        let commit = |change: &dyn Fn(&mut Vec<backend::Op>)| {
+            let mut ops = Vec::new();
+            change(&mut ops);
+            backend.commit(&ops).unwrap();
+            store.committed(store.revision());
+        };
+        for _ in 0..5 {
+            commit(&|ops| {
+                let mut txn = store.write(ops);
+                let _ = txn.put(Bytes::from("k"), Bytes::from("v"), LeaseId(0));
+                let _ = txn.end();
+            });
+        }
+        let expected = store.hash_kv(0).unwrap();
+        let check_and_compact = || {
+            commit(&|ops| store.compact(5, ops).unwrap());
+            for _ in 0..10 {
+                commit(&|ops| {
+                    let _ = store.compaction_step(100, ops).unwrap();
+                });
+            }
+            true
+        };
+        assert_eq!(store.hash_of(Kept::new(6, -1), &|| false).unwrap(), None);
+        assert_eq!(store.hash_of(Kept::new(6, -1), &check_and_compact).unwrap(), Some(expected));
+        assert_ne!(store.hash_kv(0).unwrap().hash, expected.hash);
     }
 }
