@@ -39,7 +39,7 @@ pub use raw::key_and_value_bytes;
 pub use recent::RecentLimits;
 pub use sizes::{Listing, Size, SizeStep, Sizes};
 pub use store::{
-    CheckpointStep, Checkpointer, Compaction, CompactionStep, Cursor, HashKv, ListSize, Opened,
-    Pin, Replaced, Stats, Store, Value, WriteTxn, revision_of,
+    CheckpointStep, Checkpointer, Compaction, CompactionStep, Cursor, HashKv, Hasher, ListSize,
+    Opened, Pin, Replaced, Stats, Store, Value, WriteTxn, revision_of,
 };
 pub use threads::Threads;

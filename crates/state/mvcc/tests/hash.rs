@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::common::Member;
 use api::ids::LeaseId;
-use backend::mem::MemBackend;
+use backend::{Bucket, image::Image, mem::MemBackend};
 use mvcc::ReadError;
 
 /// Checks the hash, compact revision and current revision against the output of `etcdctl endpoint
@@ -162,4 +162,27 @@ fn a_small_store_is_compacted_in_one_step() {
     member.compact(29).unwrap();
     member.flush();
     assert!(member.step(100));
+}
+
+#[test]
+fn a_read_transaction_is_hashed_while_its_snapshot_is_planned() {
+    for compacted in [11, 30] {
+        let mut member = Member::open(Arc::new(MemBackend::new()));
+        fill(&mut member);
+        member.compact(compacted).unwrap();
+        member.flush();
+        let (expected, backend) = (member.store.hash_kv(0).unwrap(), member.backend.clone());
+        let view = backend.read().unwrap();
+        member.put("a", "later");
+        let mut hasher = member.store.hasher(30, compacted).unwrap();
+        member.compact(31).unwrap();
+        member.settle();
+        let planned = Image::plan_observed(&*view, true, &mut |bucket, key, value| match bucket {
+            Bucket::Key => hasher.add_row(key, value),
+            _ => Ok(()),
+        });
+        assert!(planned.is_ok());
+        assert_eq!(hasher.finish(), expected);
+        assert!(member.store.hasher(30, compacted).is_none());
+    }
 }

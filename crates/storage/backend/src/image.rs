@@ -30,6 +30,9 @@ const PIECE_BYTES: usize = thresholds::SNAPSHOT_PLAN_BYTES;
 /// A scan unmaps the pages that it has read after this many bytes.
 const FORGET_BYTES: usize = 64 << 20;
 
+/// Receives the bucket, the key and the value of a row.
+pub type Observe<'a> = dyn FnMut(Bucket, &[u8], &[u8]) -> Result<(), Error> + 'a;
+
 /// The contents of a read transaction as a bbolt file (etcd's `member/snap/db`).
 pub struct Image<'t> {
     tx: &'t dyn ReadTx,
@@ -45,7 +48,7 @@ impl<'t> Image<'t> {
 
     /// Works like [`Image::plan`], but includes [`Bucket::V2`].
     pub fn plan_with_v2(tx: &'t dyn ReadTx) -> Result<Image<'t>, Error> {
-        Image::plan_of(tx, true, &mut |_| {})
+        Image::plan_observed(tx, true, &mut |_, _, _| Ok(()))
     }
 
     /// Works like [`Image::plan`], but periodically calls `pause` with the bytes read since the
@@ -54,16 +57,24 @@ impl<'t> Image<'t> {
         tx: &'t dyn ReadTx,
         pause: &mut dyn FnMut(usize),
     ) -> Result<Image<'t>, Error> {
-        Image::plan_of(tx, false, pause)
+        let mut piece = 0;
+        Image::plan_observed(tx, false, &mut |_, key, value| {
+            piece += key.len() + value.len();
+            if piece >= PIECE_BYTES {
+                pause(std::mem::take(&mut piece));
+            }
+            Ok(())
+        })
     }
 
-    fn plan_of(
+    /// Computes the layout, and passes each row to `observe`.
+    pub fn plan_observed(
         tx: &'t dyn ReadTx,
         with_v2: bool,
-        pause: &mut dyn FnMut(usize),
+        observe: &mut Observe<'_>,
     ) -> Result<Image<'t>, Error> {
         let mut writer = Writer::measure();
-        feed(&mut writer, tx, with_v2, pause)?;
+        feed(&mut writer, tx, with_v2, observe)?;
         Ok(Image { tx, with_v2, plan: writer.finish()? })
     }
 
@@ -78,7 +89,7 @@ impl<'t> Image<'t> {
         let mut chunks = Chunks { open: BytesMut::new(), sink };
         let mut pieces = |piece: &[u8]| chunks.add(piece);
         let mut writer = Writer::stream(&self.plan, &mut pieces)?;
-        feed(&mut writer, self.tx, self.with_v2, &mut |_| {})?;
+        feed(&mut writer, self.tx, self.with_v2, &mut |_, _, _| Ok(()))?;
         writer.finish()?;
         chunks.end().map_err(crate::bbolt::Error::from)?;
         Ok(())
@@ -90,22 +101,21 @@ fn feed(
     writer: &mut Writer<'_>,
     tx: &dyn ReadTx,
     with_v2: bool,
-    pause: &mut dyn FnMut(usize),
+    observe: &mut Observe<'_>,
 ) -> Result<(), Error> {
     let mut buckets = Bucket::ALL;
     buckets.sort_by_key(|bucket| bucket.name());
-    let (mut seen, mut piece) = (0, 0);
+    let mut seen = 0;
     let wanted = |bucket: &Bucket| bucket.is_of_etcd() || with_v2 && *bucket == Bucket::V2;
     for bucket in buckets.into_iter().filter(wanted) {
         writer.begin(bucket.name().as_bytes())?;
         let mut result = Ok(());
         tx.scan(bucket, b"", &mut |key, value| {
-            result = writer.entry(key, value);
+            result = writer
+                .entry(key, value)
+                .map_err(Error::from)
+                .and_then(|()| observe(bucket, key, value));
             seen += key.len() + value.len();
-            piece += key.len() + value.len();
-            if piece >= PIECE_BYTES {
-                pause(std::mem::take(&mut piece));
-            }
             if seen >= FORGET_BYTES {
                 seen = 0;
                 tx.forget();

@@ -8,8 +8,8 @@ use ::backup::{
 };
 use anyhow::{Context, Result, bail, ensure};
 use aws_lc_rs::digest::{self, SHA256};
-use backend::{ReadTx, image::Image, schema};
-use mvcc::HashKv;
+use backend::{Bucket, ReadTx, image::Image, schema};
+use mvcc::Hasher;
 use object_storage::{
     Put,
     envelope::{LEVEL, Sealer},
@@ -22,7 +22,7 @@ use crate::{
     handle::Handle,
 };
 
-/// How often to open a new read transaction if a compaction runs between opening it and hashing.
+/// How often to open a new read transaction if a compaction runs before the index has been walked.
 const ATTEMPTS: usize = 5;
 
 /// Takes a full backup in the timeline `history`. The backup becomes valid when its [`Info`] is
@@ -34,9 +34,14 @@ pub(super) fn make(
     clock_ahead_ms: i64,
     about: Info,
 ) -> Result<FullBackup> {
-    let (view, mut base, hash) = view(handle)?;
+    let (view, mut base, mut hasher) = view(handle)?;
     base.time_ms = base.time_ms.saturating_add_signed(clock_ahead_ms.saturating_neg());
-    let image = Image::plan_with_v2(&*view)?;
+    let image = Image::plan_observed(&*view, true, &mut |bucket, key, value| match bucket {
+        Bucket::Key => hasher.add_row(key, value),
+        _ => Ok(()),
+    })?;
+    let hash = hasher.finish();
+    drop(hasher);
     let name = Object::Snapshot(history, base);
     let writer = objects.write(name);
     let mut sealer = Sealer::new(&objects.keys, LEVEL, Hashed::new(writer))?;
@@ -99,8 +104,8 @@ pub(super) fn read_back(objects: &Objects, image: Object, info: &Info) -> Result
     Ok(())
 }
 
-/// Returns a read transaction that includes every applied entry, its position and its hash.
-fn view(handle: &Handle) -> Result<(Box<dyn ReadTx + '_>, FullBackup, HashKv)> {
+/// Returns a read transaction that includes every applied entry, its position and a hasher for its rows.
+fn view(handle: &Handle) -> Result<(Box<dyn ReadTx + '_>, FullBackup, Hasher)> {
     for _ in 0..ATTEMPTS {
         let near = handle.shared().store.revision();
         let began_ms = unix_ms();
@@ -112,12 +117,8 @@ fn view(handle: &Handle) -> Result<(Box<dyn ReadTx + '_>, FullBackup, HashKv)> {
             handle.progress().appends().lock().time_of_state(index, term, began_ms, unix_ms());
         let revision = mvcc::revision_of(&*view, near)?;
         let compacted = schema::meta::read_scheduled_compact(&*view)?.unwrap_or(-1);
-        match handle.shared().store.hash_kv(revision) {
-            Ok(hash) if hash.compact_revision == compacted => {
-                return Ok((view, FullBackup { index, term, revision, time_ms }, hash));
-            }
-            Ok(_) | Err(mvcc::ReadError::Compacted) => {}
-            Err(error) => return Err(error).context("failed to hash the key space"),
+        if let Some(hasher) = handle.shared().store.hasher(revision, compacted) {
+            return Ok((view, FullBackup { index, term, revision, time_ms }, hasher));
         }
     }
     bail!("failed to hash the key space: compactions interrupted every attempt")

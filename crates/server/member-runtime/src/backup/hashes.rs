@@ -41,8 +41,14 @@ impl Hashes {
 /// Hashes the key space. Errors are ignored here, because the backend reports corrupt rows itself.
 pub(super) fn compute(handle: &Handle) -> Option<Event> {
     // A restore cannot check a hash that a compaction has overtaken.
-    let mut hashes = (0..ATTEMPTS).map_while(|_| handle.shared().store.hash_kv(0).ok());
-    let hash =
-        hashes.find(|hash| hash.compact_revision == handle.shared().store.compact_revision())?;
-    Some(Event::Hash { index: handle.progress().last_committed().0, hash })
+    for _ in 0..ATTEMPTS {
+        let hash = handle.shared().store.hash_kv(0).ok()?;
+        if hash.compact_revision == handle.shared().store.compact_revision() {
+            return Some(Event::Hash { index: handle.progress().last_committed().0, hash });
+        }
+    }
+    tracing::warn!(
+        "skipped a hash for the backup, because compactions follow each other faster than the backend can be read"
+    );
+    None
 }

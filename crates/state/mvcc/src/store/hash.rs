@@ -26,6 +26,7 @@ use crate::{
 /// The number of compaction hashes that are cached.
 pub(super) const REMEMBERED_MAX: usize = thresholds::COMPACTIONS_REMEMBERED;
 const STEP_BYTES_MAX: usize = thresholds::HASH_STEP_BYTES;
+const INVALID_KEY: Error = Error::Corrupt { bucket: "key", what: "a key is not a valid revision" };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HashKv {
@@ -72,6 +73,20 @@ impl Store {
                 _ => {}
             }
         }
+    }
+
+    /// Returns a hasher for the rows of an open read transaction that is at `revision` and has the compact
+    /// revision `compacted`. Returns `None` if the store has been compacted since.
+    pub fn hasher(&self, revision: i64, compacted: i64) -> Option<Hasher> {
+        let generation = self.generations.now();
+        let is_covered = revision <= self.revision() && self.compact_revision() == compacted;
+        let mut kept = is_covered.then(|| Kept::new(revision, compacted))?;
+        while !kept.step(&self.index) {}
+        // A replacement may be waiting for the caller's transaction, so this must not wait for one.
+        let is_undisturbed = generation.is_multiple_of(2)
+            && self.generations.now() == generation
+            && self.compact_revision() == compacted;
+        is_undisturbed.then(|| kept.hasher())
     }
 
     /// Sets whether compactions compute the hash at their revision, as etcd's do. That reads every
@@ -176,11 +191,7 @@ impl Store {
                 false => ControlFlow::Continue(()),
             }
         })?;
-        if !intact {
-            let what = "a key is not a valid revision";
-            return Err(Error::Corrupt { bucket: Bucket::Key.name(), what });
-        }
-        Ok(newest)
+        if intact { Ok(newest) } else { Err(INVALID_KEY) }
     }
 }
 
@@ -250,7 +261,8 @@ impl Kept {
     }
 }
 
-pub(super) struct Hasher {
+/// A [`HashKv`] that is being computed.
+pub struct Hasher {
     crc: u32,
     at: i64,
     compacted: i64,
@@ -262,6 +274,13 @@ impl Hasher {
     fn new(at: i64, compacted: i64, kept: Runs<Revision>) -> Hasher {
         let crc = crc32c::crc32c(Bucket::Key.name().as_bytes());
         Hasher { crc, at, compacted, kept: kept.merge().peekable() }
+    }
+
+    /// Adds the next row of the `key` bucket.
+    pub fn add_row(&mut self, stored: &[u8], value: &[u8]) -> Result<(), Error> {
+        let (revision, _) = key::decode(stored).ok_or(INVALID_KEY)?;
+        self.add(revision, stored, value);
+        Ok(())
     }
 
     fn add(&mut self, revision: Revision, key: &[u8], value: &[u8]) {
@@ -277,7 +296,7 @@ impl Hasher {
         self.crc = crc32c::crc32c_append(self.crc, value);
     }
 
-    pub(super) fn finish(&self) -> HashKv {
+    pub fn finish(&self) -> HashKv {
         HashKv { hash: self.crc, compact_revision: self.compacted, revision: self.at }
     }
 }

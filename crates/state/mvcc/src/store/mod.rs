@@ -34,7 +34,7 @@ use crate::{
 
 pub use checkpointer::{CheckpointStep, Checkpointer};
 pub use compact::{Compaction, CompactionStep};
-pub use hash::HashKv;
+pub use hash::{HashKv, Hasher};
 pub use pins::Pin;
 pub use read::{Cursor, ListSize, Value};
 pub use replace::Replaced;
