@@ -2,21 +2,25 @@
 //!
 //! Nearly all data is in the `key` bucket, whose rows are only ever added and deleted. An LMDB backend holds
 //! the other buckets, the replayed rows, and a placeholder for each row of the snapshot that still exists.
+//! A placeholder has the digest of the value, so hashes read no value again. Any other read checks the value
+//! against the digest.
 
 use std::{borrow::Cow, ops::ControlFlow, path::Path};
 
 use backend::bbolt::Db;
 use backend::{
-    Backend, Bucket, Error, Op, ReadTx, Size, Visit,
+    Backend, Bucket, Digest, Error, Op, Outline, ReadTx, Size, Visit, VisitOutline,
     engine::{DbFile, LmdbBackend, LmdbOptions, open_db},
     image,
 };
 use bytes::Bytes;
 use go_flags::exit::Failure;
 
-/// Stands for the value that the snapshot has. No protobuf message begins with a zero byte.
-const IN_SNAPSHOT: &[u8] = &[0];
+/// The first byte of a placeholder. No protobuf message begins with a zero byte.
+const IN_SNAPSHOT: u8 = 0;
 const MISSING: Error = Error::Corrupt { bucket: "key", what: "a row of the snapshot is missing" };
+const CHANGED: Error =
+    Error::Corrupt { bucket: "key", what: "the downloaded snapshot has changed on the disk" };
 
 /// A snapshot file, and the changes to it.
 pub(crate) struct Layered {
@@ -46,11 +50,23 @@ impl Layered {
 
 fn without_value(op: Op) -> Op {
     match op {
-        Op::Put { bucket: bucket @ Bucket::Key, key, .. } => {
-            Op::Put { bucket, key, value: Bytes::from_static(IN_SNAPSHOT) }
+        Op::Put { bucket: bucket @ Bucket::Key, key, value } => {
+            let Digest { bytes, crc } = Digest::of(&value);
+            let parts: [&[u8]; 3] = [&[IN_SNAPSHOT], &bytes.to_le_bytes(), &crc.to_le_bytes()];
+            Op::Put { bucket, key, value: Bytes::from(parts.concat()) }
         }
         op => op,
     }
+}
+
+/// Decodes a placeholder. Returns `None` for any other value.
+fn digest_in(value: &[u8]) -> Option<Digest> {
+    let &[IN_SNAPSHOT, a, b, c, d, e, f, g, h] = value else { return None };
+    Some(Digest { bytes: u32::from_le_bytes([a, b, c, d]), crc: u32::from_le_bytes([e, f, g, h]) })
+}
+
+fn check(value: &[u8], digest: Digest) -> Result<(), Error> {
+    if Digest::of(value) == digest { Ok(()) } else { Err(CHANGED) }
 }
 
 impl Backend for Layered {
@@ -83,10 +99,17 @@ struct LayeredRead<'a> {
 impl ReadTx for LayeredRead<'_> {
     fn get(&self, bucket: Bucket, key: &[u8]) -> Result<Option<Cow<'_, [u8]>>, Error> {
         let value = self.changes.get(bucket, key)?;
-        if bucket != Bucket::Key || value.as_deref() != Some(IN_SNAPSHOT) {
-            return Ok(value);
-        }
-        Ok(Some(self.rows.get(key)?.ok_or(MISSING)?.into()))
+        let digest = value.as_deref().filter(|_| bucket == Bucket::Key).and_then(digest_in);
+        let Some(digest) = digest else { return Ok(value) };
+        let value: Cow<'_, [u8]> = self.rows.get(key)?.ok_or(MISSING)?.into();
+        check(&value, digest)?;
+        Ok(Some(value))
+    }
+
+    fn scan_outlines(&self, from: &[u8], visit: &mut VisitOutline<'_>) -> Result<(), Error> {
+        self.changes.scan(Bucket::Key, from, &mut |key, value| {
+            visit(key, digest_in(value).map_or(Outline::Value(value), Outline::Digest))
+        })
     }
 
     fn scan(&self, bucket: Bucket, from: &[u8], visit: &mut Visit<'_>) -> Result<(), Error> {
@@ -96,12 +119,11 @@ impl ReadTx for LayeredRead<'_> {
         let mut cursor = self.rows.cursor();
         cursor.seek(from)?;
         let mut visit_row = |key: &[u8], value: &[u8]| {
-            if value != IN_SNAPSHOT {
-                return Ok(visit(key, value));
-            }
+            let Some(digest) = digest_in(value) else { return Ok(visit(key, value)) };
             // Skips the rows that a compaction has deleted.
             while let Some(row) = cursor.next()? {
                 if row.key == key {
+                    check(row.value, digest)?;
                     return Ok(visit(key, row.value));
                 }
             }
@@ -128,7 +150,7 @@ impl ReadTx for LayeredRead<'_> {
 
 #[cfg(test)]
 mod tests {
-    use std::{fs, io::Write};
+    use std::{fs, io::Write, os::unix::fs::FileExt, sync::Arc};
 
     use api::{ids::Revision, kv::KeyValue};
     use backend::{image::Image, mem::MemBackend, schema::key::RevisionKey};
@@ -186,5 +208,31 @@ mod tests {
             };
             assert!(get(&layered) == get(&model), "{main}");
         }
+    }
+
+    #[test]
+    fn a_hash_reads_no_value_again_and_other_reads_notice_a_changed_one() {
+        let (model, directory) = (MemBackend::new(), tempfile::tempdir().unwrap());
+        model.commit(&Vec::from_iter((2..=ROWS).map(put))).unwrap();
+        let path = directory.path().join("db");
+        let (view, mut file) = (model.read().unwrap(), fs::File::create(&path).unwrap());
+        Image::plan(&*view).unwrap().write(&mut |chunk| file.write_all(&chunk)).unwrap();
+        drop(view);
+        image::restore(&model, &open_db(&path).unwrap()).unwrap();
+        let store = directory.path().join("store");
+        let Layered { changes, .. } =
+            Layered::open(&path, &store, &mut |_| Ok(())).unwrap().unwrap();
+
+        let value = rows(&model, &key(9)).remove(0).1;
+        let at = fs::read(&path).unwrap().windows(value.len()).position(|it| it == &value[..]);
+        file.write_all_at(&[!value[99]], at.unwrap() as u64 + 99).unwrap();
+        let layered = Layered { snapshot: open_db(&path).unwrap(), changes };
+        let view = layered.read().unwrap();
+        assert!(view.get(Bucket::Key, &key(9)).is_err());
+        assert!(view.scan(Bucket::Key, b"", &mut |_, _| ControlFlow::Continue(())).is_err());
+        drop(view);
+        let backends: [Arc<dyn Backend>; 2] = [Arc::new(layered), Arc::new(model)];
+        let hashes = backends.map(|it| mvcc::Store::open(it).unwrap().store.hash_kv(0).unwrap());
+        assert_eq!(hashes[0], hashes[1]);
     }
 }

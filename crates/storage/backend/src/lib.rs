@@ -19,17 +19,21 @@ mod error;
 mod hash;
 pub mod image;
 pub mod mem;
+mod outline;
 pub mod schema;
 pub mod scrub;
 mod stored;
 mod window;
 
-pub use backend::{Access, Backend, Defragmented, LOAD_BYTES, ReadTx, Size, Visit, to_bytes};
+pub use backend::{
+    Access, Backend, Defragmented, LOAD_BYTES, ReadTx, Size, Visit, VisitOutline, to_bytes,
+};
 pub use bucket::{Bucket, Generated, Op};
 pub use corruption::CorruptRow;
 pub use db_sum::{DbSum, SUM_SUFFIX};
 pub use error::Error;
 pub use hash::hash_all;
+pub use outline::{Digest, Outline};
 pub use stored::{Compressed, Stored};
 pub use window::{Flushed, Queued, Window};
 

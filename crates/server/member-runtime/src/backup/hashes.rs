@@ -7,7 +7,7 @@ use ::backup::shipper::Event;
 
 use crate::handle::Handle;
 
-/// The interval between hashes. Each one reads the whole key space, both here and during a restore.
+/// The interval between hashes. Each one reads the whole key space.
 const EVERY: Duration = Duration::from_secs(3600);
 /// The delay of the first hash, which must exist before the first verification.
 const FIRST: Duration = Duration::from_secs(10);

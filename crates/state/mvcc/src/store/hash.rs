@@ -10,7 +10,7 @@ use std::{iter::Peekable, ops::ControlFlow, sync::atomic::Ordering};
 
 use api::{event::EventKind, ids::Revision};
 use backend::{
-    Bucket, Error, ReadTx,
+    Bucket, Error, Outline, ReadTx,
     schema::key::{self, RevisionKey},
 };
 use parking_lot::RwLock;
@@ -137,7 +137,7 @@ impl Store {
                         true => Parts { key: &event.key, ..Parts::default() }.encode(),
                         false => event.kv.clone(),
                     };
-                    hasher.add(event.revision, &stored, &value.0);
+                    hasher.add(event.revision, &stored, Outline::Value(&value.0));
                 }
             })?;
             // Unlisted events are read from the store as it is now.
@@ -176,7 +176,7 @@ impl Store {
     ) -> Result<Revision, Error> {
         let mut newest = from;
         let mut intact = true;
-        tx.scan(Bucket::Key, &RevisionKey::new(from, false), &mut |stored, value| {
+        tx.scan_outlines(&RevisionKey::new(from, false), &mut |stored, value| {
             let Some((revision, _)) = key::decode(stored) else {
                 intact = false;
                 return ControlFlow::Break(());
@@ -186,7 +186,7 @@ impl Store {
             }
             hasher.add(revision, stored, value);
             newest = revision;
-            match enough(stored.len() + value.len()) {
+            match enough(stored.len() + value.bytes()) {
                 true => ControlFlow::Break(()),
                 false => ControlFlow::Continue(()),
             }
@@ -279,11 +279,11 @@ impl Hasher {
     /// Adds the next row of the `key` bucket.
     pub fn add_row(&mut self, stored: &[u8], value: &[u8]) -> Result<(), Error> {
         let (revision, _) = key::decode(stored).ok_or(INVALID_KEY)?;
-        self.add(revision, stored, value);
+        self.add(revision, stored, Outline::Value(value));
         Ok(())
     }
 
-    fn add(&mut self, revision: Revision, key: &[u8], value: &[u8]) {
+    fn add(&mut self, revision: Revision, key: &[u8], value: Outline<'_>) {
         if revision.main <= self.compacted {
             while self.kept.next_if(|kept| *kept < revision).is_some() {}
             // Tombstones are never selected. That includes one at the compact revision, which only
@@ -293,7 +293,7 @@ impl Hasher {
             }
         }
         self.crc = crc32c::crc32c_append(self.crc, key);
-        self.crc = crc32c::crc32c_append(self.crc, value);
+        self.crc = value.append_to(self.crc);
     }
 
     pub fn finish(&self) -> HashKv {
