@@ -13,7 +13,7 @@ use std::{
 };
 
 use backend::{
-    Backend, Bucket,
+    Backend, Bucket, Outline,
     bbolt::{Db, Plan, Source, Writer},
 };
 use go_flags::{exit::Failure, progress::Progress};
@@ -29,12 +29,21 @@ const FORGET_BYTES: usize = 64 << 20;
 /// Receives the key and the value of an entry.
 pub(crate) type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> Result<(), Failure> + 'a;
 
+pub(crate) type VisitOutline<'a> = dyn FnMut(&[u8], Outline<'_>) -> Result<(), Failure> + 'a;
+
 /// The source of a copy.
 pub(crate) trait Rows {
     fn buckets(&self) -> Result<BTreeSet<Vec<u8>>, Failure>;
 
     /// Visits the entries of a bucket in order. A missing bucket has none.
     fn scan(&self, bucket: &[u8], visit: &mut Visit<'_>) -> Result<(), Failure>;
+
+    /// Scans the `key` bucket, but does not read the values whose digests are known.
+    fn scan_outlines(&self, visit: &mut VisitOutline<'_>) -> Result<(), Failure> {
+        self.scan(Bucket::Key.name().as_bytes(), &mut |key, value| {
+            visit(key, Outline::Value(value))
+        })
+    }
 }
 
 impl<S: Source> Rows for Db<S> {
@@ -90,6 +99,20 @@ impl Rows for &dyn Backend {
         })?;
         result
     }
+
+    fn scan_outlines(&self, visit: &mut VisitOutline<'_>) -> Result<(), Failure> {
+        let (view, mut result, mut seen) = (self.read()?, Ok(()), 0);
+        view.scan_outlines(b"", &mut |key, value| {
+            result = visit(key, value);
+            seen += key.len() + value.bytes();
+            if seen >= FORGET_BYTES {
+                seen = 0;
+                view.forget();
+            }
+            if result.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        })?;
+        result
+    }
 }
 
 /// Returns the buckets of etcd's database.
@@ -133,14 +156,15 @@ impl<'d> Copy<'d> {
         Copy::plan_checked(db, edits, &mut |_, _| Ok(()))
     }
 
-    /// Works like [`Copy::plan`], and passes each row of the source's `key` bucket to `check`.
+    /// Works like [`Copy::plan`], and passes each row of the source's `key` bucket to `check`. A value
+    /// that the source has already validated is passed as an empty one.
     pub(crate) fn plan_checked(
         db: Option<&'d dyn Rows>,
         edits: BTreeMap<Vec<u8>, Edit>,
         check: &mut Visit<'_>,
     ) -> Result<Self, Failure> {
         let mut writer = Writer::measure();
-        feed(db, &edits, &mut writer, check)?;
+        feed(db, &edits, &mut writer, Some(check))?;
         let plan = writer.finish()?;
         Ok(Copy { db, edits, plan })
     }
@@ -166,19 +190,20 @@ impl<'d> Copy<'d> {
             behind.wrote(&file, end - buffer.buffer().len() as u64)
         };
         let mut writer = Writer::stream(&self.plan, &mut sink)?;
-        feed(self.db, &self.edits, &mut writer, &mut |_, _| Ok(()))?;
+        feed(self.db, &self.edits, &mut writer, None)?;
         writer.finish()?;
         buffer.flush().map_err(failed)?;
         file.sync_all().map_err(failed)
     }
 }
 
-/// Makes one pass: writes the buckets of the source and of the edits in name order.
+/// Makes one pass: writes the buckets of the source and of the edits in name order. Only the first pass
+/// has a `check`.
 fn feed(
     db: Option<&dyn Rows>,
     edits: &BTreeMap<Vec<u8>, Edit>,
     writer: &mut Writer<'_>,
-    check: &mut Visit<'_>,
+    mut check: Option<&mut Visit<'_>>,
 ) -> Result<(), Failure> {
     let mut names = db.map(Rows::buckets).transpose()?.unwrap_or_default();
     names.extend(edits.keys().cloned());
@@ -188,16 +213,30 @@ fn feed(
         let edit = edits.get(&name).unwrap_or(&nothing);
         let mut edited = edit.entries.iter().peekable();
         if let Some(db) = db.filter(|_| !edit.clear) {
-            db.scan(&name, &mut |stored, value| {
-                if name.as_slice() == Bucket::Key.name().as_bytes() {
-                    check(stored, value)?;
-                }
+            let mut add = |stored: &[u8], value: &[u8]| -> Result<(), Failure> {
                 while let Some((key, value)) = edited.next_if(|(key, _)| &key[..] < stored) {
                     put(writer, key, value.as_deref())?;
                 }
                 let edit = edited.next_if(|(key, _)| &key[..] == stored);
                 put(writer, stored, edit.map_or(Some(value), |(_, value)| value.as_deref()))
-            })?;
+            };
+            if name.as_slice() == Bucket::Key.name().as_bytes()
+                && let Some(check) = check.take()
+            {
+                // The first pass uses only the lengths of values.
+                let mut zeros: Vec<u8> = Vec::new();
+                db.scan_outlines(&mut |stored, outline| {
+                    if let Outline::Value(value) = outline {
+                        check(stored, value)?;
+                        return add(stored, value);
+                    }
+                    check(stored, b"")?;
+                    zeros.resize(zeros.len().max(outline.bytes()), 0);
+                    add(stored, &zeros[..outline.bytes()])
+                })?;
+            } else {
+                db.scan(&name, &mut add)?;
+            }
         }
         for (key, value) in edited {
             put(writer, key, value.as_deref())?;
