@@ -235,8 +235,8 @@ impl Consensus {
             Input::Message(message) if self.leads() => self.priority.receive(message, now_ms),
             Input::Gone(_) if self.disk.is_stalled() => return,
             Input::Applied { index } => self.snapshots.applied(*index),
-            Input::SnapshotStatus { delivered: true, .. } => {
-                self.snapshots.transfer_finished(now_ms)
+            Input::SnapshotStatus { to, delivered: true } => {
+                self.snapshots.transfer_finished(*to, now_ms)
             }
             _ => {}
         }

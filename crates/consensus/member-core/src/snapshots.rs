@@ -17,17 +17,22 @@
 //! - While a migration is reversible, only snapshots that etcd's database contains are recorded
 //!   ([`Recording`]).
 
+use std::collections::BTreeMap;
+
 use api::{
-    ids::{RaftIndex, Term},
+    ids::{MemberId, RaftIndex, Term},
     raftpb::{ConfState, Snapshot, SnapshotMetadata},
 };
 use mutants::{Mutant, is_on};
-use raft_node::{Input, Node, Output};
+use raft_node::{Input, Node, Output, PeerProgress};
 
 use crate::order;
 
 /// The value of [`Limits::install_ms`] in the server.
 pub const INSTALL_MS: u64 = 30_000;
+/// A follower that responds and lags is given this many times as long to install a snapshot. There has to be
+/// a limit, because the leader cannot tell when the installation ends.
+const PATIENCE: u64 = 20;
 
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
@@ -120,6 +125,15 @@ pub struct Snapshots {
     sent_at_ms: Option<u64>,
     /// The in-memory log is not trimmed before this time, because a follower is installing a snapshot.
     retain_until_ms: u64,
+    recipients: BTreeMap<MemberId, Recipient>,
+}
+
+/// A follower that may still be installing a snapshot. It refuses entries once its backlog is full.
+#[derive(Debug)]
+struct Recipient {
+    until_ms: u64,
+    /// The number of its heartbeat responses, and when that was last seen to change.
+    heard: (u64, u64),
 }
 
 fn index_of(snapshot: &Snapshot) -> RaftIndex {
@@ -142,6 +156,7 @@ impl Snapshots {
             newest: None,
             sent_at_ms: None,
             retain_until_ms: 0,
+            recipients: BTreeMap::new(),
         }
     }
 
@@ -169,9 +184,25 @@ impl Snapshots {
 
     /// Records the end of a snapshot transfer, and retains the later entries while the follower
     /// installs it.
-    pub fn transfer_finished(&mut self, now_ms: u64) {
+    pub fn transfer_finished(&mut self, to: MemberId, now_ms: u64) {
         let took = self.sent_at_ms.map_or(0, |at| now_ms.saturating_sub(at));
-        self.retain_until_ms = now_ms + self.limits.install_ms + 2 * took;
+        let allowed_ms = self.limits.install_ms + 2 * took;
+        self.retain_until_ms = now_ms + allowed_ms;
+        let until_ms = now_ms + PATIENCE * allowed_ms;
+        self.recipients.insert(to, Recipient { until_ms, heard: (0, now_ms) });
+    }
+
+    /// Returns the last entry of the slowest recent recipient of a snapshot that still responds.
+    fn slowest_recipient(&mut self, peers: &[PeerProgress], now_ms: u64) -> Option<RaftIndex> {
+        self.recipients.retain(|_, recipient| now_ms < recipient.until_ms);
+        let responding = peers.iter().filter_map(|peer| {
+            let heard = &mut self.recipients.get_mut(&peer.id)?.heard;
+            if heard.0 != peer.heartbeats {
+                *heard = (peer.heartbeats, now_ms);
+            }
+            (now_ms < heard.1 + self.limits.install_ms).then_some(peer.matched)
+        });
+        responding.min()
     }
 
     /// Records that a snapshot from the leader supersedes everything up to its index.
@@ -207,11 +238,12 @@ impl Snapshots {
         out: &mut Vec<Output>,
     ) -> Option<Box<Snapshot>> {
         self.stored = self.stored.max(index);
+        let slowest = self.slowest_recipient(&node.peers(), now_ms);
         if let Some(keep) = self.trim(index, node.is_log_full(), now_ms) {
             let conf_state = self.members.0.clone();
             node.handle(Input::SnapshotTaken { index, term, conf_state }, now_ms, out);
             if let Some(keep) = keep {
-                node.handle(Input::Compact { index: keep }, now_ms, out);
+                node.handle(Input::Compact { index: keep, needed: slowest }, now_ms, out);
             }
         }
         self.take_stored()

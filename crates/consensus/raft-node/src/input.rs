@@ -97,5 +97,7 @@ pub enum Input {
     /// follower will need after a snapshot transfer.
     Compact {
         index: RaftIndex,
+        /// The entries after this one are kept even if the log is full.
+        needed: Option<RaftIndex>,
     },
 }

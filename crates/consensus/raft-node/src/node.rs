@@ -183,7 +183,7 @@ impl Node {
             Input::SnapshotTaken { index, term, conf_state } => {
                 self.snapshot_taken(index, term, conf_state);
             }
-            Input::Compact { index } => self.compact(index),
+            Input::Compact { index, needed } => self.compact(index, needed),
         }
         self.timeout.settle(&mut self.raw.raft);
     }
@@ -415,8 +415,10 @@ impl Node {
         self.raw.store().bytes() > self.config.max_log_bytes
     }
 
-    fn compact(&mut self, index: RaftIndex) {
-        let needed = self.oldest_snapshot_in_flight().unwrap_or(u64::MAX);
+    fn compact(&mut self, index: RaftIndex, needed: Option<RaftIndex>) {
+        let needed = needed
+            .map_or(u64::MAX, |it| it.0)
+            .min(self.oldest_snapshot_in_flight().unwrap_or(u64::MAX));
         let applied = self.raw.raft.raft_log.applied;
         let enough = self.raw.store().index_above(self.config.max_log_bytes);
         let index = index.0.max(enough).min(needed).min(applied);

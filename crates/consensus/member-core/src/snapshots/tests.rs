@@ -68,7 +68,7 @@ fn entries_stay_in_memory_while_a_follower_installs_a_snapshot() {
     assert_eq!(snapshots.trim(RaftIndex(9), false, 0), None, "not worth it yet");
     assert_eq!(snapshots.trim(RaftIndex(20), false, 0), Some(Some(RaftIndex(15))));
     snapshots.transfer_started(100);
-    snapshots.transfer_finished(600);
+    snapshots.transfer_finished(MemberId(2), 600);
     assert_eq!(snapshots.trim(RaftIndex(40), false, 2_599), Some(None));
     assert_eq!(snapshots.trim(RaftIndex(60), false, 2_600), Some(Some(RaftIndex(55))));
 }
@@ -130,4 +130,20 @@ fn a_few_large_entries_cause_a_snapshot_and_a_trim() {
     snapshots.applied(RaftIndex(2));
     assert_eq!(snapshots.trim(RaftIndex(2), false, 0), None);
     assert!(snapshots.trim(RaftIndex(2), true, 0).is_some());
+}
+
+#[test]
+fn a_slow_recipient_of_a_snapshot_is_awaited_while_it_responds() {
+    let mut snapshots = snapshots();
+    snapshots.transfer_finished(MemberId(2), 0);
+    let mut slowest = |heartbeats: u64, now_ms: u64| {
+        let peer =
+            |id, at| PeerProgress { heartbeats, ..crate::fixtures::peer(id, false, RaftIndex(at)) };
+        snapshots.slowest_recipient(&[peer(2, 7), peer(3, 1)], now_ms)
+    };
+    assert_eq!(slowest(1, 5_000), Some(RaftIndex(7)));
+    assert_eq!(slowest(1, 5_999), Some(RaftIndex(7)));
+    assert_eq!(slowest(1, 6_000), None, "it is silent");
+    assert_eq!(slowest(2, 19_999), Some(RaftIndex(7)));
+    assert_eq!(slowest(3, 20_000), None, "its time is up");
 }

@@ -334,7 +334,7 @@ impl Member {
         let index = RaftIndex(self.machine.applied);
         let conf_state = self.machine.conf_state.clone();
         self.handle(Input::SnapshotTaken { index, term: self.applied_term(), conf_state });
-        self.step(Input::Compact { index: RaftIndex(index.0.saturating_sub(keep)) });
+        self.step(Input::Compact { index: RaftIndex(index.0.saturating_sub(keep)), needed: None });
     }
 
     fn applied_term(&self) -> Term {
