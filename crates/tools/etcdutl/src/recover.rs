@@ -301,7 +301,8 @@ fn verify(
         std::thread::sleep(PAUSE);
     }
     bail!(
-        "the data directory was recovered, but the member is not serving requests: see its \
-         server log for the cause"
+        "the data directory was recovered, but the member is not serving requests after {} seconds: \
+         it may still be starting, so see its server log before you run this command again",
+        VERIFY_LIMIT.as_secs()
     )
 }
