@@ -28,12 +28,27 @@ pub(super) enum Compared {
     Different { corrupt: Vec<MemberId> },
 }
 
-/// Returns the peers whose hash differs although their compact revision is the same.
-pub(super) fn different(own: HashKv, peers: &[PeerHash]) -> Vec<MemberId> {
-    let is_different = |response: &HashResponse| {
-        response.hash != own.hash && response.compact_revision == own.compact_revision
-    };
-    responses(peers).filter(|(_, response)| is_different(response)).map(|(id, _)| id).collect()
+/// Returns the peers' hashes that must equal `own`. If the member has been `compacted` up to its revision since,
+/// a peer may have sent the hash of that compaction, which treats an empty key space differently.
+pub(super) fn comparable(
+    own: HashKv,
+    compacted: i64,
+    peers: &[PeerHash],
+) -> impl Iterator<Item = (MemberId, u32)> {
+    let is_overtaken = own.compact_revision < own.revision && own.revision <= compacted;
+    responses(peers)
+        .filter(move |(_, response)| {
+            !is_overtaken && response.compact_revision == own.compact_revision
+        })
+        .map(|(id, response)| (id, response.hash))
+}
+
+/// Returns the peers whose hash differs although it is [`comparable`].
+pub(super) fn different(own: HashKv, compacted: i64, peers: &[PeerHash]) -> Vec<MemberId> {
+    comparable(own, compacted, peers)
+        .filter(|(_, hash)| *hash != own.hash)
+        .map(|(id, _)| id)
+        .collect()
 }
 
 /// Returns the first inconsistent member, checking the leader before its peers. After a
@@ -45,12 +60,13 @@ pub(super) fn now(own: &Own, peers: &[PeerHash]) -> Option<MemberId> {
     if same && first.hash != second.hash {
         return Some(own.id);
     }
-    let is_wrong = |response: &HashResponse| {
+    let different = different(*first, second.compact_revision, peers);
+    let is_wrong = |(id, response): &(MemberId, &HashResponse)| {
         response.header.revision > own.revision
             || response.compact_revision > second.compact_revision
-            || (response.compact_revision == first.compact_revision && response.hash != first.hash)
+            || different.contains(id)
     };
-    responses(peers).find(|(_, response)| is_wrong(response)).map(|(id, _)| id)
+    responses(peers).find(is_wrong).map(|(id, _)| id)
 }
 
 /// Compares the leader's hash of a compaction with those of its peers. Peers with another compact
@@ -109,7 +125,8 @@ mod tests {
     #[test]
     fn at_boot_only_the_same_history_is_compared() {
         let peers = [peer(2, 7, 3), peer(3, 8, 3), peer(4, 8, 4), absent(5)];
-        assert_eq!(different(own(7, 3), &peers), [MemberId(3)]);
+        assert_eq!(different(own(7, 3), 3, &peers), [MemberId(3)]);
+        assert_eq!(different(own(7, 3), own(7, 3).revision, &peers), []);
     }
 
     #[test]

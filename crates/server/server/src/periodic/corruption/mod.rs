@@ -39,7 +39,7 @@ pub(crate) async fn check_initially(handle: &Handle) -> anyhow::Result<()> {
         Err(failure) => anyhow::bail!("{own} failed to fetch hash ({})", failure.message()),
     };
     let peers = peer_hashes(handle, hash.revision, Duration::ZERO).await;
-    let different = compare::different(hash, &peers);
+    let different = compare::different(hash, handle.shared().store.compact_revision(), &peers);
     for peer in &different {
         tracing::warn!(
             "local-member-id" = %own,
@@ -87,7 +87,7 @@ async fn check_now(handle: &Handle) -> Result<(), Failure> {
         tracing::warn!("member-id" = %corrupt, "found hash mismatch");
         raise(handle, corrupt);
     }
-    let checked = peers.iter().filter(|peer| peer.response.is_ok()).count();
+    let checked = compare::comparable(first, second.compact_revision, &peers).count();
     tracing::info!("number-of-peers-checked" = checked, "finished peer corruption check");
     Ok(())
 }
