@@ -204,6 +204,8 @@ impl Reader {
                 None => return ReadError::End,
                 Some(Err(error)) => return ExchangeError::from(error).into(),
                 Some(Ok(bytes)) => {
+                    // A post or a snapshot can fail after the streams have been established.
+                    self.pipe.status.activate();
                     self.pipe.stats.received_bytes.add(bytes.len() as u64);
                     input.push(bytes);
                 }

@@ -239,6 +239,8 @@ async fn an_interrupted_snapshot_is_discarded() {
     assert_eq!(*a.sink.unreachable.lock(), [b.id]);
     assert_eq!(a.transport.stats().peer(b.id).snapshot_send_failures.get(), 1);
     until("count", || b.transport.stats().peer(a.id).snapshot_receive_failures.get() == 1).await;
+    b.transport.send(vec![message(MessageType::MsgHeartbeatResp, &b, &a, 0)]);
+    until("an active peer", || a.transport.active_since(b.id).is_some()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
