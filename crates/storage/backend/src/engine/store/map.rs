@@ -36,6 +36,10 @@ impl LmdbRead {
     /// of the map is kept, because a get that has to map its pages again takes twice as long.
     pub(super) fn forget_pages(&self) {
         let regions = Vec::from_iter(self.scanned.take().regions);
+        if self.file.cache.is_exceeded() {
+            // The scan drops its own pages, and the others in these regions are the working set.
+            return;
+        }
         let runs = regions.chunk_by(|one, next| one + 1 == *next);
         let addresses = |run: &[usize]| run[0] * REGION_BYTES..(run[0] + run.len()) * REGION_BYTES;
         self.file.advise(runs.map(addresses), libc::MADV_DONTNEED);
