@@ -1,6 +1,10 @@
 //! Takes a full backup: streams a snapshot of the backend to the object storage.
 
-use std::io::{self, Write};
+use std::{
+    io::{self, Write},
+    sync::mpsc,
+    thread,
+};
 
 use ::backup::{
     info::{self, Info},
@@ -9,6 +13,7 @@ use ::backup::{
 use anyhow::{Context, Result, bail, ensure};
 use aws_lc_rs::digest::{self, SHA256};
 use backend::{Bucket, ReadTx, image::Image, schema};
+use bytes::Bytes;
 use mvcc::Hasher;
 use object_storage::{
     Put,
@@ -24,6 +29,8 @@ use crate::{
 
 /// How often to open a new read transaction if a compaction runs before the index has been walked.
 const ATTEMPTS: usize = 5;
+/// The chunks that may wait to be compressed.
+const CHUNKS_MAX: usize = 64;
 
 /// Takes a full backup in the timeline `history`. The backup becomes valid when its [`Info`] is
 /// written, which happens after the snapshot has been read back.
@@ -47,7 +54,7 @@ pub(super) fn make(
     let mut sealer = Sealer::new(&objects.keys, LEVEL, Hashed::new(writer))?;
     let mut sum = digest::Context::new(&SHA256);
     let mut pacer = Pacer::over(image.bytes());
-    image.write(&mut |chunk| {
+    write_in_parallel(&image, &mut sealer, |chunk| {
         pacer.pass(handle.progress().stopping(), chunk.len());
         if space::keeper::pins_too_much(&handle.store, &*view) {
             return Err(io::Error::other(
@@ -58,8 +65,8 @@ pub(super) fn make(
         if objects.is_late() || handle.progress().stopping() {
             return Err(io::ErrorKind::TimedOut.into());
         }
-        sum.update(&chunk);
-        sealer.write_all(&chunk)
+        sum.update(chunk);
+        Ok(())
     })?;
     drop(view);
     // Append the checksum, as `etcdctl snapshot save` does.
@@ -93,6 +100,29 @@ pub(super) fn make(
         "completed a full backup"
     );
     Ok(base)
+}
+
+/// Writes the image to `target` on a second thread, because one cannot both read and compress at the speed of
+/// a disk. Each chunk must pass `check` first.
+fn write_in_parallel(
+    image: &Image<'_>,
+    target: &mut (impl Write + Send),
+    mut check: impl FnMut(&[u8]) -> io::Result<()>,
+) -> Result<()> {
+    thread::scope(|scope| {
+        let (sender, chunks) = mpsc::sync_channel::<Bytes>(CHUNKS_MAX);
+        let write = move || chunks.into_iter().try_for_each(|chunk| target.write_all(&chunk));
+        let writer =
+            thread::Builder::new().name("backup-seal".into()).spawn_scoped(scope, write)?;
+        let read = image.write(&mut |chunk| {
+            check(&chunk)?;
+            sender.send(chunk).map_err(|_| io::ErrorKind::BrokenPipe.into())
+        });
+        drop(sender);
+        // If the writer has failed, its error is the cause of the other.
+        writer.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
+        Ok(read?)
+    })
 }
 
 /// Downloads a stored snapshot and checks its SHA-256. This needs no decryption key.
