@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+	"time"
 )
 
 const cgroups = "/sys/fs/cgroup"
@@ -182,4 +183,21 @@ func largest(pattern string) (bytes float64) {
 		}
 	}
 	return bytes
+}
+
+// settle waits until syncs have been quick for some seconds, but at most a minute. A virtual machine can stall for a
+// while after gigabytes of files or memory have been freed, which is not the next step's fault.
+func (d *disk) settle(ctx context.Context) {
+	file := must(os.Create(d.path + "/tmp-settle"))
+	defer os.Remove(file.Name())
+	defer file.Close()
+	for began, quiet := time.Now(), time.Now(); time.Since(quiet) < 5*time.Second && time.Since(began) < time.Minute; {
+		before := time.Now()
+		require(sleep(ctx, time.Millisecond), "interrupted")
+		must(file.WriteString("."))
+		check(file.Sync())
+		if time.Since(before) > maxP99 {
+			quiet = time.Now()
+		}
+	}
 }

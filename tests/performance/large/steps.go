@@ -83,6 +83,7 @@ func (t trial) cool() {
 	t.store = t.m.dbSize(t.ctx)
 	t.serving.evict()
 	t.tools.evict()
+	t.disk.settle(t.ctx)
 	t.limitMemory(true)
 }
 
@@ -126,7 +127,7 @@ func (t trial) restart() {
 
 func (t trial) gets() {
 	var count, returned float64
-	keys := rand.Perm(t.keys)[:min(2000, t.keys/20)]
+	keys := rand.Perm(t.keys)[:t.keys/20]
 	t.cool()
 	t.timed(true, func() {
 		for began := time.Now(); len(keys) > 0 && time.Since(began) < readTime; keys = keys[1:] {
