@@ -79,8 +79,9 @@ fn a_load_reads_all_pages_of_its_values_and_a_check_reads_none() {
             let view = file.read().unwrap();
             assert!(view.get(Bucket::Key, &RevisionKey::new(*revision, false)).unwrap().is_some());
         }
-        // LMDB may have looked at its other meta page.
-        assert!(cached_bytes(&file) <= loaded + file.page_bytes, "{value_bytes}");
+        // LMDB may have looked at its other meta page, and at the leaf after a value's last piece.
+        let others = 1 + if value_bytes > thresholds::WHOLE_BYTES_MAX { wanted.len() } else { 0 };
+        assert!(cached_bytes(&file) <= loaded + others * file.page_bytes, "{value_bytes}");
         assert!(file.load(&revisions, Access::Lookup) < revisions.len() / 4);
     }
 }
