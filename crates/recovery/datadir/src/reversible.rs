@@ -18,9 +18,11 @@ use backend::{
     engine::{DATA_NAME, DB_NAME, EXPORTED_NAME, LmdbBackend, LmdbOptions, open_db},
     image::{self, Image},
     mem::MemBackend,
+    placeholder,
     schema::read_consistent,
 };
 use serde::{Deserialize, Serialize};
+use vfs::os::OsFs;
 
 use crate::{
     examine::open_checked,
@@ -65,6 +67,11 @@ impl DataDir {
             rename(&db, &aside)?;
         }
         write_empty_database(&self.snap())
+    }
+
+    /// Returns whether `member/snap/db` is a database, as opposed to the placeholder or nothing.
+    pub fn has_database(&self) -> bool {
+        placeholder::has_database(&OsFs, &self.snap())
     }
 
     pub fn is_reversible(&self) -> bool {

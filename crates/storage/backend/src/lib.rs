@@ -20,6 +20,7 @@ mod hash;
 pub mod image;
 pub mod mem;
 mod outline;
+pub mod placeholder;
 pub mod schema;
 pub mod scrub;
 mod stored;

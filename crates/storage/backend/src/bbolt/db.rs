@@ -10,6 +10,11 @@ const PAGE_SIZE_USUAL: u64 = 4096;
 /// The accepted page sizes. bbolt searches this range for its second meta page.
 const PAGE_SIZES: std::ops::RangeInclusive<u32> = 1 << 10..=1 << 24;
 
+/// The key in the root bucket that identifies a [placeholder](crate::placeholder). bbolt itself
+/// stores only buckets there.
+pub(crate) const PLACEHOLDER_KEY: &[u8] =
+    b"This file is a placeholder without data: oxetcd keeps the data in member/snap/oxetcd";
+
 /// A bbolt file that is open for reading. Only the meta record is kept in memory.
 #[derive(Debug)]
 pub struct Db<S> {
@@ -18,7 +23,7 @@ pub struct Db<S> {
 }
 
 impl<S: Source> Db<S> {
-    /// Reads the meta pages, and rejects a truncated file.
+    /// Reads the meta pages, and rejects a truncated file and the placeholder.
     pub fn open(source: S) -> Result<Db<S>, Error> {
         let page_size = page_size(&source)?;
         if source.len() < 2 * page_size {
@@ -31,7 +36,12 @@ impl<S: Source> Db<S> {
             (Err(error), Err(_)) => return Err(error),
         };
         validate(&meta, source.len())?;
-        Ok(Db { source, meta })
+        let db = Db { source, meta };
+        // A corrupt root page is reported by whatever reads it next.
+        if matches!(db.root().get(PLACEHOLDER_KEY), Ok(Some(_))) {
+            return Err(Error::Placeholder);
+        }
+        Ok(db)
     }
 
     /// Returns whether [`Writer`](crate::bbolt::Writer) created the file, and bbolt has not committed to it since.

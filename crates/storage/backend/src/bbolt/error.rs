@@ -6,6 +6,11 @@ use std::io;
 pub enum Error {
     #[error("invalid database")]
     Invalid,
+    #[error(
+        "the file is oxetcd's placeholder for member/snap/db and has no data: a member's data is \
+         in member/snap/oxetcd, and `etcdctl snapshot save` makes a backup of it"
+    )]
+    Placeholder,
     #[error("version mismatch")]
     VersionMismatch,
     #[error("checksum error")]
