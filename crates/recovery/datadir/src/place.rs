@@ -8,7 +8,11 @@ use std::{
 };
 
 use anyhow::{Context, Result};
-use backend::engine::{DATA_NAME, DB_NAME, STORE_NAME};
+use backend::{
+    Backend,
+    engine::{DATA_NAME, DB_NAME, STORE_NAME, read_cluster_buckets},
+    schema::read_consistent,
+};
 use go_text::quote::shell_word;
 use rustix::fs::{Access, AtFlags, CWD};
 
@@ -128,8 +132,27 @@ impl DataDir {
         ))
     }
 
+    /// Returns whether there is a backend, although `db` and the WAL are as a restore leaves them.
+    fn has_restore_over_backend(&self) -> bool {
+        let is_restored = || -> Result<bool> {
+            let db = read_cluster_buckets(&self.snap().join(DB_NAME))?;
+            let (applied, _) = read_consistent(&*db.read()?)?.unwrap_or_default();
+            let log = repair::log::Log::read(&vfs::os::OsFs, &self.wal)?;
+            Ok(log.term == 1 && applied.0 > 0 && [log.first, log.last.index] == [applied.0; 2])
+        };
+        self.store().is_dir() && is_restored().unwrap_or(false)
+    }
+
     /// Adds the remedies to a refusal that a missing or corrupt WAL has caused.
     pub fn without_wal(&self, refusal: impl fmt::Display) -> String {
+        if self.has_restore_over_backend() {
+            return format!(
+                "{refusal}. This WAL and member/snap/db are those of a restore, but the backend is \
+                 from another run. If the restored files were copied over an old member, move {} \
+                 away and copy them again, because the old member's other files must not remain",
+                self.member().display()
+            );
+        }
         let Some(restore) = self.restore_advice() else { return refusal.to_string() };
         format!(
             "{refusal}. If the WAL is lost or corrupt and the other members have a quorum, remove \
