@@ -44,7 +44,7 @@ impl Held {
 
 /// Opens a backend after checking its pages, because LMDB follows the pointers of a corrupt page
 /// unchecked.
-pub(crate) fn open_checked(store: &Path) -> Result<LmdbBackend> {
+pub fn open_checked(store: &Path) -> Result<LmdbBackend> {
     if let Some(what) = corrupt_page(store)? {
         anyhow::bail!("the backend is corrupt: {what}");
     }
@@ -84,7 +84,7 @@ pub(crate) fn examine(wal: &Path, snap: &Path) -> Result<MemberReport> {
 }
 
 /// Opens a backend, or returns the corruption that prevents that.
-fn open_store(store: &Path) -> Result<Result<LmdbBackend, Fault>> {
+pub(crate) fn open_store(store: &Path) -> Result<Result<LmdbBackend, Fault>> {
     if let Some(what) = corrupt_page(store)? {
         return Ok(Err(Fault::Files(format!("its backend is corrupt: {what}"))));
     }

@@ -16,6 +16,7 @@ mod recover;
 mod reversible;
 mod swap;
 
+pub use examine::open_checked;
 pub use go_text::quote::shell_word;
 pub use notes::{Failure, Note, Roster, Superseded};
 pub use owner::{Acting, create_files_as_owner, create_files_like};

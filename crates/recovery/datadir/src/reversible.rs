@@ -25,7 +25,7 @@ use serde::{Deserialize, Serialize};
 use vfs::os::OsFs;
 
 use crate::{
-    examine::open_checked,
+    examine::open_store,
     notes::{Note, Superseded},
     place::{At, DataDir, rename, with_suffix},
 };
@@ -85,7 +85,8 @@ impl DataDir {
     }
 
     /// Compares the database with the backend. Fails if either is unreadable or the backend is in
-    /// use, which the caller reports when it opens the backend.
+    /// use, which the caller reports when it opens the backend. A file that etcd has written is
+    /// preferred to a backend that is too corrupt to compare, because the WAL completes it.
     ///
     /// A repair must check the backend's pages before opening it, which is slow. It therefore skips
     /// the comparison for an unmodified file, although that may be a snapshot that etcd has just
@@ -101,11 +102,15 @@ impl DataDir {
         if !self.store().join(DATA_NAME).exists() {
             return Ok(true);
         }
-        let backend = match is_start {
-            true => LmdbBackend::open(&self.store(), LmdbOptions::default())?,
-            false => open_checked(&self.store())?,
+        let backend = match db.is_unmodified() {
+            true => Ok(LmdbBackend::open(&self.store(), LmdbOptions::default())?),
+            false => open_store(&self.store())?,
         };
-        let (ours, _) = read_consistent(&*backend.read()?)?.unwrap_or_default();
+        let Ok(backend) = backend else { return Ok(true) };
+        let (ours, _) = match read_consistent(&*backend.read()?) {
+            Err(error) if error.is_corruption() && !db.is_unmodified() => return Ok(true),
+            ours => ours?.unwrap_or_default(),
+        };
         Ok(theirs > ours || theirs == ours && !db.is_unmodified())
     }
 
