@@ -123,7 +123,7 @@ done
 for n in 1 2 3; do
   on_host $n
   eventually cluster_version_is 3.7
-  eventually test ! -e /var/lib/etcd/member/snap/db
+  eventually grep -aq 'This file is a placeholder' /var/lib/etcd/member/snap/db
 done
 run etcdctl put written-by oxetcd-finalized
 

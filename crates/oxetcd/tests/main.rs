@@ -7,6 +7,7 @@ mod export;
 mod http;
 mod kubeadm;
 mod offline;
+mod placeholder;
 mod process;
 mod proxy;
 mod reference;

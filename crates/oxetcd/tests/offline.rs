@@ -82,7 +82,7 @@ fn every_refusal_for_a_lost_or_corrupt_wal_names_a_restore_that_works() {
         refusals
             .extend(commands.map(|it| run(&member, &format!("utl {it} --data-dir data"), false)));
         refusals.push(run(&member, "utl hashkv data/member/snap/oxetcd", false));
-        refusals.push(run(&member, "utl snapshot restore data/member/snap/db --data-dir x", false));
+        refusals.push(run(&member, "utl snapshot status data/member/snap/db", false));
         run(&member, "utl hashkv data/member/snap/oxetcd --rev 2", true);
 
         let top = member.dir.path().canonicalize().unwrap();

@@ -300,14 +300,15 @@ fn corrupt_rows_of_the_only_survivor_cost_those_rows() {
 }
 
 #[test]
-fn a_restore_from_a_stopped_member_names_the_export_that_makes_it_work() {
+fn a_command_that_needs_etcds_database_names_the_export_that_writes_it() {
     let mut member = Process::member(&FLAGS);
     member.wait_for("cluster version is updated");
     eventually(&member, "etcdctl put a kept", "OK");
     save(&mut member);
     check(&member, "etcdutl defrag --data-dir data", true, "");
     let restore = "etcdutl snapshot restore data/member/snap/db --skip-hash-check --data-dir new";
-    let refusal = check(&member, restore, false, "no such file or directory");
+    let refusal =
+        check(&member, "etcdutl snapshot status data/member/snap/db", false, "placeholder");
     for path in ["oxetcd", "oxetcd/data.mdb"] {
         let status = format!("etcdutl snapshot status data/member/snap/{path}");
         check(&member, &status, false, "etcdutl export");

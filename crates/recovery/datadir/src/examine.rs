@@ -67,7 +67,7 @@ pub(crate) fn examine(wal: &Path, snap: &Path) -> Result<MemberReport> {
             Ok(backend) => report.read_backend(Arc::new(backend), log.as_ref())?,
             Err(fault) => report.note(fault),
         }
-    } else if Adoption::is_due(snap) || snap.join(engine::DB_NAME).exists() {
+    } else if Adoption::is_due(snap) || backend::placeholder::has_database(&OsFs, snap) {
         report.note(Fault::Unopened);
     } else {
         // A WAL that still has its first entry rebuilds the backend.

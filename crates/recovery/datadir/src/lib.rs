@@ -25,5 +25,5 @@ pub use preflight::Repair;
 pub use record::{BackupLocation, Record, TlsFiles};
 pub use recover::{DroppedRows, Recovered};
 pub use repair::record::load as load_recoveries;
-pub use reversible::Reversible;
+pub use reversible::{Reversible, describe_mark};
 pub use swap::{RESTORE_DIR, RESTORE_MARKER, Staged};

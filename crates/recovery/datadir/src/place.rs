@@ -95,8 +95,8 @@ impl DataDir {
     /// backticks and followed by the flags that it still needs, or `None` if there is no backend.
     pub fn restore_advice(&self) -> Option<String> {
         let files = [self.store().join(DATA_NAME), self.snap().join(DB_NAME)];
-        let mut files = files.into_iter().skip(usize::from(!self.has_current_backend()));
-        let file = quoted(&files.find(|file| file.is_file())?);
+        let mut files = files.into_iter().zip([self.has_current_backend(), self.has_database()]);
+        let file = quoted(&files.find(|(file, has_data)| *has_data && file.is_file())?.0);
         let root = with_suffix(&self.root, "restored");
         let mut dirs = format!("--data-dir {}", quoted(&root));
         let recorded = self.record().map(|record| self.root.join(record.wal_dir));

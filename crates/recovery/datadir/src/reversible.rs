@@ -10,11 +10,13 @@ use std::{
     io::{ErrorKind, Write},
     os::unix::fs::OpenOptionsExt,
     path::Path,
+    time::{Duration, UNIX_EPOCH},
 };
 
 use anyhow::Result;
 use backend::{
     Backend,
+    bbolt::Mark,
     engine::{DATA_NAME, DB_NAME, EXPORTED_NAME, LmdbBackend, LmdbOptions, open_db},
     image::{self, Image},
     mem::MemBackend,
@@ -27,7 +29,7 @@ use vfs::os::OsFs;
 use crate::{
     examine::open_store,
     notes::{Note, Superseded},
-    place::{At, DataDir, rename, with_suffix},
+    place::{At, DataDir, rename},
 };
 
 /// The marker of a reversible data dir.
@@ -41,6 +43,16 @@ impl Note for Reversible {
     const PATH: &str = "member/snap/oxetcd.reversible";
 }
 
+/// Formats the time of a mark and its age, as in `2026-11-21T08:25:35Z (1h5m0s ago)`.
+pub fn describe_mark(mark: Mark) -> String {
+    let (seconds, now) = (mark.unix_ms / 1000, UNIX_EPOCH.elapsed().unwrap_or_default().as_secs());
+    let time = go_text::time::rfc3339(seconds as i64, None).unwrap_or_default();
+    match now.checked_sub(seconds).map(Duration::from_secs) {
+        Some(age) => format!("{time} ({} ago)", go_text::duration::format(age)),
+        None => format!("{time} (which is ahead of this machine's clock)"),
+    }
+}
+
 /// Gives a directory an empty database, so that both programs load the snapshot that a repair has put
 /// there. Without the file, etcd 3.5 would delete that snapshot.
 pub(crate) fn write_empty_database(snap: &Path) -> Result<()> {
@@ -51,6 +63,7 @@ pub(crate) fn write_empty_database(snap: &Path) -> Result<()> {
     let mut file = file.at("create", &path)?;
     Image::plan(&*empty.read()?)?.write(&mut |chunk| file.write_all(&chunk))?;
     file.sync_all().at("sync", &path)?;
+    drop(file);
     rename(&path, &snap.join(DB_NAME))
 }
 
@@ -58,15 +71,20 @@ impl DataDir {
     /// Sets etcd's database aside before a rebuild, if the data dir is reversible. It was written from the
     /// data that is being replaced.
     pub fn empty_database(&self) -> Result<()> {
-        let db = self.snap().join(DB_NAME);
+        const ASIDE: &str = "db.damaged";
+        let snap = self.snap();
         if !self.is_reversible() {
-            return Ok(());
+            return placeholder::ensure(&OsFs, &snap).at("create db in", &snap);
         }
-        let aside = with_suffix(&db, "damaged");
-        if db.exists() && !aside.exists() {
-            rename(&db, &aside)?;
+        if self.has_database() && !snap.join(ASIDE).exists() {
+            self.set_database_aside(ASIDE)?;
         }
-        write_empty_database(&self.snap())
+        write_empty_database(&snap)
+    }
+
+    /// Renames etcd's database, and puts the placeholder in its place.
+    pub fn set_database_aside(&self, name: &str) -> Result<()> {
+        placeholder::set_aside(&OsFs, &self.snap(), name).at("rename", &self.snap().join(DB_NAME))
     }
 
     /// Returns whether `member/snap/db` is a database, as opposed to the placeholder or nothing.
@@ -130,7 +148,7 @@ impl DataDir {
         if !self.is_reversible() || !self.store().is_dir() {
             return Ok(());
         }
-        let (aside, db) = (self.snap().join(EXPORTED_NAME), self.snap().join(DB_NAME));
+        let aside = self.snap().join(EXPORTED_NAME);
         match self.has_etcd_run(is_start) {
             Ok(true) => {
                 match fs::remove_dir_all(&aside) {
@@ -140,7 +158,7 @@ impl DataDir {
                 rename(&self.store(), &aside)
             }
             Ok(false) if self.path_of::<Superseded>().exists() => {
-                rename(&db, &with_suffix(&db, "fenced"))
+                self.set_database_aside("db.fenced")
             }
             _ => Ok(()),
         }

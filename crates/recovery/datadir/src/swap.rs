@@ -204,6 +204,7 @@ impl Staged {
                 write_empty_database(&self.snap())?;
             }
         }
+        backend::placeholder::ensure(&OsFs, &self.snap()).at("create db in", &self.snap())?;
         let dirs = self.0.directories();
         sync(&self.snap())?;
         for dir in dirs.iter().map(|dir| staged(dir)) {

@@ -7,13 +7,13 @@ use std::{
     time::{Duration, Instant},
 };
 
-use backend::bbolt::{Db, Source};
+use backend::bbolt::{self, Db, Source};
 use backend::{
     Backend,
     engine::{DATA_NAME, DB_NAME, DbFile, STORE_NAME, Share, read_cluster_buckets},
     schema::read_consistent,
 };
-use datadir::DataDir;
+use datadir::{DataDir, describe_mark};
 use go_flags::{exit::Failure, progress::Step};
 use repair::tail;
 
@@ -77,14 +77,14 @@ pub(crate) fn data_dir_of(path: &Path) -> Option<PathBuf> {
     })
 }
 
-/// Returns the backend if `path` is the older database that a reversible member keeps for etcd, or the
-/// empty one that a failed start of etcd has left.
+/// Returns the backend if `path` is the older database that a reversible member keeps for etcd, the
+/// placeholder, or the empty database that a failed start of etcd has left.
 pub(crate) fn newer_backend(path: &Path) -> Option<PathBuf> {
     let dir = DataDir::new(&data_dir_of(path)?, None);
     let is_db = path.canonicalize().ok()? == dir.snap().join(DB_NAME).canonicalize().ok()?;
     let is_empty = || {
         let applied = read_cluster_buckets(path).and_then(|db| read_consistent(&*db.read()?));
-        matches!(applied, Ok(None))
+        matches!(applied, Ok(None) | Err(backend::Error::Image(bbolt::Error::Placeholder)))
     };
     (is_db && dir.has_current_backend() && (dir.is_reversible() || is_empty()))
         .then(|| dir.snap().join(STORE_NAME))
@@ -128,12 +128,29 @@ pub(crate) fn is_backend(path: &Path) -> bool {
         && u32::from_ne_bytes(magic) == LMDB_MAGIC.1
 }
 
-/// Opens a file that should be a database, without parsing it.
+/// Opens a file that should be a database, without validating it. Warns about the age of one that
+/// a reversible member has written, wherever it is now.
 pub(crate) fn file(path: &Path) -> Result<DbFile, Failure> {
-    let file = match newer_backend(path) {
-        Some(_) => Err(Failure::error(format!("{} lacks the writes in the WAL", path.display()))),
-        None => plain_file(path),
-    };
+    let file = plain_file(path).and_then(|file| {
+        let name = path.display();
+        match Db::open(&file).map(|db| db.mark()) {
+            Err(error @ bbolt::Error::Placeholder) => {
+                return Err(Failure::error(format!("{name}: {error}")));
+            }
+            Ok(Some(mark)) => eprintln!(
+                "Warning: {name} is the copy that an oxetcd member kept for a rollback to etcd. It \
+                 has the member's data as of {}, and lacks any later writes.",
+                describe_mark(mark)
+            ),
+            _ => {}
+        }
+        match newer_backend(path) {
+            Some(_) => Err(Failure::error(format!(
+                "{name} lacks the writes in the WAL since its last renewal, if any"
+            ))),
+            None => Ok(file),
+        }
+    });
     file.map_err(|failure| with_advice(path, failure))
 }
 

@@ -116,8 +116,7 @@ pub fn export(
         Ok(())
     })?;
     // etcd can start from a reversible data dir at any time, so its file must not fall behind the record.
-    let db = files.snap_dir.join(DB_NAME);
-    let is_reversible = has_backend && fs.exists(&db).map_err(failed("stat", &db))?;
+    let is_reversible = has_backend && backend::placeholder::has_database(fs, &files.snap_dir);
     if is_reversible {
         rename(fs, &files.snap_dir, UNFINISHED_DB, DB_NAME)?;
     }
@@ -141,6 +140,7 @@ fn write_snap(files: &Files, cut: &walpb::Snapshot, v2_store: String) -> Result<
     let path = files.snap_dir.join(UNFINISHED_SNAP);
     let file = files.fs.open(&path, OpenMode::Truncate).map_err(failed("open", &path))?;
     file.write_at(&content, 0).and_then(|()| file.sync_all()).map_err(failed("write", &path))?;
+    drop(file);
     let name = wal::snap::name(Term(term), RaftIndex(index));
     rename(&*files.fs, &files.snap_dir, UNFINISHED_SNAP, &name)
 }

@@ -22,6 +22,7 @@ use api::ids::{ClusterId, MemberId};
 use backend::{
     Backend,
     engine::{self, LmdbBackend, LmdbOptions},
+    placeholder,
     schema::meta,
 };
 use member_runtime::{
@@ -73,9 +74,21 @@ pub(crate) fn prepare(settings: &Settings) -> Result<Option<Takeover>> {
     }
     peers::remove_temporary(&*settings.fs, &snap_dir)
         .context("failed to remove temporary files")?;
+    let db = snap_dir.join(engine::DB_NAME);
+    // Somebody has taken a copy of that file for a backup, and must not get an empty cluster.
+    if placeholder::is_at(&OsFs, &db)
+        && !snap_dir.join(engine::STORE_NAME).exists()
+        && !engine::Adoption::is_due(&snap_dir)
+        && !Wal::exists(&OsFs, &settings.wal_dir).context("failed to look for the WAL")?
+    {
+        bail!(
+            "the data dir has no backend and no WAL, and {} is only oxetcd's placeholder: restore \
+             a snapshot, or remove that file to start without data",
+            db.display()
+        );
+    }
     settings.dir().drop_outdated_database_at_start()?;
     let takeover = takeover::run(settings, &snap_dir, store_options(settings)).with_context(|| {
-        let db = snap_dir.join(engine::DB_NAME);
         format!("failed to take over the etcd database {}, which is unchanged", db.display())
     });
     takeover.map_err(|error| with_last_resort(settings, error))
@@ -92,7 +105,32 @@ fn with_last_resort(settings: &Settings, error: anyhow::Error) -> anyhow::Error 
 
 /// Opens or creates the backend and the WAL of a prepared data dir. `client` queries other members.
 pub(crate) async fn open(settings: &Settings, client: &PeerClient) -> Result<Parts> {
-    open_or_create(settings, client).await.map_err(|error| with_last_resort(settings, error))
+    let parts = open_or_create(settings, client).await;
+    let parts = parts.map_err(|error| with_last_resort(settings, error))?;
+    // A member must also start on a full disk.
+    if let Err(error) = write_placeholder(&settings.dir()) {
+        tracing::warn!(
+            error = %format!("{error:#}"),
+            "failed to write the placeholder member/snap/db; a start script may take the data dir \
+             for empty"
+        );
+    }
+    Ok(parts)
+}
+
+/// Shows start scripts that the data dir holds a member. A database that the member would never
+/// renew, such as that of an interrupted export, must not stay where backup jobs copy it.
+fn write_placeholder(dir: &datadir::DataDir) -> Result<()> {
+    const OUTDATED_NAME: &str = "db.outdated";
+    if !dir.is_reversible() && dir.has_database() {
+        dir.set_database_aside(OUTDATED_NAME)?;
+        tracing::warn!(
+            "renamed-to" = %dir.snap().join(OUTDATED_NAME).display(),
+            "ignored member/snap/db, because the member's data is in its backend; to use that \
+             file, restore it into a new data dir"
+        );
+    }
+    Ok(placeholder::ensure(&OsFs, &dir.snap())?)
 }
 
 async fn open_or_create(settings: &Settings, client: &PeerClient) -> Result<Parts> {

@@ -250,13 +250,19 @@ fn newest_covered(
         if applied == 0 {
             bail!("database file ({}) of the backend is missing", path.display());
         }
+        let takeover = match backend::placeholder::has_database(&vfs::os::OsFs, snap_dir) {
+            true => format!(
+                "If etcd has run on this data dir, rename the backend to {} and start again to \
+                 take over `db`. Otherwise restore",
+                repair::export::EXPORTED_NAME
+            ),
+            false => "Restore".to_owned(),
+        };
         bail!(
             "database file ({} index {applied}) does not match with snapshot (index {newest}): the \
-             WAL is ahead of the backend, which happens when etcd has run on this data dir. If etcd's \
-             file `db` is next to the backend, rename the backend to {} and start again to take over \
-             `db`. Otherwise restore a snapshot into a new data dir, or remove the member and add it again",
-            path.display(),
-            repair::export::EXPORTED_NAME
+             WAL is ahead of the backend. {takeover} a snapshot into a new data dir, or remove \
+             the member and add it again",
+            path.display()
         );
     }
     let newest = records.into_iter().max_by_key(|snapshot| snapshot.index);

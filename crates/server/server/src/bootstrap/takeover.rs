@@ -85,6 +85,12 @@ pub(super) fn run(
     options: LmdbOptions,
 ) -> Result<Option<Takeover>> {
     let Some(mut adoption) = Adoption::begin(snap_dir)? else { return Ok(None) };
+    if let Some(mark) = engine::open_db(&adoption.source)?.mark() {
+        tracing::info!(
+            "data-as-of" = datadir::describe_mark(mark),
+            "the etcd database is a copy that oxetcd kept; any later writes must come from the WAL"
+        );
+    }
     let plan = Plan::make(settings, snap_dir, &mut adoption)?;
     let (backend, adopted) = match import(&adoption, snap_dir, options) {
         // Every restart during a downgrade exports and takes over, and `db` is newer than both copies.

@@ -164,7 +164,9 @@ impl Case {
 async fn every_history_gives_the_members_that_etcd_had() {
     for case in CASES.map(Case::unpack) {
         case.assert_as_etcd().await;
-        assert!(case.snap("oxetcd.reversible").exists() && case.snap("db").exists());
+        assert!(
+            case.snap("oxetcd.reversible").exists() && engine::open_db(&case.snap("db")).is_ok()
+        );
         case.assert_as_etcd().await;
     }
 }

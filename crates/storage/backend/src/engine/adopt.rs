@@ -4,12 +4,13 @@
 //! 1  lock `db`, and remove any `oxetcd.adopting` that an earlier attempt left
 //! 2  import `db` into `oxetcd.adopting`; the caller checks and corrects the result
 //! 3  rename `db` to `db.adopted`          the commit point: until here etcd starts from the data dir
+//!    and put the placeholder in its place
 //! 4  rename `oxetcd.adopting` to `oxetcd`
 //! ```
 //!
-//! **Invariant:** `oxetcd.adopting` is never reused, and `oxetcd` never appears while `db` exists. So a
-//! backend cannot go stale because etcd ran after an interrupted attempt. After a crash between steps
-//! 3 and 4, the next attempt renames `db.adopted` back and starts over.
+//! **Invariant:** `oxetcd.adopting` is never reused, and `oxetcd` never appears next to a database.
+//! So a backend cannot go stale because etcd ran after an interrupted attempt. After a crash
+//! between steps 3 and 4, the next attempt renames `db.adopted` back and starts over.
 //!
 //! A reversible migration omits step 3. The caller must then find out at every start whether etcd has run.
 
@@ -20,8 +21,9 @@ use std::{
 
 use crate::bbolt::Source;
 use api::ids::{RaftIndex, Term};
+use vfs::os::OsFs;
 
-use crate::{Backend, Error, Op, image, schema};
+use crate::{Backend, Error, Op, image, placeholder, schema};
 
 use super::{DbFile, LmdbBackend, LmdbOptions, Share, error::io, open_db};
 
@@ -60,7 +62,7 @@ impl Adoption {
     /// Whether the next start will take over a database in `snap_dir`.
     pub fn is_due(snap_dir: &Path) -> bool {
         let has = |name| snap_dir.join(name).exists();
-        !has(STORE_NAME) && (has(DB_NAME) || has(UNFINISHED_NAME) && has(ADOPTED_NAME))
+        !has(STORE_NAME) && (has_database(snap_dir) || has(UNFINISHED_NAME) && has(ADOPTED_NAME))
     }
 
     /// Locks `db`. Returns `None` if there is nothing to take over.
@@ -69,7 +71,7 @@ impl Adoption {
             return Ok(None);
         }
         let db = snap_dir.join(DB_NAME);
-        let path = if db.exists() { db.clone() } else { snap_dir.join(ADOPTED_NAME) };
+        let path = if has_database(snap_dir) { db.clone() } else { snap_dir.join(ADOPTED_NAME) };
         let locks = vec![lock(&path)?];
         // Another process may have finished the takeover before the lock was granted.
         if !Adoption::is_due(snap_dir) {
@@ -114,8 +116,10 @@ impl Adoption {
         let dir = &self.snap_dir;
         fs::rename(&self.source, dir.join(DB_NAME)).map_err(io("rename", &self.source))?;
         sync(dir)?;
-        let renamed = if keeps_db { Ok(()) } else { rename(dir, DB_NAME, ADOPTED_NAME) };
+        let renamed =
+            if keeps_db { Ok(()) } else { placeholder::set_aside(&OsFs, dir, ADOPTED_NAME) };
         renamed
+            .map_err(io("rename", &dir.join(DB_NAME)))
             .and_then(|()| rename(dir, UNFINISHED_NAME, STORE_NAME))
             // If this fails too, the next attempt does it. The first error is the one to report.
             .inspect_err(|_| drop(Adoption::revert(dir)))
@@ -126,7 +130,7 @@ impl Adoption {
         if snap_dir.join(STORE_NAME).exists() {
             rename(snap_dir, STORE_NAME, UNFINISHED_NAME)?;
         }
-        if !snap_dir.join(DB_NAME).exists() {
+        if !has_database(snap_dir) {
             rename(snap_dir, ADOPTED_NAME, DB_NAME)?;
         }
         remove_unfinished(snap_dir)
@@ -135,9 +139,9 @@ impl Adoption {
 
 impl Drop for Adoption {
     fn drop(&mut self) {
-        // If `db` is missing, the next attempt needs this directory to know that it must rename
+        // Without a database, the next attempt needs this directory to know that it must rename
         // `db.adopted` back.
-        if self.snap_dir.join(DB_NAME).exists() {
+        if has_database(&self.snap_dir) {
             // Frees the disk space for etcd. The next attempt removes whatever remains.
             let _ = remove_unfinished(&self.snap_dir);
         }
@@ -156,6 +160,10 @@ pub fn adopt(
     drop(backend);
     adoption.commit(false)?;
     Ok(Some(adopted))
+}
+
+fn has_database(snap_dir: &Path) -> bool {
+    placeholder::has_database(&OsFs, snap_dir)
 }
 
 fn lock(path: &Path) -> Result<DbFile, Error> {

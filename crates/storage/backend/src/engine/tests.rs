@@ -253,7 +253,7 @@ fn etcds_database_is_adopted_once() {
     assert!(adopted.consistent.is_some_and(|(index, term)| index.0 > 60 && term.0 == 2));
     let mut names: Vec<_> = fs::read_dir(snap).unwrap().map(|e| e.unwrap().file_name()).collect();
     names.sort();
-    assert_eq!(names, [ADOPTED_NAME, STORE_NAME]);
+    assert_eq!(names, [DB_NAME, ADOPTED_NAME, STORE_NAME]);
     assert_eq!(fs::read(snap.join(ADOPTED_NAME)).unwrap(), ETCD_3_5);
     let backend = LmdbBackend::open(&snap.join(STORE_NAME), options).unwrap();
     let view = backend.read().unwrap();
