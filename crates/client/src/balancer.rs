@@ -77,23 +77,30 @@ impl Balancer {
         let mut state = self.shared.state.lock();
         let mut old = std::mem::take(&mut state.members);
         for endpoint in endpoints {
-            if let Some(at) = old.iter().position(|member| member.endpoint == endpoint) {
-                state.members.push(old.swap_remove(at));
-                continue;
+            match old.iter().position(|member| member.endpoint == endpoint) {
+                Some(at) => state.members.push(old.swap_remove(at)),
+                None => self.add(&mut state, endpoint),
             }
-            let id = state.next_id;
-            state.next_id += 1;
-            let task = tokio::spawn(maintain(
-                Arc::downgrade(&self.shared),
-                id,
-                endpoint.clone(),
-                self.connector.clone(),
-            ));
-            let task = Some(task.abort_handle());
-            state.members.push(Member { id, endpoint, link: Link::Connecting, task });
         }
         drop(state);
         self.shared.changed.notify_waiters();
+    }
+
+    /// Replaces all connections, so that a load balancer chooses again.
+    pub(crate) fn reconnect(&self) {
+        let mut state = self.shared.state.lock();
+        for old in std::mem::take(&mut state.members) {
+            self.add(&mut state, old.endpoint.clone());
+        }
+    }
+
+    fn add(&self, state: &mut State, endpoint: Endpoint) {
+        let id = state.next_id;
+        state.next_id += 1;
+        let shared = Arc::downgrade(&self.shared);
+        let task = tokio::spawn(maintain(shared, id, endpoint.clone(), self.connector.clone()));
+        let task = Some(task.abort_handle());
+        state.members.push(Member { id, endpoint, link: Link::Connecting, task });
     }
 
     /// Returns the connection for the next call, waiting until there is one.

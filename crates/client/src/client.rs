@@ -23,6 +23,7 @@ use crate::{
     connect::Connector,
     endpoint::Endpoint,
     error::Error,
+    member,
     retry::{self, MAX_ATTEMPTS, Next, Policy, RetryContext},
 };
 
@@ -52,6 +53,8 @@ struct Shared {
 struct Options {
     deadline: Option<Instant>,
     require_leader: bool,
+    /// See [`Client::pinned_to`].
+    member: u64,
     /// See [`Client::with_v2_keys`].
     v2_keys: bool,
     /// Overrides the token that the clones share.
@@ -130,6 +133,15 @@ impl Client {
     /// Returns a clone whose calls and watches fail, instead of waiting, on a member that has no leader.
     pub fn require_leader(&self) -> Client {
         let options = Options { require_leader: true, ..self.options.clone() };
+        Client { shared: self.shared.clone(), options }
+    }
+
+    /// Returns a clone that accepts only this member's responses to reads, status requests and
+    /// maintenance, or any member's for 0. If another one responds, the call is repeated on a new
+    /// connection, which all clones then use. It fails with [`Error::Config`] if that does not help,
+    /// or if it must not be repeated.
+    pub fn pinned_to(&self, member: u64) -> Client {
+        let options = Options { member, ..self.options.clone() };
         Client { shared: self.shared.clone(), options }
     }
 
@@ -228,6 +240,8 @@ impl Client {
     {
         let size = message.encoded_len();
         let mut attempt = 0;
+        // A response from the wrong member explains a later timeout.
+        let mut misdirected: Option<Error> = None;
         loop {
             let endpoints = self.shared.balancer.endpoints().len();
             if let Some(pause) = retry::pause(attempt, endpoints) {
@@ -235,7 +249,7 @@ impl Client {
                     tokio::time::sleep(pause).await;
                     Ok(())
                 };
-                self.bounded(sleep).await?;
+                self.bounded(sleep).await.map_err(|late| misdirected.take().unwrap_or(late))?;
             }
             let call = async {
                 self.check_size(size)?;
@@ -247,13 +261,24 @@ impl Client {
                 response.map(tonic::Response::into_inner).map_err(|status| self.error(status))
             };
             let error = match self.bounded(call).await {
-                Ok(response) => return Ok(response),
+                Ok(response) => {
+                    let Err(error) = member::check(self.options.member, &response) else {
+                        return Ok(response);
+                    };
+                    attempt += 1;
+                    if policy == Policy::Once || attempt >= member::ATTEMPTS {
+                        return Err(error);
+                    }
+                    misdirected = Some(error);
+                    self.shared.balancer.reconnect();
+                    continue;
+                }
                 Err(error) => error,
             };
             self.log_failure(path, attempt, &error);
             attempt += 1;
             if matches!(error, Error::DeadlineExceeded { .. }) || attempt == MAX_ATTEMPTS {
-                return Err(error);
+                return Err(misdirected.unwrap_or(error));
             }
             match retry::next(&error, self.retry_context(policy, endpoints)) {
                 Next::Fail => return Err(error),

@@ -49,6 +49,7 @@ mod fake;
 pub mod http2;
 pub mod kv;
 pub mod lease;
+pub mod member;
 pub mod mutex;
 mod queue;
 mod retry;

@@ -77,6 +77,15 @@ async fn changes_of_leases_alarms_and_settings_are_not_sent_again_after_a_timeou
 }
 
 #[tokio::test]
+async fn reaching_a_member_needs_no_permission_for_its_status() {
+    // etcd 3.5 returns the last of these for a certificate whose name is not that of a user.
+    for refusal in [Etcd::PermissionDenied, Etcd::UserEmpty, Etcd::UserNotFound] {
+        let server = Fake::start(move |_| fail(refusal)).await;
+        client(&[&server]).await.reach(7).await.unwrap();
+    }
+}
+
+#[tokio::test]
 async fn a_read_whose_connection_breaks_is_sent_again() {
     let server = Fake::start(|received| match received.before {
         0 | 1 => vec![Step::Break],
