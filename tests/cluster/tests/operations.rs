@@ -13,6 +13,7 @@ mod priority;
 mod reconfiguration;
 mod remedy;
 mod restores;
+mod shared_urls;
 mod usage;
 
 use std::{process::Output, time::Instant};

@@ -5,8 +5,8 @@ pub(crate) mod kubeadm;
 
 use std::{io::Write, time::Duration};
 
-use api::etcdserverpb::ResponseHeader;
-use client::client::Client;
+use api::etcdserverpb::{Member, ResponseHeader};
+use client::{client::Client, member::own_urls};
 use go_flags::{
     Invocation,
     exit::{Code, Failure, Outcome},
@@ -74,6 +74,28 @@ impl Session {
         let config = spec.config()?;
         let client = self.runtime.block_on(Client::new(config));
         client.map_err(|error| Failure::new(Code::BadConnection, error))
+    }
+
+    /// Creates a client that is pinned to one of `members`. It tries the member's own client URLs,
+    /// and then those that it shares and the given endpoints.
+    pub(crate) fn client_for(
+        &self,
+        member: &Member,
+        members: &[Member],
+    ) -> Result<Client, Failure> {
+        let own = own_urls(member, members);
+        let mut others = [&member.client_urls[..], &self.spec.endpoints[..]].concat();
+        others.retain(|url| !own.contains(url));
+        let mut why = None;
+        for endpoints in [own, others].into_iter().filter(|urls| !urls.is_empty()) {
+            let config = Spec { endpoints, ..self.spec.clone() }.config()?;
+            match self.run(Client::find(config, member.id, self.timeout())) {
+                Ok(client) => return Ok(client),
+                Err(error) => why = why.or(Some(error.to_string())),
+            }
+        }
+        let (urls, why) = (member.client_urls.join(","), why.unwrap_or_default());
+        Err(Failure::error(format!("{} at {urls} did not respond: {why}", member.name)))
     }
 
     /// Creates a client whose calls time out after `--command-timeout`.

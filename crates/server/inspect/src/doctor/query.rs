@@ -18,6 +18,7 @@ use client::{
     endpoint::{Address, Endpoint},
     error::Error,
     kv,
+    member::own_urls,
 };
 use go_flags::exit::Failure;
 use tokio::{
@@ -52,47 +53,53 @@ pub struct Access<'a> {
 /// The connections to the members.
 pub(super) struct Querier<'a> {
     pub(super) access: Access<'a>,
-    pub(super) clients: BTreeMap<String, Client>,
+    /// The pinned clients, by endpoint and member ID.
+    pub(super) clients: BTreeMap<(String, u64), Client>,
 }
 
 impl Querier<'_> {
     /// Returns the client through which a member was visited. Its calls have the command's timeout.
     pub(super) fn client(&self, visit: &Visit) -> Client {
-        self.clients[&visit.endpoint].with_timeout(self.access.timeout)
+        self.clients[&(visit.endpoint.clone(), visit.id)].with_timeout(self.access.timeout)
     }
 
     pub(super) fn visit_all(&mut self, commands: Commands) -> Result<Visits, Failure> {
-        let mut next = commands.endpoints.clone();
+        let mut next: Vec<_> = commands.endpoints.iter().map(|url| (url.clone(), 0)).collect();
         let mut visits = Visits { commands, ..Visits::default() };
         let mut tried = Vec::new();
         // A removed or lagging member has an outdated list, so each round can reveal further members.
         while !next.is_empty() {
             self.round(&mut visits, &next)?;
             tried.append(&mut next);
-            let missing = visits.members().iter().filter(|member| visits.of(member.id).is_none());
-            next.extend(missing.flat_map(|member| member.client_urls.clone()));
-            next.retain(|url| !tried.contains(url));
+            next = remaining(&visits, &tried);
         }
         self.refresh(&mut visits)?;
         Ok(visits)
     }
 
-    fn round(&mut self, visits: &mut Visits, endpoints: &[String]) -> Result<(), Failure> {
+    fn round(&mut self, visits: &mut Visits, targets: &[(String, u64)]) -> Result<(), Failure> {
         let mut calls = Vec::new();
-        for endpoint in endpoints {
+        for (endpoint, member) in targets {
             let config = (self.access.config)(endpoint)?;
-            let call = connect_and_visit(endpoint.clone(), config, self.access.timeout);
+            let call = connect_and_visit(endpoint.clone(), *member, config, self.access.timeout);
             calls.push((endpoint.clone(), call));
         }
-        for outcome in self.wait_for("a response", calls)? {
+        for (outcome, (_, member)) in self.wait_for("a response", calls)?.into_iter().zip(targets) {
             match outcome {
                 Ok((visit, client)) => {
                     visits.reached.push((visit.endpoint.clone(), visit.id));
-                    if !visits.responded.iter().any(|known| known.is_same_process(&visit)) {
-                        self.clients.insert(visit.endpoint.clone(), client);
-                        visits.responded.push(visit);
+                    self.clients.insert((visit.endpoint.clone(), visit.id), client);
+                    match visits.responded.iter().position(|known| known.is_same_process(&visit)) {
+                        None => visits.responded.push(visit),
+                        // Remedies name the endpoint of a visit, so it should lead to one member.
+                        Some(at) if is_shared(visits, &visits.responded[at].endpoint) => {
+                            visits.responded[at] = visit;
+                        }
+                        Some(_) => {}
                     }
                 }
+                // The endpoint itself works.
+                Err(_) if *member != 0 => {}
                 Err(failure) => visits.failed.push(failure),
             }
         }
@@ -131,7 +138,7 @@ impl Querier<'_> {
         let request = InspectRequest { link_targets, ..Default::default() };
         let calls = visits.of_members().filter(|visit| visit.is_inspected()).map(|visit| {
             let limit = self.access.timeout + LINK_TIMEOUT;
-            let client = self.clients[&visit.endpoint].with_timeout(limit);
+            let client = self.client(visit).with_timeout(limit);
             let (id, request) = (visit.id, request.clone());
             (visit.endpoint.clone(), async move { (id, client.inspect_with(request).await) })
         });
@@ -169,14 +176,43 @@ impl Querier<'_> {
     }
 }
 
+/// Returns the endpoints of the next round, each with the member that must respond, or 0 for any.
+fn remaining(visits: &Visits, tried: &[(String, u64)]) -> Vec<(String, u64)> {
+    let (mut new, mut again) = (Vec::new(), Vec::new());
+    for member in visits.members() {
+        let urls = match visits.of(member.id) {
+            None => member.client_urls.clone(),
+            Some(visit) if is_shared(visits, &visit.endpoint) => own_urls(member, visits.members()),
+            Some(_) => continue,
+        };
+        for url in urls {
+            // Another member has responded there, so it may be a load balancer.
+            match visits.reached.iter().any(|(reached, _)| *reached == url) {
+                true => again.push((url, member.id)),
+                false => new.push((url, 0)),
+            }
+        }
+    }
+    new.retain(|target| !tried.contains(target));
+    again.retain(|target| !tried.contains(target));
+    if new.is_empty() { again } else { new }
+}
+
+fn is_shared(visits: &Visits, url: &str) -> bool {
+    visits.members().iter().flat_map(|it| &it.client_urls).filter(|it| *it == url).count() > 1
+}
+
 async fn connect_and_visit(
     endpoint: String,
+    member: u64,
     config: Config,
     limit: Duration,
 ) -> Result<(Visit, Client), FailedVisit> {
     let attempt = async {
-        let client = Client::new(config).await?;
-        Ok((visit(endpoint.clone(), &client, limit).await?, client))
+        let client = Client::new(config).await?.pinned_to(member);
+        let visit = visit(endpoint.clone(), &client, limit).await?;
+        let client = client.pinned_to(visit.id);
+        Ok((visit, client))
     };
     let error: Error = match attempt.await {
         Ok(visited) => return Ok(visited),
@@ -202,6 +238,7 @@ async fn accepts_connections(endpoint: &str) -> bool {
 
 async fn visit(endpoint: String, client: &Client, limit: Duration) -> Result<Visit, Error> {
     let mut visit = describe(&endpoint, client, limit).await?;
+    let client = &client.pinned_to(visit.id);
     // A read would block one of the member's threads on its stalled disk.
     if visit.status.is_learner || visit.error_with("has not answered for").is_some() {
         return Ok(visit);

@@ -12,7 +12,8 @@ pub struct Gatherer {
     config: Config,
     endpoints: Vec<String>,
     timeout: Duration,
-    clients: BTreeMap<String, Client>,
+    /// By endpoint, and the ID of the member that must respond there, or 0 for any.
+    clients: BTreeMap<(String, u64), Client>,
     /// The last list of members that was received.
     members: Vec<Member>,
 }
@@ -29,12 +30,21 @@ impl Gatherer {
         while !next.is_empty() {
             next.sort();
             next.dedup();
-            samples.extend(self.query(next).await);
+            samples.extend(self.query(next.into_iter().map(|url| (url, 0)).collect()).await);
             let has_responded = |id| samples.iter().any(|it| it.id == id);
             let missing = self.members.iter().filter(|member| !has_responded(member.id));
             next = missing.flat_map(|member| member.client_urls.clone()).collect();
             next.retain(|url| samples.iter().all(|it| it.endpoint != *url));
         }
+        // A URL at which another member has responded may be a load balancer.
+        let missing = self.members.iter().filter(|it| samples.iter().all(|seen| seen.id != it.id));
+        let again = missing.filter_map(|member| {
+            let leads_elsewhere =
+                |it: &&Sample| it.id != 0 && member.client_urls.contains(&it.endpoint);
+            Some((samples.iter().find(leads_elsewhere)?.endpoint.clone(), member.id))
+        });
+        let again: Vec<_> = again.collect();
+        samples.extend(self.query(again).await);
         for member in &self.members {
             let is_its = |it: &Sample| {
                 it.id == member.id || it.id == 0 && member.client_urls.contains(&it.endpoint)
@@ -51,22 +61,22 @@ impl Gatherer {
         samples
     }
 
-    async fn query(&mut self, endpoints: Vec<String>) -> Vec<Sample> {
-        let spawn = |endpoint: String| {
-            let (known, mut config) = (self.clients.remove(&endpoint), self.config.clone());
-            config.endpoints = vec![Endpoint::parse(&endpoint)];
-            tokio::spawn(query(endpoint, known, config, self.timeout))
+    async fn query(&mut self, targets: Vec<(String, u64)>) -> Vec<Sample> {
+        let spawn = |target: &(String, u64)| {
+            let (known, mut config) = (self.clients.remove(target), self.config.clone());
+            config.endpoints = vec![Endpoint::parse(&target.0)];
+            tokio::spawn(query(target.clone(), known, config, self.timeout))
         };
-        let calls: Vec<_> = endpoints.into_iter().map(spawn).collect();
+        let calls: Vec<_> = targets.iter().map(spawn).collect();
         let mut samples = Vec::new();
-        for call in calls {
+        for (call, target) in calls.into_iter().zip(targets) {
             let (sample, members, client) = call.await.expect("asking a member does not panic");
             if !members.is_empty() {
                 self.members = members;
             }
             // Connecting again fails sooner than a call on a broken connection.
             if !matches!(sample.outcome, Err(Absence::Unreachable(_))) {
-                self.clients.extend(client.map(|client| (sample.endpoint.clone(), client)));
+                self.clients.extend(client.map(|client| (target, client)));
             }
             samples.push(sample);
         }
@@ -75,7 +85,7 @@ impl Gatherer {
 }
 
 async fn query(
-    endpoint: String,
+    (endpoint, member): (String, u64),
     known: Option<Client>,
     config: Config,
     timeout: Duration,
@@ -83,16 +93,22 @@ async fn query(
     let sample = |id, outcome| Sample { name: String::new(), id, endpoint, outcome };
     let connected = match known {
         Some(client) => Ok(client),
-        None => Client::new(config).await,
+        None => {
+            async { Client::new(config).await?.with_timeout(timeout).reach(member).await }.await
+        }
     };
     let client = match connected {
         Ok(client) => client,
-        Err(error) => return (sample(0, Err((&error).into())), Vec::new(), None),
+        Err(error) => return (sample(member, Err((&error).into())), Vec::new(), None),
     };
     let timed = client.with_timeout(timeout);
     let (top, list) = tokio::join!(timed.top(), timed.member_list(MemberListRequest::default()));
     let list = list.unwrap_or_default();
     let header = top.as_ref().ok().and_then(|top| top.header).or(list.header);
     let outcome = top.map_err(|error| Absence::from(&error));
-    (sample(header.map_or(0, |header| header.member_id), outcome), list.members, Some(client))
+    (
+        sample(header.filter(|_| member == 0).map_or(member, |header| header.member_id), outcome),
+        list.members,
+        Some(client),
+    )
 }

@@ -26,11 +26,12 @@ pub(crate) static COMMAND: Command = Command::new(
 fn run(invocation: &Invocation) -> Outcome {
     let session = Session::open(invocation)?;
     let mut failed = false;
-    for endpoint in endpoints(&session)? {
+    for (endpoint, member) in endpoints(&session)? {
         let client = session.client_at(&endpoint)?.with_timeout(session.timeout());
         let start = Instant::now();
         let progress = Progress::new(format!("defragmenting {endpoint}"), Unit::Seconds);
-        let response = session.run(progress.during(client.defragment(DefragmentRequest {})));
+        let call = async { client.reach(member).await?.defragment(DefragmentRequest {}).await };
+        let response = session.run(progress.during(call));
         let took = GoDuration::from(start.elapsed());
         match response {
             Ok(_) => {

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use api::etcdserverpb::{AlarmType, HashKvRequest, MemberListRequest, StatusRequest};
-use client::{client::Client, config::Config, error::Error, kv};
+use client::{client::Client, config::Config, error::Error, kv, member::own_urls};
 use go_flags::{
     Command, Group, Invocation,
     exit::{Code, Failure, Outcome},
@@ -58,9 +58,9 @@ pub(super) const CLUSTER: &[Flag] = &[Flag::new(
 fn health(invocation: &Invocation) -> Outcome {
     let session = Session::open(invocation)?;
     let mut checks = Vec::new();
-    for endpoint in endpoints(&session)? {
+    for (endpoint, member) in endpoints(&session)? {
         let config = session.spec.at(&endpoint).config()?;
-        checks.push(session.runtime.spawn(check(endpoint, config, session.timeout())));
+        checks.push(session.runtime.spawn(check(endpoint, member, config, session.timeout())));
     }
     let finish = |check: JoinHandle<Health>| session.run(check).expect("a check does not panic");
     let list: Vec<_> = checks.into_iter().map(finish).collect();
@@ -73,13 +73,13 @@ fn health(invocation: &Invocation) -> Outcome {
 
 /// Makes a linearizable read, and then lists the alarms. A member that denies permission for the
 /// read is healthy, because that error is returned only after consensus has confirmed the read.
-async fn check(endpoint: String, config: Config, timeout: Duration) -> Health {
+async fn check(endpoint: String, member: u64, config: Config, timeout: Duration) -> Health {
     let client = match Client::new(config).await {
-        Ok(client) => client.with_timeout(timeout),
+        Ok(client) => client.with_timeout(timeout).pinned_to(member),
         Err(error) => return Health { endpoint, took: String::new(), error: error.to_string() },
     };
     let start = Instant::now();
-    let read = client.range(kv::get("health")).await;
+    let read = async { client.reach(member).await?.range(kv::get("health")).await }.await;
     let took = GoDuration::from(start.elapsed()).to_string();
     let mut health = Health { endpoint, took, error: String::new() };
     match read {
@@ -132,9 +132,9 @@ fn query_each<T>(
     query: impl AsyncFn(Client) -> Result<T, Error>,
 ) -> Result<(Vec<Reply<T>>, Option<Error>), Failure> {
     let (mut list, mut failure) = (Vec::new(), None);
-    for endpoint in endpoints(session)? {
+    for (endpoint, member) in endpoints(session)? {
         let client = session.client_at(&endpoint)?.with_timeout(session.timeout());
-        match session.run(query(client)) {
+        match session.run(async { query(client.reach(member).await?).await }) {
             Ok(response) => list.push(Reply { endpoint, response }),
             Err(error) => {
                 eprintln!("Failed to get the {what} of endpoint {endpoint} ({error})");
@@ -145,10 +145,14 @@ fn query_each<T>(
     Ok((list, failure))
 }
 
-/// Returns the configured endpoints or, with `--cluster`, the client URLs of all members.
-pub(super) fn endpoints(session: &Session) -> Result<Vec<String>, Failure> {
+/// Returns the configured endpoints or, with `--cluster`, the client URLs of all members. Each has
+/// the ID of the member that must respond there, or 0 if any may.
+pub(super) fn endpoints(session: &Session) -> Result<Vec<(String, u64)>, Failure> {
     if !session.flags.bool("cluster") {
-        return Ok(global::given_endpoints(&session.flags));
+        return Ok(global::given_endpoints(&session.flags)
+            .into_iter()
+            .map(|url| (url, 0))
+            .collect());
     }
     let mut spec = session.spec.clone();
     (spec.max_request_bytes, spec.max_recv_bytes) = (0, 0);
@@ -158,5 +162,13 @@ pub(super) fn endpoints(session: &Session) -> Result<Vec<String>, Failure> {
     let response = session.run(client.member_list(request)).map_err(|error| {
         Failure::error(format!("failed to fetch endpoints from etcd cluster member list: {error}"))
     })?;
-    Ok(response.members.into_iter().flat_map(|member| member.client_urls).collect())
+    let mut all = Vec::new();
+    for member in &response.members {
+        let own = own_urls(member, &response.members);
+        for url in &member.client_urls {
+            let must_respond = own.is_empty() || own.contains(url);
+            all.push((url.clone(), if must_respond { member.id } else { 0 }));
+        }
+    }
+    Ok(all)
 }

@@ -9,10 +9,7 @@ use super::{
     arguments::none,
     replication::{ask_leader, failure},
 };
-use crate::{
-    global::Spec,
-    session::{Session, print_line},
-};
+use crate::session::{Session, print_line};
 
 pub(crate) static COMMAND: Command = Command::new(
     "finalize-migration",
@@ -22,7 +19,7 @@ pub(crate) static COMMAND: Command = Command::new(
 .long(
     "Ends the reversible migration of every member. The members remove the database that they \
      keep for\netcd, and the cluster version rises to 3.7. Returning to etcd then needs etcdutl \
-     export.\nEvery member must be running oxetcd, and be reachable at its client URLs.",
+     export.\nEvery member must be running oxetcd, and be reachable at its client URLs or at --endpoints.",
 )
 .group(Group::Own);
 
@@ -32,25 +29,22 @@ fn run(invocation: &Invocation) -> Outcome {
     let unchanged =
         |why: &dyn std::fmt::Display| Failure::error(format!("{why}; no member was finalized"));
     let mut reversible = Vec::new();
-    for member in ask_leader(&session).map_err(|why| unchanged(&why))?.members {
+    let members = ask_leader(&session).map_err(|why| unchanged(&why))?.members;
+    for member in &members {
         if member.client_urls.is_empty() {
             return Err(unchanged(&format_args!("member {:x} has not started", member.id)));
         }
         let who = format!("{} at {}", member.name, member.client_urls.join(","));
-        let spec = Spec { endpoints: member.client_urls, ..session.spec.clone() };
-        let client = session.client_of(&spec)?.with_timeout(session.timeout());
-        let state =
-            session.run(client.inspect()).map_err(|error| unchanged(&failure(&who, &error)))?;
-        let responder = state.status.and_then(|status| status.header).unwrap_or_default().member_id;
-        if responder != member.id {
-            return Err(unchanged(&format_args!("another member responded in place of {who}")));
-        }
-        reversible.extend(state.reversibility.map(|_| (member.name, who, client)));
+        let client = session.client_for(member, &members).map_err(|why| unchanged(&why))?;
+        let state = session.run(client.with_timeout(session.timeout()).inspect());
+        let state = state.map_err(|error| unchanged(&failure(&who, &error)))?;
+        reversible.extend(state.reversibility.map(|_| (&member.name, who, client)));
     }
     if reversible.is_empty() {
         return print_line("Nothing to do: no member has a reversible migration.");
     }
     for (name, who, client) in reversible {
+        let client = client.with_timeout(session.timeout());
         session.run(client.finalize_migration()).map_err(|error| {
             let why = failure(&who, &error);
             Failure::error(format!(

@@ -11,7 +11,6 @@ use go_flags::{
 };
 
 use crate::{
-    global::Spec,
     printer::{Record, Records, Status, Value},
     session::Session,
 };
@@ -59,8 +58,8 @@ pub(super) fn ask_leader(session: &Session) -> Result<InspectResponse, Failure> 
         let leader = state.members.iter().find(|it| it.id == leader && !it.client_urls.is_empty());
         if let Some(leader) = leader.filter(|_| state.replication.is_empty()) {
             let who = format!("the leader at {}", leader.client_urls.join(","));
-            let spec = Spec { endpoints: leader.client_urls.clone(), ..session.spec.clone() };
-            let leader = session.client_of(&spec)?.with_timeout(session.timeout());
+            let leader =
+                session.client_for(leader, &state.members)?.with_timeout(session.timeout());
             state = session.run(leader.inspect()).map_err(|error| failure(&who, &error))?;
         }
         // A newly added member appears in the replication status only after the leader's next

@@ -40,9 +40,11 @@ pub(super) fn status(invocation: &Invocation) -> Outcome {
     let session = Session::open(invocation)?;
     let (mut list, mut text) = (Vec::new(), String::new());
     let mut failed = false;
-    for endpoint in endpoints(&session)? {
+    for (endpoint, member) in endpoints(&session)? {
         let client = session.client_at(&endpoint)?.with_timeout(session.timeout());
-        match session.run(client.backup_status(BackupStatusRequest {})) {
+        let call =
+            async { client.reach(member).await?.backup_status(BackupStatusRequest {}).await };
+        match session.run(call) {
             Ok(response) => {
                 failed |= session.flags.bool("check") && response.healthy != Some(true);
                 list.push(record(&endpoint, &response));
@@ -289,7 +291,7 @@ fn leader(session: &Session) -> Result<Client, Failure> {
         let client = session.client_at(endpoint)?;
         match session.run(client.with_timeout(session.timeout()).status(StatusRequest {})) {
             Ok(status) if status.header.is_some_and(|of| of.member_id == status.leader) => {
-                return Ok(client);
+                return Ok(client.pinned_to(status.leader));
             }
             Ok(status) => leader = status.leader,
             Err(error) => failed = Some(error),
@@ -302,9 +304,8 @@ fn leader(session: &Session) -> Result<Client, Failure> {
     }
     let request = MemberListRequest { linearizable: true };
     let members = session.run(session.timed_client()?.member_list(request))?.members;
-    let urls = members.into_iter().filter(|member| member.id == leader);
-    match urls.flat_map(|member| member.client_urls).next() {
-        Some(url) => session.client_at(&url),
+    match members.iter().find(|member| member.id == leader && !member.client_urls.is_empty()) {
+        Some(member) => session.client_for(member, &members),
         None => Err(Failure::error(format!("the leader {leader:x} has no client URL"))),
     }
 }
