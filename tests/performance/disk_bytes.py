@@ -35,6 +35,7 @@ FILE_SYSTEMS = {
     "xfs": ("XFS", ["mkfs.xfs", "-q"]),
 }
 PARTS = WAL, ZEROS, METADATA, BACKEND, OTHER = "WAL", "Zero-filling", "Journal and metadata", "Backend", "Other files"
+WORKLOAD = "cluster tls kubernetes --rate 200 --compact-interval 60s"
 IMAGE_BYTES = 16 << 30
 SECTOR_BYTES = 512
 BLOCK_BYTES = 4096
@@ -132,17 +133,24 @@ def hold_files(stack: ExitStack, root: Path, files: dict[int, BinaryIO]) -> None
                     files[os.fstat(file.fileno()).st_ino] = file
 
 
+def mount_new(stack: ExitStack, parent: str, file_system: str) -> Path:
+    """Mounts a new file system on a loop device, inside a temporary directory, and returns its root."""
+    work = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="disk-bytes-", dir=parent)))
+    with (work / "image").open("wb") as image:
+        image.truncate(IMAGE_BYTES)
+    subprocess.run([*FILE_SYSTEMS[file_system][1], work / "image"], check=True)
+    root = work / "disk"
+    root.mkdir()
+    subprocess.run(["mount", "-o", "loop", work / "image", root], check=True)
+    stack.callback(subprocess.run, ["umount", "--lazy", str(root)], check=True)
+    return root
+
+
 def measure(args: argparse.Namespace, file_system: str, server: str) -> dict[str, float]:
     """Runs the workload once, and returns each part's bytes per request."""
     with ExitStack() as stack:
-        work = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="disk-bytes-", dir=args.dir)))
-        with (work / "image").open("wb") as image:
-            image.truncate(IMAGE_BYTES)
-        subprocess.run([*FILE_SYSTEMS[file_system][1], work / "image"], check=True)
-        root = work / "disk"
-        root.mkdir()
-        subprocess.run(["mount", "-o", "loop", work / "image", root], check=True)
-        stack.callback(subprocess.run, ["umount", "--lazy", str(root)], check=True)
+        root = mount_new(stack, args.dir, file_system)
+        work = root.parent
 
         instance = args.tracefs / "instances" / work.name
         instance.mkdir()
@@ -191,8 +199,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
     parser.add_argument("--oxetcd", required=True, help="the oxetcd binary, which also generates the load")
     parser.add_argument("--etcd", help="the etcd binary to compare with")
-    workload = "cluster tls kubernetes --rate 200 --compact-interval 60s"
-    parser.add_argument("--workload", default=workload, help="a custom workload of `oxetcd bench compare`")
+    parser.add_argument("--workload", default=WORKLOAD, help="a custom workload of `oxetcd bench compare`")
     parser.add_argument("--seconds", type=int, default=120, help="the duration of each run")
     parser.add_argument("--file-systems", default=",".join(FILE_SYSTEMS), help="comma-separated file systems")
     parser.add_argument("--jobs", type=int, default=1, help="simultaneous runs; servers that lack CPU batch more")

@@ -27,10 +27,11 @@ const CAPACITY: &str = r#""$OXETCD" bench capacity --oxetcd "$OXETCD" --etcd "$E
 /// A name, a shell command, and its default options.
 type Section = (&'static str, &'static str, &'static [&'static str]);
 
-const SECTIONS: [Section; 10] = [
+const SECTIONS: [Section; 11] = [
     (HEADLINE, COMPARE, &["--workloads=kubernetes-200", "--rounds=2"]),
     ("floor", r#"cargo run --release -p floor -- --oxetcd "$OXETCD" --etcd "$ETCD""#, &[]),
     ("bytes", r#"tests/performance/disk_bytes.py --oxetcd "$OXETCD" --etcd "$ETCD""#, &[]),
+    ("reversible", r#"tests/performance/reversible_cost.py --oxetcd "$OXETCD""#, &[]),
     ("capacity", CAPACITY, &[]),
     ("large-cluster", CAPACITY, &["--nodes=100000"]),
     ("control-plane", r#"tests/kubernetes/load.sh "$OXETCD" "$ETCD" "$(.ci/tools)""#, &[]),
