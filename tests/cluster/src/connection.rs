@@ -7,6 +7,7 @@ use api::etcdserverpb::{
     self as pb, auth_client::AuthClient, cluster_client::ClusterClient, kv_client::KvClient,
     lease_client::LeaseClient, maintenance_client::MaintenanceClient, watch_client::WatchClient,
 };
+use api::oxetcdpb::operations_client::OperationsClient;
 use tonic::{
     Request, Status,
     transport::{Channel, Endpoint},
@@ -79,6 +80,7 @@ pub struct Connection {
     pub lease: LeaseClient<Channel>,
     pub auth: AuthClient<Channel>,
     pub cluster: ClusterClient<Channel>,
+    pub operations: OperationsClient<Channel>,
     pub maintenance: MaintenanceClient<Channel>,
 }
 
@@ -119,6 +121,7 @@ impl Connection {
             lease: LeaseClient::new(channel.clone()).max_decoding_message_size(size),
             auth: AuthClient::new(channel.clone()),
             cluster: ClusterClient::new(channel.clone()).max_decoding_message_size(size),
+            operations: OperationsClient::new(channel.clone()),
             maintenance: MaintenanceClient::new(channel).max_decoding_message_size(size),
         })
     }

@@ -12,12 +12,14 @@
 //! | `members`, `concurrency` | Changes the membership, sequentially and concurrently |
 //! | `durability` | Crashes members right after an acknowledgement |
 //! | `swaps` | Alternates between etcd and oxetcd on the same data directory |
+//! | `copies` | Starts etcd on a copy of a member that claims that this works |
 //! | [`shortcuts`] | Forces the scheduling shortcuts on and off |
 //! | [`shrink`] | Searches for a shorter schedule that fails in the same way |
 //! | [`tally`] | Counts the steps and the checked claims |
 
 mod backups;
 mod concurrency;
+mod copies;
 mod doctor;
 mod durability;
 mod members;

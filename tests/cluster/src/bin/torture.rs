@@ -88,7 +88,7 @@ fn main() -> Result<ExitCode> {
         obstacle.is_none()
     };
     let facilities = Facilities {
-        namespaces: has("network faults", Network::wired_is_impossible()),
+        namespaces: has("network faults, and etcd on copies", Network::wired_is_impossible()),
         fuse: has("power loss and disk faults", Volatile::is_impossible()),
         cgroups: has(
             "memory limits",
@@ -120,7 +120,9 @@ fn main() -> Result<ExitCode> {
         }
         let (oxetcd, etcd, directory) = (oxetcd.clone(), etcd.clone(), directory(&out, seed)?);
         let (rate, shortcuts) = (arguments.rate, arguments.shortcuts.clone());
-        let scenario = Scenario { seed, config, oxetcd, etcd, rate, shortcuts, directory };
+        let has_namespaces = facilities.namespaces;
+        let scenario =
+            Scenario { seed, config, oxetcd, etcd, has_namespaces, rate, shortcuts, directory };
         if let Err(failure) = scenario.run(&steps, deadline, &mut tally) {
             print!("{tally}{untested}");
             report(&arguments, &scenario, &steps[..failure.steps], &failure);

@@ -240,8 +240,14 @@ impl Run<'_> {
             let flags = ["--timeline", "--index", "--start-revision"].into_iter().map(flag);
             self.restore(slot, &slots, flags.collect::<Result<_>>()?).await?.success()?;
         }
-        self.bucket = self.scenario.bucket(self.plan.epoch);
-        self.scenario.configure(self.cluster, &self.bucket);
+        // A restored cluster continues its backup under the same URL, or begins a new one.
+        if self.chance(0.3) {
+            self.bucket = self.scenario.bucket(self.plan.epoch);
+            self.scenario.configure(self.cluster, &self.bucket);
+        } else {
+            // The timeline of the empty cluster is still there.
+            self.may_conflict |= starts_empty;
+        }
         slots.iter().try_for_each(|&slot| self.cluster.member(slot).start())?;
         for &slot in &slots {
             let observed = self.observe_restored(slot, &restored).await?;

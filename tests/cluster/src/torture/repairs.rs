@@ -28,13 +28,22 @@ impl Run<'_> {
         }
         let ours = self.members_of(Kind::Oxetcd);
         let slot = self.pick(&ours);
+        let old = until(async || self.cluster.id_of(slot).await, PATIENCE).await?;
+        if self.stop_and_corrupt(slot, in_wal).await? {
+            self.repair(slot, old, in_wal).await.context(Claim::Repair)?;
+            self.tally.held(Claim::Repair);
+        }
+        Ok(())
+    }
+
+    /// Stops a member, and flips a bit of a new value. Returns whether its files had that value.
+    pub(super) async fn stop_and_corrupt(&mut self, slot: usize, in_wal: bool) -> Result<bool> {
         let marker = format!("<marker {}>", self.clock.now());
         let key = format!("marker/{}", self.clock.now());
         // The second write keeps the corrupt record from looking like a torn end of the WAL.
         for (key, value) in [(&key[..], &marker[..]), ("probe", "")] {
             until(async || self.load().put(slot, key, value).await.map(drop), PATIENCE).await?;
         }
-        let old = until(async || self.cluster.id_of(slot).await, PATIENCE).await?;
         let member = self.cluster.member(slot);
         member.terminate().await?;
         let files = match (in_wal, member.data_dir()) {
@@ -46,12 +55,10 @@ impl Run<'_> {
             // The member has received the write in a snapshot.
             ensure!(in_wal, "the backend of slot {slot} lacks {marker} after an orderly stop");
             self.tally.note("a WAL did not have the value to corrupt");
-            return Ok(());
+            return Ok(false);
         }
         self.nemesis.log(&format!("corrupted slot {slot}"));
-        self.repair(slot, old, in_wal).await.context(Claim::Repair)?;
-        self.tally.held(Claim::Repair);
-        Ok(())
+        Ok(true)
     }
 
     async fn repair(&mut self, slot: usize, old: u64, in_wal: bool) -> Result<()> {

@@ -110,7 +110,8 @@ impl<'a> Run<'a> {
         if is_disturbed {
             self.idle(200..5000).await;
         }
-        self.settle().await
+        self.settle().await?;
+        self.check_copies().await
     }
 
     fn applies(&mut self, action: Action) -> bool {
@@ -128,11 +129,17 @@ impl<'a> Run<'a> {
             Action::Drill(Drill::TestRestore | Drill::Restore | Drill::RestoreAfterEmptyStart) => {
                 backup
             }
-            Action::Drill(Drill::Export | Drill::Swap | Drill::SwapJoiner | Drill::Finalize) => {
-                has_etcd
-            }
+            Action::Drill(
+                Drill::Export
+                | Drill::Swap
+                | Drill::SwapJoiner
+                | Drill::SwapAfterChanges
+                | Drill::Finalize,
+            ) => has_etcd,
             Action::Drill(Drill::SwapInRenewal) => has_etcd && short_log,
             Action::Drill(Drill::SwapAfterSnapshot) => has_etcd && short_log && members > 1,
+            Action::Drill(Drill::SwapCorrupt) => has_etcd && members > 1,
+            Action::Drill(Drill::SwapAfterFullDisk) => has_etcd && volatile,
             Action::Drill(Drill::Takeover) => !self.members_of(Kind::Etcd).is_empty(),
             Action::Drill(
                 Drill::ConcurrentChanges | Drill::CrashAfterChanges | Drill::CrashAfterWrite,
@@ -195,6 +202,9 @@ impl<'a> Run<'a> {
             Drill::SwapInRenewal => self.swap_in_renewal().await,
             Drill::SwapAfterSnapshot => self.swap_after_snapshot().await,
             Drill::SwapJoiner => self.swap_joiner().await,
+            Drill::SwapAfterChanges => self.swap_after_changes().await,
+            Drill::SwapCorrupt => self.swap_corrupt().await,
+            Drill::SwapAfterFullDisk => self.swap_after_full_disk().await,
             Drill::Finalize => self.finalize().await,
         }
     }

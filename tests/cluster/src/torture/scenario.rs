@@ -34,6 +34,8 @@ pub struct Scenario {
     pub config: Config,
     pub oxetcd: Binary,
     pub etcd: Option<Binary>,
+    /// Whether etcd can be started on a copy of a member without reaching the cluster.
+    pub has_namespaces: bool,
     /// Requests per second.
     pub rate: u32,
     /// The switches that all members get instead of those that the seed draws.

@@ -112,6 +112,12 @@ pub enum Drill {
     SwapAfterSnapshot,
     /// Swaps a member that has just joined.
     SwapJoiner,
+    /// Swaps all members after a learner was added, updated and promoted.
+    SwapAfterChanges,
+    /// Swaps a member whose backend has a corrupt row, and back.
+    SwapCorrupt,
+    /// Swaps a member whose disk was full.
+    SwapAfterFullDisk,
     /// Finalizes the migration, and then exports the data directories.
     Finalize,
 }
@@ -127,6 +133,9 @@ pub(super) const SWAPS: &[Drill] = &[
     Drill::SwapInRenewal,
     Drill::SwapAfterSnapshot,
     Drill::SwapJoiner,
+    Drill::SwapAfterChanges,
+    Drill::SwapCorrupt,
+    Drill::SwapAfterFullDisk,
     Drill::Finalize,
 ];
 

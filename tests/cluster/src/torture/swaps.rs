@@ -1,12 +1,17 @@
 //! Swaps: a member stops, and the other program starts on its data directory with no command in between.
 
-use std::{fs::File, path::PathBuf, time::Duration};
+use std::{
+    fs::{self, File},
+    path::PathBuf,
+    time::Duration,
+};
 
 use anyhow::{Context, Result, ensure};
 use api::etcdserverpb as pb;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{
+    members::Change,
     run::{PATIENCE, PAUSE, Run},
     tally::Claim,
 };
@@ -19,15 +24,17 @@ use crate::{
 };
 
 /// The polling interval for states that last only milliseconds.
-const FAST_POLL: Duration = Duration::from_millis(2);
+pub(super) const FAST_POLL: Duration = Duration::from_millis(2);
 /// What both programs log when they begin to install a snapshot from the leader.
 const INSTALLING: &str = "applying snapshot";
 /// The file in `member/snap` that becomes `db` at the end of a renewal.
 const RENEWAL: &str = "tmp-export-db";
+/// What `db` says while it is not a database.
+const PLACEHOLDER: &[u8] = b"This file is a placeholder";
 const MARKER: &str = "oxetcd.reversible";
 
 /// Appends an entry of this size to the Raft log that changes nothing, and so needs no place in the history.
-async fn pad(connection: &Connection, bytes: usize) -> Result<()> {
+pub(super) async fn pad(connection: &Connection, bytes: usize) -> Result<()> {
     let never = put_op(put_request("padding", vec![b'.'; bytes]));
     let request = pb::TxnRequest { failure: vec![never], ..Default::default() };
     Ok(connection.kv.clone().txn(request).await.map(drop)?)
@@ -66,11 +73,10 @@ impl Run<'_> {
                 self.swap(&[slot], None).await?;
             }
             let (connection, file) = (self.cluster.connection(slot), self.snap_file(slot, RENEWAL));
-            // A renewal is due after a number of entries that together are larger than the database.
-            let bytes = self.snap_file(slot, "db").metadata().map_or(0, |db| db.len() / 50);
+            let bytes = self.padding_bytes(slot);
             let write = async {
                 loop {
-                    if pad(&connection, bytes.clamp(1 << 10, 1 << 19) as usize).await.is_err() {
+                    if pad(&connection, bytes).await.is_err() {
                         sleep(PAUSE).await;
                     }
                 }
@@ -139,9 +145,87 @@ impl Run<'_> {
             true => "of a member that had just joined with a snapshot",
             false => "of a member that had just joined without a snapshot",
         };
+        self.await_claims().await?;
+        self.check_copy(slot, slot).await?;
         self.swap(&[slot], Some(moment)).await?;
         self.take_over(0).await?;
         self.restore_size().await
+    }
+
+    /// Adds a learner with a wrong peer URL, corrects that, promotes it, removes a member, and swaps
+    /// all members. etcd judges the changes that it replays by its own rules.
+    pub(super) async fn swap_after_changes(&mut self) -> Result<()> {
+        self.take_over(0).await?;
+        let (slot, through) = (self.cluster.spare()[0], self.pick(&self.cluster.configured()));
+        let wrong = self.scenario.scratch();
+        let addition = self.addition(wrong);
+        self.change(&addition, through).await?;
+        let id = until(async || self.cluster.id_of(wrong).await, PATIENCE).await?;
+        let peer_urls = vec![self.cluster.member(slot).peer_url().to_owned()];
+        let update = async || {
+            let request = pb::MemberUpdateRequest { id, peer_urls: peer_urls.clone() };
+            let mut cluster = self.cluster.connection(through).cluster;
+            Ok(cluster.member_update(request).await.map(drop)?)
+        };
+        until(update, PATIENCE).await?;
+        self.await_claims().await?;
+        self.check_copy(through, through).await?;
+        self.start_learner(slot).await?;
+        self.change(&Change::Promote(id), through).await?;
+        self.check_copy(through, through).await?;
+        self.await_claims().await?;
+        self.check_copy(slot, through).await?;
+        self.restore_size().await?;
+        self.await_claims().await?;
+        self.swap(&self.cluster.configured(), Some("after membership changes")).await
+    }
+
+    /// Corrupts a row of a backend, which makes renewals fail. `db` and the WAL still have the
+    /// value, so the member must keep them, and a swap to etcd and back must repair it.
+    pub(super) async fn swap_corrupt(&mut self) -> Result<()> {
+        self.take_over(0).await?;
+        self.await_claims().await?;
+        let slot = self.pick(&self.cluster.configured());
+        self.stop_and_corrupt(slot, false).await?;
+        self.cluster.member(slot).once.push("--self-heal=false".to_owned());
+        self.settle().await?;
+        let intact = self.cluster.follower(slot)?;
+        // With a short log, this is more than twice the WAL at which a renewal is due.
+        let (connection, bytes) = (self.cluster.connection(intact), self.padding_bytes(slot));
+        for _ in 0..50 {
+            let write = || pad(&connection, bytes);
+            let five = async || tokio::try_join!(write(), write(), write(), write(), write());
+            until(five, PATIENCE).await?;
+        }
+        self.idle(1000..2000).await;
+        ensure!(!self.has_placeholder(slot)?, "slot {slot} has given up its intact db");
+        self.check_copy(slot, intact).await?;
+        self.swap(&[slot], Some("of a member with a corrupt row")).await?;
+        self.swap(&[slot], None).await
+    }
+
+    /// Fills the disk of a member, which must then withdraw its claim or exit, and swaps it once it
+    /// has space and makes the claim again.
+    pub(super) async fn swap_after_full_disk(&mut self) -> Result<()> {
+        self.take_over(0).await?;
+        let slot = self.pick(&self.cluster.configured());
+        self.cluster.member(slot).break_disk(true)?;
+        let deadline = Instant::now() + PATIENCE;
+        while self.cluster.member(slot).ensure_alive().is_ok()
+            && self.claims(slot).await.unwrap_or(true)
+        {
+            ensure!(Instant::now() < deadline, "slot {slot} offers a swap on a full disk");
+            sleep(PAUSE).await;
+        }
+        self.idle(0..2000).await;
+        if self.chance(0.5) {
+            self.crash(slot)?;
+        }
+        self.cluster.member(slot).heal_disk();
+        self.settle().await?;
+        self.await_claims().await?;
+        self.check_copy(slot, slot).await?;
+        self.swap(&[slot], Some("of a member whose disk had been full")).await
     }
 
     /// Finalizes the migration, and returns to etcd with an export.
@@ -155,9 +239,11 @@ impl Run<'_> {
         slots.iter().try_for_each(|&slot| self.crash(slot))?;
         self.settle().await?;
         for slot in slots {
-            for file in ["db", MARKER].map(|name| self.snap_file(slot, name)) {
-                ensure!(!file.exists(), "{} exists after the finalization", file.display());
-            }
+            let is_final = self.has_placeholder(slot)? && !self.snap_file(slot, MARKER).exists();
+            ensure!(
+                is_final,
+                "slot {slot} has etcd's database or the marker after the finalization"
+            );
         }
         self.export().await
     }
@@ -172,11 +258,7 @@ impl Run<'_> {
         // A member gives up `db` while its disk is full.
         if self.nemesis.summary.faults.contains_key(&Fault::FullDisk) {
             self.settle().await?;
-            for slot in self.cluster.configured() {
-                let db = self.snap_file(slot, "db");
-                let look = async || Ok(db.metadata().map(drop)?);
-                until(look, PATIENCE).await.with_context(|| format!("slot {slot} has no db"))?;
-            }
+            self.await_claims().await?;
         }
         Ok(())
     }
@@ -274,6 +356,17 @@ impl Run<'_> {
             }
         }
         member.lose_power().map(drop)
+    }
+
+    /// Returns the size of an entry of which a hundred are twice as large as a member's `db`.
+    fn padding_bytes(&mut self, slot: usize) -> usize {
+        let bytes = self.snap_file(slot, "db").metadata().map_or(0, |db| db.len() / 50);
+        bytes.clamp(1 << 10, 1 << 19) as usize
+    }
+
+    fn has_placeholder(&mut self, slot: usize) -> Result<bool> {
+        let db = fs::read(self.snap_file(slot, "db")).context("read member/snap/db")?;
+        Ok(memchr::memmem::find(&db, PLACEHOLDER).is_some())
     }
 
     fn snap_file(&mut self, slot: usize, name: &str) -> PathBuf {

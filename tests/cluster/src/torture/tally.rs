@@ -31,6 +31,8 @@ pub enum Claim {
     Swap,
     /// The same holds for a member that was stopped while it renewed the etcd database.
     Renewal,
+    /// If a member reports that etcd can start, etcd has the same data and members on a copy of it.
+    EtcdCanStart,
 }
 
 /// A claim is the context of the error that refutes it.
