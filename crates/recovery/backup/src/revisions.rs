@@ -1,19 +1,37 @@
 //! Decides where the revisions of a restored or recovered cluster start.
 //!
-//! Clients remember revisions, so such a cluster must start above every revision that was ever served: by
-//! the cluster that it replaces, and by clusters that were restored or recovered from that one earlier. Those
-//! may have left no trace. The start therefore follows the wall clock, which advances faster than any
-//! cluster can write.
+//! Clients remember revisions, so such a cluster must start above every revision that was ever
+//! served: by the cluster that it replaces, and by clusters that were restored or recovered from
+//! that one earlier. Those may have left no trace, so the start follows the wall clock.
+//!
+//! **Why revisions do not go back.** The clock advances by 100,000 revisions per second.
+//! - A cluster that starts at or below the clock, and averages fewer writes than that until it is
+//!   replaced, is still below the clock then. This needs no trace. Bursts may be faster.
+//! - A cluster that has overtaken the clock shows that in its backup or on a surviving member, and
+//!   the next one starts at least a billion above what is seen there.
+//! - A start ahead of the clock is recorded, and later starts keep its lead. If it cannot be
+//!   recorded, the operator is told what to add.
+//!
+//! **Why this rate.** Revisions must also stay below [`ROUNDED`]. A rule that needs no trace must
+//! advance as fast as the cluster that it allows for, so the rate trades writes against years.
+//! This one exceeds the 64,000 puts per second that `docs/reference/performance.md` measures over a
+//! few seconds without compaction. It adds 3.2 * 10^12 a year, and lasts until 2057.
+//!
+//! **Earlier builds** had a faster clock, and all their starts are above [`ROUNDED`]. Where such a
+//! revision is seen or recorded, that clock applies, and with it the same argument. If nothing
+//! shows such a start, no rule can be both above it and below [`ROUNDED`], and the operator must
+//! bump the revision.
 
 use mutants::{Mutant, is_on};
 
 use crate::catalog::Catalog;
 
-/// The time at which the clock's revision is 0: 2020-01-01T00:00:00Z.
-const EPOCH_MS: u64 = 1_577_836_800_000;
-/// The clock advances by a million revisions per second. It reaches 2^53, above which JSON parsers lose
-/// precision, in the year 2305.
-const REVISIONS_PER_MS: i64 = 1_000;
+/// Lua writes numbers with 14 significant digits, so its clients round revisions from this one on.
+pub const ROUNDED: i64 = 100_000_000_000_000;
+/// It starts at 2026-01-01T00:00:00Z.
+const CLOCK: Clock = Clock { epoch_ms: 1_767_225_600_000, per_ms: 100 };
+/// It starts at 2020-01-01T00:00:00Z, and stays below 2^53, the limit of JSON parsers, until 2305.
+const EARLIER_BUILDS: Clock = Clock { epoch_ms: 1_577_836_800_000, per_ms: 1_000 };
 /// The margin above a revision that the clock has not passed, for writes that never reached the backup.
 const MARGIN: i64 = 1_000_000_000;
 
@@ -26,13 +44,27 @@ pub struct Earlier {
     pub time_ms: u64,
 }
 
-pub fn of_clock(now_ms: u64) -> i64 {
-    after(now_ms.saturating_sub(EPOCH_MS))
+/// Maps times to revisions.
+struct Clock {
+    epoch_ms: u64,
+    per_ms: i64,
 }
 
-/// Returns more revisions than a cluster can serve in a period.
-fn after(elapsed_ms: u64) -> i64 {
-    i64::try_from(elapsed_ms).unwrap_or(i64::MAX).saturating_mul(REVISIONS_PER_MS)
+impl Clock {
+    fn at(&self, time_ms: u64) -> i64 {
+        let elapsed_ms = i64::try_from(time_ms.saturating_sub(self.epoch_ms));
+        elapsed_ms.unwrap_or(i64::MAX).saturating_mul(self.per_ms)
+    }
+
+    /// Returns the clock that a cluster with this revision follows.
+    fn of(revision: i64) -> Clock {
+        if revision < ROUNDED { CLOCK } else { EARLIER_BUILDS }
+    }
+}
+
+/// Returns where a restore starts that finds no trace of earlier ones.
+pub fn of_clock(now_ms: u64) -> i64 {
+    CLOCK.at(now_ms)
 }
 
 /// Returns the revision at which a restore that is made now starts.
@@ -52,11 +84,13 @@ pub fn above(known: i64, earlier: impl IntoIterator<Item = Earlier>, now_ms: u64
     }
     // A cluster that is behind the clock stays behind it. A margin on top would put the restored cluster
     // ahead of the clock, where the next restore could not find it without a record.
-    let clock = of_clock(now_ms);
-    let start = if known < clock - after(1_000) { clock } else { above_known };
+    let clock = Clock::of(known);
+    let is_behind = known < clock.at(now_ms.saturating_sub(1_000));
+    let start = if is_behind { clock.at(now_ms) } else { above_known };
     let above_earlier = earlier.into_iter().map(|earlier| {
-        let elapsed_ms = now_ms.checked_sub(earlier.time_ms).filter(|ms| *ms > 0);
-        earlier.revision.saturating_add(elapsed_ms.map_or(MARGIN, after))
+        let clock = Clock::of(earlier.revision);
+        let passed = clock.at(now_ms) - clock.at(earlier.time_ms);
+        earlier.revision.saturating_add(if passed > 0 { passed } else { MARGIN })
     });
     above_earlier.fold(start, i64::max)
 }
@@ -81,8 +115,7 @@ mod tests {
     #[test]
     fn a_later_restore_starts_above_an_earlier_one_that_left_no_trace() {
         let first = start(&backup_at(500), None, NOW_MS);
-        assert!(first < 1 << 48);
-        assert_eq!(start(&backup_at(500), None, NOW_MS + 2_000), first + 2_000_000);
+        assert_eq!(start(&backup_at(500), None, NOW_MS + 2_000), first + 200_000);
         // The second restore is from the backup of the restored cluster, and the third from the original.
         let second = start(&backup_at(first + 90), None, NOW_MS + 5_000);
         assert!(first + 90 < second && second < start(&backup_at(500), None, NOW_MS + 6_000));
@@ -98,9 +131,36 @@ mod tests {
     }
 
     #[test]
+    fn thirty_years_of_restores_at_the_full_write_rate_keep_14_digits() {
+        const YEAR_MS: u64 = 365 * 86_400_000;
+        assert!(of_clock(NOW_MS) < ROUNDED / 30);
+        for leaves_traces in [false, true] {
+            // The first record is from a machine whose clock was not set.
+            let mut earlier = Earlier { revision: 2 * MARGIN, time_ms: 0 };
+            let mut served = 500;
+            for time_ms in (0..=30).map(|years| NOW_MS + years * YEAR_MS) {
+                let backup = backup_at(if leaves_traces { served } else { 500 });
+                let revision = start(&backup, leaves_traces.then_some(earlier), time_ms);
+                assert!(served < revision && revision < ROUNDED, "{served} {revision}");
+                earlier = Earlier { revision, time_ms };
+                served = revision + 99_999 * (YEAR_MS / 1000) as i64;
+            }
+        }
+    }
+
+    #[test]
+    fn a_cluster_that_an_earlier_build_restored_keeps_its_clock() {
+        let old = Earlier { revision: 222_163_200_000_000, time_ms: NOW_MS };
+        for (known, record) in [(old.revision, None), (500, Some(old))] {
+            let starts = [2_000, 4_000].map(|ms| start(&backup_at(known), record, NOW_MS + ms));
+            assert_eq!(starts.map(|start| start - old.revision), [2_000_000, 4_000_000]);
+        }
+    }
+
+    #[test]
     fn a_recorded_bump_carries_over() {
         let earlier = Earlier { revision: of_clock(NOW_MS) + 7 * MARGIN, time_ms: NOW_MS };
         let next = start(&backup_at(500), Some(earlier), NOW_MS + 2_000);
-        assert_eq!(next, earlier.revision + 2_000_000);
+        assert_eq!(next, earlier.revision + 200_000);
     }
 }

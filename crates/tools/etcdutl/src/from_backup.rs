@@ -13,8 +13,11 @@ mod members;
 
 use std::path::Path;
 
-use backup::plan::{Moment, Plan, Selection};
-use go_flags::exit::Failure;
+use backup::{
+    plan::{Moment, Plan, Selection},
+    revisions,
+};
+use go_flags::{exit::Failure, progress::warn};
 use membership::Membership;
 use restore::{Fetch, NewMember, Start, State, flags::REPORTER};
 
@@ -79,6 +82,12 @@ pub(crate) fn restore(mut config: FromBackup) -> Result<String, Failure> {
         None => Start::decide(&fetch, &catalog, &new, config.bump_revision)?,
     };
     let revision = start.revision;
+    if revision >= revisions::ROUNDED {
+        warn(
+            "the start revision has more than 14 digits. Lua clients, such as that of Apache \
+             APISIX, round such revisions, and then skip events.",
+        );
+    }
     let member = snapshot::Restore {
         bump_revision: u64::try_from(revision.saturating_sub(state.revision)).unwrap_or(0),
         mark_compacted: true,

@@ -74,6 +74,7 @@ fn a_backup_of_commit_60551bf_restores() -> Result<()> {
     let run = |flags: &str| restore(directory.path(), &format!("{from} {flags}"));
     let latest = run("--data-dir latest")?;
     assert_eq!(number(&latest, "restored revision ")?, 5);
+    ensure!(number(&latest, "new revisions start after ")? < 10_i64.pow(14), "{latest}");
     ensure!(latest.contains("restored member old of old=http://127.0.0.1:21401"), "{latest}");
     let timeline = "01a2b0cb211b-3b4724535c52f6bb";
     let at = run(&format!("--data-dir at --timeline {timeline} --at 2026-12-26T05:20:35.079Z"))?;
@@ -159,7 +160,7 @@ fn members_of_one_restore_agree_and_the_next_restore_starts_higher() -> Result<(
 fn a_drill_leaves_nothing_in_the_backup() -> Result<()> {
     let directory = tempfile::tempdir()?;
     let from = old_backup(directory.path())?;
-    let drill = format!("{from} --start-revision 1000000000000000 --data-dir drill");
+    let drill = format!("{from} --start-revision 10000000000000 --data-dir drill");
     let drill = restore(directory.path(), &drill)?;
     assert_eq!(number(&drill, "restored revision ")?, 5);
     ensure!(!directory.path().join("b/restores").exists(), "{drill}");

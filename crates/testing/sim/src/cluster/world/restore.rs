@@ -44,6 +44,8 @@ use crate::{
 const CATCH_UP_US: u64 = 60_000_000;
 /// The number of times and of revisions that are restored, and the length of a series of restores.
 const TRIES: usize = 4;
+/// A series of restores begins this long after the run, whose date precedes the revisions' clock.
+const LATER_MS: u64 = 20 * 365 * 86_400_000;
 
 fn failed(what: impl std::fmt::Display) -> Failure {
     Failure::new(Check::Restore, what)
@@ -111,7 +113,7 @@ impl World {
         let now_ms = EPOCH_MS + self.now_us / 1000;
         let all = Catalog::read(backup.bucket.all());
         self.check_latest(&backup, &all, Selection::new(Target::Latest, now_ms), timeline)?;
-        backup.check_revisions(&all, model.keys.revision, now_ms)?;
+        backup.check_revisions(&all, model.keys.revision, now_ms + LATER_MS)?;
 
         let mut own = all.clone();
         let lineage = all.lineage(timeline);
@@ -289,10 +291,10 @@ impl Backup {
                 if record.is_some() && self.rng.random_bool(0.3) { 86_400_000 } else { 0 };
             let time_ms = now_ms - behind_ms;
             let start = revisions::start(&source, record, time_ms);
-            if start <= served {
+            if start <= served || start >= revisions::ROUNDED {
                 return fail(
                     Check::Revisions,
-                    format!("a restore starts at revision {start}, but {served} was served"),
+                    format!("a restore starts at revision {start} after {served} was served"),
                 );
             }
             is_ahead = start > revisions::of_clock(now_ms);

@@ -141,9 +141,9 @@ fn a_recovery_starts_above_a_cluster_that_is_ahead_of_the_clock() {
         let rival =
             Recovery { revision, start_revision, decided_ms: NOW_MS, ..Recovery::default() };
         let seen = Seen { rivals: vec![&rival], overrules: true, ..seen(&survivor) };
-        assert_eq!(decide(&seen, None, NOW_MS + 2_000).revision, Some(ahead + 2_000_000));
+        assert_eq!(decide(&seen, None, NOW_MS + 2_000).revision, Some(ahead + 200_000));
     }
     let restore = Some(Earlier { revision: ahead, time_ms: NOW_MS });
     let start = decide(&Seen { restore, ..seen(&survivor) }, None, NOW_MS + 2_000);
-    assert_eq!(start.revision, Some(ahead + 2_000_000));
+    assert_eq!(start.revision, Some(ahead + 200_000));
 }
