@@ -139,6 +139,13 @@ impl Contents {
         markers.chain(full_backups.map(|full_backup| full_backup.time_ms)).max().unwrap_or(0)
     }
 
+    /// Returns the latest time at which its cluster is known to have run, by that cluster's clock.
+    pub fn last_ms(&self) -> u64 {
+        let full_backups = self.full_backups.keys().map(|it| it.time_ms);
+        let segments = self.segments.keys().map(|it| it.time_ms);
+        full_backups.chain(segments).chain(self.idle.iter().map(|it| it.time_ms)).max().unwrap_or(0)
+    }
+
     /// Returns whether a full backup or a segment has entries after an index.
     pub fn continues_after(&self, index: RaftIndex) -> bool {
         self.segments.keys().any(|segment| segment.last > index)

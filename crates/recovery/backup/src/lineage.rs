@@ -6,6 +6,7 @@
 //! ```text
 //! v1/<timeline>/origin-first
 //! v1/<timeline>/origin-<kind>-<predecessor>
+//! v1/<timeline>/successor-<time>-<cluster>
 //! v1/<timeline>/key-<fingerprint>
 //! v1/<timeline>/{vanished,vanished-acknowledged,verify-failed}-<time>
 //! ```
@@ -14,11 +15,15 @@
 //! nothing supersedes are *heads*. With several heads, "the latest state" is ambiguous, and retention leaves
 //! the heads of other lineages alone.
 //!
+//! A restored cluster supersedes a timeline only if its restore has named it as the successor,
+//! which a drill does not, and only for as long as that timeline shows nothing later.
+//!
 //! A predecessor always sorts before its successor, so there are no cycles.
 
 use std::{collections::BTreeSet, fmt};
 
-use api::ids::{RaftIndex, Term};
+use api::ids::{ClusterId, RaftIndex, Term};
+use mutants::{Mutant, is_on};
 
 use crate::{
     catalog::{Catalog, Contents},
@@ -36,21 +41,24 @@ pub enum Kind {
     Recovered,
     /// The same, but the recovered cluster lacks the predecessor's last writes, or has overruled its cluster.
     Behind,
+    /// `etcdutl restore` made the cluster after the predecessor's cluster had stopped.
+    Restored,
     /// An operator has confirmed that this timeline replaces the predecessor.
     Accepted,
     /// The same cluster ID at a lower revision: a member restarted empty or from an older snapshot.
     Reset,
     /// The same cluster ID, but not demonstrably the same Raft log: a twin, a clone or a restored snapshot.
     Diverged,
-    /// Another cluster ID: a restored cluster, or a second cluster with the same URL.
+    /// Another cluster ID: a drill, a restored snapshot, or a second cluster with the same URL.
     Unrelated,
 }
 
-const KINDS: [(Kind, &str); 8] = [
+const KINDS: [(Kind, &str); 9] = [
     (Kind::First, "first"),
     (Kind::Continued, "continued"),
     (Kind::Recovered, "recovered"),
     (Kind::Behind, "behind"),
+    (Kind::Restored, "restored"),
     (Kind::Accepted, "accepted"),
     (Kind::Reset, "reset"),
     (Kind::Diverged, "diverged"),
@@ -60,7 +68,7 @@ const KINDS: [(Kind, &str); 8] = [
 impl Kind {
     /// Whether the timeline takes the place of its predecessor.
     pub fn supersedes(self) -> bool {
-        matches!(self, Kind::Continued | Kind::Recovered | Kind::Accepted)
+        matches!(self, Kind::Continued | Kind::Recovered | Kind::Restored | Kind::Accepted)
     }
 
     pub fn name(self) -> &'static str {
@@ -76,6 +84,7 @@ impl Kind {
             Kind::Behind => {
                 "the cluster was recovered without the last writes of the previous timeline"
             }
+            Kind::Restored => "the cluster was restored with etcdutl restore",
             Kind::Accepted => "an operator accepted it in place of the previous timeline",
             Kind::Reset => {
                 "the cluster started at a lower revision, with an empty data directory or from a \
@@ -118,6 +127,9 @@ pub enum Fact {
     /// The fingerprint of the keys that the timeline is encrypted for; 0 if it is not encrypted.
     Key(u64),
     Origin(Origin),
+    /// A restored cluster may continue the timeline. This is the earliest timeline that it can
+    /// begin, which starts just after everything that its restore has seen.
+    Successor(Timeline),
     /// At this time, in Unix milliseconds, a member found that the earlier backup had vanished.
     Vanished(u64),
     /// An operator has acknowledged the [`Fact::Vanished`] with this time, and all earlier ones.
@@ -144,6 +156,7 @@ impl Marker {
             ("vanished", rest) if rest.contains('-') => Fact::Acknowledged(number()?),
             ("vanished", _) => Fact::Vanished(number()?),
             ("verify", _) => Fact::VerifyFailed(number()?),
+            ("successor", rest) => Fact::Successor(Timeline::parse(rest)?),
             ("origin", "first") => Fact::Origin(Origin::FIRST),
             ("origin", rest) => {
                 let (word, predecessor) = rest.split_once('-')?;
@@ -162,6 +175,7 @@ impl fmt::Display for Marker {
         f.write_str(&self.timeline.prefix())?;
         match self.fact {
             Fact::Key(fingerprint) => write!(f, "key-{fingerprint:016x}"),
+            Fact::Successor(earliest) => write!(f, "successor-{earliest}"),
             Fact::Vanished(time_ms) => write!(f, "vanished-{time_ms:012x}"),
             Fact::Acknowledged(time_ms) => write!(f, "vanished-acknowledged-{time_ms:012x}"),
             Fact::VerifyFailed(time_ms) => write!(f, "verify-failed-{time_ms:012x}"),
@@ -209,10 +223,40 @@ impl Catalog {
         last.map_or(time_ms, |(last_ms, _)| time_ms.max(last_ms.saturating_add(1)))
     }
 
+    /// Returns the marker that lets a cluster continue the backup after it was restored from
+    /// `source`. There is none if several timelines continue `source`.
+    pub fn name_successor(&self, source: Timeline, cluster: ClusterId) -> Option<Marker> {
+        let mut tips = self.tips();
+        tips.retain(|tip| self.lineage(*tip).contains(&source));
+        let [timeline] = tips[..] else { return None };
+        let start_ms = self.timelines.get(&timeline)?.last_ms() + 1;
+        Some(Marker { timeline, fact: Fact::Successor(Timeline { start_ms, cluster }) })
+    }
+
+    /// Returns the earliest timeline with which a restored cluster may continue `timeline`, if any.
+    pub fn successor(&self, timeline: Timeline, cluster: ClusterId) -> Option<Timeline> {
+        let mut named = self.markers_of(timeline).filter_map(|marker| match marker.fact {
+            Fact::Successor(earliest) => Some(earliest),
+            _ => None,
+        });
+        named.find(|earliest| earliest.cluster == cluster && !self.outlasts(timeline, *earliest))
+    }
+
+    /// Whether the cluster of a timeline was still running at the start of another.
+    fn outlasts(&self, timeline: Timeline, other: Timeline) -> bool {
+        self.timelines.get(&timeline).is_some_and(|it| it.last_ms() >= other.start_ms)
+            && !is_on(Mutant::RunningClusterSuperseded)
+    }
+
     /// Returns how a timeline began. This is inferred if it has no markers, as with earlier
     /// releases.
     pub fn origins(&self, timeline: Timeline) -> Vec<Origin> {
         let stated = self.markers_of(timeline).filter_map(|marker| match marker.fact {
+            Fact::Origin(Origin { kind: Kind::Restored, predecessor: Some(old) })
+                if self.outlasts(old, timeline) =>
+            {
+                Some(Origin::of(Kind::Unrelated, old))
+            }
             Fact::Origin(origin) => Some(origin),
             _ => None,
         });
@@ -315,8 +359,6 @@ fn positions(contents: &Contents) -> impl Iterator<Item = (RaftIndex, i64)> {
 
 #[cfg(test)]
 mod tests {
-    use api::ids::ClusterId;
-
     use super::*;
     use crate::names::{FullBackup, Object};
 
@@ -347,6 +389,8 @@ mod tests {
         for file in [
             "origin-first",
             "origin-reset-000000000001-0000000000000007",
+            "origin-restored-000000000001-0000000000000006",
+            "successor-000000000003-0000000000000008",
             "key-00000000000000ab",
             "vanished-0000000000ab",
             "vanished-acknowledged-0000000000ab",

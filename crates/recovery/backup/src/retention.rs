@@ -6,6 +6,7 @@
 //!
 //! **Invariants**
 //! - Only the caller's own timeline and those that it supersedes are touched ([`crate::lineage`]).
+//! - A restored cluster deletes nothing of a predecessor that may still be running.
 //! - The newest full backup and the segments after it always stay.
 //! - Data ages only while backups are being taken. A jump of the clock or a long shutdown does not count.
 
@@ -16,7 +17,7 @@ use mutants::{Mutant, is_on};
 
 use crate::{
     catalog::Catalog,
-    lineage::{Fact, Marker, has_data},
+    lineage::{Fact, Kind, Marker, has_data},
     names::{FullBackup, Object, Timeline, Verification},
 };
 
@@ -105,8 +106,9 @@ pub fn expired_through(catalog: &Catalog, own: Timeline, now_ms: u64, keep: &Kee
 /// its `info.json` first, so that a half-deleted one does not count. The listing must be complete.
 pub fn expired(catalog: &Catalog, own: Timeline, now_ms: u64, keep: &Keep) -> Vec<Object> {
     let lineage = catalog.lineage(own);
-    let timelines = || catalog.timelines.iter().filter(|(timeline, _)| lineage.contains(timeline));
     let ages = Ages::of_lineage(catalog, &lineage, now_ms);
+    let expiring = &lineage - &possibly_running(catalog, &lineage, &ages);
+    let timelines = || catalog.timelines.iter().filter(|(timeline, _)| expiring.contains(timeline));
     let daily_ms = keep.days.saturating_mul(DAY_MS);
     let newest_verifications = |among: &BTreeSet<Timeline>| {
         [false, true].map(|restored| newest_verification(catalog, among, restored, now_ms))
@@ -173,6 +175,23 @@ pub fn expired(catalog: &Catalog, own: Timeline, now_ms: u64, keep: &Keep) -> Ve
         }
     }
     objects
+}
+
+/// The timelines before a restore whose cluster may still need them: it has had less than a day to
+/// show that it runs, or another head continues them.
+fn possibly_running(
+    catalog: &Catalog,
+    lineage: &BTreeSet<Timeline>,
+    ages: &Ages,
+) -> BTreeSet<Timeline> {
+    let rivals = catalog.heads().into_iter().filter(|head| !lineage.contains(head));
+    let shared = catalog.predecessors(rivals.collect(), Kind::supersedes);
+    let replaced = lineage.iter().flat_map(|new| {
+        let restores = catalog.origins(*new).into_iter().filter(|it| it.kind == Kind::Restored);
+        restores.filter_map(move |origin| Some((origin.predecessor?, ages.of(new.start_ms))))
+    });
+    let doubted = replaced.filter(|(old, age_ms)| *age_ms < DAY_MS || shared.contains(old));
+    doubted.flat_map(|(old, _)| catalog.lineage(old)).collect()
 }
 
 /// The markers of superseded timelines that are empty and no longer link to any data, and those of failed

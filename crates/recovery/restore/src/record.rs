@@ -1,9 +1,8 @@
 //! Records of restores, which `etcdutl restore` keeps alongside the backup when it may write there.
 //!
 //! ```text
-//! restores/<number>                 JSON: what is restored, and where its revisions start
-//! restores/<number>-<member>.begun  empty: a member began to join that restore
-//! restores/<number>-<member>        empty: a member of that cluster was restored
+//! restores/<number>           JSON: what is restored, and where its revisions start
+//! restores/<number>-<member>  empty: a member of that cluster was restored
 //! ```
 //!
 //! They let the members of one restore agree on the start revision when each is given the same command, and
@@ -93,17 +92,10 @@ impl Record {
         Ok(put == Put::Created)
     }
 
-    /// Checks that a member can be recorded, by writing an object that nothing reads.
-    pub(crate) fn begin_member(&self, fetch: &Fetch, member: &str) -> Result<(), Failure> {
-        fetch.put(&(self.object_of(member) + ".begun"), Default::default()).map(drop)
-    }
-
     pub(crate) fn add_member(&self, fetch: &Fetch, member: &str) -> Result<(), Failure> {
-        fetch.put(&self.object_of(member), Default::default()).map(drop)
-    }
-
-    fn object_of(&self, member: &str) -> String {
-        format!("{PREFIX}{:08}-{}", self.number, go_text::hex::encode(member.as_bytes()))
+        let name =
+            format!("{PREFIX}{:08}-{}", self.number, go_text::hex::encode(member.as_bytes()));
+        fetch.put(&name, Default::default()).map(drop)
     }
 
     /// Returns whether a member can still join this restore.

@@ -6,8 +6,10 @@
 //!
 //! A member counts as restored only once its data dir is complete, so a failed restore can be repeated.
 
+use api::ids::ClusterId;
 use backup::{
     catalog::Catalog,
+    names::Timeline,
     revisions::{self, Earlier},
 };
 use go_flags::exit::Failure;
@@ -68,6 +70,23 @@ impl Start {
         Start { revision: record.start.revision, joined, record: Some(record.clone()) }
     }
 
+    /// Lets the cluster of a recorded restore continue the backup, and adds the marker that says so
+    /// to `catalog`.
+    pub fn name_successor(
+        &self,
+        fetch: &Fetch,
+        catalog: &mut Catalog,
+        source: Timeline,
+        cluster: ClusterId,
+    ) {
+        let marker = self.record.as_ref().and_then(|_| catalog.name_successor(source, cluster));
+        let Some(marker) = marker else { return };
+        match fetch.put(&marker.to_string(), Default::default()) {
+            Ok(_) => catalog.markers.extend([marker]),
+            Err(error) => warn_unrecorded(fetch, &error),
+        }
+    }
+
     /// Records that the member's data dir is complete.
     pub fn finish(&self, fetch: &Fetch, member: &str) {
         if let Some(Err(error)) =
@@ -94,7 +113,7 @@ impl Start {
                 && record.awaits(member.name, time_ms)
                 && !is_outdated_attempt(record, catalog, member.name, bump)
             {
-                return join(fetch, record, member.name, next);
+                return join(fetch, record, next);
             }
             let revision = (next.checked_add_unsigned(bump))
                 .filter(|revision| *revision < i64::MAX / 2)
@@ -134,9 +153,10 @@ fn is_outdated_attempt(record: &Record, catalog: &Catalog, member: &str, bump: u
 
 /// Joins a recorded restore. A member that cannot write to the record may have been restored
 /// before without a trace, and would repeat that cluster's revisions. A new restore would start at `next`.
-fn join(fetch: &Fetch, record: &Record, member: &str, next: i64) -> Result<Start, Failure> {
+fn join(fetch: &Fetch, record: &Record, next: i64) -> Result<Start, Failure> {
     let revision = record.start.revision;
-    if let Err(error) = record.begin_member(fetch, member) {
+    // Creating the record again changes nothing, but needs the permission to write.
+    if let Err(error) = record.create(fetch) {
         return Err(Failure::error(format!(
             "cannot tell whether this member belongs to {record}, because its record cannot be \
              updated: {error}. If that cluster has not been started yet, join it with \
@@ -201,11 +221,13 @@ mod tests {
     fn a_member_that_cannot_be_recorded_joins_only_with_the_start_revision() {
         let (_directory, fetch) = empty_backup();
         let first = decide(&fetch, member("a")).unwrap();
-        // The record of this member would have a longer name than a file can have.
-        let unrecorded = "b".repeat(200);
-        let error = decide(&fetch, member(&unrecorded)).unwrap_err().to_string();
+        // Records cannot be written where a file has the name of their directory.
+        let (directory, unwritable) = empty_backup();
+        std::fs::write(directory.path().join("restores"), "").unwrap();
+        let record = Record::newest(&fetch).unwrap().unwrap();
+        let error = join(&unwritable, &record, first + 1).unwrap_err().to_string();
         assert!(error.contains(&format!("join it with --start-revision {first}.")), "{error}");
-        assert_eq!(Start::given(&fetch, &member(&unrecorded), first).revision, first);
+        assert_eq!(Start::given(&unwritable, &member("b"), first).revision, first);
         assert_eq!(decide(&fetch, member("c")), Ok(first));
         assert!(decide(&fetch, member("c")).unwrap() > first);
     }

@@ -172,6 +172,8 @@ mutants! {
         "the reported restore point advances when an upload is acknowledged, before it is read back";
     AnyTimelineSuperseded = "any-timeline-superseded", "oxetcd", "backup::shipper", LastCopy,
         "a new timeline supersedes every older one with the same cluster ID, even after an empty restart";
+    RunningClusterSuperseded = "running-cluster-superseded", "oxetcd", "backup::lineage", LastCopy,
+        "a restored cluster supersedes the timeline of a cluster that has run since the restore";
     RetentionTrustsClock = "retention-trusts-clock", "oxetcd", "backup::retention", LastCopy,
         "a jump of the clock counts towards the age of backups";
     IndexBehind = "index-behind", "oxetcd", "backend::Window", EqualEffects,

@@ -13,7 +13,9 @@ mod members;
 
 use std::path::Path;
 
+use api::ids::ClusterId;
 use backup::{
+    catalog::Catalog,
     plan::{Moment, Plan, Selection},
     revisions,
 };
@@ -51,7 +53,7 @@ pub(crate) fn restore(mut config: FromBackup) -> Result<String, Failure> {
     }
     Creation::check(&config.member)?;
     let fetch = Fetch::open(&config.url, config.key_file.as_deref().map(Path::new), REPORTER)?;
-    let catalog = fetch.catalog()?;
+    let mut catalog = fetch.catalog()?;
     let plan = fetch.plan(&catalog, &config.selection)?;
     if config.dry_run {
         return dry_run(&fetch, &plan, config);
@@ -95,7 +97,11 @@ pub(crate) fn restore(mut config: FromBackup) -> Result<String, Failure> {
         token: format!("{}/{}/{}/{revision}", config.member.token, plan.timeline, state.index),
         ..config.member.clone()
     };
-    let written = creation.write(&member, &&*restored.backend, Some(&v2))?;
+    let id = snapshot::cluster(&member)?.cluster_id;
+    if config.start_revision.is_none() {
+        start.name_successor(&fetch, &mut catalog, plan.timeline, id);
+    }
+    creation.write(&member, &&*restored.backend, Some(&v2))?;
     let skipped: String = restored.corrupt.iter().map(|of| format!("skipped: {of}\n")).collect();
     drop(restored);
     creation.finish(0)?;
@@ -111,9 +117,9 @@ pub(crate) fn restore(mut config: FromBackup) -> Result<String, Failure> {
         state.hashes + 1,
         member.name,
         member.initial_cluster,
-        written.cluster.cluster_id,
+        id,
         start.joined.map_or(String::new(), |restore| format!("this member belongs to {restore}\n")),
-        next_steps(&config, &point, revision),
+        next_steps(&config, &point, revision, backup_advice(&catalog, id)),
     ))
 }
 
@@ -153,7 +159,28 @@ fn describe(plan: &Plan, members: &str) -> String {
     )
 }
 
-fn next_steps(config: &FromBackup, point: &str, revision: i64) -> String {
+/// Says what the restored cluster will do under the URL that it was restored from.
+fn backup_advice(catalog: &Catalog, cluster: ClusterId) -> &'static str {
+    let tips = catalog.tips().into_iter();
+    let (own, others): (Vec<_>, Vec<_>) =
+        tips.partition(|tip| tip.cluster == cluster || catalog.successor(*tip, cluster).is_some());
+    match (own.is_empty(), others.is_empty()) {
+        (false, true) => {
+            "Start the members with the same --backup-url. They continue the backup, unless the old \
+             cluster\nhas run since this restore began."
+        }
+        (false, false) => {
+            "Start the members with the same --backup-url. It also holds another cluster's \
+             timeline, which they\nreport as a conflict until you accept theirs."
+        }
+        (true, _) => {
+            "This cluster does not continue the backup. For a drill, start it without \
+             --backup-url. With the same\nURL, it reports a conflict until you accept its timeline."
+        }
+    }
+}
+
+fn next_steps(config: &FromBackup, point: &str, revision: i64, backup: &str) -> String {
     let mut text = String::new();
     let commands = members::commands(config, point, revision);
     if !commands.is_empty() && config.start_revision.is_none() {
@@ -161,6 +188,8 @@ fn next_steps(config: &FromBackup, point: &str, revision: i64) -> String {
                  exactly these\ncommands, changing only the paths:\n";
         text.extend(commands.iter().map(|command| format!("  {command}\n")));
     }
-    text + "\nStart the restored cluster with a new prefix in --backup-url. Under Kubernetes, then \
-            restart\nkube-apiserver, kube-controller-manager, kube-scheduler and the kubelets.\n"
+    format!(
+        "{text}\n{backup}\nUnder Kubernetes, then restart kube-apiserver, kube-controller-manager, \
+         kube-scheduler and the kubelets.\n"
+    )
 }

@@ -7,6 +7,8 @@ use conformance::tool::{oxetcd, printed};
 
 use super::{PATIENCE, Shipped};
 
+const OLD_BACKUP: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/backup-60551bf");
+
 /// Runs `etcdutl restore` in a directory, with flags that are separated by spaces.
 fn restore(directory: &Path, flags: &str) -> Result<String> {
     let mut command = Command::new(oxetcd()?);
@@ -31,8 +33,9 @@ fn earlier(output: &str) -> Result<&str> {
 /// Copies the backup that commit 60551bf wrote, and returns the flags that select it. Its writes were
 /// `put a`, `put b`, `del a` and `put c`, about a second apart.
 fn old_backup(directory: &Path) -> Result<String> {
-    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/backup-60551bf");
-    ensure!(Command::new("cp").args(["-r", source]).arg(directory.join("b")).status()?.success());
+    ensure!(
+        Command::new("cp").args(["-r", OLD_BACKUP]).arg(directory.join("b")).status()?.success()
+    );
     Ok(format!("--from file://{}/b", directory.display()))
 }
 
@@ -163,7 +166,35 @@ fn a_drill_leaves_nothing_in_the_backup() -> Result<()> {
     let drill = format!("{from} --start-revision 10000000000000 --data-dir drill");
     let drill = restore(directory.path(), &drill)?;
     assert_eq!(number(&drill, "restored revision ")?, 5);
-    ensure!(!directory.path().join("b/restores").exists(), "{drill}");
+    ensure!(drill.contains("does not continue the backup"), "{drill}");
+    let diff =
+        Command::new("diff").args(["-r", OLD_BACKUP]).arg(directory.path().join("b")).output()?;
+    ensure!(diff.status.success(), "{}", printed(&diff));
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_restored_cluster_continues_the_backup_and_another_restore_undoes_it() -> Result<()> {
+    let mut shipped = Shipped::start().await?;
+    shipped.run(&["put", "key", "early"])?;
+    shipped.run(&["put", "key", "late"])?;
+    let old = shipped.write_until(|_| true).await?["history"].take();
+    let old = old.as_str().context("a timeline")?;
+    for (flags, value, problems) in [
+        (["--revision", "2"], "early\n", ""),
+        (["--timeline", old], "late\n", ""),
+        // A drill stays apart even if it has the URL of a cluster that is down.
+        (["--start-revision", "99000000000000"], "late\n", "conflict"),
+    ] {
+        shipped.member.kill();
+        fs::remove_dir_all(shipped.member.data_dir())?;
+        let output = shipped.restore(&shipped.member.data_dir(), &flags)?;
+        assert_eq!(output.contains("They continue the backup"), problems.is_empty(), "{output}");
+        shipped.member.restart().await?;
+        assert_eq!(shipped.run(&["get", "key", "--print-value-only"])?, value);
+        shipped.write_until(|status| status["problems"] == problems).await?;
+        assert_eq!(shipped.from(&["backup", "verify"]).is_ok(), problems.is_empty());
+    }
     Ok(())
 }
 

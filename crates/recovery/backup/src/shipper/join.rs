@@ -343,6 +343,8 @@ impl Shipper {
         let catalog = &self.listing.catalog;
         let marked = catalog.markers.last().map(|marker| marker.timeline);
         let newest = catalog.timelines.keys().next_back().copied().max(marked);
+        let named = catalog.tips().into_iter().filter_map(|it| catalog.successor(it, self.cluster));
+        let newest = newest.max(named.max());
         let after_ms = newest.max(self.status.timeline).map_or(0, |newest| newest.start_ms + 1);
         // After a timeline that is dated in the future, two clusters must not both choose the next name.
         let time_ms = self.time_ms();
@@ -377,6 +379,8 @@ impl Shipper {
                 Kind::Recovered
             } else if self.identity.accepts {
                 Kind::Accepted
+            } else if !is_same_id && catalog.successor(timeline, self.cluster).is_some() {
+                Kind::Restored
             } else if recovered.contains(&timeline) {
                 Kind::Behind
             } else if !is_same_id {

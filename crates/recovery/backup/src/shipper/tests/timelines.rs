@@ -174,6 +174,61 @@ fn a_recovered_cluster_continues_the_backup_and_lets_it_expire() {
     }
 }
 
+/// Returns a cluster that was restored from `source`, and has not started yet.
+fn restored(old: &mut Bench, source: Timeline, cluster: u64, settings: Settings) -> Bench {
+    let marker = old.catalog().name_successor(source, ClusterId(cluster)).unwrap();
+    old.store(marker.to_string(), Bytes::new());
+    Bench { shipper: Shipper::new(settings, ClusterId(cluster)), ..stranger(old, 3) }
+}
+
+#[test]
+fn a_restored_cluster_continues_the_backup_and_can_be_undone_until_that_expires() {
+    let mut old = running();
+    let source = timeline(&old);
+    let end = old.catalog().plan(Target::Latest, Some(source)).unwrap();
+    let mut new = restored(&mut old, source, 8, Settings::default());
+    // Its clock is before the end of the old timeline.
+    new.ahead_ms = -20_000;
+    new.load(2000);
+    assert_eq!(new.catalog().origins(timeline(&new)), [Origin::of(Kind::Restored, source)]);
+    assert_eq!((new.catalog().heads(), new.problems()), (vec![timeline(&new)], vec![]));
+    age(&mut new, 6);
+    assert_eq!(new.catalog().plan(Target::Latest, Some(source)).unwrap(), end);
+
+    let mut undone = restored(&mut new, source, 9, Settings::default());
+    undone.load(2000);
+    assert_eq!((undone.catalog().heads(), undone.problems()), (vec![timeline(&undone)], vec![]));
+    age(&mut undone, 40);
+    assert_eq!([source, timeline(&new)].map(|it| objects_of(&undone, it)), [0, 0]);
+}
+
+#[test]
+fn a_restored_cluster_does_not_displace_one_that_still_runs() {
+    // The live cluster writes before the other starts, or afterwards, or only lists the backup.
+    for (before_ms, after_ms) in [(2000, 0), (0, 2000), (0, 0)] {
+        let mut live = running();
+        live.run(15_000);
+        let source = timeline(&live);
+        let keep = crate::retention::Keep { moments_ms: 1000, days: 0 };
+        let settings = Settings { keep, audit_ms: 1000, ..quick() };
+        let mut other = restored(&mut live, source, 8, settings);
+        live.load(before_ms);
+        (other.bucket, other.now_ms) = (live.bucket.clone(), live.now_ms);
+        other.load(10_000);
+        assert_eq!(objects_of(&other, source), objects_of(&live, source));
+        assert_eq!(other.catalog().heads().contains(&source), before_ms > 0);
+
+        (live.bucket, live.now_ms) = (other.bucket.clone(), other.now_ms);
+        live.load(after_ms);
+        live.run(35_000);
+        assert!(live.catalog().heads().contains(&timeline(&live)));
+        (other.bucket, other.now_ms) = (live.bucket.clone(), live.now_ms);
+        age(&mut other, 40);
+        assert_eq!(objects_of(&other, source), objects_of(&live, source));
+        assert_eq!([live.problems(), other.problems()], [["conflict"]; 2]);
+    }
+}
+
 #[test]
 fn a_new_key_starts_a_timeline_with_its_own_full_backup() {
     let mut bench = running();

@@ -114,6 +114,7 @@ impl World {
         let all = Catalog::read(backup.bucket.all());
         self.check_latest(&backup, &all, Selection::new(Target::Latest, now_ms), timeline)?;
         backup.check_revisions(&all, model.keys.revision, now_ms + LATER_MS)?;
+        backup.check_successors(timeline)?;
 
         let mut own = all.clone();
         let lineage = all.lineage(timeline);

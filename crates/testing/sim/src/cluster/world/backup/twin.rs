@@ -1,20 +1,22 @@
 //! Another cluster with the same ID and the same backup URL. It runs the real shipper on a synthetic Raft log.
 //!
 //! It is either the cluster's earlier life, so that the simulated cluster is one that has restarted empty, or a
-//! twin that starts during the run.
+//! twin that starts during the run. After the run, it also stands for a restored cluster, which has
+//! another ID.
 
 use ::backup::{
-    names::{FullBackup, Object, Timeline},
+    catalog::Catalog,
+    names::{FullBackup, Idle, Object, Timeline},
     shipper::{Event as ShipperEvent, LogState, Response, Settings, Shipper, Work},
 };
 use api::{
-    ids::{RaftIndex, Term},
+    ids::{ClusterId, RaftIndex, Term},
     raftpb::Entry,
 };
 use bytes::Bytes;
 use rand::{Rng, rngs::StdRng};
 
-use super::{EPOCH_MS, Event, Incident, World};
+use super::{Backup, EPOCH_MS, Event, Incident, World};
 use crate::{
     cluster::{CLUSTER, bucket::Bucket},
     verdict::{Check, Failure, fail},
@@ -99,6 +101,63 @@ impl Twin {
         let timeline = self.shipper.status().timeline;
         self.timelines.extend(timeline.filter(|it| self.timelines.last() != Some(it)));
         deleted
+    }
+}
+
+/// The circumstances in which a restored cluster starts under the same URL.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Restore {
+    AfterStop,
+    Drill,
+    /// The old cluster uploads something before this turn of the new one.
+    WhileRunning(u64),
+}
+
+impl Backup {
+    /// Starts restored clusters on copies of the listing. Only one that replaces a stopped cluster
+    /// may supersede `own`, and none may delete anything yet, however short its retention is.
+    pub(in crate::cluster) fn check_successors(&self, own: Timeline) -> Result<(), Failure> {
+        use Restore::{AfterStop, Drill, WhileRunning};
+        let (before, cluster) = (Catalog::read(self.bucket.all()), ClusterId(!CLUSTER.0));
+        let marker = before.name_successor(own, cluster).filter(|_| before.heads().contains(&own));
+        // A deposed leader may have begun a later timeline.
+        let Some(marker) = marker.filter(|it| it.timeline == own) else { return Ok(()) };
+        let ends =
+            before.timelines.iter().map(|(it, contents)| it.start_ms.max(contents.last_ms()));
+        let starts = before.markers.iter().map(|marker| marker.timeline.start_ms);
+        let start_ms = ends.chain(starts).fold(0, u64::max) + 1;
+        let keep = ::backup::retention::Keep { moments_ms: 0, days: 0 };
+        let settings = Settings { keep, audit_ms: 1_000, ..self.settings.clone() };
+        for case in [AfterStop, Drill, WhileRunning(1), WhileRunning(10)] {
+            let mut bucket = Bucket::default();
+            let names = self.bucket.all().map(|(name, _)| name.to_owned());
+            for name in names.chain((case != Drill).then(|| marker.to_string())) {
+                bucket.put(name, Bytes::new());
+            }
+            let shipper = Shipper::new(settings.clone(), cluster);
+            let mut new = Twin { shipper, start_us: 0, term: Term(2), last: 1, timelines: vec![] };
+            for turn in 1..25 {
+                let now_ms = turn * TURN_US / 1000;
+                if case == WhileRunning(turn) {
+                    let idle = Idle { index: RaftIndex(1), time_ms: start_ms + now_ms - 1 };
+                    bucket.put(Object::Idle(own, idle).to_string(), Bytes::new());
+                }
+                let deleted = new.act(&mut bucket, start_ms + now_ms, now_ms);
+                let mut deleted = deleted.iter().filter_map(|name| Object::parse(name));
+                if let Some(object) = deleted.find(|it| it.timeline().cluster != cluster) {
+                    return fail(Check::LastCopy, format!("a restore ({case:?}) deletes {object}"));
+                }
+            }
+            let heads = Catalog::read(bucket.all()).heads();
+            if heads.contains(&own) == (case == AfterStop) {
+                let check = if case == AfterStop { Check::BackupLiveness } else { Check::LastCopy };
+                return fail(
+                    check,
+                    format!("a restore ({case:?}) of {own} leaves heads {heads:?}"),
+                );
+            }
+        }
+        Ok(())
     }
 }
 
