@@ -2,7 +2,7 @@
 
 use std::{
     fs::File,
-    io::{self, Read, Write},
+    io::{self, Read, Seek, Write},
     path::Path,
     sync::{
         Arc,
@@ -175,7 +175,12 @@ impl Fetch {
     }
 
     /// Writes the snapshot of the plan's full backup to a file, and returns its metadata.
-    pub(crate) fn snapshot(&self, plan: &Plan, path: &Path) -> Result<Info, Fault> {
+    pub(crate) fn snapshot(
+        &self,
+        plan: &Plan,
+        mut file: &File,
+        path: &Path,
+    ) -> Result<Info, Fault> {
         let info = self.info(plan)?;
         let name = Object::Snapshot(plan.timeline, plan.full_backup);
         let _inside = self.runtime.enter();
@@ -185,7 +190,8 @@ impl Fetch {
             Summed { source: Blocking::new(reader), sum: Context::new(&SHA256), progress };
         let mut opener = Opener::new(&self.keys, &mut source, SNAPSHOT_BYTES_MAX)
             .map_err(|error| Fault::of_bucket(name, &error))?;
-        let mut file = File::create(path).map_err(|error| file_error("create", path, &error))?;
+        let emptied = file.set_len(0).and_then(|()| file.rewind());
+        emptied.map_err(|error| file_error("truncate", path, &error))?;
         let (mut buffer, mut end) = (vec![0; WriteBehind::STEP_BYTES], 0);
         let mut behind = match self.cancel {
             Some(_) => WriteBehind::paced(info.bytes),
@@ -198,7 +204,7 @@ impl Fetch {
                 break;
             }
             end += read as u64;
-            let written = file.write_all(&buffer[..read]).and_then(|()| behind.wrote(&file, end));
+            let written = file.write_all(&buffer[..read]).and_then(|()| behind.wrote(file, end));
             written.map_err(|error| file_error("write", path, &error))?;
         }
         drop(opener);

@@ -5,12 +5,12 @@
 //! A placeholder has the digest of the value, so hashes read no value again. Any other read checks the value
 //! against the digest.
 
-use std::{borrow::Cow, ops::ControlFlow, path::Path};
+use std::{borrow::Cow, ops::ControlFlow};
 
 use backend::bbolt::Db;
 use backend::{
     Backend, Bucket, Digest, Error, Op, Outline, ReadTx, Size, Visit, VisitOutline,
-    engine::{DbFile, LmdbBackend, LmdbOptions, open_db},
+    engine::{DbFile, LmdbBackend},
     image,
 };
 use bytes::Bytes;
@@ -29,15 +29,14 @@ pub(crate) struct Layered {
 }
 
 impl Layered {
-    /// Validates every row of a snapshot, and creates the backend for the changes in `directory`. `advance`
+    /// Validates every row of a snapshot, and fills the backend for the changes. `advance`
     /// receives the bytes that were read, and can end the work with an error, which becomes the inner result.
     pub(crate) fn open(
-        snapshot: &Path,
-        directory: &Path,
+        snapshot: DbFile,
+        changes: LmdbBackend,
         advance: &mut dyn FnMut(u64) -> Result<(), Failure>,
     ) -> Result<Result<Layered, Failure>, Error> {
-        let snapshot = open_db(snapshot)?;
-        let changes = LmdbBackend::open(directory, LmdbOptions::default())?;
+        let snapshot = Db::open(snapshot)?;
         let mut ended = Ok(());
         let v2 = image::import_v2(&snapshot)?.into_iter().flatten();
         changes.replace(&mut image::import(&snapshot).chain(v2).map_while(|op| {
@@ -153,7 +152,12 @@ mod tests {
     use std::{fs, io::Write, os::unix::fs::FileExt, sync::Arc};
 
     use api::{ids::Revision, kv::KeyValue};
-    use backend::{image::Image, mem::MemBackend, schema::key::RevisionKey};
+    use backend::{
+        engine::{LmdbOptions, open_db},
+        image::Image,
+        mem::MemBackend,
+        schema::key::RevisionKey,
+    };
     use prost::Message;
 
     use super::*;
@@ -189,10 +193,13 @@ mod tests {
         let (view, mut file) = (model.read().unwrap(), fs::File::create(&path).unwrap());
         Image::plan(&*view).unwrap().write(&mut |chunk| file.write_all(&chunk)).unwrap();
         drop(view);
+        let snapshot = || DbFile::open(&path).unwrap();
         let store = directory.path().join("store");
-        let cancelled = Layered::open(&path, &store, &mut |_| Err(Failure::error("cancelled")));
+        let store = || LmdbBackend::open(&store, LmdbOptions::default()).unwrap();
+        let cancelled =
+            Layered::open(snapshot(), store(), &mut |_| Err(Failure::error("cancelled")));
         assert_eq!(cancelled.unwrap().err(), Some(Failure::error("cancelled")));
-        let layered = Layered::open(&path, &store, &mut |_| Ok(())).unwrap().unwrap();
+        let layered = Layered::open(snapshot(), store(), &mut |_| Ok(())).unwrap().unwrap();
         assert!(layered.size().unwrap().in_use < fs::metadata(&path).unwrap().len() / 4);
 
         let deleted = (1..=ROWS).filter(|main| main % 3 != 2);
@@ -219,9 +226,11 @@ mod tests {
         Image::plan(&*view).unwrap().write(&mut |chunk| file.write_all(&chunk)).unwrap();
         drop(view);
         image::restore(&model, &open_db(&path).unwrap()).unwrap();
+        let snapshot = || DbFile::open(&path).unwrap();
         let store = directory.path().join("store");
+        let store = || LmdbBackend::open(&store, LmdbOptions::default()).unwrap();
         let Layered { changes, .. } =
-            Layered::open(&path, &store, &mut |_| Ok(())).unwrap().unwrap();
+            Layered::open(snapshot(), store(), &mut |_| Ok(())).unwrap().unwrap();
 
         let value = rows(&model, &key(9)).remove(0).1;
         let at = fs::read(&path).unwrap().windows(value.len()).position(|it| it == &value[..]);

@@ -1,7 +1,7 @@
 //! Follows a plan through object storage that changes or is corrupt. A running cluster merges segments while
 //! they are being read, and an older full backup or other segments may have what a corrupt object had.
 
-use std::{collections::VecDeque, path::Path};
+use std::{collections::VecDeque, fs::File, path::Path};
 
 use api::ids::RaftIndex;
 use backup::{
@@ -46,8 +46,8 @@ impl<'a> Route<'a> {
     }
 
     /// Writes the snapshot of the newest intact full backup to a file.
-    pub(crate) fn snapshot(&mut self, path: &Path) -> Result<Info, Failure> {
-        self.read_full_backup(|fetch, plan| fetch.snapshot(plan, path))
+    pub(crate) fn snapshot(&mut self, file: &File, path: &Path) -> Result<Info, Failure> {
+        self.read_full_backup(|fetch, plan| fetch.snapshot(plan, file, path))
     }
 
     /// Reads the plan's full backup, or else the newest older one that leads to the same state.

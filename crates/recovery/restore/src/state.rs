@@ -1,9 +1,17 @@
 //! A restored state in a directory: the snapshot of a full backup with the later entries applied.
 
-use std::{fs, os::unix::fs::PermissionsExt, path::Path, sync::Arc};
+use std::{
+    fs,
+    os::unix::fs::PermissionsExt,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use api::{etcdserverpb::RangeRequest, kv::KeyValue};
-use backend::Backend;
+use backend::{
+    Backend,
+    engine::{DbFile, LmdbBackend, LmdbOptions},
+};
 use backup::{
     plan::{Plan, Selection},
     replay::{self, Change, Replay, ReplayError},
@@ -30,13 +38,32 @@ pub struct State {
     _directory: Option<TempDir>,
 }
 
+/// The open files of a state, which are still empty.
+struct Files {
+    snapshot: fs::File,
+    snapshot_path: PathBuf,
+    changes: LmdbBackend,
+}
+
+impl Files {
+    fn create(directory: &Path) -> Result<Files, Failure> {
+        let (db, store) = (directory.join("db"), directory.join("store"));
+        let snapshot =
+            fs::File::create_new(&db).map_err(|error| file_error("create", &db, &error))?;
+        fs::create_dir(&store).map_err(|error| file_error("mkdir", &store, &error))?;
+        let changes = LmdbBackend::open(&store, LmdbOptions::default())?;
+        Ok(Files { snapshot, snapshot_path: db, changes })
+    }
+}
+
 impl State {
     /// Restores the selected state to a temporary directory, or fails with the nearest restore points.
     pub fn select(fetch: &Fetch, selection: &Selection) -> Result<State, Failure> {
         State::temporary(fetch, &fetch.plan(&fetch.catalog()?, selection)?)
     }
 
-    /// Follows a plan in a private directory under `$TMPDIR`, which is removed with the state.
+    /// Follows a plan in unlinked files under `$TMPDIR`, so that no decrypted data outlasts the
+    /// process, however that ends.
     pub fn temporary(fetch: &Fetch, plan: &Plan) -> Result<State, Failure> {
         State::observed(fetch, plan, &mut |_| {})
     }
@@ -52,7 +79,10 @@ impl State {
         let directory = tempfile::Builder::new().prefix("backup-").permissions(private).tempdir();
         let directory =
             directory.map_err(|error| file_error("mkdir", &std::env::temp_dir(), &error))?;
-        let state = State::restore(fetch, plan, directory.path(), observe)?;
+        let files = Files::create(directory.path())?;
+        // Network file systems keep open files. Those are removed with the state.
+        let _ = fs::remove_dir_all(directory.path());
+        let state = State::fill(fetch, plan, files, observe)?;
         Ok(State { _directory: Some(directory), ..state })
     }
 
@@ -63,14 +93,22 @@ impl State {
         directory: &Path,
         observe: &mut dyn FnMut(&Change<'_>),
     ) -> Result<State, Failure> {
-        let (db, store) = (directory.join("db"), directory.join("store"));
+        State::fill(fetch, plan, Files::create(directory)?, observe)
+    }
+
+    fn fill(
+        fetch: &Fetch,
+        plan: &Plan,
+        files: Files,
+        observe: &mut dyn FnMut(&Change<'_>),
+    ) -> Result<State, Failure> {
         let mut route = Route::new(fetch, plan);
-        let info = route.snapshot(&db)?;
-        fs::create_dir(&store).map_err(|error| file_error("mkdir", &store, &error))?;
+        let info = route.snapshot(&files.snapshot, &files.snapshot_path)?;
         let mut loading =
-            (fetch.reporter.begin)("loading the full backup", fs::metadata(&db)?.len());
+            (fetch.reporter.begin)("loading the full backup", files.snapshot.metadata()?.len());
+        let snapshot = DbFile::of(files.snapshot, &files.snapshot_path)?;
         // Its checksum was verified during the download.
-        let layered = Layered::open(&db, &store, &mut |bytes| {
+        let layered = Layered::open(snapshot, files.changes, &mut |bytes| {
             loading(bytes);
             fetch.check_cancelled()
         });
@@ -123,5 +161,23 @@ impl Keys {
             .map_err(|error| Failure::error(format!("failed to read the backup: {error}")))?;
         let kvs: Result<Vec<_>, _> = response.kvs.iter().map(|kv| kv.decode()).collect();
         Ok((kvs.map_err(Failure::error)?, response.more))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use backup::plan::Target;
+
+    use super::*;
+
+    #[test]
+    fn a_temporary_state_has_no_files_that_a_killed_process_would_leave() {
+        let root = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(3).unwrap();
+        let url = format!("file://{}/tests/conformance/testdata/backup-60551bf", root.display());
+        let fetch = Fetch::open(&url, None, crate::Reporter::SILENT).unwrap();
+        let state = State::select(&fetch, &Selection::new(Target::Latest, 1 << 42)).unwrap();
+        assert!(!state._directory.as_ref().unwrap().path().exists());
+        let request = RangeRequest { key: "c".into(), ..RangeRequest::default() };
+        assert_eq!(state.keys().unwrap().range(&request).unwrap().0.len(), 1);
     }
 }

@@ -48,7 +48,11 @@ pub enum Share {
 impl DbFile {
     /// Opens a file without validating it.
     pub fn open(path: &Path) -> Result<DbFile, Error> {
-        let file = File::open(path).map_err(io_error("open", path))?;
+        DbFile::of(File::open(path).map_err(io_error("open", path))?, path)
+    }
+
+    /// Takes a file that was opened at `path`, and may have been unlinked since.
+    pub fn of(file: File, path: &Path) -> Result<DbFile, Error> {
         let len = file.metadata().map_err(io_error("stat", path))?.len();
         Ok(DbFile { file, len, path: path.to_owned(), writable: OnceLock::new() })
     }
