@@ -14,7 +14,6 @@ async fn after_a_key_rotation_the_new_secret_key_is_enough() -> Result<()> {
     let before = shipped.write_until(|_| true).await?["history"].take();
 
     let public = install_public_key(&new, file.path())?;
-    shipped.write_until(|status| status["history"] != before).await?;
     shipped.run(&["backup", "now"])?;
     shipped.from(&["backup", "verify", "--encryption-key", &new])?;
     ensure!(fs::read_to_string(shipped.newest("base")?.join("info.json"))?.contains(&public));

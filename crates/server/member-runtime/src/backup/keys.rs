@@ -25,9 +25,9 @@ impl KeyFile {
         Ok(self.path.as_deref().map(Keys::read).transpose()?.unwrap_or_default())
     }
 
-    /// Reads the file if that is due.
-    pub(super) fn reload(&mut self) -> Option<Result<Keys, Error>> {
-        (self.path.is_some() && self.read_at.elapsed() >= RELOAD).then(|| {
+    /// Reads the file if that is due, or `at_once`.
+    pub(super) fn reload(&mut self, at_once: bool) -> Option<Result<Keys, Error>> {
+        (self.path.is_some() && (at_once || self.read_at.elapsed() >= RELOAD)).then(|| {
             self.read_at = Instant::now();
             self.read()
         })

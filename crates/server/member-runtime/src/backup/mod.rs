@@ -221,12 +221,14 @@ impl Shipping {
             let mut status = self.handle_event(event);
             if are_commands_due {
                 for command in commands.drain(..) {
+                    // The operator may have replaced the key just before.
+                    self.reload_keys(true);
                     status = self.handle_event(command);
                 }
             }
             self.warnings.log(&status, Instant::now());
             self.timeline_file.record(&status);
-            self.reload_keys();
+            self.reload_keys(false);
             if status.doing == Doing::Shipping
                 && self.hashes.is_due(status.revision, Instant::now())
             {
@@ -255,8 +257,8 @@ impl Shipping {
     }
 
     /// Requests that are in flight keep the previous keys; they belong to the previous timeline.
-    fn reload_keys(&mut self) {
-        let Some(keys) = self.key_file.reload() else { return };
+    fn reload_keys(&mut self, at_once: bool) {
+        let Some(keys) = self.key_file.reload(at_once) else { return };
         let key = keys.map_err(|error| error.to_string()).map(|keys| {
             if keys.recipients() != self.objects.keys.recipients() {
                 let recipients = keys.recipients().join(",");
