@@ -169,7 +169,9 @@ impl Shipper {
             Event::AllowUnencrypted => self.safeguards.allows_unencrypted = self.state.leads,
             Event::TakeFullBackup { accept } => {
                 self.acknowledge_vanishing();
-                self.errors.hurry(Aspect::FullBackup);
+                for aspect in [Aspect::List, Aspect::Segment, Aspect::Read, Aspect::FullBackup] {
+                    self.errors.hurry(aspect);
+                }
                 (self.wants_full_backup, self.list_at_ms) = (true, now_ms);
                 if accept && self.state.leads {
                     self.identity.accepts = true;

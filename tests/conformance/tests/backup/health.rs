@@ -40,6 +40,16 @@ async fn after_a_key_rotation_the_new_secret_key_is_enough() -> Result<()> {
 }
 
 #[tokio::test]
+async fn a_requested_full_backup_fails_while_the_storage_keeps_failing() -> Result<()> {
+    let file = tempfile::NamedTempFile::new()?;
+    let flag = format!("--backup-url=file://{}/backup", file.path().display());
+    let member = conformance::member::Member::under_test(&[&flag]).await;
+    let output = printed(&etcdctl(&member, &["backup", "now", "--timeout=60s"], b"")?);
+    ensure!(output.contains("keeps trying") && output.ends_with("exit 1\n"), "{output}");
+    Ok(())
+}
+
+#[tokio::test]
 async fn an_empty_restart_is_a_conflict_until_it_is_accepted() -> Result<()> {
     let mut shipped = Shipped::start().await?;
     shipped.shipped().await?;
