@@ -251,10 +251,22 @@ static FROM_BACKUP: Command = Command::new(
     restore::flags::KEY_FILE,
     restore::flags::FROM,
     restore::flags::INDEX,
-    PEER_URLS,
-    INITIAL_CLUSTER,
+    Flag::new(
+        PEER_URLS.name,
+        Kind::Text,
+        "This member's peer URLs (default: those in the restored state)",
+    ),
+    Flag::new(
+        INITIAL_CLUSTER.name,
+        Kind::Text,
+        "Members of the new cluster (default: the voting members of the restored state)",
+    ),
     TOKEN,
-    NAME,
+    Flag::new(
+        NAME.name,
+        Kind::Text,
+        "Member to restore (default: the only voting member, or else a new single member)",
+    ),
     restore::flags::REVISION,
     Flag::new(
         "start-revision",
@@ -347,14 +359,19 @@ fn restore_snapshot(invocation: &Invocation) -> Result<String, CommandError> {
 /// Returns the settings of the member that a restore creates.
 fn new_member(invocation: &Invocation) -> snapshot::Restore {
     let flags = &invocation.flags;
-    let name = flags.text("name").to_owned();
+    // A restore from a backup falls back on the defaults of a snapshot restore.
+    let text = |flag: Flag| match flags.changed(flag.name) {
+        true => flags.text(flag.name).to_owned(),
+        false => flag.default.to_owned(),
+    };
+    let name = text(NAME);
     snapshot::Restore {
         data_dir: some_path(invocation, "data-dir")
             .unwrap_or_else(|| format!("{name}.etcd").into()),
         wal_dir: some_path(invocation, "wal-dir"),
         name,
-        peer_urls: flags.text("initial-advertise-peer-urls").to_owned(),
-        initial_cluster: flags.text("initial-cluster").to_owned(),
+        peer_urls: text(PEER_URLS),
+        initial_cluster: text(INITIAL_CLUSTER),
         token: flags.text("initial-cluster-token").to_owned(),
         ..snapshot::Restore::default()
     }
