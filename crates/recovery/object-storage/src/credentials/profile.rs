@@ -25,15 +25,37 @@ pub(super) fn find(text: &str, wanted: &str) -> Option<Profile> {
             && let Some((name, value)) = line.split_once('=')
             && let Some(profile) = &mut found
         {
-            profile.insert(name.trim().to_lowercase(), value.trim().to_owned());
+            profile.insert(name.trim().to_lowercase(), plain(value).to_owned());
         }
     }
     found
 }
 
+/// Removes the quotes around a value, and a comment that follows it after white space.
+fn plain(value: &str) -> &str {
+    let quoted = |quote: char| Some(value.trim_start().strip_prefix(quote)?.split_once(quote)?.0);
+    let mut before_signs = value.match_indices(['#', ';']).map(|(at, _)| &value[..at]);
+    let uncommented = before_signs.find(|before| before.ends_with([' ', '\t'])).unwrap_or(value);
+    quoted('"').or_else(|| quoted('\'')).unwrap_or(uncommented.trim())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn quotes_and_trailing_comments_are_not_part_of_a_value() {
+        for (written, value) in [
+            ("\"a\"", "a"),
+            ("'a #b' ; it's old", "a #b"),
+            ("a\t# \"old\"", "a"),
+            ("a#b;c ;d", "a#b;c"),
+            ("\"a", "\"a"),
+            ("# none", ""),
+        ] {
+            assert_eq!(find(&format!("[p]\nkey = {written}"), "p").unwrap()["key"], value);
+        }
+    }
 
     #[test]
     fn sections_are_found_by_name() {
