@@ -5,6 +5,8 @@
 
 use std::path::PathBuf;
 
+use go_text::url::decode_zone;
+
 /// Whether connections to an endpoint use TLS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Security {
@@ -64,7 +66,7 @@ impl Endpoint {
         let local = host.strip_prefix(':').filter(|port| !port.contains(':'));
         Endpoint {
             raw: raw.to_owned(),
-            address: Address::Tcp(host.to_owned()),
+            address: Address::Tcp(if raw == rest { host.to_owned() } else { decode_zone(host) }),
             authority: local.map_or(host.to_owned(), |port| format!("localhost:{port}")),
             security,
         }

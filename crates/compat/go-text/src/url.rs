@@ -181,6 +181,13 @@ fn parse_host(scheme: &str, host: &str) -> Result<String, String> {
     unescape(host, Part::Host)
 }
 
+/// Decodes the zone in the host of a URL: `[fe80::1%25eth0]:2379` becomes `[fe80::1%eth0]:2379`.
+/// Any other text is returned unchanged.
+pub fn decode_zone(host: &str) -> String {
+    let decoded = host.starts_with('[').then(|| parse_ip_literal(host).ok());
+    decoded.flatten().unwrap_or_else(|| host.to_owned())
+}
+
 fn parse_ip_literal(host: &str) -> Result<String, String> {
     let Some(close) = host.rfind(']') else {
         return Err("missing ']' in host".to_string());

@@ -32,7 +32,7 @@ pub struct PeerUrl {
 }
 
 impl PeerUrl {
-    /// Returns `host:port` as written, or the path of a Unix socket.
+    /// Returns `host:port`, or the path of a Unix socket.
     pub fn authority(&self) -> &str {
         &self.authority
     }
@@ -97,7 +97,7 @@ impl FromStr for PeerUrl {
             }
             check_authority(rest).ok_or_else(|| UrlError::Port(text.to_owned()))?;
         }
-        Ok(PeerUrl { text: text.to_owned(), scheme, authority: rest.to_owned() })
+        Ok(PeerUrl { text: text.to_owned(), scheme, authority: go_text::url::decode_zone(rest) })
     }
 }
 
@@ -210,5 +210,12 @@ mod tests {
         picker.update(urls[1..].to_vec());
         picker.unreachable(&urls[1]);
         assert_eq!(*picker.pick(), urls[1], "the only URL stays");
+    }
+
+    #[test]
+    fn a_zone_is_decoded_for_dialing() {
+        let text = "http://[fe80::1%25eth0]:2380";
+        let url: PeerUrl = text.parse().unwrap();
+        assert_eq!((url.host(), url.port(), url.as_str()), ("fe80::1%eth0", 2380, text));
     }
 }

@@ -175,7 +175,7 @@ async fn connect(connector: &tls::Connector, url: &Url) -> Result<tls::Stream, E
         }
         _ => (url.host.as_str(), default_port),
     };
-    let stream = connector.connect(scheme, host, port).await;
+    let stream = connector.connect(scheme, &go_text::url::decode_zone(host), port).await;
     stream.map_err(|error| dial_error(&error, host))
 }
 
