@@ -101,6 +101,7 @@ impl Inbound {
                 "message-type" = kind.as_str_name(),
                 "local-member-id" = %self.member,
                 %from,
+                "remote-peer-id" = %from,
                 dropped = failures.get(),
                 "dropped internal Raft message since receiving buffer is full (overloaded network)"
             );

@@ -109,6 +109,7 @@ impl Outbox {
         let kind = self.kind.as_str();
         tracing::info!(
             "stream-writer-type" = kind,
+            "local-member-id" = %self.pipe.config.member,
             "remote-peer-id" = %self.pipe.peer,
             "established TCP streaming connection with remote peer"
         );

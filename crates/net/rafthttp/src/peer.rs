@@ -19,7 +19,6 @@ use tokio::task::JoinSet;
 
 use crate::{
     direct::direct,
-    log_limiter::LogLimiter,
     outbox::{Outbox, Pushed, StreamBody},
     pipeline::{Pipe, Pipeline},
     probe::{Kind, Prober},
@@ -68,7 +67,6 @@ impl Peer {
                 kind,
                 pipe: pipe.clone(),
                 inbound: shared.inbound.clone(),
-                log_limiter: LogLimiter::default(),
                 paused: paused.clone(),
             };
             readers.spawn_on(direct(reader.run()), &shared.config.runtime);
@@ -160,6 +158,7 @@ impl Peer {
             tracing::warn!(
                 "message-type" = kind.as_str_name(),
                 "local-member-id" = %self.pipe.config.member,
+                from = %self.pipe.config.member,
                 "remote-peer-id" = %peer,
                 "remote-peer-name" = route,
                 "remote-peer-active" = status.is_active(),

@@ -93,7 +93,7 @@ impl Worker {
                 sink.unreachable(*peer);
                 stats.sent_failures.add(1);
             } else {
-                status.activate();
+                status.posted();
                 stats.sent_bytes.add(size);
             }
             if is_snapshot {

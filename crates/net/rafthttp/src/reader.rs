@@ -19,7 +19,6 @@ use crate::{
     exchange::{ExchangeError, RequestError, connect, read_body, request, within},
     headers,
     inbound::Inbound,
-    log_limiter::LogLimiter,
     pipeline::Pipe,
     sink::advice_on_mismatch,
     stream::StreamKind,
@@ -34,7 +33,6 @@ pub(crate) struct Reader {
     pub(crate) kind: StreamKind,
     pub(crate) pipe: Pipe,
     pub(crate) inbound: Inbound,
-    pub(crate) log_limiter: LogLimiter,
     /// While this is set, received messages are dropped. Tests use it to simulate partitions.
     pub(crate) paused: Arc<AtomicBool>,
 }
@@ -101,6 +99,7 @@ impl Reader {
     async fn dial(&self) -> Result<(Connection, Incoming), RequestError> {
         let url = self.pipe.picker.pick();
         let dialed = self.request_stream(&url).await;
+        self.pipe.status.set_unknown_to_peer(matches!(dialed, Err(RequestError::NotFound(..))));
         if let Err(error) = &dialed {
             self.pipe.picker.unreachable(&url);
             if matches!(error, RequestError::Removed) {
@@ -149,10 +148,11 @@ impl Reader {
         let text = String::from_utf8_lossy(&body);
         match text.trim_end_matches('\n') {
             "incompatible version" => {
-                if self.log_limiter.may_log() {
+                if self.pipe.log_limiter.may_log() {
                     tracing::warn!(
                         "local-member-id" = %self.pipe.config.member,
                         "remote-peer-id" = %self.pipe.peer,
+                        error = "incompatible version",
                         "request sent was ignored by remote peer due to server version \
                          incompatibility"
                     );
@@ -160,12 +160,13 @@ impl Reader {
                 RequestError::Incompatible
             }
             "cluster ID mismatch" => {
-                if self.log_limiter.may_log() {
+                if self.pipe.log_limiter.may_log() {
                     tracing::warn!(
                         "remote-peer-id" = %self.pipe.peer,
                         "remote-peer-cluster-id" = cluster,
                         "local-member-id" = %self.pipe.config.member,
                         "local-member-cluster-id" = %self.pipe.config.cluster,
+                        error = "cluster ID mismatch",
                         advice = advice_on_mismatch(&*self.inbound.sink),
                         "request sent was ignored by remote peer due to cluster ID mismatch"
                     );

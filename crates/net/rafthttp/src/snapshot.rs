@@ -162,7 +162,7 @@ impl Transfer {
             stats.snapshot_send_failures.add(1);
             sink.unreachable(*peer);
         } else {
-            status.activate();
+            status.posted();
             stats.sent_bytes.add(self.bytes);
             stats.snapshot_send_success.add(1);
             stats.snapshot_send_took.observe(self.started.elapsed());

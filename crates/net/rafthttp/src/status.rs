@@ -1,6 +1,13 @@
 //! Tracks whether a peer is active, and logs each change.
 
-use std::{fmt, sync::Arc, time::Instant};
+use std::{
+    fmt,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Instant,
+};
 
 use api::ids::MemberId;
 use parking_lot::Mutex;
@@ -13,11 +20,26 @@ pub(crate) struct Status {
     id: MemberId,
     stats: Arc<PeerStats>,
     active_since: Mutex<Option<Instant>>,
+    is_unknown_to_peer: AtomicBool,
 }
 
 impl Status {
     pub(crate) fn new(id: MemberId, stats: Arc<PeerStats>) -> Status {
-        Status { id, stats, active_since: Mutex::new(None) }
+        Status { id, stats, active_since: Mutex::new(None), is_unknown_to_peer: false.into() }
+    }
+
+    /// Records whether the peer has refused a stream because it does not know this member, as a
+    /// joining member does until it has installed its snapshot.
+    pub(crate) fn set_unknown_to_peer(&self, is_unknown: bool) {
+        self.is_unknown_to_peer.store(is_unknown, Relaxed);
+    }
+
+    /// Records a successful post. A peer that does not know this member stays inactive, or else
+    /// each heartbeat and each refused stream would change its state.
+    pub(crate) fn posted(&self) {
+        if !self.is_unknown_to_peer.load(Relaxed) {
+            self.activate();
+        }
     }
 
     pub(crate) fn activate(&self) {

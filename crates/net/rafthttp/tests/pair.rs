@@ -74,6 +74,23 @@ async fn a_member_that_does_not_know_the_sender_gets_posts_and_can_reply() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_peer_that_refuses_streams_but_accepts_posts_does_not_flap() {
+    let (a, b) = (Member::start(1).await, Member::start(2).await);
+    a.knows(&b);
+    let stats = a.transport.stats().peer(b.id);
+    for index in 1..=5 {
+        let sent = stats.sent_bytes.get();
+        a.transport.send(vec![message(MessageType::MsgHeartbeat, &a, &b, index)]);
+        until("the post", || stats.sent_bytes.get() > sent).await;
+        until("a refused stream", || a.transport.active_since(b.id).is_none()).await;
+    }
+    // The first post may finish before the first stream is refused.
+    assert!(stats.disconnected.get() <= 1);
+    b.knows(&a);
+    until("an active peer", || a.transport.active_since(b.id).is_some()).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restarted_peer_is_reconnected() {
     let (a, mut b) = pair().await;
     b.transport.remove_peer(a.id);

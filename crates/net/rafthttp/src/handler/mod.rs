@@ -157,9 +157,8 @@ fn check_compatible(shared: &Shared, headers: &HeaderMap) -> Result<(), Response
     if checked.is_ok() && names_cluster {
         return Ok(());
     }
-    let may_log = shared.log_limiter.may_log();
     if let Err(error) = checked {
-        if may_log {
+        if shared.log_limiter.may_log() {
             tracing::warn!(
                 "local-member-id" = %config.member,
                 "local-member-cluster-id" = %config.cluster,
@@ -175,13 +174,16 @@ fn check_compatible(shared: &Shared, headers: &HeaderMap) -> Result<(), Response
         }
         return Err(text(StatusCode::PRECONDITION_FAILED, "incompatible version"));
     }
-    if may_log {
+    if shared.log_limiter.may_log() {
         tracing::warn!(
             "local-member-id" = %config.member,
             "local-member-cluster-id" = %config.cluster,
             "local-member-server-version" = %config.versions.server,
+            "local-member-server-minimum-cluster-version" = %config.versions.min_cluster,
             "remote-peer-server-name" = name,
             "remote-peer-server-version" = headers::text(headers, &headers::SERVER_VERSION),
+            "remote-peer-server-minimum-cluster-version" =
+                headers::text(headers, &headers::MIN_CLUSTER_VERSION),
             "remote-peer-cluster-id" = headers::text(headers, &headers::CLUSTER_ID),
             "request cluster ID mismatch"
         );

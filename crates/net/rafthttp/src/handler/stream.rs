@@ -33,6 +33,7 @@ impl Transport {
             if self.shared.log_limiter.may_log() {
                 tracing::warn!(
                     "local-member-id" = %member,
+                    "remote-peer-id-stream-handler" = %member,
                     "remote-peer-id-from" = %from,
                     "rejected stream from remote peer because it was removed"
                 );
@@ -46,6 +47,7 @@ impl Transport {
             if self.shared.log_limiter.may_log() {
                 tracing::warn!(
                     "local-member-id" = %member,
+                    "remote-peer-id-stream-handler" = %member,
                     "remote-peer-id-from" = %from,
                     "cluster-id" = %self.shared.config.cluster,
                     "failed to find remote peer in cluster"
@@ -58,6 +60,7 @@ impl Transport {
             if self.shared.log_limiter.may_log() {
                 tracing::warn!(
                     "local-member-id" = %member,
+                    "remote-peer-id-stream-handler" = %member,
                     "remote-peer-id-header" = to,
                     "remote-peer-id-from" = %from,
                     "cluster-id" = %self.shared.config.cluster,
