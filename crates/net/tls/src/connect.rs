@@ -2,7 +2,7 @@
 
 use std::{
     io::ErrorKind,
-    net::{IpAddr, SocketAddr},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
@@ -208,10 +208,14 @@ impl Inner {
         };
         let timed_out = || Error::DialTimeout(address());
         let failed = |reason: String| Error::Dial { address: address(), reason, is_refused: false };
-        let addresses = match tokio::time::timeout_at(deadline, look_up(host, port)).await {
+        let mut addresses = match tokio::time::timeout_at(deadline, look_up(host, port)).await {
             Err(_) => return Err(failed(format!("lookup {host}: i/o timeout"))),
             Ok(found) => found.map_err(failed)?,
         };
+        // `[::]` means this machine, even if it has no IPv6.
+        if host.parse() == Ok(Ipv6Addr::UNSPECIFIED) {
+            addresses.push((Ipv4Addr::UNSPECIFIED, port).into());
+        }
         let (mut last, mut is_refused) = (timed_out(), false);
         let count = addresses.len();
         for (at, resolved) in addresses.into_iter().enumerate() {
@@ -236,9 +240,15 @@ impl Inner {
             socket.bind(SocketAddr::new(local, 0))?;
         }
         let stream = socket.connect(address).await?;
-        stream.set_nodelay(true)?;
+        // If nothing listens on a local port, the kernel may choose it as the source port too.
+        if stream.local_addr().is_ok_and(|local| local == address) {
+            // A reset frees the port for its server at once.
+            let _best_effort = SockRef::from(&stream).set_linger(Some(Duration::ZERO));
+            return Err(std::io::Error::from_raw_os_error(libc::ECONNREFUSED));
+        }
+        let _best_effort = stream.set_nodelay(true);
         let keepalive = TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE);
-        SockRef::from(&stream).set_tcp_keepalive(&keepalive)?;
+        let _best_effort = SockRef::from(&stream).set_tcp_keepalive(&keepalive);
         Ok(stream)
     }
 
@@ -248,6 +258,8 @@ impl Inner {
         }
         let Some(config) = &self.config else { return Err(Error::TlsWithoutConfig) };
         let name = self.server_name.as_deref().unwrap_or(host);
+        // A certificate names an IPv6 address without its zone.
+        let name = name.split_once('%').map_or(name, |(address, _zone)| address);
         let name = ServerName::try_from(name.to_owned())
             .map_err(|_| Error::Options(format!("tls: {name:?} is not a valid server name")))?;
         let handshake = async {

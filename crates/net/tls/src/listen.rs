@@ -15,7 +15,8 @@ use crate::{
     lookup::look_up,
 };
 
-const BACKLOG: i32 = 4096;
+/// The kernel lowers this to `net.core.somaxconn`.
+const BACKLOG: i32 = i32::MAX;
 /// The idle time before TCP keepalive probes, and the interval between them.
 const KEEPALIVE: Duration = Duration::from_secs(30);
 
@@ -27,7 +28,7 @@ pub struct ListenOptions {
     pub ipv4_alone: bool,
 }
 
-/// Listens on `host:port`. If the host has several addresses, the first that can be bound is used.
+/// Listens on `host:port`. If the host has several addresses, the first local one is used.
 /// Errors have Go's texts.
 pub async fn listen(address: &str, options: ListenOptions) -> Result<TcpListener, Error> {
     let invalid = |why: &str| Error::Options(format!("listen tcp: address {address}: {why}"));
@@ -43,10 +44,13 @@ pub async fn listen(address: &str, options: ListenOptions) -> Result<TcpListener
     };
     let mut result = Err(invalid("no address"));
     for address in addresses {
-        result = bind(address, options).map_err(|error| {
+        let bound = bind(address, options);
+        // Another address would hide that clients reach a different server under this name.
+        let is_taken = bound.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse);
+        result = bound.map_err(|error| {
             Error::Options(format!("listen tcp {address}: bind: {}", io_text(&error)))
         });
-        if result.is_ok() {
+        if result.is_ok() || is_taken {
             break;
         }
     }
@@ -56,6 +60,10 @@ pub async fn listen(address: &str, options: ListenOptions) -> Result<TcpListener
 fn bind(mut address: SocketAddr, options: ListenOptions) -> io::Result<TcpListener> {
     if address.ip() == Ipv4Addr::UNSPECIFIED && !options.ipv4_alone && has_dual_stack() {
         address.set_ip(Ipv6Addr::UNSPECIFIED.into());
+    } else if address.ip() == Ipv6Addr::UNSPECIFIED
+        && Socket::new(Domain::IPV6, Type::STREAM, None).is_err()
+    {
+        address.set_ip(Ipv4Addr::UNSPECIFIED.into());
     }
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
     if address.is_ipv6() {
@@ -64,7 +72,7 @@ fn bind(mut address: SocketAddr, options: ListenOptions) -> io::Result<TcpListen
     }
     // Always, as Go does: a restarted process must not wait for old connections to time out.
     socket.set_reuse_address(true)?;
-    socket.set_reuse_port(options.reuse_port)?;
+    let _best_effort = socket.set_reuse_port(options.reuse_port);
     socket.set_nonblocking(true)?;
     socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE))?;
     socket.bind(&address.into())?;
@@ -129,7 +137,9 @@ mod tests {
     async fn errors_match_go() {
         let taken = anywhere("127.0.0.1").await;
         let address = taken.local_addr().unwrap().to_string();
+        let by_name = address.replace("127.0.0.1", "localhost");
         for (address, text) in [
+            (by_name.as_str(), format!("listen tcp {address}: bind: address already in use")),
             (address.as_str(), format!("listen tcp {address}: bind: address already in use")),
             ("here", "listen tcp: address here: missing port in address".to_owned()),
             ("1.2.3.4:x", "listen tcp: address 1.2.3.4:x: invalid port".to_owned()),
