@@ -172,6 +172,7 @@ fn adopt_host(advertised: &mut UrlList, default: &UrlList, listen: &UrlList, hos
         return false;
     }
     let scheme = advertised[0].scheme().to_string();
+    let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
     advertised.replace_first(Url::from_parts(&scheme, &format!("{host}:{}", first.port())));
     true
 }
@@ -323,6 +324,9 @@ mod tests {
         let mut config = Config { name: "n".into(), ..Config::default() };
         config.listen_peer_urls.set("http://0.0.0.0:12380", "").expect("valid");
         config.listen_client_urls.set("http://127.0.0.1:12379", "").expect("valid");
+        let mut ipv6 = config.clone();
+        assert!(ipv6.adopt_default_host(Some("fd00::9")));
+        assert_eq!(ipv6.initial_cluster, "n=http://[fd00::9]:12380");
         assert!(config.adopt_default_host(Some("10.0.0.9")));
         assert_eq!(config.initial_advertise_peer_urls.texts(), ["http://10.0.0.9:12380"]);
         assert_eq!(config.advertise_client_urls.texts(), ["http://localhost:2379"]);
