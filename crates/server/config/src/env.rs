@@ -58,12 +58,22 @@ pub(crate) fn apply(
     let mut invalid = None;
     let mut flags: Vec<_> = flags::all().filter(|flag| flag.name != "version").collect();
     flags.sort_by_key(|flag| (flag.status != Status::Alias, flag.name));
+    let has_backup =
+        !config.backup_url.is_empty() || !meant::path(env.get("ETCD_BACKUP_URL")).is_empty();
     for flag in flags {
         let key = variable(flag.name);
         let value = env.get(&key);
         if meant::path(value).is_empty()
             || flag.names_set().iter().any(|name| argv.given.contains(name))
         {
+            continue;
+        }
+        // Backup scripts share etcd's environment file, and have their own meanings for these names.
+        if flag.name.starts_with("backup-") && !has_backup {
+            let text = "ignored environment variable because --backup-url is not set";
+            let notice = Notice::new(Severity::Warn, text).early();
+            notices.push(notice.text("environment-variable", key.as_str()));
+            used.insert(key);
             continue;
         }
         match flag.take(config, value) {
@@ -234,5 +244,19 @@ mod tests {
         assert!(result.expect("accepted").contains("corrupt-check-time"));
         assert_eq!(config.corrupt_check_time.to_string(), "1h0m0s");
         assert_eq!(run(&["corrupt-check-time"], &env).2, Err(CONFLICT));
+    }
+
+    #[test]
+    fn the_variables_of_the_backup_are_ignored_without_its_url() {
+        let env = [
+            ("ETCD_BACKUP_KEEP", "7"),
+            ("ETCD_BACKUP_UPLOAD_INTERVAL", "24h"),
+            ("ETCD_BACKUP_ENCRYPTION_KEY", "hunter2"),
+            ("ETCD_BACKUP_URL", "file:///backups"),
+        ];
+        let (config, notices, result) = run(&[], &env[..3]);
+        assert_eq!((config, notices.len(), result), (Config::default(), 3, Ok(BTreeSet::new())));
+        assert!(!notices.concat().contains("hunter2"));
+        assert!(matches!(run(&[], &env).2, Err(Failure::Invalid(_))));
     }
 }

@@ -574,6 +574,7 @@ mod any_input {
 
 #[test]
 fn an_alias_works_on_the_command_line_in_the_environment_and_in_the_file() {
+    let backup = ["--backup-url=file:///backups"];
     for (alias, name, value) in [
         ("watch-needs-right", "watch-requires-permission", "true"),
         ("backup-log-limit", "backup-wal-limit", "7"),
@@ -587,12 +588,12 @@ fn an_alias_works_on_the_command_line_in_the_environment_and_in_the_file() {
         assert_ne!(default, value);
         for given in [alias, name] {
             assert_eq!(shown(run(&[&format!("--{given}={value}")], &[])), value);
-            assert_eq!(shown(run(&[], &[(&env::variable(given), value)])), value);
+            assert_eq!(shown(run(&backup, &[(&env::variable(given), value)])), value);
             assert_eq!(shown(with_file(&format!("{given}: {value}"), &[], &[]).0), value);
         }
         // The current name takes precedence.
         let both = [(&*env::variable(name), value), (&*env::variable(alias), &*default)];
-        assert_eq!(shown(run(&[], &both)), value);
+        assert_eq!(shown(run(&backup, &both)), value);
         let both = format!("{name}: {value}\n{alias}: {default}");
         assert_eq!(shown(with_file(&both, &[], &[]).0), value);
     }
