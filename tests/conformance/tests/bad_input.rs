@@ -93,6 +93,15 @@ async fn the_size_of_requests_is_limited() -> Result<()> {
     let length = request.encoded_len();
     let message = format!("grpc: received message larger than max ({length} vs. 2097152)");
     assert_error(client.range(request).await, Code::ResourceExhausted, &message);
+    let create = pb::WatchCreateRequest { key: vec![b'k'; 2 << 20].into(), ..Default::default() };
+    let request_union = Some(pb::watch_request::RequestUnion::CreateRequest(create));
+    let request = pb::WatchRequest { request_union };
+    let length = request.encoded_len();
+    let message = format!("grpc: received message larger than max ({length} vs. 2097152)");
+    let response = async {
+        client.watch.watch(tokio_stream::once(request)).await?.into_inner().message().await
+    };
+    assert_error(response.await, Code::ResourceExhausted, &message);
 
     // A value just below the limit is accepted.
     client.put("k", vec![b'v'; 1_572_000]).await?;

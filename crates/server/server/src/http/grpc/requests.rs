@@ -239,12 +239,6 @@ impl Requests {
             ))
         } else if length <= limit {
             Ok(())
-        } else if self.is_stream && !self.is_gzip {
-            let text = format!(
-                "Error, decoded message length too large: found {length} bytes, the limit is: {limit} \
-                 bytes"
-            );
-            Err(failure(Code::OutOfRange, text))
         } else {
             Err(failure(Code::ResourceExhausted, too_large(length, limit)))
         }
