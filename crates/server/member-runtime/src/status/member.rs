@@ -138,8 +138,13 @@ impl MemberStatus {
             member_id: self.member.0,
             revision: 0,
             raft_term: self.progress.term().0,
-            leader_id: self.progress.leader().0,
+            leader_id: if self.limits.strict_responses { 0 } else { self.progress.leader().0 },
         }
+    }
+
+    /// Returns the header of a response that has none before etcd 3.8.
+    pub fn optional_header(&self) -> Option<ResponseHeader> {
+        (!self.limits.strict_responses).then(|| self.header(0))
     }
 
     /// Fills in a header from the state machine, which sets only the revision.

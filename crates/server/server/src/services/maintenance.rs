@@ -75,7 +75,7 @@ pub(crate) async fn defragment(
     let deadline = http_stack::grpc::deadline(metadata.as_ref());
     let timeout = deadline.map_or(NO_TIMEOUT, |deadline| deadline / 5 * 4);
     space::defrag::request(&member.store, timeout).await?;
-    Ok(DefragmentResponse { header: Some(member.status.header(0)) })
+    Ok(DefragmentResponse { header: member.status.optional_header() })
 }
 
 pub(crate) async fn hash(member: &Handle, _: &Caller, _: HashRequest) -> Result<HashResponse> {
@@ -125,7 +125,7 @@ pub(crate) async fn move_leader(
         return Err(Error::BadLeaderTransferee.into());
     }
     member.proposer.transfer_leader(target, NO_TIMEOUT).await?;
-    Ok(MoveLeaderResponse { header: Some(member.status.header(0)) })
+    Ok(MoveLeaderResponse { header: member.status.optional_header() })
 }
 
 pub(crate) async fn downgrade(

@@ -179,7 +179,7 @@ fn send_view(
     let is_in_the_way =
         || handle.snapshots.available_permits() == 0 || space::defrag::is_requested(handle);
     let post = |remaining_bytes: u64, blob: Bytes| -> io::Result<()> {
-        let (header, version) = (Some(handle.status.header(0)), version.clone());
+        let (header, version) = (handle.status.optional_header(), version.clone());
         let mut message = Ok(SnapshotResponse { header, remaining_bytes, blob, version });
         let began = Instant::now();
         let why = loop {
