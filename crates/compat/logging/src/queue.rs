@@ -177,6 +177,16 @@ impl Queue {
     /// wait timed out and the output has made no progress since.
     pub(crate) fn wait_written(&self, deadline: Instant) {
         let mut state = self.0.state();
+        // If no thread could be started, blocking is better than exiting without a message.
+        while state.thread == Thread::NotStarted && !state.lines.is_empty() {
+            state.thread = Thread::Busy;
+            let mut chunk: Vec<Entry> = state.lines.drain(..).collect();
+            drop(state);
+            let result = self.0.output.lock().unwrap_or_else(PoisonError::into_inner).write(&chunk);
+            self.0.done(&mut chunk, result);
+            state = self.0.state();
+            state.thread = Thread::NotStarted;
+        }
         state.waiting += 1;
         while state.bytes > 0 && !state.given_up {
             let left = deadline.saturating_duration_since(Instant::now());
