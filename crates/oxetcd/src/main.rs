@@ -6,9 +6,11 @@
 //! select a proxy instead (`gateway`, `grpc-proxy`).
 
 mod allocator;
+mod go_runtime;
 mod overview;
 mod pipe;
 mod resolver;
+mod threads;
 
 use std::{ffi::OsString, path::Path, process::ExitCode};
 
@@ -30,8 +32,16 @@ enum Role {
 
 fn main() -> ExitCode {
     resolver::use_built_in_sources();
+    threads::fall_back_to_clone();
     pipe::exit_quietly_when_closed();
     let (role, args) = role(std::env::args_os().collect());
+    if role != Role::Sh {
+        go_runtime::set_signal_defaults();
+    }
+    // The tools keep their limit, because the commands that they run would inherit a higher one.
+    if matches!(role, Role::Server | Role::Unnamed | Role::Proxy) {
+        go_runtime::raise_file_limit();
+    }
     match role {
         Role::Unnamed if overview::print_if_requested(&args) => ExitCode::SUCCESS,
         Role::Server | Role::Unnamed => {

@@ -48,7 +48,9 @@ fn systemd_is_notified_of_readiness_liveness_and_stopping() {
     assert_eq!(next_message(&socket, &mut pings).trim(), "READY=1");
     assert!(get(metrics, "/livez").0 == 200);
     assert!(get(metrics, "/readyz").0 == 200);
-    for signal in [Signal::USR1, Signal::USR2, Signal::ALARM, Signal::IO] {
+    for signal in
+        [Signal::USR1, Signal::USR2, Signal::ALARM, Signal::IO, Signal::XCPU, Signal::POWER]
+    {
         child.signal(signal).unwrap();
     }
     let mut buffer = [0; 64];

@@ -72,9 +72,7 @@ pub fn main(args: Vec<OsString>, allocator: Allocator) -> ExitCode {
     datadir::create_files_as_owner(config.data_dir().as_ref());
     let is_small = member_runtime::limits::Limits::new(&config).memory_bytes <= SMALL_MEMORY_BYTES;
     (allocator.retain_for)(if is_small { 0 } else { RETAIN_MS });
-    let runtime = runtime_builder(&config).build();
-    let result = runtime
-        .context("failed to start the runtime")
+    let result = start_runtime(&config)
         .and_then(|runtime| runtime.block_on(run(&config, allocator.give_back)));
     logging::written();
     match result {
@@ -85,6 +83,15 @@ pub fn main(args: Vec<OsString>, allocator: Allocator) -> ExitCode {
             logging::fatal!(error = %format!("{error:#}"), "discovery failed")
         }
     }
+}
+
+fn start_runtime(config: &Config) -> Result<tokio::runtime::Runtime> {
+    // Tokio would panic instead of returning the error.
+    let probe = std::thread::Builder::new().spawn(|| ()).context(
+        "failed to start a thread (check the limit on processes and the seccomp profile)",
+    )?;
+    let _cannot_panic = probe.join();
+    runtime_builder(config).build().context("failed to start the runtime")
 }
 
 /// Configures the runtime for peer connections and periodic tasks.
@@ -105,9 +112,11 @@ async fn run(config: &Config, give_back: fn()) -> Result<i32> {
         signal(SignalKind::terminate()).context("failed to install the SIGTERM handler")?;
     let mut interrupt =
         signal(SignalKind::interrupt()).context("failed to install the SIGINT handler")?;
-    ignore_other_signals()?;
     let listeners = Listeners::bind(&settings).await?;
-    bootstrap::discover(&mut settings).await?;
+    tokio::select! {
+        discovered = bootstrap::discover(&mut settings) => discovered?,
+        signal = signalled(&mut terminate, &mut interrupt) => leave(signal),
+    }
     startup_log::warn(config);
     // Joining waits for other members, so a signal must interrupt it. Every step of a start is safe
     // to interrupt.
@@ -148,18 +157,6 @@ fn check_data_dir(config: &Config) {
         let error = format!("open {dir}: {}", go_text::error::system(&error));
         logging::fatal!(dir = %dir, error, "failed to list data directory")
     }
-}
-
-/// Ignores the signals that etcd ignores. By default they would kill the process.
-fn ignore_other_signals() -> Result<()> {
-    let [one, two] = [SignalKind::user_defined1(), SignalKind::user_defined2()];
-    // A write beyond the limit on file sizes then fails like one to a full disk.
-    let file_size = SignalKind::from_raw(libc::SIGXFSZ);
-    for kind in [one, two, SignalKind::alarm(), SignalKind::io(), file_size] {
-        // The handler stays installed after the drop, so the signal no longer ends the process.
-        drop(signal(kind).context("failed to install a signal handler")?);
-    }
-    Ok(())
 }
 
 /// Waits for SIGTERM or SIGINT, and returns the signal.

@@ -8,7 +8,7 @@ use std::{
 
 use anyhow::{Result, anyhow, bail};
 use config::{Config, Url};
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use rustix::process::{Resource, getrlimit};
 use tls::Acceptor;
 use tokio::net::{TcpListener, UnixListener};
 
@@ -169,11 +169,17 @@ async fn bind_wanted(
     Ok(bound)
 }
 
-/// Binds a Unix socket, replacing a stale socket file.
+/// Binds a Unix socket, replacing a stale socket or a placeholder that holds no data.
 fn bind_unix(path: &str) -> io::Result<UnixSocket> {
     let path = Path::new(path);
-    if std::fs::symlink_metadata(path).is_ok_and(|file| file.file_type().is_socket()) {
-        std::fs::remove_file(path)?;
+    match std::fs::symlink_metadata(path).map(|file| (file.file_type(), file.len())) {
+        Ok((kind, _)) if kind.is_dir() => std::fs::remove_dir(path)?,
+        Ok((kind, size))
+            if kind.is_socket() || kind.is_symlink() || kind.is_file() && size == 0 =>
+        {
+            std::fs::remove_file(path)?
+        }
+        _ => {}
     }
     let listener = UnixListener::bind(path)?;
     // The path is absolute because the working directory may change before the file is removed.
@@ -196,15 +202,9 @@ fn ipv6_is_listed(config: &Config, url: &Url) -> bool {
     })
 }
 
-/// Returns how many connections each client listener accepts. Unless the member is embedded, the limit
-/// of open files is first raised to its maximum, as Go does at every start.
+/// Returns how many connections each client listener accepts.
 fn connections_max() -> Result<usize> {
-    let mut limit = getrlimit(Resource::Nofile);
-    let raised = Rlimit { current: limit.maximum, ..limit };
-    if limit != raised && !executor::is_embedded() && setrlimit(Resource::Nofile, raised).is_ok() {
-        limit = raised;
-    }
-    let limit = limit.current.unwrap_or(u64::MAX);
+    let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
     if limit <= RESERVED_FILES {
         bail!(
             "file descriptor limit of etcd process is too low; please set higher (limit {limit}, \
@@ -230,7 +230,11 @@ mod tests {
         assert!(path.exists());
         drop(bind_unix(text).unwrap());
         assert!(!path.exists());
-        // A file that is not a socket is never removed.
+        std::fs::write(&path, "").unwrap();
+        drop(bind_unix(text).unwrap());
+        std::fs::create_dir(&path).unwrap();
+        drop(bind_unix(text).unwrap());
+        // A file with data is never removed.
         std::fs::write(&path, "data").unwrap();
         assert!(bind_unix(text).is_err());
         assert!(path.exists());
