@@ -349,7 +349,8 @@ impl Walk<'_> {
             if bytes != TREE {
                 return fault(format!("entry {number} has invalid value length {bytes}"));
             }
-            let name = format!("bucket {}", key.escape_ascii());
+            // The names of the second generation end in an apostrophe, which needs no escape.
+            let name = format!("bucket {}", key.escape_ascii()).replace("\\'", "'");
             found.push(Tree::read(&name, value));
         }
         let mut long = Vec::new();
