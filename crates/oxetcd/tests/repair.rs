@@ -1,6 +1,8 @@
 //! Tests the offline repairs with real processes. Each remedy that a command prints is run as
 //! printed. When the tests run as root, the data directories belong to another user.
 
+#[path = "repair/copies.rs"]
+mod copies;
 #[path = "repair/interrupt.rs"]
 mod interrupt;
 #[path = "repair/recovery.rs"]
@@ -24,6 +26,8 @@ use crate::process::{Process, await_text, poll, testdata};
 const FLAGS: [&str; 2] = ["--wal-dir=wal", "--unsafe-no-fsync"];
 /// For tests that restart members many times, and repeat every request that an election can fail.
 const FAST_ELECTIONS: [&str; 2] = ["--heartbeat-interval=20", "--election-timeout=200"];
+/// The directories of a suggested restore.
+const RESTORED: [&str; 2] = ["--data-dir=data.restored", "--wal-dir=wal.restored"];
 const NOBODY: u32 = 65534;
 const RECOVER: &str = "etcdutl recover --yes --data-dir data";
 const REPLACE: &str = "etcdutl rebuild --replace --data-dir data";
@@ -67,6 +71,10 @@ fn files_below(path: &Path) -> Vec<PathBuf> {
 /// Stops the member, and keeps a copy of its files for [`reset`].
 fn save(member: &mut Process) {
     member.terminate();
+    save_stopped(member);
+}
+
+fn save_stopped(member: &Process) {
     for path in files_below(member.dir.path()) {
         if path.metadata().unwrap().uid() == 0 {
             lchown(&path, Some(NOBODY), Some(NOBODY)).unwrap();
@@ -190,6 +198,7 @@ fn a_rebuild_that_is_killed_at_any_step_is_completed_by_running_it_again() {
     kill_everywhere(&mut member, &rebuild, 6, |member, step| {
         check(member, &rebuild, true, "was rebuilt");
         if step == 0 {
+            check(member, "etcdutl check --data-dir data", true, "no fault found");
             let export = "etcdutl export --data-dir data";
             check(member, export, false, "has not loaded its new snapshot");
         }

@@ -56,6 +56,8 @@ fn writes_that_only_the_backup_has_are_offered_reported_and_kept() {
     reset(&mut survivor);
     let offer = check(&survivor, &plan, true, "The revision will increase to");
     check(&survivor, remedy(&offer, "restore"), true, &format!("restored revision {late}"));
+    survivor.restart_with(&RESTORED);
+    eventually(&survivor, "etcdctl get late", "x");
 
     reset(&mut survivor);
     fs::remove_dir_all(&backup).unwrap();
@@ -240,4 +242,24 @@ fn a_running_survivor_that_finds_corrupt_rows_suggests_the_recovery_that_drops_t
     let refusal = await_text(refuse, |output| output.contains("--drop-corrupt-rows"));
     confirm(&survivor, &refusal, "--drop-corrupt-rows");
     eventually(&survivor, "etcdctl get a", "kept");
+}
+
+#[test]
+fn the_survivor_of_an_overruled_recovery_finds_the_new_cluster_and_rejoins_as_printed() {
+    let [mut first, mut second] = pair(&FAST_ELECTIONS);
+    first.kill();
+    second.kill();
+    check(&first, RECOVER, true, "Recovered");
+    first.restart();
+    put(&first, "abandoned");
+    check(&second, RECOVER, true, "Marked");
+    first.terminate();
+    confirm(&second, &check(&second, RECOVER, false, "already been recovered"), "--overrule");
+    second.restart();
+    let refusal = check(&first, REPLACE, false, "nothing was changed");
+    check(&first, remedy(&refusal, "lost-writes"), true, "abandoned");
+    let output = check(&first, remedy(&refusal, "--discard-writes"), true, "was replaced");
+    first.restart();
+    eventually(&first, remedy(&output, "promote"), "promoted");
+    eventually(&first, "etcdctl get a", "kept");
 }

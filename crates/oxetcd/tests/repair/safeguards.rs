@@ -37,8 +37,8 @@ fn a_backend_and_a_wal_from_different_times_are_refused_everywhere() {
     member.wait_for("recorded a Raft snapshot");
     member.terminate();
     for (part, [by_recover, by_check, by_start]) in [
-        (BACKEND, ["before the start of its WAL", "WAL begins after", "WAL is ahead"]),
-        ("data/member/wal", ["its WAL ends before", "WAL ends at", "WAL ends at entry"]),
+        (BACKEND, ["before the start of its WAL", "behind the start of the WAL", "WAL is ahead"]),
+        ("data/member/wal", ["its WAL ends before", "is not in the WAL", "WAL ends at entry"]),
     ] {
         rename(&member, part, "current");
         rename(&member, &format!("old/{part}"), part);

@@ -6,8 +6,10 @@
 //! - Every check runs, and every new file is complete, before the first step that cannot be undone.
 //! - A new file belongs to the member's user from the moment that it exists.
 
+mod advice;
 mod examine;
 mod notes;
+mod own_copy;
 mod owner;
 mod place;
 mod preflight;
@@ -19,6 +21,7 @@ mod swap;
 pub use examine::open_checked;
 pub use go_text::quote::shell_word;
 pub use notes::{Failure, Note, Roster, Superseded};
+pub use own_copy::OwnCopy;
 pub use owner::{Acting, create_files_as_owner, create_files_like};
 pub use place::{DataDir, Held};
 pub use preflight::Repair;

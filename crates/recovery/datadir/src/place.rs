@@ -1,18 +1,13 @@
 //! The directories of a member, and file system helpers.
 
 use std::{
-    fmt,
     fs::{self, File, TryLockError},
     io,
     path::{Path, PathBuf},
 };
 
 use anyhow::{Context, Result};
-use backend::{
-    Backend,
-    engine::{DATA_NAME, DB_NAME, STORE_NAME, read_cluster_buckets},
-    schema::read_consistent,
-};
+use backend::engine::STORE_NAME;
 use go_text::quote::shell_word;
 use rustix::fs::{Access, AtFlags, CWD};
 
@@ -81,85 +76,6 @@ impl DataDir {
             command += &format!(" --wal-dir {}", quoted(&self.wal));
         }
         command
-    }
-
-    pub fn rebuild_advice(&self) -> String {
-        format!(
-            "to replace the backend with a copy from a healthy peer, run `{}` while the member is \
-             stopped",
-            self.command("rebuild")
-        )
-    }
-
-    /// Returns the `etcdutl` command line that creates a new data dir from this member's backend, in
-    /// backticks and followed by the flags that it still needs, or `None` if there is no backend.
-    pub fn restore_advice(&self) -> Option<String> {
-        let files = [self.store().join(DATA_NAME), self.snap().join(DB_NAME)];
-        let mut files = files.into_iter().zip([self.has_current_backend(), self.has_database()]);
-        let file = quoted(&files.find(|(file, has_data)| *has_data && file.is_file())?.0);
-        let root = with_suffix(&self.root, "restored");
-        let mut dirs = format!("--data-dir {}", quoted(&root));
-        let recorded = self.record().map(|record| self.root.join(record.wal_dir));
-        let mut wals = std::iter::once(self.wal.clone()).chain(recorded);
-        if let Some(wal) = wals.find(|wal| *wal != self.root.join(DEFAULT_WAL)) {
-            let inside = wal.strip_prefix(&self.root).ok().map(|inside| root.join(inside));
-            let new = inside.unwrap_or_else(|| with_suffix(&wal, "restored"));
-            dirs += &format!(" --wal-dir {}", quoted(&new));
-        }
-        let (flags, missing) = match self.member_flags() {
-            Some(flags) => (flags, ""),
-            None => (
-                String::new(),
-                "add the member's --name, --initial-cluster and --initial-advertise-peer-urls, and ",
-            ),
-        };
-        Some(format!(
-            "`etcdutl snapshot restore {file} --skip-hash-check {dirs}{flags}` ({missing}then start \
-             the member with {dirs})"
-        ))
-    }
-
-    /// Returns the flags that restore this member as a cluster of one, if the roster shows which it is.
-    fn member_flags(&self) -> Option<String> {
-        let (roster, owner) = (self.roster(), wal::Wal::owner(&vfs::os::OsFs, &self.wal).ok());
-        let is_own = |id| roster.len() == 1 || owner.is_some_and(|owner| owner.node_id == id);
-        let own = roster.iter().find(|peer| is_own(peer.id) && !peer.name.is_empty())?;
-        let cluster: Vec<_> = own.urls.iter().map(|url| format!("{}={url}", own.name)).collect();
-        let [name, cluster, urls] =
-            [own.name.clone(), cluster.join(","), own.urls.join(",")].map(|it| shell_word(&it));
-        Some(format!(
-            " --name {name} --initial-cluster {cluster} --initial-advertise-peer-urls {urls}"
-        ))
-    }
-
-    /// Returns whether there is a backend, although `db` and the WAL are as a restore leaves them.
-    fn has_restore_over_backend(&self) -> bool {
-        let is_restored = || -> Result<bool> {
-            let db = read_cluster_buckets(&self.snap().join(DB_NAME))?;
-            let (applied, _) = read_consistent(&*db.read()?)?.unwrap_or_default();
-            let log = repair::log::Log::read(&vfs::os::OsFs, &self.wal)?;
-            Ok(log.term == 1 && applied.0 > 0 && [log.first, log.last.index] == [applied.0; 2])
-        };
-        self.store().is_dir() && is_restored().unwrap_or(false)
-    }
-
-    /// Adds the remedies to a refusal that a missing or corrupt WAL has caused.
-    pub fn without_wal(&self, refusal: impl fmt::Display) -> String {
-        if self.has_restore_over_backend() {
-            return format!(
-                "{refusal}. This WAL and member/snap/db are those of a restore, but the backend is \
-                 from another run. If the restored files were copied over an old member, move {} \
-                 away and copy them again, because the old member's other files must not remain",
-                self.member().display()
-            );
-        }
-        let Some(restore) = self.restore_advice() else { return refusal.to_string() };
-        format!(
-            "{refusal}. If the WAL is lost or corrupt and the other members have a quorum, remove \
-             this member with `etcdctl member remove`, and add it again with empty directories. \
-             Only if no other member has the data, create a new cluster from the backend with \
-             {restore}"
-        )
     }
 }
 

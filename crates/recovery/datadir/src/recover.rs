@@ -74,6 +74,14 @@ impl Recovered {
 }
 
 impl Held {
+    /// Returns the peer URLs of the members that the recoveries of a stopped member's cluster have
+    /// left behind. They are only a hint, so an unreadable backend has none.
+    pub fn former_urls(&self, cluster: u64) -> Vec<String> {
+        let backend = open_checked(&self.dir.store()).ok();
+        let all = backend.and_then(|it| repair::record::load(&*it.read().ok()?, cluster).ok());
+        repair::fence::former_urls(&all.unwrap_or_default()).cloned().collect()
+    }
+
     /// Performs a recovery on a copy of the backend, which is read in full before and after.
     pub fn recover(&self, order: &Order) -> Result<Recovered> {
         let stopped = self.lock_backend()?;
@@ -89,10 +97,9 @@ impl Held {
         copy(&self.dir.store().join(DATA_NAME), &data).at("copy the backend to", &data)?;
         let mut old = examine(self.dir.wal(), &snap)?;
         if let Some(Fault::Rows(rows)) = old.fault.as_ref().filter(|_| !order.drop_corrupt_rows) {
-            bail!(
-                "cannot recover from the surviving member because {rows}: to recover all other data, run `{}`",
-                self.dir.command("recover --drop-corrupt-rows")
-            );
+            let refusal = format!("cannot recover from the surviving member because {rows}");
+            let salvage = self.dir.command("recover --drop-corrupt-rows");
+            bail!(self.dir.without_backend(refusal, Some(&salvage)));
         }
         if order.drop_corrupt_rows && matches!(old.fault, Some(Fault::Rows(_) | Fault::Files(_))) {
             let backend = open_checked(&store)?;

@@ -13,7 +13,7 @@ use api::kv::KeyValue;
 use backend::{
     Backend, Bucket, CorruptRow, Op,
     image::key_value,
-    schema::{key, revision},
+    schema::{key, meta, revision},
 };
 use bytes::Bytes;
 use prost::Message;
@@ -91,6 +91,25 @@ pub fn survey(backend: &dyn Backend) -> Result<Salvage, Error> {
         }
     }
     Ok(salvage)
+}
+
+/// Compares the readable key-values of a corrupt backend with a copy that has applied at least the
+/// same entries. Returns how many are equal, or the first one that the copy lacks or has changed.
+pub fn compare(
+    corrupt: &dyn Backend,
+    copy: &dyn Backend,
+) -> Result<Result<u64, CorruptRow>, backend::Error> {
+    let view = copy.read()?;
+    let compacted = meta::read_scheduled_compact(&*view)?.unwrap_or(0);
+    let (mut equal, mut different) = (0, None);
+    // The rows after an unreadable page are not counted.
+    let _ = scan(corrupt, Bucket::Key, &mut |stored, value| match view.get(Bucket::Key, stored) {
+        Ok(Some(other)) if *other == *value => equal += 1,
+        Ok(None) if key::decode(stored).is_some_and(|(at, _)| at.main <= compacted) => {}
+        _ if different.is_some() => {}
+        _ => different = Some(CorruptRow { bucket: Bucket::Key, key: stored.to_vec() }),
+    });
+    Ok(different.map_or(Ok(equal), Err))
 }
 
 impl Salvage {

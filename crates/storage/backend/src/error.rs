@@ -14,7 +14,7 @@ pub enum Error {
     #[error("corrupt record in bucket {bucket}: {what}")]
     Corrupt { bucket: &'static str, what: &'static str },
     /// A row that failed its checksum, which points to a faulty disk or memory.
-    #[error("the backend is corrupt: {0}; run `etcdutl rebuild` to rebuild it from a healthy peer")]
+    #[error("the backend is corrupt: {0}; etcdutl check prints the remedies for a stopped member")]
     CorruptRow(crate::CorruptRow),
     #[error("storage {action} {}: {source}", .path.display())]
     Io { action: &'static str, path: PathBuf, source: std::io::Error },

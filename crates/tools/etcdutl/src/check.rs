@@ -5,7 +5,8 @@
 //! - the snapshot files
 //! - the page structure of the backend
 //! - the checksum and content of each row, and that the two rows of each revision agree
-//! - that the backend's applied index is within the WAL
+//! - that the backend's applied index is within the WAL, and has the same term there
+//! - the structure of a database in etcd's format, if a start or a swap to etcd would load it
 //!
 //! Nothing is repaired. A torn write at the end of the WAL is not a fault, because the next start
 //! truncates it.
@@ -15,12 +16,13 @@ use std::{fmt::Write as _, ops::ControlFlow, path::Path};
 use api::ids::RaftIndex;
 use backend::{
     Backend, Bucket, ReadTx,
-    engine::{self, LmdbBackend, LmdbOptions, STORE_NAME},
+    engine::{self, DB_NAME, DbFile, LmdbBackend, LmdbOptions, STORE_NAME, Share},
     image::key_value,
     schema::{self, revision},
 };
 use datadir::DataDir;
 use go_flags::exit::Failure;
+use repair::{log::Log, salvage, tail};
 use vfs::{Fs, os::OsFs};
 use wal::{Keep, Wal};
 
@@ -33,6 +35,8 @@ struct Findings {
     faults: usize,
     /// Whether the WAL is missing, corrupt or behind the backend.
     is_wal_lost: bool,
+    /// Whether dropping corrupt rows would make the backend usable.
+    can_drop_rows: bool,
 }
 
 impl Findings {
@@ -51,45 +55,108 @@ impl Findings {
 /// Checks a data directory, and returns the report. If there are faults, prints the report and
 /// fails.
 pub(crate) fn check(dir: &DataDir) -> Result<String, Failure> {
+    dir.check_restore_finished().map_err(crate::exit::chain)?;
     let snap_dir = dir.snap();
     let mut findings = Findings::default();
-    let range = log(dir.wal(), &mut findings);
+    let log = log(dir.wal(), &mut findings);
     snapshots(&snap_dir, &mut findings)?;
-    let (store_dir, other_faults) = (snap_dir.join(STORE_NAME), findings.faults);
-    if store_dir.is_dir() && !dir.has_current_backend() {
-        let why =
-            "etcd has run on this data directory last: start oxetcd, which imports its database";
-        return Err(Failure::error(why));
+    // The next start replaces older data with this snapshot, so that need not reach the WAL.
+    let pending = log.as_ref().map(|log| snap_dir.join(format!("{:016x}.snap.db", log.first)));
+    let has_snapshot = pending.is_some_and(|path| check_snap_db(&path).is_ok());
+    let start = Start { log: log.as_ref(), has_snapshot };
+
+    let (other_faults, has_backend) = (findings.faults, dir.has_current_backend());
+    if has_backend {
+        check_store(dir, start, &mut findings)?;
+    } else if dir.has_database() {
+        check_database(&snap_dir, start, &mut findings)?;
+    } else if !has_snapshot && log.as_ref().is_none_or(|log| log.last.index > 0) {
+        findings.fault(&format!("backend: {} is missing", snap_dir.join(STORE_NAME).display()));
     }
-    if store_dir.is_dir() {
-        // LMDB does not validate pages and could crash on a corrupt one, so they are checked first.
-        if are_pages_intact(&store_dir, &mut findings)? {
-            let _explained = engine::explain_signals(dir.root(), &dir.rebuild_advice());
-            match LmdbBackend::open(&store_dir, LmdbOptions::default()) {
-                Ok(store) => check_backend(&store, range, &mut findings)?,
-                Err(error @ backend::Error::Locked(_)) => return Err(Failure::error(error)),
-                Err(error) => findings.fault(&format!("backend: {error}")),
-            }
-        } else {
-            findings.note("backend: rows were not checked because pages are corrupt");
-        }
-    } else {
-        findings.fault(&format!("backend: {} is missing", store_dir.display()));
+    let data_faults = findings.faults;
+    if has_backend && dir.is_reversible() && dir.has_database() {
+        check_database(&snap_dir, start, &mut findings)?;
     }
-    let Findings { mut text, faults, is_wal_lost } = findings;
+
+    let Findings { text, faults, is_wal_lost, can_drop_rows } = findings;
     if faults == 0 {
-        let _ = writeln!(text, "no fault found");
-        return Ok(text);
+        let limit = if has_backend {
+            ""
+        } else {
+            " in the files from which the next start builds the backend"
+        };
+        return Ok(format!("{text}no fault found{limit}\n"));
     }
     print!("{text}");
     let summary = format!("{faults} faults found");
-    Err(Failure::error(match is_wal_lost {
-        true => dir.without_wal(summary),
-        false if faults > other_faults && store_dir.is_dir() => {
-            format!("{summary}; {}", dir.rebuild_advice())
-        }
-        false => summary,
+    Err(Failure::error(if is_wal_lost {
+        dir.without_wal(summary)
+    } else if data_faults > other_faults {
+        let salvage = can_drop_rows.then(|| dir.command("recover --drop-corrupt-rows"));
+        dir.without_backend(summary, salvage.as_deref())
+    } else if faults > data_faults {
+        format!(
+            "{summary}. The backend is intact, so oxetcd can start. Before you start etcd, run `{}`",
+            dir.command("export")
+        )
+    } else {
+        summary
     }))
+}
+
+/// The files with which a start continues a backend or a database.
+#[derive(Clone, Copy)]
+struct Start<'a> {
+    log: Option<&'a Log<'a>>,
+    /// Whether there is an intact snapshot from a peer at the beginning of the Raft log.
+    has_snapshot: bool,
+}
+
+impl Start<'_> {
+    /// Returns why the WAL does not continue this data. An unreadable WAL is a fault of its own.
+    fn mismatch(self, data: &dyn Backend) -> Option<tail::Error> {
+        let error = tail::check(data, self.log?).err();
+        error.filter(|error| !(self.has_snapshot && matches!(error, tail::Error::BackendBehind(_))))
+    }
+}
+
+fn check_store(dir: &DataDir, start: Start, findings: &mut Findings) -> Result<(), Failure> {
+    let store_dir = dir.snap().join(STORE_NAME);
+    // LMDB does not validate pages and could crash on a corrupt one, so they are checked first.
+    if !are_pages_intact(&store_dir, findings)? {
+        findings.note("backend: rows were not checked because pages are corrupt");
+        return Ok(());
+    }
+    let _explained = engine::explain_signals(dir.root(), &dir.rebuild_advice());
+    match LmdbBackend::open(&store_dir, LmdbOptions::default()) {
+        Ok(store) => check_backend(&store, start, findings)?,
+        Err(error @ backend::Error::Locked(_)) => return Err(Failure::error(error)),
+        Err(error) => findings.fault(&format!("backend: {error}")),
+    }
+    Ok(())
+}
+
+/// Checks `db`, which is in etcd's format.
+fn check_database(snap_dir: &Path, start: Start, findings: &mut Findings) -> Result<(), Failure> {
+    let path = snap_dir.join(DB_NAME);
+    let file = DbFile::open(&path).map_err(Failure::error)?;
+    if !file.try_lock(Share::Readers).map_err(|error| crate::exit::io("lock", &path, &error))? {
+        return Err(Failure::error(backend::Error::Locked(path)));
+    }
+    let read = check_snap_db(&path).and_then(|()| Ok(engine::read_cluster_buckets(&path)?));
+    match read.map(|rows| start.mismatch(&rows)) {
+        Ok(None) => findings.note("db: all rows read; their values have no checksums to verify"),
+        // A takeover accepts some of these cases, and explains the others.
+        Ok(Some(error @ tail::Error::WalBehind(_))) if !findings.is_wal_lost => {
+            print!("{}", findings.text);
+            return Err(Failure::error(format!(
+                "db: {error}, as after a crash of etcd: start the member, and check it again"
+            )));
+        }
+        Ok(Some(error)) => findings.fault(&format!("db: {error}")),
+        Err(error) => findings.fault(&format!("db: {error}")),
+    }
+    Ok(())
 }
 
 /// Checks the backend's page structure, and returns whether it is intact.
@@ -106,8 +173,8 @@ fn are_pages_intact(store_dir: &Path, findings: &mut Findings) -> Result<bool, F
     Ok(findings.faults == before)
 }
 
-/// Returns the index of the newest valid snapshot record, and that of the last entry.
-fn log(wal_dir: &Path, findings: &mut Findings) -> Option<(u64, u64)> {
+/// Returns the Raft log after the newest valid snapshot record.
+fn log(wal_dir: &Path, findings: &mut Findings) -> Option<Log<'static>> {
     let read = || {
         let records = Wal::valid_snapshots(&OsFs, wal_dir)?;
         let at = records.into_iter().max_by_key(|record| record.index).unwrap_or_default();
@@ -127,7 +194,7 @@ fn log(wal_dir: &Path, findings: &mut Findings) -> Option<(u64, u64)> {
                 state.vote,
                 state.commit
             ));
-            Some((at.index, last))
+            Some(Log::of(&OsFs, wal_dir, &log))
         }
         Err(error) => {
             findings.fault(&format!("WAL: {error}"));
@@ -170,11 +237,11 @@ fn check_snap_db(path: &Path) -> anyhow::Result<()> {
 
 fn check_backend(
     store: &LmdbBackend,
-    range: Option<(u64, u64)>,
+    start: Start,
     findings: &mut Findings,
 ) -> Result<(), Failure> {
     let view = store.read()?;
-    let mut rows = 0_u64;
+    let (mut rows, before) = (0_u64, findings.faults);
     for bucket in Bucket::ALL {
         rows += check_bucket(&*view, bucket, findings)?;
     }
@@ -187,14 +254,12 @@ fn check_backend(
         }
     };
     findings.note(&format!("backend: applied index {index}"));
-    let Some((first, last)) = range else { return Ok(()) };
-    if index > last {
-        findings.fault(&format!("the backend is at index {index}, but the WAL ends at {last}"));
-        findings.is_wal_lost = true;
-    }
-    if index < first {
-        findings
-            .fault(&format!("the backend is at index {index}, but the WAL begins after {first}"));
+    drop(view);
+    if let Some(error) = start.mismatch(store) {
+        findings.fault(&error.to_string());
+        findings.is_wal_lost |= !matches!(error, tail::Error::BackendBehind(_));
+    } else if findings.faults > before {
+        findings.can_drop_rows = salvage::survey(store).is_ok_and(|it| !it.rows.is_empty());
     }
     Ok(())
 }

@@ -18,7 +18,7 @@ use bytes::Bytes;
 use datadir::{DataDir, Superseded};
 use prost::Message;
 use repair::{
-    fence::{are_twins, yields_to},
+    fence::{are_twins, former_urls, yields_to},
     log::Log,
     loss::{self, Loss, Summary},
     member_report::{Fault, MemberReport},
@@ -78,6 +78,7 @@ pub(crate) fn list(
     let ask = || {
         let known = dir.roster().into_iter().chain(own.members.clone());
         let mut urls: Vec<String> = known.flat_map(|peer| peer.urls).collect();
+        urls.extend(former_urls(&own.recoveries).cloned());
         urls.sort_unstable();
         urls.dedup();
         let mut others = peers.ask(&urls).into_iter().filter_map(Reply::into_state);

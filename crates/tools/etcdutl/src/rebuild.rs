@@ -17,6 +17,9 @@
 //! under which the next start finds it, the corrupt backend is renamed, and the snapshot is recorded in the
 //! WAL. Each step is durable, and after an interruption the command can be run again.
 //!
+//! If no peer supplies a snapshot, the member's own files may have a second copy of its data. The
+//! corrupt backend is then only renamed, and the next start builds a new one from that copy.
+//!
 //! A member whose WAL is corrupt must not return under its ID: [`replace`] is for that case.
 
 mod advice;
@@ -34,6 +37,8 @@ use api::{
 use backend::engine::STORE_NAME;
 use client::endpoint::Endpoint;
 use datadir::{DataDir, Repair, Superseded};
+use go_flags::progress::Step;
+use repair::member_report::Fault;
 use vfs::os::OsFs;
 use wal::{Keep, Wal};
 
@@ -67,7 +72,7 @@ pub(crate) fn rebuild(config: &Rebuild) -> Result<String> {
     let (dir, snap) = (&config.dir, config.dir.snap());
     let dialer = Dialer::new(config, "rebuild")?;
     let member = MemberDir::hold(dir, config.timeout)?;
-    let _stopped = member.stopped()?;
+    let stopped = member.stopped()?;
     let ids = member.ids()?;
     let (cluster, id) = (ClusterId(ids.cluster_id), MemberId(ids.node_id));
     let replace =
@@ -93,8 +98,10 @@ pub(crate) fn rebuild(config: &Rebuild) -> Result<String> {
     let (mut wal, log) = opened.map_err(corrupt)?;
 
     let path = snap.join("tmp-rebuild");
-    let received = dialer.with_first(id, |source| {
+    let mut is_excluded = false;
+    let received = dialer.with_first(id, &[], |source| {
         let other = source.cluster;
+        is_excluded |= other != cluster;
         ensure!(
             other == cluster,
             "the peer belongs to cluster {other}, not to {cluster}; if the cluster was recovered, {replace}"
@@ -104,6 +111,7 @@ pub(crate) fn rebuild(config: &Rebuild) -> Result<String> {
         source.download(&path)?;
         let snapshot = Received::check(&path, cluster)?;
         if !snapshot.has_member(id) {
+            is_excluded = true;
             bail!("member {id} is no longer part of the cluster: {replace}");
         }
         ensure!(
@@ -115,11 +123,21 @@ pub(crate) fn rebuild(config: &Rebuild) -> Result<String> {
         );
         Ok(snapshot)
     });
-    let snapshot = received.inspect_err(|_| {
+    let received = received.inspect_err(|_| {
         // The earlier failure matters more than one during cleanup.
         let _ = fs::remove_file(&path);
-    })?;
+    });
+    let snapshot = match received {
+        Err(why) if config.endpoints.is_empty() && !is_excluded && !why.is::<Refused>() => {
+            drop(stopped);
+            let output = without_peer(&member, why)?;
+            wal.close()?;
+            return Ok(output);
+        }
+        received => received?,
+    };
 
+    let _stopped = vfs::os::renames_open_files(&snap).then_some(stopped);
     snapshot.place(&snap)?;
     dir.empty_database()?;
     let aside = set_backend_aside(dir)?;
@@ -132,17 +150,62 @@ pub(crate) fn rebuild(config: &Rebuild) -> Result<String> {
     };
     snapshot.record(&mut wal, &snap, &state)?;
     wal.close()?;
-    let kept = aside.map(|path| {
+    Ok(format!(
+        "Member {id} was rebuilt from a peer's snapshot at index {}. Start it.\n{}",
+        snapshot.index,
+        kept(aside)
+    ))
+}
+
+/// Replaces a corrupt backend with the member's own second copy, or fails with the other remedies.
+/// `why` explains why no peer has supplied a snapshot.
+fn without_peer(member: &MemberDir, why: anyhow::Error) -> Result<String> {
+    let dir = member.dir;
+    let own = member.examine()?.context("the member has started: stop it first")?;
+    match &own.fault {
+        Some(Fault::Rows(_) | Fault::Files(_)) => {}
+        Some(fault) if dir.roster().len() == 1 => bail!("the member has no peer, and {fault}"),
+        Some(fault) => bail!("{why:#}. This member was not changed, and {fault}"),
+        None => bail!("{why:#}. No corruption was found in this member's backend"),
+    }
+    let step = Step::begin("Verifying the copy in the member's own files");
+    let verified = dir.own_copy().context("its own files have no second copy").and_then(|copy| {
+        let equal = member.held.verify(&copy).with_context(|| format!("it cannot use {copy}"))?;
+        Ok((copy, equal))
+    });
+    drop(step);
+    let (copy, equal) = verified.map_err(|error| {
+        let peers = match dir.roster().len() {
+            1 => "It has no peer, so".to_owned(),
+            _ => format!("A peer would lose nothing, but {why:#}. Only if no peer can return:"),
+        };
+        let can_drop = member.held.corrupt_rows().is_ok_and(|rows| !rows.is_empty());
+        let salvage = can_drop.then(|| dir.command("recover --drop-corrupt-rows"));
+        let remedies = dir.last_resorts(salvage.as_deref());
+        anyhow!("the member was not changed, because {error:#}. {peers} {remedies}")
+    })?;
+    let _stopped = vfs::os::renames_open_files(&dir.snap()).then_some(member.stopped()?);
+    let aside = set_backend_aside(dir)?;
+    copy.place()?;
+    let compared = match equal {
+        0 => "but the old backend has no readable key to compare it with".to_owned(),
+        _ => format!("and matches the {equal} key-values that are intact in the old backend"),
+    };
+    Ok(format!(
+        "No peer supplied a snapshot, so member {} will rebuild its backend from {copy}. Start \
+         it.\nThat copy was replayed, {compared}.\n{}",
+        MemberId(own.member),
+        kept(aside)
+    ))
+}
+
+fn kept(aside: Option<PathBuf>) -> String {
+    aside.map_or(String::new(), |path| {
         format!(
             "The old backend is in {}. Delete it after you have verified the member.\n",
             path.display()
         )
-    });
-    Ok(format!(
-        "Member {id} was rebuilt from a peer's snapshot at index {}. Start it.\n{}",
-        snapshot.index,
-        kept.unwrap_or_default()
-    ))
+    })
 }
 
 /// Renames the backend, if there is one, and returns its new path.

@@ -94,12 +94,20 @@ pub(crate) fn prepare(settings: &Settings) -> Result<Option<Takeover>> {
     takeover.map_err(|error| with_last_resort(settings, error))
 }
 
-/// Names the command that needs no WAL, if a missing or corrupt WAL has caused `error`.
+/// Adds the remedies, if a missing or corrupt WAL or a corrupt backend has caused `error`.
 fn with_last_resort(settings: &Settings, error: anyhow::Error) -> anyhow::Error {
     let is_of_wal = error.chain().any(|cause| {
         cause.is::<LostWal>() || !matches!(cause.downcast_ref(), None | Some(wal::Error::Locked(_)))
     });
     let dir = settings.dir();
+    let of_backend = match error.downcast_ref() {
+        Some(apply::OpenError::Storage(cause)) => Some(cause),
+        _ => error.downcast_ref::<backend::Error>(),
+    };
+    // The engine also fails for other reasons than corruption.
+    if of_backend.is_some_and(|it| it.is_corruption() || matches!(it, backend::Error::Engine(_))) {
+        return anyhow!("{error:#}. If the backend is corrupt: {}", dir.rebuild_advice());
+    }
     if is_of_wal { anyhow!(dir.without_wal(format_args!("{error:#}"))) } else { error }
 }
 

@@ -39,7 +39,7 @@ pub(super) fn recover(
     if !is_reversible {
         snapshots::remove_covered(&snap_dir, RaftIndex(applied(&*backend)?));
     }
-    let at = newest_covered(&*backend, &snap_dir, records)?;
+    let at = newest_covered(&*backend, &settings.dir(), records)?;
     let log_bytes_max = settings.limits.raft_log_bytes_max as u64;
     let keep = Keep::for_restart(RaftIndex(applied(&*backend)?), log_bytes_max);
     let (mut wal, log) =
@@ -240,28 +240,27 @@ pub(super) fn snapshot_at(
 /// Returns the WAL's newest snapshot record, or fails if the backend is older than that.
 fn newest_covered(
     backend: &dyn Backend,
-    snap_dir: &Path,
+    dir: &datadir::DataDir,
     records: Vec<walpb::Snapshot>,
 ) -> Result<walpb::Snapshot> {
     let applied = applied(backend)?;
     let newest = records.iter().map(|snapshot| snapshot.index).max().unwrap_or(0);
     if newest > applied {
-        let path = snap_dir.join("oxetcd");
+        let (path, remedy) = (dir.snap().join("oxetcd"), dir.rebuild_advice());
         if applied == 0 {
-            bail!("database file ({}) of the backend is missing", path.display());
+            bail!("database file ({}) of the backend is missing; {remedy}", path.display());
         }
-        let takeover = match backend::placeholder::has_database(&vfs::os::OsFs, snap_dir) {
+        let takeover = match dir.has_database() {
             true => format!(
-                "If etcd has run on this data dir, rename the backend to {} and start again to \
-                 take over `db`. Otherwise restore",
+                ". If etcd has run on this data dir, rename the backend to {} and start again to \
+                 take over `db`. Otherwise,",
                 repair::export::EXPORTED_NAME
             ),
-            false => "Restore".to_owned(),
+            false => ";".to_owned(),
         };
         bail!(
             "database file ({} index {applied}) does not match with snapshot (index {newest}): the \
-             WAL is ahead of the backend. {takeover} a snapshot into a new data dir, or remove \
-             the member and add it again",
+             WAL is ahead of the backend{takeover} {remedy}",
             path.display()
         );
     }

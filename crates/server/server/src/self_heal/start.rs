@@ -163,7 +163,7 @@ impl Starter<'_> {
                         "the member cannot start, and has no peer that could replace it: {fault}"
                     );
                     ensure!(own.last.is_some(), self.local.dir.without_wal(refusal));
-                    bail!(refusal)
+                    bail!(self.local.dir.without_backend(refusal, None))
                 }
                 Outcome::Wait(why) => self.standby.wait_for(&why),
                 Outcome::Interrupted => self.standby.wait_for(NO_LEADER),

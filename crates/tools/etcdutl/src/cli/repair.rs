@@ -171,7 +171,7 @@ fn peer_urls(invocation: &Invocation) -> Result<Vec<String>, Failure> {
 
 pub(super) static REBUILD: Command = Command::new(
     "rebuild --data-dir {data dir} [options]",
-    "Rebuilds a stopped member's corrupt backend from a healthy peer",
+    "Rebuilds a stopped member's corrupt backend from a healthy peer, or from its own files",
     rebuild,
 )
 .flags(&[

@@ -83,7 +83,7 @@ impl<'a> Dialer<'a> {
     }
 
     /// Returns the client URLs from the flags, or else those that the other members report.
-    fn endpoints(&self, own: MemberId) -> Result<Vec<Endpoint>> {
+    fn endpoints(&self, own: MemberId, former: &[String]) -> Result<Vec<Endpoint>> {
         if !self.config.endpoints.is_empty() {
             return Ok(self.config.endpoints.clone());
         }
@@ -91,6 +91,7 @@ impl<'a> Dialer<'a> {
         let others = self.config.dir.roster().into_iter().filter(|peer| peer.id != own.0);
         let mut queried: Vec<String> =
             others.flat_map(|peer| peer.urls).chain(mark.peer_urls).collect();
+        queried.extend_from_slice(former);
         queried.sort_unstable();
         queried.dedup();
         let (mut reports, mut failures) = (Vec::new(), Vec::new());
@@ -132,14 +133,16 @@ impl<'a> Dialer<'a> {
         Ok(urls.into_iter().map(|url| Endpoint::parse(url)).collect())
     }
 
-    /// Runs `work` with one member after another, until it succeeds.
+    /// Runs `work` with one member after another, until it succeeds. `former` are peer URLs to
+    /// query besides those of the current members.
     pub(super) fn with_first<T>(
         &self,
         own: MemberId,
+        former: &[String],
         mut work: impl FnMut(&Source) -> Result<T>,
     ) -> Result<T> {
         let mut failures = Vec::new();
-        for endpoint in self.endpoints(own)? {
+        for endpoint in self.endpoints(own, former)? {
             match self.connect(&endpoint, own).and_then(|source| work(&source)) {
                 Ok(done) => return Ok(done),
                 Err(error) if error.is::<Refused>() => return Err(error),

@@ -44,13 +44,12 @@ pub(crate) fn replace(config: &Rebuild) -> Result<String> {
     let dialer = Dialer::new(config, words)?;
     let member = MemberDir::hold(dir, config.timeout)?;
     drop(member.stopped()?);
-    let ids = member.ids().context(
-        "cannot read the member ID; if the WAL is lost, remove the member with `etcdctl member \
-         remove`, and add it again with an empty data directory",
-    )?;
+    let ids = member.ids().context("cannot read the member ID")?;
     dir.preflight(Repair::Replace { snapshot_bytes: 0 })?;
     let replacement = Replacement { config, dialer: &dialer, member: &member, ids };
-    dialer.with_first(MemberId(ids.node_id), |source| replacement.run(source))
+    // The cluster that has overruled a recovery runs on a member that this recovery left behind.
+    let former = member.held.former_urls(ids.cluster_id);
+    dialer.with_first(MemberId(ids.node_id), &former, |source| replacement.run(source))
 }
 
 struct Replacement<'a> {
@@ -105,7 +104,7 @@ impl Replacement<'_> {
             )));
         }
         let discarded = self.check_cluster(source.cluster, &reports)?;
-        let _stopped = self.member.stopped()?;
+        let stopped = self.member.stopped()?;
 
         let was =
             listed.cloned().or_else(|| dir.roster().into_iter().find(|peer| peer.id == old.0));
@@ -172,6 +171,7 @@ impl Replacement<'_> {
             staged.write(&Roster(
                 others().filter(|peer| peer.id != new.id).cloned().chain([new.clone()]).collect(),
             ))?;
+            let _stopped = vfs::os::renames_open_files(&snap).then_some(stopped);
             let aside =
                 staged.swap(if discarded.is_some() { "before-recovery" } else { "damaged" })?;
             Ok((new, snapshot.index, aside))

@@ -1,9 +1,6 @@
 //! Compares the survivor with the cluster's continuous backup, which may have writes that it lacks.
 
-use std::{
-    collections::BTreeSet,
-    path::{Path, PathBuf},
-};
+use std::collections::BTreeSet;
 
 use api::ids::{ClusterId, RaftIndex, Term};
 use backup::{
@@ -13,10 +10,8 @@ use backup::{
     plan::Target,
     revisions::{self, Earlier},
 };
-use datadir::{BackupLocation, DataDir};
+use datadir::DataDir;
 use go_flags::progress::Step;
-use go_text::quote::shell_word;
-use object_storage::envelope::Keys;
 use repair::plan::Plan;
 use restore::{Fetch, flags::REPORTER};
 
@@ -44,6 +39,8 @@ enum Verdict {
     Unknown(String),
     /// The survivor has every write in the backup.
     Covered,
+    /// The backup has no later writes, but may have the rows that are corrupt in the survivor.
+    HasRows { revision: i64, advice: String },
     /// The backup has more, up to this entry and revision, and this advice restores it.
     Ahead { end: RaftIndex, revision: i64, advice: String },
 }
@@ -99,11 +96,13 @@ impl Comparison {
         let later = timelines.last().copied().filter(|newest| newest.cluster != cluster);
         let is_covered = end.is_none() && !has_rivals;
         let lacking = own.into_iter().filter(|it| !is_covered || *it != timeline).chain(later);
+        let advice = || {
+            let own = found.state_of(id).and_then(|one| one.own());
+            dir.backup_advice(own, &format!(" --timeline {timeline}")).unwrap_or_default()
+        };
         let verdict = match end {
-            Some(end) => {
-                let advice = restore_advice(dir, &found.label(id), &location, timeline);
-                Verdict::Ahead { end, revision, advice }
-            }
+            Some(end) => Verdict::Ahead { end, revision, advice: advice() },
+            None if is_covered && plan.salvages => Verdict::HasRows { revision, advice: advice() },
             None if is_covered => Verdict::Covered,
             None => Verdict::Unknown(format!("it has conflicting timelines of cluster {cluster}")),
         };
@@ -135,6 +134,11 @@ impl Comparison {
                  compared: {why}\n"
             ),
             Verdict::Covered => format!("Backup: {name} has all of this cluster's writes in it.\n"),
+            Verdict::HasRows { revision, advice } => format!(
+                "Backup: it may have intact copies of the corrupt rows, which will expire if you \
+                 continue.\n  To keep them, and lose any writes after revision {revision}, stop \
+                 all members and restore the backup instead: {advice}.\n"
+            ),
             Verdict::Ahead { end, revision, advice } => format!(
                 "Lost: entries that the backup has and {name} does not, up to entry {end} and \
                  revision {revision}.\n  To keep them, stop all members and restore the backup \
@@ -172,36 +176,4 @@ fn list(dir: &DataDir, url: &str) -> Result<(Catalog, Option<Earlier>), String> 
         Ok((fetch.catalog()?, fetch.last_restore().ok().flatten()))
     });
     listed.map_err(|failure| failure.to_string())
-}
-
-/// Returns the command that restores a member alongside its data dir, followed by what remains to be done.
-fn restore_advice(
-    dir: &DataDir,
-    name: &str,
-    backup: &BackupLocation,
-    timeline: Timeline,
-) -> String {
-    let quoted = |path: &Path| shell_word(&path.to_string_lossy());
-    let restored = |path: &Path| PathBuf::from(format!("{}.restored", path.display()));
-    let root = restored(dir.root());
-    let mut dirs = format!("--data-dir {}", quoted(&root));
-    if dir.wal() != dir.root().join("member/wal") {
-        let inside = dir.wal().strip_prefix(dir.root()).map(|inside| root.join(inside));
-        dirs += &format!(" --wal-dir {}", quoted(&inside.unwrap_or_else(|_| restored(dir.wal()))));
-    }
-    let decrypts = |file: &Path| {
-        dir.act_strictly_as_owner()
-            .is_ok_and(|_owner| Keys::read(file).is_ok_and(|it| it.decrypt()))
-    };
-    let (key, missing) = match backup.key_file.as_deref() {
-        Some(file) if decrypts(file) => (format!(" --encryption-key {}", quoted(file)), ""),
-        Some(_) => (String::new(), "add --encryption-key with the file of the secret key, and "),
-        None => (String::new(), ""),
-    };
-    format!(
-        "`etcdutl restore --from {} --timeline {timeline} --name {}{key} {dirs}` ({missing}then \
-         start the member with {dirs})",
-        shell_word(&backup.url),
-        shell_word(name),
-    )
 }

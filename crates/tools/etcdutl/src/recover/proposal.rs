@@ -85,11 +85,12 @@ fn explain(found: &Found, config: &Recover, why: Refusal) -> anyhow::Error {
         _ => None,
     };
     match (id.and_then(|id| found.dirs.get(&id)), why) {
-        (Some(dir), Refusal::CorruptRows(id)) => anyhow!(
-            "{} has corrupt rows, and no intact member was found: to recover all other data, run `{}`",
-            found.label(id.0),
-            config.command(dir, "recover --drop-corrupt-rows")
-        ),
+        (Some(dir), Refusal::CorruptRows(id)) => {
+            let name = found.label(id.0);
+            let refusal = format!("{name} has corrupt rows, and no intact member was found");
+            let salvage = config.command(dir, "recover --drop-corrupt-rows");
+            anyhow!(dir.without_backend(refusal, Some(&salvage)))
+        }
         (Some(dir), _) => anyhow!(
             "the data in {} is still in etcd's format: start oxetcd on it once with the member's \
              usual flags, which does not require quorum, and then run `{}`",
@@ -97,11 +98,21 @@ fn explain(found: &Found, config: &Recover, why: Refusal) -> anyhow::Error {
             config.command(dir, "recover")
         ),
         (None, why @ (Refusal::NoSurvivor | Refusal::Unfit(_))) => {
-            let without_wal = found.states.iter().filter(|one| one.last.is_none());
-            let dirs =
-                without_wal.filter_map(|one| Some((one.applied, found.dirs.get(&one.member)?)));
-            match dirs.max_by_key(|(applied, _)| *applied) {
-                Some((_, dir)) => anyhow!(dir.without_wal(why)),
+            // A member that still has its WAL may be repaired without loss.
+            let corrupt = found.states.iter().filter(|one| {
+                one.last.is_none() || matches!(one.fault, Some(Fault::Rows(_) | Fault::Files(_)))
+            });
+            let dirs = corrupt.filter_map(|one| Some((one, found.dirs.get(&one.member)?)));
+            let best = dirs.max_by_key(|(one, dir)| {
+                (dir.own_copy().and(one.last), one.last.is_none(), one.applied)
+            });
+            match best {
+                Some((one, dir)) if one.last.is_none() => anyhow!(dir.without_wal(why)),
+                Some((one, dir)) => {
+                    let name = found.label(one.member);
+                    let refusal = format!("cannot recover from {name}, whose backend is corrupt");
+                    anyhow!(dir.without_backend(refusal, None))
+                }
                 None => why.into(),
             }
         }

@@ -111,6 +111,7 @@ pub(super) fn plan(found: &Found, proposal: &Proposal) -> String {
             "Lost: entries that {} has and {name} does not, up to entry {index}.\n",
             found.label(*id)
         );
+        text.extend(repair_first(found, *id));
     }
     if !plan.order.unheard.is_empty() {
         let names: Vec<String> = plan.order.unheard.iter().map(|id| found.label(*id)).collect();
@@ -126,6 +127,7 @@ pub(super) fn plan(found: &Found, proposal: &Proposal) -> String {
         text += &format!(
             "Lost: the corrupt rows of {name}. A key whose current value is corrupt is deleted.\n"
         );
+        text.extend(repair_first(found, plan.order.survivor.id));
     } else if plan.loses_nothing() && !backup.is_ahead() && plan.order.overrule.is_none() {
         text += "Lost: no acknowledged write.\n";
     }
@@ -141,6 +143,19 @@ pub(super) fn plan(found: &Found, proposal: &Proposal) -> String {
     }
     text += &backup.describe(&name);
     text + &revisions(start, plan.loses_nothing() && !backup.has_more())
+}
+
+/// Returns a line with the repair that avoids a loss which a member's corrupt backend causes.
+fn repair_first(found: &Found, id: u64) -> Option<String> {
+    let one = found.state_of(id)?;
+    if one.last.is_none() || !matches!(one.fault, Some(Fault::Rows(_) | Fault::Files(_))) {
+        return None;
+    }
+    let advice = match found.dirs.get(&id) {
+        Some(dir) => dir.lossless_advice()?,
+        None => "On that member's machine, etcdutl rebuild may repair it without loss".to_owned(),
+    };
+    Some(format!("  {advice}. Then start it, and plan the recovery again.\n"))
 }
 
 /// Describes where the revisions of the new cluster start, and why.

@@ -1,0 +1,129 @@
+//! Tests that the remedies for a corrupt member use every copy of its data, and end in a member that
+//! serves.
+
+use super::*;
+
+const BACKEND: &str = "data/member/snap/oxetcd/data.mdb";
+const DATABASE: &str = "data/member/snap/db";
+const CHECK: &str = "etcdutl check --data-dir data";
+const REBUILD: &str = "etcdutl rebuild --data-dir data";
+
+/// Starts a single member that has `a=<FIRST>` and `b=<SECOND>`.
+fn single(flags: &[&str]) -> Process {
+    let member = Process::member(&[&FLAGS[..], &FAST_ELECTIONS, flags].concat());
+    eventually(&member, "etcdctl put a <FIRST>", "OK");
+    eventually(&member, "etcdctl put b <SECOND>", "OK");
+    wait_for_roster(&member);
+    member
+}
+
+/// Returns a killed and saved reversible member whose `db` has `a` and `b`.
+fn reversible() -> Process {
+    let mut member = single(&["--reversible-to=3.5"]);
+    member.terminate();
+    check(&member, "etcdutl export --data-dir data", true, "");
+    member.restart();
+    eventually(&member, "etcdctl put c <THIRD>", "OK");
+    member.kill();
+    save_stopped(&member);
+    member
+}
+
+fn corrupt(member: &Process, file: &str, value: &str) {
+    let bytes = fs::read(member.path(file)).unwrap();
+    let file = fs::File::options().write(true).open(member.path(file)).unwrap();
+    let places = bytes.windows(value.len()).enumerate().filter(|(_, it)| *it == value.as_bytes());
+    let places: Vec<usize> = places.map(|(at, _)| at).collect();
+    assert!(!places.is_empty(), "{value} was not found");
+    places.into_iter().for_each(|at| file.write_all_at(b"?", at as u64).unwrap());
+}
+
+#[test]
+fn a_reversible_member_is_rebuilt_from_its_database_and_its_wal() {
+    let mut member = reversible();
+    for has_corrupt_pages in [false, true] {
+        let mut messages = Vec::new();
+        if has_corrupt_pages {
+            let file = fs::File::options().write(true).open(member.path(BACKEND)).unwrap();
+            file.write_all_at(&[0xff; 8192], 0).unwrap();
+            member.respawn(&[]);
+            assert!(!member.wait().success());
+            messages.push(member.log());
+        } else {
+            corrupt(&member, BACKEND, "<FIRST>");
+            let plan = format!("{RECOVER} --drop-corrupt-rows --dry-run");
+            messages.push(check(&member, &plan, true, "snap/db and the WAL"));
+        }
+        messages
+            .extend([CHECK, RECOVER].map(|it| check(&member, it, false, "snap/db and the WAL")));
+        let rebuild = remedy(&messages[0], "rebuild --data-dir");
+        assert!(messages.iter().all(|it| rebuild.starts_with(remedy(it, "rebuild --data-dir"))));
+        check(&member, rebuild, true, "snap/db and the WAL");
+        check(&member, CHECK, true, "no fault found in the files");
+        member.restart();
+        eventually(&member, "etcdctl get a z --print-value-only", "<FIRST>\n<SECOND>\n<THIRD>\n");
+        assert_one_owner(&member);
+        reset(&mut member);
+    }
+}
+
+#[test]
+fn a_corrupt_database_is_reported_and_replaces_no_backend() {
+    let mut member = reversible();
+    check(&member, REBUILD, false, "No corruption was found");
+    corrupt(&member, BACKEND, "<FIRST>");
+    corrupt(&member, DATABASE, "<SECOND>");
+    check(&member, REBUILD, false, "differs from an intact row");
+    assert!(member.path(BACKEND).exists());
+
+    reset(&mut member);
+    fs::write(member.path(DATABASE), "corrupt").unwrap();
+    let report = check(&member, CHECK, false, "FAULT: db");
+    check(&member, remedy(&report, "export"), true, "Exported");
+    check(&member, CHECK, true, "no fault found");
+}
+
+#[test]
+fn a_restored_member_passes_the_check_and_is_rebuilt_from_the_restored_file() {
+    let mut member = single(&[]);
+    check(&member, "etcdctl snapshot save saved.db", true, "");
+    member.kill();
+    ["data", "wal"].iter().for_each(|dir| fs::remove_dir_all(member.path(dir)).unwrap());
+    check(&member, "etcdutl snapshot restore saved.db --data-dir data --wal-dir wal", true, "");
+    check(&member, &format!("{CHECK} --wal-dir wal"), true, "no fault found in the files");
+    member.restart();
+    eventually(&member, "etcdctl put c <THIRD>", "OK");
+    member.terminate();
+    corrupt(&member, BACKEND, "<FIRST>");
+    check(&member, REBUILD, true, "matches the 2 key-values");
+    member.restart();
+    eventually(&member, "etcdctl get a z --print-value-only", "<FIRST>\n<SECOND>\n<THIRD>\n");
+}
+
+#[test]
+fn the_backup_is_offered_before_rows_are_dropped_and_for_a_lost_wal() {
+    let storage = tempfile::tempdir().unwrap();
+    let url = format!("--backup-url=file://{}", storage.path().display());
+    let mut member = single(&[&url, "--snapshot-count=2"]);
+    member.wait_for("recorded a Raft snapshot");
+    eventually(&member, "etcdctl backup now", "");
+    member.terminate();
+    corrupt(&member, BACKEND, "<FIRST>");
+    let mut messages = [CHECK, REBUILD, RECOVER].map(|it| check(&member, it, false, "")).to_vec();
+    for message in &messages {
+        let (before, _) = message.split_once("--drop-corrupt-rows").expect(message);
+        assert!(before.contains("restore --from") && before.contains("deletes"), "{message}");
+        assert!(!message.contains("`etcdutl rebuild"), "{message}");
+    }
+    let plan = format!("{} --dry-run", remedy(&messages[0], "--drop-corrupt-rows"));
+    let plan = check(&member, &plan, true, "may have intact copies of the corrupt rows");
+    check(&member, &format!("{} --dry-run", remedy(&plan, "restore --from")), true, "");
+    fs::remove_dir_all(member.path("wal")).unwrap();
+    messages.push(check(&member, CHECK, false, "from the backup"));
+
+    let restores = BTreeSet::from_iter(messages.iter().map(|it| remedy(it, "restore --from")));
+    assert_eq!(restores.len(), 1, "{restores:?}");
+    check(&member, restores.first().unwrap(), true, "restored revision");
+    member.restart_with(&RESTORED);
+    eventually(&member, "etcdctl get a", "<FIRST>");
+}

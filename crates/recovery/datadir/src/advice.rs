@@ -1,0 +1,197 @@
+//! The remedies for a member whose backend or WAL is corrupt or lost.
+//!
+//! Messages take their remedies from here, so that all of them consider every copy of the data: the
+//! peers, the member's own files, and the backup. Remedies that lose nothing come first, and the
+//! others say what they lose.
+
+use std::{fmt, path::Path};
+
+use backend::{
+    Backend,
+    engine::{DATA_NAME, DB_NAME, read_cluster_buckets},
+    schema::read_consistent,
+};
+use go_text::quote::shell_word;
+use object_storage::envelope::Keys;
+use repair::member_report::Peer;
+
+use crate::place::{DEFAULT_WAL, DataDir, quoted, with_suffix};
+
+impl DataDir {
+    /// Returns the first step for a corrupt backend. It reads no file, so it stays true while the
+    /// member runs.
+    pub fn rebuild_advice(&self) -> String {
+        format!(
+            "to repair the backend, run `{}` while the member is stopped, which uses a peer or the \
+             member's own files, or else changes nothing and prints the other remedies",
+            self.command("rebuild")
+        )
+    }
+
+    /// Adds all remedies to a refusal that a corrupt backend has caused. `salvage` is the command
+    /// that drops the corrupt rows, if that is possible.
+    pub fn without_backend(&self, refusal: impl fmt::Display, salvage: Option<&str>) -> String {
+        match self.lossless_advice() {
+            Some(rebuild) => {
+                format!("{refusal}. {rebuild}. Only if that fails: {}", self.last_resorts(salvage))
+            }
+            None => format!(
+                "{refusal}. This member has no peer, and its own files have no second copy of its \
+                 data, so {}",
+                self.last_resorts(salvage)
+            ),
+        }
+    }
+
+    /// Returns a sentence with the repair that loses nothing, if there may be a copy for it.
+    pub fn lossless_advice(&self) -> Option<String> {
+        // Without a roster, the member may have peers.
+        let peer = (self.roster().len() != 1).then(|| "a running peer".to_owned());
+        let own = self.own_copy().map(|copy| copy.to_string());
+        let sources = Vec::from_iter(peer.into_iter().chain(own)).join(" or from ");
+        (!sources.is_empty()).then(|| {
+            format!(
+                "To rebuild the backend without loss from {sources}, run `{}` while the member is \
+                 stopped",
+                self.command("rebuild")
+            )
+        })
+    }
+
+    /// Returns the remedies for a corrupt backend that may lose data.
+    pub fn last_resorts(&self, salvage: Option<&str>) -> String {
+        let restore = match self.backup_advice(None, "") {
+            Some(restore) => format!(
+                "stop all members and restore the backup, which loses any writes that it had not \
+                 received, with {restore}"
+            ),
+            None => "restore a snapshot if you have one, which loses all later writes".to_owned(),
+        };
+        match salvage {
+            Some(salvage) => format!(
+                "{restore}; or give up the corrupt rows, which deletes each key whose current \
+                 value is corrupt, with `{salvage}`"
+            ),
+            None => restore,
+        }
+    }
+
+    /// Returns whether there is a backend, although `db` and the WAL are as a restore leaves them.
+    fn has_restore_over_backend(&self) -> bool {
+        let is_restored = || -> anyhow::Result<bool> {
+            let db = read_cluster_buckets(&self.snap().join(DB_NAME))?;
+            let (applied, _) = read_consistent(&*db.read()?)?.unwrap_or_default();
+            let log = repair::log::Log::read(&vfs::os::OsFs, self.wal())?;
+            Ok(log.term == 1 && applied.0 > 0 && [log.first, log.last.index] == [applied.0; 2])
+        };
+        self.store().is_dir() && is_restored().unwrap_or(false)
+    }
+
+    /// Adds the remedies to a refusal that a missing or corrupt WAL has caused.
+    pub fn without_wal(&self, refusal: impl fmt::Display) -> String {
+        if self.has_restore_over_backend() {
+            return format!(
+                "{refusal}. This WAL and member/snap/db are those of a restore, but the backend is \
+                 from another run. If the restored files were copied over an old member, move {} \
+                 away and copy them again, because the old member's other files must not remain",
+                self.member().display()
+            );
+        }
+        let backend = self.restore_advice().map(|it| format!("from the backend with {it}"));
+        let backup = self.backup_advice(None, "").map(|it| format!("from the backup with {it}"));
+        let sources = match (backend, backup) {
+            (Some(backend), Some(backup)) => format!(
+                "{backend}, or {backup}. Either may lack the latest writes, so choose the backup if \
+                 etcdctl backup ls shows a later revision than the first command reports"
+            ),
+            (Some(only), None) | (None, Some(only)) => {
+                format!("{only}, which may lack the latest writes")
+            }
+            (None, None) => return refusal.to_string(),
+        };
+        // Among several members, only a readable WAL header identifies this one.
+        let replace = match self.roster().len() > 1 && self.own_peer().is_some() {
+            true => format!("replace this member with `{}`", self.command("rebuild --replace")),
+            false => {
+                "remove this member with `etcdctl member remove`, and add it again with empty \
+                      directories"
+                    .to_owned()
+            }
+        };
+        format!(
+            "{refusal}. If the WAL is lost or corrupt and the other members have a quorum, \
+             {replace}. Only if no other member has the data, create a new cluster {sources}"
+        )
+    }
+
+    /// Returns the restore from this member's backend, or `None` if there is no backend.
+    pub fn restore_advice(&self) -> Option<String> {
+        let backend = self.has_current_backend().then(|| self.store().join(DATA_NAME));
+        let database = self.has_database().then(|| self.snap().join(DB_NAME));
+        let file = quoted(&backend.into_iter().chain(database).find(|file| file.is_file())?);
+        Some(self.restore_alone(&format!("snapshot restore {file} --skip-hash-check"), None, ""))
+    }
+
+    /// Returns the restore from the backup, or `None` if the member has recorded none. `own` is this
+    /// member, if the caller knows it, and `flags` are added to the command.
+    pub fn backup_advice(&self, own: Option<&Peer>, flags: &str) -> Option<String> {
+        let backup = self.record()?.backup?;
+        let decrypts = |file: &Path| {
+            self.act_strictly_as_owner()
+                .is_ok_and(|_owner| Keys::read(file).is_ok_and(|it| it.decrypt()))
+        };
+        let (key, missing) = match backup.key_file.as_deref() {
+            Some(file) if decrypts(file) => (format!(" --encryption-key {}", quoted(file)), ""),
+            Some(_) => {
+                (String::new(), "add --encryption-key with the file of the secret key, and ")
+            }
+            None => (String::new(), ""),
+        };
+        let words = format!("restore --from {}{flags}{key}", shell_word(&backup.url));
+        Some(self.restore_alone(&words, own, missing))
+    }
+
+    /// Returns the command that restores this member alongside its data dir, in backticks and
+    /// followed by what remains to be done. It creates a cluster of one, which needs no other
+    /// machine for a quorum.
+    fn restore_alone(&self, words: &str, own: Option<&Peer>, missing: &str) -> String {
+        let root = with_suffix(self.root(), "restored");
+        let mut dirs = format!("--data-dir {}", quoted(&root));
+        let recorded = self.record().map(|record| self.root().join(record.wal_dir));
+        let mut wals = std::iter::once(self.wal().to_owned()).chain(recorded);
+        if let Some(wal) = wals.find(|wal| *wal != self.root().join(DEFAULT_WAL)) {
+            let inside = wal.strip_prefix(self.root()).ok().map(|inside| root.join(inside));
+            let new = inside.unwrap_or_else(|| with_suffix(&wal, "restored"));
+            dirs += &format!(" --wal-dir {}", quoted(&new));
+        }
+        let own = own.cloned().or_else(|| self.own_peer()).filter(|own| !own.name.is_empty());
+        let (flags, unknown) = match own {
+            Some(own) => (member_flags(&own), ""),
+            None => (
+                String::new(),
+                "add the member's --name and --initial-advertise-peer-urls, and an \
+                 --initial-cluster with only this member, and ",
+            ),
+        };
+        let others =
+            if self.roster().len() > 1 { ", and add the others as new members" } else { "" };
+        format!(
+            "`etcdutl {words} {dirs}{flags}` ({missing}{unknown}then start the member with \
+             {dirs}{others})"
+        )
+    }
+
+    /// Returns this member, if the roster shows which it is.
+    fn own_peer(&self) -> Option<Peer> {
+        let (roster, owner) = (self.roster(), wal::Wal::owner(&vfs::os::OsFs, self.wal()).ok());
+        let is_own = |id| roster.len() == 1 || owner.is_some_and(|owner| owner.node_id == id);
+        roster.iter().find(|peer| is_own(peer.id)).cloned()
+    }
+}
+
+fn member_flags(own: &Peer) -> String {
+    let cluster: Vec<_> = own.urls.iter().map(|url| format!("{}={url}", own.name)).collect();
+    let [name, cluster, urls] =
+        [own.name.clone(), cluster.join(","), own.urls.join(",")].map(|it| shell_word(&it));
+    format!(" --name {name} --initial-cluster {cluster} --initial-advertise-peer-urls {urls}")
+}

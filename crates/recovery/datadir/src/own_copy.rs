@@ -1,0 +1,101 @@
+//! The second copy of a member's data that its own files may hold: a database in etcd's format and
+//! the WAL that follows it, or a WAL that still has its first entry.
+
+use std::{
+    fmt, fs,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use anyhow::{Result, bail};
+use backend::{
+    Backend,
+    engine::{ADOPTED_NAME, DB_NAME, LmdbBackend, LmdbOptions, open_db, read_cluster_buckets},
+    image,
+};
+use repair::{
+    log::Log,
+    salvage,
+    tail::{self, Until},
+};
+use vfs::os::OsFs;
+
+use crate::{
+    examine::open_checked,
+    place::{At, DataDir, Held, rename, with_suffix},
+    preflight::Repair,
+};
+
+/// The files from which a start without a backend builds a new one.
+pub struct OwnCopy {
+    database: Option<PathBuf>,
+}
+
+impl fmt::Display for OwnCopy {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.database {
+            Some(path) => write!(f, "{} and the WAL", path.display()),
+            None => f.write_str("the WAL"),
+        }
+    }
+}
+
+impl OwnCopy {
+    /// Gives the database the name under which the next start imports it.
+    pub fn place(&self) -> Result<()> {
+        let adopted = self.database.as_ref().filter(|path| !path.ends_with(DB_NAME));
+        adopted.map_or(Ok(()), |path| rename(path, &path.with_file_name(DB_NAME)))
+    }
+}
+
+impl DataDir {
+    /// Returns the copy if the WAL is intact and continues it. The database's keys are not read.
+    pub fn own_copy(&self) -> Option<OwnCopy> {
+        let log = Log::read(&OsFs, self.wal()).ok()?;
+        let has_database = self.has_database();
+        let path = self.snap().join(if has_database { DB_NAME } else { ADOPTED_NAME });
+        if read_cluster_buckets(&path).is_ok_and(|rows| tail::check(&rows, &log).is_ok()) {
+            return Some(OwnCopy { database: Some(path) });
+        }
+        (log.first == 0 && !has_database).then_some(OwnCopy { database: None })
+    }
+}
+
+impl Held {
+    /// Builds a temporary backend from the copy, and compares it with what is intact in the member's
+    /// backend, because etcd's format has no checksums. Returns the number of equal key-values.
+    pub fn verify(&self, copy: &OwnCopy) -> Result<u64> {
+        let trial = with_suffix(&self.dir.store(), "trial");
+        let clear = || match trial.exists() {
+            true => fs::remove_dir_all(&trial).at("remove", &trial),
+            false => Ok(()),
+        };
+        clear()?;
+        let compared = self.replay_and_compare(copy, &trial);
+        clear().and(compared)
+    }
+
+    fn replay_and_compare(&self, copy: &OwnCopy, trial: &Path) -> Result<u64> {
+        let database = copy.database.as_deref().map(open_db).transpose()?;
+        // A peer's snapshot needs twice its size, but this database is on the disk already.
+        let snapshot_bytes = database.as_ref().map_or(0, |database| database.size() / 2);
+        self.dir.preflight(Repair::Rebuild { snapshot_bytes })?;
+        let new: Arc<dyn Backend> = Arc::new(LmdbBackend::open(trial, LmdbOptions::default())?);
+        if let Some(database) = &database {
+            new.replace(&mut image::import(database))?;
+        }
+        let log = Log::read(&OsFs, self.dir.wal())?;
+        tail::commit(&new, &log, Until::Index(log.last.index))?;
+        let old = match open_checked(&self.dir.store()) {
+            Ok(old) => old,
+            Err(error) if matches!(error.downcast_ref(), Some(backend::Error::Locked(_))) => {
+                return Err(error);
+            }
+            Err(_) => return Ok(0),
+        };
+        match salvage::compare(&old, &*new)? {
+            Ok(equal) => Ok(equal),
+            Err(row) => bail!("that copy differs from an intact row of the backend ({row})"),
+        }
+    }
+}
