@@ -206,22 +206,24 @@ fn a_corrupt_row_that_only_hashing_detects_is_reported_in_the_same_run() -> Resu
 
 #[test]
 fn corrupt_rows_of_the_only_member_are_repaired_as_printed() -> Result<()> {
-    Cluster::with(options(1)?.spare(1), async |cluster| {
+    Cluster::with(options(1)?.spare(1).flag("--scrub-interval=0"), async |cluster| {
         let ctl = Ctl::at(cluster, 0)?;
         for (is_overwritten, value) in [(true, "an-old-revision"), (false, "a-current-revision")] {
             ctl.prints(&format!("put {value} {value}-value"), 0, &[]).await?;
-            let revision = match is_overwritten {
-                true => cluster.put_patiently(0, value, "new").await? - 1,
-                false => 0,
-            };
+            if is_overwritten {
+                cluster.put_patiently(0, value, "new").await?;
+            }
+            // No client reads the row, so only the doctor can find it.
             corrupt(cluster, 0, &format!("{value}-value")).await?;
-            ctl.prints(&format!("get {value} --rev={revision}"), 1, &["corrupt"]).await?;
-            ctl.remedy("damaged").await?.follow("").await?;
-            if !is_overwritten {
-                let remedy = ctl.remedy("damaged").await?;
+            let mut rebuild = ctl.remedy("damaged").await?;
+            let compaction = rebuild.split_last()?;
+            if is_overwritten {
+                compaction.follow("").await?;
+            } else {
                 cluster.member(0).terminate().await?;
-                remedy.follow("yes").await?;
+                rebuild.follow("").await?;
                 cluster.member(0).start()?;
+                ctl.prints(&format!("get {value}"), 0, &["-value"]).await?;
             }
             ctl.prints("doctor", 0, &["healthy: 1 of 1"]).await?;
         }

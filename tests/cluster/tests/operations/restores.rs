@@ -46,12 +46,35 @@ fn a_member_that_was_restored_from_another_snapshot_is_found_and_rebuilt_as_prin
         (0..3).try_for_each(|slot| cluster.member(slot).start())?;
         let first = cluster.member(0).name();
         ctl.prints("doctor", 20, &[&format!("critical: {first}"), "only revision 2"]).await?;
-        let remedy = ctl.remedy("data-differs").await?;
+        let mut save = ctl.remedy("data-differs").await?;
+        let (_recover, rebuild) = (save.split_last()?, save.split_last()?);
+        save.follow(PASSWORD).await?;
         cluster.member(0).terminate().await?;
-        remedy.follow(PASSWORD).await?;
+        rebuild.follow(PASSWORD).await?;
         cluster.member(0).start()?;
         ctl.prints("doctor", 0, &["healthy: 3 of 3", "hashes match"]).await?;
         ctl.prints("get key", 0, &["new"]).await
+    })
+}
+
+#[test]
+fn data_that_only_the_minority_has_is_kept_as_printed() -> Result<()> {
+    Cluster::with(options(3)?, async |cluster| {
+        let ctl = Ctl::at(cluster, 0)?;
+        let [empty, full] = ["empty", "full"].map(|name| cluster.directory.join(name));
+        ctl.prints(&format!("snapshot save {}", empty.display()), 0, &[]).await?;
+        ctl.prints("put key precious", 0, &[]).await?;
+        ctl.prints(&format!("snapshot save {}", full.display()), 0, &[]).await?;
+        for (slot, file) in [&full, &empty, &empty].into_iter().enumerate() {
+            restore(cluster, slot, file, true)?;
+        }
+        (0..3).try_for_each(|slot| cluster.member(slot).start())?;
+        ctl.prints("doctor", 20, &["may hold the only copy of its data"]).await?;
+        let recover = ctl.remedy("data-differs").await?.split_last()?;
+        (0..3).for_each(|slot| cluster.member(slot).kill());
+        recover.follow("yes").await?;
+        cluster.member(0).start()?;
+        ctl.prints("get key", 0, &["precious"]).await
     })
 }
 

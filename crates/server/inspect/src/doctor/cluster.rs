@@ -11,8 +11,7 @@ use super::{
         Level::{Critical, Note, Unknown, Warning},
         list, seconds,
     },
-    remedy::LONG_TIMEOUT,
-    visits::{Visit, Visits, cause},
+    visits::{Visits, cause},
 };
 
 /// The largest acceptable difference between clocks. etcd warns at the same threshold.
@@ -62,16 +61,12 @@ pub(super) fn several(visits: &Visits) -> Option<Finding> {
             one.cluster, other.cluster
         ),
     };
-    let save = |visit: &Visit, file| {
-        let endpoint = std::slice::from_ref(&visit.endpoint);
-        visits.commands.etcdctl(&format!("snapshot save {file}"), endpoint, &[LONG_TIMEOUT])
-    };
     let remedy = format!(
         "correct the endpoint list, or if they were meant to be one cluster, stop all writes, run \
          {} and {}, and restore all members from the snapshot that you want to keep, with the \
          same --initial-cluster",
-        save(one, "first.db"),
-        save(other, "second.db")
+        visits.save(one, "first.db"),
+        visits.save(other, "second.db")
     );
     let problem = format!("{facts}, so clients that use both see different data");
     Some(Critical.of("two-clusters", problem, &remedy))
@@ -102,7 +97,8 @@ fn quorum(visits: &Visits) -> Option<Finding> {
     // If another survivor is more up to date, `recover` detects that and names it.
     let recover = visits.of_members().find_map(|survivor| {
         let command = survivor.etcdutl("recover", "")?;
-        Some(format!("run {command} on the host of {}", visits.name(survivor.id)))
+        let name = visits.name(survivor.id);
+        Some(format!("run {command} on the host of {name}, which first shows what would be lost"))
     });
     let remedy = format!(
         "bring back at least {} of {}, or if they are permanently lost, {}",
@@ -140,7 +136,8 @@ fn absent(visits: &Visits) -> Option<Finding> {
     let (word, urls) = (shell_word(name), shell_word(&peer_urls.join(",")));
     let remedy = format!(
         "correct the flag, or to have {name} join this cluster, stop it, move its data directory \
-         away, run {}, and start it with the settings that the command prints",
+         away, run {}, and start it with the settings that the command prints; keep that \
+         directory, because this cluster lacks any writes that {name} has accepted",
         visits.etcdctl(&format!("member add {word} --learner --peer-urls={urls}"))
     );
     Some(Warning.of("missing-members", problem, &remedy).about(visit.id))

@@ -79,18 +79,22 @@ enum Judgement {
     Incomparable,
 }
 
-/// Compares the members that respond and keep up with the leader. Other findings cover the rest.
+/// Compares the members that respond and keep up with the leader. A single member is hashed
+/// too, because that reads its rows and verifies their checksums.
 pub(super) fn run(querier: &Querier, visits: &Visits, hashes: bool) -> Result<Comparison, Failure> {
     let keeps_up = |visit: &&Visit| {
         let in_sync = visits.replication(visit.id).is_none_or(|it| it.state() == State::InSync);
         visit.serves || visit.status.is_learner && in_sync && !visit.is_stalled()
     };
-    let members: Vec<&Visit> = visits.of_members().filter(keeps_up).collect();
-    if members.len() < 2 || !visits.serves() {
+    let (members, others): (Vec<&Visit>, Vec<&Visit>) = visits.of_members().partition(keeps_up);
+    if !visits.serves() {
         return Ok(Comparison::default());
     }
     let first = members.iter().fold(Mark::default(), |mark, visit| mark.raised_by(&visit.status));
-    settle(first, |mark, revision, is_confirmation| {
+    let compacted = members.iter().map(|visit| visit.inspection.compact_revision).max();
+    let mut comparison = settle(first, |mark, revision, is_confirmation| {
+        // For the revision of a compaction, a member returns a stored hash without reading any row.
+        let revision = if members.len() == 1 || Some(revision) <= compacted { 0 } else { revision };
         let calls = members.iter().map(|&visit| {
             let (client, visit) = (querier.client(visit), visit.clone());
             let (revision, limit) = (hashes.then_some(revision), querier.access.timeout);
@@ -103,7 +107,9 @@ pub(super) fn run(querier: &Querier, visits: &Visits, hashes: bool) -> Result<Co
             })
         });
         querier.wait_for("the hash of the data", calls.collect())
-    })
+    })?;
+    comparison.skipped.extend(others.iter().map(|visit| (visit.id, Skipped::Behind)));
+    Ok(comparison)
 }
 
 /// Makes attempts until one is conclusive. `attempt` gets a mark, the revision to hash (0 for the

@@ -65,7 +65,8 @@ fn differences(visits: &Visits) -> Vec<Finding> {
     let Some(majority) = majority(visits).filter(|_| !sources.is_empty()) else {
         let problem = format!("the members have different data, and no quorum agrees ({evidence})");
         let remedy = "stop all writes, save a snapshot of each member, decide which one is \
-                      correct, and restore all members from that one snapshot";
+                      correct, and restore all members from that one snapshot, which gives up the \
+                      writes that only the others have";
         return vec![Critical.of("data-differs", problem, remedy)];
     };
     let minority = groups.iter().flat_map(|(ids, _)| ids).filter(|id| !majority.contains(id));
@@ -74,10 +75,30 @@ fn differences(visits: &Visits) -> Vec<Finding> {
             "{} has different data from the majority, so reads depend on the endpoint ({evidence})",
             visits.name(visit.id)
         );
-        let remedy = format!("to keep the majority's data, {}", visits.rebuild(visit, &sources));
-        Critical.of("data-differs", problem, &remedy).about(visit.id)
+        Critical.of("data-differs", problem, &choice(visits, visit, &sources)).about(visit.id)
     };
     minority.filter_map(|id| visits.of(*id)).map(finding).collect()
+}
+
+/// Returns the remedy for a member that differs from the majority. Hashes do not show which side is
+/// right: members that have lost their data can form a majority under the same cluster ID.
+fn choice(visits: &Visits, visit: &Visit, sources: &[String]) -> String {
+    let name = visits.name(visit.id);
+    // A learner serves no snapshot.
+    let save = match visit.status.is_learner {
+        true => "copy its data directory".to_owned(),
+        false => format!("run {}", visits.save(visit, &format!("{:x}.db", visit.id))),
+    };
+    let recover = match visit.etcdutl("recover", " --force --bump-revision=1000000000") {
+        Some(command) => format!("stop all members, run {command} on its host, and start it"),
+        None => "restore all members from that copy".to_owned(),
+    };
+    format!(
+        "{name} may hold the only copy of its data, for example if the others have started empty, \
+         so stop all writes, {save}, and compare the keys. To give up its data and keep the \
+         majority's, {}. To give up the majority's data instead, {recover}",
+        visits.rebuild(visit, sources)
+    )
 }
 
 fn corrupt_rows(visits: &Visits, visit: &Visit) -> Option<Finding> {
@@ -87,21 +108,33 @@ fn corrupt_rows(visits: &Visits, visit: &Visit) -> Option<Finding> {
     if let Some(remedy) = through_learner(visits, visit).filter(|_| sources.is_empty()) {
         return Some(Critical.of("damaged", problem, &remedy).about(visit.id));
     }
-    let salvage = visit.etcdutl("recover", " --drop-corrupt-rows");
-    let remedy = match (salvage, compaction(visits)) {
+    let remedy = match visit.etcdutl("rebuild", "") {
         _ if !sources.is_empty() => visits.rebuild(visit, &sources),
-        (_, Some(compaction)) if visits.serves() => format!(
-            "no other member can supply the data, so run {compaction}, which discards the \
-             corrupt rows if they are old revisions, and then run the doctor again"
-        ),
-        (Some(salvage), _) => format!(
-            "no other member can supply the data, so restore a backup, or stop the member and \
-             run {salvage} on its host to give up only the corrupt rows"
-        ),
-        (None, _) if visit.inspection.setup.is_some() => AS_ROOT.to_owned(),
-        (None, _) => "no other member can supply the data, so restore a backup".to_owned(),
+        Some(_) => without_source(visits, visit),
+        None if visit.inspection.setup.is_some() => AS_ROOT.to_owned(),
+        None => "no intact member is serving, so stop this one and check its data directory".into(),
     };
     Some(Critical.of("damaged", problem, &remedy).about(visit.id))
+}
+
+/// Returns the remedy for corrupt rows if no intact member serves. Only `etcdutl rebuild` can see the
+/// other copies, so it is the one to suggest giving up rows.
+fn without_source(visits: &Visits, visit: &Visit) -> String {
+    let absent = visits.members().iter().filter(|member| !visits.responds(member));
+    let mut remedy = match visits.names(absent.map(|member| member.id)) {
+        names if names.is_empty() => String::new(),
+        names => format!("{names} may have an intact copy, so try to start that first; then "),
+    };
+    remedy += &visits.rebuild(visit, &[]);
+    remedy += ". That loses nothing if a peer or the member's own files have a second copy, and \
+               otherwise it changes nothing and prints how to restore the backup or give up the rows";
+    remedy.extend(compaction(visits).filter(|_| visits.serves()).map(|compaction| {
+        format!(
+            ". If only old revisions are corrupt, you can instead give up the history of all keys \
+             with {compaction}"
+        )
+    }));
+    remedy
 }
 
 fn corrupt_alarm(visits: &Visits) -> Option<Finding> {

@@ -51,6 +51,9 @@ impl Commands {
         let wanted = |name: &str| name == "user" || REBUILD_FLAGS.contains(&name);
         let flags = self.flags.iter().filter(|(name, _)| wanted(name));
         let flags: String = flags.map(|(name, value)| format!(" --{name}={value}")).collect();
+        if endpoints.is_empty() {
+            return flags;
+        }
         format!(" --endpoints={}{flags}", shell_word(&endpoints.join(",")))
     }
 }

@@ -14,14 +14,18 @@ use super::{
     *,
 };
 
+fn started(id: u64) -> Member {
+    let client_urls = vec![format!("m{id}:2379")];
+    Member { id, name: format!("m{id}"), client_urls, ..Member::default() }
+}
+
 /// Returns the responses of three healthy members, of which the first is the leader.
 fn healthy() -> Visits {
-    let member = |id| Member { id, name: format!("m{id}"), ..Member::default() };
     let visit = |id| {
         let (endpoint, clock_ahead_ms) = (format!("m{id}:2379"), Some((0, 9)));
         let mut visit = Visit { id, endpoint, serves: true, clock_ahead_ms, ..Visit::default() };
         visit.status.leader = 1;
-        visit.inspection.members = (1..=3).map(member).collect();
+        visit.inspection.members = (1..=3).map(started).collect();
         visit.inspection.autopilot = Some(AutopilotSettings::default());
         visit.inspection.setup =
             Some(MemberSetup { data_dir: "/my data".into(), ..Default::default() });
@@ -101,8 +105,7 @@ fn a_leader_that_does_not_report_is_named_and_counted() {
     assert!(text.contains("one more failure will cause a loss of quorum"), "{text}");
     let text = check_all(&["down", "unchecked", "unchecked"], 10, |visits| {
         under_etcd(visits);
-        let member = |id| Member { id, name: format!("m{id}"), ..Member::default() };
-        visits.responded[0].inspection.members.extend([4, 5].map(member));
+        visits.responded[0].inspection.members.extend([4, 5].map(started));
         visits.unreported.push(4);
     });
     assert!(text.contains("failure tolerance is at most 1"), "{text}");
@@ -185,6 +188,7 @@ fn the_verdict_is_qualified_or_withheld_if_something_was_not_checked() {
     let skip = |why| move |visits: &mut Visits| visits.comparison.skipped.push((2, why));
     let partly = ["partly-checked", "unchecked"];
     assert!(check_all(&partly, 0, skip(Skipped::Denied)).starts_with("healthy as far as checked"));
+    check_all(&partly, 0, skip(Skipped::Behind));
     check_all(&partly, 0, |visits| visits.responded[1].clock_ahead_ms = None);
     check_all(&partly, 0, |visits| visits.responded[1].inspection.shared_settings.clear());
     check_all(&["unchecked"], 10, skip(Skipped::Failed("the request timed out".into())));
@@ -203,6 +207,28 @@ fn a_member_is_rebuilt_only_from_a_quorum_that_agrees() {
     assert!(text.contains(command), "{text}");
     let text = check_all(&["data-differs"], 20, split(&[&[1], &[2], &[3]]));
     assert!(!text.contains("rebuild"), "{text}");
+}
+
+#[test]
+fn a_founder_that_has_never_joined_is_not_to_be_removed() {
+    let text = check_all(&["down", "unchecked"], 10, |Visits { responded: all, .. }| {
+        all.pop();
+        all[0].inspection.replication[2].set_state(State::Silent);
+        all[0].inspection.members[2].client_urls.clear();
+    });
+    assert!(text.contains("may hold the only copy") && !text.contains("member remove"), "{text}");
+}
+
+#[test]
+fn no_row_is_given_up_while_a_peer_may_have_it() {
+    let text = check_all(&["damaged", "no-quorum", "unchecked"], 20, |visits| {
+        visits.responded.truncate(1);
+        visits.responded[0].serves = false;
+        visits.responded[0].inspection.damage = "1 backend row is corrupt".to_owned();
+    });
+    assert!(text.contains("m2 (2), m3 (3) may have an intact copy"), "{text}");
+    assert!(text.contains("`etcdutl rebuild --data-dir='/my data'`"), "{text}");
+    assert!(!text.contains("--drop-corrupt-rows"), "{text}");
 }
 
 /// Makes m3 a learner.

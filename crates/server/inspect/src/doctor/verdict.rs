@@ -65,6 +65,9 @@ fn uncompared(visits: &Visits) -> Vec<Finding> {
             Skipped::Learner => {
                 Note.of(UNCHECKED, problem, "only learners that run this release report a hash")
             }
+            Skipped::Behind => {
+                Note.of(UNCHECKED, problem, "run the doctor again when all members have caught up")
+            }
             Skipped::Corrupt => continue,
             Skipped::Failed(why) => {
                 let remedy = format!("run {}", visits.slow_etcdctl("doctor"));

@@ -112,6 +112,8 @@ pub enum Skipped {
     Denied,
     /// It is a learner that does not compute hashes for clients.
     Learner,
+    /// It does not keep up with the leader.
+    Behind,
     /// The member found a corrupt row, which another finding reports.
     Corrupt,
     /// The attempt failed for this reason.
@@ -290,6 +292,12 @@ impl Visits {
         self.commands.etcdctl(arguments, &self.endpoints(None), &[LONG_TIMEOUT])
     }
 
+    /// Returns the command that saves a snapshot of one member.
+    pub(super) fn save(&self, visit: &Visit, file: &str) -> String {
+        let endpoint = std::slice::from_ref(&visit.endpoint);
+        self.commands.etcdctl(&format!("snapshot save {file}"), endpoint, &[LONG_TIMEOUT])
+    }
+
     /// Returns the command that removes a member, through the other members.
     pub fn removal(&self, id: u64) -> String {
         self.commands.etcdctl(&format!("member remove {id:x}"), &self.endpoints(Some(id)), &[])
@@ -304,6 +312,7 @@ impl Visits {
     }
 
     /// Returns the steps that replace a member's data with that of the members at `sources`.
+    /// Without any, the command looks for a copy itself.
     pub fn rebuild(&self, visit: &Visit, sources: &[String]) -> String {
         let name = self.name(visit.id);
         match visit.etcdutl("rebuild", &self.commands.rebuild_flags(sources)) {

@@ -74,7 +74,7 @@ fn visits(snapshot: &Snapshot, own: u64, user: Option<&str>) -> Visits {
     }
     visits.responded.sort_by_key(|visit| std::cmp::Reverse(visit.status.raft_applied_index));
     // Comparing hashes would make every member read all of its keys.
-    if visits.serves() && visits.responded.len() > 1 {
+    if visits.serves() {
         visits.comparison.skipped =
             visits.of_members().map(|it| (it.id, Skipped::OnRequest)).collect();
     }
