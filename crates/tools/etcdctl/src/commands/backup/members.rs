@@ -216,6 +216,9 @@ pub(super) fn now(invocation: &Invocation) -> Outcome {
             break status;
         }
         if status.failures > seen.failures {
+            if let Some(obstacle) = obstacle(&status) {
+                return Err(obstacle);
+            }
             eprintln!("Warning: {}", status.last_error);
         }
         let is_too_old = is_new && status.base_time_ms != seen.base_time_ms;
@@ -257,6 +260,16 @@ pub(super) fn now(invocation: &Invocation) -> Outcome {
 fn refusal(status: &BackupStatusResponse) -> Option<Failure> {
     let problem = status.problems.iter().find(|it| it.kind == Aspect::Unencrypted.name())?;
     Some(Failure::error(format!("the leader reports: {}; {}", problem.message, problem.remedy)))
+}
+
+/// Returns an error if an operation that a full backup depends on keeps failing.
+fn obstacle(status: &BackupStatusResponse) -> Option<Failure> {
+    let needed =
+        [Aspect::List, Aspect::Segment, Aspect::Read, Aspect::FullBackup].map(Aspect::name);
+    let problem = status.problems.iter().find(|it| needed.contains(&&*it.kind))?;
+    let text =
+        format!("the leader keeps trying, but reports: {}; {}", problem.message, problem.remedy);
+    (status.failures_in_a_row >= FAILURES).then(|| Failure::error(text))
 }
 
 /// Returns whether the leader has determined which timelines belong to other clusters.
