@@ -12,7 +12,7 @@ show() { echo "\$ $*"; "$@" 2>&1; }
 refused() { local text=$1; shift; ! show "$@" >"$W/output" && cat "$W/output" && grep -qF "$text" "$W/output"; }
 is() { [ "$(api "$1" | jq -r "$2")" = "$3" ]; }
 revision() { etcdctl get none -w fields | awk '/"Revision"/ {print $3}'; }
-start_member() { start_pod store etcd --backup-url="file://$W/$1"; within 30 store_page /readyz; }
+start_member() { start_pod store etcd --backup-url="$BACKUP"; within 30 store_page /readyz; }
 start_controllers() { start_pod manager kube-controller-manager --secure-port=0 --flex-volume-plugin-dir="$W/flex" --leader-elect=false; }
 uids() {
   kubectl get namespace shop --no-headers -o "$UID_COLUMNS" &&
@@ -23,7 +23,7 @@ WEB=/apis/apps/v1/namespaces/shop/deployments/web
 
 control_plane_starts() {
   # The API server's compactor panics if a restore goes back to before its first compaction.
-  start_member backup && start_apiserver --etcd-compaction-interval=1h || return 1
+  start_member && start_apiserver --etcd-compaction-interval=1h || return 1
   start_controllers; start_pod scheduler kube-scheduler --secure-port=0 --leader-elect=false; start_kubelets 1
 }
 application_runs() {
@@ -82,15 +82,15 @@ states_are_backed_up() {
     create late && LATE=$(revision) && create lost &&
     within 30 etcdutl restore --from "$BACKUP" --revision "$LATE" --data-dir "$W/unused" --dry-run
 }
-# restore_cluster REVISION NEW_BACKUP CONFIGMAP
+# restore_cluster REVISION CONFIGMAP
 restore_cluster() {
   stop store KILL; rm -rf "$ROOT/var/lib/etcd"
-  show etcdutl restore --from "$BACKUP" --revision "$1" --name master --data-dir "$ROOT/var/lib/etcd" && start_member "$2" &&
-    within 60 shows "$3" && show kubectl -n states get configmaps
+  show etcdutl restore --from "$BACKUP" --revision "$1" --name master --data-dir "$ROOT/var/lib/etcd" && start_member &&
+    within 60 shows "$2" && within 30 etcdctl backup status --check && show kubectl -n states get configmaps
 }
-first_restore_is_shown() { restore_cluster "$LATE" backup-2 late && create after-first && within 30 shows after-first late; }
+first_restore_is_shown() { restore_cluster "$LATE" late && create after-first && within 30 shows after-first late; }
 second_restore_is_shown() {
-  restore_cluster "$EARLY" backup-3 early && create after-second && within 30 shows after-second early && kill -0 "$APISERVER"
+  restore_cluster "$EARLY" early && create after-second && within 30 shows after-second early && kill -0 "$APISERVER"
 }
 
 prepare "$@" || { echo "FAIL: kubeadm's phases"; exit 1; }

@@ -118,6 +118,12 @@ an_incomplete_listing_fails_the_restore() {
   with_fault truncated fails_with 'the listing is incomplete' restore --from "$URL" --data-dir incomplete.etcd &&
     with_fault web-page fails_with 'is not a listing' restore --from "$URL" --data-dir incomplete.etcd
 }
+a_restored_cluster_continues_the_backup() {
+  local -x ETCDCTL_ENDPOINTS=127.0.0.1:2040
+  restore --from "$URL" --data-dir successor.etcd && member successor 2040 --backup-url "$URL" --backup-encryption-key key.pub &&
+    put_keys restored && contents >latest.json && within 30 etcdctl backup now && within 30 etcdctl backup status --check &&
+    stop successor && restores_to latest.json --from "$URL"
+}
 a_wrong_key_is_reported() { fails_with 'secret key' etcdctl backup verify --from "$URL" --encryption-key "$WRONG_KEY"; }
 a_restore_without_read_permission_fails() { fails_with 'access denied' as blind restore --from "$URL" --data-dir denied.etcd; }
 a_bucket_name_in_the_endpoint_is_reported() { fails_with 'endpoint= does not include it' as admin etcdctl backup ls --from "$URL/backups"; }
@@ -147,6 +153,7 @@ check a_revision_is_restored
 check a_point_in_time_is_restored
 check a_restore_outlasts_an_unreliable_server
 check an_incomplete_listing_fails_the_restore
+check a_restored_cluster_continues_the_backup
 check a_wrong_key_is_reported
 check a_restore_without_read_permission_fails
 check a_bucket_name_in_the_endpoint_is_reported

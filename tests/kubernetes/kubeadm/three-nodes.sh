@@ -125,7 +125,7 @@ restore() {
     runs_oxetcd $n
     has $n by-oxetcd before-the-restore
   done
-  follow 0 kubeadm 'Continue the backup'
+  follow 0 kubeadm 'Check the backup'
   write 1 after-the-restore
   eventually hashes_are_equal
 }
@@ -142,6 +142,7 @@ restore_a_snapshot() {
   runs_oxetcd 0
   has 0 by-etcd by-oxetcd after-the-restore
   lacks 0 after-the-snapshot
+  follow 0 kubeadm 'Continue the backup'
   write 0 after-the-second-restore
 }
 
