@@ -31,7 +31,10 @@ pub trait Fs: Send + Sync {
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
 
     /// Renames a file or directory. It replaces a file at `to`, and a directory replaces an empty
-    /// one. Open handles and their locks are unaffected.
+    /// one.
+    ///
+    /// SMB shares and Windows drives may refuse if a file at or below either path is open. They may
+    /// also delete an open file at `to`, so that must not even be attempted.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
 
     /// Removes a file. Open handles stay valid.

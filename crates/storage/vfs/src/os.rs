@@ -5,6 +5,7 @@
 
 mod bulk;
 mod rate;
+mod rename;
 
 use std::{
     fs::{self, DirBuilder, OpenOptions},
@@ -24,6 +25,7 @@ use rustix::{
 use crate::{File, Fs, OpenMode};
 
 pub use bulk::{SMALL_FILE_BYTES, WriteBehind, drop_behind};
+pub use rename::renames_open_files;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub struct OsFs;
@@ -51,7 +53,7 @@ impl Fs for OsFs {
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        fs::rename(from, to)
+        rename::patiently(from, to)
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
@@ -105,14 +107,11 @@ impl File for OsFile {
         if len == 0 {
             return Ok(());
         }
-        loop {
-            match rustix::fs::fallocate(&self.0, FallocateFlags::empty(), 0, len) {
-                Err(Errno::INTR) => {}
-                // The file system cannot reserve space, so only the length is set.
-                Err(Errno::OPNOTSUPP) if self.len()? < len => return self.0.set_len(len),
-                Err(Errno::OPNOTSUPP) => return Ok(()),
-                result => return Ok(result?),
-            }
+        match rustix::fs::fallocate(&self.0, FallocateFlags::empty(), 0, len) {
+            // Only the length is set. Where a signal undoes the call, a retry might never finish.
+            Err(Errno::OPNOTSUPP | Errno::INTR) if self.len()? < len => self.0.set_len(len),
+            Err(Errno::OPNOTSUPP | Errno::INTR) => Ok(()),
+            result => Ok(result?),
         }
     }
 
@@ -173,7 +172,7 @@ impl File for OsFile {
         match error.raw_os_error() {
             Some(libc::EAGAIN | libc::EACCES) => Ok(false),
             // Some sandboxes and old kernels lack these locks. Like etcd, fall back to `flock`.
-            Some(libc::EINVAL) => self.try_flock(),
+            Some(libc::EINVAL | libc::ENOSYS | libc::EPERM | libc::EOPNOTSUPP) => self.try_flock(),
             _ => Err(error),
         }
     }
