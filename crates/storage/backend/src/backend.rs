@@ -67,6 +67,10 @@ pub trait Backend: Send + Sync {
 
     /// Abandons the running defragmentation, if any. The next steps free its copy.
     fn abandon_defragmentation(&self) {}
+
+    /// Closes the files and releases their lock, so that any file system can rename their directory.
+    /// Later calls may fail. It does nothing while a read transaction is open.
+    fn close(&self) {}
 }
 
 /// The outcome of a step of a defragmentation.

@@ -53,6 +53,7 @@ impl DbSum {
         let file = fs.open(&temporary, OpenMode::Truncate)?;
         file.write_at(format!("{:08x}\n", self.0).as_bytes(), 0)?;
         file.sync_all()?;
+        drop(file);
         fs.rename(&temporary, &path)
     }
 

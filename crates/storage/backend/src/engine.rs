@@ -4,7 +4,7 @@
 //! - Every commit is synced, so `NO_SYNC` and `NO_META_SYNC` are never set. With either, two
 //!   commits could leave both meta pages pointing to pages that are not on disk.
 //! - Only one process opens a directory. It holds an exclusive `flock` on `LOCK`, which the kernel
-//!   releases when the process dies, so LMDB's own lock file never has a stale owner.
+//!   releases when the process dies. LMDB's reader table is therefore private (`readers`).
 //! - The map reserves address space but no memory. It grows when it is full, and no transaction may
 //!   be open then: transactions hold `gate` shared, and growing holds it exclusively.
 //! - Buckets of revisions are appended to, which keeps their pages full.
@@ -30,6 +30,7 @@ mod limits;
 pub(crate) mod lz4;
 mod pages;
 mod raw;
+mod readers;
 mod seal;
 mod signals;
 mod store;
@@ -37,6 +38,7 @@ mod store;
 pub use adopt::{ADOPTED_NAME, Adopted, Adoption, DB_NAME, EXPORTED_NAME, STORE_NAME, adopt};
 pub use backend::{LmdbBackend, compact, hold};
 pub use db_file::{DbFile, Share, open_db, read_cluster_buckets};
+pub use defragment::has_data;
 pub use free_space::free_disk_space;
 pub use pages::check_pages;
 pub use signals::explain_signals;

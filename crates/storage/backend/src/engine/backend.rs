@@ -3,7 +3,6 @@
 use std::{
     fs::{self, File},
     path::Path,
-    sync::Arc,
 };
 
 use api::ids::Revision;
@@ -11,10 +10,11 @@ use parking_lot::Mutex;
 use rustix::{fs::FlockOperation, io::Errno};
 
 use super::{
-    defragment::{Current, Defragmenter},
+    defragment::{Current, Defragmenter, remove_replaced, undo_interrupted_swap},
     error::io,
     limits::MAP_BYTES,
-    store::{DataFile, file::LmdbOptions},
+    readers,
+    store::{DataFile, file::LmdbOptions, space::are_addresses_free},
 };
 use crate::{Access, Backend, CorruptRow, Defragmented, Error, Op, ReadTx, Size};
 
@@ -22,8 +22,8 @@ use crate::{Access, Backend, CorruptRow, Defragmented, Error, Op, ReadTx, Size};
 pub struct LmdbBackend {
     current: Current,
     defragmenter: Mutex<Defragmenter>,
-    /// Declared last, so that the lock is released after the files are closed.
-    _lock: File,
+    /// Declared last, so that the locks are released after the files are closed.
+    locks: Mutex<Vec<File>>,
 }
 
 impl LmdbBackend {
@@ -32,46 +32,51 @@ impl LmdbBackend {
     pub fn open(dir: &Path, options: LmdbOptions) -> Result<LmdbBackend, Error> {
         fs::create_dir_all(dir).map_err(io("create directory", dir))?;
         let lock = hold(dir)?;
+        let locks = Mutex::new(readers::exclude_others(dir)?.into_iter().chain([lock]).collect());
         let defragmenter = Mutex::new(Defragmenter::new(dir, options)?);
         let current = Current::new(DataFile::open(dir, options)?);
-        Ok(LmdbBackend { current, defragmenter, _lock: lock })
+        remove_replaced(dir);
+        Ok(LmdbBackend { current, defragmenter, locks })
     }
 
     /// Returns the size of the memory map, which is less than requested if address space is
     /// limited.
     pub fn map_bytes(&self) -> u64 {
-        self.file().map_bytes()
+        self.current.file().map_or(0, |file| file.map_bytes())
     }
 
     /// Whether the process has enough address space for the largest file that a quota allows: the pages
     /// in use, and as many again while a snapshot from the leader is installed. A map of the default size
     /// means that address space is not limited.
     pub fn can_map(&self, quota: u64) -> bool {
-        self.map_bytes() >= quota.saturating_mul(2 * Size::EXPANSION_MAX).min(MAP_BYTES as u64)
+        let needed = quota.saturating_mul(2 * Size::EXPANSION_MAX).min(MAP_BYTES as u64);
+        let growth = needed.saturating_sub(self.map_bytes());
+        growth == 0 || are_addresses_free(growth as usize)
     }
 
     /// Locks the file in memory, including pages that are added later. Fails if that exceeds the
     /// process's limit. If the file outgrows the limit later, that commit fails.
     pub fn lock_memory(&self) -> Result<(), Error> {
-        self.file().lock_memory()
+        self.current.file()?.lock_memory()
     }
 
-    pub(super) fn file(&self) -> Arc<DataFile> {
-        self.current.file()
+    #[cfg(test)]
+    pub(super) fn file(&self) -> std::sync::Arc<DataFile> {
+        self.current.file().unwrap()
     }
 }
 
 impl Backend for LmdbBackend {
     fn read(&self) -> Result<Box<dyn ReadTx + '_>, Error> {
-        Ok(Box::new(self.file().view()?))
+        Ok(Box::new(self.current.file()?.view()?))
     }
 
     fn first_uncached(&self, revisions: &mut dyn Iterator<Item = Revision>) -> Option<Revision> {
-        self.file().first_uncached(revisions)
+        self.current.file().ok()?.first_uncached(revisions)
     }
 
     fn load(&self, revisions: &[Revision], access: Access) -> usize {
-        self.file().load(revisions, access)
+        self.current.file().map_or(revisions.len(), |file| file.load(revisions, access))
     }
 
     fn commit(&self, ops: &[Op]) -> Result<(), Error> {
@@ -83,11 +88,11 @@ impl Backend for LmdbBackend {
     }
 
     fn take_corrupt_rows(&self) -> Vec<CorruptRow> {
-        self.file().take_corrupt_rows()
+        self.current.file().map(|file| file.take_corrupt_rows()).unwrap_or_default()
     }
 
     fn size(&self) -> Result<Size, Error> {
-        self.file().size()
+        self.current.file()?.size()
     }
 
     fn defragment(&self, bytes: usize) -> Result<Defragmented, Error> {
@@ -96,6 +101,12 @@ impl Backend for LmdbBackend {
 
     fn abandon_defragmentation(&self) {
         self.defragmenter.lock().abandon(&self.current);
+    }
+
+    fn close(&self) {
+        if self.defragmenter.lock().close(&self.current) {
+            self.locks.lock().clear();
+        }
     }
 }
 
@@ -107,7 +118,7 @@ pub fn hold(dir: &Path) -> Result<File, Error> {
     let file = open.read(true).write(true).create(true).truncate(false).open(&path);
     let file = file.map_err(io("open", &path))?;
     match rustix::fs::flock(&file, FlockOperation::NonBlockingLockExclusive) {
-        Ok(()) => Ok(file),
+        Ok(()) => undo_interrupted_swap(dir).map(|()| file),
         Err(Errno::WOULDBLOCK) => Err(Error::Locked(dir.to_owned())),
         Err(error) => Err(io("lock", &path)(error.into())),
     }

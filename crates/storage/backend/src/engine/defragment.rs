@@ -8,15 +8,19 @@
 //! - The old file is only closed, never truncated, because another program may be copying it.
 //!   Closing it frees its space, which can be slow, so a step of the defragmentation does that
 //!   after the last read transaction has ended.
+//! - Where open files cannot be renamed, both are closed for the swap, and the old one is moved aside
+//!   first: SMB would delete it if another program had it open. If a crash then leaves no `data.mdb`,
+//!   the next process that locks the directory moves the old file back.
 
 use std::{
     fs::{self, File},
     mem,
     path::{Path, PathBuf},
     sync::Arc,
+    time::Duration,
 };
 
-use parking_lot::{Mutex, MutexGuard, RwLock};
+use parking_lot::{Mutex, MutexGuard, RwLock, RwLockWriteGuard};
 
 use super::{
     copy::{Copy, ROW_BYTES, Row},
@@ -31,12 +35,18 @@ use crate::{Backend, Defragmented, Error, Op};
 
 /// The prefix of the names of a copy and its reader table.
 const COPY_PREFIX: &str = "data.mdb.tmp";
-/// LMDB's reader table.
-const READERS_NAME: &str = "lock.mdb";
+/// The name of the old file during a swap of closed files.
+const REPLACED_NAME: &str = "data.mdb.replaced";
+/// For how many milliseconds new read transactions are held back, so that the open ones can end.
+const DRAIN_MS: usize = 50;
+const CLOSED: &str = "the backend is closed";
+
+/// The open file, or the reason why there is none.
+type Slot = Result<Arc<DataFile>, String>;
 
 /// The current file, and the rows that have changed since the last step of a copy.
 pub(super) struct Current {
-    file: RwLock<Arc<DataFile>>,
+    file: RwLock<Slot>,
     /// Held by writers and during the swap. If the swap's rename could not be synced, it holds the
     /// error, and all further writes fail because a crash could bring back either file.
     write_lock: Mutex<Option<String>>,
@@ -58,17 +68,30 @@ enum Changes {
 
 impl Current {
     pub(super) fn new(file: Arc<DataFile>) -> Current {
-        let file = RwLock::new(file);
+        let file = RwLock::new(Ok(file));
         Current { file, write_lock: Mutex::new(None), changes: Mutex::new(Changes::Ignored) }
     }
 
-    pub(super) fn file(&self) -> Arc<DataFile> {
-        self.file.read().clone()
+    pub(super) fn file(&self) -> Result<Arc<DataFile>, Error> {
+        self.file.read().clone().map_err(Error::Engine)
+    }
+
+    /// Blocks all access to the file. Returns `None` if it stays in use. The wait must be bounded,
+    /// because a thread may need a second read transaction in order to end its first.
+    fn drain(&self) -> Option<RwLockWriteGuard<'_, Slot>> {
+        let slot = self.file.write();
+        for _ in 0..DRAIN_MS {
+            if slot.as_ref().map_or(1, Arc::strong_count) == 1 {
+                return Some(slot);
+            }
+            std::thread::sleep(Duration::from_millis(1));
+        }
+        None
     }
 
     pub(super) fn commit(&self, ops: &[Op]) -> Result<(), Error> {
         let _write_lock = self.write_lock()?;
-        let committed = self.file().store(ops);
+        let committed = self.file()?.store(ops);
         // The rows are recorded after the commit, so that the step that takes them reads their new
         // values.
         let mut changes = self.changes.lock();
@@ -96,7 +119,7 @@ impl Current {
     ) -> Result<(), Error> {
         let _write_lock = self.write_lock()?;
         *self.changes.lock() = Changes::Replaced;
-        self.file().replace(ops)
+        self.file()?.replace(ops)
     }
 
     fn write_lock(&self) -> Result<MutexGuard<'_, Option<String>>, Error> {
@@ -135,6 +158,7 @@ pub(super) struct Defragmenter {
     /// An unlinked file that must be closed before the next step does anything else.
     retired: Option<Arc<DataFile>>,
     phase: Phase,
+    renames_open_files: bool,
 }
 
 enum Phase {
@@ -150,7 +174,14 @@ impl Defragmenter {
     pub(super) fn new(dir: &Path, options: LmdbOptions) -> Result<Defragmenter, Error> {
         remove_copies(dir)?;
         let dir = dir.to_owned();
-        Ok(Defragmenter { dir, options, number: 0, retired: None, phase: Phase::Beginning })
+        Ok(Defragmenter {
+            dir,
+            options,
+            number: 0,
+            retired: None,
+            phase: Phase::Beginning,
+            renames_open_files: false,
+        })
     }
 
     pub(super) fn step(&mut self, current: &Current, bytes: usize) -> Result<Defragmented, Error> {
@@ -159,6 +190,13 @@ impl Defragmenter {
 
     pub(super) fn abandon(&mut self, current: &Current) {
         self.discard(current, Phase::Ending);
+    }
+
+    /// Closes all files, unless the current one is in use. Returns whether it did.
+    pub(super) fn close(&mut self, current: &Current) -> bool {
+        self.abandon(current);
+        self.retired = None;
+        current.drain().map(|mut slot| *slot = Err(CLOSED.to_owned())).is_some()
     }
 
     fn try_step(&mut self, current: &Current, bytes: usize) -> Result<Defragmented, Error> {
@@ -176,17 +214,18 @@ impl Defragmenter {
                     return self.restart(current);
                 };
                 let budget = bytes.saturating_add(catch_up);
-                let copied = copy.advance(&current.file(), &rows, budget)?;
+                let copied = copy.advance(&current.file()?, &rows, budget)?;
                 self.phase = match mem::replace(&mut self.phase, Phase::Ending) {
                     Phase::Copying(copy) if copied < budget => Phase::CaughtUp(copy),
                     phase => phase,
                 };
                 Ok(Defragmented::Copied(copied))
             }
+            Phase::CaughtUp(_) if !self.renames_open_files => self.swap_closed(current),
             Phase::CaughtUp(copy) => {
                 let mut write_lock = current.write_lock()?;
                 let Some((rows, _)) = current.take_changes()? else { return self.restart(current) };
-                copy.finish(&current.file(), &rows)?;
+                copy.finish(&current.file()?, &rows)?;
                 let new = copy.target();
                 self.swap(current, new, &mut write_lock)
             }
@@ -199,8 +238,9 @@ impl Defragmenter {
 
     fn begin(&mut self, current: &Current) -> Result<Defragmented, Error> {
         self.number += 1;
-        let source = current.file();
-        let target = source.open_successor(&self.copy_path(""), self.options)?;
+        self.renames_open_files = vfs::os::renames_open_files(&self.dir);
+        let source = current.file()?;
+        let target = source.open_successor(&self.copy_path(), self.options)?;
         let _write_lock = current.write_lock()?;
         self.phase = Phase::Copying(Copy::new(&source, target)?);
         *current.changes.lock() = Changes::Tracked { rows: Vec::new(), bytes: 0 };
@@ -222,17 +262,51 @@ impl Defragmenter {
         broken: &mut Option<String>,
     ) -> Result<Defragmented, Error> {
         let dir = File::open(&self.dir).map_err(io("open", &self.dir))?;
-        for (suffix, name) in [("-lock", READERS_NAME), ("", DATA_NAME)] {
-            let path = self.copy_path(suffix);
-            fs::rename(&path, self.dir.join(name)).map_err(io("rename", &path))?;
-        }
+        let old = current.file()?;
+        rename(&self.copy_path(), &self.dir.join(DATA_NAME))?;
         self.phase = Phase::Ending;
         let synced = dir.sync_all().map_err(io("sync", &self.dir));
         synced.inspect_err(|error| *broken = Some(error.to_string()))?;
         *current.changes.lock() = Changes::Ignored;
-        let old = mem::replace(&mut *current.file.write(), new.clone());
+        *current.file.write() = Ok(new.clone());
         old.replaced_by(new);
         self.retired = Some(old);
+        Ok(Defragmented::Swapped)
+    }
+
+    /// Finishes the copy and swaps the files while both are closed. Reads wait meanwhile.
+    fn swap_closed(&mut self, current: &Current) -> Result<Defragmented, Error> {
+        let mut broken = current.write_lock()?;
+        let Phase::CaughtUp(mut copy) = mem::replace(&mut self.phase, Phase::Ending) else {
+            unreachable!("only a copy that has caught up is swapped")
+        };
+        let Some(mut slot) = current.drain() else {
+            self.phase = Phase::Copying(copy);
+            return Ok(Defragmented::Held);
+        };
+        let Some((rows, _)) = current.take_changes()? else { return self.restart(current) };
+        let old = slot.clone().map_err(Error::Engine)?;
+        copy.finish(&old, &rows)?;
+        *current.changes.lock() = Changes::Ignored;
+        let dir = File::open(&self.dir).map_err(io("open", &self.dir))?;
+        let reopen = old.reopener(self.options);
+        *slot = Err(CLOSED.to_owned());
+        drop((old, copy));
+
+        let [data, replaced] = [DATA_NAME, REPLACED_NAME].map(|name| self.dir.join(name));
+        let mut sync = || {
+            let synced = dir.sync_all().map_err(io("sync", &self.dir));
+            synced.inspect_err(|error| *broken = Some(error.to_string()))
+        };
+        let swapped = rename(&data, &replaced)
+            .and_then(|()| sync())
+            .and_then(|()| rename(&self.copy_path(), &data))
+            .and_then(|()| sync());
+        let reopened = undo_interrupted_swap(&self.dir).and_then(|()| reopen());
+        *slot = reopened.as_ref().cloned().map_err(Error::to_string);
+        drop((slot, broken));
+        swapped.and(reopened)?;
+        remove_replaced(&self.dir);
         Ok(Defragmented::Swapped)
     }
 
@@ -244,9 +318,31 @@ impl Defragmenter {
         }
     }
 
-    fn copy_path(&self, suffix: &str) -> PathBuf {
-        self.dir.join(format!("{COPY_PREFIX}{}{suffix}", self.number))
+    fn copy_path(&self) -> PathBuf {
+        self.dir.join(format!("{COPY_PREFIX}{}", self.number))
     }
+}
+
+/// Returns whether `dir` has a backend's file, even if a crash has interrupted its swap.
+pub fn has_data(dir: &Path) -> bool {
+    [DATA_NAME, REPLACED_NAME].iter().any(|name| dir.join(name).exists())
+}
+
+/// Moves the old file back if no other has taken its place. That needs no sync, because it would be
+/// repeated after a crash.
+pub(super) fn undo_interrupted_swap(dir: &Path) -> Result<(), Error> {
+    let [data, replaced] = [DATA_NAME, REPLACED_NAME].map(|name| dir.join(name));
+    let exists = |path: &Path| path.try_exists().map_err(io("stat", path));
+    if !exists(&data)? && exists(&replaced)? { rename(&replaced, &data) } else { Ok(()) }
+}
+
+/// Removes the old file of a swap. The name of the new one must be durable.
+pub(super) fn remove_replaced(dir: &Path) {
+    let _retried_at_startup = fs::remove_file(dir.join(REPLACED_NAME));
+}
+
+fn rename(from: &Path, to: &Path) -> Result<(), Error> {
+    fs::rename(from, to).map_err(io("rename", from))
 }
 
 fn remove_copies(dir: &Path) -> Result<(), Error> {

@@ -5,7 +5,9 @@
 //! and exits with code 1.
 
 use std::{
+    ffi::CString,
     mem::MaybeUninit,
+    os::unix::ffi::OsStrExt,
     path::Path,
     ptr,
     sync::{
@@ -14,8 +16,14 @@ use std::{
     },
 };
 
+use super::{readers::IS_ON_DISK, store::space::DISK_FULL_BYTES};
+
 /// The message to print. It is built in advance, because the handler must not allocate.
 static TEXT: OnceLock<String> = OnceLock::new();
+/// The message instead if the reader table is on a full disk.
+const FULL_TEXT: &str = "oxetcd: no space left on device; free up space for the data directory and \
+                         start again. With a writable /dev/shm, reads need no disk space\n";
+static DATA_DIR: OnceLock<CString> = OnceLock::new();
 /// The previous SIGSEGV handler, with which Rust's runtime reports stack overflows.
 static PREVIOUS_HANDLER: OnceLock<libc::sigaction> = OnceLock::new();
 /// Whether the process is only reading the backend, so that a SIGSEGV can have no other cause.
@@ -42,6 +50,7 @@ pub fn explain_signals(data_dir: &Path, remedy: &str) -> Explained {
     );
     ONLY_READS_BACKEND.store(true, Ordering::Relaxed);
     if TEXT.set(text).is_ok() {
+        DATA_DIR.get_or_init(|| CString::new(data_dir.as_os_str().as_bytes()).unwrap_or_default());
         let before = handle(libc::SIGSEGV);
         PREVIOUS_HANDLER.get_or_init(|| before);
         handle(libc::SIGBUS);
@@ -63,14 +72,25 @@ fn handle(signal: libc::c_int) -> libc::sigaction {
     }
 }
 
+/// This is async-signal-safe: it makes one system call, and does not allocate.
+fn is_table_on_full_disk() -> bool {
+    let dir = DATA_DIR.get().filter(|_| IS_ON_DISK.load(Ordering::Relaxed));
+    let stat = dir.and_then(|dir| rustix::fs::statvfs(dir.as_c_str()).ok());
+    stat.is_some_and(|it| {
+        it.f_blocks > 0 && it.f_bavail.saturating_mul(it.f_frsize) < DISK_FULL_BYTES
+    })
+}
+
 extern "C" fn on_signal(signal: libc::c_int) {
+    let is_full = signal == libc::SIGBUS && is_table_on_full_disk();
+    let text = if is_full { Some(FULL_TEXT) } else { TEXT.get().map(String::as_str) };
     // SAFETY: `write`, `_exit` and `sigaction` are async-signal-safe, and their arguments are
     // static.
     unsafe {
-        if let Some(text) = TEXT.get() {
+        if let Some(text) = text {
             libc::write(libc::STDERR_FILENO, text.as_ptr().cast(), text.len());
         }
-        // SIGBUS comes only from a mapped file that is truncated or unreadable.
+        // SIGBUS comes only from a mapped file that is truncated, unreadable or out of space.
         if signal == libc::SIGBUS || ONLY_READS_BACKEND.load(Ordering::Relaxed) {
             libc::_exit(1);
         }

@@ -177,3 +177,45 @@ fn another_thread_reads_each_of_its_commits_across_swaps() {
         ends.unwrap();
     });
 }
+
+#[test]
+fn a_swap_of_closed_files_waits_for_readers_and_survives_a_failed_rename() {
+    for fails in [false, true] {
+        let (dir, backend) = thinned();
+        drop(backend);
+        let current = Current::new(DataFile::open(dir.path(), options()).unwrap());
+        let mut defragmenter = Defragmenter::new(dir.path(), options()).unwrap();
+        defragmenter.step(&current, STEP).unwrap();
+        defragmenter.renames_open_files = false;
+        let mut steps = std::iter::repeat_with(|| defragmenter.step(&current, 64 * STEP).ok())
+            .filter(|step| !matches!(step, Some(Defragmented::Copied(_))));
+        let view = current.file().unwrap().view().unwrap();
+        assert_eq!(steps.next().unwrap(), Some(Defragmented::Held));
+        drop(view);
+        current.commit(&[put(Bucket::Key, b"before", b"row")]).unwrap();
+        if fails {
+            fs::remove_file(dir.path().join("data.mdb.tmp1")).unwrap();
+        }
+        assert_eq!(steps.next().unwrap(), (!fails).then_some(Defragmented::Swapped));
+        current.commit(&[put(Bucket::Key, b"later", b"row")]).unwrap();
+        assert_eq!(names(dir.path()), ["LOCK", "data.mdb", "lock.mdb"]);
+        assert!(defragmenter.close(&current));
+        assert_eq!(rows(&LmdbBackend::open(dir.path(), options()).unwrap()), 1002);
+    }
+}
+
+#[test]
+fn a_crash_after_either_rename_of_closed_files_loses_nothing() {
+    let (dir, backend) = thinned();
+    drop(backend);
+    let [data, replaced] = [DATA_NAME, REPLACED_NAME].map(|name| dir.path().join(name));
+    for is_swapped in [false, true] {
+        match is_swapped {
+            false => fs::rename(&data, &replaced).unwrap(),
+            true => fs::write(&replaced, "outdated").unwrap(),
+        }
+        assert!(has_data(dir.path()));
+        assert_eq!(rows(&LmdbBackend::open(dir.path(), options()).unwrap()), 1000);
+        assert_eq!(names(dir.path()), ["LOCK", "data.mdb", "lock.mdb"]);
+    }
+}

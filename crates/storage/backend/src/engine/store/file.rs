@@ -12,7 +12,7 @@ use std::{
 };
 
 use api::ids::Revision;
-use heed::{Database, Env, EnvFlags, EnvOpenOptions, MdbError, RwTxn, WithoutTls, types::Bytes};
+use heed::{Database, Env, EnvOpenOptions, MdbError, RwTxn, WithoutTls, types::Bytes};
 use parking_lot::Mutex;
 
 use super::{DataFile, LmdbRead, SUFFIXES, cache::Cache, format, long, pieces, replace, space};
@@ -22,6 +22,7 @@ use crate::{
         error::{engine, io},
         limits::{DATABASES_MAX, MAP_BYTES, MAP_STEP_BYTES, READERS_MAX},
         lz4::Compressor,
+        readers,
         seal::{Seals, UnsealedUpTo},
     },
 };
@@ -64,9 +65,9 @@ impl DataFile {
     ) -> Result<Arc<DataFile>, Error> {
         let path = dir.join(DATA_NAME);
         let used = fs::metadata(&path).map_or(0, |file| file.len() as usize);
-        let file = DataFile::of(open_env(dir, EnvFlags::empty(), options, used)?, &path, options)?;
+        let file = DataFile::of(open_env(&path, options, used)?, &path, options)?;
         // A killed process may have left a commit that is only in the page cache.
-        file.env.force_sync().map_err(engine)?;
+        file.env.force_sync().map_err(|error| space::write_error(&path, error))?;
         sync_directories(dir)?;
         file.clear_unfinished()?;
         format::check(&file)?;
@@ -81,23 +82,36 @@ impl DataFile {
         path: &Path,
         options: LmdbOptions,
     ) -> Result<DataFile, Error> {
-        let mut file =
-            DataFile::of(open_env(path, EnvFlags::NO_SUB_DIR, options, 0)?, path, options)?;
+        let mut file = DataFile::of(open_env(path, options, 0)?, path, options)?;
         let own = self.data.metadata().map_err(io("stat", &self.data_file))?;
         // This fails on file systems that have one mode for all files.
         let _best_effort = file.data.set_permissions(own.permissions());
-        let mut readers = path.as_os_str().to_owned();
-        readers.push("-lock");
-        for made in [path, Path::new(&readers)] {
-            // The member must still be able to open the files after `sudo etcdutl defrag`.
-            let _needs_root = lchown(made, Some(own.uid()), Some(own.gid()));
-        }
+        // The member must still be able to open the file after `sudo etcdutl defrag`.
+        let _needs_root = lchown(path, Some(own.uid()), Some(own.gid()));
         file.data_file.clone_from(&self.data_file);
         file.corruption = self.corruption.clone();
         if self.locked_bytes.lock().is_some() {
             file.lock_memory()?;
         }
         Ok(file)
+    }
+
+    /// Returns a function that opens whatever file has this one's path, once this one is closed.
+    pub(in crate::engine) fn reopener(
+        &self,
+        options: LmdbOptions,
+    ) -> impl FnOnce() -> Result<Arc<DataFile>, Error> + use<> {
+        let (path, corruption) = (self.data_file.clone(), self.corruption.clone());
+        let is_locked = self.locked_bytes.lock().is_some();
+        move || {
+            let used = fs::metadata(&path).map_err(io("stat", &path))?.len() as usize;
+            let mut file = DataFile::of(open_env(&path, options, used)?, &path, options)?;
+            file.corruption = corruption;
+            if is_locked {
+                file.lock_memory()?;
+            }
+            Ok(Arc::new(file))
+        }
     }
 
     fn of(env: Env<WithoutTls>, path: &Path, options: LmdbOptions) -> Result<DataFile, Error> {
@@ -113,7 +127,7 @@ impl DataFile {
         }
         let long = create(&env, &mut txn, long::NAMES).map_err(engine)?;
         let pieces = create(&env, &mut txn, pieces::NAMES).map_err(engine)?;
-        txn.commit().map_err(engine)?;
+        txn.commit().map_err(|error| space::write_error(path, error))?;
         let data = File::options().read(true).write(true).open(path).map_err(io("open", path))?;
         let file = DataFile {
             generations,
@@ -233,19 +247,17 @@ impl Backend for Arc<DataFile> {
 }
 
 /// Opens the file with a map of the requested size, or a smaller one if address space is limited.
-fn open_env(
-    path: &Path,
-    flags: EnvFlags,
-    options: LmdbOptions,
-    used: usize,
-) -> Result<Env<WithoutTls>, Error> {
+fn open_env(path: &Path, options: LmdbOptions, used: usize) -> Result<Env<WithoutTls>, Error> {
     let least = used.saturating_add(options.map_size.min(MAP_STEP_BYTES));
     let map_size = space::affordable(options.map_size.max(least), least);
-    let mut open = EnvOpenOptions::new().read_txn_without_tls();
-    open.map_size(round_up(map_size)).max_readers(options.max_readers).max_dbs(DATABASES_MAX);
-    // SAFETY: Nothing else may modify the file while it is mapped. This process holds `LOCK` and
-    // writes only through LMDB, and no unsafe flag is set.
-    unsafe { open.flags(flags).open(path) }.map_err(engine)
+    let opened = readers::with_table(path, options.max_readers, |path, flags| {
+        let mut open = EnvOpenOptions::new().read_txn_without_tls();
+        open.map_size(round_up(map_size)).max_readers(options.max_readers).max_dbs(DATABASES_MAX);
+        // SAFETY: Nothing else may modify the file while it is mapped. This process holds `LOCK` and
+        // writes only through LMDB, and no unsafe flag is set.
+        unsafe { open.flags(flags).open(path) }
+    });
+    opened.map_err(|error| space::write_error(path, error))
 }
 
 /// Opens or creates one database per generation.

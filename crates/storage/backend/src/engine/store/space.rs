@@ -1,6 +1,6 @@
 //! Grows the memory map, and determines how much address space and disk space is left.
 
-use std::{ptr, sync::atomic::Ordering};
+use std::{path::Path, ptr, sync::atomic::Ordering};
 
 use super::DataFile;
 use crate::{
@@ -14,12 +14,13 @@ use crate::{
 };
 
 /// A disk with less free space than this counts as full.
-const DISK_FULL_BYTES: u64 = 1 << 20;
+pub(in crate::engine) const DISK_FULL_BYTES: u64 = 1 << 20;
 
-/// Halves `wanted` until that much address space is available, but never returns less than `least`.
+/// Halves `wanted` until it is at most a quarter of the available address space, but never returns less
+/// than `least`. The rest is for the heap and for the copy of a defragmentation.
 pub(super) fn affordable(wanted: usize, least: usize) -> usize {
     let mut bytes = wanted;
-    while bytes > least && !are_addresses_free(bytes) {
+    while bytes > least && !are_addresses_free(bytes.saturating_mul(4)) {
         bytes = (bytes / 2).max(least);
     }
     bytes
@@ -33,7 +34,7 @@ fn step(size: usize) -> Option<usize> {
 }
 
 /// Whether `bytes` can be mapped and still leave [`ADDRESSES_LEFT_BYTES`] for the process.
-fn are_addresses_free(bytes: usize) -> bool {
+pub(in crate::engine) fn are_addresses_free(bytes: usize) -> bool {
     let Some(bytes) = bytes.checked_add(ADDRESSES_LEFT_BYTES) else { return false };
     // SAFETY: The kernel chooses an unused range, which is never accessed and is unmapped at once.
     unsafe {
@@ -89,19 +90,17 @@ impl DataFile {
         }
         free_disk_space(&self.data_file).map_or(free, |disk| free.min(disk))
     }
+}
 
-    /// Converts the error of a write. LMDB reports a short write to a full disk as `EIO`.
-    pub(super) fn write_error(&self, error: heed::Error) -> Error {
-        let heed::Error::Io(source) = &error else { return engine(error) };
-        let is_full = match source.raw_os_error() {
-            Some(libc::ENOSPC | libc::EDQUOT) => true,
-            Some(libc::EIO) => {
-                free_disk_space(&self.data_file).is_some_and(|free| free < DISK_FULL_BYTES)
-            }
-            _ => false,
-        };
-        if is_full { Error::Full(self.data_file.clone()) } else { engine(error) }
-    }
+/// Converts the error of a write. LMDB reports a short write to a full disk as `EIO`.
+pub(super) fn write_error(path: &Path, error: heed::Error) -> Error {
+    let heed::Error::Io(source) = &error else { return engine(error) };
+    let is_full = match source.raw_os_error() {
+        Some(libc::ENOSPC | libc::EDQUOT) => true,
+        Some(libc::EIO) => free_disk_space(path).is_some_and(|free| free < DISK_FULL_BYTES),
+        _ => false,
+    };
+    if is_full { Error::Full(path.to_owned()) } else { engine(error) }
 }
 
 #[cfg(test)]

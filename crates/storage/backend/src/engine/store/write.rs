@@ -7,6 +7,7 @@ use heed::{MdbError, RwTxn};
 use super::{
     DataFile, format, logical, long,
     pieces::{self, Head, append},
+    space::write_error,
 };
 use crate::{
     Bucket, Error, Op,
@@ -32,7 +33,7 @@ impl DataFile {
             match attempt() {
                 Err(heed::Error::Mdb(MdbError::MapFull)) => self.grow()?,
                 result => {
-                    result.map_err(|error| self.write_error(error))?;
+                    result.map_err(|error| write_error(&self.data_file, error))?;
                     self.count_freed();
                     self.note_length();
                     return self.extend_lock();

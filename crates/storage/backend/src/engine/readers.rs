@@ -1,0 +1,79 @@
+//! Keeps LMDB's reader table in memory.
+//!
+//! Every read transaction writes to that table through a memory map. If it were on a full file system
+//! that copies on write, a read would raise SIGBUS. LMDB derives the table's path from that of the data,
+//! so the data is opened through a link in `/dev/shm`. The link and the table are unlinked at once.
+
+use std::{
+    fs::{self, File, Permissions},
+    io::Write,
+    os::unix::fs::{OpenOptionsExt, PermissionsExt, symlink},
+    path::Path,
+    sync::atomic::{AtomicBool, Ordering},
+};
+
+use heed::EnvFlags;
+use rustix::{
+    fs::{FlockOperation, fcntl_lock},
+    io::Errno,
+};
+
+use crate::Error;
+
+const TABLE_NAME: &str = "lock.mdb";
+/// The size of a reader's slot. The table's header adds at least two more.
+const SLOT_BYTES: usize = 64;
+
+/// Whether `/dev/shm` has been unusable, so that a table is on the disk.
+pub(super) static IS_ON_DISK: AtomicBool = AtomicBool::new(false);
+
+/// Calls `open` with a path and flags with which LMDB finds the file `data` and a new reader table.
+pub(super) fn with_table<T>(
+    data: &Path,
+    readers: u32,
+    open: impl Fn(&Path, EnvFlags) -> heed::Result<T>,
+) -> heed::Result<T> {
+    let in_memory = || -> heed::Result<T> {
+        let dir = tempfile::Builder::new()
+            .prefix("oxetcd-")
+            .permissions(Permissions::from_mode(0o700))
+            .tempdir_in("/dev/shm")?;
+        symlink(std::path::absolute(data)?, dir.path().join(super::DATA_NAME))?;
+        allocate(&dir.path().join(TABLE_NAME), readers)?;
+        open(dir.path(), EnvFlags::empty())
+    };
+    in_memory().or_else(|_| {
+        let mut table = data.as_os_str().to_owned();
+        table.push("-lock");
+        let _usually_missing = fs::remove_file(&table);
+        let allocated = allocate(Path::new(&table), readers);
+        let opened = allocated.and_then(|()| open(data, EnvFlags::NO_SUB_DIR));
+        let _removed_next_time = fs::remove_file(&table);
+        opened.inspect(|_| IS_ON_DISK.store(true, Ordering::Relaxed))
+    })
+}
+
+/// Writes an empty table, so that a lack of space is an error now instead of a signal later.
+fn allocate(table: &Path, readers: u32) -> heed::Result<()> {
+    let mut file = File::options().write(true).create_new(true).mode(0o600).open(table)?;
+    Ok(file.write_all(&vec![0; (readers as usize + 2) * SLOT_BYTES])?)
+}
+
+/// Keeps LMDB's own tools out of `dir` while the result lives, because commits would not see their read
+/// transactions. They fail on a table that is in use and empty.
+pub(super) fn exclude_others(dir: &Path) -> Result<Option<File>, Error> {
+    let mut options = File::options();
+    options.read(true).write(true).create(true).truncate(false).mode(0o600);
+    // A member must start even without this protection, as on a full disk.
+    let Ok(table) = options.custom_flags(libc::O_NOFOLLOW).open(dir.join(TABLE_NAME)) else {
+        return Ok(None);
+    };
+    match fcntl_lock(&table, FlockOperation::NonBlockingLockExclusive) {
+        Err(Errno::AGAIN | Errno::ACCESS) => return Err(Error::Locked(dir.to_owned())),
+        Ok(()) if table.set_len(0).is_ok() => {
+            let _otherwise_they_wait = fcntl_lock(&table, FlockOperation::NonBlockingLockShared);
+        }
+        _ => {}
+    }
+    Ok(Some(table))
+}
