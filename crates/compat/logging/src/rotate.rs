@@ -164,7 +164,15 @@ impl Rotating {
         if old.exists() {
             return Err(io::ErrorKind::AlreadyExists.into());
         }
-        fs::rename(path, &old)?;
+        if fs::rename(path, &old).is_err() {
+            // Some file systems do not rename an open file. It is closed only if it can be opened again.
+            drop(append_to(&self.names)?);
+            self.file = LineFile::new(File::open("/dev/null")?);
+            let renamed = fs::rename(path, &old);
+            let now = if renamed.is_ok() { &old } else { path };
+            self.file = LineFile::new(OpenOptions::new().append(true).open(now)?);
+            renamed?;
+        }
         let mode = before.mode() & 0o7777;
         let options = OpenOptions::new().append(true).create(true).mode(mode).clone();
         let new = options.open(path).inspect_err(|_| {

@@ -30,8 +30,8 @@ pub(crate) struct Upload {
 
 #[derive(Debug)]
 struct Staged {
-    file: File,
-    behind: Mutex<WriteBehind>,
+    /// The file is closed before it gets its name, which some file systems require.
+    open: Mutex<Option<(File, WriteBehind)>>,
     temporary: PathBuf,
     target: PathBuf,
 }
@@ -57,11 +57,12 @@ impl MultipartUpload for Upload {
         self.bytes += data.content_length() as u64;
         Box::pin(blocking(move || {
             let staged = staged.ok_or_else(closed)?;
-            let mut behind = staged.behind.lock();
+            let mut open = staged.open.lock();
+            let (file, behind) = open.as_mut().ok_or_else(closed)?;
             for chunk in data.iter().flat_map(|bytes| bytes.chunks(WriteBehind::STEP_BYTES)) {
-                staged.file.write_all_at(chunk, offset)?;
+                file.write_all_at(chunk, offset)?;
                 offset += chunk.len() as u64;
-                behind.wrote(&staged.file, offset)?;
+                behind.wrote(file, offset)?;
             }
             Ok(())
         }))
@@ -106,13 +107,13 @@ impl Staged {
         let mode = access.mode & 0o660;
         let file = File::options().write(true).create_new(true).mode(mode).open(&temporary)?;
         let _fails_unless_root = fchown(&file, access.owner, None);
-        let behind = Mutex::new(WriteBehind::paced(0));
-        Ok(Staged { file, behind, temporary: temporary.into(), target })
+        let open = Mutex::new(Some((file, WriteBehind::paced(0))));
+        Ok(Staged { open, temporary: temporary.into(), target })
     }
 
     /// Gives the file its name, unless that name exists.
     fn publish(&self, link: impl Fn(&Path, &Path) -> io::Result<()>) -> io::Result<()> {
-        self.file.sync_all()?;
+        self.open.lock().take().ok_or_else(closed)?.0.sync_all()?;
         match link(&self.temporary, &self.target) {
             Ok(()) => {}
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => return Err(error),
@@ -182,7 +183,7 @@ mod tests {
         let target = root.path().join("v1/object");
         let write = |data: &[u8]| {
             let staged = Staged::create(root.path(), target.clone()).unwrap();
-            staged.file.write_all_at(data, 0).unwrap();
+            staged.open.lock().as_ref().unwrap().0.write_all_at(data, 0).unwrap();
             staged.publish(|_, _| Err(io::ErrorKind::PermissionDenied.into()))
         };
         write(b"first").unwrap();

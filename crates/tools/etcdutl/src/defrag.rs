@@ -9,6 +9,10 @@ use backend::{
 use go_flags::exit::{Failure, Outcome};
 use go_text::size;
 use serde_json::Value;
+use vfs::{
+    Fs,
+    os::{OsFs, renames_open_files},
+};
 
 use crate::{
     console,
@@ -27,7 +31,7 @@ pub(crate) fn defrag(data_dir: &Path, timeout: Timeout) -> Result<(), Failure> {
     match open::find(data_dir).map_err(in_dir)? {
         Database::File(path) => {
             let db = open::open_db(&path, Share::Nobody, timeout).map_err(in_dir)?;
-            logged(&path, &path, || rewrite(&path, &db, BTreeMap::new())).map_err(in_dir)
+            logged(&path, &path, || rewrite(&path, db, BTreeMap::new())).map_err(in_dir)
         }
         Database::Store(path) => {
             // This fails if a member holds the lock.
@@ -40,23 +44,22 @@ pub(crate) fn defrag(data_dir: &Path, timeout: Timeout) -> Result<(), Failure> {
 /// Atomically replaces a database file with an edited copy.
 pub(crate) fn rewrite(
     path: &Path,
-    db: &Db<DbFile>,
+    db: Db<DbFile>,
     edits: BTreeMap<Vec<u8>, Edit>,
 ) -> Result<(), Failure> {
-    let copy = Copy::plan(Some(db), edits)?;
     let mut name = path.as_os_str().to_owned();
     name.push(".tmp");
     let temporary = Path::new(&name);
     remove_if_present(temporary)?;
-    let written = copy.write(temporary).and_then(|()| {
-        fs::rename(temporary, path).map_err(|error| io("rename", temporary, &error))
-    });
-    if written.is_err() {
+    Copy::plan(Some(&db), edits)?.write(temporary).inspect_err(|_| {
         // The earlier failure matters more than one during cleanup.
         let _ = fs::remove_file(temporary);
-    }
-    written?;
-    sync_dir(path.parent().unwrap_or(Path::new("")))
+    })?;
+    let dir = path.parent().unwrap_or(Path::new(""));
+    let _locked = renames_open_files(dir).then_some(db);
+    // The copy stays after a failure, because an SMB share may have deleted the original.
+    OsFs.rename(temporary, path).map_err(|error| io("rename", temporary, &error))?;
+    sync_dir(dir)
 }
 
 /// Syncs a directory, so that its entries survive a crash.

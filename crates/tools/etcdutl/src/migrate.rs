@@ -76,7 +76,7 @@ pub(crate) fn migrate(
                 None => edit.delete(STORAGE_VERSION),
             }
             let edits = BTreeMap::from([(Bucket::Meta.name().as_bytes().to_vec(), edit)]);
-            rewrite(&path, &store.db, edits)?;
+            rewrite(&path, store.db, edits)?;
             change.log_result();
         }
         Database::Store(path) => {

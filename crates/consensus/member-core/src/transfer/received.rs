@@ -33,10 +33,11 @@ fn index_of(name: &str) -> Option<u64> {
     u64::from_str_radix(name.strip_suffix(DATABASE)?, 16).ok()
 }
 
-/// Removes the files of interrupted transfers and removals.
+/// Removes the files of interrupted transfers and removals, and of etcd's defragmentations.
 pub fn remove_temporary(fs: &dyn Fs, snap_dir: &Path) -> io::Result<()> {
     let names = fs.list(snap_dir)?;
-    let mut temporary = names.iter().filter(|name| name.starts_with(TEMPORARY));
+    let mut temporary =
+        names.iter().filter(|name| name.starts_with(TEMPORARY) || name.starts_with("db.tmp"));
     temporary.try_for_each(|name| fs.remove(&snap_dir.join(name)))
 }
 
@@ -56,7 +57,8 @@ pub fn missing(fs: &dyn Fs, snap_dir: &Path, message: &Message) -> Option<RaftIn
 /// A database that is being received. Dropping it before [`Receiver::finish`] removes the file.
 pub struct Receiver {
     fs: Arc<dyn Fs>,
-    file: Box<dyn File>,
+    /// It is `None` once the file is complete.
+    file: Option<Box<dyn File>>,
     temporary: PathBuf,
     index: RaftIndex,
     snap_dir: PathBuf,
@@ -71,33 +73,48 @@ impl Receiver {
         let (file, temporary) = create_unique(&**fs, snap_dir)?;
         let (fs, snap_dir) = (fs.clone(), snap_dir.to_owned());
         let (finished, written, behind, sum) = (false, 0, WriteBehind::new(0), DbSum::default());
-        Ok(Receiver { fs, file, temporary, index, snap_dir, finished, written, behind, sum })
+        Ok(Receiver {
+            fs,
+            file: Some(file),
+            temporary,
+            index,
+            snap_dir,
+            finished,
+            written,
+            behind,
+            sum,
+        })
     }
 
     pub fn write(&mut self, chunk: &[u8]) -> io::Result<()> {
-        self.file.write_at(chunk, self.written)?;
+        let file = self.file.as_ref().expect("only `finish` closes the file");
+        file.write_at(chunk, self.written)?;
         self.sum.add(chunk);
         self.written += chunk.len() as u64;
-        self.file.write_behind(&mut self.behind, self.written)
+        file.write_behind(&mut self.behind, self.written)
     }
 
     /// Checks the database and makes it durable under its final name.
     pub fn finish(mut self) -> io::Result<()> {
-        self.file.sync_all()?;
+        self.file.take().map_or(Ok(()), |file| file.sync_all())?;
         let fs = &*self.fs;
         check(fs, &self.temporary, self.index)?;
         let place = received_path(&self.snap_dir, self.index);
+        if fs.exists(&place)? {
+            match DbSum::verify(fs, &place) {
+                Err(error) if error.kind() == io::ErrorKind::InvalidData => fs.remove(&place)?,
+                // As in etcd, the earlier file stays. It may be open for its installation.
+                verified => return verified.and_then(|()| fs.sync_dir(&self.snap_dir)),
+            }
+            fs.sync_dir(&self.snap_dir)?;
+        }
         // Directory changes that are not synced can survive a crash in any combination, and none may
         // pair this database with the checksum of another one at the same index.
         if DbSum::forget(fs, &place)? {
             fs.sync_dir(&self.snap_dir)?;
         }
-        let replaces = fs.exists(&place)?;
         fs.rename(&self.temporary, &place)?;
         self.finished = true;
-        if replaces {
-            fs.sync_dir(&self.snap_dir)?;
-        }
         self.sum.save(fs, &place)?;
         fs.sync_dir(&self.snap_dir)
     }

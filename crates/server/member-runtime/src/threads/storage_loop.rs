@@ -217,6 +217,7 @@ fn restore(handle: &Handle, at: (RaftIndex, Term), v2: Vec<Op>) -> Vec<(LeaseId,
     handle.progress().disarm_flush();
     let replaced = parts(&handle.store).install(at, imported, v2);
     let replaced = replaced.unwrap_or_else(|error| broken(&error));
+    drop(db);
     if replaced.unfinished_compaction.is_none() {
         handle.store.compactions.finish(store.compact_revision());
     }

@@ -92,6 +92,7 @@ impl Workers {
         let db = db.map_err(|error| failed(&error))?;
         let v2: Vec<Op> = transfer::v2_rows(data).map_err(|error| failed(&error))?;
         let replaced = env.parts().install(at, image::import(&db), v2)?;
+        drop(db);
         env.waiters.opened(&env.shared.store);
         if !env.is_holding {
             env.disk.remove_covered(at.0);

@@ -24,7 +24,10 @@ use go_flags::{
     flag::Kind,
 };
 use go_text::{duration::GoDuration, error, size};
-use vfs::os::WriteBehind;
+use vfs::{
+    Fs,
+    os::{OsFs, WriteBehind},
+};
 
 use crate::{
     global::FLAGS,
@@ -130,7 +133,7 @@ fn save(invocation: &Invocation) -> Outcome {
 /// The destination of a snapshot.
 enum Target {
     /// A temporary file that is renamed when it is complete.
-    Part(Part),
+    Part(File, Part),
     /// A pipe, a device or standard output, which is written in place.
     Stream { file: File, is_stdout: bool },
 }
@@ -156,7 +159,7 @@ impl Target {
         let found = fs::metadata(path);
         let is_stream = found.as_ref().is_ok_and(|file| !file.is_file() && !file.is_dir());
         if !is_descriptor && !is_stream {
-            return Part::create(path).map(Target::Part);
+            return Part::create(path).map(|(file, part)| Target::Part(file, part));
         }
         let id = |file: fs::Metadata| (file.dev(), file.ino());
         let own = stdout.metadata().map(id).ok();
@@ -171,8 +174,7 @@ impl Target {
 
     fn file(&mut self) -> &mut File {
         match self {
-            Target::Part(part) => &mut part.file,
-            Target::Stream { file, .. } => file,
+            Target::Part(file, _) | Target::Stream { file, .. } => file,
         }
     }
 }
@@ -180,11 +182,10 @@ impl Target {
 /// The temporary `.part` file. Dropping it removes the file unless it has been renamed.
 struct Part {
     path: PathBuf,
-    file: File,
 }
 
 impl Part {
-    fn create(target: &Path) -> Result<Part, String> {
+    fn create(target: &Path) -> Result<(File, Part), String> {
         let mut name = OsString::from(target);
         name.push(".part");
         let path = PathBuf::from(name);
@@ -194,12 +195,12 @@ impl Part {
             format!("could not open {} ({})", path.display(), error::file("open", &path, &error))
         })?;
         log::line("info", "created temporary db file", &[("path", &path.to_string_lossy())]);
-        Ok(Part { path, file })
+        Ok((file, Part { path }))
     }
 
     /// Renames the file, and syncs its directory.
     fn finish(self, path: &Path) -> Result<(), String> {
-        fs::rename(&self.path, path).map_err(|error| {
+        OsFs.rename(&self.path, path).map_err(|error| {
             let (from, to) = (self.path.display(), path.display());
             format!("could not rename {from} to {to} ({error})")
         })?;
@@ -262,7 +263,8 @@ async fn fetch(
             ("etcd-version", &version),
         ],
     );
-    if let Target::Part(part) = target {
+    if let Target::Part(file, part) = target {
+        drop(file);
         part.finish(path)?;
     }
     log::line("info", "saved", &[("path", &path.to_string_lossy())]);
@@ -290,7 +292,7 @@ mod tests {
     #[test]
     fn an_unfinished_file_is_removed() {
         let path = std::env::temp_dir().join(format!("ctl-part-{}", std::process::id()));
-        let part = Part::create(&path).unwrap();
+        let (_, part) = Part::create(&path).unwrap();
         let partial = part.path.clone();
         assert!(partial.exists() && partial.extension().is_some_and(|name| name == "part"));
         drop(part);

@@ -61,11 +61,34 @@ fn a_power_loss_never_pairs_a_database_with_the_checksum_of_another() {
         let faults = FaultFs::new(Arc::new(disk.clone()));
         let fs: Arc<dyn Fs> = Arc::new(faults.clone());
         receive(&fs, 6).unwrap();
+        let path = received_path(root(), RaftIndex(7));
+        let corrupt = |file: Box<dyn File>| file.append(b"x").and_then(|()| file.sync_all());
+        disk.open(&path, OpenMode::Write).and_then(corrupt).unwrap();
         faults.fail(Operation::SyncDir, failing, Fault::Error(5));
         receive(&fs, 7).unwrap_err();
         for seed in 0..40 {
-            let opened = open(&disk.crash_clone(seed), &received_path(root(), RaftIndex(7)));
-            assert!(opened.is_ok(), "sync {failing}, seed {seed}: {:?}", opened.err());
+            let after = disk.crash_clone(seed);
+            let is_intact = after.len(&path).is_ok_and(|bytes| bytes.is_multiple_of(2));
+            assert_eq!(open(&after, &path).is_ok(), is_intact, "sync {failing}, seed {seed}");
         }
     }
+}
+
+#[test]
+fn a_database_can_arrive_again_while_it_is_being_installed() {
+    let fs: Arc<dyn Fs> = Arc::new(MemFs::new());
+    receive(&fs, 7).unwrap();
+    let _installing = open(&*fs, &received_path(root(), RaftIndex(7))).unwrap();
+    receive(&fs, 7).unwrap();
+    assert_eq!(fs.list(root()).unwrap().len(), 2);
+}
+
+#[test]
+fn a_start_removes_the_copy_that_a_defragmentation_of_etcd_has_left() {
+    let fs = MemFs::new();
+    for name in ["db", "db.tmp.123", "tmp0"] {
+        fs.open(&root().join(name), OpenMode::Create).unwrap();
+    }
+    remove_temporary(&fs, root()).unwrap();
+    assert_eq!(fs.list(root()).unwrap(), ["db"]);
 }
