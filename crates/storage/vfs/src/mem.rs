@@ -9,6 +9,9 @@
 //!
 //! A synced file can still lose its name until its directory is synced too. The root directory
 //! always exists, and there are no links.
+//!
+//! It follows the strictest rules of real file systems. A rename fails if a file at or below either
+//! path is open, and every write uses up space (see [`MemFs::set_free_bytes`]).
 
 mod content;
 mod tree;
@@ -35,10 +38,12 @@ pub const SECTOR_BYTES: usize = 512;
 #[derive(Clone, Default)]
 pub struct MemFs {
     tree: Arc<Mutex<Tree>>,
+    free_bytes: Arc<Mutex<Option<usize>>>,
 }
 
 struct MemFile {
     content: Arc<Mutex<Content>>,
+    free_bytes: Arc<Mutex<Option<usize>>>,
     writable: bool,
     holds_lock: AtomicBool,
 }
@@ -52,7 +57,13 @@ impl MemFs {
     /// seed gives the same state. This file system is not changed.
     pub fn crash_clone(&self, seed: u64) -> MemFs {
         let tree = self.tree.lock().after_crash(&mut Random(seed));
-        MemFs { tree: Arc::new(Mutex::new(tree)) }
+        MemFs { tree: Arc::new(Mutex::new(tree)), ..MemFs::default() }
+    }
+
+    /// Limits the free space, or lifts the limit. Reservations and all writes use it up, including
+    /// overwrites, and only [`File::truncate`] returns any.
+    pub fn set_free_bytes(&self, bytes: Option<usize>) {
+        *self.free_bytes.lock() = bytes;
     }
 }
 
@@ -75,7 +86,9 @@ impl Fs for MemFs {
             (_, Err(error)) => return Err(error),
         };
         let writable = mode != OpenMode::Read;
-        Ok(Box::new(MemFile { content, writable, holds_lock: AtomicBool::new(false) }))
+        content.lock().handles += 1;
+        let free_bytes = self.free_bytes.clone();
+        Ok(Box::new(MemFile { content, free_bytes, writable, holds_lock: AtomicBool::new(false) }))
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
@@ -111,9 +124,13 @@ impl Fs for MemFs {
 }
 
 impl MemFile {
-    fn changed(&self, change: impl FnOnce(&mut Content)) -> io::Result<()> {
+    /// Makes a change that needs `bytes` of space.
+    fn changed(&self, bytes: usize, change: impl FnOnce(&mut Content)) -> io::Result<()> {
         if !self.writable {
             return Err(io::Error::from_raw_os_error(libc::EBADF));
+        }
+        if let Some(free) = &mut *self.free_bytes.lock() {
+            *free = free.checked_sub(bytes).ok_or(io::Error::from_raw_os_error(libc::ENOSPC))?;
         }
         change(&mut self.content.lock());
         Ok(())
@@ -131,17 +148,23 @@ impl File for MemFile {
 
     fn write_at(&self, data: &[u8], offset: u64) -> io::Result<()> {
         let at = to_usize(offset)?;
-        self.changed(|content| content.write(data, at))
+        self.changed(data.len(), |content| content.write(data, at))
     }
 
     fn preallocate(&self, len: u64) -> io::Result<()> {
         let len = to_usize(len)?;
-        self.changed(|content| content.truncate(len.max(content.len())))
+        let added = len.saturating_sub(self.content.lock().len());
+        self.changed(added, |content| content.truncate(len.max(content.len())))
     }
 
     fn truncate(&self, len: u64) -> io::Result<()> {
         let len = to_usize(len)?;
-        self.changed(|content| content.truncate(len))
+        self.changed(0, |content| {
+            if let Some(free) = &mut *self.free_bytes.lock() {
+                *free += content.len().saturating_sub(len);
+            }
+            content.truncate(len);
+        })
     }
 
     fn sync_data(&self) -> io::Result<()> {
@@ -173,6 +196,7 @@ impl File for MemFile {
 
 impl Drop for MemFile {
     fn drop(&mut self) {
+        self.content.lock().handles -= 1;
         if *self.holds_lock.get_mut() {
             self.content.lock().locked = false;
         }

@@ -75,6 +75,13 @@ pub enum Error {
     Io { action: &'static str, path: String, source: io::Error },
 }
 
+impl Error {
+    /// Whether the disk had no space left, which says nothing against the WAL's contents.
+    pub fn is_disk_full(&self) -> bool {
+        matches!(self, Error::Io { source, .. } if is_full(source))
+    }
+}
+
 /// Adds the action and the path to an I/O error.
 pub(crate) trait Attempt<T> {
     fn attempt(self, action: &'static str, path: &Path) -> Result<T, Error>;

@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// The name of a segment that is prepared in advance.
-const AHEAD: &str = "0.tmp";
+pub(crate) const AHEAD: &str = "0.tmp";
 
 /// The name of a segment that is created when it is needed.
 pub(crate) const ON_DEMAND: &str = "1.tmp";

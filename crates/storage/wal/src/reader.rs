@@ -41,7 +41,7 @@ pub(crate) struct Reader<'a> {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Position {
     pub(crate) segment: segment::Name,
-    offset: u64,
+    pub(crate) offset: u64,
     crc: u32,
 }
 

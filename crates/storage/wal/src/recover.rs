@@ -54,6 +54,8 @@ pub(crate) struct Collector<'a> {
     /// The index of the last entry, or of a later snapshot with a higher index.
     pub(crate) last_index: u64,
     snapshot_seen: bool,
+    /// A position up to which the writer is known to have synced.
+    pub(crate) synced: Option<Position>,
     pub(crate) flipped: Vec<FlippedBit>,
 }
 
@@ -67,12 +69,23 @@ impl<'a> Collector<'a> {
             outline: Outline::new((RaftIndex(at.index), Term(at.term))),
             last_index: 0,
             snapshot_seen: false,
+            synced: None,
             flipped: Vec::new(),
         }
     }
 
     pub(crate) fn read(&mut self, reader: &mut Reader<'_>) -> Result<(), Error> {
+        // A save writes entries and then other records, and nothing follows unless its sync has
+        // succeeded. So each run of entries shows that the previous run is on the disk.
+        let (mut entries_end, mut is_in_run) = (None, false);
         while let Some((kind, record)) = reader.next()? {
+            if kind == Kind::Entry {
+                let previous = entries_end.replace(reader.record_end());
+                if !is_in_run {
+                    self.synced = previous;
+                }
+            }
+            is_in_run = kind == Kind::Entry;
             self.take(kind, record, reader)?;
         }
         self.flipped = reader.take_flipped();

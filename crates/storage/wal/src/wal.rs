@@ -77,6 +77,8 @@ pub struct Wal {
     segments: Vec<Segment>,
     /// The offset in the last segment at which the encoder's buffer will be written.
     offset: u64,
+    /// Whether records have been written since the last sync.
+    has_unsynced: bool,
     blocks: blocks::Blocks,
     encoder: Encoder,
     hard_state: HardState,
@@ -116,7 +118,8 @@ impl Wal {
         if Wal::exists(&*fs, dir)? {
             return Err(Error::Exists);
         }
-        let mut temporary = dir.as_os_str().to_owned();
+        // A trailing slash would put the temporary directory inside `dir`.
+        let mut temporary = dir.components().as_path().as_os_str().to_owned();
         temporary.push(".tmp");
         let temporary = PathBuf::from(temporary);
         let name = Name { sequence: 0, first_index: 0 };
@@ -147,11 +150,11 @@ impl Wal {
         wal.flush()?;
         wal.sync_tail()?;
         if is_in_place {
-            wal.fs.rename(&path, &dir.join(name.to_string())).attempt("rename", &path)?;
+            wal.rename_tail(&path, &dir.join(name.to_string()))?;
             wal.fs.sync_dir(dir).attempt("sync", dir)?;
         } else {
             wal.fs.sync_dir(&temporary).attempt("sync", &temporary)?;
-            wal.fs.rename(&temporary, dir).attempt("rename to", dir)?;
+            wal.rename_tail(&temporary, dir)?;
         }
         let parent = dir.parent().unwrap_or(Path::new(""));
         if !is_on(Mutant::LogDirNotSynced) {
@@ -180,10 +183,14 @@ impl Wal {
         options: Options,
         keep: Keep,
     ) -> Result<(Wal, Recovered), Error> {
-        match Wal::open_whole(Arc::clone(&fs), dir, at, options.clone(), keep) {
+        let once = || Wal::open_whole(Arc::clone(&fs), dir, at, options.clone(), keep);
+        // An attempt that finds the disk full releases the reserved space.
+        let open =
+            || once().or_else(|error| if error.is_disk_full() { once() } else { Err(error) });
+        match open() {
             Err(torn @ Error::UnexpectedEof { .. }) => {
                 let Some(repaired) = repair::repair(&*fs, dir)? else { return Err(torn) };
-                let (wal, mut recovered) = Wal::open_whole(fs, dir, at, options, keep)?;
+                let (wal, mut recovered) = open()?;
                 recovered.repaired = Some(repaired);
                 Ok((wal, recovered))
             }
@@ -207,6 +214,7 @@ impl Wal {
         let looked_back = collector.look_back(&*fs, dir)?;
         let (crc, offset) = (reader.crc, reader.offset);
         let last_index = collector.last_index;
+        let synced = collector.synced.take().filter(|at| Some(&at.segment) == names.last());
         repair::correct_length_words(&segments, dir, &collector.flipped)?;
         let (recovered, metadata) = collector.finish()?;
         let mut wal = Wal::new(fs, dir, options, metadata, segments);
@@ -214,22 +222,31 @@ impl Wal {
         wal.offset = offset;
         wal.last_index = last_index;
         wal.hard_state = recovered.hard_state;
-        wal.make_durable()?;
-        wal.clear_tail()?;
-        wal.begin_zeroing_ahead();
-        if offset == 0 {
+        // Repeating the snapshot record allows the older segments to be purged.
+        let resumed = wal.resume(synced.map_or(0, |at| at.offset), looked_back.then_some(at));
+        if resumed.as_ref().is_err_and(Error::is_disk_full) {
+            wal.release_reserved();
+        }
+        resumed.map(|()| (wal, recovered))
+    }
+
+    /// Prepares the last segment, which is durable up to `synced`, for appending.
+    fn resume(&mut self, synced: u64, repeated: Option<&walpb::Snapshot>) -> Result<(), Error> {
+        self.make_durable(synced)?;
+        self.clear_tail()?;
+        self.begin_zeroing_ahead();
+        if self.offset == 0 {
             // The header of a new segment was lost, which can happen only without syncs.
-            wal.write_header();
+            self.write_header();
         }
-        if looked_back {
-            // Repeating the snapshot record allows the older segments to be purged.
-            wal.encoder.snapshot(at);
+        if let Some(snapshot) = repeated {
+            self.encoder.snapshot(snapshot);
         }
-        if !wal.encoder.buffer.is_empty() {
-            wal.flush()?;
-            wal.sync_tail()?;
+        if !self.encoder.buffer.is_empty() {
+            self.flush()?;
+            self.sync_tail()?;
         }
-        Ok((wal, recovered))
+        Ok(())
     }
 
     fn new(
@@ -246,6 +263,7 @@ impl Wal {
             metadata,
             segments,
             offset: 0,
+            has_unsynced: false,
             blocks: blocks::Blocks::default(),
             encoder: Encoder::new(0),
             hard_state: HardState::default(),

@@ -15,6 +15,7 @@ pub(super) struct Content {
     before: BTreeMap<usize, [u8; SECTOR_BYTES]>,
     /// Whether a handle holds the lock of the file.
     pub(super) locked: bool,
+    pub(super) handles: usize,
 }
 
 impl Content {
@@ -82,6 +83,6 @@ impl Content {
             data[start..end].copy_from_slice(&before[..end - start]);
         }
         data.truncate(len);
-        Content { durable_len: data.len(), data, before: BTreeMap::new(), locked: false }
+        Content { durable_len: data.len(), data, ..Content::default() }
     }
 }

@@ -105,8 +105,7 @@ fn a_rename_is_atomic() {
 fn directories_move_with_their_files_and_replace_empty_ones() {
     let fs = MemFs::new();
     fs.create_dir_all(path("/w.tmp")).unwrap();
-    let file = write(&fs, "/w.tmp/a", b"1");
-    file.sync_data().unwrap();
+    write(&fs, "/w.tmp/a", b"1").sync_data().unwrap();
     fs.sync_dir(path("/w.tmp")).unwrap();
     fs.create_dir_all(path("/w")).unwrap();
     write(&fs, "/w/junk", b"");
@@ -116,8 +115,7 @@ fn directories_move_with_their_files_and_replace_empty_ones() {
     fs.remove_dir_all(path("/w")).unwrap();
     fs.rename(path("/w.tmp"), path("/w")).unwrap();
     fs.sync_dir(path("/")).unwrap();
-    file.write_at(b"2", 0).unwrap();
-    assert_eq!(fs.read(path("/w/a")).unwrap(), b"2");
+    assert_eq!(fs.read(path("/w/a")).unwrap(), b"1");
     let seen = outcomes(&fs, |fs| (fs.list(path("/")).unwrap(), fs.list(path("/w")).unwrap()));
     assert_eq!(Vec::from_iter(seen), [(vec!["w".to_owned()], vec!["a".to_owned()])]);
 }
@@ -131,8 +129,6 @@ fn locks_belong_to_handles() {
     assert!(first.try_lock().unwrap());
     assert!(!second.try_lock().unwrap());
     let after = fs.crash_clone(0);
-    fs.rename(path("/a"), path("/b")).unwrap();
-    assert!(!fs.open(path("/b"), OpenMode::Write).unwrap().try_lock().unwrap());
     drop(first);
     assert!(second.try_lock().unwrap());
     if let Ok(file) = after.open(path("/a"), OpenMode::Write) {
@@ -155,4 +151,27 @@ fn same_seed_same_crash() {
     for seed in 0..50 {
         assert_eq!(look(&fs.crash_clone(seed)), look(&fs.crash_clone(seed)));
     }
+}
+
+#[test]
+fn an_open_file_is_not_renamed_replaced_or_moved_with_its_directory() {
+    for (from, to) in [("/d/e/open", "/new"), ("/closed", "/d/e/open"), ("/d", "/new")] {
+        let fs = MemFs::new();
+        fs.create_dir_all(path("/d/e")).unwrap();
+        write(&fs, "/closed", b"");
+        let file = write(&fs, "/d/e/open", b"");
+        fs.rename(path(from), path(to)).unwrap_err();
+        drop(file);
+        fs.rename(path(from), path(to)).unwrap();
+    }
+}
+
+#[test]
+fn an_overwrite_needs_space() {
+    let fs = MemFs::new();
+    let file = write(&fs, "/a", b"abc");
+    fs.set_free_bytes(Some(0));
+    assert_eq!(file.write_at(b"x", 0).unwrap_err().kind(), io::ErrorKind::StorageFull);
+    file.truncate(2).unwrap();
+    file.write_at(b"x", 0).unwrap();
 }

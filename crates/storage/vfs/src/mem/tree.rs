@@ -191,6 +191,13 @@ impl Tree {
         Ok(())
     }
 
+    fn is_open(&self, node: &Node) -> bool {
+        match node {
+            Node::File(content) => content.lock().handles > 0,
+            Node::Dir(dir) => self.now(*dir).values().any(|child| self.is_open(child)),
+        }
+    }
+
     pub(super) fn rename(&mut self, from: &Path, to: &Path) -> io::Result<()> {
         let moved = self.node(from)?;
         let (from_entry, to_entry) = (self.parent(from)?, self.parent(to)?);
@@ -200,7 +207,11 @@ impl Tree {
         if matches!(moved, Node::Dir(_)) && to.starts_with(from) {
             return error(ErrorKind::InvalidInput);
         }
-        match (moved, self.now(to_entry.0).get(&to_entry.1)) {
+        let replaced = self.now(to_entry.0).get(&to_entry.1);
+        if self.is_open(&moved) || replaced.is_some_and(|node| self.is_open(node)) {
+            return error(ErrorKind::PermissionDenied);
+        }
+        match (moved, replaced) {
             (_, None) | (Node::File(_), Some(Node::File(_))) => {}
             (Node::Dir(_), Some(Node::Dir(old))) if self.now(*old).is_empty() => {}
             (Node::Dir(_), Some(Node::Dir(_))) => return error(ErrorKind::DirectoryNotEmpty),

@@ -1,10 +1,13 @@
 //! Writes and syncs the last segment of a WAL, and starts the next one when it is full.
 
-use std::{io, path::PathBuf};
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
 
 use api::raftpb::HardState;
 use mutants::{Mutant, is_on};
-use vfs::File;
+use vfs::{File, OpenMode};
 
 use super::{BUFFER_BYTES_MAX, Wal};
 use crate::{
@@ -12,7 +15,7 @@ use crate::{
     error::{Attempt, is_full},
     prepare,
     record::Kind,
-    segment::{Name, Segment},
+    segment::{self, Name, Segment},
 };
 
 impl Wal {
@@ -43,7 +46,13 @@ impl Wal {
         if bytes == 0 {
             return Ok(());
         }
-        let written = self.file().write_at(&self.encoder.buffer, self.offset);
+        let mut written = self.file().write_at(&self.encoder.buffer, self.offset);
+        // On a network file system, the error could also be that of an earlier, unsynced write.
+        if written.as_ref().is_err_and(is_full) && self.prepared.is_some() && !self.has_unsynced {
+            self.release_reserved();
+            written = self.file().write_at(&self.encoder.buffer, self.offset);
+        }
+        self.has_unsynced = true;
         if written.is_err() {
             // A partial write, as on a full disk, would look like corruption. None of it was
             // acknowledged, so it is removed on a best-effort basis.
@@ -65,6 +74,37 @@ impl Wal {
             }
             self.stats.syncs += 1;
         }
+        self.has_unsynced = false;
+        Ok(())
+    }
+
+    /// Frees the space that is reserved for later records, as far as it can. On a file system that
+    /// copies on write, appending to a partly written block needs space outside of the reservation.
+    pub(super) fn release_reserved(&mut self) {
+        self.prepared = None;
+        let ahead =
+            segment::open_locked(&*self.fs, &self.dir.join(prepare::AHEAD), OpenMode::Write);
+        if let Ok(ahead) = ahead {
+            let _ = ahead.truncate(0).and_then(|()| ahead.sync_all());
+        }
+        let _ = self.file().truncate(self.offset);
+    }
+
+    /// Gives the last segment, which is synced, its final path by renaming it or its directory. It
+    /// stays open and locked if the file system allows that, and is otherwise opened again.
+    pub(super) fn rename_tail(&mut self, from: &Path, to: &Path) -> Result<(), Error> {
+        let is_renamed = match self.fs.rename(from, to) {
+            Ok(()) if self.file().len().is_ok() => return Ok(()),
+            Err(error) if is_full(&error) => return Err(error).attempt("rename to", to),
+            renamed => renamed.is_ok(),
+        };
+        let (name, path) = (self.tail().name, self.tail_path());
+        self.segments.pop();
+        if !is_renamed {
+            self.fs.rename(from, to).attempt("rename to", to)?;
+        }
+        let file = segment::open_locked(&*self.fs, &path, OpenMode::Write)?;
+        self.segments.push(Segment { name, file });
         Ok(())
     }
 
@@ -108,7 +148,7 @@ impl Wal {
         self.flush()?;
         self.sync_tail()?;
         let path = self.tail_path();
-        self.fs.rename(&temporary, &path).attempt("rename to", &path)?;
+        self.rename_tail(&temporary, &path)?;
         self.fs.sync_dir(&self.dir).attempt("sync", &self.dir)?;
         self.stats.segments_cut += 1;
         self.has_tried_preparation = false;
@@ -119,15 +159,15 @@ impl Wal {
     /// Makes the recovered records durable before anything relies on them. The previous process may
     /// have been killed before a sync, or may have exited because a sync failed. The page cache can
     /// then show records that are not on the disk and that no later sync would write, so they are
-    /// written again. Earlier segments were synced when they were closed.
-    pub(super) fn make_durable(&mut self) -> Result<(), Error> {
+    /// written again. Those before `synced` are left alone, because an overwrite may need space.
+    pub(super) fn make_durable(&mut self, synced: u64) -> Result<(), Error> {
         if !self.options.sync || is_on(Mutant::FoundNotDurable) {
             return Ok(());
         }
         let path = self.tail_path();
         // This writes one page at a time, for the same reason as `File::zero`.
         let mut page = vec![0; 4 << 10];
-        let mut at = 0;
+        let mut at = synced - synced % page.len() as u64;
         while at < self.offset {
             let some = (self.offset - at).min(page.len() as u64) as usize;
             let read = self.file().read_full_at(&mut page[..some], at).attempt("read", &path)?;
@@ -140,7 +180,7 @@ impl Wal {
         self.file().sync_data().attempt("sync", &path)?;
         // These syncs cover the segment's name, deleted segments, and the name of the WAL directory.
         self.fs.sync_dir(&self.dir).attempt("sync", &self.dir)?;
-        let parent = self.dir.parent().unwrap_or(std::path::Path::new(""));
+        let parent = self.dir.parent().unwrap_or(Path::new(""));
         if is_on(Mutant::LogDirNotSynced) {
             return Ok(());
         }

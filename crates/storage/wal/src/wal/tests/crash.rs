@@ -30,6 +30,10 @@ enum Step {
         keep: usize,
     },
     Reopen,
+    /// Another program leaves only this much space, until the WAL is opened again.
+    Fill {
+        free: usize,
+    },
     Crash {
         seed: u64,
     },
@@ -61,7 +65,7 @@ fn step() -> impl Strategy<Value = Step> {
         1 => (1..9u64).prop_map(|ahead| Step::RemoteSnapshot { ahead }),
         1 => Just(Step::Prepare),
         1 => (1..4usize).prop_map(|keep| Step::Purge { keep }),
-        1 => Just(Step::Reopen),
+        1 => prop_oneof![Just(Step::Reopen), (0..3000usize).prop_map(|free| Step::Fill { free })],
         3 => any::<u64>().prop_map(|seed| Step::Crash { seed }),
         2 => (operation, 1..4u64, 0..2000usize).prop_map(
             |(operation, nth, short)| Step::Fail { operation, nth, short }),
@@ -204,6 +208,7 @@ impl History {
                     self.crash(3);
                 }
             }
+            Step::Fill { free } => self.disk.set_free_bytes(Some(free)),
             Step::Crash { seed } => self.crash(seed),
             Step::Fail { operation, nth, short } => {
                 self.faults.fail(operation, nth, Fault::ShortWrite(short));
@@ -292,11 +297,20 @@ impl History {
         self.crashes += 1;
         self.wal = None;
         self.disk = self.disk.crash_clone(seed);
+        if seed.is_multiple_of(3) {
+            // A start on a full disk may fail, but not in any other way, and it loses nothing.
+            self.disk.set_free_bytes(Some(0));
+            let at = Wal::valid_snapshots(&self.disk, dir()).unwrap().pop().unwrap();
+            let error = open(&self.disk, &at).err();
+            assert!(error.as_ref().is_none_or(Error::is_disk_full), "{error:?}");
+            self.disk = self.disk.crash_clone(seed);
+        }
         self.reopen();
     }
 
     /// Opens the WAL at its newest snapshot, and checks that it is in one of the possible states.
     fn reopen(&mut self) {
+        self.disk.set_free_bytes(None);
         self.faults = FaultFs::new(Arc::new(self.disk.clone()));
         let snapshots = Wal::valid_snapshots(&self.disk, dir()).unwrap();
         let at = snapshots.last().expect("the first snapshot, or a later one");

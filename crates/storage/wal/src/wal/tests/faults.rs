@@ -167,3 +167,35 @@ fn opening_frees_a_partial_reservation() {
     let (wal, _) = Wal::open(Arc::new(fs), dir(), &snapshot(0, 0), options(1 << 20)).unwrap();
     assert_eq!(wal.file().len().unwrap(), 2048);
 }
+
+#[test]
+fn a_nearly_filled_segment_opens_on_a_full_disk_that_copies_on_write() {
+    let disk = disk();
+    let mut wal = create(&disk, 440_000);
+    for index in 1..=100 {
+        wal.save(Some(&state(1, index - 1)), &[entry(index, 1, 3500)]).unwrap();
+    }
+    assert_eq!(wal.stats.segments_cut, 0);
+    drop(wal);
+    disk.set_free_bytes(Some(0));
+    let (mut wal, recovered) =
+        Wal::open(Arc::new(disk), dir(), &snapshot(0, 0), options(440_000)).unwrap();
+    assert_eq!(recovered.entries.len(), 100);
+    wal.save(None, &[entry(101, 1, 100)]).unwrap();
+}
+
+#[test]
+fn a_write_to_a_full_disk_takes_the_space_of_the_next_segment() {
+    let disk = disk();
+    let mut wal = create(&disk, 2048);
+    let prepared = wal.preparation().unwrap().run().unwrap();
+    wal.prepared(prepared);
+    disk.set_free_bytes(Some(0));
+    wal.save(None, &[entry(1, 1, 3000)]).unwrap();
+    assert_eq!(open(&disk.crash_clone(0), &snapshot(0, 0)).unwrap().1.entries.len(), 1);
+}
+
+#[test]
+fn a_directory_may_be_named_with_a_trailing_slash() {
+    Wal::create(Arc::new(disk()), &dir().join(""), &METADATA, options(2048)).unwrap();
+}
