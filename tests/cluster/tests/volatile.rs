@@ -78,7 +78,10 @@ fn acknowledged_writes_survive_power_losses_of_all_members() -> Result<()> {
 #[test]
 #[ignore = "needs FUSE"]
 fn data_left_in_the_page_cache_by_a_failed_sync_is_not_trusted() -> Result<()> {
-    use api::{raftpb::Entry, walpb};
+    use api::{
+        raftpb::{Entry, HardState},
+        walpb,
+    };
     use vfs::{Fs, os::OsFs};
     use wal::Wal;
 
@@ -91,11 +94,13 @@ fn data_left_in_the_page_cache_by_a_failed_sync_is_not_trusted() -> Result<()> {
         let metadata = walpb::Metadata { node_id: 1, cluster_id: 2 };
         let options = wal::Options { segment_bytes: 1 << 20, ..wal::Options::default() };
         let entry =
-            |index| Entry { index, term: 1, data: vec![7; 3000].into(), ..Entry::default() };
+            |index| Entry { index, term: 1, data: vec![7; 9000].into(), ..Entry::default() };
         let mut log = Wal::create(fs.clone(), &path, &metadata, options.clone())?;
-        log.save(None, &[entry(1)])?;
+        // With hard states between the entries, only the last write is repeated.
+        let state = (seed < 5).then_some(HardState { term: 1, vote: 1, commit: 0 });
+        log.save(state.as_ref(), &[entry(1)])?;
         disk.fail(true);
-        ensure!(log.save(None, &[entry(2)]).is_err());
+        ensure!(log.save(state.as_ref(), &[entry(2)]).is_err());
         drop(log);
         disk.fail(false);
 
@@ -129,7 +134,10 @@ fn acknowledged_writes_survive_power_losses_during_defragmentations() -> Result<
         // The value is compressible, but still large enough to be stored in pieces.
         let value = format!("{:x}{}", cluster::measure::noise(10_000), "v".repeat(20_000));
         let mut written = 0;
-        for round in 0..4 {
+        for round in 0..6 {
+            if round == 4 {
+                cluster.member(0).volatile()?.make_strict();
+            }
             let mut maintenance = Connection::to(&cluster.server(0), READY_LIMIT)?.maintenance;
             maintenance.defragment(DefragmentRequest {}).await?;
             tokio::spawn(async move {

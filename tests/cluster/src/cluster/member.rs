@@ -168,7 +168,7 @@ impl Member {
         Ok(())
     }
 
-    fn volatile(&mut self) -> Result<&mut Volatile> {
+    pub fn volatile(&mut self) -> Result<&mut Volatile> {
         self.volatile.as_mut().context("the member has no disk that loses anything")
     }
 

@@ -184,11 +184,30 @@ impl Filesystem for Mounted {
             return reply.error(Errno::EINVAL);
         }
         let replace = !flags.contains(RenameFlags::RENAME_NOREPLACE);
-        self.empty(reply, |tree| tree.rename((parent.0, name), (new_parent.0, new_name), replace));
+        let (from, to) = ((parent.0, name), (new_parent.0, new_name));
+        // The kernel reports a closed file asynchronously.
+        for _ in (0..200).take_while(|_| self.with(|tree| tree.is_busy(from) || tree.is_busy(to))) {
+            std::thread::sleep(Duration::from_millis(1));
+        }
+        self.empty(reply, |tree| tree.rename(from, to, replace));
     }
 
-    fn open(&self, _: &Request, _ino: INodeNo, _: OpenFlags, reply: ReplyOpen) {
+    fn open(&self, _: &Request, ino: INodeNo, _: OpenFlags, reply: ReplyOpen) {
+        let _gone = self.with(|tree| tree.node_mut(ino.0).map(|node| node.handles += 1));
         reply.opened(NO_HANDLE, FopenFlags::FOPEN_KEEP_CACHE);
+    }
+
+    fn release(
+        &self,
+        _: &Request,
+        ino: INodeNo,
+        _: FileHandle,
+        _: OpenFlags,
+        _: Option<LockOwner>,
+        _: bool,
+        reply: ReplyEmpty,
+    ) {
+        self.empty(reply, |tree| tree.node_mut(ino.0).map(|node| node.handles -= 1));
     }
 
     fn create(
@@ -203,6 +222,7 @@ impl Filesystem for Mounted {
     ) {
         let made = self.with(|tree| {
             let ino = tree.create(parent.0, name, false, mode)?;
+            tree.node_mut(ino)?.handles += 1;
             tree.add_reference(ino);
             Mounted::attr(tree, ino)
         });

@@ -81,11 +81,13 @@ pub(super) struct Node {
     pub(super) created: SystemTime,
     /// The number of references that the kernel holds.
     lookups: u64,
+    /// The number of times that the file is open.
+    pub(super) handles: u64,
 }
 
 impl Node {
     fn new(kind: Kind, mode: u32) -> Node {
-        Node { kind, mode, created: SystemTime::now(), lookups: 0 }
+        Node { kind, mode, created: SystemTime::now(), lookups: 0, handles: 0 }
     }
 
     pub(super) fn size(&self) -> u64 {
@@ -110,13 +112,14 @@ pub(super) struct Tree {
     next: u64,
     pub(super) full: bool,
     pub(super) failing: bool,
+    pub(super) strict: bool,
 }
 
 impl Tree {
     pub(super) fn new() -> Tree {
         let root = Node::new(Kind::Dir(Dir::default()), 0o755);
         let nodes = BTreeMap::from([(ROOT, root)]);
-        Tree { nodes, next: ROOT + 1, full: false, failing: false }
+        Tree { nodes, next: ROOT + 1, full: false, failing: false, strict: false }
     }
 
     pub(super) fn node(&self, ino: u64) -> Result<&Node, Errno> {
@@ -215,6 +218,18 @@ impl Tree {
         self.change(parent, vec![(name.to_owned(), None)])
     }
 
+    fn is_open(&self, ino: u64) -> bool {
+        self.node(ino).is_ok_and(|node| match &node.kind {
+            Kind::File(_) => node.handles > 0,
+            Kind::Dir(dir) => dir.now.values().any(|child| self.is_open(*child)),
+        })
+    }
+
+    /// Whether an open file at or below this name prevents a rename.
+    pub(super) fn is_busy(&self, (parent, name): (u64, &OsStr)) -> bool {
+        self.strict && self.lookup(parent, name).is_ok_and(|ino| self.is_open(ino))
+    }
+
     pub(super) fn rename(
         &mut self,
         from: (u64, &OsStr),
@@ -225,6 +240,11 @@ impl Tree {
         match self.lookup(to.0, to.1) {
             Ok(_) if !replace => return Err(libc::EEXIST),
             Ok(old) if old == ino => return Ok(()),
+            // Linux's SMB client deletes the file that it has failed to replace.
+            Ok(_) if self.is_busy(to) => {
+                return self.remove(to.0, to.1, false).and(Err(libc::EACCES));
+            }
+            _ if self.is_busy(from) => return Err(libc::EACCES),
             Ok(old) => match &self.node(old)?.kind {
                 Kind::Dir(dir) if !dir.now.is_empty() => return Err(libc::ENOTEMPTY),
                 _ => {}
@@ -247,10 +267,10 @@ impl Tree {
         data: &[u8],
         sync: bool,
     ) -> Result<(), Errno> {
-        let (full, failing) = (self.full, self.failing);
+        let (full, failing, strict) = (self.full, self.failing, self.strict);
         let file = self.file_mut(ino)?;
         let end = offset + data.len() as u64;
-        if full && end > file.now.size {
+        if full && (strict || end > file.now.size) {
             return Err(libc::ENOSPC);
         }
         if sync && failing {
@@ -322,7 +342,7 @@ impl Tree {
     pub(super) fn lose_power(&mut self, rng: &mut SmallRng) -> Lost {
         let mut lost = Lost::default();
         for node in self.nodes.values_mut() {
-            node.lookups = 0;
+            (node.lookups, node.handles) = (0, 0);
             match &mut node.kind {
                 Kind::File(file) => lose_writes(file, rng, &mut lost),
                 Kind::Dir(dir) => lose_names(dir, rng, &mut lost),
