@@ -9,6 +9,7 @@ use cluster::{
     connection::Connection,
     disk::{Disk, free_bytes},
     process::stdout_of,
+    recovery::{etcdutl, wait_for_voters},
 };
 
 #[test]
@@ -61,5 +62,92 @@ fn an_empty_mount_point_serves_as_the_wal_directory_of_a_new_and_a_restored_memb
         cluster.restart(0).await?;
         ensure!(cluster.connection(0).get("key", true).await?.as_deref() == Some("value"));
         Ok(())
+    })
+}
+
+/// Gives every member a disk with the restrictions of SMB and of btrfs.
+fn make_strict(cluster: &mut Cluster) {
+    for slot in cluster.configured() {
+        cluster.member(slot).volatile().expect("the options ask for this disk").make_strict();
+    }
+}
+
+/// Runs `etcdutl` on a stopped member and starts it. It must still have the key.
+async fn survives(cluster: &mut Cluster, slot: usize, commands: &[&str]) -> Result<()> {
+    for words in commands {
+        let (is_done, printed) = etcdutl(cluster, words, &[slot], "")?;
+        ensure!(is_done, "{words}: {printed}");
+    }
+    cluster.restart(slot).await?;
+    ensure!(cluster.get_patiently(slot, "key").await?.is_some(), "lost after {commands:?}");
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs FUSE"]
+fn a_member_is_saved_converted_and_restored_where_open_files_cannot_be_renamed() -> Result<()> {
+    let binary = Binary::under_test()?;
+    Cluster::with_prepared(Options::under_test(1)?.volatile(), make_strict, async |cluster| {
+        cluster.put_patiently(0, "key", "value").await?;
+        let snapshot = cluster.member(0).data_dir().with_file_name("saved").display().to_string();
+        for words in ["ctl defrag --command-timeout=60s", &format!("ctl snapshot save {snapshot}")]
+        {
+            cluster.tool(&binary, words, &cluster.client_flags(&[0])).await?.success()?;
+        }
+        cluster.member(0).terminate().await?;
+        survives(cluster, 0, &["defrag", "export", "defrag", "export --target-version=3.5"])
+            .await?;
+        let member = cluster.member(0);
+        member.wipe()?;
+        let restore = format!(
+            "snapshot restore {snapshot} --name={} --initial-cluster={} --initial-advertise-peer-urls={}",
+            member.name(),
+            member.initial_entry(),
+            member.peer_url()
+        );
+        survives(cluster, 0, &[&restore]).await
+    })
+}
+
+#[test]
+#[ignore = "needs FUSE"]
+fn members_are_repaired_where_open_files_cannot_be_renamed() -> Result<()> {
+    let options = Options::under_test(3)?.volatile().flag("--self-heal");
+    Cluster::with_prepared(options, make_strict, async |cluster| {
+        cluster.put_patiently(0, "key", "value").await?;
+        cluster.wait_equal(READY_LIMIT).await?;
+        cluster.member(1).terminate().await?;
+        survives(cluster, 1, &["rebuild"]).await?;
+        (0..3).for_each(|slot| cluster.member(slot).kill());
+        survives(cluster, 0, &["recover --yes"]).await?;
+        ensure!(etcdutl(cluster, "rebuild --replace", &[1], "")?.0);
+        cluster.restart(1).await?;
+        cluster.promote(1, READY_LIMIT).await?;
+        cluster.member(2).start()?;
+        wait_for_voters(cluster, 0, 3).await
+    })
+}
+
+#[test]
+#[ignore = "needs FUSE"]
+fn a_disk_that_refuses_overwrites_serves_reads_and_is_reported_as_full() -> Result<()> {
+    Cluster::with_prepared(Options::under_test(1)?.volatile(), make_strict, async |cluster| {
+        cluster.put_patiently(0, "key", "value").await?;
+        // FUSE accepts a write to a map that btrfs would answer with SIGBUS, so there must be no such map.
+        let member = cluster.member(0);
+        let maps = fs::read_to_string(format!("/proc/{}/maps", member.pid().unwrap_or(0)))?;
+        let mut own = maps.lines().filter(|line| line.contains("/member/snap/")).peekable();
+        ensure!(own.peek().is_some() && own.all(|line| line.contains(" r--s ")), "{maps}");
+        member.break_disk(true)?;
+        ensure!(cluster.get_patiently(0, "key").await?.is_some());
+
+        let member = cluster.member(0);
+        member.kill();
+        member.start()?;
+        member.wait_exit(READY_LIMIT).await?;
+        let error = member.log_tail(1);
+        ensure!(error.contains("space left") && !error.contains("corrupt"), "{error}");
+        member.heal_disk();
+        survives(cluster, 0, &[]).await
     })
 }

@@ -134,7 +134,7 @@ pub(crate) fn sync(path: &Path) -> Result<()> {
 
 /// Renames within one directory, durably.
 pub(crate) fn rename(from: &Path, to: &Path) -> Result<()> {
-    fs::rename(from, to).at("rename", from)?;
+    vfs::Fs::rename(&vfs::os::OsFs, from, to).at("rename", from)?;
     to.parent().map_or(Ok(()), sync)
 }
 

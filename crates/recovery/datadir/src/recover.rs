@@ -16,7 +16,7 @@ use repair::{
     recreate::{NewLog, recreate},
 };
 use serde::{Deserialize, Serialize};
-use vfs::os::OsFs;
+use vfs::os::{OsFs, renames_open_files};
 
 use crate::{
     examine::{examine, open_checked},
@@ -54,7 +54,7 @@ fn copy(from: &Path, to: &Path) -> io::Result<()> {
 pub struct Recovered {
     staged: Staged,
     report: MemberReport,
-    _stopped: Option<fs::File>,
+    stopped: Option<fs::File>,
 }
 
 impl Recovered {
@@ -62,6 +62,7 @@ impl Recovered {
     pub fn commit(self) -> Result<(MemberReport, String)> {
         let dir = self.staged.0.clone();
         let old = inode(&dir.member());
+        let _stopped = renames_open_files(&self.staged.snap()).then_some(self.stopped);
         let aside = self.staged.swap("before-recovery")?;
         // Old data that is put back must not serve its lower revisions. The recovery is complete without the mark.
         let mut entries = fs::read_dir(dir.root()).into_iter().flatten().flatten();
@@ -125,7 +126,7 @@ impl Held {
         recreate(order, &log, backend, new)?;
         drop(wal_parent);
         let report = intact(examine(&wal, &snap)?)?;
-        Ok(Recovered { staged, report, _stopped: stopped })
+        Ok(Recovered { staged, report, stopped })
     }
 }
 
@@ -139,9 +140,10 @@ impl Staged {
         label: &str,
     ) -> Result<String> {
         let store = self.0.store();
-        let _stopped = store.is_dir().then(|| backend::engine::hold(&store)).transpose()?;
+        let stopped = store.is_dir().then(|| backend::engine::hold(&store)).transpose()?;
         self.create_wal(ids)?.close()?;
         self.write(roster)?;
+        let _stopped = renames_open_files(&self.snap()).then_some(stopped);
         self.swap(label)
     }
 }

@@ -17,7 +17,7 @@ use anyhow::Result;
 use backend::{
     Backend,
     bbolt::Mark,
-    engine::{DATA_NAME, DB_NAME, EXPORTED_NAME, LmdbBackend, LmdbOptions, open_db},
+    engine::{DB_NAME, EXPORTED_NAME, LmdbBackend, LmdbOptions, has_data, open_db},
     image::{self, Image},
     mem::MemBackend,
     placeholder,
@@ -117,7 +117,7 @@ impl DataDir {
         let Some((theirs, _)) = read_consistent(&*image::cluster_buckets(&db)?.read()?)? else {
             return Ok(false);
         };
-        if !self.store().join(DATA_NAME).exists() {
+        if !has_data(&self.store()) {
             return Ok(true);
         }
         let backend = match db.is_unmodified() {

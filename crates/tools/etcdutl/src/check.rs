@@ -130,7 +130,9 @@ fn check_store(dir: &DataDir, start: Start, findings: &mut Findings) -> Result<(
     let _explained = engine::explain_signals(dir.root(), &dir.rebuild_advice());
     match LmdbBackend::open(&store_dir, LmdbOptions::default()) {
         Ok(store) => check_backend(&store, start, findings)?,
-        Err(error @ backend::Error::Locked(_)) => return Err(Failure::error(error)),
+        Err(error @ (backend::Error::Locked(_) | backend::Error::Full(_))) => {
+            return Err(Failure::error(error));
+        }
         Err(error) => findings.fault(&format!("backend: {error}")),
     }
     Ok(())

@@ -84,6 +84,7 @@ pub(crate) fn rebuild(config: &Rebuild) -> Result<String> {
     dir.preflight(Repair::Rebuild { snapshot_bytes: 0 })?;
 
     let corrupt = |error: wal::Error| match error {
+        error if error.is_disk_full() => anyhow!("cannot open the WAL: {error}"),
         wal::Error::Io { .. } => {
             anyhow!(dir.without_wal(format_args!("cannot open the WAL: {error}")))
         }

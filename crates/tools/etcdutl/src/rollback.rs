@@ -120,7 +120,7 @@ fn write(dir: &DataDir, backend: Arc<dyn Backend>, target: Target) -> Result<Str
     drop(view);
     let (files, mut progress) =
         (Files::new(Arc::new(OsFs), dir.snap(), dir.wal().to_owned()), None);
-    let done = repair::export::export(&files, &backend, target, &mut |bytes, total| {
+    let done = repair::export::export(&files, backend, target, &mut |bytes, total| {
         step = None;
         progress.get_or_insert_with(|| Progress::new("writing the database", total)).add(bytes);
     });
@@ -150,6 +150,7 @@ fn write(dir: &DataDir, backend: Arc<dyn Backend>, target: Target) -> Result<Str
 fn explain(dir: &DataDir, error: repair::export::Error) -> Failure {
     match error {
         repair::export::Error::Log(wal::Error::Locked(_)) => error.into(),
+        repair::export::Error::Log(cause) if cause.is_disk_full() => Failure::error(cause),
         repair::export::Error::Log(_) | repair::export::Error::Tail(tail::Error::WalBehind(_)) => {
             Failure::error(dir.without_wal(error))
         }

@@ -86,7 +86,7 @@ pub struct Exported {
 /// `progress` receives the size of each chunk of the database, and the total size.
 pub fn export(
     files: &Files,
-    backend: &Arc<dyn Backend>,
+    backend: Arc<dyn Backend>,
     target: Target,
     progress: &mut dyn FnMut(u64, u64),
 ) -> Result<Exported, Error> {
@@ -101,20 +101,24 @@ pub fn export(
     let has_backend = fs.exists(&store).map_err(failed("stat", &store))?;
     let tail = match has_backend {
         // The file is then a complete snapshot, and etcd does not apply these entries by its own rules.
-        true => tail::commit(backend, &log, Until::FlagsMatter)?,
+        true => tail::commit(&backend, &log, Until::FlagsMatter)?,
         // etcd's own database is only read, and etcd replays its tail.
-        false => tail::inspect(&**backend, &log)?,
+        false => tail::inspect(&*backend, &log)?,
     };
-    let view = &*backend.read()?;
-    let plan = Plan::make(view, &log, &read, target)?;
+    let view = backend.read()?;
+    let plan = Plan::make(&*view, &log, &read, target)?;
 
     if has_backend {
         fs.remove_dir_all(&aside).map_err(failed("remove", &aside))?;
     }
-    let bytes = database::write(fs, &files.snap_dir, view, &plan.changes, &mut |bytes, total| {
-        progress(bytes, total);
-        Ok(())
-    })?;
+    let bytes =
+        database::write(fs, &files.snap_dir, &*view, &plan.changes, &mut |bytes, total| {
+            progress(bytes, total);
+            Ok(())
+        })?;
+    drop(view);
+    // etcd's own database must be closed before it is replaced.
+    let backend = has_backend.then_some(backend);
     // etcd can start from a reversible data dir at any time, so its file must not fall behind the record.
     let is_reversible = has_backend && backend::placeholder::has_database(fs, &files.snap_dir);
     if is_reversible {
@@ -126,8 +130,13 @@ pub fn export(
     if !is_reversible {
         rename(fs, &files.snap_dir, UNFINISHED_DB, DB_NAME)?;
     }
-    if has_backend {
-        rename(fs, &files.snap_dir, STORE_NAME, EXPORTED_NAME)?;
+    if let Some(backend) = backend {
+        // The backend stays locked, unless the file system does not move open files.
+        if fs.rename(&store, &aside).is_err() {
+            backend.close();
+            fs.rename(&store, &aside).map_err(failed("rename", &store))?;
+        }
+        fs.sync_dir(&files.snap_dir).map_err(failed("sync", &files.snap_dir))?;
     }
     Ok(Exported { release: plan.release, tail, bytes })
 }

@@ -60,7 +60,7 @@ impl Stopped {
     }
 
     fn export_on(&self, fs: impl Fs + 'static, target: Target) -> Result<Exported, Error> {
-        export(&files(fs), &(self.store.clone() as Arc<dyn Backend>), target, &mut |_, _| {})
+        export(&files(fs), self.store.clone(), target, &mut |_, _| {})
     }
 
     fn has(&self, name: &str) -> bool {

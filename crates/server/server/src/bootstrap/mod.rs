@@ -96,6 +96,9 @@ pub(crate) fn prepare(settings: &Settings) -> Result<Option<Takeover>> {
 
 /// Adds the remedies, if a missing or corrupt WAL or a corrupt backend has caused `error`.
 fn with_last_resort(settings: &Settings, error: anyhow::Error) -> anyhow::Error {
+    if error.chain().any(|cause| cause.downcast_ref().is_some_and(wal::Error::is_disk_full)) {
+        return anyhow!("{error:#}; free up disk space, and start the member again");
+    }
     let is_of_wal = error.chain().any(|cause| {
         cause.is::<LostWal>() || !matches!(cause.downcast_ref(), None | Some(wal::Error::Locked(_)))
     });

@@ -72,13 +72,17 @@ impl Adoption {
         }
         let db = snap_dir.join(DB_NAME);
         let path = if has_database(snap_dir) { db.clone() } else { snap_dir.join(ADOPTED_NAME) };
-        let locks = vec![lock(&path)?];
+        let mut locks = vec![lock(&path)?];
         // Another process may have finished the takeover before the lock was granted.
         if !Adoption::is_due(snap_dir) {
             return Ok(None);
         }
         if path != db {
+            unlock_for_rename(snap_dir, &mut locks);
             rename(snap_dir, ADOPTED_NAME, DB_NAME)?;
+            if locks.is_empty() {
+                return Adoption::begin(snap_dir);
+            }
         }
         Ok(Some(Adoption { snap_dir: snap_dir.to_owned(), source: db, locks }))
     }
@@ -112,8 +116,9 @@ impl Adoption {
 
     /// Makes the imported backend the member's own. `db` is renamed unless `keeps_db` is set, and is
     /// back in place after an error.
-    pub fn commit(self, keeps_db: bool) -> Result<(), Error> {
+    pub fn commit(mut self, keeps_db: bool) -> Result<(), Error> {
         let dir = &self.snap_dir;
+        unlock_for_rename(dir, &mut self.locks);
         fs::rename(&self.source, dir.join(DB_NAME)).map_err(io("rename", &self.source))?;
         sync(dir)?;
         let renamed =
@@ -172,6 +177,13 @@ fn lock(path: &Path) -> Result<DbFile, Error> {
         return Err(Error::Locked(path.to_owned()));
     }
     Ok(file)
+}
+
+/// Closes the locked files if this file system could not rename or replace them otherwise.
+fn unlock_for_rename(snap_dir: &Path, locks: &mut Vec<DbFile>) {
+    if !vfs::os::renames_open_files(snap_dir) {
+        locks.clear();
+    }
 }
 
 fn remove_unfinished(snap_dir: &Path) -> Result<(), Error> {

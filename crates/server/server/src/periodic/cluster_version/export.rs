@@ -41,7 +41,7 @@ pub(crate) fn export_if_due(handle: &Handle, files: &Files, seen: Option<Version
         "exporting the data dir for etcd; if this is interrupted, run etcdutl export"
     );
     let target = Target { release: Some(release), all_stopped: false };
-    match repair::export::export(files, &handle.store.backend, target, &mut |_, _| {}) {
+    match repair::export::export(files, handle.store.backend.clone(), target, &mut |_, _| {}) {
         Ok(done) => tracing::info!(
             "target-version" = %release,
             bytes = done.bytes,

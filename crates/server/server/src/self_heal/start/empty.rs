@@ -4,7 +4,7 @@ use anyhow::{Result, anyhow};
 use api::ids::ClusterId;
 use backend::{
     Backend,
-    engine::{DATA_NAME, LmdbBackend, LmdbOptions, STORE_NAME},
+    engine::{LmdbBackend, LmdbOptions, STORE_NAME, has_data},
 };
 use datadir::{DataDir, Superseded};
 use membership::InitialCluster;
@@ -93,7 +93,7 @@ pub(super) fn is_empty(dir: &DataDir) -> bool {
         let backend = LmdbBackend::open(&store, LmdbOptions::default())?;
         backend::schema::meta::read_consistent(&*backend.read()?)
     };
-    !dir.has_database() && (!store.join(DATA_NAME).exists() || matches!(applied(), Ok(None)))
+    !dir.has_database() && (!has_data(&store) || matches!(applied(), Ok(None)))
 }
 
 /// Returns the cluster that the flags would create on an empty data dir.
