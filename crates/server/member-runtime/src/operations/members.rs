@@ -92,9 +92,20 @@ pub async fn update(
     if membership::urls::parse(peer_urls.iter().map(String::as_str)).is_err() {
         return Err(Error::MemberBadUrls.into());
     }
-    let context = membership::member_to_json(&Member { id, peer_urls, ..Member::default() });
-    let kind = ConfChangeType::ConfChangeUpdateNode;
-    propose(handle, change(kind, id, context), || Ok(())).await
+    // etcd 3.5 overwrites the learner flag with the one in this entry.
+    let role = || handle.shared().membership().member(id).is_some_and(|member| member.is_learner);
+    loop {
+        let (peer_urls, is_learner) = (peer_urls.clone(), role());
+        let member = Member { id, peer_urls, is_learner, ..Member::default() };
+        let (kind, context) =
+            (ConfChangeType::ConfChangeUpdateNode, membership::member_to_json(&member));
+        let check =
+            || if role() == is_learner { Ok(()) } else { Err(Error::MemberNotLearner.into()) };
+        match propose(handle, change(kind, id, context), check).await {
+            Err(failure) if failure.is(Error::MemberNotLearner) => {}
+            updated => return updated,
+        }
+    }
 }
 
 /// Promotes a learner for a caller whose permission was checked, and returns all members. If the caller
