@@ -2,14 +2,20 @@
 
 use std::fs;
 
-use crate::process::Process;
+use crate::process::{Process, ask, await_text};
 
-const RENEWED: &str = "renewed the etcd database";
+const DB: &str = "data/member/snap/db";
+
+/// Waits until `oxetcd_reversible` has this value.
+fn await_claim(member: &Process, release: &str, value: u8) {
+    let line = format!("oxetcd_reversible{{release=\"{release}\"}} {value}");
+    await_text(|| member.get("/metrics").1, |metrics| metrics.contains(&line));
+}
 
 fn reversible_to(release: &str) -> Process {
     let member = Process::member(&["--reversible-to", release]);
     member.wait_for("cluster version is updated");
-    member.wait_for(RENEWED);
+    await_claim(&member, release, 1);
     member.check("ctl put a kept", 0, "OK");
     member
 }
@@ -24,26 +30,61 @@ fn a_reversible_member_holds_the_cluster_version_until_it_is_finalized() {
     member.terminate();
     member.restart_with(&["--reversible-to=3.5"]);
     member.check("ctl finalize-migration", 0, "Nothing to do");
-    assert!(!member.path("data/member/snap/db").exists());
+    member.copy(&[DB, "copy.db"]);
+    member.check("utl snapshot status copy.db", 1, "placeholder");
 }
 
 #[test]
 fn the_older_database_and_the_wal_have_every_write() {
     let mut member = reversible_to("3.6");
-    member.terminate();
+    member.kill();
     fs::remove_dir_all(member.path("data/member/snap/oxetcd")).unwrap();
     member.restart();
     member.check("ctl get a", 0, "kept");
 }
 
 #[test]
+fn a_shutdown_leaves_every_write_in_the_database() {
+    let mut member = reversible_to("3.5");
+    member.check("ctl doctor", 0, "member/snap/db is up to");
+    member.terminate();
+    member.copy(&[DB, "copy.db"]);
+    member.check("utl snapshot status copy.db -w json", 0, r#""revision":2"#);
+}
+
+#[test]
+fn a_membership_change_is_followed_by_a_snapshot_without_another_write() {
+    let member = reversible_to("3.5");
+    member.check(
+        "ctl member add late-learner --learner --peer-urls http://127.0.0.1:1",
+        0,
+        "added",
+    );
+    await_claim(&member, "3.5", 1);
+    let files = fs::read_dir(member.path("data/member/snap")).unwrap().map(|it| it.unwrap().path());
+    let newest = files.filter(|path| path.extension().is_some_and(|it| it == "snap")).max();
+    assert!(String::from_utf8_lossy(&fs::read(newest.unwrap()).unwrap()).contains("isLearner"));
+}
+
+#[test]
+fn the_v2_api_prevents_a_swap_only_while_it_has_data() {
+    let mut member = reversible_to("3.7");
+    member.restart_with(&["--enable-v2"]);
+    await_claim(&member, "3.7", 1);
+    ask(member.port(), "PUT", "/v2/keys/old?value=1").unwrap();
+    member.wait_for("the v2 API has data");
+    await_claim(&member, "3.7", 0);
+    ask(member.port(), "DELETE", "/v2/keys/old").unwrap();
+    await_claim(&member, "3.7", 1);
+}
+
+#[test]
 fn offline_commands_do_not_take_the_older_database_for_the_data() {
     let mut member = reversible_to("3.7");
-    member.terminate();
-    let db = "data/member/snap/db";
-    member.check(&format!("utl hashkv {db} -w json"), 0, r#""hashRevision":2"#);
-    member.check(&format!("utl snapshot status {db}"), 1, "lacks the writes in the WAL");
-    let restore = format!("utl snapshot restore {db} --skip-hash-check --data-dir new");
+    member.kill();
+    member.check(&format!("utl hashkv {DB} -w json"), 0, r#""hashRevision":2"#);
+    member.check(&format!("utl snapshot status {DB}"), 1, "lacks the writes in the WAL");
+    let restore = format!("utl snapshot restore {DB} --skip-hash-check --data-dir new");
     member.check(&restore, 0, "all writes up to revision 2");
 }
 

@@ -195,7 +195,7 @@ pub struct Reversibility {
     /// The release of etcd, such as "3.5".
     #[prost(string, tag = "1")]
     pub release: ::prost::alloc::string::String,
-    /// The reason why etcd needs an export now; empty if it does not.
+    /// The reason why etcd cannot start safely now; empty if it can.
     #[prost(string, tag = "2")]
     pub obstacle: ::prost::alloc::string::String,
     /// The size of etcd's database file.
@@ -207,6 +207,18 @@ pub struct Reversibility {
     /// How often the file was renewed since the member started.
     #[prost(uint64, tag = "5")]
     pub renewals: u64,
+    /// For how long the file has lacked a write; 0 if it has all of them.
+    #[prost(uint64, tag = "6")]
+    pub age_ms: u64,
+    /// The number of entries after each of which etcd would sync its database in the replay.
+    #[prost(uint64, tag = "7")]
+    pub commits: u64,
+    /// The error of the last renewal; empty if it has succeeded.
+    #[prost(string, tag = "8")]
+    pub renewal_error: ::prost::alloc::string::String,
+    /// Whether the next renewal ends the obstacle, with no action by the operator.
+    #[prost(bool, tag = "9")]
+    pub is_pending: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FinalizeMigrationRequest {}

@@ -9,7 +9,7 @@ use member_runtime::{
     handle::Handle,
     peers::client::PeerClient,
     running::{self, Options, Threads},
-    threads::lease_loop,
+    threads::{lease_loop, mirror_loop},
 };
 
 use crate::{
@@ -176,6 +176,8 @@ impl Member {
         handle.observers().tracer.close().await;
         let observers = handle.observers().clone();
         let _cancelled = executor::blocking(move || observers.audit.close()).await;
+        // This comes last, because it is the only step that a kill may cut short without any loss.
+        let _cancelled = executor::blocking(move || mirror_loop::close(&handle)).await;
     }
 }
 

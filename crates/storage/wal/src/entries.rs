@@ -94,13 +94,12 @@ pub struct Outline {
     snapshot: (RaftIndex, Term),
     /// The index of the last entry, or of the snapshot if there is none.
     last: u64,
-    /// The size of the entries' data, including entries that were overwritten.
-    bytes: u64,
     /// The first entry of each run of entries with the same term.
     terms: Vec<(u64, Term)>,
     /// The records that overwrote earlier entries, with their indexes. Both parts are ascending, because
     /// an overwrite replaces any earlier one at a higher index.
     overwrites: Vec<(Position, u64)>,
+    overwritten: u64,
 }
 
 impl Outline {
@@ -118,9 +117,9 @@ impl Outline {
         self.last - self.snapshot.0.0
     }
 
-    /// Returns the size of the data of the entries after the snapshot, including overwritten ones.
-    pub fn bytes(&self) -> u64 {
-        self.bytes
+    /// Returns the highest index among the entries after the snapshot that were overwritten, or 0.
+    pub fn overwritten(&self) -> RaftIndex {
+        RaftIndex(self.overwritten)
     }
 
     /// Returns the term of an entry or of the snapshot, or `None` for any other index.
@@ -141,6 +140,7 @@ impl Outline {
     pub(crate) fn truncate(&mut self, index: u64, position: Position) {
         let last = index.saturating_sub(1).max(self.snapshot.0.0);
         if last < self.last {
+            self.overwritten = self.overwritten.max(self.last);
             self.last = last;
             self.terms.truncate(self.terms.partition_point(|run| run.0 < index));
             self.overwrites.truncate(self.overwrites.partition_point(|known| known.1 < index));
@@ -151,7 +151,6 @@ impl Outline {
     /// Appends the entry that follows the last one.
     pub(crate) fn push(&mut self, entry: &Entry) {
         self.last = entry.index;
-        self.bytes += entry.data.len() as u64;
         if self.terms.last().is_none_or(|run| run.1.0 != entry.term) {
             self.terms.push((entry.index, Term(entry.term)));
         }

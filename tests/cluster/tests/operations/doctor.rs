@@ -300,18 +300,22 @@ fn compare_under_load(options: Options) -> Result<()> {
 fn the_commands_for_a_migration_skipped_hashes_and_autopilot_flags_work_as_printed() -> Result<()> {
     Cluster::with(options(2)?.flag("--reversible-to=3.6"), async |cluster| {
         let ctl = Ctl::at(cluster, 0)?;
-        // etcd 3.6 has no v2 API, so this member cannot keep a database for it.
-        cluster.member(1).once = vec!["--enable-v2".to_owned()];
-        cluster.restart(1).await?;
-        ctl.prints("doctor", 10, &["the v2 API is enabled"]).await?;
+        ctl.prints("doctor", 0, &["can start"]).await?;
+        // A directory in the place of the next file keeps the member from writing it.
+        let snap = cluster.member(1).data_dir().join("member/snap");
+        let blocker = snap.join("tmp-export-db");
+        patiently(async || Ok(fs::create_dir(&blocker)?)).await?;
+        fs::remove_file(snap.join("db"))?;
+        ctl.prints("doctor", 10, &["a stopped one needs"]).await?;
         let mut export = ctl.remedy("swap-needs-export").await?;
         // The last command is the alternative, which ends the migration.
         export.split_last()?;
         cluster.member(1).terminate().await?;
+        fs::remove_dir(&blocker)?;
         export.follow("").await?;
-        ensure!(cluster.member(1).data_dir().join("member/snap/db").exists());
+        ensure!(snap.join("oxetcd.exported").exists());
         cluster.member(1).start()?;
-        ctl.prints("doctor", 0, &["healthy: 2 of 2"]).await?;
+        ctl.prints("doctor", 0, &["healthy: 2 of 2", "can start"]).await?;
         ctl.remedy("reversible").await?.follow("").await?;
         let partial = Ctl::at(cluster, 0)?.with("--skip-hashes").remedy("unchecked").await?;
         partial.follow("").await?;

@@ -3,7 +3,12 @@
 
 use std::{borrow::Cow, io, ops::ControlFlow, path::Path};
 
-use backend::{Backend, Bucket, Op, ReadTx, Visit, image::Image, mem::MemBackend};
+use backend::{
+    Backend, Bucket, Op, ReadTx, Visit,
+    bbolt::{self, Mark},
+    image::{CHUNK_BYTES, Image},
+    mem::MemBackend,
+};
 use vfs::{Fs, OpenMode, os::WriteBehind};
 
 use crate::export::{
@@ -24,10 +29,21 @@ pub(crate) fn write(
     progress: &mut Progress<'_>,
 ) -> Result<u64, Error> {
     let path = snap_dir.join(UNFINISHED_DB);
-    write_file(fs, &path, view, changes, progress).inspect_err(|_| {
-        // The first error is the one to report.
-        let _ = fs.remove(&path);
-    })
+    write_file(fs, &path, view, changes, None, progress).inspect_err(|_| drop(fs.remove(&path)))
+}
+
+/// Works like [`write()`], for the file that a reversible member keeps. `progress` also receives zeros
+/// while the size is being computed, so that it can cancel that too.
+pub(crate) fn write_marked(
+    fs: &dyn Fs,
+    snap_dir: &Path,
+    view: &dyn ReadTx,
+    changes: &[Op],
+    mark: Mark,
+    progress: &mut Progress<'_>,
+) -> Result<u64, Error> {
+    let (path, mark) = (snap_dir.join(UNFINISHED_DB), Some(mark));
+    write_file(fs, &path, view, changes, mark, progress).inspect_err(|_| drop(fs.remove(&path)))
 }
 
 /// The buckets of `changes` are held in memory.
@@ -36,6 +52,7 @@ fn write_file(
     path: &Path,
     view: &dyn ReadTx,
     changes: &[Op],
+    mark: Option<Mark>,
     progress: &mut Progress<'_>,
 ) -> Result<u64, Error> {
     let mut buckets = Bucket::ALL.to_vec();
@@ -52,7 +69,15 @@ fn write_file(
     copy.commit(changes)?;
     let changed = Changed { view, buckets, copy: copy.read()? };
 
-    let image = Image::plan(&changed)?;
+    let mut read = 0;
+    let image = Image::plan_observed(&changed, false, &mut |_, key, value| {
+        read += key.len() + value.len();
+        if mark.is_some() && read >= CHUNK_BYTES {
+            read = 0;
+            progress(0, 0).map_err(bbolt::Error::from)?;
+        }
+        Ok(())
+    })?;
     progress(0, image.bytes()).map_err(failed("write", path))?;
     let file = fs.open(path, OpenMode::Truncate).map_err(failed("open", path))?;
     file.preallocate(image.bytes()).map_err(failed("allocate disk space for", path))?;
@@ -63,6 +88,9 @@ fn write_file(
         file.write_behind(&mut behind, written)?;
         progress(chunk.len() as u64, image.bytes())
     })?;
+    if let Some(mark) = mark {
+        file.write_at(&mark.encode(), Mark::OFFSET).map_err(failed("write", path))?;
+    }
     file.sync_all().map_err(failed("sync", path))?;
     Ok(written)
 }

@@ -2,109 +2,75 @@
 //! (docs/start/rollback.md).
 //!
 //! etcd needs its database, `member/snap/db`, and the WAL from a snapshot record that is not ahead
-//! of that file. [`Mirror`] therefore withholds the member's own snapshot records. When enough WAL
-//! has accumulated, it rewrites ("renews") the file from the backend, and only then lets the member
-//! record a snapshot at that index.
+//! of that file. [`Mirror`] therefore withholds the member's own snapshot records. When [`Status`]
+//! says so, it rewrites ("renews") the file from the backend, and only then lets the member record a
+//! snapshot at that index.
 //!
 //! Invariants:
-//! - While `db` exists, it contains the newest snapshot record, or a database from the leader does.
-//!   etcd installs that database itself, so it is kept until `db` has been renewed.
-//! - Before a record can get ahead of `db`, the file is removed durably. etcd then refuses to
-//!   start, instead of starting without some writes.
+//! - While `db` is a database, it contains the newest snapshot record, or a database from the leader
+//!   does. etcd installs that database itself, so it is kept until `db` has been renewed.
+//! - Before a record can get ahead of `db`, the placeholder replaces the file durably. etcd then
+//!   refuses to start, instead of starting without some writes.
+//! - While the backend is corrupt, `db` and the WAL stay, because they may be the only intact copy.
 
+mod activity;
+mod status;
 #[cfg(test)]
 mod tests;
 
 use std::{
     io::{self, ErrorKind},
-    path::PathBuf,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering::Relaxed},
-    },
+    sync::Arc,
 };
 
-use api::ids::{ClusterId, RaftIndex, Term};
-use backend::{Backend, ReadTx, engine::DB_NAME, image, schema::meta};
+use api::{
+    ids::{ClusterId, RaftIndex, Term},
+    raftpb::{Snapshot, SnapshotMetadata},
+    walpb,
+};
+use apply::Payload;
+use backend::{
+    Backend, ReadTx,
+    bbolt::Mark,
+    engine::DB_NAME,
+    image::{self, Image},
+    placeholder,
+    schema::meta,
+};
 use member_core::{
     snapshots::Recording,
     transfer::{self, received},
 };
-use membership::{Membership, Version};
-use vfs::Fs;
-use wal::Outline;
+use membership::Membership;
+use vfs::{File, OpenMode};
+use wal::{Keep, Outline, Wal};
 
-use crate::export::{Error, OLDEST, UNFINISHED_DB, database, error::failed, plan, rename};
+use crate::{
+    export::{
+        Error, Files, OLDEST, UNFINISHED_DB, database, error::failed, plan, rename, write_snap,
+    },
+    log::newest_snapshot,
+};
 
-/// The memory that etcd needs for an entry in addition to its data.
-const ENTRY_BYTES: u64 = 128;
-/// On a disk that is low on space, the WAL may grow to this size, which is that of one small segment.
-const LOW_DISK_WAL_BYTES: u64 = 8 << 20;
+pub use activity::Activity;
+pub use status::{Database, Facts, Limits, Status};
+
 /// The free space that a renewal must leave for writes.
 const FREE_BYTES_MIN: u64 = 48 << 20;
 /// The same after the file was removed. It is higher so that a nearly full disk does not alternate
 /// between removing the file and writing it.
 const FREE_BYTES_TO_RESUME: u64 = 256 << 20;
+/// The largest backend that is read completely while a shutdown or a full disk waits for that.
+const QUICK_BYTES_MAX: u64 = 2 << 30;
+/// The start of the file, with bbolt's meta pages and the mark.
+const HEAD_BYTES: usize = 8 << 10;
 
 const DISK_FULL: &str = "the disk has too little free space for etcd's database";
-const USES_V2: &str = "the v2 API is enabled or has data, which etcd 3.6 and later do not support";
+const HAS_V2: &str = "the v2 API has data, which etcd 3.6 and later do not support";
 const NOT_WRITTEN: &str = "etcd's database has not been written yet";
-
-#[derive(Clone, Copy, Debug)]
-pub struct Limits {
-    /// A small database is not renewed before an ordinary Raft snapshot would be due, which is after this
-    /// many entries or after [`Limits::bytes_min`].
-    pub entries_min: u64,
-    pub bytes_min: u64,
-    /// `--quota-backend-bytes`, which etcd also enforces while it replays the WAL.
-    pub quota: Option<u64>,
-    pub retry_ms: u64,
-}
-
-impl Limits {
-    /// Returns the size of the WAL at which a database of `size` bytes is renewed. Twice its size bounds
-    /// the extra writes. Near the quota it is less, because etcd replays faster than it compacts, so its
-    /// file can grow by the whole WAL and the overhead of its pages.
-    fn wal_bytes_max(&self, size: u64) -> u64 {
-        let within_quota = self.quota.map_or(u64::MAX, |quota| quota.saturating_sub(size) / 2);
-        within_quota.clamp(size / 4, size.saturating_mul(2))
-    }
-}
-
-/// Counters of the state machine's work since the member started.
-#[derive(Debug, Default)]
-pub struct Activity {
-    bytes: AtomicU64,
-    changes: AtomicU64,
-}
-
-impl Activity {
-    pub fn add_entry(&self, bytes: usize) {
-        self.bytes.fetch_add(bytes as u64 + ENTRY_BYTES, Relaxed);
-    }
-
-    /// Reports a new cluster version or a snapshot from the leader, after which the file is renewed.
-    pub fn add_change(&self) {
-        self.changes.fetch_add(1, Relaxed);
-    }
-}
-
-/// The state of the member at one [`Mirror::step`].
-#[derive(Clone, Copy, Debug)]
-pub struct Facts {
-    pub applied: RaftIndex,
-    /// The release of etcd that the cluster version allows.
-    pub release: Version,
-    pub uses_v2: bool,
-    /// The logical size of the backend.
-    pub size: u64,
-    pub free_bytes: u64,
-    /// Whether the WAL must be kept small.
-    pub is_disk_low: bool,
-    /// Whether writes are rejected for lack of space.
-    pub is_disk_full: bool,
-    pub now_ms: u64,
-}
+const CHANGED: &str = "etcd's database is unreadable, or another program has changed it";
+const CORRUPT: &str = "the backend is corrupt";
+const TOO_LARGE: &str = "the backend is too large to be copied during a shutdown";
 
 /// Connects a [`Mirror`] to the rest of its member.
 pub trait Member {
@@ -112,8 +78,12 @@ pub trait Member {
     /// so far.
     fn set_recording(&mut self, recording: Recording);
     fn flush(&mut self);
-    /// Called after each chunk of a file of `total` bytes. It may pause, or cancel with an error.
+    /// Called after each chunk of a file of `total` bytes, and with zeros until that size is known.
+    /// It may pause, or cancel with an error.
     fn pace(&mut self, view: &dyn ReadTx, bytes: u64, total: u64) -> io::Result<()>;
+    /// Closes `db` before it is replaced, which SMB does not allow for an open file. An error
+    /// cancels the replacement.
+    fn release_database(&mut self) -> io::Result<()>;
     /// Removes the databases from the leader up to this index.
     fn remove_received(&mut self, index: RaftIndex);
 }
@@ -121,111 +91,116 @@ pub trait Member {
 #[derive(Debug)]
 pub enum Step {
     Renewed,
-    /// A renewal has failed. If there was a file, etcd can still start from it.
+    /// A renewal has failed. If there was a file, it is still there.
     Failed(Error),
-    /// The file was removed, for the reason in [`Mirror::obstacle`].
+    /// The file was removed, for the reason in [`Status::database`].
     Removed,
 }
 
-/// A database from which etcd can start.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Database {
-    /// The last entry in it.
-    pub index: RaftIndex,
-    pub bytes: u64,
-    /// The oldest release that can read both the file and the WAL after it.
-    pub release: Version,
+/// The length and the first bytes of `db`. Every commit of bbolt and every renewal changes them.
+type Head = (u64, Vec<u8>);
+
+fn read_head(file: &dyn File) -> io::Result<Head> {
+    let mut bytes = vec![0; HEAD_BYTES];
+    file.read_full_at(&mut bytes, 0)?;
+    Ok((file.len()?, bytes))
 }
 
 pub struct Mirror {
-    fs: Arc<dyn Fs>,
-    snap_dir: PathBuf,
-    limits: Limits,
-    /// Returns the counters that the state machine must update.
-    pub activity: Arc<Activity>,
-    /// The file, or the reason why there is none.
-    database: Result<Database, String>,
+    files: Files,
+    pub status: Status,
+    head: Option<Head>,
     /// Whether snapshot records are being withheld.
     is_holding: bool,
-    /// The newest snapshot record when the member started.
-    recorded: RaftIndex,
-    /// The counters of `activity` when the file was written.
-    seen_bytes: u64,
-    seen_changes: u64,
-    /// After a failed renewal, the time of the next attempt and the error.
-    failure: Option<(u64, String)>,
+    /// Whether the last attempt to read the whole backend has failed.
+    is_unreadable: bool,
+    /// After a failed renewal, the time of the next attempt.
+    retry_at_ms: u64,
 }
 
 impl Mirror {
-    /// Examines the files of a starting member, whose WAL was read as `log`. Snapshot records must be
-    /// withheld from the start.
-    pub fn open(fs: Arc<dyn Fs>, snap_dir: PathBuf, log: &Outline, limits: Limits) -> Mirror {
-        let recorded = RaftIndex(log.last().0.0 - log.count());
-        let activity = Arc::<Activity>::default();
-        activity.bytes.store(log.bytes() + log.count() * ENTRY_BYTES, Relaxed);
-        let mut mirror = Mirror {
-            fs,
-            snap_dir,
+    /// Examines the files of a starting member, whose WAL was read as `log` and whose backend is at
+    /// `applied`. Snapshot records must be withheld from the start. `modified_ms` is the time of a
+    /// `db` that has no mark.
+    pub fn open(
+        files: Files,
+        log: &Outline,
+        applied: RaftIndex,
+        modified_ms: u64,
+        limits: Limits,
+    ) -> Result<Mirror, Error> {
+        let activity = Arc::new(Activity::new(log));
+        let recorded = RaftIndex(activity.recorded.get());
+        let found = examine(&files, log, recorded);
+        let written_ms = found.as_ref().and_then(|it| it.marked_ms).unwrap_or(modified_ms);
+        let mut seen = activity.totals();
+        if let Some(Found { database, marked_ms, is_unmodified }) = &found {
+            let entries = log.entries(&*files.fs, &files.wal_dir, recorded);
+            for entry in entries.take(applied.0.saturating_sub(recorded.0) as usize) {
+                let entry = entry?;
+                let is_contained = entry.index <= database.index.0;
+                // etcd has already judged the entries in a file that it wrote.
+                if is_contained && !is_unmodified {
+                    activity.add_size(&entry);
+                } else {
+                    let kind = Payload::decode(&entry).ok().and_then(|it| it.request_kind());
+                    activity.add_entry(&entry, kind, !entry.data.is_empty());
+                }
+                if is_contained {
+                    seen = activity.totals();
+                }
+            }
+            let is_disputed = activity.is_disputed(database.release);
+            // A file without the mark is not verified, and its copies would not tell their age.
+            if marked_ms.is_none() || database.index < recorded || is_disputed {
+                activity.add_change();
+            }
+        }
+        let status = Status {
             limits,
             activity,
-            database: Err(NOT_WRITTEN.into()),
-            is_holding: true,
-            recorded,
-            seen_bytes: 0,
-            seen_changes: 0,
+            database: found.map(|it| it.database).ok_or_else(|| NOT_WRITTEN.to_owned()),
             failure: None,
+            renewals: 0,
+            seen,
+            wal_start: (recorded, 0),
+            written_ms,
+            had_writes_ms: written_ms,
+            had_logins_ms: written_ms,
         };
-        if let Some((database, is_unmodified)) = mirror.examine(log) {
-            // A file that etcd has written is not verified, and one that is ahead of the record keeps
-            // more WAL than it needs.
-            if !is_unmodified || database.index != recorded {
-                mirror.activity.add_change();
-            }
-            mirror.database = Ok(database);
-        }
-        mirror
-    }
-
-    /// Describes the file if it belongs to the WAL, and returns whether it is as oxetcd wrote it.
-    fn examine(&self, log: &Outline) -> Option<(Database, bool)> {
-        let file = received::open_unverified(&*self.fs, &self.snap_dir.join(DB_NAME)).ok()?;
-        let buckets = image::cluster_buckets(&file).ok()?;
-        let view = buckets.read().ok()?;
-        let (index, term) = meta::read_consistent(&*view).ok()?.unwrap_or_default();
-        let pending = received::received_path(&self.snap_dir, self.recorded);
-        let is_usable = match log.term(index) {
-            // etcd 3.4 records no term.
-            Some(logged) => term == logged || term == Term(0),
-            None => index < self.recorded && self.fs.exists(&pending).ok()?,
-        };
-        let release = plan::release_of(&Membership::load(&*view, ClusterId(0), 0).ok()?);
-        is_usable.then(|| (Database { index, bytes: file.size(), release }, file.is_unmodified()))
+        let head = head_of(&files, DB_NAME).ok();
+        Ok(Mirror { files, status, head, is_holding: true, is_unreadable: false, retry_at_ms: 0 })
     }
 
     /// Gives a member that has applied nothing an empty database. Without one, etcd 3.5 would delete
     /// the first snapshot that the leader sends.
-    pub fn create_empty(&mut self, view: &dyn ReadTx) -> Result<(), Error> {
-        if self.database.is_err() {
-            let bytes = database::write(&*self.fs, &self.snap_dir, view, &[], &mut |_, _| Ok(()))?;
-            rename(&*self.fs, &self.snap_dir, UNFINISHED_DB, DB_NAME)?;
-            self.database = Ok(Database { index: RaftIndex(0), bytes, release: OLDEST });
+    pub fn create_empty(&mut self, view: &dyn ReadTx, unix_ms: u64) -> Result<(), Error> {
+        if self.status.database.is_err() {
+            let (Files { fs, snap_dir, .. }, mark) = (&self.files, Mark { unix_ms });
+            let bytes =
+                database::write_marked(&**fs, snap_dir, view, &[], mark, &mut |_, _| Ok(()))?;
+            self.install(Database { index: RaftIndex(0), bytes, release: OLDEST }, unix_ms)?;
         }
         Ok(())
     }
 
-    /// Returns the file from which etcd can start now.
-    pub fn database(&self) -> Option<Database> {
-        self.database.as_ref().ok().copied()
+    /// Checks that the file is still the one that this member knows. It precedes each step.
+    pub fn inspect(&mut self, facts: Facts) {
+        if self.status.database.is_ok() && self.is_changed() {
+            self.status.database = Err(CHANGED.into());
+        }
+        self.status.follow(facts);
     }
 
-    /// Returns the reason why etcd cannot start without an export.
-    pub fn obstacle(&self) -> Option<&str> {
-        self.database.as_ref().err().map(String::as_str)
-    }
-
-    /// Estimates the memory of the entries that etcd would load and replay.
-    pub fn wal_bytes(&self) -> u64 {
-        self.activity.bytes.load(Relaxed) - self.seen_bytes
+    fn is_changed(&self) -> bool {
+        let Files { fs, snap_dir, .. } = &self.files;
+        match fs.open(&snap_dir.join(DB_NAME), OpenMode::Read).map(|file| read_head(&*file)) {
+            Ok(Ok(head)) => Some(head) != self.head,
+            // On SMB, the member's own lock denies reads through other descriptors.
+            Ok(Err(error)) => error.kind() != ErrorKind::PermissionDenied,
+            // A lack of descriptors or memory says nothing about the file.
+            Err(error) => matches!(error.kind(), ErrorKind::NotFound | ErrorKind::PermissionDenied),
+        }
     }
 
     /// Renews or removes the file, if that is due. A renewal blocks until it has finished.
@@ -235,113 +210,224 @@ impl Mirror {
         backend: &dyn Backend,
         member: &mut dyn Member,
     ) -> Option<Step> {
-        if let Ok(database) = &mut self.database {
-            database.release = database.release.max(facts.release);
-            if !self.fs.exists(&self.snap_dir.join(DB_NAME)).unwrap_or(true) {
-                self.database = Err(NOT_WRITTEN.into());
-            }
-        }
-        let is_waiting =
-            self.failure.as_ref().is_some_and(|(retry_ms, _)| facts.now_ms < *retry_ms);
-        let obstacle = match &self.failure {
-            _ if facts.uses_v2 && facts.release > OLDEST => Some(USES_V2.to_owned()),
+        let is_waiting = facts.now_ms < self.retry_at_ms;
+        let has_file = self.status.database.is_ok();
+        let obstacle = match &self.status.failure {
+            _ if facts.has_v2_data && facts.release > OLDEST => Some(HAS_V2.to_owned()),
             _ if facts.is_disk_full => Some(DISK_FULL.to_owned()),
-            Some((_, error)) if is_waiting && self.is_due(facts, 2) => Some(error.clone()),
+            Some(error) if is_waiting && (!has_file || self.status.wal_needs_space(facts)) => {
+                Some(error.clone())
+            }
             _ => None,
         };
-        if let Some(obstacle) = obstacle {
+        if let Some(obstacle) = obstacle
+            && !self.is_fallback(facts, backend)
+        {
             let was_holding = self.is_holding;
             return match self.remove(obstacle, backend, member) {
                 Ok(()) => was_holding.then_some(Step::Removed),
                 Err(error) => Some(Step::Failed(error)),
             };
         }
-        let has_changed = self.activity.changes.load(Relaxed) != self.seen_changes;
-        if is_waiting || !(has_changed || self.is_due(facts, 1)) {
+        let is_troubled = self.status.failure.is_some() || self.is_unreadable;
+        if is_waiting || !(is_troubled || self.status.is_due(facts)) {
             return None;
         }
-        let renewed = self.renew(facts, backend, member);
-        let retry_ms = facts.now_ms + self.limits.retry_ms;
-        self.failure = renewed.as_ref().err().map(|error| (retry_ms, error.to_string()));
-        Some(renewed.map_or_else(Step::Failed, |()| Step::Renewed))
+        let renewed = self.renew(facts, backend, member, false);
+        self.status.failure = renewed.as_ref().err().map(Error::to_string);
+        match renewed {
+            Ok(record) => {
+                if let Some((snapshot, due)) = record {
+                    member.set_recording(Recording::Only(Box::new(snapshot), due));
+                }
+                Some(Step::Renewed)
+            }
+            Err(error) => {
+                // `Image` is an error of the new file.
+                self.is_unreadable |=
+                    matches!(&error, Error::Store(it) if !matches!(it, backend::Error::Image(_)));
+                self.retry_at_ms = facts.now_ms + self.status.limits.retry_ms;
+                Some(Step::Failed(error))
+            }
+        }
     }
 
-    /// Returns whether the file is missing, or the WAL after it has reached `factor` times its limit.
-    fn is_due(&self, facts: Facts, factor: u64) -> bool {
-        let Ok(database) = self.database else { return true };
-        let entries = facts.applied.0.saturating_sub(database.index.0) / factor;
-        let bytes = self.wal_bytes() / factor;
-        let is_snapshot_due = entries > self.limits.entries_min || bytes > self.limits.bytes_min;
-        is_snapshot_due && bytes >= self.limits.wal_bytes_max(facts.size)
-            || facts.is_disk_low && self.wal_bytes() >= LOW_DISK_WAL_BYTES
+    /// Returns whether the file may have data that the backend has lost.
+    fn is_fallback(&mut self, facts: Facts, backend: &dyn Backend) -> bool {
+        if !self.is_holding || !placeholder::has_database(&*self.files.fs, &self.files.snap_dir) {
+            return false;
+        }
+        let is_known = facts.is_corrupt || self.is_unreadable && facts.now_ms < self.retry_at_ms;
+        if !is_known && facts.size <= QUICK_BYTES_MAX {
+            let read = backend.read().and_then(|view| Image::plan(&*view).map(drop));
+            self.is_unreadable = read.is_err();
+        }
+        facts.is_corrupt || self.is_unreadable
     }
 
+    /// Brings the file up to date after the member has stopped and closed its WAL.
+    ///
+    /// A snapshot is recorded only if etcd needs that. After a restart of all members, it would make
+    /// the leader send its whole database to a follower that lacks a single entry.
+    pub fn close(
+        &mut self,
+        facts: Facts,
+        backend: &dyn Backend,
+        member: &mut dyn Member,
+    ) -> Option<Step> {
+        if self.status.database.is_err() || self.status.is_current(facts) {
+            return None;
+        }
+        let closed = self.renew(facts, backend, member, true).and_then(|record| match record {
+            Some((snapshot, due)) if due <= facts.applied => self.record(&snapshot),
+            _ => Ok(()),
+        });
+        Some(closed.map_or_else(Step::Failed, |()| Step::Renewed))
+    }
+
+    /// Records a snapshot in the closed WAL.
+    fn record(&self, snapshot: &Snapshot) -> Result<(), Error> {
+        let Files { fs, wal_dir, wal_options, .. } = &self.files;
+        let start = newest_snapshot(&**fs, wal_dir)?.unwrap_or_default();
+        let (mut wal, _) =
+            Wal::open_keeping(fs.clone(), wal_dir, &start, wal_options.clone(), Keep::NONE)?;
+        let SnapshotMetadata { conf_state, index, term } =
+            snapshot.metadata.clone().unwrap_or_default();
+        let cut = walpb::Snapshot { index, term, conf_state };
+        write_snap(&self.files, &cut, String::from_utf8_lossy(&snapshot.data).into())?;
+        wal.raise_commit(index)?;
+        wal.save_snapshot(&cut)?;
+        self.status.activity.add_record(RaftIndex(index));
+        Ok(wal.close()?)
+    }
+
+    /// Returns the snapshot to record, if there is a new one, and the entry that it must wait for.
     fn renew(
         &mut self,
         facts: Facts,
         backend: &dyn Backend,
         member: &mut dyn Member,
-    ) -> Result<(), Error> {
-        let reserve = if self.is_holding { FREE_BYTES_MIN } else { FREE_BYTES_TO_RESUME };
-        let check_space = |bytes: u64| match facts.free_bytes >= bytes.saturating_add(reserve) {
-            true => Ok(()),
-            false => Err(io::Error::new(ErrorKind::StorageFull, DISK_FULL)),
+        is_closing: bool,
+    ) -> Result<Option<(Snapshot, RaftIndex)>, Error> {
+        let (fs, snap_dir) = (self.files.fs.clone(), self.files.snap_dir.clone());
+        let refused = |error| Error::File("renew", snap_dir.join(DB_NAME), error);
+        let refuse_if = |condition: bool, reason: &str| match condition {
+            true => Err(io::Error::other(reason)),
+            false => Ok(()),
         };
-        check_space(facts.size).map_err(failed("write", &self.snap_dir.join(UNFINISHED_DB)))?;
+        let reserve = if self.is_holding { FREE_BYTES_MIN } else { FREE_BYTES_TO_RESUME };
+        let check_space =
+            |bytes: u64| refuse_if(facts.free_bytes < bytes.saturating_add(reserve), DISK_FULL);
+        refuse_if(facts.is_corrupt, CORRUPT).map_err(refused)?;
+        refuse_if(is_closing && facts.size > QUICK_BYTES_MAX, TOO_LARGE).map_err(refused)?;
+        check_space(facts.size).map_err(refused)?;
         if !std::mem::replace(&mut self.is_holding, true) {
             member.set_recording(Recording::None);
         }
-        let seen = (self.activity.bytes.load(Relaxed), self.activity.changes.load(Relaxed));
+        let activity = self.status.activity.clone();
+        let seen = activity.totals();
         member.flush();
         let view = &*backend.read()?;
         let members = Membership::load(view, ClusterId(0), usize::MAX)?;
+        let release = plan::release_of(&members);
+        if release > OLDEST {
+            plan::check_v2_keys(&v2store::Store::load(view)?, release)?;
+        }
         let (index, _) = meta::read_consistent(view)?.unwrap_or_default();
         let snapshot =
-            transfer::describe(view, ClusterId(0)).map_err(failed("describe", &self.snap_dir))?;
+            transfer::describe(view, ClusterId(0)).map_err(failed("describe", &snap_dir))?;
         let rows = if index.0 == 0 { Vec::new() } else { plan::required_rows(&members) };
+        let mark = Mark { unix_ms: facts.unix_ms };
         let bytes =
-            database::write(&*self.fs, &self.snap_dir, view, &rows, &mut |bytes, total| {
+            database::write_marked(&*fs, &snap_dir, view, &rows, mark, &mut |bytes, total| {
                 check_space(total)?;
                 member.pace(view, bytes, total)
             })?;
-        rename(&*self.fs, &self.snap_dir, UNFINISHED_DB, DB_NAME)?;
+        self.is_unreadable = false;
 
-        let release = plan::release_of(&members);
-        if index > self.recorded {
-            // etcd drops entries that a later leader has overwritten only if it reads a newer entry after
-            // the snapshot, so the record waits for one. After a downgrade it must not, because the older
-            // release exits when it replays a higher cluster version.
-            let is_lowered = self.database().is_none_or(|old| old.release > release);
-            let due = if is_lowered { index } else { index.next() };
-            member.set_recording(Recording::Only(Box::new(snapshot), due));
-        }
+        // The older release exits when it replays a higher cluster version.
+        let is_lowered = self.status.database.as_ref().ok().is_none_or(|old| old.release > release);
+        // Nothing keeps etcd from running once the WAL is closed, and its file must then stay.
+        let released = member
+            .release_database()
+            .and_then(|()| refuse_if(is_closing && self.is_changed(), CHANGED))
+            .map_err(refused);
+        released
+            .and_then(|()| self.install(Database { index, bytes, release }, facts.unix_ms))
+            .inspect_err(|_| drop(fs.remove(&snap_dir.join(UNFINISHED_DB))))?;
         member.remove_received(index);
-        (self.seen_bytes, self.seen_changes) = seen;
-        self.database = Ok(Database { index, bytes, release });
+        (self.status.seen, self.status.wal_start) = (seen, (index, seen.bytes));
+        self.status.renewals += 1;
+
+        // etcd drops entries that a later leader has overwritten only if it reads a newer entry
+        // after the snapshot. The record waits for one, unless it is needed and there are none.
+        let is_urgent = activity.is_disputed(release) && activity.overwritten.get() <= index.0;
+        let due = if is_lowered || is_urgent { index } else { index.next() };
+        Ok((index.0 > activity.recorded.get()).then_some((snapshot, due)))
+    }
+
+    /// Puts the finished file in place.
+    fn install(&mut self, database: Database, unix_ms: u64) -> Result<(), Error> {
+        let head = head_of(&self.files, UNFINISHED_DB)?;
+        rename(&*self.files.fs, &self.files.snap_dir, UNFINISHED_DB, DB_NAME)?;
+        let status = &mut self.status;
+        (self.head, status.database) = (Some(head), Ok(database));
+        [status.written_ms, status.had_writes_ms, status.had_logins_ms] = [unix_ms; 3];
         Ok(())
     }
 
-    /// Removes the file, and lets the member record its own snapshots.
+    /// Replaces the file with the placeholder, and lets the member record its own snapshots.
     pub fn remove(
         &mut self,
         obstacle: String,
         backend: &dyn Backend,
         member: &mut dyn Member,
     ) -> Result<(), Error> {
-        self.database = Err(obstacle);
+        self.status.database = Err(obstacle);
         if !self.is_holding {
             return Ok(());
         }
-        let path = self.snap_dir.join(DB_NAME);
-        match self.fs.remove(&path) {
-            Err(error) if error.kind() != ErrorKind::NotFound => {
-                Err(failed("remove", &path)(error))
-            }
-            _ => self.fs.sync_dir(&self.snap_dir).map_err(failed("sync", &self.snap_dir)),
-        }?;
+        let Files { fs, snap_dir, .. } = &self.files;
+        let replaced =
+            member.release_database().and_then(|()| placeholder::replace(&**fs, snap_dir));
+        replaced.map_err(failed("remove", &snap_dir.join(DB_NAME)))?;
         self.is_holding = false;
         member.set_recording(Recording::All);
         member.remove_received(meta::read_consistent(&*backend.read()?)?.unwrap_or_default().0);
         Ok(())
     }
+}
+
+fn head_of(files: &Files, name: &str) -> Result<Head, Error> {
+    let path = files.snap_dir.join(name);
+    let head = files.fs.open(&path, OpenMode::Read).and_then(|file| read_head(&*file));
+    head.map_err(failed("read", &path))
+}
+
+/// The `db` of a starting member.
+struct Found {
+    database: Database,
+    marked_ms: Option<u64>,
+    /// Whether it is as oxetcd wrote it.
+    is_unmodified: bool,
+}
+
+/// Describes the file if it belongs to the WAL, whose newest snapshot is at `recorded`.
+fn examine(files: &Files, log: &Outline, recorded: RaftIndex) -> Option<Found> {
+    let Files { fs, snap_dir, .. } = files;
+    let file = received::open_unverified(&**fs, &snap_dir.join(DB_NAME)).ok()?;
+    let buckets = image::cluster_buckets(&file).ok()?;
+    let view = buckets.read().ok()?;
+    let (index, term) = meta::read_consistent(&*view).ok()?.unwrap_or_default();
+    let is_usable = match log.term(index) {
+        // etcd 3.4 records no term.
+        Some(logged) => term == logged || term == Term(0),
+        None => index < recorded && fs.exists(&received::received_path(snap_dir, recorded)).ok()?,
+    };
+    let release = plan::release_of(&Membership::load(&*view, ClusterId(0), 0).ok()?);
+    is_usable.then(|| Found {
+        database: Database { index, bytes: file.size(), release },
+        marked_ms: file.mark().map(|mark| mark.unix_ms),
+        is_unmodified: file.is_unmodified(),
+    })
 }

@@ -1,11 +1,13 @@
 //! Findings about a reversible migration: whether etcd can start on each member's data directory.
 
+use api::oxetcdpb::Reversibility;
 use go_text::size;
 
 use super::{
     finding::{
         Finding,
         Level::{Note, Warning},
+        seconds,
     },
     visits::{Visit, Visits},
 };
@@ -22,12 +24,31 @@ pub(super) fn findings(visits: &Visits) -> Vec<Finding> {
             "etcd {release} cannot start on the data directory of {name} now: {}",
             state.obstacle
         );
+        if state.is_pending {
+            let problem = format!("{problem}; {}", age(state.age_ms));
+            let remedy = "wait for the member to renew that file before you swap the binary back";
+            findings.push(Note.of("swap-pending", problem, remedy).about(visit.id));
+            continue;
+        }
         let export = visit.etcdutl("export", "").unwrap_or_else(|| "`etcdutl export`".to_owned());
         let remedy = format!(
-            "the member retries automatically; until then, stop it and run {export} before you \
-             start etcd, or end the migration with {finalize}"
+            "remove the cause; a running member then recovers by itself, and a stopped one needs \
+             {export} before you start etcd; or end the migration with {finalize}"
         );
         findings.push(Warning.of("swap-needs-export", problem, &remedy).about(visit.id));
+    }
+    for (visit, state) in ready.iter().chain(&blocked) {
+        if state.database_bytes > 0 && !state.renewal_error.is_empty() {
+            let problem = format!(
+                "{} cannot renew the database for etcd, so its WAL grows and {}: {}",
+                visits.name(visit.id),
+                age(state.age_ms),
+                state.renewal_error
+            );
+            let remedy = "remove the cause; if the backend is corrupt, do not finalize the \
+                migration, because that file and the WAL may be the only intact copy";
+            findings.push(Warning.of("renewal-fails", problem, remedy).about(visit.id));
+        }
     }
     for (visit, state) in &ready {
         // etcd replays faster than it compacts, and its pages are not full.
@@ -44,12 +65,15 @@ pub(super) fn findings(visits: &Visits) -> Vec<Finding> {
         }
     }
     if let Some(release) = ready.iter().map(|(_, state)| &state.release).max() {
-        let wal_bytes = ready.iter().map(|(_, state)| state.wal_bytes).max().unwrap_or(0);
+        let most = |of: fn(&Reversibility) -> u64| {
+            ready.iter().map(|(_, state)| of(state)).max().unwrap_or(0)
+        };
         let mut problem = format!(
             "the migration is reversible: etcd {release} can start on the data directory of {} \
-             now, and would replay up to {} of WAL",
+             now, and would replay up to {} of WAL with {} synced commits",
             visits.names(ready.iter().map(|(visit, _)| visit.id)),
-            size::bytes(wal_bytes)
+            size::bytes(most(|it| it.wal_bytes)),
+            most(|it| it.commits)
         );
         let is_final = |visit: &&Visit| {
             visit.inspection.setup.is_some() && visit.inspection.reversibility.is_none()
@@ -58,8 +82,16 @@ pub(super) fn findings(visits: &Visits) -> Vec<Finding> {
         if !others.is_empty() {
             problem += &format!(", but needs an export on {}", visits.names(others));
         }
-        let remedy = format!("when you no longer need that, run {finalize}");
+        problem += &format!("; {}", age(most(|it| it.age_ms)));
+        let remedy = format!("when you no longer need the swap, run {finalize}");
         findings.push(Note.of("reversible", problem, &remedy));
     }
     findings
+}
+
+fn age(ms: u64) -> String {
+    match ms {
+        0 => "member/snap/db has every write".to_owned(),
+        _ => format!("member/snap/db is up to {} behind", seconds(ms.saturating_add(999))),
+    }
 }

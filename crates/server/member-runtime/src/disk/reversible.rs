@@ -5,10 +5,14 @@ use std::sync::{
     atomic::{AtomicBool, Ordering},
 };
 
+use api::oxetcdpb::Reversibility;
+use backend::engine::DbFile;
 use datadir::DataDir;
 use membership::{Membership, Version};
 use parking_lot::Mutex;
-use repair::export::reversible::{Activity, Mirror};
+use repair::export::reversible::{Activity, Facts, Mirror, Status};
+
+use crate::common::clock;
 
 /// The initial state of a reversible migration.
 pub struct Start {
@@ -27,6 +31,10 @@ pub struct Reversible {
     activity: Option<Arc<Activity>>,
     /// This is locked during a step.
     pub(crate) state: Mutex<Option<Start>>,
+    /// What the last step knew.
+    pub(crate) published: Mutex<Option<(Status, Facts)>>,
+    /// etcd's database, while this member holds bbolt's lock on it.
+    pub(crate) locked: Mutex<Option<DbFile>>,
     pub(crate) is_finalizing: AtomicBool,
     pub(crate) is_finalized: AtomicBool,
     /// Whether the member may record its own snapshots, because etcd's database was removed.
@@ -36,7 +44,7 @@ pub struct Reversible {
 impl Reversible {
     pub(crate) fn new(start: Option<Start>) -> Reversible {
         let release = start.as_ref().map(|start| start.release);
-        let activity = start.as_ref().map(|start| start.mirror.activity.clone());
+        let activity = start.as_ref().map(|start| start.mirror.status.activity.clone());
         Reversible { release, activity, state: Mutex::new(start), ..Reversible::default() }
     }
 
@@ -48,7 +56,14 @@ impl Reversible {
         Some(if is_decided { repair::export::release_of(members) } else { first })
     }
 
-    /// Returns the counters that the apply thread updates.
+    /// Returns whether etcd can start now, if the migration is reversible. It never waits for a disk.
+    pub fn report(&self) -> Option<Reversibility> {
+        let published = self.published.lock();
+        let (status, facts) = published.as_ref()?;
+        Some(status.report(Facts { unix_ms: clock::unix_ms(), ..*facts }))
+    }
+
+    /// Returns the counters that the apply and WAL threads update.
     pub(crate) fn activity(&self) -> Option<&Activity> {
         self.activity.as_deref()
     }

@@ -1,7 +1,7 @@
 //! The latest results of the periodic checks of members, disks and certificates. Services and
 //! metrics read them.
 
-use api::oxetcdpb::{Certificate, Replication, Reversibility};
+use api::oxetcdpb::{Certificate, Replication};
 use config::Config;
 use member_core::autopilot::Policy;
 use membership::Membership;
@@ -24,9 +24,6 @@ pub struct Findings {
     pub expected: Vec<String>,
     /// A warning for each other cluster that was recovered from the same original, once it has been seen.
     pub twins: Vec<String>,
-    /// Whether etcd can start on the data directory. It is `None` unless the migration is
-    /// reversible.
-    pub reversibility: Option<Reversibility>,
 }
 
 /// The findings, the autopilot's flags and the setup of a member.

@@ -23,7 +23,6 @@ pub struct Setup {
     listed: Vec<Member>,
     data_dir: String,
     wal_dir: String,
-    pub(crate) serves_v2: bool,
     shared: Vec<(&'static str, String)>,
     audit_log_risk: Option<String>,
 }
@@ -60,7 +59,6 @@ impl Setup {
             listed: listed.collect(),
             data_dir: absolute(config.data_dir()),
             wal_dir: absolute(config.wal_dir()),
-            serves_v2: config.enable_v2(),
         }
     }
 

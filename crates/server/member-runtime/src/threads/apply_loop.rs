@@ -163,7 +163,9 @@ impl ApplyHooks for MemberHooks<'_> {
 
     fn observe(&mut self, entry: &Entry, kind: Option<RequestKind>, applied: &Applied) {
         let took = self.time.lap();
-        self.handle.store.reversible.activity().inspect(|it| it.add_entry(entry.data.len()));
+        if let Some(activity) = self.handle.store.reversible.activity() {
+            activity.add_entry(entry, kind, !applied.ops.is_empty());
+        }
         if let Some(kind) = kind {
             let observers = self.handle.observers();
             observers.audit.applied(applied, &observers.usage);

@@ -8,10 +8,10 @@ use std::{
 };
 
 use anyhow::{Context, Result};
-use api::{ids::RaftIndex, oxetcdpb::Reversibility};
+use api::{etcdserverpb::AlarmType, ids::RaftIndex};
 use backend::{
     ReadTx,
-    engine::{DB_NAME, DbFile, Share, free_disk_space},
+    engine::{DB_NAME, DbFile, STORE_NAME, Share, free_disk_space},
 };
 use config::GoDuration;
 use member_core::snapshots::Recording;
@@ -19,7 +19,7 @@ use repair::export::reversible::{Facts, Member, Mirror, Step};
 
 use super::snapshots;
 use crate::{
-    common::{NodeEvent, Pacer},
+    common::{NodeEvent, Pacer, clock},
     disk,
 };
 use crate::{
@@ -32,6 +32,11 @@ use crate::{
 const PAUSE: Duration = Duration::from_millis(500);
 /// The pause after a failed renewal, which may have read the whole backend.
 pub const RETRY_MS: u64 = 30_000;
+/// The time after which the renewal at a shutdown is given up. It is half of the default grace
+/// period of Kubernetes.
+const CLOSE_MAX: Duration = Duration::from_secs(15);
+/// The time in which a program that waits for bbolt's lock takes it. bbolt polls every 50 ms.
+const LOCK_POLL: Duration = Duration::from_millis(150);
 
 /// Ends the reversible migration of this member, and returns whether there was one. It blocks.
 pub fn finalize(handle: &Handle) -> Result<bool> {
@@ -48,46 +53,76 @@ pub fn finalize(handle: &Handle) -> Result<bool> {
     dir.remove::<datadir::Reversible>()?;
     *state = None;
     reversible.is_finalized.store(true, Ordering::SeqCst);
-    handle.monitoring.note(|findings| findings.reversibility = None);
+    *reversible.published.lock() = None;
     tracing::info!("finalized the migration; returning to etcd now needs etcdutl export");
     Ok(true)
 }
 
 /// Runs until the sender of `ended` is dropped, or the migration is finalized.
 pub(crate) fn run(handle: &Handle, ended: &mpsc::Receiver<()>) {
-    let mut _lock = lock(handle);
+    let reversible = &handle.store.reversible;
     loop {
-        let mut state = handle.store.reversible.state.lock();
+        let mut state = reversible.state.lock();
         let Some(Start { mirror, .. }) = &mut *state else { return };
-        let (facts, began) = (facts(handle), Instant::now());
-        report(handle, mirror, facts, false);
-        let step = mirror.step(facts, &*handle.store.backend, &mut Host::new(handle));
-        report(handle, mirror, facts, matches!(step, Some(Step::Renewed)));
-        match (&step, mirror.database()) {
-            (Some(Step::Renewed), Some(database)) => tracing::info!(
-                index = database.index.0,
-                bytes = database.bytes,
-                release = shown(database.release),
-                took = %GoDuration::from(began.elapsed()),
-                "renewed the etcd database"
-            ),
-            (Some(Step::Failed(error)), _) if !handle.progress().stopping() => {
-                tracing::warn!(%error, "failed to renew the etcd database");
+        let (before, began) = (facts(handle), Instant::now());
+        mirror.inspect(before);
+        publish(handle, mirror, before);
+        if !handle.progress().stopping()
+            && let Some(step) = mirror.step(before, &*handle.store.backend, &mut Host::new(handle))
+        {
+            publish(handle, mirror, facts(handle));
+            if !(matches!(step, Step::Failed(_)) && handle.progress().stopping()) {
+                log(&step, mirror, began);
             }
-            (Some(Step::Removed), _) => tracing::warn!(
-                reason = mirror.obstacle(),
-                "removed the etcd database; until it can be written again, starting etcd needs \
-                 etcdutl export"
-            ),
-            _ => {}
         }
         drop(state);
-        if matches!(step, Some(Step::Renewed | Step::Removed)) {
-            _lock = lock(handle);
-        }
         if ended.recv_timeout(PAUSE) != Err(mpsc::RecvTimeoutError::Timeout) {
+            *reversible.locked.lock() = None;
             return;
         }
+    }
+}
+
+/// Brings etcd's database up to date. The member's threads must have stopped.
+pub fn close(handle: &Handle) {
+    let mut state = handle.store.reversible.state.lock();
+    let Some(Start { mirror, .. }) = &mut *state else { return };
+    let is_exported = !handle.snap_dir.join(STORE_NAME).is_dir();
+    if is_exported || handle.shared().membership().is_removed(handle.member()) {
+        return;
+    }
+    let began = Instant::now();
+    let mut host = Host { closing_since: Some(began), ..Host::new(handle) };
+    mirror.inspect(facts(handle));
+    if let Some(step) = mirror.close(facts(handle), &*handle.store.backend, &mut host) {
+        log(&step, mirror, began);
+    }
+    let report = mirror.status.report(facts(handle));
+    if !report.obstacle.is_empty() {
+        tracing::warn!(reason = report.obstacle, "run etcdutl export before you start etcd");
+    } else if report.age_ms > 0 {
+        tracing::warn!(
+            age = %GoDuration::from(Duration::from_millis(report.age_ms)),
+            "member/snap/db lacks the latest writes; etcd would replay them from the WAL"
+        );
+    }
+}
+
+fn log(step: &Step, mirror: &Mirror, began: Instant) {
+    match (step, &mirror.status.database) {
+        (Step::Failed(error), _) => tracing::warn!(%error, "failed to renew the etcd database"),
+        (_, Ok(database)) => tracing::info!(
+            index = database.index.0,
+            bytes = database.bytes,
+            release = shown(database.release),
+            took = %GoDuration::from(began.elapsed()),
+            "renewed the etcd database"
+        ),
+        (_, Err(reason)) => tracing::warn!(
+            %reason,
+            "removed the etcd database; until it can be written again, starting etcd needs \
+             etcdutl export"
+        ),
     }
 }
 
@@ -100,42 +135,44 @@ fn lock(handle: &Handle) -> Option<DbFile> {
 fn facts(handle: &Handle) -> Facts {
     let release = handle.store.reversible.release(&handle.shared().membership());
     let release = release.unwrap_or(repair::export::NEWEST);
-    let has_v2_keys = repair::export::check_v2_keys(&handle.shared().v2(), release).is_err();
+    let has_v2_data = repair::export::check_v2_keys(&handle.shared().v2(), release).is_err();
+    let has_alarm = (handle.shared().alarms().list(AlarmType::Corrupt as i32))
+        .any(|alarm| alarm.member_id == handle.member().0);
     Facts {
         applied: handle.progress().applied(),
         release,
-        uses_v2: has_v2_keys || handle.monitoring.setup.serves_v2,
+        has_v2_data,
+        is_corrupt: has_alarm || handle.store.corrupt_rows.reason().is_some(),
         size: handle.progress().db_counted(),
         free_bytes: free_disk_space(&handle.snap_dir).unwrap_or(u64::MAX),
         is_disk_low: handle.store.disks.is_wal_disk_low(),
         is_disk_full: keeper::trouble(&handle.store).is_some(),
         now_ms: handle.status.clock.now_ms(),
+        unix_ms: clock::unix_ms(),
     }
 }
 
-/// Publishes the state for metrics and the doctor.
-fn report(handle: &Handle, mirror: &Mirror, facts: Facts, is_renewed: bool) {
-    let database = mirror.database();
-    handle.monitoring.note(|findings| {
-        let renewals = findings.reversibility.as_ref().map_or(0, |last| last.renewals);
-        findings.reversibility = Some(Reversibility {
-            release: shown(database.map_or(facts.release, |it| it.release.max(facts.release))),
-            obstacle: mirror.obstacle().unwrap_or_default().to_owned(),
-            database_bytes: database.map_or(0, |database| database.bytes),
-            wal_bytes: database.map_or(0, |_| mirror.wal_bytes()),
-            renewals: renewals + u64::from(is_renewed),
-        });
-    });
+/// Publishes the state for metrics and the doctor, and locks the file if it is a new one.
+fn publish(handle: &Handle, mirror: &Mirror, facts: Facts) {
+    let reversible = &handle.store.reversible;
+    *reversible.published.lock() = Some((mirror.status.clone(), facts));
+    let mut locked = reversible.locked.lock();
+    if locked.is_none() && mirror.status.database.is_ok() {
+        *locked = lock(handle);
+    }
 }
 
 struct Host<'a> {
     handle: &'a Handle,
     pacer: Option<Pacer>,
+    measured_at: Instant,
+    /// When the renewal at a shutdown began.
+    closing_since: Option<Instant>,
 }
 
 impl Host<'_> {
     fn new(handle: &Handle) -> Host<'_> {
-        Host { handle, pacer: None }
+        Host { handle, pacer: None, measured_at: Instant::now(), closing_since: None }
     }
 }
 
@@ -152,6 +189,12 @@ impl Member for Host<'_> {
     }
 
     fn pace(&mut self, view: &dyn ReadTx, bytes: u64, total: u64) -> io::Result<()> {
+        if let Some(since) = self.closing_since {
+            return match since.elapsed() < CLOSE_MAX {
+                true => Ok(()),
+                false => Err(io::Error::other("the renewal would delay the shutdown for too long")),
+            };
+        }
         let store = &self.handle.store;
         if self.handle.progress().stopping()
             || store.reversible.is_finalizing.load(Ordering::SeqCst)
@@ -161,8 +204,27 @@ impl Member for Host<'_> {
         if keeper::pins_too_much(store, view) || keeper::trouble(store).is_some() {
             return Err(io::Error::other("writes need the disk space that the renewal takes"));
         }
-        self.pacer.get_or_insert_with(|| Pacer::over(total)).pass(false, bytes as usize);
+        if self.measured_at.elapsed() >= PAUSE {
+            self.measured_at = Instant::now();
+            let mut now = facts(self.handle);
+            // etcd would delete the unfinished file, which is allocated before its first chunk.
+            now.free_bytes = now.free_bytes.saturating_add(if bytes > 0 { total } else { 0 });
+            if let Some((_, published)) = &mut *store.reversible.published.lock() {
+                *published = now;
+            }
+        }
+        if total > 0 {
+            self.pacer.get_or_insert_with(|| Pacer::over(total)).pass(false, bytes as usize);
+        }
         Ok(())
+    }
+
+    fn release_database(&mut self) -> io::Result<()> {
+        *self.handle.store.reversible.locked.lock() = None;
+        let Some(since) = self.closing_since else { return Ok(()) };
+        // The WAL is no longer locked, so an etcd that has the old file open would run on it.
+        std::thread::sleep(LOCK_POLL.saturating_sub(since.elapsed()));
+        lock(self.handle).map(drop).ok_or_else(|| io::Error::other("another program is using it"))
     }
 
     fn remove_received(&mut self, index: RaftIndex) {

@@ -66,11 +66,16 @@ impl WalLoop {
     pub(crate) fn run_jobs(
         &mut self,
         handle: &Handle,
-        mut jobs: impl Iterator<Item = WalJob<RestoreSignal>>,
+        jobs: impl Iterator<Item = WalJob<RestoreSignal>>,
         on_persisted: impl Fn(u64),
     ) {
+        let activity = handle.store.reversible.activity();
+        let mut jobs = jobs.inspect(|job| activity.iter().for_each(|it| it.add_job(job)));
         while let Some(done) = self.step(handle, &mut jobs) {
-            self.awaits_snapshot &= !matches!(done, WalStep::Released(..) | WalStep::Restored(..));
+            if let WalStep::Released(index, _) | WalStep::Restored(index, ..) = &done {
+                self.awaits_snapshot = false;
+                activity.inspect(|it| it.add_record(*index));
+            }
             match done {
                 WalStep::Persisted { ready, .. } => on_persisted(ready),
                 WalStep::SnapshotFileWritten | WalStep::SnapshotRecorded => {}

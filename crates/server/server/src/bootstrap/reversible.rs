@@ -1,24 +1,28 @@
 //! Decides whether a starting member's migration is reversible, and prepares it (docs/start/rollback.md).
 
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::{Context, Result};
 use api::{ids::RaftIndex, raftpb::Entry};
 use apply::Payload;
 use backend::{
     Backend, Op,
-    engine::{EXPORTED_NAME, LmdbBackend, LmdbOptions},
+    engine::{DB_NAME, EXPORTED_NAME},
     schema::{cluster, meta},
 };
 use datadir::Reversible;
 use futures_util::future::join_all;
 use member_runtime::{
+    common::clock,
     disk::reversible::Start,
     peers::{client::PeerClient, versions::shown},
     threads::mirror_loop::RETRY_MS,
 };
 use membership::{InitialCluster, Membership, Version};
-use repair::export::reversible::{Limits, Mirror};
+use repair::export::{
+    Files,
+    reversible::{Limits, Mirror},
+};
 use wal::{Keep, Outline, Wal};
 
 use crate::settings::Settings;
@@ -75,16 +79,25 @@ pub(super) fn open(
     let Some(marker) = dir.read::<Reversible>()? else { return Ok(None) };
     let release = Version::parse(&marker.release)
         .with_context(|| format!("{} is invalid", dir.path_of::<Reversible>().display()))?;
+    let is_simple = settings.config.auth_token().starts_with("simple");
     let limits = Limits {
         entries_min: settings.limits.snapshot_count,
         bytes_min: settings.limits.raft_log_bytes_max as u64,
         quota: settings.limits.quota.bytes(),
+        token_ttl_ms: is_simple.then(|| settings.config.auth_token_ttl().saturating_mul(1000)),
         retry_ms: RETRY_MS,
     };
-    let mut mirror = Mirror::open(settings.fs.clone(), dir.snap(), log, limits);
     let view = backend.read()?;
-    if meta::read_consistent(&*view)?.is_none() {
-        mirror.create_empty(&*view).context("failed to create the etcd database")?;
+    let applied = meta::read_consistent(&*view)?.map(|(index, _)| index);
+    let modified = dir.snap().join(DB_NAME).metadata().and_then(|db| db.modified()).ok();
+    let modified = modified.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+    let modified_ms = modified.unwrap_or_default().as_millis() as u64;
+    let files = Files::new(settings.fs.clone(), dir.snap(), settings.wal_dir.clone());
+    let mut mirror = Mirror::open(files, log, applied.unwrap_or_default(), modified_ms, limits)?;
+    if applied.is_none() {
+        mirror
+            .create_empty(&*view, clock::unix_ms())
+            .context("failed to create the etcd database")?;
     }
     Ok(Some(Start { dir, release, mirror }))
 }
@@ -96,7 +109,7 @@ pub(super) fn own_settings(settings: &Settings, applied: RaftIndex) -> Vec<Op> {
     let mut rows = Vec::new();
     let mut has_settings = false;
     let mut collect = || -> Result<()> {
-        let former = LmdbBackend::open(&path, LmdbOptions::default())?;
+        let former = datadir::open_checked(&path)?;
         let view = former.read()?;
         let (known, _) = meta::read_consistent(&*view)?.unwrap_or_default();
         let [quotas, autopilot] = [cluster::read_quotas(&*view)?, cluster::read_autopilot(&*view)?];

@@ -51,7 +51,7 @@ pub(crate) async fn describe(member: &Handle, is_admin: bool) -> Result<InspectR
         expected: findings.expected,
         repair: findings.repair.into_iter().collect(),
         twins: findings.twins,
-        reversibility: findings.reversibility,
+        reversibility: member.store.reversible.report(),
         run_time_settings: Some(members.settings_hash()),
         replacements: replacements.map(|id| id.0).collect(),
         backup_failures: backup.failures_in_a_row,

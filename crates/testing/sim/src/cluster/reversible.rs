@@ -7,7 +7,10 @@ use apply::{Context, StateMachine};
 use backend::{Backend, ReadTx, engine::DB_NAME, image, mem::MemBackend, schema};
 use member_core::{snapshots::Recording, transfer::received};
 use mvcc::RangeQuery;
-use repair::export::reversible::{Facts, Limits, Member, Mirror, Step};
+use repair::export::{
+    Files,
+    reversible::{Facts, Limits, Member, Mirror, Step},
+};
 use vfs::Fs;
 use wal::{Keep, Outline, Wal};
 
@@ -31,10 +34,13 @@ pub(super) fn open(
         return Ok(None);
     }
     let (entries_min, bytes_min) = (tuning.snapshot_count, tuning.raft.max_log_bytes);
-    let limits = Limits { entries_min, bytes_min, quota: None, retry_ms: 1_000 };
-    let (mut mirror, view) = (Mirror::open(fs, snap_dir(), log, limits), backend.read()?);
-    if schema::read_consistent(&*view)?.is_none() {
-        mirror.create_empty(&*view)?;
+    let limits =
+        Limits { entries_min, bytes_min, quota: None, token_ttl_ms: None, retry_ms: 1_000 };
+    let (files, view) = (Files::new(fs, snap_dir(), wal_dir()), backend.read()?);
+    let applied = schema::read_consistent(&*view)?.map(|(index, _)| index);
+    let mut mirror = Mirror::open(files, log, applied.unwrap_or_default(), 0, limits)?;
+    if applied.is_none() {
+        mirror.create_empty(&*view, 0)?;
     }
     Ok(Some(mirror))
 }
@@ -84,22 +90,25 @@ impl Live {
         let facts = Facts {
             applied,
             release: repair::export::OLDEST,
-            uses_v2: false,
+            has_v2_data: false,
+            is_corrupt: false,
             // A run is too short to write twice the size of its backend more than once.
             size: 0,
             free_bytes: u64::MAX,
             is_disk_low: false,
             is_disk_full: now_ms / 1_000 % 13 == 7,
             now_ms,
+            unix_ms: now_ms,
         };
         let backend = env.backend.clone();
         let mut host = Host { env, flushed: Ok(()) };
+        mirror.inspect(facts);
         let step = mirror.step(facts, &*backend, &mut host);
         host.flushed?;
         if let Some(Step::Renewed) = step {
             env.outputs.push(Output::Counted("renewals of etcd's database"));
         }
-        env.disk.is_swappable = mirror.obstacle().is_none();
+        env.disk.is_swappable = mirror.status.database.is_ok();
         env.mirror = Some(mirror);
         self.settle(now_ms)
     }
@@ -122,6 +131,10 @@ impl Member for Host<'_> {
 
     fn pace(&mut self, _: &dyn ReadTx, _: u64, _: u64) -> io::Result<()> {
         self.flushed.as_ref().copied().map_err(|fatal| io::Error::other(fatal.what.clone()))
+    }
+
+    fn release_database(&mut self) -> io::Result<()> {
+        Ok(())
     }
 
     fn remove_received(&mut self, index: RaftIndex) {

@@ -110,8 +110,10 @@ impl ApplyHooks for Environment {
         Context { now_ms: self.now_ms, has_waiter, size_in_use, unix_ns: 0 }
     }
 
-    fn observe(&mut self, entry: &Entry, _: Option<RequestKind>, applied: &Applied) {
-        self.mirror.as_ref().inspect(|mirror| mirror.activity.add_entry(entry.data.len()));
+    fn observe(&mut self, entry: &Entry, kind: Option<RequestKind>, applied: &Applied) {
+        self.mirror
+            .as_ref()
+            .inspect(|it| it.status.activity.add_entry(entry, kind, !applied.ops.is_empty()));
         self.outputs.push(Output::Applied(entry.clone(), applied.ops.clone()));
     }
 
@@ -147,7 +149,7 @@ impl ApplyHooks for Environment {
     }
 
     fn members_replaced(&mut self) {
-        self.mirror.as_ref().inspect(|mirror| mirror.activity.add_change());
+        self.mirror.as_ref().inspect(|it| it.status.activity.add_change());
     }
 
     fn set_applied(&mut self, index: RaftIndex) {
@@ -264,6 +266,7 @@ impl Workers {
     pub(super) fn write(&mut self, mut persisted: impl FnMut(u64)) -> Result<(), Failure> {
         let jobs = std::mem::take(&mut self.writes);
         for job in &jobs {
+            self.env.mirror.as_ref().inspect(|it| it.status.activity.add_job(job));
             if let WalJob::Persist(PersistRequest { hard_state: Some(state), .. }) = job {
                 let vote = (state.term, state.vote);
                 self.voted |= std::mem::replace(&mut self.vote, vote) != vote;
@@ -271,6 +274,9 @@ impl Workers {
         }
         let mut jobs = jobs.into_iter();
         while let Some(done) = self.wal.step(&mut jobs)? {
+            if let WalStep::Released(index, _) | WalStep::Restored(index, ..) = &done {
+                self.env.mirror.as_ref().inspect(|it| it.status.activity.add_record(*index));
+            }
             match done {
                 WalStep::Persisted { ready, .. } => persisted(ready),
                 WalStep::Released(index, _) => self.env.disk.remove_covered(index),

@@ -1,14 +1,25 @@
 //! The simulator runs a [`Mirror`] under crashes. These tests cover limits that it does not reach.
 
+use api::oxetcdpb::Reversibility;
+use api::raftpb::{ConfChange, Entry, EntryType, HardState};
+use apply::RequestKind;
 use backend::mem::MemBackend;
-use vfs::mem::MemFs;
+use member_core::wal_writer::{PersistRequest, WalJob};
+use prost::Message;
+use vfs::{Fs, mem::MemFs};
 
 use super::*;
 use crate::export::NEWEST;
 
 const MIB: u64 = 1 << 20;
-const LIMITS: Limits =
-    Limits { entries_min: 100, bytes_min: 64 * MIB, quota: Some(2048 * MIB), retry_ms: 1000 };
+const MINUTE: u64 = 60_000;
+const LIMITS: Limits = Limits {
+    entries_min: 100,
+    bytes_min: 64 * MIB,
+    quota: Some(2048 * MIB),
+    token_ttl_ms: Some(6 * MINUTE),
+    retry_ms: 1000,
+};
 
 /// The restrictions that a member has received: `None` for all snapshots, or the index that is due.
 #[derive(Default)]
@@ -29,6 +40,10 @@ impl Member for Recorder {
         Ok(())
     }
 
+    fn release_database(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+
     fn remove_received(&mut self, _: RaftIndex) {}
 }
 
@@ -40,37 +55,100 @@ struct Case {
     facts: Facts,
 }
 
+fn open(fs: &MemFs, log: &Outline, applied: RaftIndex) -> Mirror {
+    let mut files = Files::new(Arc::new(fs.clone()), "/".into(), "/wal".into());
+    files.wal_options.segment_bytes = 4096;
+    Mirror::open(files, log, applied, 0, LIMITS).unwrap()
+}
+
+fn membership_change(index: u64) -> Entry {
+    let data = ConfChange { node_id: 2, ..ConfChange::default() }.encode_to_vec().into();
+    Entry { term: 2, index, r#type: EntryType::EntryConfChange as i32, data }
+}
+
 impl Case {
     fn new() -> Case {
         let (fs, backend) = (MemFs::new(), MemBackend::new());
-        let mut mirror =
-            Mirror::open(Arc::new(fs.clone()), "/".into(), &Outline::default(), LIMITS);
-        mirror.create_empty(&*backend.read().unwrap()).unwrap();
+        let mut mirror = open(&fs, &Outline::default(), RaftIndex(0));
+        mirror.create_empty(&*backend.read().unwrap(), 0).unwrap();
         let facts = Facts {
             applied: RaftIndex(0),
             release: OLDEST,
-            uses_v2: false,
+            has_v2_data: false,
+            is_corrupt: false,
             size: 10 * MIB,
             free_bytes: u64::MAX,
             is_disk_low: false,
             is_disk_full: false,
             now_ms: 0,
+            unix_ms: 0,
         };
         Case { fs, backend, mirror, member: Recorder::default(), facts }
     }
 
+    fn apply(&mut self, entry: Entry, kind: Option<RequestKind>, is_write: bool) {
+        self.facts.applied.0 += 1;
+        let entry = Entry { index: self.facts.applied.0, ..entry };
+        self.mirror.status.activity.add_entry(&entry, kind, is_write);
+        self.backend.commit(&meta::put_consistent(self.facts.applied, Term(2))).unwrap();
+    }
+
+    /// Applies a request that changes no row.
+    fn request(&mut self, name: &'static str) {
+        self.apply(Entry::default(), Some(RequestKind::Other(name)), false);
+    }
+
     /// Applies entries of 64 KiB, and takes a step.
     fn write(&mut self, mebibytes: u64) -> Option<Step> {
+        let entry = Entry { data: vec![0; 64 << 10].into(), ..Entry::default() };
         for _ in 0..mebibytes * 16 {
-            self.mirror.activity.add_entry(64 << 10);
-            self.facts.applied.0 += 1;
+            self.apply(entry.clone(), Some(RequestKind::Put), true);
         }
-        self.backend.commit(&meta::put_consistent(self.facts.applied, Term(2))).unwrap();
+        self.mirror.inspect(self.facts);
         self.mirror.step(self.facts, &self.backend, &mut self.member)
     }
 
+    fn renews_after(&mut self, minutes: u64) -> bool {
+        self.facts.now_ms += minutes * MINUTE;
+        self.facts.unix_ms += minutes * MINUTE;
+        matches!(self.write(0), Some(Step::Renewed))
+    }
+
+    fn close(&mut self) -> Option<Step> {
+        self.mirror.close(self.facts, &self.backend, &mut self.member)
+    }
+
+    fn restart(&mut self) {
+        let at = newest_snapshot(&self.fs, "/wal".as_ref()).unwrap().unwrap();
+        let log = Wal::read_keeping(&self.fs, "/wal".as_ref(), &at, Keep::NONE).unwrap();
+        self.mirror = open(&self.fs, &log.outline, self.facts.applied);
+    }
+
+    /// Creates a WAL with these entries.
+    fn log(&self, entries: &[Entry]) {
+        let Files { fs, wal_dir, wal_options, .. } = &self.mirror.files;
+        let metadata = walpb::Metadata { node_id: 1, cluster_id: 9 };
+        let mut wal = Wal::create(fs.clone(), wal_dir, &metadata, wal_options.clone()).unwrap();
+        for entry in entries.chunks(1) {
+            wal.save(Some(&HardState { term: 2, vote: 1, commit: 0 }), entry).unwrap();
+        }
+    }
+
+    fn report(&self) -> Reversibility {
+        self.mirror.status.report(self.facts)
+    }
+
+    fn can_swap(&self) -> bool {
+        self.report().obstacle.is_empty()
+    }
+
     fn has_file(&self) -> bool {
-        self.fs.exists("/db".as_ref()).unwrap()
+        placeholder::has_database(&self.fs, "/".as_ref())
+    }
+
+    fn tamper(&self) {
+        let file = self.fs.open("/db".as_ref(), OpenMode::Write).unwrap();
+        file.write_at(b"another transaction", 64).unwrap();
     }
 }
 
@@ -79,19 +157,20 @@ fn the_file_is_renewed_at_twice_its_size_and_earlier_near_the_quota() {
     let mut case = Case::new();
     assert!(case.write(19).is_none());
     assert!(matches!(case.write(1), Some(Step::Renewed)));
-    assert_eq!((case.mirror.wal_bytes(), &case.member.0[..]), (0, &[Some(321)][..]));
+    assert_eq!((case.report().wal_bytes, &case.member.0[..]), (0, &[Some(321)][..]));
     let limit = |size| LIMITS.wal_bytes_max(size * MIB) / MIB;
     assert_eq!([100, 1024, 2000].map(limit), [200, 512, 500]);
 }
 
 #[test]
-fn without_space_the_old_file_stays_until_the_wal_is_too_long() {
+fn without_space_the_old_file_stays_until_the_wal_needs_the_space() {
     let mut case = Case::new();
     case.facts.free_bytes = 50 * MIB;
     assert!(matches!(case.write(20), Some(Step::Failed(_))));
-    assert!(case.write(19).is_none() && case.has_file() && case.member.0.is_empty());
+    assert!(case.write(99).is_none() && case.has_file() && case.member.0.is_empty());
+    case.facts.is_disk_low = true;
     assert!(matches!(case.write(1), Some(Step::Removed)));
-    assert!(!case.has_file() && case.mirror.obstacle().unwrap().contains(DISK_FULL));
+    assert!(!case.has_file() && case.report().obstacle.contains(DISK_FULL));
     assert_eq!(case.member.0, [None]);
 
     // The space that the removal has freed is not enough to resume.
@@ -99,22 +178,151 @@ fn without_space_the_old_file_stays_until_the_wal_is_too_long() {
     assert!(matches!(case.write(0), Some(Step::Failed(_))));
     (case.facts.now_ms, case.facts.free_bytes) = (2000, 300 * MIB);
     assert!(matches!(case.write(0), Some(Step::Renewed)));
-    assert_eq!(case.member.0, [None, Some(u64::MAX), Some(640)]);
-    assert!(case.has_file() && case.mirror.obstacle().is_none());
+    assert_eq!(case.member.0, [None, Some(u64::MAX), Some(1920)]);
+    assert!(case.has_file() && case.can_swap());
 }
 
 #[test]
-fn the_v2_api_removes_the_file_only_after_etcd_3_5() {
+fn v2_data_removes_the_file_only_after_etcd_3_5() {
     let mut case = Case::new();
-    case.facts.uses_v2 = true;
+    case.facts.has_v2_data = true;
     assert!(case.write(1).is_none());
     case.facts.release = NEWEST;
     assert!(matches!(case.write(0), Some(Step::Removed)) && !case.has_file());
 }
 
 #[test]
-fn a_file_that_was_deleted_is_written_again() {
+fn a_file_that_was_deleted_or_changed_is_written_again() {
     let mut case = Case::new();
     case.fs.remove("/db".as_ref()).unwrap();
     assert!(matches!(case.write(1), Some(Step::Renewed)) && case.has_file());
+    case.tamper();
+    case.mirror.inspect(case.facts);
+    assert_eq!(case.report().obstacle, CHANGED);
+    assert!(case.renews_after(0) && case.can_swap());
+}
+
+#[test]
+fn a_corrupt_backend_neither_replaces_nor_removes_the_file() {
+    let mut case = Case::new();
+    case.facts.is_corrupt = true;
+    assert!(matches!(case.write(100), Some(Step::Failed(_))));
+    assert!(case.can_swap() && case.report().renewal_error.contains(CORRUPT));
+    (case.facts.is_disk_low, case.facts.is_disk_full) = (true, true);
+    assert!(case.write(1).is_none() && matches!(case.close(), Some(Step::Failed(_))));
+    assert!(case.has_file() && case.member.0.is_empty());
+}
+
+#[test]
+fn a_write_reaches_the_file_within_an_hour_and_an_idle_member_writes_nothing() {
+    let mut case = Case::new();
+    case.facts.size = 2048 * MIB;
+    case.request("Alarm");
+    assert!(!case.renews_after(600) && case.close().is_none());
+    for _ in 0..2 {
+        assert!(case.write(1).is_none() && !case.renews_after(49));
+        assert_eq!(case.report().age_ms, 49 * MINUTE);
+        assert!(case.renews_after(1) && case.report().age_ms == 0);
+    }
+}
+
+#[test]
+fn a_large_file_is_renewed_less_often_and_not_at_a_shutdown() {
+    let mut case = Case::new();
+    case.facts.size = 8192 * MIB;
+    assert!(case.write(1).is_none() && !case.renews_after(199));
+    assert!(matches!(case.close(), Some(Step::Failed(_))));
+    assert_eq!(case.report().age_ms, 199 * MINUTE);
+    assert!(case.renews_after(1));
+}
+
+#[test]
+fn revocations_make_a_renewal_due() {
+    let mut case = Case::new();
+    (0..1999).for_each(|_| case.request("LeaseRevoke"));
+    assert!(!case.renews_after(0) && case.report().commits == 1999);
+    case.request("Compaction");
+    assert!(case.renews_after(0) && case.report().commits == 0);
+}
+
+#[test]
+fn a_login_is_not_left_for_etcd_to_replay_after_its_token_has_expired() {
+    let mut case = Case::new();
+    case.request("Authenticate");
+    assert!(!case.renews_after(4) && case.can_swap() && case.renews_after(1));
+    case.facts.size = 1024 * MIB;
+    case.request("Authenticate");
+    assert!(!case.renews_after(6) && case.report().is_pending);
+    assert!(matches!(case.close(), Some(Step::Renewed)) && case.can_swap());
+}
+
+#[test]
+fn a_replay_that_would_fill_the_disk_ends_the_claim_until_a_renewal() {
+    let mut case = Case::new();
+    assert!(case.write(19).is_none());
+    case.facts.free_bytes = 110 * MIB;
+    assert!(!case.can_swap() && !case.report().is_pending);
+    assert!(case.renews_after(0) && case.can_swap());
+}
+
+#[test]
+fn a_membership_change_ends_the_claim_until_a_record_covers_it() {
+    let mut case = Case::new();
+    let published = case.mirror.status.clone();
+    case.apply(membership_change(1), None, true);
+    assert!(published.report(case.facts).is_pending);
+    assert!(case.renews_after(0) && !case.renews_after(1) && !case.can_swap());
+    assert_eq!(case.member.0, [Some(1)]);
+    published.activity.add_record(RaftIndex(1));
+    assert!(case.can_swap());
+
+    case.request("V2");
+    assert!(case.can_swap());
+    case.facts.release = NEWEST;
+    assert!(!case.can_swap() && case.renews_after(1));
+}
+
+#[test]
+fn a_record_never_leaves_etcd_an_overwritten_entry() {
+    let entries = [1, 2, 1].map(membership_change);
+    let [mut running, mut restarted] = [Case::new(), Case::new()];
+    for entry in &entries {
+        running.mirror.status.activity.add_job(&WalJob::<()>::Persist(PersistRequest {
+            ready: 0,
+            hard_state: None,
+            entries: vec![entry.clone()],
+            bytes: 0,
+            must_sync: false,
+            can_wait: false,
+        }));
+    }
+    restarted.log(&entries);
+    restarted.restart();
+    for case in [&mut running, &mut restarted] {
+        case.apply(membership_change(1), None, true);
+        assert!(case.renews_after(0));
+        assert_eq!(case.member.0, [Some(2)]);
+    }
+}
+
+#[test]
+fn a_crash_forgets_neither_the_age_nor_a_membership_change_and_a_shutdown_settles_both() {
+    let mut case = Case::new();
+    case.log(&[membership_change(1)]);
+    case.apply(membership_change(1), None, true);
+    case.facts.unix_ms = MINUTE;
+    case.restart();
+    assert!(case.report().is_pending && case.report().age_ms == MINUTE);
+    assert!(matches!(case.close(), Some(Step::Renewed)));
+    case.restart();
+    assert!(case.can_swap() && case.report().age_ms == 0 && !case.renews_after(600));
+}
+
+#[test]
+fn a_shutdown_leaves_a_file_alone_on_which_etcd_has_started() {
+    let mut case = Case::new();
+    assert!(case.write(1).is_none());
+    case.tamper();
+    assert!(matches!(case.close(), Some(Step::Failed(_))));
+    assert_eq!(case.fs.list("/".as_ref()).unwrap(), [DB_NAME]);
 }

@@ -81,7 +81,7 @@ fn catalog() -> Catalog {
     config.set("metrics", "extensive").unwrap();
     config.set("backup-url", "file:///backup").unwrap();
     Metrics::from_config(&config);
-    scraped::cluster(&Findings::default(), false, |_| false);
+    scraped::cluster(&Findings::default(), None, false, |_| false);
     scraped::usage(&[], 0, Some(Default::default()));
     let mut catalog = REGISTERED.take();
 

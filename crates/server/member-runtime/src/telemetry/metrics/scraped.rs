@@ -2,7 +2,7 @@
 
 use api::{
     ids::MemberId,
-    oxetcdpb::{QuotaUse, Replication, replication::State},
+    oxetcdpb::{QuotaUse, Replication, Reversibility, replication::State},
 };
 use go_text::quote::escape;
 use prometheus::{Registry, proto::MetricFamily};
@@ -15,6 +15,7 @@ const NO_LABELS: &[&str] = &[];
 /// Returns the metrics of replication, the autopilot, the reversible migration and certificates.
 pub(super) fn cluster(
     findings: &Findings,
+    migration: Option<Reversibility>,
     autopilot_enabled: bool,
     is_learner: impl Fn(MemberId) -> bool,
 ) -> Vec<MetricFamily> {
@@ -43,10 +44,15 @@ pub(super) fn cluster(
         metrics.failure_tolerance.with_label_values(NO_LABELS).set(spare as f64);
     }
 
-    if let Some(migration) = &findings.reversibility {
+    if let Some(migration) = migration {
         let is_possible = migration.obstacle.is_empty();
         metrics.reversible.with_label_values(&[&migration.release]).set(is_possible.into());
         metrics.reversible_wal_bytes.with_label_values(NO_LABELS).set(migration.wal_bytes as f64);
+        metrics.reversible_commits.with_label_values(NO_LABELS).set(migration.commits as f64);
+        if migration.database_bytes > 0 {
+            let seconds = migration.age_ms as f64 / 1000.0;
+            metrics.reversible_age.with_label_values(NO_LABELS).set(seconds);
+        }
         metrics.reversible_renewals.with_label_values(NO_LABELS).inc_by(migration.renewals);
     }
 

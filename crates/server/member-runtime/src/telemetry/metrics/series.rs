@@ -354,9 +354,13 @@ series! {
             "In-sync voting members that can fail without a loss of quorum. Leader only.";
         reversible: GaugeVec "oxetcd_reversible" ["release"]
             "1 if the release of etcd in the label can start on the data directory now, or 0 if \
-             that needs an export. Absent unless the migration is reversible.";
+             that is not safe. Absent unless the migration is reversible.";
         reversible_wal_bytes: GaugeVec "oxetcd_reversible_wal_bytes"
             "Estimated size of the WAL entries that etcd would load and replay after a swap.";
+        reversible_age: GaugeVec "oxetcd_reversible_age_seconds"
+            "Time for which member/snap/db has lacked a write, or 0 if it has all of them.";
+        reversible_commits: GaugeVec "oxetcd_reversible_commits"
+            "Synced commits that etcd would need to replay the WAL, mostly for lease revocations.";
         reversible_renewals: IntCounterVec "oxetcd_reversible_renewals_total"
             "Renewals of the database that is kept for etcd.";
         certificate_days: GaugeVec "oxetcd_certificate_days_left" ["kind", "file", "common_name"]
