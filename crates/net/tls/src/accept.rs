@@ -11,7 +11,6 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio_rustls::TlsAcceptor;
 
 use crate::{
-    chain::Roots,
     crl::RevocationList,
     error::{Error, Rejected},
     expiry::{self, Clients, Expiry},
@@ -23,6 +22,7 @@ use crate::{
     read_ahead::ReadAhead,
     reload::{INTERVAL, Part, Reloading, Source},
     remote,
+    roots::Roots,
     stream::UNSENT_BYTES_MAX,
     stream::{Socket, Stream},
     verifier::{Allowed, Checks, ClientVerifier},

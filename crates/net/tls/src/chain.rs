@@ -1,306 +1,170 @@
-//! Verifies that a certificate chains to a trusted CA.
+//! Verifies that a certificate chains to a trusted CA, with the verdicts of Go 1.26's
+//! `crypto/x509`. `tests/certificates` compares them with those of a real etcd.
 //!
-//! `webpki` does the verification. These additions make it accept and reject the same certificates
-//! as etcd:
-//!
-//! - **CA certificates are checked.** webpki trusts a root regardless of its contents, and ignores
-//!   key usage. Go rejects a root that is expired, has the wrong extended key usage or whose path
-//!   length is exceeded, and any CA whose key usage does not allow signing certificates.
-//! - **The extended key usage "any" is accepted**, as in Go.
-//! - **Directly signed certificates.** webpki rejects version 1 certificates (which `openssl x509
-//!   -req` creates) and CA certificates that a server or client presents as its own (`--auto-tls`).
-//!   Such a certificate is accepted if it is itself trusted, or if a trusted CA without name
-//!   constraints signed it directly. Its validity period, extended key usage and critical
-//!   extensions are then checked here.
+//! No library decides as Go does, and a wrapper cannot undo a library's rejection. `rustls-webpki`
+//! rejects version 1 leaves, CAs as leaves, critical policy extensions and many names under
+//! constraints. `pkix-path` parses with `x509-cert`, which rejects certificates that Go accepts,
+//! and it normalizes names that Go compares byte for byte. AWS-LC's verifier follows OpenSSL, and
+//! `aws-lc-rs` does not expose it. So the rules are here, `der` decodes, and AWS-LC checks keys and
+//! signatures.
 
-use std::{
-    io,
-    path::Path,
-    sync::{Arc, OnceLock},
-};
+mod policies;
 
-use rustls::{
-    CertificateError, DistinguishedName, OtherError,
-    pki_types::{CertificateDer, TrustAnchor, UnixTime, pem::PemObject},
-};
-use webpki::{
-    EndEntityCert, ExtendedKeyUsageValidator, KeyPurposeId, KeyPurposeIdIter, KeyUsage,
-    RequiredEkuNotFoundContext, anchor_from_trusted_cert,
-};
+use std::time::Duration;
+
+use go_text::quote::quote;
+use rustls::{CertificateError, pki_types::UnixTime};
 
 use crate::{
-    der::{Reader, Tag},
-    error::{Error, Refusal},
-    key_pair,
-    policy::ALGORITHMS,
-    x509::{ANY_PURPOSE, Certificate, Purpose},
+    error::Refusal,
+    roots::Roots,
+    x509::{Certificate, Purpose, constraints},
 };
 
-/// A set of trusted CAs.
-#[derive(Debug, Default)]
-pub(crate) struct Roots {
-    /// The certificates, in the same order as `anchors`.
-    certificates: Vec<CertificateDer<'static>>,
-    anchors: Vec<TrustAnchor<'static>>,
-    subjects: Vec<DistinguishedName>,
-    /// Whether this is a placeholder for the system's CAs, which are loaded on first use.
-    is_system: bool,
+/// The most issuers that one search considers, as in Go. It bounds the signature checks that a
+/// stranger can cause, and the depth of the recursion.
+const CANDIDATES_MAX: usize = 100;
+
+/// Verifies that `leaf` is among `roots`, or that some valid path leads from it to one of them.
+pub(crate) fn verify(
+    roots: &Roots,
+    leaf: &Certificate<'_>,
+    intermediates: &[Certificate<'_>],
+    now: UnixTime,
+    purpose: Purpose,
+) -> Result<(), CertificateError> {
+    let system = roots.is_system.then(Roots::read_system);
+    let roots = system.as_deref().unwrap_or(roots);
+    check_alone(leaf, now)?;
+    if roots.contains(leaf.der) {
+        return check_path(&[leaf], purpose);
+    }
+    let mut search = Search { roots, intermediates, now, purpose, candidates: 0, rejection: None };
+    let found = search.complete(&[leaf]);
+    found.map_err(|dead_end| search.rejection.unwrap_or(dead_end))
 }
 
-/// Returns whether reading the system's CAs again may succeed, as after a lack of file descriptors.
-fn is_transient(error: &rustls_native_certs::ErrorKind) -> bool {
-    use io::ErrorKind::{IsADirectory, NotADirectory, NotFound, PermissionDenied};
-    matches!(error, rustls_native_certs::ErrorKind::Io { inner, .. }
-        if !matches!(inner.kind(), NotFound | PermissionDenied | IsADirectory | NotADirectory))
+/// A depth-first search for a valid path. A path starts with the leaf.
+struct Search<'a> {
+    roots: &'a Roots,
+    intermediates: &'a [Certificate<'a>],
+    now: UnixTime,
+    purpose: Purpose,
+    candidates: usize,
+    /// Why the first path that reached a trusted CA was rejected.
+    rejection: Option<CertificateError>,
 }
 
-impl Roots {
-    /// Loads a PEM bundle. As in etcd, an empty bundle is not an error, but a file with only other
-    /// PEM blocks is.
-    pub(crate) fn load(path: &Path) -> Result<Roots, Error> {
-        let pem = std::fs::read(path).map_err(|error| Error::reading(path, &error))?;
-        // Like etcd, accept the other labels that OpenSSL gives to a certificate.
-        let pem = String::from_utf8_lossy(&pem)
-            .replace(" TRUSTED CERTIFICATE-----", " CERTIFICATE-----")
-            .replace(" X509 CERTIFICATE-----", " CERTIFICATE-----")
-            .into_bytes();
-        let mut roots = Roots::default();
-        for certificate in CertificateDer::pem_slice_iter(&pem).filter_map(Result::ok) {
-            roots.add(certificate).map_err(|why| {
-                Error::File(format!("x509: malformed certificate in {}: {why}", path.display()))
-            })?;
-        }
-        if roots.is_empty() && !key_pair::labels(&pem).is_empty() {
-            let path = path.display();
-            let why =
-                format!("x509: no certificate in {path}: the file holds a key or other PEM data");
-            return Err(Error::File(why));
-        }
-        Ok(roots)
-    }
-
-    /// The CAs that the operating system trusts. Reading their hundreds of files takes longer than the
-    /// rest of a member's startup, and most members never need them.
-    pub(crate) fn of_system() -> Roots {
-        Roots { is_system: true, ..Roots::default() }
-    }
-
-    /// Returns the system's CAs. They are cached, unless a transient error has hidden some.
-    fn read_system() -> Arc<Roots> {
-        static SYSTEM: OnceLock<Arc<Roots>> = OnceLock::new();
-        if let Some(roots) = SYSTEM.get() {
-            return roots.clone();
-        }
-        let loaded = rustls_native_certs::load_native_certs();
-        let mut roots = Roots::default();
-        for certificate in loaded.certs {
-            // A certificate that cannot be used is no reason to fail.
-            let _unusable = roots.add(certificate);
-        }
-        if let Some(error) = loaded.errors.iter().find(|error| is_transient(&error.kind)) {
-            tracing::warn!(%error, "failed to read some of the system's CA certificates");
-            return Arc::new(roots);
-        }
-        if roots.is_empty() {
-            let file = "the system's";
-            tracing::warn!(%file, "found no trusted CA certificate; every certificate will be rejected");
-        }
-        SYSTEM.get_or_init(|| Arc::new(roots)).clone()
-    }
-
-    fn add(&mut self, certificate: CertificateDer<'static>) -> Result<(), String> {
-        let anchor =
-            anchor_from_trusted_cert(&certificate).map_err(|error| error.to_string())?.to_owned();
-        Certificate::parse(&certificate).map_err(|_| "bad encoding".to_owned())?;
-        self.subjects.push(DistinguishedName::in_sequence(&anchor.subject));
-        self.anchors.push(anchor);
-        self.certificates.push(certificate);
-        Ok(())
-    }
-
-    /// Returns whether no CA is trusted. This is never true for the system's CAs.
-    pub(crate) fn is_empty(&self) -> bool {
-        self.anchors.is_empty() && !self.is_system
-    }
-
-    pub(crate) fn certificates(&self) -> &[CertificateDer<'static>] {
-        &self.certificates
-    }
-
-    /// Returns the names of the CAs, which help a client choose among its certificates.
-    pub(crate) fn subjects(&self) -> &[DistinguishedName] {
-        &self.subjects
-    }
-
-    /// Verifies that `leaf` chains to one of these CAs, possibly through `intermediates`.
-    pub(crate) fn verify(
-        &self,
-        leaf: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        now: UnixTime,
-        purpose: Purpose,
-    ) -> Result<(), CertificateError> {
-        if self.is_system {
-            return Roots::read_system().verify(leaf, intermediates, now, purpose);
-        }
-        let Err(error) = self.verify_path(leaf, intermediates, now, purpose) else {
-            return Ok(());
-        };
-        if self.verify_direct(leaf, now, purpose) { Ok(()) } else { Err(error) }
-    }
-
-    fn verify_path(
-        &self,
-        leaf: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        now: UnixTime,
-        purpose: Purpose,
-    ) -> Result<(), CertificateError> {
-        let parsed = EndEntityCert::try_from(leaf).map_err(certificate_error)?;
-        let check_path = |path: &webpki::VerifiedPath<'_>| self.check_path(path, now, purpose);
-        parsed
-            .verify_for_usage(
-                ALGORITHMS.all,
-                &self.anchors,
-                intermediates,
-                now,
-                purpose,
-                None,
-                Some(&check_path),
-            )
-            .map(|_| ())
-            .map_err(certificate_error)
-    }
-
-    /// Applies the checks that webpki omits to a path that it has built.
-    fn check_path(
-        &self,
-        path: &webpki::VerifiedPath<'_>,
-        now: UnixTime,
-        purpose: Purpose,
-    ) -> Result<(), webpki::Error> {
-        let mut ca_count = 0;
-        for ca in path.intermediate_certificates() {
-            let der = ca.der();
-            let ca = Certificate::parse(&der).map_err(|_| webpki::Error::BadDer)?;
-            if !ca.may_issue() {
-                return Err(webpki::Error::EndEntityUsedAsCa);
+impl Search<'_> {
+    /// Succeeds if `path` is the start of a valid path.
+    fn complete(&mut self, path: &[&Certificate<'_>]) -> Result<(), CertificateError> {
+        let child = path[path.len() - 1];
+        let roots = self.roots.named(child.issuer);
+        let trusted = issuers(child, &roots).into_iter().map(|ca| (ca, true));
+        let presented = issuers(child, self.intermediates).into_iter().map(|ca| (ca, false));
+        let (mut failure, mut hint) = (None, None);
+        for (ca, is_trusted) in trusted.chain(presented) {
+            self.candidates += 1;
+            if self.candidates > CANDIDATES_MAX {
+                return Err(invalid(
+                    "signature check attempts limit reached while verifying certificate chain",
+                ));
             }
-            ca_count += 1;
+            if closes_loop(ca, path) {
+                continue;
+            }
+            if let Err(why) = child.check_signature_from(ca) {
+                hint.get_or_insert_with(|| Refusal::NotIssuer(quote(why), quote(&ca.common_name)));
+                continue;
+            }
+            match self.complete_through(path, ca, is_trusted) {
+                Ok(()) => return Ok(()),
+                Err(error) => failure = Some(error),
+            }
         }
-        let at = self.anchors.iter().position(|anchor| anchor == path.anchor());
-        let root = &self.certificates[at.expect("a path ends at one of the anchors given")];
-        let root = Certificate::parse(root).map_err(|_| webpki::Error::BadDer)?;
-        if !root.is_valid_at(seconds(now)) {
-            return Err(webpki::Error::InvalidCertValidity);
-        }
-        if !root.may_issue() {
-            return Err(webpki::Error::EndEntityUsedAsCa);
-        }
-        if !root.allows_below(ca_count) {
-            return Err(webpki::Error::PathLenConstraintViolated);
-        }
-        if root.serves(purpose) { Ok(()) } else { Err(webpki::Error::UnknownIssuer) }
+        Err(failure.or(hint.map(CertificateError::from)).unwrap_or(CertificateError::UnknownIssuer))
     }
 
-    fn verify_direct(&self, leaf: &CertificateDer<'_>, now: UnixTime, purpose: Purpose) -> bool {
-        let Ok(parsed) = Certificate::parse(leaf) else { return false };
-        let now = seconds(now);
-        if !parsed.is_valid_at(now) || !parsed.serves(purpose) || parsed.has_unknown_critical {
-            return false;
+    /// Continues `path` with a CA that has signed its last certificate.
+    fn complete_through(
+        &mut self,
+        path: &[&Certificate<'_>],
+        ca: &Certificate<'_>,
+        is_trusted: bool,
+    ) -> Result<(), CertificateError> {
+        check_alone(ca, self.now)?;
+        // Only a trusted CA may be older than version 3, which introduced this mark.
+        if !is_trusted && !ca.is_ca {
+            return Err(invalid("certificate is not authorized to sign other certificates"));
         }
-        self.certificates.iter().any(|root| {
-            if root.as_ref() == leaf.as_ref() {
-                return true;
-            }
-            Certificate::parse(root).is_ok_and(|root| {
-                root.subject == parsed.issuer
-                    && root.is_valid_at(now)
-                    && root.may_issue()
-                    && root.serves(purpose)
-                    && !root.constrains_names
-                    && !root.has_unknown_critical
-                    && parsed.is_signed_by(&root, ALGORITHMS.all)
-            })
+        // Unlike RFC 5280, Go also counts self-issued intermediates.
+        let below = path.len() - 1;
+        if ca.path_length.is_some_and(|most| below > most) {
+            return Err(invalid("too many intermediates for path length constraint"));
+        }
+        let mut longer: Vec<&Certificate<'_>> = path.to_vec();
+        longer.push(ca);
+        if !is_trusted {
+            return self.complete(&longer);
+        }
+        check_path(&longer, self.purpose).inspect_err(|error| {
+            self.rejection.get_or_insert_with(|| error.clone());
         })
     }
 }
 
-/// A certificate without an extended key usage is valid for every purpose.
-impl ExtendedKeyUsageValidator for Purpose {
-    fn validate(&self, stated: KeyPurposeIdIter<'_, '_>) -> Result<(), webpki::Error> {
-        let (any, own) = (KeyPurposeId::new(ANY_PURPOSE), KeyPurposeId::new(self.oid()));
-        let mut present = Vec::new();
-        for purpose in stated {
-            let purpose = purpose?;
-            if purpose == any || purpose == own {
-                return Ok(());
-            }
-            present.push(purpose.to_decoded_oid());
-        }
-        if present.is_empty() {
-            return Ok(());
-        }
-        let required = KeyUsage::required_if_present(self.oid());
-        let context = RequiredEkuNotFoundContext { required, present };
-        Err(webpki::Error::RequiredEkuNotFoundContext(context))
+/// Returns the distinct certificates that have the name of the child's issuer. Key identifiers only
+/// order them: those that match come first, and those that contradict come last.
+fn issuers<'a>(child: &Certificate<'_>, pool: &'a [Certificate<'a>]) -> Vec<&'a Certificate<'a>> {
+    let mut seen = std::collections::BTreeSet::new();
+    let mut found: Vec<_> =
+        pool.iter().filter(|ca| ca.subject == child.issuer && seen.insert(ca.der)).collect();
+    let wanted = child.issuer_key_id;
+    found.sort_by_key(|ca| (ca.key_id != wanted, !ca.key_id.is_empty() && !wanted.is_empty()));
+    found
+}
+
+/// Returns whether `path` already has the CA's subject, key and alternative names. As in Go, the
+/// comparison ends at a certificate of which only one of the two has alternative names.
+fn closes_loop(ca: &Certificate<'_>, path: &[&Certificate<'_>]) -> bool {
+    path.iter()
+        .filter(|other| other.subject == ca.subject && other.key.info == ca.key.info)
+        .take_while(|other| other.names_der.is_some() == ca.names_der.is_some())
+        .any(|other| other.names_der == ca.names_der)
+}
+
+/// Applies the rules for every certificate of a path, including the trusted one.
+fn check_alone(certificate: &Certificate<'_>, time: UnixTime) -> Result<(), CertificateError> {
+    let now = i64::try_from(time.as_secs()).unwrap_or(i64::MAX);
+    let at =
+        |unix: i64| UnixTime::since_unix_epoch(Duration::from_secs(unix.max(0).unsigned_abs()));
+    if certificate.has_unknown_critical {
+        Err(CertificateError::UnhandledCriticalExtension)
+    } else if now < certificate.not_before {
+        Err(CertificateError::NotValidYetContext { time, not_before: at(certificate.not_before) })
+    } else if now > certificate.not_after {
+        Err(CertificateError::ExpiredContext { time, not_after: at(certificate.not_after) })
+    } else {
+        Ok(())
     }
 }
 
-pub(crate) fn seconds(now: UnixTime) -> i64 {
-    i64::try_from(now.as_secs()).unwrap_or(i64::MAX)
-}
-
-/// Converts a webpki error to the rustls error that determines which alert is sent.
-fn certificate_error(error: webpki::Error) -> CertificateError {
-    use webpki::Error as E;
-    match error {
-        E::CertExpired { time, not_after } => CertificateError::ExpiredContext { time, not_after },
-        E::CertNotValidYet { time, not_before } => {
-            CertificateError::NotValidYetContext { time, not_before }
-        }
-        E::InvalidCertValidity => CertificateError::Expired,
-        E::EndEntityUsedAsCa => {
-            let text = "certificate is not authorized to sign other certificates";
-            other(Refusal::Chain(text.to_owned()))
-        }
-        E::PathLenConstraintViolated => {
-            other(Refusal::Chain("too many intermediates for path length constraint".to_owned()))
-        }
-        // The issuer only shares its name with a trusted CA, or the leaf is an untrusted CA. Go
-        // reports both as an unknown authority.
-        E::UnknownIssuer | E::InvalidSignatureForPublicKey | E::CaUsedAsEndEntity => {
-            CertificateError::UnknownIssuer
-        }
-        E::RequiredEkuNotFoundContext(_) => CertificateError::InvalidPurpose,
-        E::CertNotValidForName(_) => CertificateError::NotValidForName,
-        E::UnsupportedCriticalExtension => CertificateError::UnhandledCriticalExtension,
-        E::BadDer | E::BadDerTime | E::TrailingData(_) => CertificateError::BadEncoding,
-        E::UnsupportedSignatureAlgorithmContext(context) => {
-            other(Refusal::Chain(signature_refusal(&context.signature_algorithm_id).to_owned()))
-        }
-        error => other(Refusal::Chain(error.to_string())),
+/// Applies the rules that concern a whole path.
+fn check_path(path: &[&Certificate<'_>], purpose: Purpose) -> Result<(), CertificateError> {
+    if !policies::are_satisfied(path) {
+        return Err(invalid("no valid chains built: 1 candidate chains with invalid policies"));
     }
-}
-
-/// Returns Go's error text for an unsupported signature algorithm, given its AlgorithmIdentifier.
-fn signature_refusal(algorithm: &[u8]) -> &'static str {
-    let oid = Reader::new(algorithm).and_then(|mut fields| fields.expect(Tag::ObjectIdentifier));
-    match oid.unwrap_or_default() {
-        b"\x2a\x86\x48\x86\xf7\x0d\x01\x01\x04" => {
-            "cannot verify signature: insecure algorithm MD5-RSA"
-        }
-        b"\x2a\x86\x48\x86\xf7\x0d\x01\x01\x05" => {
-            "cannot verify signature: insecure algorithm SHA1-RSA"
-        }
-        b"\x2a\x86\x48\xce\x3d\x04\x01" => "cannot verify signature: insecure algorithm ECDSA-SHA1",
-        _ => "cannot verify signature: algorithm unimplemented",
+    if !path.iter().all(|certificate| certificate.serves(purpose)) {
+        return Err(CertificateError::InvalidPurpose);
     }
+    constraints::check(path).map_err(|why| {
+        let text = "a root or intermediate certificate is not authorized to sign for this name";
+        invalid(&format!("{text}: {why}"))
+    })
 }
 
-/// Wraps a reason for which rustls has no error variant.
-pub(crate) fn other(refusal: Refusal) -> CertificateError {
-    CertificateError::Other(OtherError(Arc::new(refusal)))
+pub(crate) fn invalid(why: &str) -> CertificateError {
+    Refusal::Chain(why.to_owned()).into()
 }
 
 #[cfg(test)]

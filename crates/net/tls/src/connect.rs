@@ -22,7 +22,6 @@ use tokio::{
 use tokio_rustls::TlsConnector;
 
 use crate::{
-    chain::Roots,
     error::{Error, io_text},
     expiry::{self, Expiry},
     lookup::look_up,
@@ -32,6 +31,7 @@ use crate::{
     proxy::Proxy,
     read_ahead::ReadAhead,
     reload::{INTERVAL, Part, Reloading, Source},
+    roots::Roots,
     stream::{Socket, Stream},
     verifier::{Allowed, Checks, ServerVerifier},
 };

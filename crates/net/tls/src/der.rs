@@ -1,8 +1,8 @@
 //! Reads consecutive DER elements (X.690) with the `der` crate, without copying them.
 
 use x509_cert::der::{
-    self, Decode, Reader as _, SliceReader, Tagged as _,
-    asn1::{AnyRef, BitStringRef},
+    self, Decode, Length, Reader as _, SliceReader, Tagged as _,
+    asn1::{AnyRef, BitStringRef, IntRef},
 };
 
 pub use x509_cert::der::{Tag, TagNumber};
@@ -27,6 +27,11 @@ pub struct Reader<'a>(SliceReader<'a>);
 impl<'a> Reader<'a> {
     pub fn new(bytes: &'a [u8]) -> Result<Reader<'a>, Malformed> {
         Ok(Reader(SliceReader::new(bytes)?))
+    }
+
+    /// Returns a reader of the SEQUENCE that `bytes` start with.
+    pub(crate) fn sequence(bytes: &'a [u8]) -> Result<Reader<'a>, Malformed> {
+        Reader::new(bytes)?.inside(Tag::Sequence)
     }
 
     pub fn is_empty(&self) -> bool {
@@ -83,6 +88,49 @@ impl<'a> Reader<'a> {
 
     /// Reads a BOOLEAN that defaults to `false`.
     pub fn optional_bool(&mut self) -> Result<bool, Malformed> {
-        Ok(self.decode::<Option<bool>>()?.unwrap_or(false))
+        if self.next_tag() == Some(Tag::Boolean) { self.decode() } else { Ok(false) }
     }
+
+    /// Reads an element with any one-byte tag, including those that the library has no name for.
+    pub(crate) fn opaque(&mut self) -> Result<(u8, &'a [u8]), Malformed> {
+        const MORE_TAG_BYTES: u8 = 0x1f;
+        let tag = self.0.read_byte()?;
+        if tag & MORE_TAG_BYTES == MORE_TAG_BYTES {
+            return Err(Malformed);
+        }
+        let length: Length = self.decode()?;
+        Ok((tag, self.0.read_slice(length)?))
+    }
+
+    /// Reads a BIT STRING whose unused bits are zero.
+    pub(crate) fn padded_bits(&mut self) -> Result<BitStringRef<'a>, Malformed> {
+        let bits: BitStringRef<'a> = self.decode()?;
+        let zeros = bits.raw_bytes().last().map_or(0, |last| last.trailing_zeros());
+        if zeros >= u32::from(bits.unused_bits()) { Ok(bits) } else { Err(Malformed) }
+    }
+
+    /// Reads an INTEGER of any size. Returns `None` if it is negative.
+    pub(crate) fn natural(&mut self) -> Result<Option<&'a [u8]>, Malformed> {
+        self.clone().decode::<IntRef<'a>>()?;
+        let bytes = self.expect(Tag::Integer)?;
+        Ok(matches!(bytes, [0..=0x7f, ..]).then_some(bytes))
+    }
+
+    /// Reads an OBJECT IDENTIFIER of any size. The library's type holds only 39 bytes.
+    pub(crate) fn unbounded_oid(&mut self) -> Result<&'a [u8], Malformed> {
+        let oid = self.expect(Tag::ObjectIdentifier)?;
+        let is_valid = matches!(oid, [.., 0..=0x7f]) && arcs(oid).all(|arc| arc[0] != 0x80);
+        if is_valid { Ok(oid) } else { Err(Malformed) }
+    }
+
+    /// Reads an OBJECT IDENTIFIER whose numbers have at most 31 bits, which is Go's limit.
+    pub(crate) fn oid(&mut self) -> Result<&'a [u8], Malformed> {
+        let oid = self.unbounded_oid()?;
+        if arcs(oid).all(|arc| (arc.len(), arc[0]) < (5, 0x88)) { Ok(oid) } else { Err(Malformed) }
+    }
+}
+
+/// Splits an OBJECT IDENTIFIER into its numbers, which have seven bits in each byte.
+fn arcs(oid: &[u8]) -> impl Iterator<Item = &[u8]> {
+    oid.split_inclusive(|byte| *byte < 0x80)
 }

@@ -1,10 +1,11 @@
 //! TLS errors, with the texts of Go's `crypto/tls` and `crypto/x509` that appear in etcd's log.
 
-use std::{io, path::Path};
+use std::{io, path::Path, sync::Arc};
 
 use go_text::time::rfc3339;
 use rustls::{
-    AlertDescription, CertificateError, PeerIncompatible, PeerMisbehaved, pki_types::UnixTime,
+    AlertDescription, CertificateError, OtherError, PeerIncompatible, PeerMisbehaved,
+    pki_types::UnixTime,
 };
 
 use crate::notes::{CertificateNames, Notes};
@@ -103,6 +104,19 @@ pub(crate) enum Refusal {
     /// Verification of the chain or of the server's name failed.
     #[error("x509: {0}")]
     Chain(String),
+    /// A CA has the issuer's name, but cannot be the issuer. The fields are the reason and the CA's
+    /// common name, both quoted.
+    #[error(
+        "x509: certificate signed by unknown authority (possibly because of {0} while trying to \
+         verify candidate authority certificate {1})"
+    )]
+    NotIssuer(String, String),
+}
+
+impl From<Refusal> for CertificateError {
+    fn from(refusal: Refusal) -> CertificateError {
+        CertificateError::Other(OtherError(Arc::new(refusal)))
+    }
 }
 
 /// Returns the text of an OS error as Go prints it: without the code, and not capitalized.
@@ -159,7 +173,6 @@ fn certificate_text(error: &CertificateError) -> String {
         CertificateError::Other(other) => {
             return match other.0.downcast_ref::<Refusal>() {
                 Some(refusal @ (Refusal::Revoked(_) | Refusal::NotAllowed)) => refusal.to_string(),
-                Some(Refusal::Chain(text)) => format!("{PREFIX}{text}"),
                 _ => format!("tls: failed to verify certificate: {}", other.0),
             };
         }
@@ -167,7 +180,6 @@ fn certificate_text(error: &CertificateError) -> String {
             return "tls: invalid signature by the client certificate".to_owned();
         }
         CertificateError::UnknownIssuer => "certificate signed by unknown authority".to_owned(),
-        CertificateError::Expired => "certificate has expired or is not yet valid".to_owned(),
         CertificateError::ExpiredContext { time, not_after } => format!(
             "certificate has expired or is not yet valid: current time {} is after {}",
             utc(time),

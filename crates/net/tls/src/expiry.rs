@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use rustls::sign::CertifiedKey;
 use tokio::time::Instant;
 
-use crate::{chain::Roots, identity::VerifiedCertificate, reload::Part, x509::Certificate};
+use crate::{identity::VerifiedCertificate, reload::Part, roots::Roots, x509::Certificate};
 
 const DAY: i64 = 24 * 60 * 60;
 /// A certificate expires *soon* within this time, but only in the last third of its lifetime, which
@@ -62,7 +62,7 @@ impl Expiry {
         Some(Expiry {
             kind,
             file: file.to_string_lossy().into_owned(),
-            common_name: certificate.common_name().unwrap_or_default(),
+            common_name: certificate.common_name,
             not_after: certificate.not_after,
             not_before: certificate.not_before,
         })

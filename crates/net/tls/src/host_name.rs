@@ -25,8 +25,7 @@ pub(crate) fn is_among(names: &[String], addresses: &[IpAddr], host: &str) -> bo
 /// Returns Go's error text for a certificate that is not valid for `host`.
 pub(crate) fn mismatch_error(certificate: &Certificate<'_>, host: &str) -> String {
     let (addresses, names) = (&certificate.ip_addresses, &certificate.dns_names);
-    let is_named_nowhere_else = addresses.is_empty() && names.is_empty();
-    if is_named_nowhere_else && certificate.common_name().is_ok_and(|name| matches(&name, host)) {
+    if certificate.names_der.is_none() && matches(&certificate.common_name, host) {
         return "certificate relies on legacy Common Name field, use SANs instead".to_owned();
     }
     let (valid, kind): (Vec<String>, _) = if host.parse::<IpAddr>().is_ok() {
@@ -63,10 +62,10 @@ fn matches(pattern: &str, host: &str) -> bool {
         })
 }
 
-/// Returns whether `text` is a well-formed host name. A pattern may start with a `*` label.
+/// Returns whether `text` is a well-formed host name. A pattern may start with `*.`.
 fn is_valid(text: &str, is_pattern: bool) -> bool {
     let text = if is_pattern { text } else { text.strip_suffix('.').unwrap_or(text) };
-    !text.is_empty()
+    text != "*"
         && text.split('.').enumerate().all(|(at, label)| {
             let wildcard = is_pattern && at == 0 && label == "*";
             wildcard || (!label.is_empty() && !label.starts_with('-') && is_label(label))
@@ -97,6 +96,7 @@ mod tests {
             ("*.example", "example"),
             ("a.*.example", "a.b.example"),
             ("*", ""),
+            ("*", "localhost"),
             ("", ""),
             (".", "."),
             ("*a.example", "ba.example"),

@@ -6,9 +6,8 @@ use std::{
 };
 
 use crate::{
-    der::Malformed,
     host_name,
-    x509::{Certificate, Purpose},
+    x509::{Certificate, Invalid, Purpose},
 };
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -46,14 +45,14 @@ impl PeerIdentity {
 
 impl VerifiedCertificate {
     /// Extracts the fields of a certificate that the caller has verified.
-    pub(crate) fn read(der: &[u8]) -> Result<VerifiedCertificate, Malformed> {
+    pub(crate) fn read(der: &[u8]) -> Result<VerifiedCertificate, Invalid> {
         let certificate = Certificate::parse(der)?;
         Ok(VerifiedCertificate {
-            common_name: certificate.common_name()?,
             serial: certificate.serial.to_vec(),
             not_before: certificate.not_before,
             not_after: certificate.not_after,
             allows_serving: certificate.serves(Purpose::Server),
+            common_name: certificate.common_name,
             dns_names: certificate.dns_names,
             ip_addresses: certificate.ip_addresses,
         })

@@ -37,10 +37,7 @@ pub(crate) fn parse(cert_pem: &[u8], key_pem: &[u8]) -> Result<CertifiedKey, Str
         };
         return Err(text.to_owned());
     };
-    let leaf = Certificate::parse(first)
-        .map_err(|_| "x509: malformed certificate".to_owned())?
-        .key_info
-        .to_vec();
+    let leaf = Certificate::parse(first).map_err(|why| why.to_string())?.key.info.to_vec();
     let key = parse_key(key_pem)?;
     let matches = key.public_key().is_none_or(|public| public.as_ref() == leaf.as_slice());
     if !matches {

@@ -35,6 +35,7 @@ mod read_ahead;
 mod reload;
 #[allow(unsafe_code, reason = "no library wraps gethostbyaddr_r")]
 mod remote;
+mod roots;
 pub mod self_signed;
 mod shared_lookup;
 mod stream;

@@ -8,8 +8,8 @@ use rustls::{
 };
 
 use crate::{
-    chain::Roots, crl::RevocationList, error::Error, identity::VerifiedCertificate, key_pair,
-    reload::Part,
+    crl::RevocationList, error::Error, identity::VerifiedCertificate, key_pair, reload::Part,
+    roots::Roots,
 };
 
 /// Checks that the files contain a PEM certificate chain and the matching key.
@@ -29,7 +29,7 @@ pub fn own_certificate(cert: &Path) -> Result<VerifiedCertificate, Error> {
     let first = CertificateDer::pem_slice_iter(&pem).find_map(Result::ok);
     let first =
         first.ok_or_else(|| failed("tls: failed to find any PEM data in certificate input"))?;
-    VerifiedCertificate::read(&first).map_err(|_| failed("x509: malformed certificate"))
+    VerifiedCertificate::read(&first).map_err(|why| Error::File(why.to_string()))
 }
 
 pub(crate) fn key_pair(cert: &Path, key: &Path) -> Result<Part<CertifiedKey>, Error> {

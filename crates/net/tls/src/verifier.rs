@@ -11,12 +11,13 @@ use rustls::{
 };
 
 use crate::{
-    chain::{Roots, other},
+    chain::{self, invalid},
     crl::RevocationList,
     error::Refusal,
     host_name::{mismatch_error, names_host},
     notes,
     policy::ALGORITHMS,
+    roots::Roots,
     x509::{Certificate, Purpose},
 };
 
@@ -35,9 +36,7 @@ impl Allowed {
     fn allows(&self, certificate: &Certificate<'_>) -> bool {
         match self {
             Allowed::All => true,
-            Allowed::CommonNames(names) => {
-                certificate.common_name().is_ok_and(|name| names.contains(&name))
-            }
+            Allowed::CommonNames(names) => names.contains(&certificate.common_name),
             Allowed::Hosts(hosts) => hosts.iter().any(|host| names_host(certificate, host)),
         }
     }
@@ -54,44 +53,49 @@ pub(crate) struct Checks {
 impl Checks {
     fn verify(
         &self,
-        leaf: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
+        presented: &Presented<'_>,
         now: UnixTime,
         purpose: Purpose,
     ) -> Result<(), CertificateError> {
-        let parsed = Certificate::parse(leaf).map_err(|_| CertificateError::BadEncoding)?;
-        self.roots.verify(leaf, intermediates, now, purpose)?;
-        if !self.allowed.allows(&parsed) {
-            notes::names(&parsed);
-            return Err(other(Refusal::NotAllowed));
+        let Presented { leaf, intermediates } = presented;
+        chain::verify(&self.roots, leaf, intermediates, now, purpose)?;
+        if !self.allowed.allows(leaf) {
+            notes::names(leaf);
+            return Err(Refusal::NotAllowed.into());
         }
         let Some(revoked) = &self.revoked else { return Ok(()) };
         for certificate in std::iter::once(leaf).chain(intermediates) {
-            let certificate =
-                Certificate::parse(certificate).map_err(|_| CertificateError::BadEncoding)?;
             if revoked.contains(certificate.serial) {
-                notes::names(&parsed);
-                let serial = go_text::hex::encode(certificate.serial);
-                return Err(other(Refusal::Revoked(serial)));
+                notes::names(leaf);
+                return Err(Refusal::Revoked(go_text::hex::encode(certificate.serial)).into());
             }
         }
         Ok(())
     }
+}
 
-    fn verify_server(
-        &self,
-        leaf: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        name: &ServerName<'_>,
-        now: UnixTime,
-    ) -> Result<(), CertificateError> {
-        self.verify(leaf, intermediates, now, Purpose::Server)?;
-        let parsed = Certificate::parse(leaf).map_err(|_| CertificateError::BadEncoding)?;
-        let host = name.to_str();
-        if !names_host(&parsed, &host) {
-            return Err(other(Refusal::Chain(mismatch_error(&parsed, &host))));
-        }
-        Ok(())
+/// The certificates that the other side has sent.
+struct Presented<'a> {
+    leaf: Certificate<'a>,
+    intermediates: Vec<Certificate<'a>>,
+}
+
+impl<'a> Presented<'a> {
+    /// As in Go, all must be well-formed, even those that verification does not need.
+    fn parse(
+        leaf: &'a [u8],
+        intermediates: &'a [CertificateDer<'_>],
+    ) -> Result<Presented<'a>, CertificateError> {
+        let parse = |der: &'a [u8], is_leaf: bool| -> Result<Certificate<'a>, CertificateError> {
+            let certificate = Certificate::parse(der).map_err(|why| invalid(why.0))?;
+            match certificate.key.refusal {
+                Some(why) if is_leaf || certificate.key.is_oversized => Err(invalid(why)),
+                _ => Ok(certificate),
+            }
+        };
+        let leaf = parse(leaf, true)?;
+        let intermediates = intermediates.iter().map(|der| parse(der.as_ref(), false));
+        Ok(Presented { leaf, intermediates: intermediates.collect::<Result<_, _>>()? })
     }
 }
 
@@ -103,11 +107,11 @@ const BAD_CERTIFICATE: CertificateError = CertificateError::BadEncoding;
 fn alert_for_client(why: CertificateError) -> CertificateError {
     use CertificateError as E;
     match why {
-        E::UnknownIssuer
-        | E::Expired
-        | E::ExpiredContext { .. }
-        | E::NotValidYet
-        | E::NotValidYetContext { .. } => why,
+        E::UnknownIssuer | E::ExpiredContext { .. } | E::NotValidYetContext { .. } => why,
+        E::Other(other) => match other.0.downcast_ref::<Refusal>() {
+            Some(Refusal::NotIssuer(..)) => E::UnknownIssuer,
+            _ => BAD_CERTIFICATE,
+        },
         _ => BAD_CERTIFICATE,
     }
 }
@@ -167,7 +171,8 @@ impl ClientCertVerifier for ClientVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        let verified = self.0.verify(end_entity, intermediates, now, Purpose::Client);
+        let verified = Presented::parse(end_entity, intermediates)
+            .and_then(|presented| self.0.verify(&presented, now, Purpose::Client));
         verified.map_err(|why| notes::refused(why.clone(), alert_for_client(why)))?;
         Ok(ClientCertVerified::assertion())
     }
@@ -184,10 +189,17 @@ impl ServerCertVerifier for ServerVerifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        if let ServerVerifier::Verified(checks) = self {
-            let verified = checks.verify_server(end_entity, intermediates, server_name, now);
-            verified.map_err(|why| notes::refused(why, BAD_CERTIFICATE))?;
-        }
+        let verified = Presented::parse(end_entity, intermediates).and_then(|presented| {
+            let ServerVerifier::Verified(checks) = self else { return Ok(()) };
+            checks.verify(&presented, now, Purpose::Server)?;
+            let (leaf, host) = (&presented.leaf, server_name.to_str());
+            if names_host(leaf, &host) {
+                Ok(())
+            } else {
+                Err(invalid(&mismatch_error(leaf, &host)))
+            }
+        });
+        verified.map_err(|why| notes::refused(why, BAD_CERTIFICATE))?;
         Ok(ServerCertVerified::assertion())
     }
 
@@ -205,7 +217,7 @@ fn verify_signature(
     let (_, algorithms) = scheme.ok_or(PeerMisbehaved::SignedHandshakeWithUnadvertisedSigScheme)?;
     let algorithms = &algorithms[..algorithms.len().min(algorithms_max)];
     let parsed = Certificate::parse(cert).map_err(|_| CertificateError::BadEncoding)?;
-    if parsed.made_signature(message, dss.signature(), algorithms) {
+    if algorithms.iter().any(|one| parsed.key.has_signed(message, dss.signature(), *one)) {
         Ok(HandshakeSignatureValid::assertion())
     } else {
         Err(CertificateError::BadSignature.into())

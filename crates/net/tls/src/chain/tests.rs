@@ -1,11 +1,12 @@
 //! Tests of chain verification at fixed times.
 
-use std::time::Duration;
+use std::path::Path;
 
 use rcgen::{
     BasicConstraints, CertificateParams, CustomExtension, ExtendedKeyUsagePurpose as Usage,
-    GeneralSubtree, IsCa, KeyUsagePurpose, NameConstraints,
+    GeneralSubtree, IsCa, Issuer, KeyPair, KeyUsagePurpose, NameConstraints, date_time_ymd,
 };
+use rustls::pki_types::{CertificateDer, pem::PemObject};
 
 use super::*;
 use crate::tests::ca::{Ca, Leaf, ca_params, testdata, testdata_pair};
@@ -23,6 +24,19 @@ fn certificate(path: &Path) -> CertificateDer<'static> {
 
 fn roots(path: &Path) -> Roots {
     Roots::load(path).unwrap()
+}
+
+impl Roots {
+    fn verify(
+        &self,
+        leaf: &[u8],
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+        purpose: Purpose,
+    ) -> Result<(), CertificateError> {
+        let cas: Vec<_> = intermediates.iter().map(|ca| Certificate::parse(ca).unwrap()).collect();
+        verify(self, &Certificate::parse(leaf).unwrap(), &cas, now, purpose)
+    }
 }
 
 fn is_client(roots: &Roots, leaf: &CertificateDer<'_>) -> bool {
@@ -140,13 +154,78 @@ fn name_constraints_are_enforced() {
     assert!(!is_client(&roots, &leaf(&["a.bad.example"], Usage::ClientAuth)));
     assert!(is_client(&roots, &leaf(&["a.good.example"], Usage::Any)));
     assert!(!is_client(&roots, &leaf(&["a.bad.example"], Usage::Any)));
-    // The fallback for directly signed certificates does not apply to a CA with name constraints.
-    let leaf = Leaf { is_ca: true, ..Leaf::named("authority") };
-    assert!(!is_client(&roots, &certificate(&constrained.issue(&leaf).cert)));
+    assert!(is_client(&roots, &leaf(&["*.good.example"], Usage::Any)));
+}
+
+#[test]
+fn a_constraint_of_an_unknown_kind_only_requires_well_formed_names() {
+    let directory_name = b"\x30\x08\xa0\x06\x30\x04\xa4\x02\x30\x00".to_vec();
+    let mut params = ca_params("constrained");
+    params.custom_extensions =
+        vec![CustomExtension::from_oid_content(&[2, 5, 29, 30], directory_name)];
+    let ca = Ca::new("root").below_with(params);
+    for (names, is_accepted) in [(&["a.example"], true), (&["a..example"], false)] {
+        let leaf = certificate(&ca.issue(&Leaf { names, ..Leaf::default() }).cert);
+        assert_eq!(is_client(&roots(&ca.file()), &leaf), is_accepted);
+    }
+}
+
+#[test]
+fn a_renewed_root_is_trusted_wherever_its_old_copy_is_in_the_file() {
+    let [root_key, middle_key, leaf_key] = [(); 3].map(|()| KeyPair::generate().unwrap());
+    let (mut expired, mut short) = (ca_params("root"), ca_params("root"));
+    expired.not_after = date_time_ymd(2029, 1, 1);
+    short.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+    let [expired, short, renewed] =
+        [expired, short, ca_params("root")].map(|root| root.self_signed(&root_key).unwrap().pem());
+    let by_root = Issuer::new(ca_params("root"), root_key);
+    let middle = [ca_params("middle").signed_by(&middle_key, &by_root).unwrap().der().clone()];
+    let by_middle = Issuer::new(ca_params("middle"), middle_key);
+    let leaf = Leaf::default().params().signed_by(&leaf_key, &by_middle).unwrap();
+    let directory = Ca::new("unused");
+    let accepts = |pem: &str| {
+        let roots = roots(&directory.write("ca.crt", pem.as_bytes()));
+        [Purpose::Client, Purpose::Server]
+            .map(|purpose| roots.verify(leaf.der(), &middle, at(NOW), purpose).is_ok())
+    };
+    for old in [expired, short] {
+        assert_eq!(accepts(&old), [false; 2]);
+        assert_eq!(accepts(&format!("{old}{renewed}")), [true; 2]);
+        assert_eq!(accepts(&format!("{renewed}{old}")), [true; 2]);
+    }
+}
+
+#[test]
+fn the_search_ends_among_cas_that_all_sign_each_other() {
+    let issuer = Issuer::new(ca_params("ca"), KeyPair::generate().unwrap());
+    let issue = |number: u8| {
+        let mut params = ca_params("ca");
+        params.subject_alt_names = vec![rcgen::SanType::IpAddress([127, 0, 0, number].into())];
+        params.signed_by(issuer.key(), &issuer).unwrap().der().clone()
+    };
+    let cas: Vec<_> = (1..=30).map(issue).collect();
+    let error = Roots::default().verify(&issue(0), &cas, at(NOW), Purpose::Client).unwrap_err();
+    assert!(format!("{error:?}").contains("attempts limit reached"), "{error:?}");
+}
+
+#[test]
+fn the_comparisons_with_name_constraints_are_bounded() {
+    let names = |count: usize| (0..count).map(|n| format!("n{}.example", n % 500));
+    let mut params = ca_params("constrained");
+    params.name_constraints = Some(NameConstraints {
+        permitted_subtrees: names(500).map(GeneralSubtree::DnsName).collect(),
+        excluded_subtrees: Vec::new(),
+    });
+    let ca = Ca::new("root").below_with(params);
+    for (count, is_accepted) in [(500, true), (501, false)] {
+        let leaf = CertificateParams::new(names(count).collect::<Vec<_>>()).unwrap();
+        let leaf = certificate(&ca.issue_with(leaf, "").cert);
+        assert_eq!(is_client(&roots(&ca.file()), &leaf), is_accepted);
+    }
 }
 
 #[test]
 fn a_bundle_has_every_certificate_of_its_file() {
-    assert_eq!(roots(&testdata("bundle.crt")).anchors.len(), 3);
+    assert_eq!(roots(&testdata("bundle.crt")).certificates().len(), 3);
     assert!(roots(&testdata("README.md")).is_empty());
 }

@@ -97,7 +97,8 @@ async fn a_chain_must_lead_to_a_valid_root() {
     let options = ServerOptions { trusted_ca_file: Some(expired.file()), ..strict_server(&root) };
     let refusal = connect(options, client(&root, Some(&pair))).await.refusal();
     let reason = "certificate has expired or is not yet valid";
-    assert_eq!(refusal, format!("{FAILED}{reason}"));
+    assert!(refusal.starts_with(&format!("{FAILED}{reason}")), "{refusal}");
+    assert!(refusal.ends_with("is after 2001-01-01T00:00:00Z"), "{refusal}");
 }
 
 #[tokio::test]

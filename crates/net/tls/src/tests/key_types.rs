@@ -49,7 +49,7 @@ async fn a_signature_with_sha1_is_refused_by_name() {
     let (_, client) = mutual(&testdata_pair("keys/sha1"), testdata("keys/rsa-3000.crt"));
     let outcome = connect(server(&testdata_pair("keys/sha1")), client).await;
     let error = outcome.opened.unwrap_err();
-    assert!(error.ends_with("cannot verify signature: insecure algorithm SHA1-RSA"), "{error}");
+    assert!(error.contains("cannot verify signature: insecure algorithm SHA1-RSA"), "{error}");
 }
 
 #[tokio::test]

@@ -7,7 +7,7 @@ use x509_cert::{
     ext::pkix,
 };
 
-use super::*;
+use super::{names::read_text, *};
 use crate::tests::ca::testdata;
 
 fn der(name: &str) -> CertificateDer<'static> {
@@ -102,18 +102,14 @@ fn certificates_that_the_library_rejects_are_accepted() {
     let usual = Parts::usual;
     assert!(library_accepts(&usual().encode()));
     check("a long serial", Parts { serial: vec![1; 32], ..usual() }, |read| read.serial == [1; 32]);
-    check("a padded serial", Parts { serial: vec![0, 0, 5], ..usual() }, |read| read.serial == [5]);
     let year_one = Parts { not_before: "00010101000000Z", ..usual() };
-    check("the year 1", year_one, |read| read.is_valid_at(0));
+    check("the year 1", year_one, |read| read.not_before == -62_135_596_800);
     let names = |names| Parts { names, ..usual() };
-    check("a UniversalString", names([b"\x1c\x04\0\0\0o", b"\x0c\x01n"]), |read| {
-        read.common_name().unwrap() == "n"
-    });
-    check("a wildcard in a PrintableString", names([b"\x0c\x01o", b"\x13\x04*._@"]), |read| {
-        read.common_name().unwrap() == "*._@"
+    check("a wildcard in a PrintableString", names([b"\x0c\x01o", b"\x13\x04*.a&"]), |read| {
+        read.common_name == "*.a&"
     });
     check("Latin-1 in a TeletexString", names([b"\x0c\x01o", b"\x14\x03zo\xeb"]), |read| {
-        read.common_name().unwrap() == "zoë"
+        read.common_name == "zoë"
     });
     let long = Parts { extension: Some((vec![0x2b; 45], vec![])), ..usual() };
     check("a long extension identifier", long, |read| !read.has_unknown_critical);
@@ -124,27 +120,40 @@ fn certificates_that_the_library_rejects_are_accepted() {
     });
     let constraints = sequence(&[b"\x01\x01\xff\x02\x04\x7f\xff\xff\xff"]);
     check("a large path length", Parts::with_extension(19, constraints), |read| {
-        read.may_issue() && read.allows_below(1000)
+        read.may_issue() && read.path_length == Some(0x7fff_ffff)
     });
     let usage = element(Tag::BitString, &[&[0, 0x04, 0, 0]]);
-    check("a padded key usage", Parts::with_extension(15, usage), |read| {
-        read.may_sign == Some(true)
-    });
-    // An e-mail address that is not ASCII, an X.400 address, and a DNS name.
-    let others = sequence(&[b"\x81\x02\xc3\xab\xa3\x00\x82\x03a_b"]);
+    check("a padded key usage", Parts::with_extension(15, usage), |read| !read.forbids_signing);
+    // An X.400 address and a DNS name.
+    let others = sequence(&[b"\xa3\x00\x82\x03a_b"]);
     check("unusual alternative names", Parts::with_extension(17, others), |read| {
         read.dns_names == ["a_b"]
     });
 }
 
 #[test]
-fn every_version_and_any_serial_number_is_accepted() {
+fn certificates_that_go_cannot_parse_are_rejected_with_the_reason() {
+    let usual = Parts::usual;
+    let email = sequence(&[b"\x81\x02\xc3\xab"]);
+    for (parts, why) in [
+        (Parts { serial: vec![0x80, 1], ..usual() }, "negative serial number"),
+        (Parts { serial: vec![0, 0, 5], ..usual() }, "malformed serial number"),
+        (Parts { names: [b"\x1c\x04\0\0\0o", b"\x0c\x01n"], ..usual() }, "malformed issuer"),
+        (Parts { names: [b"\x0c\x01o", b"\x13\x01_"], ..usual() }, "malformed issuer"),
+        (Parts::with_extension(17, email), "invalid subject alternative names"),
+    ] {
+        assert_eq!(Certificate::parse(&parts.encode()).unwrap_err(), Invalid(why));
+    }
+}
+
+#[test]
+fn versions_and_serial_numbers_are_read() {
     for (version, is_v3) in [(None, false), (Some(0), false), (Some(1), false), (Some(2), true)] {
         let der = Parts { version, ..Parts::usual() }.encode();
         assert_eq!(Certificate::parse(&der).unwrap().is_v3, is_v3);
     }
     assert!(Certificate::parse(&Parts { version: Some(3), ..Parts::usual() }.encode()).is_err());
-    for (serial, read) in [(&[0][..], &[][..]), (&[0x80, 1], &[0x80, 1]), (&[0, 0x80], &[0x80])] {
+    for (serial, read) in [(&[0][..], &[][..]), (&[0, 0x80], &[0x80])] {
         let der = Parts { serial: serial.to_vec(), ..Parts::usual() }.encode();
         assert_eq!(Certificate::parse(&der).unwrap().serial, read);
     }
@@ -161,13 +170,13 @@ fn the_library_reads_the_same_fields_from_ordinary_certificates() {
         let theirs = x509_cert::Certificate::from_der(&der).unwrap();
         let theirs = theirs.tbs_certificate();
         assert_eq!(ours.serial, significant(theirs.serial_number().as_bytes()));
-        assert_eq!(ours.key_info, theirs.subject_public_key_info().to_der().unwrap());
+        assert_eq!(ours.key.info, theirs.subject_public_key_info().to_der().unwrap());
         let name = theirs.subject().common_name().unwrap().map(String::from);
-        assert_eq!(ours.common_name().unwrap(), name.unwrap_or_default());
+        assert_eq!(ours.common_name, name.unwrap_or_default());
         let constraints = theirs.get_extension::<pkix::BasicConstraints>().unwrap();
-        assert_eq!(ours.is_ca, constraints.map(|(_, constraints)| constraints.ca));
+        assert_eq!(ours.is_ca, constraints.is_some_and(|(_, constraints)| constraints.ca));
         let usage = theirs.get_extension::<pkix::KeyUsage>().unwrap();
-        assert_eq!(ours.may_sign, usage.map(|(_, usage)| usage.key_cert_sign()));
+        assert_eq!(ours.forbids_signing, usage.is_some_and(|(_, usage)| !usage.key_cert_sign()));
         compared += 1;
     }
     assert!(compared >= 15, "{compared}");
@@ -178,13 +187,12 @@ fn the_fields_of_a_certificate_are_read() {
     let der = der("kubeadm-server.crt");
     let read = Certificate::parse(&der).unwrap();
     assert_eq!(read.serial, [0x10, 0x04]);
-    assert_eq!(read.common_name().unwrap(), "node1");
+    assert_eq!(read.common_name, "node1");
     assert_eq!(read.dns_names, ["localhost"]);
     let addresses: Vec<IpAddr> = vec!["127.0.0.1".parse().unwrap(), "::1".parse().unwrap()];
     assert_eq!(read.ip_addresses, addresses);
     // 2020-01-01 and 2120-01-01.
     assert_eq!((read.not_before, read.not_after), (1_577_836_800, 4_733_510_400));
-    assert!(read.is_valid_at(1_577_836_800) && !read.is_valid_at(1_577_836_799));
     assert!(read.serves(Purpose::Client) && read.serves(Purpose::Server));
     assert!(read.is_v3 && !read.may_issue() && !read.has_unknown_critical);
 }
@@ -195,20 +203,18 @@ fn cas_and_version_1_certificates_may_issue() {
     let (ca, old) = (Certificate::parse(&ca).unwrap(), Certificate::parse(&old).unwrap());
     assert!(ca.may_issue());
     assert!(!old.is_v3 && old.may_issue());
-    let algorithms = crate::policy::ALGORITHMS.all;
-    assert!(ca.is_signed_by(&ca, algorithms) && old.is_signed_by(&ca, algorithms));
-    assert!(!ca.is_signed_by(&old, algorithms));
+    assert!(ca.check_signature_from(&ca).is_ok() && old.check_signature_from(&ca).is_ok());
+    assert!(ca.check_signature_from(&old).is_err());
     // The key usage of etcd's self-signed certificate does not allow signing certificates.
     let auto = der("etcd-auto.crt");
     let auto = Certificate::parse(&auto).unwrap();
-    assert!(!auto.may_issue() && auto.is_signed_by(&auto, algorithms));
-    assert_eq!(auto.common_name().unwrap(), "");
+    assert!(!auto.may_issue() && auto.check_signature_from(&auto).is_err());
+    assert_eq!(auto.common_name, "");
     assert!(auto.serves(Purpose::Server) && !auto.serves(Purpose::Client));
 }
 
 #[test]
 fn a_changed_byte_breaks_the_signature() {
-    let algorithms = crate::policy::ALGORITHMS.all;
     for (ca, leaf) in [
         ("ca-p521.crt", "p521-server.crt"),
         ("ca-ec.crt", "sha512-client.crt"),
@@ -220,11 +226,11 @@ fn a_changed_byte_breaks_the_signature() {
         for at in [leaf.len() / 3, leaf.len() - 5] {
             let mut changed = leaf.to_vec();
             changed[at] ^= 1;
-            let signed =
-                Certificate::parse(&changed).is_ok_and(|read| read.is_signed_by(&ca, algorithms));
+            let signed = Certificate::parse(&changed)
+                .is_ok_and(|read| read.check_signature_from(&ca).is_ok());
             assert!(!signed, "byte {at}");
         }
-        assert!(Certificate::parse(&leaf).unwrap().is_signed_by(&ca, algorithms));
+        assert!(Certificate::parse(&leaf).unwrap().check_signature_from(&ca).is_ok());
     }
 }
 
@@ -237,25 +243,27 @@ fn times_are_parsed_and_validated() {
     for (tag, text, seconds) in [
         (Tag::UtcTime, "700101000000Z", 0),
         (Tag::UtcTime, "491231235959Z", 2_524_607_999),
-        (Tag::UtcTime, "500101000000Z", 0),
-        (Tag::UtcTime, "691231235959Z", 0),
-        (Tag::GeneralizedTime, "00010101000000Z", 0),
+        (Tag::UtcTime, "500101000000Z", -631_152_000),
+        (Tag::UtcTime, "691231235959Z", -1),
+        (Tag::UtcTime, "7001010001Z", 60),
+        (Tag::UtcTime, "700101000000-0130", 5400),
+        (Tag::GeneralizedTime, "00010101000000Z", -62_135_596_800),
         (Tag::GeneralizedTime, "19700101000001Z", 1),
         (Tag::GeneralizedTime, "20000229120000Z", 951_825_600),
         (Tag::GeneralizedTime, "99991231235959Z", 253_402_300_799),
     ] {
-        assert_eq!(time(tag, text), Ok(seconds), "{text}");
+        assert_eq!(time(tag, text), Some(seconds), "{text}");
     }
     for (tag, text) in [
-        (Tag::UtcTime, "7001010000Z"),
-        (Tag::UtcTime, "700101000000+0100"),
+        (Tag::UtcTime, "700101000060Z"),
+        (Tag::UtcTime, "700101000000+0000"),
         (Tag::UtcTime, "701301000000Z"),
         (Tag::UtcTime, "70010100000aZ"),
         (Tag::UtcTime, "230229000000Z"),
         (Tag::GeneralizedTime, "20000101240000Z"),
         (Tag::Integer, "700101000000Z"),
     ] {
-        assert_eq!(time(tag, text), Err(Malformed), "{text}");
+        assert_eq!(time(tag, text), None, "{text}");
     }
 }
 
@@ -267,16 +275,6 @@ fn each_string_type_is_decoded() {
     assert_eq!(read_text(Tag::PrintableString, "zoë".as_bytes()), Err(Malformed));
     assert_eq!(read_text(Tag::BmpString, &[0]), Err(Malformed));
     assert_eq!(read_text(Tag::Integer, b"1"), Err(Malformed));
-}
-
-#[test]
-fn attributes_other_than_the_common_name_are_skipped() {
-    // An organization as a UniversalString, which the DER reader has no tag for, and then the
-    // common name.
-    let subject = b"\x31\x0d\x30\x0b\x06\x03\x55\x04\x0a\x1c\x04\0\0\0o\x31\x0a\x30\x08\x06\x03\x55\x04\x03\x0c\x01n";
-    let der = der("kubeadm-server.crt");
-    let read = Certificate { subject, ..Certificate::parse(&der).unwrap() };
-    assert_eq!(read.common_name().unwrap(), "n");
 }
 
 proptest! {
@@ -292,7 +290,7 @@ proptest! {
             let at = at % bytes.len();
             bytes[at] = byte;
             if let Ok(read) = Certificate::parse(&bytes) {
-                let _whatever = (read.common_name(), read.serves(Purpose::Client));
+                let _whatever = (read.check_signature_from(&read), read.serves(Purpose::Client));
             }
             prop_assert!(Certificate::parse(&bytes[..cut % bytes.len()]).is_err());
         }
