@@ -14,6 +14,7 @@ mod reference;
 mod repair;
 mod reversible;
 mod secrets;
+mod server_log;
 mod sh;
 mod systemd;
 mod tls;

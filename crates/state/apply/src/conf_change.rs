@@ -3,7 +3,7 @@
 use api::{error::Error, ids::MemberId, raftpb::ConfChange};
 use membership::{Change, Invalid, Member};
 
-use crate::{ApplyError, Effect, Response, Shared, outcome::Effects, v2};
+use crate::{ApplyError, Effect, MemberChange, Response, Shared, outcome::Effects, v2};
 
 /// Applies a membership change, and returns the members after it.
 ///
@@ -19,10 +19,22 @@ pub(crate) fn conf_change(
     let mut membership = shared.membership_mut();
     match membership.validate(&change) {
         Ok(valid) => {
+            let id = MemberId(change.node_id);
+            let former = membership.member(id).cloned();
             membership.apply(&valid, &mut out.ops);
             v2::conf_changed(shared, &valid, out);
             out.effects.push(Effect::ConfChange(change));
-            out.effects.extend(peer_effect(local, valid));
+            let kind = match valid {
+                Change::Add(_) => MemberChange::Added,
+                Change::Promote(_) => MemberChange::Promoted,
+                Change::Update { .. } => MemberChange::Updated,
+                Change::Remove(_) => MemberChange::Removed,
+            };
+            let member = membership.member(id).cloned().or(former);
+            out.effects.extend(member.map(|member| Effect::Member(kind, member)));
+            if valid == Change::Remove(local) {
+                out.effects.push(Effect::RemovedSelf);
+            }
             let members: Vec<Member> = membership.members().cloned().collect();
             Ok(Response::Members(members))
         }
@@ -47,20 +59,5 @@ pub(crate) fn check(shared: &Shared, change: &ConfChange) -> Result<(), String> 
     match shared.membership().validate(change) {
         Err(Invalid::Malformed(reason)) => Err(format!("a malformed conf change: {reason}")),
         Ok(_) | Err(Invalid::Refused(_)) => Ok(()),
-    }
-}
-
-/// Returns a change's effect on the connections to other members.
-fn peer_effect(local: MemberId, change: Change) -> Option<Effect> {
-    match change {
-        Change::Add(Member { id, peer_urls, .. }) if id != local => {
-            Some(Effect::AddPeer { id, peer_urls })
-        }
-        Change::Update { id, peer_urls } if id != local => {
-            Some(Effect::UpdatePeer { id, peer_urls })
-        }
-        Change::Remove(id) if id == local => Some(Effect::RemovedSelf),
-        Change::Remove(id) => Some(Effect::RemovePeer(id)),
-        Change::Add(_) | Change::Update { .. } | Change::Promote(_) => None,
     }
 }

@@ -40,7 +40,7 @@ pub mod validate;
 pub use crate::lease::CHECKPOINTS_STORED_FROM;
 pub use alarm::Alarms;
 pub use machine::{Config, Context, OpenError, StateMachine};
-pub use outcome::{Applied, ApplyError, Effect, Response, Unfinished};
+pub use outcome::{Applied, ApplyError, Effect, MemberChange, Response, Unfinished};
 pub use payload::{Payload, PayloadError, RequestKind};
 pub use permit::Permit;
 pub use quota::Quota;

@@ -6,7 +6,7 @@ use api::{
     error::{Code, Error},
     etcdserverpb as pb,
     event::Changes,
-    ids::{MemberId, Term},
+    ids::Term,
     raftpb::ConfChange,
 };
 use backend::Op;
@@ -92,12 +92,8 @@ pub enum Effect {
     /// Raft must be informed of a membership change. A rejected change has node ID 0, which Raft treats
     /// as a no-op.
     ConfChange(ConfChange),
-    /// Another member joined.
-    AddPeer { id: MemberId, peer_urls: Vec<String> },
-    /// Another member's peer URLs changed.
-    UpdatePeer { id: MemberId, peer_urls: Vec<String> },
-    /// Another member was removed.
-    RemovePeer(MemberId),
+    /// The membership has changed. This has the new record of the member, or the last one.
+    Member(MemberChange, Member),
     /// This member was removed. It must respond and then stop.
     RemovedSelf,
     /// The cluster version was set. After a downgrade, the member must create a Raft snapshot that the
@@ -109,6 +105,14 @@ pub enum Effect {
     },
     /// The entry was skipped, because this release does not know its request.
     UnknownRequest,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MemberChange {
+    Added,
+    Promoted,
+    Updated,
+    Removed,
 }
 
 /// The reason why a request failed, as its client sees it.

@@ -43,6 +43,7 @@ impl Proposer {
             // Otherwise the cluster would have no leader for an election timeout.
             self.hand_over_leadership().await;
         }
+        let proposed = (change.r#type(), change.node_id);
         let mut outcome = pin!(self.outcome(self.wait_for(change.id)));
         while self.waiters.waits(change.id) {
             // The index is read first, so that the check sees at least this state.
@@ -55,11 +56,11 @@ impl Proposer {
                 self.waiters.waits(id) && leader_discards().await
             };
             tokio::select! {
-                outcome = &mut outcome => return members_in(outcome),
+                outcome = &mut outcome => return self.conclude(proposed, outcome),
                 true = is_discarded => {}
             }
         }
-        members_in(outcome.await)
+        self.conclude(proposed, outcome.await)
     }
 
     /// Proposes a change that this leader decided on when its status was `seen`. Fails with "too many
@@ -70,9 +71,26 @@ impl Proposer {
         seen: &raft_node::Status,
     ) -> Result<Vec<Member>, Failure> {
         change.id = self.next_id();
+        let proposed = (change.r#type(), change.node_id);
         let (sent, term, members_at) = (self.wait_for(change.id), seen.term, seen.members_at);
         self.node_inbox.push_always(NodeEvent::ChangeAsLeader { change, term, members_at });
-        members_in(self.outcome(sent).await)
+        self.conclude(proposed, self.outcome(sent).await)
+    }
+
+    /// Logs a change that this member has proposed, if it has taken effect.
+    fn conclude(
+        &self,
+        (kind, id): (ConfChangeType, u64),
+        outcome: Outcome,
+    ) -> Result<Vec<Member>, Failure> {
+        let members = members_in(outcome)?;
+        tracing::info!(
+            "local-member-id" = %self.status.member,
+            "raft-conf-change" = kind.as_str_name(),
+            "raft-conf-change-node-id" = %MemberId(id),
+            "applied a configuration change through raft"
+        );
+        Ok(members)
     }
 
     /// Transfers leadership to `target`, and waits up to `limit` until this member sees it as the

@@ -1,5 +1,6 @@
 //! The state that a member publishes: its IDs, the leader, log positions and the results of periodic checks.
 
+mod changes;
 mod connections;
 mod durable;
 mod events;

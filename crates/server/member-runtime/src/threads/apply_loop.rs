@@ -210,9 +210,7 @@ impl ApplyHooks for MemberHooks<'_> {
                 handle.status.events.cluster_version();
             }
             Effect::UnknownRequest => tracing::warn!("skipped a Raft entry of unknown type"),
-            Effect::AddPeer { id, peer_urls } => handle.status.network.add(id, &peer_urls),
-            Effect::UpdatePeer { id, peer_urls } => handle.status.network.update(id, &peer_urls),
-            Effect::RemovePeer(id) => handle.status.network.remove(id),
+            Effect::Member(change, member) => handle.status.member_changed(change, &member),
             Effect::RemovedSelf => super::node_loop::announce_removal(handle),
         }
     }

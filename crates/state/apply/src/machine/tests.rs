@@ -384,12 +384,17 @@ fn remove_member(id: u64) -> ConfChange {
 
 #[test]
 fn raft_is_informed_of_accepted_and_rejected_conf_changes() {
+    use crate::MemberChange::{Added, Removed};
+    let record = |member: &Member, id| member.shared.membership().member(MemberId(id)).cloned();
     let mut member = Member::new();
     let applied = member.conf_change(&add_member(1, false));
     assert_eq!(applied.request_id, 501);
-    assert_eq!(applied.effects, [Effect::ConfChange(add_member(1, false))]);
+    let first = record(&member, 1).unwrap();
+    let own = Effect::Member(Added, first.clone());
+    assert_eq!(applied.effects, [Effect::ConfChange(add_member(1, false)), own]);
     let applied = member.conf_change(&add_member(2, false));
-    let peer = Effect::AddPeer { id: MemberId(2), peer_urls: vec!["http://m2:2380".into()] };
+    let second = record(&member, 2).unwrap();
+    let peer = Effect::Member(Added, second.clone());
     assert_eq!(applied.effects, [Effect::ConfChange(add_member(2, false)), peer]);
     let Ok(Response::Members(members)) = applied.result else { panic!("no members") };
     assert_eq!(members.iter().map(|m| m.id.0).collect::<Vec<_>>(), [1, 2]);
@@ -404,10 +409,10 @@ fn raft_is_informed_of_accepted_and_rejected_conf_changes() {
     assert_eq!(applied.result, Err(Error::MemberExist.into()));
 
     let applied = member.conf_change(&remove_member(2));
-    assert_eq!(applied.effects[1..], [Effect::RemovePeer(MemberId(2))]);
+    assert_eq!(applied.effects[1..], [Effect::Member(Removed, second)]);
     member.conf_change(&add_member(3, false));
     let applied = member.conf_change(&remove_member(1));
-    assert_eq!(applied.effects[1..], [Effect::RemovedSelf]);
+    assert_eq!(applied.effects[1..], [Effect::Member(Removed, first), Effect::RemovedSelf]);
     assert!(member.shared.membership().is_removed(MemberId(1)));
 }
 

@@ -1,0 +1,89 @@
+//! Compares the log messages that scripts wait for with those of a real etcd.
+
+use std::{collections::BTreeMap, path::Path};
+
+use cluster::{
+    binary::Binary,
+    process::{self, PATIENT_ETCDCTL, Process},
+};
+use serde_json::Value;
+
+use crate::process::{free_ports, oxetcd, poll};
+
+/// The member that logs a message, a text that selects the line, and the message.
+const MESSAGES: [(&str, &str, &str); 12] = [
+    ("a", "", "added member"),
+    ("a", "JOINED", "added member"),
+    ("a", "", "promote member"),
+    ("a", "", "updated member"),
+    ("a", "", "removed member"),
+    ("a", "", "applied a configuration change through raft"),
+    ("a", "", "added remote peer"),
+    ("a", "", "removed remote peer"),
+    ("a", r#"reader-type":"stream Message"#, ESTABLISHED),
+    ("a", r#"writer-type":"stream Message"#, ESTABLISHED),
+    ("x", "", "request sent was ignored by remote peer due to cluster ID mismatch"),
+    ("x", "", "request cluster ID mismatch"),
+];
+const ESTABLISHED: &str = "established TCP streaming connection with remote peer";
+
+/// Lets `b` join and leave the cluster of `a`, while `x` and `y` disagree about their cluster's ID.
+/// Returns the fields of each of [`MESSAGES`].
+fn logged(server: &Path, ports: [u16; 8]) -> [BTreeMap<String, Value>; MESSAGES.len()] {
+    let dir = tempfile::tempdir().unwrap();
+    let [a, b, x, y, clients @ ..] = ports.map(|port| format!("http://127.0.0.1:{port}"));
+    let start = |name: &str, peer: &str, client: &str, cluster: &str, extra: &str| {
+        let line = format!(
+            "--name={name} --listen-peer-urls={peer} --initial-advertise-peer-urls={peer} \
+             --listen-client-urls={client} --advertise-client-urls={client} --unsafe-no-fsync \
+             --strict-reconfig-check=false --initial-cluster={cluster} --initial-cluster-{extra}"
+        );
+        let mut command = process::command(server);
+        command.args(line.split(' ')).current_dir(&dir);
+        Process::start(command, &dir.path().join(name)).unwrap()
+    };
+    let ctl = |line: &str| {
+        let mut command = oxetcd();
+        command.args(["ctl", "--endpoints", &clients[0]]).args(line.split(' '));
+        command.envs(PATIENT_ETCDCTL);
+        poll(|| process::stdout_of(&mut command).map_err(|error| format!("{error:#}")))
+    };
+    let _x = start("x", &x, &clients[2], &format!("x={x},y={y}"), "token=one");
+    let _y = start("y", &y, &clients[3], &format!("x={x},y={y}"), "token=two");
+    let _a = start("a", &a, &clients[0], &format!("a={a}"), "state=new");
+    let added = ctl(&format!("member add b --learner --peer-urls={b}"));
+    let id = added.split_whitespace().nth(1).unwrap();
+    let _b = start("b", &b, &clients[1], &format!("a={a},b={b}"), "state=existing");
+    let find = |(name, text, message): (&str, &str, &str)| -> BTreeMap<String, Value> {
+        poll(|| {
+            // The ID of an added member depends on the time.
+            let log = process::read_log(&dir.path().join(name)).replace(id, "JOINED");
+            let message = format!(r#""msg":"{message}""#);
+            let line = log.lines().find(|line| line.contains(&message) && line.contains(text));
+            let fields = line.and_then(|line| serde_json::from_str(line).ok());
+            fields.ok_or_else(|| format!("no {message} in:\n{log}"))
+        })
+    };
+    for message in MESSAGES.into_iter().filter(|message| message.2 == ESTABLISHED) {
+        find(message);
+    }
+    ctl(&format!("member promote {id}"));
+    ctl(&format!("member update {id} --peer-urls={b}"));
+    ctl(&format!("member remove {id}"));
+    MESSAGES.map(find)
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn messages_about_members_have_the_fields_and_values_of_etcd() {
+    let ports = free_ports();
+    let theirs = logged(&Binary::reference().unwrap().path, ports);
+    let ours = logged(env!("CARGO_BIN_EXE_oxetcd").as_ref(), ports);
+    for (theirs, ours) in theirs.iter().zip(&ours) {
+        for (name, value) in theirs {
+            let varies = name == "ts" || name == "caller" || name.ends_with("version");
+            let is_same = ours.get(name).is_some_and(|own| varies || own == value);
+            assert!(is_same, "{name} differs:\netcd: {theirs:?}\nours: {ours:?}");
+        }
+    }
+}
