@@ -8,6 +8,7 @@ mod http;
 mod kubeadm;
 mod offline;
 mod placeholder;
+mod platform;
 mod process;
 mod proxy;
 mod reference;

@@ -1,0 +1,168 @@
+//! Tests what etcd gets from Go's runtime and network library (`docs/internals/spec/platform.md`).
+
+use std::{io, os::unix::process::CommandExt as _, process::Command};
+
+use cluster::process::{self, Signal, stopped_gracefully};
+use libc::{BPF_ABS, BPF_JEQ, BPF_JMP, BPF_LD, BPF_RET, BPF_W, c_ulong};
+use rustix::process::{Pid, kill_process};
+use tempfile::TempDir;
+
+use crate::process::{Process, await_text, free_ports, lone_member, oxetcd};
+
+const SERVES: &str = "ready to serve client requests";
+
+/// Makes a system call fail with `errno`, either always or for one value of its first argument.
+fn deny(command: &mut Command, call: libc::c_long, argument: Option<i32>, errno: i32) {
+    let step = |code: u32, jf, k| libc::sock_filter { code: code as u16, jt: 0, jf, k };
+    let mut steps = [
+        step(BPF_LD | BPF_W | BPF_ABS, 0, 0),
+        step(BPF_JMP | BPF_JEQ, 3, call as u32),
+        step(BPF_LD | BPF_W | BPF_ABS, 0, 16),
+        step(BPF_JMP | BPF_JEQ, u8::from(argument.is_some()), argument.unwrap_or(0) as u32),
+        step(BPF_RET, 0, libc::SECCOMP_RET_ERRNO | errno as u32),
+        step(BPF_RET, 0, libc::SECCOMP_RET_ALLOW),
+    ];
+    let install = move || {
+        rustix::thread::set_no_new_privs(true)?;
+        let filter = libc::sock_fprog { len: steps.len() as u16, filter: steps.as_mut_ptr() };
+        let mode = c_ulong::from(libc::SECCOMP_MODE_FILTER);
+        // SAFETY: the pointer refers to `filter`, which the kernel copies with its steps.
+        match unsafe { libc::prctl(libc::PR_SET_SECCOMP, mode, &raw const filter) } {
+            0 => Ok(()),
+            _ => Err(io::Error::last_os_error()),
+        }
+    };
+    // SAFETY: between fork and exec, the closure only makes system calls.
+    unsafe { command.pre_exec(install) };
+}
+
+fn member_arguments() -> Vec<String> {
+    let [port] = free_ports();
+    let url = |kind| format!("--{kind}-client-urls=http://127.0.0.1:{port}");
+    lone_member(&[&url("listen"), &url("advertise")])
+}
+
+/// Starts a process, and waits until it has logged `text`.
+fn start(mut command: Command, arguments: &[String], text: &str) -> (TempDir, process::Process) {
+    let dir = TempDir::new().unwrap();
+    let log = dir.path().join("log");
+    command.args(arguments).current_dir(&dir);
+    let child = process::Process::start(command, &log).unwrap();
+    await_text(|| process::read_log(&log), |log| log.contains(text));
+    (dir, child)
+}
+
+#[test]
+fn a_member_serves_where_clone3_is_not_permitted() {
+    let mut command = oxetcd();
+    deny(&mut command, libc::SYS_clone3, None, libc::EPERM);
+    let (_dir, _child) = start(command, &member_arguments(), SERVES);
+}
+
+#[test]
+fn a_member_that_can_start_no_thread_says_so() {
+    for errno in [libc::EAGAIN, libc::EPERM] {
+        let mut command = oxetcd();
+        deny(&mut command, libc::SYS_clone3, None, errno);
+        deny(&mut command, libc::SYS_clone, None, errno);
+        let (_dir, mut child) = start(command, &member_arguments(), "failed to start a thread");
+        assert_eq!(child.wait_blocking().unwrap().code(), Some(1));
+    }
+}
+
+#[test]
+fn the_ipv6_wildcard_works_on_a_kernel_without_ipv6() {
+    let without_ipv6 = || {
+        let mut command = oxetcd();
+        deny(&mut command, libc::SYS_socket, Some(libc::AF_INET6), libc::EAFNOSUPPORT);
+        command
+    };
+    let [port] = free_ports();
+    let url = |flag| format!("--{flag}=http://[::]:{port}");
+    let arguments = lone_member(&[&url("listen-client-urls"), &url("advertise-client-urls")]);
+    let (_dir, _child) = start(without_ipv6(), &arguments, SERVES);
+    let mut ctl = without_ipv6();
+    ctl.args(["ctl", &url("endpoints"), "get", "a"]).envs(process::PATIENT_ETCDCTL);
+    process::stdout_of(&mut ctl).unwrap();
+}
+
+#[test]
+fn the_zone_of_an_address_is_decoded() {
+    let member = Process::member(&["--enable-v2"]);
+    // The loopback interface has the index 1, whereas `%25%31` is not a valid zone.
+    let ctl = format!("ctl --endpoints=http://[::ffff:127.0.0.1%25%31]:{}", member.port());
+    member.check(&format!("{ctl} put a b"), 0, "OK");
+    let mut v2 = member.tool(&format!("{ctl} --no-sync set a b"));
+    process::stdout_of(v2.env("ETCDCTL_API", "2")).unwrap();
+}
+
+#[test]
+fn a_signal_stops_a_member_that_waits_for_discovery() {
+    let registry = Process::member(&[]);
+    registry.check("ctl put /_etcd/registry/t/_config/size 3", 0, "OK");
+    let mut arguments = member_arguments();
+    arguments.retain(|word| !word.starts_with("--initial-cluster="));
+    arguments.push("--discovery-token=t".into());
+    arguments.push(format!("--discovery-endpoints=http://{}", registry.address()));
+    assert!(stopped_gracefully(Process::start(arguments, "using v3 discovery").terminate()));
+}
+
+fn gateway_arguments() -> Vec<String> {
+    let [own, member] = free_ports();
+    let line =
+        format!("gateway start --listen-addr=127.0.0.1:{own} --endpoints=127.0.0.1:{member}");
+    line.split(' ').map(String::from).collect()
+}
+
+#[test]
+fn a_proxy_raises_its_limit_of_open_files() {
+    let mut command = process::command("sh");
+    command.args(["-c", r#"ulimit -Sn 200 && exec "$0" "$@""#, env!("CARGO_BIN_EXE_oxetcd")]);
+    let (_dir, child) = start(command, &gateway_arguments(), "ready to proxy");
+    let limits = std::fs::read_to_string(format!("/proc/{}/limits", child.pid())).unwrap();
+    let mut files = limits.split_once("Max open files").unwrap().1.split_whitespace();
+    let (soft, hard) = (files.next(), files.next());
+    assert_eq!(soft, hard);
+}
+
+#[test]
+#[ignore = "needs root and mount namespaces"]
+fn sigterm_stops_the_first_process_of_a_container() {
+    let programs = [(gateway_arguments(), "ready to proxy", 143), (member_arguments(), SERVES, 0)];
+    for (arguments, ready, code) in programs {
+        let mut command = process::command("unshare");
+        command.args(["--pid", "--kill-child", "--mount-proc", env!("CARGO_BIN_EXE_oxetcd")]);
+        let (_dir, mut child) = start(command, &arguments, ready);
+        let first = std::fs::read_dir("/proc").unwrap().flatten().find(|entry| {
+            let status = std::fs::read_to_string(entry.path().join("status"));
+            status.is_ok_and(|status| status.contains(&format!("\nPPid:\t{}\n", child.pid())))
+        });
+        let first = first.unwrap().file_name().to_str().unwrap().parse().unwrap();
+        kill_process(Pid::from_raw(first).unwrap(), Signal::TERM).unwrap();
+        assert_eq!(child.wait_blocking().unwrap().code(), Some(code));
+    }
+}
+
+#[test]
+fn one_variable_removes_the_fields_of_etcd_3_8_from_json() {
+    for is_strict in [false, true] {
+        let (mut command, arguments) = (oxetcd(), member_arguments());
+        command.env("ETCD_STRICT_RESPONSES", is_strict.to_string());
+        let (_dir, _child) = start(command, &arguments, SERVES);
+        let url = arguments.last().unwrap().split_once('=').unwrap().1;
+        let mut ctl = oxetcd();
+        ctl.args(["ctl", "--endpoints", url, "put", "a", "b", "-w", "json"]);
+        let printed = process::stdout_of(ctl.envs(process::PATIENT_ETCDCTL)).unwrap();
+        let port = url.rsplit_once(':').unwrap().1.parse().unwrap();
+        let post = |path| crate::process::ask(port, "POST", path).unwrap().body;
+        for json in [printed, post("/v3/maintenance/status")] {
+            assert!(
+                json.contains("raft_term") && json.contains("leader_id") != is_strict,
+                "{json}"
+            );
+        }
+        for json in ["/v3/maintenance/defragment", "/v3/maintenance/snapshot"].map(post) {
+            assert_eq!(json.contains("\"header\""), !is_strict, "{json}");
+        }
+    }
+}
