@@ -76,6 +76,17 @@ fn participation(visits: &Visits, member: &Member) -> Option<Finding> {
                       that the other members can reach its peer port";
         return Some(Warning.of("unresponsive", problem, remedy));
     }
+    // Unless the leader misses the member too, a response from another one says nothing about it.
+    let is_missed = visits.replication(member.id).is_some_and(|it| it.state() != State::InSync);
+    let is_unknown = !visits.responds(member) && failure.is_none() && !visits.is_from_peers;
+    let shared = visits.reached.iter().find(|(url, _)| member.client_urls.contains(url));
+    if let Some((url, other)) = shared.filter(|_| is_unknown && !is_missed) {
+        let other = visits.name(*other);
+        let problem = format!("{name} was not examined, because its URL {url} leads to {other}");
+        let remedy = "list an address of each member in --endpoints, or give each member a URL of \
+                      its own in --advertise-client-urls";
+        return Some(Warning.of("client-url", problem, remedy));
+    }
     // The findings about lost quorum and about a stalled disk explain everything else.
     if !visits.serves() || visit.is_some_and(Visit::is_stalled) {
         return None;

@@ -82,10 +82,11 @@ impl<'a> Dialer<'a> {
         })
     }
 
-    /// Returns the client URLs from the flags, or else those that the other members report.
-    fn endpoints(&self, own: MemberId, former: &[String]) -> Result<Vec<Endpoint>> {
+    /// Returns the client URLs from the flags, or else those that the other members report. Each
+    /// has the ID of the member that must respond there, or 0 if any may.
+    fn endpoints(&self, own: MemberId, former: &[String]) -> Result<Vec<(Endpoint, u64)>> {
         if !self.config.endpoints.is_empty() {
-            return Ok(self.config.endpoints.clone());
+            return Ok(self.config.endpoints.iter().map(|it| (it.clone(), 0)).collect());
         }
         let mark = self.config.dir.read::<Superseded>()?.unwrap_or_default();
         let others = self.config.dir.roster().into_iter().filter(|peer| peer.id != own.0);
@@ -117,10 +118,16 @@ impl<'a> Dialer<'a> {
         reports.sort_by_key(|one| {
             (Reverse(one.removed.len()), one.fault.is_some(), one.state != State::Serving)
         });
-        let reported = reports.iter().filter_map(|one| one.client_urls.get(&one.member)).flatten();
-        let mut urls: Vec<&String> = reported.collect();
-        let marked: Vec<_> = mark.client_urls.iter().filter(|url| !urls.contains(url)).collect();
-        urls.extend(marked);
+        let mut urls: Vec<(&String, u64)> = Vec::new();
+        for one in &reports {
+            let reported = one.client_urls.get(&one.member).into_iter().flatten();
+            urls.extend(reported.map(|url| (url, one.member)));
+        }
+        for url in &mark.client_urls {
+            if urls.iter().all(|(known, _)| *known != url) {
+                urls.push((url, 0));
+            }
+        }
         if queried.is_empty() {
             failures.push("the data directory lists no other member".to_owned());
         }
@@ -130,7 +137,7 @@ impl<'a> Dialer<'a> {
              client URL with --endpoints",
             failures.join("; ")
         );
-        Ok(urls.into_iter().map(|url| Endpoint::parse(url)).collect())
+        Ok(urls.into_iter().map(|(url, member)| (Endpoint::parse(url), member)).collect())
     }
 
     /// Runs `work` with one member after another, until it succeeds. `former` are peer URLs to
@@ -142,17 +149,25 @@ impl<'a> Dialer<'a> {
         mut work: impl FnMut(&Source) -> Result<T>,
     ) -> Result<T> {
         let mut failures = Vec::new();
-        for endpoint in self.endpoints(own, former)? {
-            match self.connect(&endpoint, own).and_then(|source| work(&source)) {
+        let mut has_connected = false;
+        for (endpoint, member) in self.endpoints(own, former)? {
+            let source = self.connect(&endpoint, member, own);
+            has_connected |= source.is_ok();
+            match source.and_then(|source| work(&source)) {
                 Ok(done) => return Ok(done),
                 Err(error) if error.is::<Refused>() => return Err(error),
                 Err(error) => failures.push(format!("{}: {error:#}", endpoint.as_str())),
             }
         }
+        if !has_connected && self.config.endpoints.is_empty() {
+            let hint = "if these URLs do not lead to the other members from this host, specify the \
+                        address of one with --endpoints";
+            failures.push(hint.to_owned());
+        }
         bail!("{}", failures.join("\n"))
     }
 
-    fn connect(&self, endpoint: &Endpoint, own: MemberId) -> Result<Source<'_>> {
+    fn connect(&self, endpoint: &Endpoint, member: u64, own: MemberId) -> Result<Source<'_>> {
         let _step = Step::begin(format!("Connecting to {}", endpoint.as_str()));
         let mut config = Config::new(vec![endpoint.clone()]);
         config.dial_timeout = Some(RESPONSE_LIMIT);
@@ -166,7 +181,7 @@ impl<'a> Dialer<'a> {
             config.credentials = Some(Credentials::Password { name, password });
         }
         let (client, status) = self.call(&etcdctl, async {
-            let client = Client::with_proxy(config, None).await?;
+            let client = Client::with_proxy(config, None).await?.pinned_to(member);
             let status = client.with_timeout(RESPONSE_LIMIT).status(StatusRequest {}).await?;
             Ok((client, status))
         })?;
