@@ -21,6 +21,8 @@ const ALIGN_MAX: usize = 16;
 
 /// `mi_option_purge_delay`: the milliseconds for which free pages are retained.
 const PURGE_DELAY: std::ffi::c_int = 15;
+/// `mi_option_arena_reserve`: the KiB of address space that are reserved at a time.
+const ARENA_RESERVE: std::ffi::c_int = 23;
 /// `mi_option_page_reclaim_on_free`: whether a thread takes back a full page when it frees a block in it.
 const RECLAIM_ON_FREE: std::ffi::c_int = 35;
 
@@ -32,6 +34,25 @@ unsafe extern "C" {
 }
 
 pub(crate) struct Allocator;
+
+/// Rust's runtime already allocates before `main`, so the C library must make this call.
+#[used]
+// SAFETY: the function does not depend on Rust's runtime.
+#[unsafe(link_section = ".init_array")]
+static BEFORE_MAIN: extern "C" fn() = fit_address_space;
+
+/// Under `ulimit -v`, keeps the allocators from reserving the address space that the backend needs:
+/// 1 GiB for mimalloc, and 64 MiB for each thread in glibc.
+extern "C" fn fit_address_space() {
+    if rustix::process::getrlimit(rustix::process::Resource::As).current.is_none() {
+        return;
+    }
+    // SAFETY: this stores one number, and there is no other thread yet.
+    unsafe { mi_option_set_default(ARENA_RESERVE, 128 << 10) };
+    #[cfg(target_env = "gnu")]
+    // SAFETY: this also stores one number.
+    let _accepted = unsafe { libc::mallopt(libc::M_ARENA_MAX, 1) };
+}
 
 /// Returns free memory to the kernel, except for memory that other threads own.
 pub(crate) fn give_back() {

@@ -115,6 +115,16 @@ fn gateway_arguments() -> Vec<String> {
 }
 
 #[test]
+fn a_member_starts_with_limited_address_space() {
+    for kib in [700_000, 1_180_000, 1_450_000] {
+        let mut command = process::command("sh");
+        let script = format!(r#"ulimit -v {kib} && exec "$0" "$@""#);
+        command.args(["-c", &script, env!("CARGO_BIN_EXE_oxetcd")]);
+        let (_dir, _child) = start(command, &member_arguments(), SERVES);
+    }
+}
+
+#[test]
 fn a_proxy_raises_its_limit_of_open_files() {
     let mut command = process::command("sh");
     command.args(["-c", r#"ulimit -Sn 200 && exec "$0" "$@""#, env!("CARGO_BIN_EXE_oxetcd")]);

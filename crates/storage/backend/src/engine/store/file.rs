@@ -257,7 +257,12 @@ fn open_env(path: &Path, options: LmdbOptions, used: usize) -> Result<Env<Withou
         // writes only through LMDB, and no unsafe flag is set.
         unsafe { open.flags(flags).open(path) }
     });
-    opened.map_err(|error| space::write_error(path, error))
+    opened.map_err(|error| match error {
+        heed::Error::Io(source) if source.raw_os_error() == Some(libc::ENOMEM) => {
+            Error::AddressSpace { bytes: used }
+        }
+        error => space::write_error(path, error),
+    })
 }
 
 /// Opens or creates one database per generation.
