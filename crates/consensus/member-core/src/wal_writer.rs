@@ -66,6 +66,8 @@ pub enum WalStep<T> {
         bytes: usize,
     },
     SnapshotFileWritten,
+    /// The disk had no space for the file of a local snapshot, so the WAL keeps its entries.
+    SnapshotSkipped,
     /// A snapshot from the leader is recorded in the WAL. It takes effect with the next ready.
     SnapshotRecorded,
     /// A restart will open the WAL at this snapshot, so earlier segments are no longer needed.
@@ -265,8 +267,11 @@ impl<T> WalWriter<T> {
     fn resume(&mut self, next: NextStep<T>) -> Result<WalStep<T>, WalError> {
         match next {
             NextStep::Write(snapshot, token) => {
-                wal::snap::save(&*self.fs, &self.snap_dir, &snapshot)
-                    .attempt("failed to write a snapshot file")?;
+                let saved = wal::snap::save(&*self.fs, &self.snap_dir, &snapshot);
+                if token.is_none() && saved.as_ref().is_err_and(wal::snap::Error::is_disk_full) {
+                    return Ok(WalStep::SnapshotSkipped);
+                }
+                saved.attempt("failed to write a snapshot file")?;
                 let metadata = snapshot.metadata.unwrap_or_default();
                 let (index, term, conf_state) =
                     (metadata.index, metadata.term, metadata.conf_state);

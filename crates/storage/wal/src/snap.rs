@@ -34,6 +34,12 @@ pub enum Error {
     Io(#[from] io::Error),
 }
 
+impl Error {
+    pub fn is_disk_full(&self) -> bool {
+        matches!(self, Error::Io(source) if crate::error::is_full(source))
+    }
+}
+
 pub fn name(term: Term, index: RaftIndex) -> String {
     format!("{:016x}-{:016x}.snap", term.0, index.0)
 }

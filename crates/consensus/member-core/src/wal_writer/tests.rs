@@ -49,6 +49,7 @@ fn name<T>(done: &WalStep<T>) -> &'static str {
     match done {
         WalStep::Persisted { .. } => "saved",
         WalStep::SnapshotFileWritten => "written",
+        WalStep::SnapshotSkipped => "skipped",
         WalStep::SnapshotRecorded => "recorded",
         WalStep::Released(..) => "released",
         WalStep::Restored(..) => "restored",
@@ -150,4 +151,14 @@ fn a_snapshot_of_a_backend_that_is_ahead_of_the_commit_index_is_valid_before_the
     run(&mut log, &fs, vec![save(1, 1..=40), WalJob::Persist(request(2, None, last))]);
     let steps = run(&mut log, &fs, vec![WalJob::RecordSnapshot(snapshot(41))]);
     assert_eq!(steps, [("written", 0), ("released", 41)]);
+}
+
+#[test]
+fn a_full_disk_skips_a_local_snapshot_but_not_one_from_the_leader() {
+    let fs = MemFs::new();
+    let mut log = log(&fs, Keep { segments: 1, snapshots: 1 });
+    run(&mut log, &fs, vec![save(1, 1..=9)]);
+    fs.set_free_bytes(Some(0));
+    assert_eq!(run(&mut log, &fs, vec![WalJob::RecordSnapshot(snapshot(5))]), [("skipped", 0)]);
+    assert!(log.step(&mut std::iter::once(WalJob::Restore(snapshot(20), "token"))).is_err());
 }

@@ -79,6 +79,10 @@ impl WalLoop {
             match done {
                 WalStep::Persisted { ready, .. } => on_persisted(ready),
                 WalStep::SnapshotFileWritten | WalStep::SnapshotRecorded => {}
+                WalStep::SnapshotSkipped => {
+                    self.awaits_snapshot = false;
+                    tracing::warn!("skipped a Raft snapshot: no space left on device");
+                }
                 WalStep::Released(index, purged) => {
                     // The backend has passed this index, so snapshots received earlier are obsolete.
                     snapshots::remove_covered(&handle.snap_dir, index);
@@ -124,7 +128,10 @@ impl WalLoop {
                 handle.observers().metrics.snapshots.save.observe(took);
                 handle.observers().metrics.snapshots.fsync.observe(took);
             }
-            WalStep::SnapshotRecorded | WalStep::Released(..) | WalStep::Restored(..) => {}
+            WalStep::SnapshotSkipped
+            | WalStep::SnapshotRecorded
+            | WalStep::Released(..)
+            | WalStep::Restored(..) => {}
         }
         Some(done)
     }

@@ -287,7 +287,9 @@ impl Workers {
                         }
                     }
                 }
-                WalStep::SnapshotFileWritten | WalStep::SnapshotRecorded => {}
+                WalStep::SnapshotFileWritten
+                | WalStep::SnapshotSkipped
+                | WalStep::SnapshotRecorded => {}
             }
         }
         Ok(())
