@@ -68,5 +68,5 @@ require (
 	sigs.k8s.io/yaml v1.6.0 // indirect
 )
 
-// .ci/nightly builds the etcd to compare with from this module.
+// .ci/run and .ci/nightly build the etcd to compare with from this module.
 tool go.etcd.io/etcd/server/v3

@@ -1,0 +1,3 @@
+module oxetcd/tests/certificates
+
+go 1.26.0
