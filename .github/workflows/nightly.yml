@@ -30,7 +30,7 @@ jobs:
         uses: mamba-org/setup-micromamba@v2
       - if: matrix.part == 'kubeadm' || matrix.part == 'failures'
         run: apt-get -qq update && apt-get -qq install -y python3-venv
-      - if: matrix.part == 'failures'
+      - if: matrix.part == 'torture' || matrix.part == 'failures'
         uses: actions/setup-go@v5
         with:
           go-version: "1.26"
