@@ -1,12 +1,14 @@
 #!/bin/sh
 # Builds the static binary of a release for amd64 or arm64, and prints its path.
-# With the same compilers, two builds of a commit are equal, in any folder and at any time.
+# OXETCD_PROFILES names the directory in which train.sh has recorded a profile of the same commit.
+# With the same compilers and profile, two builds of a commit are equal, in any folder and at any time.
 set -eu
+profile=${OXETCD_PROFILES:+$(realpath -e "$OXETCD_PROFILES")/${1:-}.profdata}
 cd "$(dirname "$0")/.."
 case "${1:-}" in
 amd64) cpu=x86_64 ;;
 arm64) cpu=aarch64 ;;
-*) echo "usage: $0 amd64|arm64" >&2 && exit 2 ;;
+*) echo "usage: $0 amd64|arm64 [instrumented]" >&2 && exit 2 ;;
 esac
 triple=$cpu-unknown-linux-gnu
 cc=cc
@@ -24,6 +26,14 @@ export CFLAGS="-ffile-prefix-map=$sources=/cargo -ffile-prefix-map=$target=/targ
 export SOURCE_DATE_EPOCH=0
 export OXETCD_GIT_SHA="${OXETCD_GIT_SHA:-$(git describe --always --dirty --abbrev=7 --exclude '*')}"
 [ $cc = cc ] || RUSTFLAGS="$RUSTFLAGS -C linker=$cc"
+if [ "${2:-}" = instrumented ]; then
+  # rustc would keep unused code here, some of which needs symbols that the static C library lacks.
+  RUSTFLAGS="$RUSTFLAGS -C profile-generate -C link-arg=-Wl,--gc-sections"
+elif [ -f "$profile" ]; then
+  RUSTFLAGS="$RUSTFLAGS -C profile-use=$profile"
+else
+  echo "there is no profile for $1, so this binary needs more CPU; see packaging/train.sh" >&2
+fi
 # Backups are written at zstd's level 1. Its slow compressors are left out; all levels are still read.
 for unused in GREEDY LAZY LAZY2 BTLAZY2 BTOPT BTULTRA; do
   CFLAGS="$CFLAGS -DZSTD_EXCLUDE_${unused}_BLOCK_COMPRESSOR"
