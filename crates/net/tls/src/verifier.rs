@@ -136,6 +136,10 @@ macro_rules! verify_signatures {
             cert: &CertificateDer<'_>,
             dss: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, Error> {
+            use SignatureScheme::{ML_DSA_44, ML_DSA_65, ML_DSA_87};
+            if matches!(dss.scheme, ML_DSA_44 | ML_DSA_65 | ML_DSA_87) {
+                return Err(PeerMisbehaved::SignedHandshakeWithUnadvertisedSigScheme.into());
+            }
             // In TLS 1.2, a signature scheme can be used with several key types.
             verify_signature(message, cert, dss, usize::MAX)
         }

@@ -3,11 +3,16 @@
 
 use std::fs;
 
+use rustls::{
+    DigitallySignedStruct, SignatureScheme, client::danger::ServerCertVerifier as _,
+    internal::msgs::codec::Codec as _,
+};
+
 use super::{
     ca::{Ca, testdata, testdata_pair},
     pair::{connect, mutual, server},
 };
-use crate::check_key_pair;
+use crate::{check_key_pair, key_pair, verifier::ServerVerifier};
 
 #[tokio::test]
 async fn unusual_keys_work_for_servers_and_clients() {
@@ -24,6 +29,31 @@ async fn unusual_keys_work_for_servers_and_clients() {
         check_key_pair(&pair.cert, &pair.key).unwrap_or_else(|error| panic!("{name}: {error}"));
         let (server, client) = mutual(&pair, pair.cert.clone());
         assert_eq!(connect(server, client).await.identity().common_name(), Some(name));
+    }
+}
+
+#[test]
+fn a_handshake_signature_must_fit_the_message_and_the_tls_version() {
+    for (name, scheme, in_tls12_and_13) in [
+        ("keys/rsa-3000", SignatureScheme::RSA_PSS_SHA256, [true, true]),
+        ("keys/rsa-3000", SignatureScheme::RSA_PKCS1_SHA256, [true, false]),
+        ("keys/ml-dsa-seed", SignatureScheme::ML_DSA_44, [false, true]),
+    ] {
+        let files = testdata_pair(name);
+        let pair = key_pair::load(&files.cert, &files.key).unwrap();
+        let signature = pair.key.choose_scheme(&[scheme]).unwrap().sign(b"signed").unwrap();
+        let length = u16::try_from(signature.len()).unwrap();
+        let encoded = [scheme.get_encoding(), length.get_encoding(), signature].concat();
+        let signed = DigitallySignedStruct::read_bytes(&encoded).unwrap();
+        let (verifier, cert) = (ServerVerifier::Unverified, &pair.cert[0]);
+        let verdicts = |message: &[u8]| {
+            [
+                verifier.verify_tls12_signature(message, cert, &signed).is_ok(),
+                verifier.verify_tls13_signature(message, cert, &signed).is_ok(),
+            ]
+        };
+        assert_eq!(verdicts(b"signed"), in_tls12_and_13, "{scheme:?}");
+        assert_eq!(verdicts(b"other"), [false; 2], "{scheme:?}");
     }
 }
 
