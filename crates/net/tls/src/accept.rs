@@ -270,7 +270,7 @@ impl Files {
         let key_pair = parts::key_pair(&options.cert_file, &options.key_file)?;
         let verifies_clients = options.trusted_ca_file.is_some() || options.client_cert_auth;
         let roots = verifies_clients
-            .then(|| parts::roots(options.trusted_ca_file.as_deref()))
+            .then(|| parts::roots(options.trusted_ca_file.as_deref(), false))
             .transpose()?;
         let revoked = options.crl_file.as_deref().map(parts::revoked).transpose()?;
         Ok(Files { options, key_pair, roots, revoked })

@@ -110,10 +110,20 @@ struct Inner {
 impl Connector {
     /// Creates a connector for both plain and TLS connections. Fails if a file cannot be loaded.
     pub fn new(options: ClientOptions) -> Result<Connector, Error> {
-        let mut connector = Inner::plain(&options);
-        let interval = options.reload_interval;
-        connector.config = Some(Arc::new(Reloading::new(Files::open(options)?, interval)));
-        Ok(Connector { inner: Arc::new(connector) })
+        Files::open(options, false).map(Connector::of_files)
+    }
+
+    /// Like [`Connector::new`], for a CA file that may be a copy of the system's bundle. Some
+    /// public CAs are malformed by Go's rules, and must not make the others unusable.
+    pub fn skipping_malformed_cas(options: ClientOptions) -> Result<Connector, Error> {
+        Files::open(options, true).map(Connector::of_files)
+    }
+
+    fn of_files(files: Files) -> Connector {
+        let mut connector = Inner::plain(&files.options);
+        let interval = files.options.reload_interval;
+        connector.config = Some(Arc::new(Reloading::new(files, interval)));
+        Connector { inner: Arc::new(connector) }
     }
 
     /// Creates a connector for plain connections only. It ignores the TLS options and reads no
@@ -289,12 +299,13 @@ struct Loaded {
 }
 
 impl Files {
-    fn open(options: ClientOptions) -> Result<Files, Error> {
+    fn open(options: ClientOptions, skips_malformed: bool) -> Result<Files, Error> {
         let key_pair = options.key_pair.as_ref().map(|(cert, key)| parts::key_pair(cert, key));
         let key_pair = key_pair.transpose()?;
         let verifies = !options.insecure_skip_verify;
-        let roots =
-            verifies.then(|| parts::roots(options.trusted_ca_file.as_deref())).transpose()?;
+        let roots = verifies
+            .then(|| parts::roots(options.trusted_ca_file.as_deref(), skips_malformed))
+            .transpose()?;
         Ok(Files { options, key_pair, roots })
     }
 }

@@ -1,6 +1,6 @@
 //! Loads certificates, keys, CAs and revocation lists as reloadable [`Part`]s.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use rustls::{
     pki_types::{CertificateDer, pem::PemObject as _},
@@ -38,12 +38,14 @@ pub(crate) fn key_pair(cert: &Path, key: &Path) -> Result<Part<CertifiedKey>, Er
 }
 
 /// Loads the trusted CAs from `file`, or uses the system's if there is none.
-pub(crate) fn roots(file: Option<&Path>) -> Result<Part<Roots>, Error> {
+pub(crate) fn roots(file: Option<&Path>, skips_malformed: bool) -> Result<Part<Roots>, Error> {
     let paths = file.map(Path::to_path_buf).into_iter().collect();
-    let roots = Part::open("trusted CA certificates", paths, |paths| match paths.first() {
-        None => Ok(Roots::of_system()),
-        Some(path) => Roots::load(path),
-    })?;
+    let load: fn(&[PathBuf]) -> Result<Roots, Error> = match file {
+        None => |_| Ok(Roots::of_system()),
+        Some(_) if skips_malformed => |paths| Roots::load_usable(&paths[0]),
+        Some(_) => |paths| Roots::load(&paths[0]),
+    };
+    let roots = Part::open("trusted CA certificates", paths, load)?;
     if let Some(file) = file.filter(|_| roots.value().is_empty()) {
         let file = file.display();
         tracing::warn!(%file, "found no trusted CA certificate; every certificate will be rejected");

@@ -38,25 +38,46 @@ impl Roots {
     /// Loads a PEM bundle. As in etcd, an empty bundle is not an error, but a file with only other
     /// PEM blocks is.
     pub(crate) fn load(path: &Path) -> Result<Roots, Error> {
+        let (roots, malformed) = Roots::read(path)?;
+        malformed.into_iter().next().map_or(Ok(roots), Err)
+    }
+
+    /// Like [`Roots::load`], but skips malformed certificates if the bundle has others.
+    pub(crate) fn load_usable(path: &Path) -> Result<Roots, Error> {
+        let (roots, malformed) = Roots::read(path)?;
+        for error in malformed {
+            if roots.is_empty() {
+                return Err(error);
+            }
+            tracing::warn!(%error, "skipped a CA certificate");
+        }
+        Ok(roots)
+    }
+
+    /// Returns the well-formed certificates of a bundle, and an error for each of the others.
+    fn read(path: &Path) -> Result<(Roots, Vec<Error>), Error> {
         let pem = std::fs::read(path).map_err(|error| Error::reading(path, &error))?;
         // Like etcd, accept the other labels that OpenSSL gives to a certificate.
         let pem = String::from_utf8_lossy(&pem)
             .replace(" TRUSTED CERTIFICATE-----", " CERTIFICATE-----")
             .replace(" X509 CERTIFICATE-----", " CERTIFICATE-----")
             .into_bytes();
-        let mut roots = Roots::default();
-        for certificate in CertificateDer::pem_slice_iter(&pem).filter_map(Result::ok) {
-            roots.add(certificate).map_err(|Invalid(why)| {
-                Error::File(format!("x509: malformed certificate in {}: {why}", path.display()))
-            })?;
+        let (mut roots, mut malformed, path) = (Roots::default(), Vec::new(), path.display());
+        for (certificate, number) in CertificateDer::pem_slice_iter(&pem).zip(1_usize..) {
+            let Ok(certificate) = certificate else { continue };
+            if let Err(Invalid(why)) = roots.add(certificate) {
+                malformed.push(Error::File(format!(
+                    "x509: malformed certificate in {path}: {why}; reissue or remove certificate \
+                     {number} of the file"
+                )));
+            }
         }
-        if roots.is_empty() && !key_pair::labels(&pem).is_empty() {
-            let path = path.display();
+        if roots.is_empty() && malformed.is_empty() && !key_pair::labels(&pem).is_empty() {
             let why =
                 format!("x509: no certificate in {path}: the file holds a key or other PEM data");
             return Err(Error::File(why));
         }
-        Ok(roots)
+        Ok((roots, malformed))
     }
 
     /// The CAs that the operating system trusts. Reading their hundreds of files takes longer than the

@@ -161,6 +161,23 @@ fn invalid_files_are_rejected_at_startup() {
 }
 
 #[tokio::test]
+async fn a_malformed_ca_is_named_or_skipped() {
+    const MALFORMED: &str = "-----BEGIN CERTIFICATE-----\nMAAA\n-----END CERTIFICATE-----\n";
+    let ca = Ca::new("ca");
+    let trusting = |pem: &str| ClientOptions {
+        trusted_ca_file: Some(ca.write("bundle.crt", pem.as_bytes())),
+        ..ClientOptions::default()
+    };
+    assert!(Connector::skipping_malformed_cas(trusting(MALFORMED)).is_err());
+
+    let options = trusting(&format!("{}{MALFORMED}{}", Ca::new("other").pem, ca.pem));
+    let error = Connector::new(options.clone()).err().unwrap().to_string();
+    assert!(error.contains("trailing data; reissue or remove certificate 2 "), "{error}");
+    let port = listen(Acceptor::tls(server(&ca.issue(&Leaf::default()))).unwrap()).await;
+    open_with(&Connector::skipping_malformed_cas(options).unwrap(), port).await.unwrap();
+}
+
+#[tokio::test]
 async fn self_signed_certificates_are_made_once() {
     let dir = tempfile::TempDir::new().unwrap();
     let path = dir.path().join("fixtures/client");

@@ -99,7 +99,7 @@ impl Client {
             ..tls::ClientOptions::default()
         };
         let connector = match encrypted {
-            true => tls::Connector::new(options)?,
+            true => tls::Connector::skipping_malformed_cas(options)?,
             false => tls::Connector::plain(&options),
         };
         let variable = |name: &str| trust.options.variable(name).map(str::to_owned);
