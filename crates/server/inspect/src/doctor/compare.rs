@@ -260,12 +260,7 @@ async fn hash(
         }
         true => Ok(None),
     };
-    let response = response.map_err(|error| match error.etcd() {
-        Some(Etcd::Compacted) => NoHash::Compacted,
-        Some(Etcd::Corrupt) => NoHash::Skipped(Skipped::Corrupt),
-        Some(Etcd::PermissionDenied | Etcd::UserEmpty) => NoHash::Skipped(Skipped::Denied),
-        _ => NoHash::Skipped(Skipped::Failed(cause(&error))),
-    })?;
+    let response = response.map_err(|error| no_hash(&error, visit.inspection.members.len()))?;
     let response = response.ok_or(NoHash::Skipped(Skipped::Learner))?;
     let header = response.header.unwrap_or_default();
     // Before 3.6 there is no `hash_revision`, and the header has the revision that 0 stood for.
@@ -275,11 +270,36 @@ async fn hash(
     Ok(Hash { revision, compacted: response.compact_revision.max(0), value: response.hash })
 }
 
+/// Classifies a failed request for a hash in a cluster with this many members.
+fn no_hash(error: &Error, members: usize) -> NoHash {
+    match error.etcd() {
+        Some(Etcd::Compacted) => NoHash::Compacted,
+        Some(Etcd::Corrupt) => NoHash::Skipped(Skipped::Corrupt),
+        Some(Etcd::PermissionDenied | Etcd::UserEmpty | Etcd::UserNotFound) => {
+            NoHash::Skipped(Skipped::Denied)
+        }
+        _ if members == 1 && matches!(error, Error::DeadlineExceeded { connecting: None }) => {
+            NoHash::Skipped(Skipped::Slow)
+        }
+        _ => NoHash::Skipped(Skipped::Failed(cause(error))),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use api::etcdserverpb::ResponseHeader;
 
     use super::*;
+
+    #[test]
+    fn an_unknown_user_or_a_large_single_member_is_not_a_failure() {
+        let late = Error::DeadlineExceeded { connecting: None };
+        assert_eq!(no_hash(&late, 1), NoHash::Skipped(Skipped::Slow));
+        assert!(matches!(no_hash(&late, 3), NoHash::Skipped(Skipped::Failed(_))));
+        let message = Etcd::UserNotFound.message().to_owned();
+        let unknown = Error::Status { code: (Etcd::UserNotFound.code() as i32).into(), message };
+        assert_eq!(no_hash(&unknown, 1), NoHash::Skipped(Skipped::Denied));
+    }
 
     /// A member's revision, and its compacted revision and hash, or `None` for the error "compacted".
     type Reply = (i64, Option<(i64, u32)>);

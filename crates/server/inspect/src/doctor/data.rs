@@ -89,9 +89,15 @@ fn choice(visits: &Visits, visit: &Visit, sources: &[String]) -> String {
         true => "copy its data directory".to_owned(),
         false => format!("run {}", visits.save(visit, &format!("{:x}.db", visit.id))),
     };
-    let recover = match visit.etcdutl("recover", " --force --bump-revision=1000000000") {
+    // The recovery cannot see which revisions the stopped majority has served.
+    let leads = visits.of_members().map(|it| it.revision().saturating_sub(visit.revision()));
+    let bump = leads.max().unwrap_or(0).saturating_add(1_000_000_000);
+    let command = visit.etcdutl("recover", &format!(" --force --bump-revision={bump}"));
+    let recover = match command.filter(|_| u32::try_from(bump).is_ok()) {
         Some(command) => format!("stop all members, run {command} on its host, and start it"),
-        None => "restore all members from that copy".to_owned(),
+        None => format!(
+            "restore all members from that copy with --bump-revision={bump} --mark-compacted"
+        ),
     };
     format!(
         "{name} may hold the only copy of its data, for example if the others have started empty, \

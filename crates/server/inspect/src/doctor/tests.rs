@@ -189,6 +189,7 @@ fn the_verdict_is_qualified_or_withheld_if_something_was_not_checked() {
     let partly = ["partly-checked", "unchecked"];
     assert!(check_all(&partly, 0, skip(Skipped::Denied)).starts_with("healthy as far as checked"));
     check_all(&partly, 0, skip(Skipped::Behind));
+    check_all(&partly, 0, skip(Skipped::Slow));
     check_all(&partly, 0, |visits| visits.responded[1].clock_ahead_ms = None);
     check_all(&partly, 0, |visits| visits.responded[1].inspection.shared_settings.clear());
     check_all(&["unchecked"], 10, skip(Skipped::Failed("the request timed out".into())));
@@ -207,6 +208,27 @@ fn a_member_is_rebuilt_only_from_a_quorum_that_agrees() {
     assert!(text.contains(command), "{text}");
     let text = check_all(&["data-differs"], 20, split(&[&[1], &[2], &[3]]));
     assert!(!text.contains("rebuild"), "{text}");
+}
+
+/// Returns the findings if the data of m1 differs from that of the others.
+fn outvoted(change: impl FnOnce(&mut Visits)) -> String {
+    check_all(&["data-differs"], 20, |visits| {
+        visits.comparison.groups = vec![(vec![1], String::new()), (vec![2, 3], String::new())];
+        change(visits);
+    })
+}
+
+#[test]
+fn keeping_the_minority_starts_above_the_revision_of_the_majority() {
+    for (revision, flags) in [
+        (2_000_000_000, "--force --bump-revision=3000000000`"),
+        (8_000_000_000, "--bump-revision=9000000000 --mark-compacted"),
+    ] {
+        let text = outvoted(|visits| {
+            visits.responded[1].status.header.get_or_insert_default().revision = revision;
+        });
+        assert!(text.contains(flags), "{text}");
+    }
 }
 
 #[test]

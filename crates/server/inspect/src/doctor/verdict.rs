@@ -68,6 +68,10 @@ fn uncompared(visits: &Visits) -> Vec<Finding> {
             Skipped::Behind => {
                 Note.of(UNCHECKED, problem, "run the doctor again when all members have caught up")
             }
+            Skipped::Slow => {
+                let remedy = format!("run {}", visits.slow_etcdctl("doctor"));
+                Note.of(UNCHECKED, format!("{problem} (the request timed out)"), &remedy)
+            }
             Skipped::Corrupt => continue,
             Skipped::Failed(why) => {
                 let remedy = format!("run {}", visits.slow_etcdctl("doctor"));

@@ -114,6 +114,8 @@ pub enum Skipped {
     Learner,
     /// It does not keep up with the leader.
     Behind,
+    /// It is the only member, and hashing its data takes longer than the timeout.
+    Slow,
     /// The member found a corrupt row, which another finding reports.
     Corrupt,
     /// The attempt failed for this reason.
