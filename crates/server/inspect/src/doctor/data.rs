@@ -33,7 +33,7 @@ fn through_learner(visits: &Visits, corrupt: &Visit) -> Option<String> {
     let mut learners = visits.members().iter().filter(|member| member.is_learner);
     let (id, endpoints) = learners.find_map(|member| match visits.of(member.id) {
         Some(visit) if visit.inspection.damage.is_empty() => {
-            Some((member.id, vec![visit.endpoint.clone()]))
+            Some((member.id, vec![visits.address(visit)]))
         }
         None if visits.rejects_logins(member) => Some((member.id, member.client_urls.clone())),
         _ => None,

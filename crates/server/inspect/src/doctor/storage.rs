@@ -88,7 +88,7 @@ fn free_space(visits: &Visits, visit: &Visit) -> Option<Finding> {
     let name = visits.name(visit.id);
     let defragment =
         (visit.inspection.defrag_frees_bytes > 0 && !visit.status.is_learner).then(|| {
-            let command = defragmentation(visits, std::slice::from_ref(&visit.endpoint));
+            let command = defragmentation(visits, &[visits.address(visit)]);
             format!("run {command} to release {}", bytes(visit.inspection.defrag_frees_bytes))
         });
     let step = defragment.unwrap_or_else(|| reduce_data(visits));
@@ -127,7 +127,7 @@ fn quota(visits: &Visits, visit: &Visit) -> Option<Finding> {
     // Only etcd counts free pages against the quota.
     let is_fragmented = status.db_size_in_use < status.db_size_quota / 100 * QUOTA_PERCENT;
     let step = match is_fragmented && !visit.is_inspected() {
-        true => format!("run {}", defragmentation(visits, std::slice::from_ref(&visit.endpoint))),
+        true => format!("run {}", defragmentation(visits, &[visits.address(visit)])),
         false => reduce_data(visits),
     };
     Some(Warning.of("quota-near", problem, &format!("raise --quota-backend-bytes, or {step}")))

@@ -232,6 +232,31 @@ fn keeping_the_minority_starts_above_the_revision_of_the_majority() {
 }
 
 #[test]
+fn a_command_for_one_member_does_not_go_to_a_load_balancer() {
+    let unadvertised = |visits: &mut Visits| {
+        visits.commands.endpoints = vec!["lb:2379".into()];
+        visits.responded[0].endpoint = "lb:2379".into();
+    };
+    let shared = |visits: &mut Visits| {
+        for visit in &mut visits.responded {
+            visit.endpoint = "lb:2379".into();
+            visit.inspection.members.iter_mut().for_each(|it| it.client_urls[0] = "lb:2379".into());
+        }
+    };
+    let changes: [fn(&mut Visits); 2] = [unadvertised, shared];
+    for (change, address) in changes.into_iter().zip(["=m1:2379`", "=ADDRESS_OF_MEMBER_1`"]) {
+        let defragment = check_all(&["disk-low"], 10, |visits| {
+            change(visits);
+            visits.responded[0].inspection.room_bytes = Some(100_000_000);
+            visits.responded[0].inspection.defrag_frees_bytes = 1;
+        });
+        for text in [outvoted(change), defragment] {
+            assert!(text.contains(address) && !text.contains("lb:2379"), "{text}");
+        }
+    }
+}
+
+#[test]
 fn a_founder_that_has_never_joined_is_not_to_be_removed() {
     let text = check_all(&["down", "unchecked"], 10, |Visits { responded: all, .. }| {
         all.pop();

@@ -5,7 +5,7 @@ use api::{
     etcdserverpb::{Member, StatusResponse},
     oxetcdpb::{InspectResponse, MemberSetup, Replication},
 };
-use client::error::Error;
+use client::{error::Error, member::own_urls};
 use go_text::quote::shell_word;
 
 use super::{
@@ -255,10 +255,34 @@ impl Visits {
         Some(list(raised.map(name))).filter(|names| !names.is_empty())
     }
 
-    /// Returns the endpoints of the members that serve requests and that `keep` accepts.
+    /// Returns an endpoint that leads only to this member, if one is known.
+    fn own_endpoint(&self, visit: &Visit) -> Option<String> {
+        let (members, endpoint) = (&visit.inspection.members, &visit.endpoint);
+        let member = members.iter().find(|it| it.id == visit.id);
+        let mut own = member.map(|it| own_urls(it, members)).unwrap_or_default();
+        own.retain(|url| self.failed.iter().all(|failure| failure.endpoint != *url));
+        let is_shared = self.reached.iter().any(|(at, id)| at == endpoint && *id != visit.id)
+            || members.iter().any(|it| it.id != visit.id && it.client_urls.contains(endpoint));
+        if is_shared {
+            return own.into_iter().find(|url| url != endpoint);
+        }
+        // An endpoint that nobody advertises may be a load balancer too. Advertised URLs are
+        // preferred if they have led to other members, which shows that they work from here.
+        let is_found = |it: &Visit| !self.commands.endpoints.contains(&it.endpoint);
+        let prefers_own = !own.contains(endpoint) && self.responded.iter().any(is_found);
+        Some(own.first().filter(|_| prefers_own).unwrap_or(endpoint).clone())
+    }
+
+    /// Returns the endpoint for a command that must reach this member, or else a word that the
+    /// operator must replace.
+    pub(super) fn address(&self, visit: &Visit) -> String {
+        self.own_endpoint(visit).unwrap_or_else(|| format!("ADDRESS_OF_MEMBER_{:x}", visit.id))
+    }
+
+    /// Returns the addresses of the members that serve requests and that `keep` accepts.
     pub fn serving(&self, keep: impl Fn(&Visit) -> bool) -> Vec<String> {
         let serving = self.of_members().filter(|visit| visit.serves && keep(visit));
-        let mut endpoints: Vec<_> = serving.map(|visit| visit.endpoint.clone()).collect();
+        let mut endpoints: Vec<_> = serving.map(|visit| self.address(visit)).collect();
         endpoints.sort();
         endpoints
     }
@@ -269,7 +293,10 @@ impl Visits {
         let works = |id| Some(id) != except && self.of_members().any(|it| it.id == id && it.serves);
         let mut given = self.commands.endpoints.clone();
         given.retain(|endpoint| self.reached.iter().any(|(at, id)| at == endpoint && works(*id)));
-        let choices = [given, self.serving(|visit| works(visit.id))];
+        let others = self.of_members().filter(|visit| works(visit.id));
+        let mut others: Vec<_> = others.map(|visit| visit.endpoint.clone()).collect();
+        others.sort();
+        let choices = [given, others];
         let found = choices.into_iter().find(|endpoints| !endpoints.is_empty());
         found.unwrap_or_else(|| self.commands.endpoints.clone())
     }
@@ -296,7 +323,7 @@ impl Visits {
 
     /// Returns the command that saves a snapshot of one member.
     pub(super) fn save(&self, visit: &Visit, file: &str) -> String {
-        let endpoint = std::slice::from_ref(&visit.endpoint);
+        let endpoint = &[self.address(visit)];
         self.commands.etcdctl(&format!("snapshot save {file}"), endpoint, &[LONG_TIMEOUT])
     }
 
@@ -308,7 +335,7 @@ impl Visits {
     /// Returns the command that promotes a learner. It goes to the leader, because a follower does not
     /// forward the identity in a client certificate.
     pub fn promotion(&self, id: u64) -> String {
-        let leader = self.leader().map(|leader| vec![leader.endpoint.clone()]);
+        let leader = self.leader().and_then(|leader| Some(vec![self.own_endpoint(leader)?]));
         let endpoints = leader.unwrap_or_else(|| self.endpoints(None));
         self.commands.etcdctl(&format!("member promote {id:x}"), &endpoints, &[])
     }
