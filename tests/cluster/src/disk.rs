@@ -31,11 +31,14 @@ pub struct Disk {
 impl Disk {
     /// Creates and mounts a disk, with its image in `directory`.
     pub fn make(directory: &Path, name: &str) -> Result<Disk> {
+        Disk::make_with(directory, name, &["mkfs.ext4", "-q", "-F", "-E", "lazy_itable_init=1"])
+    }
+
+    /// Creates a disk whose file system is made by the command `mkfs`.
+    pub fn make_with(directory: &Path, name: &str, mkfs: &[&str]) -> Result<Disk> {
         let image = directory.join(format!("{name}.img"));
         File::create(&image)?.set_len(SIZE)?;
-        stdout_of(
-            Command::new("mkfs.ext4").args(["-q", "-F", "-E", "lazy_itable_init=1"]).arg(&image),
-        )?;
+        stdout_of(Command::new(mkfs[0]).args(&mkfs[1..]).arg(&image))?;
         let mount = directory.join(format!("{name}.mount"));
         std::fs::create_dir_all(&mount)?;
         stdout_of(Command::new("mount").args(["-o", "loop,noatime"]).args([&image, &mount]))?;

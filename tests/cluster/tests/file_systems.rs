@@ -1,6 +1,6 @@
 //! Members on unusual file systems and mount points.
 
-use std::{fs, process::Command};
+use std::{fs, io::Write, process::Command};
 
 use anyhow::{Result, ensure};
 use cluster::{
@@ -61,6 +61,32 @@ fn an_empty_mount_point_serves_as_the_wal_directory_of_a_new_and_a_restored_memb
         cluster.tool(&binary, &restore, &flags).await?.success()?;
         cluster.restart(0).await?;
         ensure!(cluster.connection(0).get("key", true).await?.as_deref() == Some("value"));
+        Ok(())
+    })
+}
+
+#[test]
+#[ignore = "needs root and loop devices"]
+fn a_member_restarts_after_another_program_has_filled_btrfs() -> Result<()> {
+    let directory = tempfile::tempdir()?;
+    let disk = Disk::make_with(directory.path(), "wal", &["mkfs.btrfs", "-q", "-b", "600M"])?;
+    let wal_dir = format!("--wal-dir={}/wal", disk.path().display());
+    Cluster::with(Options::under_test(1)?.flag(&wal_dir), async |cluster| {
+        // The records must use whole blocks of the reserved space.
+        cluster.put_patiently(0, "key", &"v".repeat(50_000)).await?;
+        cluster.member(0).terminate().await?;
+        for name in ["first", "second", "third"] {
+            stdout_of(Command::new("sync").arg("-f").arg(disk.path()))?;
+            let path = disk.path().join(name);
+            let mut ballast = fs::File::options().append(true).create(true).open(&path)?;
+            let length = free_bytes(&path)?.to_string();
+            let _may_fail = Command::new("fallocate").args(["-l", &length]).arg(&path).output()?;
+            while ballast.write_all(&[0; 4096]).is_ok() {}
+        }
+        for _ in 0..2 {
+            cluster.restart(0).await?;
+            ensure!(cluster.get_patiently(0, "key").await?.is_some());
+        }
         Ok(())
     })
 }

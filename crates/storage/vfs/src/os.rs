@@ -27,6 +27,11 @@ use crate::{File, Fs, OpenMode};
 pub use bulk::{SMALL_FILE_BYTES, WriteBehind, drop_behind};
 pub use rename::renames_open_files;
 
+const BTRFS: u32 = 0x9123_683e;
+/// btrfs frees an extent only when no part of it is in use, so truncating a file that was reserved
+/// in one piece would free nothing.
+const BTRFS_EXTENT_BYTES: u64 = 1 << 20;
+
 #[derive(Clone, Copy, Debug, Default)]
 pub struct OsFs;
 
@@ -107,7 +112,12 @@ impl File for OsFile {
         if len == 0 {
             return Ok(());
         }
-        match rustix::fs::fallocate(&self.0, FallocateFlags::empty(), 0, len) {
+        let is_btrfs = rustix::fs::fstatfs(&self.0).is_ok_and(|it| it.f_type as u32 == BTRFS);
+        let piece = if is_btrfs { BTRFS_EXTENT_BYTES } else { len };
+        let reserved = (0..len.div_ceil(piece)).map(|number| number * piece).try_for_each(|at| {
+            rustix::fs::fallocate(&self.0, FallocateFlags::empty(), at, piece.min(len - at))
+        });
+        match reserved {
             // Only the length is set. Where a signal undoes the call, a retry might never finish.
             Err(Errno::OPNOTSUPP | Errno::INTR) if self.len()? < len => self.0.set_len(len),
             Err(Errno::OPNOTSUPP | Errno::INTR) => Ok(()),
@@ -138,7 +148,6 @@ impl File for OsFile {
 
     fn has_cheaper_overwrites(&self) -> bool {
         const EXT4: u32 = 0xef53;
-        const BTRFS: u32 = 0x9123_683e;
         const ZFS: u32 = 0x2fc1_2fc1;
         match rustix::fs::fstatfs(&self.0).map(|it| it.f_type as u32) {
             // These copy a block instead of overwriting it.

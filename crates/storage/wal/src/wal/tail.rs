@@ -48,7 +48,7 @@ impl Wal {
         }
         let mut written = self.file().write_at(&self.encoder.buffer, self.offset);
         // On a network file system, the error could also be that of an earlier, unsynced write.
-        if written.as_ref().is_err_and(is_full) && self.prepared.is_some() && !self.has_unsynced {
+        if written.as_ref().is_err_and(is_full) && self.offset > 0 && !self.has_unsynced {
             self.release_reserved();
             written = self.file().write_at(&self.encoder.buffer, self.offset);
         }

@@ -199,3 +199,12 @@ fn a_write_to_a_full_disk_takes_the_space_of_the_next_segment() {
 fn a_directory_may_be_named_with_a_trailing_slash() {
     Wal::create(Arc::new(disk()), &dir().join(""), &METADATA, options(2048)).unwrap();
 }
+
+#[test]
+fn a_write_to_a_full_disk_takes_the_unused_space_of_its_own_segment() {
+    let disk = disk();
+    let mut wal = create(&disk, 1 << 20);
+    disk.set_free_bytes(Some(0));
+    wal.save(None, &[entry(1, 1, 3000)]).unwrap();
+    assert_eq!(open(&disk.crash_clone(0), &snapshot(0, 0)).unwrap().1.entries.len(), 1);
+}

@@ -115,7 +115,12 @@ impl World {
         let Some(live) = &mut self.slot(victim).live else { return };
         match store {
             true => live.workers.env.backend.fill(),
-            false => live.plan_disk_failure(Operation::Write, 1, Fault::ShortWrite(bytes)),
+            // The WAL tries once more after it has released its reserved space.
+            false => {
+                for nth in [1, 2] {
+                    live.plan_disk_failure(Operation::Write, nth, Fault::ShortWrite(bytes));
+                }
+            }
         }
     }
 
