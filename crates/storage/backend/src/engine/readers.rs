@@ -38,9 +38,13 @@ pub(super) fn with_table<T>(
             .prefix("oxetcd-")
             .permissions(Permissions::from_mode(0o700))
             .tempdir_in("/dev/shm")?;
-        symlink(std::path::absolute(data)?, dir.path().join(super::DATA_NAME))?;
+        let link = dir.path().join(super::DATA_NAME);
+        symlink(std::path::absolute(data)?, &link)?;
         allocate(&dir.path().join(TABLE_NAME), readers)?;
-        open(dir.path(), EnvFlags::empty())
+        let opened = open(dir.path(), EnvFlags::empty())?;
+        // If systemd's `RemoveIPC` has just removed the link, LMDB has created a file in memory.
+        fs::read_link(&link)?;
+        Ok(opened)
     };
     in_memory().or_else(|_| {
         let mut table = data.as_os_str().to_owned();
@@ -76,4 +80,25 @@ pub(super) fn exclude_others(dir: &Path) -> Result<Option<File>, Error> {
         _ => {}
     }
     Ok(Some(table))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_data_is_on_the_disk_even_if_the_link_is_removed() {
+        let dir = tempfile::tempdir().unwrap();
+        let data = dir.path().join("data");
+        let create = |path: &Path, flags: EnvFlags| -> heed::Result<()> {
+            let mut path = path.to_owned();
+            if flags.is_empty() {
+                path.push(crate::engine::DATA_NAME);
+                fs::remove_file(&path)?;
+            }
+            Ok(fs::write(path, "rows")?)
+        };
+        with_table(&data, 1, create).unwrap();
+        assert_eq!(fs::read(data).unwrap(), b"rows");
+    }
 }
