@@ -125,6 +125,13 @@ fn a_member_starts_with_limited_address_space() {
 }
 
 #[test]
+fn a_limit_on_file_sizes_is_not_taken_for_corruption() {
+    let mut command = process::command("sh");
+    command.args(["-c", r#"ulimit -f 2000 && exec "$0" "$@""#, env!("CARGO_BIN_EXE_oxetcd")]);
+    let (_dir, _child) = start(command, &member_arguments(), "raise the limit on file sizes");
+}
+
+#[test]
 fn a_proxy_raises_its_limit_of_open_files() {
     let mut command = process::command("sh");
     command.args(["-c", r#"ulimit -Sn 200 && exec "$0" "$@""#, env!("CARGO_BIN_EXE_oxetcd")]);

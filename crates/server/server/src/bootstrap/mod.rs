@@ -99,6 +99,10 @@ fn with_last_resort(settings: &Settings, error: anyhow::Error) -> anyhow::Error 
     if error.chain().any(|cause| cause.downcast_ref().is_some_and(wal::Error::is_disk_full)) {
         return anyhow!("{error:#}; free up disk space, and start the member again");
     }
+    let system = error.root_cause().downcast_ref::<std::io::Error>();
+    if system.is_some_and(|it| it.kind() == std::io::ErrorKind::FileTooLarge) {
+        return anyhow!("{error:#}; raise the limit on file sizes (`ulimit -f`, LimitFSIZE=)");
+    }
     let is_of_wal = error.chain().any(|cause| {
         cause.is::<LostWal>() || !matches!(cause.downcast_ref(), None | Some(wal::Error::Locked(_)))
     });

@@ -6,7 +6,7 @@
 
 use std::{
     ffi::CString,
-    mem::MaybeUninit,
+    mem::{MaybeUninit, transmute},
     os::unix::ffi::OsStrExt,
     path::Path,
     ptr,
@@ -66,7 +66,7 @@ fn handle(signal: libc::c_int) -> libc::sigaction {
     unsafe {
         let mut action: libc::sigaction = MaybeUninit::zeroed().assume_init();
         action.sa_sigaction = on_signal as *const () as libc::sighandler_t;
-        action.sa_flags = libc::SA_ONSTACK;
+        action.sa_flags = libc::SA_ONSTACK | libc::SA_SIGINFO;
         libc::sigaction(signal, &action, before.as_mut_ptr());
         before.assume_init()
     }
@@ -81,7 +81,23 @@ fn is_table_on_full_disk() -> bool {
     })
 }
 
-extern "C" fn on_signal(signal: libc::c_int) {
+type Handler = extern "C" fn(libc::c_int, *mut libc::siginfo_t, *mut libc::c_void);
+
+extern "C" fn on_signal(
+    signal: libc::c_int,
+    info: *mut libc::siginfo_t,
+    context: *mut libc::c_void,
+) {
+    // Rust's handler reports a stack overflow and aborts. After any other fault it returns.
+    if signal == libc::SIGSEGV
+        && let Some(before) = PREVIOUS_HANDLER.get()
+        && before.sa_flags & libc::SA_SIGINFO != 0
+        && before.sa_sigaction > libc::SIG_IGN
+    {
+        // SAFETY: A handler with `SA_SIGINFO` has this signature.
+        let handler = unsafe { transmute::<libc::sighandler_t, Handler>(before.sa_sigaction) };
+        handler(signal, info, context);
+    }
     let is_full = signal == libc::SIGBUS && is_table_on_full_disk();
     let text = if is_full { Some(FULL_TEXT) } else { TEXT.get().map(String::as_str) };
     // SAFETY: `write`, `_exit` and `sigaction` are async-signal-safe, and their arguments are
@@ -127,6 +143,23 @@ mod tests {
             }
             map.cast::<u8>().read_volatile();
         }
+    }
+
+    fn descend(depth: u64) -> u64 {
+        if depth == 0 { 0 } else { std::hint::black_box(descend(depth - 1)) }
+    }
+
+    #[test]
+    fn a_stack_overflow_is_not_blamed_on_the_backend() {
+        if std::env::var(CHILD).is_ok() {
+            let _explained = explain_signals(Path::new("/data"), "rebuild it");
+            descend(u64::MAX);
+        }
+        let name = "engine::signals::tests::a_stack_overflow_is_not_blamed_on_the_backend";
+        let mut child = Command::new(std::env::current_exe().unwrap());
+        let output = child.args(["--exact", name]).env(CHILD, "1").output().unwrap();
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert!(stderr.contains("stack overflow") && !stderr.contains("corrupt"), "{stderr}");
     }
 
     #[test]
