@@ -127,3 +127,18 @@ fn the_backup_is_offered_before_rows_are_dropped_and_for_a_lost_wal() {
     member.restart_with(&RESTORED);
     eventually(&member, "etcdctl get a", "<FIRST>");
 }
+
+#[test]
+fn a_corrupt_member_is_finalized_only_after_its_repair() {
+    let mut member = single(&["--reversible-to=3.5"]);
+    member.terminate();
+    member.restart();
+    eventually(&member, "etcdctl get b", "<SECOND>");
+    corrupt(&member, BACKEND, "<FIRST>");
+    let refusal = check(&member, "etcdctl finalize-migration", false, "only intact copy");
+    member.terminate();
+    check(&member, remedy(&refusal, "rebuild"), true, "snap/db and the WAL");
+    member.restart();
+    eventually(&member, "etcdctl get a", "<FIRST>");
+    eventually(&member, "etcdctl finalize-migration", "Finalized");
+}

@@ -253,7 +253,7 @@ impl Mirror {
     }
 
     /// Returns whether the file may have data that the backend has lost.
-    fn is_fallback(&mut self, facts: Facts, backend: &dyn Backend) -> bool {
+    pub fn is_fallback(&mut self, facts: Facts, backend: &dyn Backend) -> bool {
         if !self.is_holding || !placeholder::has_database(&*self.files.fs, &self.files.snap_dir) {
             return false;
         }

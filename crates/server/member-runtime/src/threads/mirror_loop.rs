@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use api::{etcdserverpb::AlarmType, ids::RaftIndex};
 use backend::{
     ReadTx,
@@ -46,6 +46,11 @@ pub fn finalize(handle: &Handle) -> Result<bool> {
     reversible.is_finalizing.store(false, Ordering::SeqCst);
     let Some(Start { dir, mirror, .. }) = &mut *state else { return Ok(false) };
     let (backend, mut host) = (&handle.store.backend, Host::new(handle));
+    ensure!(
+        !mirror.is_fallback(facts(handle), &**backend),
+        "the backend is corrupt, so etcd's database may be the only intact copy of its data; {}",
+        dir.rebuild_advice()
+    );
     // With the marker and without the file, a restart would only write the file again.
     mirror
         .remove("the migration is being finalized".into(), &**backend, &mut host)
