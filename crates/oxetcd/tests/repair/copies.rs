@@ -59,6 +59,7 @@ fn a_reversible_member_is_rebuilt_from_its_database_and_its_wal() {
         let rebuild = remedy(&messages[0], "rebuild --data-dir");
         assert!(messages.iter().all(|it| rebuild.starts_with(remedy(it, "rebuild --data-dir"))));
         check(&member, rebuild, true, "snap/db and the WAL");
+        check(&member, rebuild, false, "start it");
         check(&member, CHECK, true, "no fault found in the files");
         member.restart();
         eventually(&member, "etcdctl get a z --print-value-only", "<FIRST>\n<SECOND>\n<THIRD>\n");
@@ -141,4 +142,33 @@ fn a_corrupt_member_is_finalized_only_after_its_repair() {
     member.restart();
     eventually(&member, "etcdctl get a", "<FIRST>");
     eventually(&member, "etcdctl finalize-migration", "Finalized");
+}
+
+#[test]
+fn a_wal_that_is_behind_replaces_no_backend() {
+    let mut member = single(&[]);
+    save(&mut member);
+    member.restart();
+    eventually(&member, "etcdctl lease grant 600", "granted");
+    member.terminate();
+    member.copy(&["saved/wal", "."]);
+    check(&member, REBUILD, false, "its WAL ends before");
+}
+
+#[test]
+fn a_database_whose_index_was_lowered_replaces_no_backend() {
+    let mut member = single(&[]);
+    check(&member, "etcdctl snapshot save saved.db", true, "");
+    member.kill();
+    ["data", "wal"].iter().for_each(|dir| fs::remove_dir_all(member.path(dir)).unwrap());
+    check(&member, "etcdutl snapshot restore saved.db --data-dir data --wal-dir wal", true, "");
+    member.copy(&["saved.db", DATABASE]);
+    member.restart();
+    member.wait_for("lowering it");
+    for key in 0..8 {
+        eventually(&member, &format!("etcdctl put {key} new"), "OK");
+    }
+    member.terminate();
+    fs::remove_file(member.path(BACKEND)).unwrap();
+    check(&member, REBUILD, false, "the member was not changed");
 }

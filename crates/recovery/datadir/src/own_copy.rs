@@ -7,7 +7,7 @@ use std::{
     sync::Arc,
 };
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 use backend::{
     Backend,
     engine::{ADOPTED_NAME, DB_NAME, LmdbBackend, LmdbOptions, open_db, read_cluster_buckets},
@@ -29,6 +29,9 @@ use crate::{
 /// The files from which a start without a backend builds a new one.
 pub struct OwnCopy {
     database: Option<PathBuf>,
+    /// Whether a takeover may have lowered the index of `db.adopted`. The WAL has then reused some
+    /// indexes for other writes, which a replay would skip.
+    is_doubtful: bool,
 }
 
 impl fmt::Display for OwnCopy {
@@ -54,10 +57,12 @@ impl DataDir {
         let log = Log::read(&OsFs, self.wal()).ok()?;
         let has_database = self.has_database();
         let path = self.snap().join(if has_database { DB_NAME } else { ADOPTED_NAME });
-        if read_cluster_buckets(&path).is_ok_and(|rows| tail::check(&rows, &log).is_ok()) {
-            return Some(OwnCopy { database: Some(path) });
+        if let Ok(Ok(applied)) = read_cluster_buckets(&path).map(|rows| tail::check(&rows, &log)) {
+            let is_doubtful = !has_database && applied > log.first;
+            return Some(OwnCopy { database: Some(path), is_doubtful });
         }
-        (log.first == 0 && !has_database).then_some(OwnCopy { database: None })
+        (log.first == 0 && !has_database)
+            .then(|| OwnCopy { database: None, is_doubtful: path.exists() })
     }
 }
 
@@ -72,7 +77,12 @@ impl Held {
         };
         clear()?;
         let compared = self.replay_and_compare(copy, &trial);
-        clear().and(compared)
+        let equal = clear().and(compared)?;
+        ensure!(
+            equal > 0 || !copy.is_doubtful,
+            "that copy may lack writes, and the backend has no readable key to compare it with"
+        );
+        Ok(equal)
     }
 
     fn replay_and_compare(&self, copy: &OwnCopy, trial: &Path) -> Result<u64> {

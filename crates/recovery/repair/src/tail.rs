@@ -116,7 +116,7 @@ pub fn inspect(backend: &dyn Backend, log: &Log) -> Result<Tail, Error> {
 pub fn commit(backend: &Arc<dyn Backend>, log: &Log, until: Until) -> Result<Tail, Error> {
     let tail = inspect(&**backend, log)?;
     // Loading the key index takes a while, and is rarely needed after a graceful shutdown.
-    if !tail.has_committed {
+    if !tail.has_committed && !matches!(until, Until::Index(_)) {
         return Ok(tail);
     }
     apply(&mut open(backend.clone(), log)?, log, until, Some(&**backend))?;

@@ -164,7 +164,15 @@ fn without_peer(member: &MemberDir, why: anyhow::Error) -> Result<String> {
     let dir = member.dir;
     let own = member.examine()?.context("the member has started: stop it first")?;
     match &own.fault {
+        // The backend is ahead of the WAL, and so of every copy that the WAL could complete.
+        Some(fault) if own.last.is_none() => {
+            bail!(dir.without_wal(format_args!("the member was not changed, because {fault}")))
+        }
         Some(Fault::Rows(_) | Fault::Files(_)) => {}
+        Some(Fault::Unopened | Fault::NoBackend) => bail!(
+            "{why:#}. The member has no backend to replace: start it, which builds one from its \
+             own files"
+        ),
         Some(fault) if dir.roster().len() == 1 => bail!("the member has no peer, and {fault}"),
         Some(fault) => bail!("{why:#}. This member was not changed, and {fault}"),
         None => bail!("{why:#}. No corruption was found in this member's backend"),
@@ -190,7 +198,10 @@ fn without_peer(member: &MemberDir, why: anyhow::Error) -> Result<String> {
     copy.place()?;
     let compared = match equal {
         0 => "but the old backend has no readable key to compare it with".to_owned(),
-        _ => format!("and matches the {equal} key-values that are intact in the old backend"),
+        _ => format!(
+            "and matches the {equal} key-values that are intact in the old backend. The corrupt \
+             ones could not be compared"
+        ),
     };
     Ok(format!(
         "No peer supplied a snapshot, so member {} will rebuild its backend from {copy}. Start \

@@ -263,3 +263,11 @@ fn a_wal_that_is_in_use_or_does_not_overlap_the_backend_is_refused() {
     member.store.commit(&meta::put_consistent(RaftIndex(9), Term(2))).unwrap();
     assert!(matches!(member.export(TO_OLDEST), Err(Error::Tail(tail::Error::WalBehind(9)))));
 }
+
+#[test]
+fn a_tail_is_applied_up_to_an_index_even_if_none_of_it_is_known_to_be_committed() {
+    let Stopped { disk, store } = Stopped::new(3, &[vec![], vec![]]);
+    let store: Arc<dyn Backend> = store;
+    let log = Log::read(&disk, Path::new("/wal")).unwrap();
+    assert_eq!(tail::commit(&store, &log, Until::Index(5)).unwrap().applied, 5);
+}
