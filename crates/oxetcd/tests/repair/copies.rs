@@ -78,6 +78,9 @@ fn a_corrupt_database_is_reported_and_replaces_no_backend() {
     assert!(member.path(BACKEND).exists());
 
     reset(&mut member);
+    check(&member, CHECK, true, "no fault found");
+    corrupt(&member, DATABASE, "<SECOND>");
+    check(&member, CHECK, false, "differs from the backend's");
     fs::write(member.path(DATABASE), "corrupt").unwrap();
     let report = check(&member, CHECK, false, "FAULT: db");
     check(&member, remedy(&report, "export"), true, "Exported");

@@ -15,7 +15,7 @@ use std::{fmt::Write as _, ops::ControlFlow, path::Path};
 
 use api::ids::RaftIndex;
 use backend::{
-    Backend, Bucket, ReadTx,
+    Backend, Bucket, Op, ReadTx,
     engine::{self, DB_NAME, DbFile, LmdbBackend, LmdbOptions, STORE_NAME, Share},
     image::key_value,
     schema::{self, revision},
@@ -76,6 +76,9 @@ pub(crate) fn check(dir: &DataDir) -> Result<String, Failure> {
     let data_faults = findings.faults;
     if has_backend && dir.is_reversible() && dir.has_database() {
         check_database(&snap_dir, start, &mut findings)?;
+        if findings.faults == other_faults {
+            compare_database(&snap_dir, &mut findings)?;
+        }
     }
 
     let Findings { text, faults, is_wal_lost, can_drop_rows } = findings;
@@ -157,6 +160,21 @@ fn check_database(snap_dir: &Path, start: Start, findings: &mut Findings) -> Res
         }
         Ok(Some(error)) => findings.fault(&format!("db: {error}")),
         Err(error) => findings.fault(&format!("db: {error}")),
+    }
+    Ok(())
+}
+
+/// Compares the key-values that are both in `db` and in the intact backend.
+fn compare_database(snap_dir: &Path, findings: &mut Findings) -> Result<(), backend::Error> {
+    let store = LmdbBackend::open(&snap_dir.join(STORE_NAME), LmdbOptions::default())?;
+    let (view, db) = (store.read()?, engine::open_db(&snap_dir.join(DB_NAME))?);
+    for op in backend::image::import(&db) {
+        if let Op::Put { bucket: Bucket::Key, key, value } = op?
+            && view.get(Bucket::Key, &key)?.is_some_and(|ours| ours[..] != value[..])
+        {
+            let row = backend::CorruptRow { bucket: Bucket::Key, key: key.to_vec() };
+            findings.fault(&format!("db: {row}: the row differs from the backend's"));
+        }
     }
     Ok(())
 }
