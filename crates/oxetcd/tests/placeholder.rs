@@ -59,7 +59,7 @@ fn every_start_leaves_the_placeholder() {
 }
 
 #[test]
-fn a_failed_join_leaves_no_placeholder() {
+fn a_failed_join_leaves_no_placeholder_and_prevents_no_takeover() {
     let mut member = stopped(&[]);
     fs::remove_dir_all(member.path("data")).unwrap();
     let [own, down] = free_ports().map(|port| format!("http://127.0.0.1:{port}"));
@@ -68,6 +68,11 @@ fn a_failed_join_leaves_no_placeholder() {
     member.respawn(&["--initial-cluster-state=existing", &cluster, &advertised]);
     assert!(!member.wait().success() && member.log().contains("cannot fetch cluster info"));
     assert!(member.path("data/member/snap").exists() && !member.path(DB).exists());
+
+    member.check("utl snapshot restore saved --data-dir new", 0, "");
+    member.copy(&["new/member", "data"]);
+    member.restart();
+    member.check("ctl get a", 0, "kept");
 }
 
 #[test]

@@ -141,7 +141,21 @@ impl DataDir {
 
     /// Works like [`DataDir::drop_outdated_database`], for a member that opens its backend next.
     pub fn drop_outdated_database_at_start(&self) -> Result<()> {
+        if !self.is_reversible() && self.has_unused_backend().unwrap_or(false) {
+            return fs::remove_dir_all(self.store()).at("remove", &self.store());
+        }
         self.drop_outdated(true)
+    }
+
+    /// Returns whether the empty backend of a refused start hides a database that was written later.
+    fn has_unused_backend(&self) -> Result<bool> {
+        let db = image::cluster_buckets(&open_db(&self.snap().join(DB_NAME))?)?;
+        if !self.store().is_dir() || read_consistent(&*db.read()?)?.is_none() {
+            return Ok(false);
+        }
+        let Ok(backend) = open_store(&self.store())? else { return Ok(false) };
+        let view = backend.read()?;
+        Ok(read_consistent(&*view)?.is_none())
     }
 
     fn drop_outdated(&self, is_start: bool) -> Result<()> {
