@@ -18,6 +18,13 @@ pub(super) fn findings(visits: &Visits) -> Vec<Finding> {
         visits.of_members().filter_map(|it| Some((it, it.inspection.reversibility.as_ref()?)));
     let (ready, blocked): (Vec<_>, Vec<_>) = states.partition(|(_, it)| it.obstacle.is_empty());
     let finalize = visits.etcdctl("finalize-migration");
+    let is_corrupt = visits.of_members().any(|it| !it.inspection.damage.is_empty())
+        || visits.alarmed("alarm:CORRUPT").is_some()
+        || !visits.comparison.groups.is_empty();
+    let repair_first = is_corrupt.then_some(
+        "repair the data first, and do not finalize the migration until then, because \
+         member/snap/db and the WAL may be the only intact copy",
+    );
     for (visit, state) in &blocked {
         let (name, release) = (visits.name(visit.id), &state.release);
         let problem = format!(
@@ -35,7 +42,8 @@ pub(super) fn findings(visits: &Visits) -> Vec<Finding> {
             "remove the cause; a running member then recovers by itself, and a stopped one needs \
              {export} before you start etcd; or end the migration with {finalize}"
         );
-        findings.push(Warning.of("swap-needs-export", problem, &remedy).about(visit.id));
+        let remedy = repair_first.unwrap_or(&remedy);
+        findings.push(Warning.of("swap-needs-export", problem, remedy).about(visit.id));
     }
     for (visit, state) in ready.iter().chain(&blocked) {
         if state.database_bytes > 0 && !state.renewal_error.is_empty() {
@@ -84,7 +92,8 @@ pub(super) fn findings(visits: &Visits) -> Vec<Finding> {
         }
         problem += &format!("; {}", age(most(|it| it.age_ms)));
         let remedy = format!("when you no longer need the swap, run {finalize}");
-        findings.push(Note.of("reversible", problem, &remedy));
+        let remedy = repair_first.unwrap_or(&remedy);
+        findings.push(Note.of("reversible", problem, remedy));
     }
     findings
 }

@@ -257,6 +257,27 @@ fn a_command_for_one_member_does_not_go_to_a_load_balancer() {
 }
 
 #[test]
+fn no_migration_is_to_be_finalized_while_a_backend_is_corrupt() {
+    let text = check_all(&["damaged", "swap-needs-export", "reversible"], 20, |visits| {
+        let all = &mut visits.responded;
+        all[0].inspection.damage = "1 backend row is corrupt".to_owned();
+        all[0].inspection.reversibility.get_or_insert_default().obstacle = "a reason".into();
+        all[1].inspection.reversibility = Some(Default::default());
+    });
+    assert!(!text.contains("finalize-migration") && !text.contains("etcdutl export"), "{text}");
+}
+
+#[test]
+fn a_member_that_has_never_started_has_no_copy() {
+    let mut visits = healthy();
+    visits.responded.truncate(1);
+    visits.responded[0].inspection.damage = "1 backend row is corrupt".to_owned();
+    visits.responded[0].inspection.members[2] = Member { id: 3, ..Member::default() };
+    let text: String = diagnose(&visits).iter().map(Finding::line).collect();
+    assert!(text.contains("m2 (2) may have an intact copy"), "{text}");
+}
+
+#[test]
 fn a_founder_that_has_never_joined_is_not_to_be_removed() {
     let text = check_all(&["down", "unchecked"], 10, |Visits { responded: all, .. }| {
         all.pop();
