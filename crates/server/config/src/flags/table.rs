@@ -332,8 +332,8 @@ flags! {
         "Generate a self-signed certificate for peer connections, unless --peer-cert-file is set. \
          Traffic is encrypted, but members are not authenticated.";
         "peer-crl-file" => peer_tls.crl_file, Text, Supported("PEM is accepted as well as DER."),
-        "Path of a certificate revocation list (CRL). Peers whose certificate is listed in it are \
-         rejected.";
+        "Path of a certificate revocation list (CRL). Incoming peer connections with a listed \
+         certificate are rejected.";
         "peer-skip-client-san-verification" => peer_tls.skip_client_san_verification, Bool,
         AS_IN_ETCD,
         "Do not check that a connecting peer's IP address matches the Subject Alternative Names of \
