@@ -10,7 +10,7 @@
 //! - A cluster that has overtaken the clock shows that in its backup or on a surviving member, and
 //!   the next one starts at least a billion above what is seen there.
 //! - A start ahead of the clock is recorded, and later starts keep its lead. If it cannot be
-//!   recorded, the operator is told what to add.
+//!   recorded, the restore prints what to add.
 //!
 //! **Why this rate.** Revisions must also stay below [`ROUNDED`]. A rule that needs no trace must
 //! advance as fast as the cluster that it allows for, so the rate trades writes against years.
