@@ -5,7 +5,7 @@ use std::{borrow::Cow, io, ops::ControlFlow, path::Path};
 
 use backend::{
     Backend, Bucket, Op, ReadTx, Visit,
-    bbolt::{self, Mark},
+    bbolt::{self, Checksum, Mark},
     image::{CHUNK_BYTES, Image},
     mem::MemBackend,
 };
@@ -82,7 +82,9 @@ fn write_file(
     let file = fs.open(path, OpenMode::Truncate).map_err(failed("open", path))?;
     file.preallocate(image.bytes()).map_err(failed("allocate disk space for", path))?;
     let (mut written, mut behind) = (0, WriteBehind::paced(image.bytes()));
+    let mut checksum = Checksum::default();
     image.write(&mut |chunk| {
+        checksum.add(&chunk);
         file.write_at(&chunk, written)?;
         written += chunk.len() as u64;
         file.write_behind(&mut behind, written)?;
@@ -90,6 +92,7 @@ fn write_file(
     })?;
     if let Some(mark) = mark {
         file.write_at(&mark.encode(), Mark::OFFSET).map_err(failed("write", path))?;
+        file.write_at(&checksum.encode(), Checksum::OFFSET).map_err(failed("write", path))?;
     }
     file.sync_all().map_err(failed("sync", path))?;
     Ok(written)

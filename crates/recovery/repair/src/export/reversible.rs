@@ -17,6 +17,7 @@ mod activity;
 mod status;
 #[cfg(test)]
 mod tests;
+mod verification;
 
 use std::{
     io::{self, ErrorKind},
@@ -54,13 +55,14 @@ use crate::{
 
 pub use activity::Activity;
 pub use status::{Database, Facts, Limits, Status};
+use verification::Verification;
 
 /// The free space that a renewal must leave for writes.
 const FREE_BYTES_MIN: u64 = 48 << 20;
 /// The same after the file was removed. It is higher so that a nearly full disk does not alternate
 /// between removing the file and writing it.
 const FREE_BYTES_TO_RESUME: u64 = 256 << 20;
-/// The largest backend that is read completely while a shutdown or a full disk waits for that.
+/// The largest backend that is copied while a shutdown waits for that.
 const QUICK_BYTES_MAX: u64 = 2 << 30;
 /// The start of the file, with bbolt's meta pages and the mark.
 const HEAD_BYTES: usize = 8 << 10;
@@ -68,7 +70,7 @@ const HEAD_BYTES: usize = 8 << 10;
 const DISK_FULL: &str = "the disk has too little free space for etcd's database";
 const HAS_V2: &str = "the v2 API has data, which etcd 3.6 and later do not support";
 const NOT_WRITTEN: &str = "etcd's database has not been written yet";
-const CHANGED: &str = "etcd's database is unreadable, or another program has changed it";
+const CHANGED: &str = "etcd's database is corrupt or unreadable, or another program has changed it";
 const CORRUPT: &str = "the backend is corrupt";
 const TOO_LARGE: &str = "the backend is too large to be copied during a shutdown";
 
@@ -110,6 +112,7 @@ pub struct Mirror {
     files: Files,
     pub status: Status,
     head: Option<Head>,
+    verification: Verification,
     /// Whether snapshot records are being withheld.
     is_holding: bool,
     /// Whether the last attempt to read the whole backend has failed.
@@ -169,7 +172,15 @@ impl Mirror {
             had_logins_ms: written_ms,
         };
         let head = head_of(&files, DB_NAME).ok();
-        Ok(Mirror { files, status, head, is_holding: true, is_unreadable: false, retry_at_ms: 0 })
+        Ok(Mirror {
+            files,
+            status,
+            head,
+            verification: Verification::default(),
+            is_holding: true,
+            is_unreadable: false,
+            retry_at_ms: 0,
+        })
     }
 
     /// Gives a member that has applied nothing an empty database. Without one, etcd 3.5 would delete
@@ -186,15 +197,19 @@ impl Mirror {
 
     /// Checks that the file is still the one that this member knows. It precedes each step.
     pub fn inspect(&mut self, facts: Facts) {
-        if self.status.database.is_ok() && self.is_changed() {
+        if self.status.database.is_ok() && self.is_changed(facts) {
             self.status.database = Err(CHANGED.into());
         }
         self.status.follow(facts);
     }
 
-    fn is_changed(&self) -> bool {
+    fn is_changed(&mut self, facts: Facts) -> bool {
         let Files { fs, snap_dir, .. } = &self.files;
-        match fs.open(&snap_dir.join(DB_NAME), OpenMode::Read).map(|file| read_head(&*file)) {
+        let read = fs.open(&snap_dir.join(DB_NAME), OpenMode::Read).map(|file| {
+            self.verification.step(&*file, facts.now_ms)?;
+            read_head(&*file)
+        });
+        match read {
             Ok(Ok(head)) => Some(head) != self.head,
             // On SMB, the member's own lock denies reads through other descriptors.
             Ok(Err(error)) => error.kind() != ErrorKind::PermissionDenied,
@@ -258,7 +273,7 @@ impl Mirror {
             return false;
         }
         let is_known = facts.is_corrupt || self.is_unreadable && facts.now_ms < self.retry_at_ms;
-        if !is_known && facts.size <= QUICK_BYTES_MAX {
+        if !is_known {
             let read = backend.read().and_then(|view| Image::plan(&*view).map(drop));
             self.is_unreadable = read.is_err();
         }
@@ -350,7 +365,7 @@ impl Mirror {
         // Nothing keeps etcd from running once the WAL is closed, and its file must then stay.
         let released = member
             .release_database()
-            .and_then(|()| refuse_if(is_closing && self.is_changed(), CHANGED))
+            .and_then(|()| refuse_if(is_closing && self.is_changed(facts), CHANGED))
             .map_err(refused);
         released
             .and_then(|()| self.install(Database { index, bytes, release }, facts.unix_ms))
@@ -370,6 +385,7 @@ impl Mirror {
     fn install(&mut self, database: Database, unix_ms: u64) -> Result<(), Error> {
         let head = head_of(&self.files, UNFINISHED_DB)?;
         rename(&*self.files.fs, &self.files.snap_dir, UNFINISHED_DB, DB_NAME)?;
+        self.verification = Verification::default();
         let status = &mut self.status;
         (self.head, status.database) = (Some(head), Ok(database));
         [status.written_ms, status.had_writes_ms, status.had_logins_ms] = [unix_ms; 3];

@@ -5,7 +5,10 @@
 //!
 //! ```text
 //! mark    | "oxetcd:1" | Unix milliseconds u64 | CRC-32C of all before, u32
+//! then    | CRC-32C of the file with zeros in place of these 24 bytes, u32
 //! ```
+
+use std::borrow::Cow;
 
 use crate::bbolt::{Db, PAGE_BYTES, Source, page::u64_at};
 
@@ -29,6 +32,41 @@ impl Mark {
         let checksum = crc32c::crc32c(&bytes[..16]);
         bytes[16..].copy_from_slice(&checksum.to_le_bytes());
         bytes
+    }
+}
+
+/// The checksum of the first bytes of a marked file. bbolt has none for its data pages.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Checksum {
+    /// The number of bytes that were added.
+    pub bytes: u64,
+    computed: u32,
+    /// The mark and the checksum that the file contains.
+    stored: [u8; MARK_BYTES + 4],
+}
+
+impl Checksum {
+    pub const OFFSET: u64 = Mark::OFFSET + MARK_BYTES as u64;
+
+    /// Adds the next bytes of the file.
+    pub fn add(&mut self, chunk: &[u8]) {
+        let mut chunk = Cow::Borrowed(chunk);
+        for (offset, stored) in (Mark::OFFSET..).zip(&mut self.stored) {
+            if let Some(at) = offset.checked_sub(self.bytes).filter(|at| *at < chunk.len() as u64) {
+                *stored = std::mem::take(&mut chunk.to_mut()[at as usize]);
+            }
+        }
+        self.computed = crc32c::crc32c_append(self.computed, &chunk);
+        self.bytes += chunk.len() as u64;
+    }
+
+    pub fn encode(self) -> [u8; 4] {
+        self.computed.to_le_bytes()
+    }
+
+    /// Returns whether the file contradicts its checksum. One without a mark has none.
+    pub fn is_wrong(self) -> bool {
+        self.stored.starts_with(MAGIC) && self.stored[MARK_BYTES..] != self.encode()
     }
 }
 

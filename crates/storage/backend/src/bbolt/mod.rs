@@ -44,7 +44,7 @@ pub use cursor::{Cursor, Entry};
 pub use db::Db;
 pub(crate) use db::PLACEHOLDER_KEY;
 pub use error::Error;
-pub use mark::Mark;
+pub use mark::{Checksum, Mark};
 pub use meta::{META_BYTES, Meta, NO_FREELIST};
 pub use source::Source;
 pub use writer::{PAGE_BYTES, Plan, Sink, Writer};

@@ -1,5 +1,7 @@
 //! `finalize-migration`: ends the reversible migration of every member (docs/start/rollback.md).
 
+use std::time::Duration;
+
 use go_flags::{
     Command, Group, Invocation,
     exit::{Failure, Outcome},
@@ -10,6 +12,9 @@ use super::{
     replication::{ask_leader, failure},
 };
 use crate::session::{Session, print_line};
+
+/// The default timeout for each member, which first reads its whole backend.
+const TIMEOUT: Duration = Duration::from_secs(600);
 
 pub(crate) static COMMAND: Command = Command::new(
     "finalize-migration",
@@ -43,8 +48,10 @@ fn run(invocation: &Invocation) -> Outcome {
     if reversible.is_empty() {
         return print_line("Nothing to do: no member has a reversible migration.");
     }
+    let timeout =
+        if session.flags.changed("command-timeout") { session.timeout() } else { TIMEOUT };
     for (name, who, client) in reversible {
-        let client = client.with_timeout(session.timeout());
+        let client = client.with_timeout(timeout);
         session.run(client.finalize_migration()).map_err(|error| {
             let why = failure(&who, &error);
             Failure::error(format!(

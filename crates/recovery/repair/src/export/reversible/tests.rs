@@ -3,7 +3,7 @@
 use api::oxetcdpb::Reversibility;
 use api::raftpb::{ConfChange, Entry, EntryType, HardState};
 use apply::RequestKind;
-use backend::mem::MemBackend;
+use backend::{Bucket, Op, mem::MemBackend};
 use member_core::wal_writer::{PersistRequest, WalJob};
 use prost::Message;
 use vfs::{Fs, mem::MemFs};
@@ -203,6 +203,24 @@ fn a_file_that_was_deleted_or_changed_is_written_again() {
 }
 
 #[test]
+fn a_corrupt_value_in_the_file_is_found_also_after_a_restart() {
+    let mut case = Case::new();
+    let (key, value) = (b"large".to_vec().into(), vec![7; 3 << 20].into());
+    case.backend.commit(&[Op::Put { bucket: Bucket::Meta, key, value }]).unwrap();
+    case.log(&[membership_change(1)]);
+    case.apply(membership_change(1), None, true);
+    assert!(matches!(case.close(), Some(Step::Renewed)));
+    case.restart();
+    assert!(!case.renews_after(0) && !case.renews_after(0) && case.can_swap());
+
+    case.fs.open("/db".as_ref(), OpenMode::Write).unwrap().write_at(&[8], MIB).unwrap();
+    assert!(!case.renews_after(10));
+    case.mirror.inspect(case.facts);
+    assert_eq!(case.report().obstacle, CHANGED);
+    assert!(case.renews_after(0) && case.can_swap());
+}
+
+#[test]
 fn a_corrupt_backend_neither_replaces_nor_removes_the_file() {
     let mut case = Case::new();
     case.facts.is_corrupt = true;
@@ -211,6 +229,30 @@ fn a_corrupt_backend_neither_replaces_nor_removes_the_file() {
     (case.facts.is_disk_low, case.facts.is_disk_full) = (true, true);
     assert!(case.write(1).is_none() && matches!(case.close(), Some(Step::Failed(_))));
     assert!(case.has_file() && case.member.0.is_empty());
+}
+
+#[test]
+fn a_backend_of_any_size_is_read_before_the_file_is_removed() {
+    type Result<T> = std::result::Result<T, backend::Error>;
+    struct Unreadable;
+    impl Backend for Unreadable {
+        fn read(&self) -> Result<Box<dyn ReadTx + '_>> {
+            Err(backend::Error::Engine("a page is corrupt".into()))
+        }
+        fn commit(&self, _: &[Op]) -> Result<()> {
+            unreachable!()
+        }
+        fn replace(&self, _: &mut dyn Iterator<Item = Result<Op>>) -> Result<()> {
+            unreachable!()
+        }
+        fn size(&self) -> Result<backend::Size> {
+            unreachable!()
+        }
+    }
+    let mut case = Case::new();
+    (case.facts.size, case.facts.is_disk_full) = (8192 * MIB, true);
+    case.mirror.step(case.facts, &Unreadable, &mut case.member);
+    assert!(case.has_file() && case.mirror.is_fallback(case.facts, &Unreadable));
 }
 
 #[test]
