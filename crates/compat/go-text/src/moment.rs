@@ -1,5 +1,7 @@
 //! Parses and formats times with nanosecond precision, like `time.Time` in Go's JSON (RFC 3339).
 
+use chrono::NaiveDate;
+
 use super::time::rfc3339;
 
 const SECOND_NS: i64 = 1_000_000_000;
@@ -23,11 +25,8 @@ pub fn parse(text: &str) -> Option<i128> {
         (bytes[at] == mark).then_some(())?;
     }
     let part = |from: usize, to: usize| number(date_and_time.get(from..to)?);
-    let days = days(part(0, 4)?, part(5, 7)?, part(8, 10)?)?;
-    let (hour, minute, second) = (part(11, 13)?, part(14, 16)?, part(17, 19)?);
-    if hour > 23 || minute > 59 || second > 59 {
-        return None;
-    }
+    let date = NaiveDate::from_ymd_opt(part(0, 4)?.cast_signed(), part(5, 7)?, part(8, 10)?)?;
+    let time = date.and_hms_opt(part(11, 13)?, part(14, 16)?, part(17, 19)?)?;
     let (ns, zone) = match rest.strip_prefix('.') {
         None => (0, rest),
         Some(rest) => {
@@ -35,7 +34,7 @@ pub fn parse(text: &str) -> Option<i128> {
             (number(format!("{digits:0<9}").get(..9)?)?, zone)
         }
     };
-    let seconds = days * 86_400 + (hour * 60 + minute) * 60 + second - offset(zone)?;
+    let seconds = time.and_utc().timestamp() - offset(zone)?;
     Some(i128::from(seconds) * i128::from(SECOND_NS) + i128::from(ns))
 }
 
@@ -50,30 +49,12 @@ fn offset(zone: &str) -> Option<i64> {
     if (hours.len(), minutes.len()) != (2, 2) {
         return None;
     }
-    Some(sign * (number(hours)? * 60 + number(minutes)?) * 60)
+    Some(sign * i64::from(number(hours)? * 60 + number(minutes)?) * 60)
 }
 
-fn number(digits: &str) -> Option<i64> {
+fn number(digits: &str) -> Option<u32> {
     let is_number = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());
     is_number.then(|| digits.parse().ok())?
-}
-
-/// Converts a date to days since 1970. Years are counted from March, so that the leap day comes
-/// last.
-fn days(year: i64, month: i64, day: i64) -> Option<i64> {
-    let is_leap_year = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
-    let last = match month {
-        2 => 28 + i64::from(is_leap_year),
-        4 | 6 | 9 | 11 => 30,
-        1..=12 => 31,
-        _ => return None,
-    };
-    if !(1..=last).contains(&day) {
-        return None;
-    }
-    let (year, month) = if month > 2 { (year, month - 3) } else { (year - 1, month + 9) };
-    let leap_days = year.div_euclid(4) - year.div_euclid(100) + year.div_euclid(400);
-    Some(year * 365 + leap_days + (153 * month + 2) / 5 + day - 1 - 719_468)
 }
 
 #[cfg(test)]
@@ -125,6 +106,7 @@ mod tests {
             "2024-06-31T00:00:00Z",
             "2024-06-00T00:00:00Z",
             "2024-02-29T24:00:00Z",
+            "2016-12-31T23:59:60Z",
             "2024-02-29T12:34:5éZ",
             "2024-02-29T12:34:56+x:00",
             "2024-02-29T12:34:56 02:00",
