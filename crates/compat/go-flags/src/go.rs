@@ -7,7 +7,10 @@
 
 use std::{collections::VecDeque, fmt};
 
-use go_text::quote::quote;
+use go_text::{
+    number::{self, NumberError},
+    quote::quote,
+};
 
 use super::flag::{Flag, Flags, Kind};
 
@@ -124,9 +127,15 @@ impl FlagSet for Given {
     }
 
     fn set(&mut self, flag: &'static Flag, name: &str, value: &str) -> Result<(), String> {
-        const RANGE: &str = "value out of range";
-        let taken = self.flags.take(flag, value);
-        taken.map_err(|why| if why.ends_with(RANGE) { RANGE } else { "parse error" })?;
+        self.flags.take(flag, value).map_err(|_| {
+            let error = match flag.kind {
+                Kind::Int => number::int(value, 0).err(),
+                Kind::Uint => number::uint(value, 0, u64::MAX).err(),
+                Kind::Uint32 => number::uint(value, 0, u32::MAX.into()).err(),
+                _ => None,
+            };
+            error.unwrap_or(NumberError::Syntax).flag_text()
+        })?;
         self.names.push(name.to_owned());
         Ok(())
     }

@@ -18,23 +18,19 @@ pub fn parse<R>(
     while let Some(word) = words.next() {
         let text = String::from_utf8_lossy(word);
         // In `put k -v`, the unknown flag is probably meant as a value, so suggest `--`.
-        let with_hint = |why: String| match !args.is_empty() && why.starts_with("unknown ") {
-            true if !why.ends_with(')') => {
-                format!("{why} (to pass it as an argument, put -- before it)")
-            }
-            _ => why,
-        };
+        let hint =
+            if args.is_empty() { "" } else { " (to pass it as an argument, put -- before it)" };
         if text == "--" {
             before_dash = Some(args.len());
             args.extend(words.by_ref().cloned());
         } else if !text.starts_with('-') || text == "-" || is_dashed_argument(&text, &flags) {
             args.push(word.clone());
         } else if let Some(long) = text.strip_prefix("--") {
-            set_long(&mut flags, &text, long, &mut words).map_err(with_hint)?;
+            set_long(&mut flags, &text, long, &mut words, hint)?;
         } else if let Some(long) = long_behind_one_dash(&text, &flags) {
-            set_long(&mut flags, &text, long, &mut words).map_err(with_hint)?;
+            set_long(&mut flags, &text, long, &mut words, hint)?;
         } else {
-            set_short(&mut flags, &text[1..], &mut words).map_err(with_hint)?;
+            set_short(&mut flags, &text[1..], &mut words, hint)?;
         }
     }
     Ok(Invocation { path, flags, args, before_dash })
@@ -68,6 +64,7 @@ fn set_long(
     word: &str,
     long: &str,
     words: &mut Words<'_>,
+    hint: &str,
 ) -> Result<(), String> {
     if long.starts_with(['-', '=']) {
         return Err(format!("bad flag syntax: {word}"));
@@ -76,7 +73,7 @@ fn set_long(
         Some((name, value)) => (name, Some(value)),
         None => (long, None),
     };
-    let flag = flags.meant(name).ok_or_else(|| unknown(name, flags))?;
+    let flag = flags.meant(name).ok_or_else(|| unknown(name, flags, hint))?;
     match (value, flag.value_alone()) {
         (Some(value), _) => set(flags, flag, value),
         (None, Some(value)) => set(flags, flag, value),
@@ -92,19 +89,25 @@ fn set(flags: &mut Flags, flag: &'static Flag, value: &str) -> Result<(), String
     flags.set(flag, value)
 }
 
-fn unknown(name: &str, flags: &Flags) -> String {
+fn unknown(name: &str, flags: &Flags, hint: &str) -> String {
     let meant = flags.similar(name).map(|flag: &Flag| format!(" (did you mean --{}?)", flag.name));
-    format!("unknown flag: --{name}{}", meant.unwrap_or_default())
+    format!("unknown flag: --{name}{}", meant.as_deref().unwrap_or(hint))
 }
+
 /// Parses one or more short flags in one word. The last may be followed by its value.
-fn set_short(flags: &mut Flags, letters: &str, words: &mut Words<'_>) -> Result<(), String> {
+fn set_short(
+    flags: &mut Flags,
+    letters: &str,
+    words: &mut Words<'_>,
+    hint: &str,
+) -> Result<(), String> {
     let mut rest = letters;
     while let Some(letter) = rest.chars().next() {
         let shown = rest;
         rest = &rest[letter.len_utf8()..];
         let flag = flags
             .find_short(letter)
-            .ok_or_else(|| format!("unknown shorthand flag: '{letter}' in -{shown}"))?;
+            .ok_or_else(|| format!("unknown shorthand flag: '{letter}' in -{shown}{hint}"))?;
         if let Some(value) = rest.strip_prefix('=')
             && !value.is_empty()
         {
