@@ -212,6 +212,26 @@ errors! {
     DeadlineExceeded DeadlineExceeded "etcdserver: context deadline exceeded";
 }
 
+/// etcd's text for a login with a password as a user who has none. etcd's clients do not have it in
+/// their table, and therefore print it like any other gRPC status.
+pub const NO_PASSWORD_USER: &str =
+    "auth: authentication failed, password was given for no password user";
+
+impl Error {
+    /// Returns the error that has exactly this text. On the wire, nothing else identifies it.
+    pub fn from_message(text: &str) -> Option<Error> {
+        Error::ALL.iter().copied().find(|error| error.message() == text)
+    }
+
+    /// Returns the error that a text ends with. etcd's peer routes and wrapped errors replace the
+    /// prefix `etcdserver: ` by another one, or omit it.
+    pub fn at_end_of(text: &str) -> Option<Error> {
+        Error::ALL.iter().copied().find(|error| {
+            text.trim_end().ends_with(error.message().trim_start_matches("etcdserver: "))
+        })
+    }
+}
+
 /// Returns whether a request could not be decoded because its transactions are nested too deeply. Servers
 /// report that as [`Error::TooManyOps`], like a transaction that is nested too deeply for validation.
 pub fn is_nested_too_deeply(error: &prost::DecodeError) -> bool {
@@ -227,3 +247,18 @@ impl std::fmt::Display for Error {
 }
 
 impl std::error::Error for Error {}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_text_identifies_one_error() {
+        for &error in Error::ALL {
+            assert_eq!(Error::from_message(error.message()), Some(error));
+            let of_peer = error.message().replace("etcdserver", "membership") + "\n";
+            assert_eq!(Error::from_message(&of_peer), None);
+            assert_eq!(Error::at_end_of(&of_peer), Some(error));
+        }
+    }
+}

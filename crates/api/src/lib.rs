@@ -12,6 +12,7 @@ pub mod ids;
 pub mod kv;
 pub mod prefix;
 pub mod range;
+pub mod status;
 #[cfg(any(feature = "client", feature = "server"))]
 pub mod stubs;
 pub mod version;

@@ -64,7 +64,8 @@ impl Error {
 
     /// Returns the error of etcd that this is, if any.
     pub fn etcd(&self) -> Option<api::error::Error> {
-        api::error::Error::ALL.iter().copied().find(|error| self.is(*error))
+        let Error::Status { message, .. } = self else { return None };
+        api::error::Error::from_message(message)
     }
 
     /// Formats the error as Go's gRPC library does: `rpc error: code = ... desc = ...`.

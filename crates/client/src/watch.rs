@@ -344,9 +344,9 @@ impl State {
 
 /// Converts the reason for a rejected watch to an error. A known etcd error becomes a status.
 fn refusal(reason: String) -> Error {
-    match api::error::Error::ALL.iter().any(|error| error.message() == reason) {
-        true => Error::Status { code: Code::FailedPrecondition, message: reason },
-        false => Error::Refused(reason),
+    match api::error::Error::from_message(&reason) {
+        Some(_) => Error::Status { code: Code::FailedPrecondition, message: reason },
+        None => Error::Refused(reason),
     }
 }
 

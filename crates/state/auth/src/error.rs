@@ -15,11 +15,8 @@ pub struct Error {
 
 impl Error {
     /// A password was given for a user without one, or a password hash cannot be decoded.
-    pub const NO_PASSWORD_USER: Error = Error {
-        code: Code::Unknown,
-        message: "auth: authentication failed, password was given for no password user",
-        known: None,
-    };
+    pub const NO_PASSWORD_USER: Error =
+        Error { code: Code::Unknown, message: api::error::NO_PASSWORD_USER, known: None };
 
     pub fn is(&self, error: api::error::Error) -> bool {
         self.known == Some(error)

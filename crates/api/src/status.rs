@@ -1,0 +1,52 @@
+//! The entries of `StatusResponse::errors` that tools act on. etcd's API has only text there, and
+//! members of other releases send it too, so these forms are a wire format and must not change.
+
+use crate::etcdserverpb::AlarmType;
+
+/// The start of the entry for a full disk. Advice follows it.
+pub const DISK_FULL: &str = "no space left on device";
+/// The words between the name of a stalled disk and the duration of the stall.
+pub const DISK_STALLED: &str = "has not answered for";
+
+/// What an entry reports.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Condition {
+    /// An alarm, with the ID of the member that it names.
+    Alarm(AlarmType, Option<u64>),
+    /// The member rejects puts, because its disk is full.
+    DiskFull,
+    /// A disk write has been pending for seconds.
+    DiskStalled,
+}
+
+impl Condition {
+    /// Decodes an entry. Returns `None` if it reports something else.
+    pub fn parse(entry: &str) -> Option<Condition> {
+        let field = |name: &str| entry.split_whitespace().find_map(|word| word.strip_prefix(name));
+        let member = field("memberID:").and_then(|id| id.parse().ok());
+        match field("alarm:") {
+            Some("NOSPACE") => Some(Condition::Alarm(AlarmType::Nospace, member)),
+            Some("CORRUPT") => Some(Condition::Alarm(AlarmType::Corrupt, member)),
+            _ if entry.starts_with(DISK_FULL) => Some(Condition::DiskFull),
+            _ => entry.contains(DISK_STALLED).then_some(Condition::DiskStalled),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_entries_of_all_releases_are_decoded() {
+        for (entry, condition) in [
+            ("memberID:7  alarm:NOSPACE ", Some(Condition::Alarm(AlarmType::Nospace, Some(7)))),
+            ("alarm:CORRUPT", Some(Condition::Alarm(AlarmType::Corrupt, None))),
+            ("no space left on device, or address space exhausted", Some(Condition::DiskFull)),
+            ("the disk of the log has not answered for 12s", Some(Condition::DiskStalled)),
+            ("etcdserver: no leader", None),
+        ] {
+            assert_eq!(Condition::parse(entry), condition, "{entry}");
+        }
+    }
+}
