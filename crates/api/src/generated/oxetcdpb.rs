@@ -535,8 +535,7 @@ pub struct InspectResponse {
     /// Everything that is wrong with the backup, most serious first.
     #[prost(message, repeated, tag = "40")]
     pub backup_problems: ::prost::alloc::vec::Vec<BackupProblem>,
-    /// Whether the member has had a restore point, or has lacked one, for longer than all members need to
-    /// notice a change in the backup.
+    /// Whether the member's view of the backup is old enough to be compared with those of the others.
     #[prost(bool, tag = "41")]
     pub backup_is_settled: bool,
     /// The flags that must be the same on all members. Only administrators receive this field and the next.
@@ -570,6 +569,11 @@ pub struct InspectResponse {
     /// One for each of the `link_targets` that is a peer of this member.
     #[prost(message, repeated, tag = "72")]
     pub links: ::prost::alloc::vec::Vec<Link>,
+    /// The version of oxetcd and the commit that was built. Both are empty in builds before 0.1.0.
+    #[prost(string, tag = "90")]
+    pub oxetcd_version: ::prost::alloc::string::String,
+    #[prost(string, tag = "91")]
+    pub oxetcd_commit: ::prost::alloc::string::String,
 }
 /// What one client, prefix or method caused within the window of a TopResponse.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
