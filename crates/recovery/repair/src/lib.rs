@@ -15,6 +15,7 @@
 
 pub mod export;
 pub mod fence;
+pub mod founding;
 pub mod healing;
 pub mod log;
 pub mod loss;

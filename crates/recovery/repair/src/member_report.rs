@@ -16,6 +16,7 @@ use vfs::Fs;
 use wal::Wal;
 
 use crate::{
+    founding::{Confirmation, Service, Stage},
     log::Log,
     record::{self, Recovery},
     rejoin,
@@ -97,6 +98,8 @@ pub enum Activity {
     Fenced,
     /// It has no data, and knows that its cluster already exists.
     Empty,
+    /// It is empty, removed or beside an unrelated cluster, and runs with `--auto-membership`.
+    Waiting,
     /// No activity, or one that only a later release knows.
     #[default]
     #[serde(other)]
@@ -109,6 +112,7 @@ impl fmt::Display for Activity {
             Activity::Claiming | Activity::Recovering => "recovering the cluster",
             Activity::Healing => "waiting to be replaced",
             Activity::Fenced | Activity::Empty => "waiting to rejoin",
+            Activity::Waiting => "waiting for its cluster",
             Activity::None => "starting",
         })
     }
@@ -182,6 +186,13 @@ pub struct MemberReport {
     /// their reports lack this field.
     #[serde(default = "is_earlier_release")]
     pub ignores_start_revision: bool,
+    /// Set while its process runs with `--auto-membership` and has no data.
+    #[serde(default)]
+    pub empty: Option<Confirmation>,
+    #[serde(default)]
+    pub stage: Stage,
+    #[serde(default)]
+    pub service: Service,
 }
 
 fn is_earlier_release() -> bool {

@@ -1,0 +1,287 @@
+//! Decides, with `--auto-membership`, whether a member founds a cluster, joins one, serves or waits
+//! (`docs/reference/membership.md`). A member is **listed** if `--initial-cluster` names it.
+//!
+//! 1. Only the least name founds, after all others have twice confirmed being empty, with its list.
+//! 2. Equal nonces in both rounds prove an instant between them at which no listed member had data.
+//! 3. Its IDs are random and all others join as new learners, so no two histories share an ID.
+//! 4. Nobody serves until every listed member votes and has sealed its data to this one cluster.
+//! 5. Sealed data is never abandoned, so a late or duplicate founder never gets to serve.
+
+use api::ids::ClusterId;
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    fence::yields_to,
+    member_report::{MemberReport, Peer, State},
+};
+
+/// How far a member knows its cluster to have formed. It is stored before it is reported.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Stage {
+    /// No client has been served, so the member may abandon its data.
+    Forming,
+    /// The member keeps its data, because another one may have begun to serve.
+    Sealed,
+    #[default]
+    Formed,
+}
+
+/// How close a running member is to serving clients.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Service {
+    /// It has no leader, or has not finished starting.
+    #[default]
+    None,
+    /// It serves unless its next [`review`] objects. It reports this before it asks the others, so
+    /// that of two rivals at least one sees the other.
+    Imminent,
+    Serving,
+}
+
+/// The statement of a process that it has no data.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Confirmation {
+    /// A random number, which is drawn again whenever the process may have had data.
+    pub nonce: u64,
+    pub name: String,
+    /// The listed members, ordered by name. Their IDs are 0.
+    pub list: Vec<Peer>,
+}
+
+/// The reason why a member does not start on its data. It is stored with that data.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Hold {
+    /// The data has no write of a client, and its cluster cannot continue. The member is empty.
+    Abandoned,
+    /// The member was removed. It keeps the data until its cluster admits it again.
+    Removed,
+    /// The listed member with this name has served an unrelated cluster.
+    Rival(String),
+}
+
+/// Another listed member, and the report that it has just sent.
+#[derive(Clone, Debug)]
+pub struct Seen {
+    pub peer: Peer,
+    pub report: Option<MemberReport>,
+}
+
+impl Seen {
+    fn with_data(&self) -> Option<&MemberReport> {
+        self.report.as_ref().filter(|report| report.cluster != 0)
+    }
+
+    /// An outdated DNS record can lead to a stranger, so the member must have the listed URL.
+    fn running(&self) -> Option<&MemberReport> {
+        self.with_data().filter(|report| {
+            report.state != State::Stopped
+                && report.own().is_some_and(|own| own.is_at(&self.peer.urls))
+        })
+    }
+
+    fn confirmation(&self) -> Option<&Confirmation> {
+        self.report.as_ref()?.empty.as_ref().filter(|it| it.name == self.peer.name)
+    }
+}
+
+/// Returns whether two members belong to one cluster, or to clusters that recoveries connect.
+fn are_related(one: &MemberReport, other: &MemberReport) -> bool {
+    let lineage = |of: &MemberReport| -> Vec<u64> {
+        of.recoveries.iter().map(|recovery| recovery.from).chain([of.cluster]).collect()
+    };
+    lineage(one).iter().any(|id| lineage(other).contains(id))
+        || one.supersedes(other.cluster)
+        || other.supersedes(one.cluster)
+}
+
+/// The next action of an empty or removed member.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Start<'a> {
+    /// It creates a cluster of one with random IDs, at [`Stage::Forming`].
+    Found,
+    /// It asks everybody again, and passes these nonces to the next decision.
+    Confirm(Vec<u64>),
+    /// It asks the leader of this member's cluster to add it, and begins at this stage.
+    Join(&'a MemberReport, Stage),
+    Wait(String),
+}
+
+/// Decides for the empty member at `urls`. `confirmed` comes from a [`Start::Confirm`] that was
+/// decided before `others` were asked.
+pub fn start_empty<'a>(
+    own: &Confirmation,
+    urls: &[String],
+    others: &'a [Seen],
+    confirmed: &[u64],
+) -> Start<'a> {
+    if let Some(start) = join(urls, others) {
+        return start;
+    }
+    let nonce = |seen: &Seen| match (seen.confirmation(), seen.with_data()) {
+        (_, Some(other)) => Err(format!(
+            "has data of cluster {}, and is {}",
+            ClusterId(other.cluster),
+            other.activity
+        )),
+        (Some(other), _) if other.list == own.list => Ok(other.nonce),
+        (Some(_), _) => Err("has a different --initial-cluster".to_owned()),
+        _ if seen.report.is_some() => Err("is starting, or lacks --auto-membership".to_owned()),
+        _ => Err("cannot be reached, or does not run oxetcd".to_owned()),
+    };
+    let (mut nonces, mut doubts) = (Vec::new(), Vec::new());
+    for seen in others {
+        match nonce(seen) {
+            Ok(nonce) => nonces.push(nonce),
+            Err(why) => doubts.push(format!("{} {why}", seen.peer.name)),
+        }
+    }
+    if !doubts.is_empty() {
+        return Start::Wait(format!(
+            "a cluster is founded only if every listed member confirms that it is empty, but {}",
+            doubts.join("; ")
+        ));
+    }
+    match others.iter().map(|seen| &seen.peer.name).min().filter(|least| **least < own.name) {
+        Some(founder) => Start::Wait(format!("{founder} has not founded the cluster yet")),
+        None if nonces == confirmed => Start::Found,
+        None => Start::Confirm(nonces),
+    }
+}
+
+/// Decides for the member at `urls` that has [`Hold::Removed`]. It never founds a cluster.
+pub fn start_removed<'a>(own: &MemberReport, urls: &[String], others: &'a [Seen]) -> Start<'a> {
+    match join(urls, others) {
+        Some(Start::Join(other, _)) if !are_related(own, other) => {
+            Start::Wait(rivalry(own, &other.own().map(Peer::label).unwrap_or_default()))
+        }
+        Some(start) => start,
+        None => Start::Wait(format!(
+            "this member was removed from cluster {}, which no listed member runs now",
+            ClusterId(own.cluster)
+        )),
+    }
+}
+
+/// Chooses the cluster to join, if any is running.
+fn join<'a>(urls: &[String], others: &'a [Seen]) -> Option<Start<'a>> {
+    let running = || others.iter().filter_map(Seen::running);
+    let current = running().filter(|one| !running().any(|other| yields_to(one, other)));
+    let best = current.max_by_key(|one| (one.stage, one.service, one.applied))?;
+    let is_rival = |other: &&MemberReport| {
+        !are_related(best, other) && (other.stage, other.service) == (best.stage, best.service)
+    };
+    if let Some(rival) = running().find(is_rival) {
+        return Some(Start::Wait(format!(
+            "the listed members belong to two unrelated clusters, {} and {}",
+            ClusterId(best.cluster.min(rival.cluster)),
+            ClusterId(best.cluster.max(rival.cluster))
+        )));
+    }
+    // Its former self may have been counted as sealed.
+    let least = if has_voter_at(best, urls) { Stage::Sealed } else { Stage::Forming };
+    Some(Start::Join(best, best.stage.max(least)))
+}
+
+fn has_voter_at(report: &MemberReport, urls: &[String]) -> bool {
+    report.members.iter().any(|peer| !peer.is_learner && peer.is_at(urls))
+}
+
+fn rivalry(own: &MemberReport, rival: &str) -> String {
+    format!(
+        "this member has data of cluster {}, but {rival} belongs to an unrelated cluster; decide \
+         which one to keep, and delete the data dirs or volumes of the other",
+        ClusterId(own.cluster)
+    )
+}
+
+/// Returns why a member with [`Hold::Rival`] must still wait. A rival that is down may return.
+pub fn held_by(own: &MemberReport, rival: &str, others: &[Seen]) -> Option<String> {
+    let seen = others.iter().find(|seen| seen.peer.name == rival)?;
+    let mut running = others.iter().filter_map(Seen::running);
+    let prevails = running.any(|it| it.cluster == own.cluster && it.service == Service::Serving);
+    let is_over =
+        |other: &MemberReport| are_related(own, other) || prevails && other.state == State::Stopped;
+    let is_free = seen.confirmation().is_some() || seen.with_data().is_some_and(is_over);
+    (!is_free).then(|| rivalry(own, rival))
+}
+
+/// The next action of a running member.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Review {
+    Serve,
+    /// It serves no client yet, for this reason.
+    Wait(String),
+    /// It stores this stage.
+    Advance(Stage),
+    /// It stores this reason, and stops taking part in Raft.
+    Leave(Hold),
+}
+
+/// Decides for the running member `name`, before it serves and periodically. `roster` lists the
+/// members as of its admission. At [`Stage::Formed`], `others` may omit the connected members.
+pub fn review(own: &MemberReport, name: &str, roster: &[Peer], others: &[Seen]) -> Review {
+    let ours = || others.iter().filter_map(Seen::running).filter(|it| it.cluster == own.cluster);
+    if own.stage != Stage::Formed && ours().any(|other| other.stage == Stage::Formed) {
+        return Review::Advance(Stage::Formed);
+    }
+    if ours().any(|other| other.removed.contains(&own.member)) {
+        return Review::Leave(removal(own.stage));
+    }
+    if is_stranded(own, name, roster, others) {
+        return Review::Leave(Hold::Abandoned);
+    }
+    let is_rival = |other: &MemberReport| {
+        !are_related(own, other) && other.service >= own.service.max(Service::Imminent)
+    };
+    if let Some(rival) = others.iter().find(|seen| seen.running().is_some_and(is_rival)) {
+        return Review::Leave(Hold::Rival(rival.peer.name.clone()));
+    }
+    let listed = others.iter().map(|seen| &seen.peer);
+    let mut awaited: Vec<String> =
+        listed.filter(|peer| !has_voter_at(own, &peer.urls)).map(Peer::label).collect();
+    if own.own().is_none_or(|own| own.is_learner) {
+        awaited.push(name.to_owned());
+    }
+    let next = match own.stage {
+        Stage::Formed => return Review::Serve,
+        Stage::Forming => Stage::Sealed,
+        Stage::Sealed => {
+            let is_sealed = |id| ours().any(|it| it.member == id && it.stage == Stage::Sealed);
+            let voters = own.members.iter().filter(|it| !it.is_learner && it.id != own.member);
+            awaited.extend(voters.filter(|voter| !is_sealed(voter.id)).map(Peer::label));
+            Stage::Formed
+        }
+    };
+    match awaited.is_empty() {
+        true => Review::Advance(next),
+        false => Review::Wait(format!("the new cluster is waiting for {}", awaited.join(", "))),
+    }
+}
+
+/// Returns what becomes of the data of a member that is removed at this stage.
+pub fn removal(stage: Stage) -> Hold {
+    if stage == Stage::Forming { Hold::Abandoned } else { Hold::Removed }
+}
+
+/// Returns whether the member holds no write of a client, and its cluster cannot continue.
+fn is_stranded(own: &MemberReport, name: &str, roster: &[Peer], others: &[Seen]) -> bool {
+    let is_lost = |voter: &&Peer| {
+        others.iter().filter(|seen| seen.peer.is_at(&voter.urls)).any(|seen| {
+            seen.confirmation().is_some()
+                || seen.with_data().is_some_and(|it| it.member != voter.id)
+        })
+    };
+    let members = if own.own().is_some() { &own.members } else { roster };
+    let voters = || members.iter().filter(|peer| !peer.is_learner);
+    let lost = voters().filter(is_lost).count();
+    let lacks_quorum = lost > 0 && 2 * lost >= voters().count();
+    if own.stage != Stage::Forming {
+        return lacks_quorum && own.last.is_some_and(|last| last.index == 0);
+    }
+    let founder = others.iter().map(|seen| seen.peer.name.as_str()).fold(name, Ord::min);
+    lacks_quorum
+        || others.iter().any(|seen| {
+            let foreign = seen.with_data().filter(|other| other.cluster != own.cluster);
+            foreign.is_some_and(|other| other.stage != Stage::Forming || seen.peer.name == founder)
+        })
+}
