@@ -37,7 +37,12 @@ impl Config {
 
     /// Whether this member starts a new cluster (`--initial-cluster-state=new`).
     pub fn is_new_cluster(&self) -> bool {
-        self.initial_cluster_state == "new"
+        self.initial_cluster_state == "new" && !self.auto_membership
+    }
+
+    /// Whether `--self-heal` is set or implied.
+    pub fn heals(&self) -> bool {
+        self.self_heal || self.auto_membership
     }
 
     /// Returns the backend's batch interval, which is 100 ms by default.

@@ -232,6 +232,18 @@ fn check_cluster(config: &Config) -> Result<(), String> {
     if discovery.endpoints.iter().any(|endpoint| endpoint.trim().is_empty()) {
         return Err("--discovery-endpoints must not contain empty endpoints".to_string());
     }
+    if config.auto_membership {
+        let members = config.verify_join().map_err(|error| {
+            format!("--auto-membership needs every member in --initial-cluster: {error}")
+        })?;
+        let mut advertised = config.initial_advertise_peer_urls.texts();
+        advertised.sort();
+        if !members.0[&config.name].iter().map(Url::to_string).eq(advertised) {
+            return Err("--auto-membership needs --initial-cluster to list this member with \
+                        exactly its --initial-advertise-peer-urls"
+                .to_string());
+        }
+    }
     Ok(())
 }
 

@@ -146,7 +146,7 @@ impl Builder {
             flag
         });
         let config = server::embedded::configure(flags).map_err(Error::Config)?;
-        if config.self_heal() && !cfg!(panic = "unwind") {
+        if config.heals() && !cfg!(panic = "unwind") {
             let why = "--self-heal restarts the member in process, which needs panic = \"unwind\"";
             return Err(Error::Config(why.to_owned()));
         }

@@ -172,6 +172,17 @@ flags! {
         AS_IN_ETCD,
         "String from which the cluster ID and member IDs are derived at bootstrap, together with \
          the peer URLs. Use a different token for each cluster. It is not a credential.";
+        "auto-membership" => auto_membership: bool = false, Bool, Extension,
+        "Let a member without data found a cluster if every member of --initial-cluster confirms \
+         that it is empty too, join their cluster if one exists, and wait otherwise. Implies \
+         --self-heal, and ignores --initial-cluster-state and --initial-cluster-token.",
+        Same;
+        "restore-from" => restore_from: String = String::new(), Text, Extension,
+        "Data for a new cluster under --auto-membership: latest, a time or revision:N of the \
+         backup at --backup-url, or the absolute path or object URL of a snapshot.";
+        "root-password-file" => root_password_file: String = String::new(), Text, Extension,
+        "File with a password for root. If authentication is disabled, the member sets it and \
+         enables authentication before it serves clients.";
         "advertise-client-urls" => advertise_client_urls: UrlList = one_url(DEFAULT_CLIENT_URL),
         Urls(""), AS_IN_ETCD,
         "Comma-separated URLs at which clients reach this member, as published in the member list. \
