@@ -73,7 +73,8 @@ async function watch(t, key) {
 
 test("the overview has the verdict, members, charts, sizes, quotas, clients, slow requests and backup", async (t) => {
   const page = await visit(t, "");
-  await sees(page, ".verdict", "1 of 1 voting members are serving, m1 is the leader");
+  await sees(page, ".verdict", /1 of 1 voting members are serving with oxetcd \d.*, m1 is the leader/);
+  await sees(page, "td:has([title=Commit])", /^\d+\.\d+\.\d+./);
   await sees(page, ".members tr", /m1.*Leader/);
   await sees(page, ".treemap", "pods");
   await sees(page, ".quotas", /\/registry\/.*of 1 MB/);

@@ -83,11 +83,14 @@ pub(crate) fn version() -> String {
         "etcd Version: {}\nGit SHA: {}\nGo Version: none (oxetcd {}, rustc)\nGo OS/Arch: {}/{}\n",
         api::version::SERVER,
         GIT_SHA,
-        env!("CARGO_PKG_VERSION"),
+        OXETCD_VERSION,
         go_os(),
         go_arch(),
     )
 }
+
+/// The version of oxetcd itself. etcd's clients read [`api::version::SERVER`] instead.
+pub const OXETCD_VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// The commit that was built, if `OXETCD_GIT_SHA` was set at compile time.
 pub const GIT_SHA: &str = match option_env!("OXETCD_GIT_SHA") {

@@ -25,6 +25,7 @@ pub(crate) fn announce(config: &Config, cpus_used: usize, initialized: bool) {
     let retention = retention(config);
     tracing::info!(
         "etcd-version" = api::version::SERVER,
+        "oxetcd-version" = config::OXETCD_VERSION,
         "git-sha" = config::GIT_SHA,
         "go-version" = "none",
         "go-os" = config::go_os(),

@@ -10,7 +10,7 @@ use cluster::{
     cluster::{Cluster, Options, READY_LIMIT, patiently},
 };
 
-use super::{Ctl, add_learner, options, remedy::PASSWORD};
+use super::{Ctl, add_learner, logged, measured, options, remedy::PASSWORD};
 
 /// Restarts a member with a peer certificate that the others reject.
 async fn cut_off(cluster: &mut Cluster, slot: usize) -> Result<()> {
@@ -21,6 +21,19 @@ async fn cut_off(cluster: &mut Cluster, slot: usize) -> Result<()> {
         format!("--peer-key-file={}", stranger.key.display()),
     ];
     cluster.member(slot).start()
+}
+
+#[test]
+fn a_member_names_its_own_version_and_etcds_clients_read_that_of_etcd() -> Result<()> {
+    Cluster::with(options(1)?, async |cluster| {
+        let (ctl, version) = (Ctl::at(cluster, 0)?, env!("CARGO_PKG_VERSION"));
+        ctl.prints("doctor", 0, &[&format!("with oxetcd {version} (commit ")]).await?;
+        logged(cluster, &[&format!(r#""oxetcd-version":"{version}""#)]).await?;
+        let series = ["oxetcd_build_info{commit=", &format!(r#",version="{version}"}} 1"#)];
+        measured(&[cluster.server(0).address], &series).await?;
+        ensure!(cluster.connection(0).status().await?.version == api::version::SERVER);
+        Ok(())
+    })
 }
 
 #[test]

@@ -1,7 +1,5 @@
 //! Findings about the cluster as a whole, and about the endpoints that lead to it.
 
-use std::collections::BTreeSet;
-
 use api::{error::Error as Etcd, etcdserverpb::Member};
 use go_text::quote::shell_word;
 
@@ -206,13 +204,15 @@ fn strays(visits: &Visits) -> Option<Finding> {
 }
 
 fn versions(visits: &Visits) -> Option<Finding> {
-    let all: BTreeSet<_> = visits.of_members().map(|it| it.status.version.clone()).collect();
+    let programs = visits.programs().into_iter();
+    let all: Vec<_> =
+        programs.map(|(program, ids)| format!("{program} on {}", visits.names(ids))).collect();
     let mut downgrades = visits.of_members().filter_map(|it| it.status.downgrade_info.as_ref());
     let remedy = match downgrades.find(|downgrade| downgrade.enabled) {
         Some(downgrade) => format!("finish the downgrade to {}", downgrade.target_version),
         None => "finish the upgrade or rollback".to_owned(),
     };
-    let problem = format!("members run different versions: {}", list(all.iter().cloned()));
+    let problem = format!("members run different versions: {}", all.join("; "));
     (all.len() > 1).then(|| Note.of("mixed-versions", problem, &remedy))
 }
 

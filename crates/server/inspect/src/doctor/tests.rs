@@ -96,14 +96,15 @@ fn a_leader_that_does_not_report_is_named_and_counted() {
         visits.responded.remove(0);
         (visits.unreported, visits.is_from_peers) = (vec![1], true);
     };
-    let text = check_all(&["partly-checked", "unchecked", "unchecked"], 0, under_etcd);
+    let text =
+        check_all(&["partly-checked", "mixed-versions", "unchecked", "unchecked"], 0, under_etcd);
     assert!(text.contains("3 of 3 voting members are serving, m1 (1) is the leader"), "{text}");
-    let text = check_all(&["down", "unchecked", "unchecked"], 10, |visits| {
+    let text = check_all(&["down", "mixed-versions", "unchecked", "unchecked"], 10, |visits| {
         under_etcd(visits);
         visits.responded.pop();
     });
     assert!(text.contains("one more failure will cause a loss of quorum"), "{text}");
-    let text = check_all(&["down", "unchecked", "unchecked"], 10, |visits| {
+    let text = check_all(&["down", "mixed-versions", "unchecked", "unchecked"], 10, |visits| {
         under_etcd(visits);
         visits.responded[0].inspection.members.extend([4, 5].map(started));
         visits.unreported.push(4);
@@ -174,13 +175,37 @@ fn a_replacement_that_has_not_started_is_not_to_be_removed() {
 }
 
 #[test]
+fn a_half_finished_upgrade_names_the_members_of_each_version() {
+    let run = |all: &mut Vec<Visit>, builds: [(&str, &str); 3]| {
+        for (visit, (version, commit)) in all.iter_mut().zip(builds) {
+            visit.inspection.oxetcd_version = version.to_owned();
+            visit.inspection.oxetcd_commit = commit.to_owned();
+        }
+    };
+    let new = ("0.2.0", "b");
+    let text = check("healthy", 0, |all| run(all, [new; 3]));
+    assert!(text.contains("serving with oxetcd 0.2.0 (commit b)"), "{text}");
+    for (old, shown) in [
+        (("", ""), "an oxetcd build before 0.1.0 on m2 (2)"),
+        (("0.1.0", "b"), "oxetcd 0.1.0 (commit b) on m2 (2)"),
+        (("0.2.0", "a"), "oxetcd 0.2.0 (commit a) on m2 (2)"),
+    ] {
+        let codes = ["healthy", "mixed-versions"];
+        let text = check_all(&codes, 0, |visits| run(&mut visits.responded, [new, old, new]));
+        assert!(text.contains(shown) && !text.contains("serving with"), "{text}");
+    }
+}
+
+#[test]
 fn a_downgrade_is_not_called_an_upgrade() {
-    let text = check_all(&["healthy", "mixed-versions"], 0, |visits| {
+    let text = check_all(&["partly-checked", "mixed-versions", "unchecked"], 0, |visits| {
+        visits.responded[0].clock_ahead_ms = None;
         let status = &mut visits.responded[0].status;
         status.version = "3.7.1".into();
         status.downgrade_info = Some(DowngradeInfo { enabled: true, target_version: "3.6".into() });
     });
     assert!(text.contains("finish the downgrade to 3.6"), "{text}");
+    assert!(text.contains("etcd 3.7.1 on m1 (1)"), "{text}");
 }
 
 #[test]
@@ -190,7 +215,9 @@ fn the_verdict_is_qualified_or_withheld_if_something_was_not_checked() {
     assert!(check_all(&partly, 0, skip(Skipped::Denied)).starts_with("healthy as far as checked"));
     check_all(&partly, 0, skip(Skipped::Behind));
     check_all(&partly, 0, skip(Skipped::Slow));
-    check_all(&partly, 0, |visits| visits.responded[1].clock_ahead_ms = None);
+    check_all(&partly, 0, |visits| {
+        visits.responded.iter_mut().for_each(|visit| visit.clock_ahead_ms = None)
+    });
     check_all(&partly, 0, |visits| visits.responded[1].inspection.shared_settings.clear());
     check_all(&["unchecked"], 10, skip(Skipped::Failed("the request timed out".into())));
 }

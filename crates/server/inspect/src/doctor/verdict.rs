@@ -27,6 +27,9 @@ fn healthy(visits: &Visits, is_complete: bool, has_notes: bool) -> Finding {
     let voters = visits.voters().count();
     let serving = visits.voters().filter(|voter| !visits.may_not_serve(voter.id)).count();
     let mut state = format!("{serving} of {voters} voting members are serving");
+    if let [program] = Vec::from_iter(visits.programs().into_keys()).as_slice() {
+        state += &format!(" with {program}");
+    }
     if serving < voters {
         state += ", the others respond but may not be serving";
     }

@@ -1,5 +1,7 @@
 //! Everything that the doctor has learned about a cluster.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use api::{
     error::Error as Etcd,
     etcdserverpb::{Member, StatusResponse},
@@ -49,6 +51,18 @@ impl Visit {
     /// Returns whether the member responded to `Inspect`, which etcd does not have.
     pub fn is_inspected(&self) -> bool {
         self.clock_ahead_ms.is_some()
+    }
+
+    /// Names the program that the member runs, with its version.
+    fn program(&self) -> String {
+        let InspectResponse { oxetcd_version, oxetcd_commit, .. } = &self.inspection;
+        if !self.is_inspected() {
+            format!("etcd {}", self.status.version)
+        } else if oxetcd_version.is_empty() {
+            "an oxetcd build before 0.1.0".to_owned()
+        } else {
+            format!("oxetcd {oxetcd_version} (commit {oxetcd_commit})")
+        }
     }
 
     pub fn revision(&self) -> i64 {
@@ -160,6 +174,17 @@ impl Visits {
     /// Returns the responses of the current members, which excludes removed ones.
     pub fn of_members(&self) -> impl Iterator<Item = &Visit> + Clone {
         self.responded.iter().filter(|visit| self.member(visit.id).is_some())
+    }
+
+    /// Groups the members that have responded by the program and version that they run.
+    pub(super) fn programs(&self) -> BTreeMap<String, BTreeSet<u64>> {
+        let known = self.of_members().map(|visit| (visit.program(), visit.id));
+        let others = self.unreported.iter().map(|id| ("etcd or an earlier oxetcd".to_owned(), *id));
+        let mut programs = BTreeMap::<String, BTreeSet<u64>>::new();
+        for (program, id) in known.chain(others) {
+            programs.entry(program).or_default().insert(id);
+        }
+        programs
     }
 
     /// Returns the members, as the most up-to-date one lists them.

@@ -36,7 +36,7 @@ The gRPC proxy serves its own `etcd_grpc_proxy_*`, `grpc_server_started_total` a
 
 /// The sections of the page and their name prefixes. A metric belongs to the first that matches.
 const SECTIONS: &[(&str, &[&str])] = &[
-    ("Server and Raft", &["etcd_server_", "etcd_cluster_"]),
+    ("Server and Raft", &["etcd_server_", "etcd_cluster_", "oxetcd_build_"]),
     ("Replication and autopilot", &["oxetcd_member_", "oxetcd_cluster_", "oxetcd_autopilot_"]),
     (
         "Disk and backend",

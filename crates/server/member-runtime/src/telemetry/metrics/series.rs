@@ -137,6 +137,8 @@ series! {
             "1 if the feature gate is enabled, otherwise 0.";
         go_version: IntGaugeVec "etcd_server_go_version" ["server_go_version"]
             "Always 1; the label names the minimum Rust version in place of a Go version.";
+        build: IntGaugeVec "oxetcd_build_info" ["version", "commit"]
+            "Always 1; the labels are the version of oxetcd and the commit that was built.";
         is_learner: IntGauge "etcd_server_is_learner" "1 if this member is a learner, otherwise 0.";
         alarms: IntGaugeVec "etcd_debugging_server_alarms" ["server_id", "alarm_type"]
             "1 while the alarm is active for the member, and 0 after it is disarmed.";

@@ -145,6 +145,8 @@ fn figures(Received { report, round_trip }: &Received) -> Option<Value> {
     Some(json!({
         "as_of_ms": round_trip.1,
         "version": status.version,
+        "oxetcd_version": inspected.oxetcd_version,
+        "oxetcd_commit": inspected.oxetcd_commit,
         "revision": int(status.header.unwrap_or_default().revision),
         "size_bytes": status.db_size,
         "quota_bytes": status.db_size_quota,

@@ -36,6 +36,8 @@ export interface Member {
   report: {
     as_of_ms: number;
     version: string;
+    oxetcd_version: string;
+    oxetcd_commit: string;
     revision: string;
     size_bytes: number;
     quota_bytes: number;
