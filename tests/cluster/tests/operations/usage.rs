@@ -70,6 +70,9 @@ fn a_full_prefix_rejects_only_its_own_puts_until_it_is_compacted() -> Result<()>
             [r#"oxetcd_prefix_quota_bytes{prefix="/t/*/"} 5000"#, "quota_rejections_total 4"];
         measured(&[cluster.server(0).address], &series).await?;
         logged(cluster, &["rejecting writes that exceed a prefix quota", "/t/b/"]).await?;
+        ctl.prints("quota set /t/big/ 40kB", 0, &["/t/big/ uses"]).await?;
+        ctl.prints("quota list", 0, &["rejecting, set by flag", "ok, set by etcdctl"]).await?;
+        ctl.prints("quota remove /t/big/", 0, &["set by flag"]).await?;
 
         let deleted = c.kv.txn(txn(requests::delete("/t/a/k", ""))).await?.into_inner();
         ensure!(deleted.succeeded && fill(&c, "/t/a/k").await? == 0, "history still counts");

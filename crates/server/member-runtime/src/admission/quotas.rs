@@ -71,8 +71,8 @@ pub(crate) struct PrefixQuotas {
     accounts: Mutex<Accounts>,
     /// Until when the sizes count as current.
     current_until_ms: AtomicU64,
-    /// When a write under each prefix was last rejected.
-    rejected: Mutex<HashMap<Bytes, u64>>,
+    /// When a write under each prefix was last rejected, and the limit that it exceeded.
+    rejected: Mutex<HashMap<Bytes, (u64, u64)>>,
     rejections: AtomicU64,
     /// Wakes the task that counts sizes.
     pub(crate) wake: Notify,
@@ -205,7 +205,7 @@ impl PrefixQuotas {
                 Checked::Exceeds(charge) => {
                     // A user who may not write there learns nothing about the prefix, and causes no warning.
                     self.status.shared.auth().check_write_key(who, charge.key)?;
-                    self.note_rejection(charge.prefix);
+                    self.note_rejection(charge);
                     return Err(Error::NoSpace.into());
                 }
                 Checked::NotCounted => self.wait_for_count().await?,
@@ -287,11 +287,11 @@ impl PrefixQuotas {
         self.status.shared.store.range(&query).ok()?.kvs.pop()
     }
 
-    fn note_rejection(&self, prefix: &[u8]) {
+    fn note_rejection(&self, charge: &Charge<'_>) {
         self.rejections.fetch_add(1, Relaxed);
-        let (mut rejected, prefix) = (self.rejected.lock(), shortened(prefix));
+        let (mut rejected, prefix) = (self.rejected.lock(), shortened(charge.prefix));
         if rejected.len() < PREFIXES_MAX || rejected.contains_key(&prefix) {
-            rejected.insert(prefix, self.status.clock.now_ms());
+            rejected.insert(prefix, (self.status.clock.now_ms(), charge.limit));
         }
     }
 
@@ -311,8 +311,6 @@ impl PrefixQuotas {
         if is_tracked || rules.patterns().next().is_some() {
             self.track(&rules);
         }
-        // A limit may have been raised.
-        self.rejected.lock().clear();
         cached.insert(rules).clone()
     }
 
@@ -337,9 +335,13 @@ impl PrefixQuotas {
         let rules = self.rules();
         let mut uses = rules.uses(&self.status.shared.store.sizes());
         let (mut rejected, now_ms) = (self.rejected.lock(), self.status.clock.now_ms());
-        rejected.retain(|_, at_ms| now_ms < *at_ms + REJECTING_MS);
+        rejected.retain(|_, (at_ms, _)| now_ms < *at_ms + REJECTING_MS);
         for used in &mut uses {
-            used.rejecting = rejected.contains_key(&shortened(&used.prefix));
+            // A rejection is obsolete once its limit has been raised or lifted.
+            let limit = used.quota.as_ref().map_or(0, |quota| quota.limit);
+            let rejection = rejected.get(&shortened(&used.prefix));
+            used.rejecting =
+                rejection.is_some_and(|(_, exceeded)| (1..=*exceeded).contains(&limit));
         }
         uses
     }
