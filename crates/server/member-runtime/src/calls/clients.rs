@@ -12,7 +12,6 @@ use std::{
         Arc, OnceLock, Weak,
         atomic::{AtomicIsize, AtomicU64, Ordering},
     },
-    time::Instant,
 };
 
 use config::Config;
@@ -26,7 +25,7 @@ use super::{
     memory::{Account, Budget},
     refusals::Recent,
 };
-use crate::{calls::Isolation, common::Failure, limits::Limits};
+use crate::{calls::Isolation, limits::Limits};
 
 /// The name of a client that has no address, because it uses a unix socket.
 const LOCAL: &str = "local";
@@ -63,8 +62,6 @@ pub struct Connection {
     pub anonymous: Arc<Client>,
     /// A cache for [`Connection::client_of`]. Behind a proxy, the next call may have another user.
     user: Mutex<Option<Arc<Client>>>,
-    /// The last refusal that [`Connection::refuse`] has reported, with its time.
-    pub(super) last_refusal: Mutex<Option<(Instant, Failure)>>,
 }
 
 impl Connection {
@@ -168,7 +165,6 @@ impl Clients {
             clients: self.clone(),
             anonymous: self.named(name),
             user: Mutex::default(),
-            last_refusal: Mutex::default(),
             account: Account::default(),
             outstanding: Default::default(),
         });

@@ -38,10 +38,10 @@ pub use self::{
     gate::{Queue, Turn},
     memory::Reservation,
     metrics::Isolation,
-    refusals::Limit,
     share::Share,
 };
-use crate::common::Failure;
+pub use crate::common::Limit;
+use crate::common::{Failure, Refusal};
 
 /// The memory of a call apart from its messages: its headers, its future and its stream.
 pub const CALL_BYTES: usize = 4 << 10;
@@ -113,6 +113,7 @@ pub struct Record {
     /// The outcome. A write that was cancelled or timed out may still take effect.
     pub code: Code,
     error: Option<Box<str>>,
+    pub(crate) refusal: Option<Refusal>,
     details: Option<Box<Details>>,
 }
 
@@ -133,6 +134,7 @@ impl Record {
             cost: Cost::default(),
             code: Code::Cancelled,
             error: None,
+            refusal: None,
             details: None,
         }
     }
@@ -224,7 +226,7 @@ impl Record {
     /// Reports a failure if a limit has caused it, for a call that does not end with that failure.
     pub(crate) fn failed(&self, failure: &Failure) {
         let status = Status::from(failure.clone());
-        self.connection.call_failed(self.client(), self.began, status.code(), status.message());
+        self.connection.call_failed(self.client(), Refusal::of(&status), status.message());
     }
 
     /// Notes the outcome, which is a success if there is no `failure`.
@@ -233,6 +235,7 @@ impl Record {
         let failure = failure.filter(|status| status.code() != Code::Ok);
         self.code = failure.map_or(Code::Ok, Status::code);
         self.error = failure.map(|status| status.message().into());
+        self.refusal = failure.and_then(Refusal::of);
         if self.code == Code::Unimplemented && matches!(self.method, Cow::Owned(_)) {
             self.method = "unknown".into();
         }
@@ -242,7 +245,7 @@ impl Record {
 impl Drop for Record {
     fn drop(&mut self) {
         if let Some(error) = &self.error {
-            self.connection.call_failed(self.client(), self.began, self.code, error);
+            self.connection.call_failed(self.client(), self.refusal, error);
         }
         if let Some(consumer) = self.connection.consumer() {
             consumer.finished(self);

@@ -1,23 +1,21 @@
 //! Reports every request that a limit refuses: to the server log, `etcdctl doctor`, `etcdctl top` and the
 //! metric that the alert uses.
 //!
-//! A call that fails with the error of a limit is reported automatically when it ends (see [`Limit::of`]).
-//! Code that refuses something outside of a call, or whose error does not identify the limit, calls
+//! A call whose failure names a limit is reported when it ends (see [`Refusal::of`]). Code that
+//! refuses something outside of a call, or whose failure may not end one, calls
 //! [`Connection::refuse`].
 
 use std::{
     collections::VecDeque,
-    sync::Arc,
     time::{Duration, Instant},
 };
 
-use api::{error::Error, oxetcdpb::Refusals};
+use api::oxetcdpb::Refusals;
 use parking_lot::Mutex;
 use prometheus::{IntGauge, IntGaugeVec};
-use tonic::Code;
 
 use super::clients::{Client, Clients, Connection};
-use crate::common::Failure;
+use crate::common::{Failure, Limit, Refusal};
 
 /// How long the refusals of a client and limit are remembered after the last one.
 const KEPT: Duration = Duration::from_secs(300);
@@ -29,90 +27,6 @@ const LOG_PERIOD: Duration = Duration::from_secs(10);
 const LINES_MAX: usize = 20;
 /// The length to which names and errors are cut, in characters.
 const TEXT_MAX: usize = 400;
-
-/// A limit that can refuse a client's request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Limit {
-    /// The memory budget has no capacity now.
-    Memory,
-    /// The request, its response or its events would never fit into the memory budget.
-    TooLarge,
-    /// A connection or a response was ended, because it held memory or history that others needed.
-    Stalled,
-    /// A queue of the member is full.
-    Overload,
-    /// The quota of the backend or of a prefix, or the free space of the disk.
-    Quota,
-    /// The size of a request.
-    RequestSize,
-    /// The number of operations in a transaction.
-    TxnOps,
-    /// The number of streams of a connection.
-    Streams,
-    /// The audit log cannot be written.
-    Audit,
-    /// Any other limit, which its error names.
-    Other,
-}
-
-impl Limit {
-    /// Returns the limit that an error reports, if any.
-    fn of(code: Code, message: &str) -> Option<Limit> {
-        let is = |error: Error| message == error.message();
-        Some(match code {
-            _ if is(Error::TooManyRequests) => Limit::Overload,
-            _ if is(Error::NoSpace) => Limit::Quota,
-            _ if is(Error::RequestTooLarge) => Limit::RequestSize,
-            _ if is(Error::TooManyOps) => Limit::TxnOps,
-            Code::Unavailable | Code::FailedPrecondition if message.contains("the audit log") => {
-                Limit::Audit
-            }
-            Code::ResourceExhausted if message.starts_with("grpc: ") => Limit::RequestSize,
-            Code::ResourceExhausted if message.contains("--client-memory-bytes") => Limit::TooLarge,
-            Code::ResourceExhausted => Limit::Other,
-            _ => return None,
-        })
-    }
-
-    /// Returns the name that scripts rely on, and what an operator can do.
-    fn describe(self) -> (&'static str, &'static str) {
-        match self {
-            Limit::Memory => (
-                "memory",
-                "give the member more memory or raise --client-memory-bytes, or reduce the requests \
-                 and watchers of the largest clients",
-            ),
-            Limit::TooLarge => (
-                "too-large",
-                "give the member more memory or raise --client-memory-bytes, because a retry will \
-                 fail too",
-            ),
-            Limit::Stalled => (
-                "stalled",
-                "find out why the client reads or sends so slowly; if it held memory, raising \
-                 --client-memory-bytes also helps",
-            ),
-            Limit::Overload => {
-                ("overload", "reduce the load, or give the member a faster disk or more CPUs")
-            }
-            Limit::Quota => (
-                "quota",
-                "if this continues, free space or raise the quota of the backend or the prefix",
-            ),
-            Limit::RequestSize => {
-                ("request-size", "send smaller requests, or raise --max-request-bytes")
-            }
-            Limit::TxnOps => ("txn-ops", "send shorter transactions, or raise --max-txn-ops"),
-            Limit::Streams => {
-                ("streams", "use more connections, or raise --max-concurrent-streams")
-            }
-            Limit::Audit => {
-                ("audit", "if this continues, free or repair the disk of --audit-log-path")
-            }
-            Limit::Other => ("other", "change the request, or the limit that the error names"),
-        }
-    }
-}
 
 /// The refusals of one limit for one client.
 struct Row {
@@ -184,22 +98,12 @@ impl Connection {
     /// then ends with that failure, it is not reported a second time.
     pub fn refuse(&self, limit: Limit, failure: Failure) -> Failure {
         self.report_refusal(&self.anonymous, limit, failure.message());
-        *self.last_refusal.lock() = Some((Instant::now(), failure.clone()));
-        failure
+        failure.reported(limit)
     }
 
     /// Reports the failure of a call if a limit has caused it.
-    pub(super) fn call_failed(
-        &self,
-        client: &Arc<Client>,
-        began: Instant,
-        code: Code,
-        error: &str,
-    ) {
-        let Some(limit) = Limit::of(code, error) else { return };
-        let is_same =
-            |(at, last): &(Instant, Failure)| *at >= began && error.starts_with(last.message());
-        if !self.last_refusal.lock().as_ref().is_some_and(is_same) {
+    pub(super) fn call_failed(&self, client: &Client, refusal: Option<Refusal>, error: &str) {
+        if let Some(Refusal { limit, is_reported: false }) = refusal {
             self.report_refusal(client, limit, error);
         }
     }
@@ -238,6 +142,9 @@ impl Clients {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
+    use api::error::{Code, Error};
     use prometheus::core::Collector as _;
 
     use super::*;
@@ -261,9 +168,12 @@ mod tests {
         for error in [Error::TooManyOps, Error::NoSpace, Error::NoSpace, Error::PermissionDenied] {
             call(&|_| error.into());
         }
+        // The wording does not matter.
+        call(&|_| Failure::new(Code::Unavailable, "the audit log".into()));
+        call(&|_| Failure::new(Code::Unavailable, "no".into()).caused_by(Limit::Quota));
         let recent = clients.recent_refusals();
         let counts: Vec<_> = recent.iter().map(|row| (&*row.limit, row.count)).collect();
-        assert_eq!(counts, [("quota", 2), ("txn-ops", 1), ("too-large", 1), ("memory", 1)]);
+        assert_eq!(counts, [("quota", 3), ("txn-ops", 1), ("too-large", 1), ("memory", 1)]);
         assert!(recent.iter().all(|row| row.client == "cert:a"));
     }
 

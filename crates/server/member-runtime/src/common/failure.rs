@@ -1,12 +1,12 @@
 //! The error type of requests, and its conversion to a gRPC status.
 
-use std::borrow::Cow;
+use std::{borrow::Cow, sync::Arc};
 
 use api::error::{Code, Error};
 use apply::ApplyError;
 use mvcc::ReadError;
 
-use super::fatal::fatal;
+use super::{Limit, Refusal, fatal::fatal};
 
 /// The reason why a request failed, as its client will see it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -15,6 +15,7 @@ pub struct Failure {
     message: Cow<'static, str>,
     /// The row of etcd's error table, if this failure is one.
     known: Option<Error>,
+    refusal: Option<Refusal>,
 }
 
 impl Failure {
@@ -23,6 +24,7 @@ impl Failure {
         code: Code::DeadlineExceeded,
         message: Cow::Borrowed("context deadline exceeded"),
         known: None,
+        refusal: None,
     };
 
     /// Returns whether this is the given error of etcd's table.
@@ -32,7 +34,23 @@ impl Failure {
 
     /// Creates a failure that is not in etcd's error table. [`Failure::is`] never matches it.
     pub const fn new(code: Code, message: Cow<'static, str>) -> Failure {
-        Failure { code, message, known: None }
+        Failure { code, message, known: None, refusal: None }
+    }
+
+    /// Names the limit that has caused this failure, so that a call which ends with it is reported.
+    pub const fn caused_by(mut self, limit: Limit) -> Failure {
+        self.refusal = Some(Refusal { limit, is_reported: false });
+        self
+    }
+
+    /// Like [`Failure::caused_by`], for a refusal that must not be reported again.
+    pub(crate) fn reported(self, limit: Limit) -> Failure {
+        Failure { refusal: Some(Refusal { limit, is_reported: true }), ..self }
+    }
+
+    /// Replaces the code. The result is no longer a row of etcd's error table.
+    pub fn with_code(self, code: Code) -> Failure {
+        Failure { code, known: None, ..self }
     }
 
     /// Reports that the response to a write could not be read, although the write has been applied.
@@ -54,7 +72,12 @@ impl Failure {
 
 impl From<Error> for Failure {
     fn from(error: Error) -> Failure {
-        Failure { code: error.code(), message: error.message().into(), known: Some(error) }
+        Failure {
+            code: error.code(),
+            message: error.message().into(),
+            known: Some(error),
+            refusal: None,
+        }
     }
 }
 
@@ -80,19 +103,34 @@ impl From<backend::Error> for Failure {
 
 impl From<ApplyError> for Failure {
     fn from(error: ApplyError) -> Failure {
-        Failure { code: error.code, known: error.known, message: error.into_message() }
+        Failure {
+            code: error.code,
+            known: error.known,
+            message: error.into_message(),
+            refusal: None,
+        }
     }
 }
 
 impl From<::auth::Error> for Failure {
     fn from(error: ::auth::Error) -> Failure {
-        Failure { code: error.code, message: error.message.into(), known: error.known }
+        Failure {
+            code: error.code,
+            message: error.message.into(),
+            known: error.known,
+            refusal: None,
+        }
     }
 }
 
 impl From<Failure> for tonic::Status {
     fn from(failure: Failure) -> tonic::Status {
-        tonic::Status::new(tonic::Code::from(failure.code as i32), failure.message)
+        let mut status =
+            tonic::Status::new(tonic::Code::from(failure.code as i32), failure.message);
+        if let Some(refusal) = failure.refusal {
+            status.set_source(Arc::new(refusal));
+        }
+        status
     }
 }
 

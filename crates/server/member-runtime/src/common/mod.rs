@@ -4,6 +4,7 @@ pub mod clock;
 mod failure;
 mod fatal;
 mod inbox;
+mod limit;
 pub(crate) mod mounts;
 pub(crate) mod node_event;
 mod pacer;
@@ -16,10 +17,12 @@ pub use self::{
     failure::Failure,
     fatal::{fatal, restart_if_embedded},
     inbox::Inbox,
+    limit::Limit,
     proposal::Proposal,
 };
 pub(crate) use self::{
     inbox::{Gather, StandIn},
+    limit::Refusal,
     node_event::NodeEvent,
     pacer::Pacer,
     request_id::RequestIds,

@@ -120,7 +120,7 @@ fn as_unknown(error: Failure) -> Failure {
     if error.is(Error::Stopped) {
         return error;
     }
-    failure(Code::Unknown, error.message().to_owned())
+    error.with_code(Code::Unknown)
 }
 
 /// Returns the key of a session. A negative lease ID keeps its sign.

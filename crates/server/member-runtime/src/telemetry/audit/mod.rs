@@ -31,7 +31,7 @@ pub use self::filter::Class;
 use self::{line::Line, log::Log, restart::Note, subjects::key_use, writes::Writes};
 use crate::{
     calls::{self, CallRequest, Connection, Details, Record, short_method},
-    common::Failure,
+    common::{Failure, Limit},
     status::MemberStatus,
 };
 
@@ -40,10 +40,12 @@ const WATCH: &str = "/etcdserverpb.Watch/Watch";
 const UNAVAILABLE_TEXT: &str =
     "oxetcd: the request was rejected because the audit log cannot be written";
 const UNAVAILABLE: Failure =
-    Failure::new(api::error::Code::Unavailable, Cow::Borrowed(UNAVAILABLE_TEXT));
+    Failure::new(api::error::Code::Unavailable, Cow::Borrowed(UNAVAILABLE_TEXT))
+        .caused_by(Limit::Audit);
 /// The same error for a snapshot, which clients would retry without end if it were `Unavailable`.
 const NO_SNAPSHOT: Failure =
-    Failure::new(api::error::Code::FailedPrecondition, Cow::Borrowed(UNAVAILABLE_TEXT));
+    Failure::new(api::error::Code::FailedPrecondition, Cow::Borrowed(UNAVAILABLE_TEXT))
+        .caused_by(Limit::Audit);
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Stats {
@@ -220,7 +222,7 @@ impl Audit {
         if call.method == WATCH
             || !log.filter.has_method(&call.method, is_read)
             || !log.filter.has_client(&call.client().name, &call.connection.anonymous.name)
-            || call.error() == Some(UNAVAILABLE_TEXT)
+            || call.refusal.is_some_and(|refusal| refusal.limit == Limit::Audit)
         {
             return;
         }
@@ -245,7 +247,6 @@ impl Audit {
         if !log.filter.has_keys(&keys) {
             return;
         }
-        let known = |text| Error::ALL.iter().map(|it| it.message()).find(|known| *known == text);
         let read_at = call.response.map_or(0, |response| response.revision);
         log.push(&Line {
             client: &call.client().name,
@@ -255,7 +256,7 @@ impl Audit {
             details: &details,
             revision: if details.revision == 0 { read_at } else { details.revision },
             code: call.code,
-            error: call.error().and_then(known),
+            error: call.error().and_then(Error::from_message).map(Error::message),
             took: call.elapsed(),
         });
     }

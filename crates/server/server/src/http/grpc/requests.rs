@@ -20,7 +20,7 @@ use http_stack::{
 };
 use hyper::body::Body as _;
 use member_runtime::{
-    calls::{Connection, Need, Reservation},
+    calls::{Connection, Limit, Need, Reservation},
     common::Failure,
     telemetry::metrics::{self, Traffic},
 };
@@ -240,7 +240,8 @@ impl Requests {
         } else if length <= limit {
             Ok(())
         } else {
-            Err(failure(Code::ResourceExhausted, too_large(length, limit)))
+            Err(failure(Code::ResourceExhausted, too_large(length, limit))
+                .caused_by(Limit::RequestSize))
         }
     }
 
@@ -266,7 +267,7 @@ impl Requests {
         if message.len() > limit {
             let text =
                 format!("grpc: received message after decompression larger than max {limit}");
-            return Err(failure(Code::ResourceExhausted, text));
+            return Err(failure(Code::ResourceExhausted, text).caused_by(Limit::RequestSize));
         }
         Ok(message.into())
     }

@@ -223,7 +223,7 @@ fn large(
         share.end_turn();
     }
     // A write may have been applied, so the code must not invite a retry.
-    let internal = |error: Failure| failure(Code::Internal, error.message().to_owned());
+    let internal = |error: Failure| error.with_code(Code::Internal);
     if is_gzip && pieces.lists.is_in_memory() {
         return Box::pin(stream::once(async move {
             let (mut gzip, mut prefix) = (Gzip::new(), PREFIX_BYTES);
