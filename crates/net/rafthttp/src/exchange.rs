@@ -93,6 +93,10 @@ pub(crate) fn request(
         .map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error).into())
 }
 
+/// The bodies of a response with status 412. In etcd's protocol, nothing else tells them apart.
+pub(crate) const INCOMPATIBLE: &str = "incompatible version";
+pub(crate) const OTHER_CLUSTER: &str = "cluster ID mismatch";
+
 /// Why a post or a request for a stream failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum RequestError {
@@ -146,7 +150,7 @@ pub(crate) fn check_response(
         StatusCode::PRECONDITION_FAILED => {
             let text = String::from_utf8_lossy(body);
             Err(match text.trim_end_matches('\n') {
-                "incompatible version" => {
+                INCOMPATIBLE => {
                     if pipe.log_limiter.may_log() {
                         let peer = pipe.peer;
                         tracing::error!(
@@ -156,7 +160,7 @@ pub(crate) fn check_response(
                     }
                     RequestError::Incompatible
                 }
-                "cluster ID mismatch" => {
+                OTHER_CLUSTER => {
                     if pipe.log_limiter.may_log() {
                         let cluster = headers::text(&head.headers, &headers::CLUSTER_ID);
                         tracing::error!(

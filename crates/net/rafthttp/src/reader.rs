@@ -16,7 +16,10 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::{
     codec::{self, Input, MessageDecoder, MsgAppV2Decoder},
-    exchange::{ExchangeError, RequestError, connect, read_body, request, within},
+    exchange::{
+        ExchangeError, INCOMPATIBLE, OTHER_CLUSTER, RequestError, connect, read_body, request,
+        within,
+    },
     headers,
     inbound::Inbound,
     pipeline::Pipe,
@@ -147,26 +150,26 @@ impl Reader {
         };
         let text = String::from_utf8_lossy(&body);
         match text.trim_end_matches('\n') {
-            "incompatible version" => {
+            INCOMPATIBLE => {
                 if self.pipe.log_limiter.may_log() {
                     tracing::warn!(
                         "local-member-id" = %self.pipe.config.member,
                         "remote-peer-id" = %self.pipe.peer,
-                        error = "incompatible version",
+                        error = INCOMPATIBLE,
                         "request sent was ignored by remote peer due to server version \
                          incompatibility"
                     );
                 }
                 RequestError::Incompatible
             }
-            "cluster ID mismatch" => {
+            OTHER_CLUSTER => {
                 if self.pipe.log_limiter.may_log() {
                     tracing::warn!(
                         "remote-peer-id" = %self.pipe.peer,
                         "remote-peer-cluster-id" = cluster,
                         "local-member-id" = %self.pipe.config.member,
                         "local-member-cluster-id" = %self.pipe.config.cluster,
-                        error = "cluster ID mismatch",
+                        error = OTHER_CLUSTER,
                         advice = advice_on_mismatch(&*self.inbound.sink),
                         "request sent was ignored by remote peer due to cluster ID mismatch"
                     );

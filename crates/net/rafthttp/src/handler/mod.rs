@@ -18,6 +18,7 @@ use prost::Message as _;
 
 use crate::{
     codec::MESSAGE_BYTES_MAX,
+    exchange::{INCOMPATIBLE, OTHER_CLUSTER},
     headers, probe,
     transport::{Shared, Transport},
     version::Versions,
@@ -172,7 +173,7 @@ fn check_compatible(shared: &Shared, headers: &HeaderMap) -> Result<(), Response
                 "failed version compatibility check"
             );
         }
-        return Err(text(StatusCode::PRECONDITION_FAILED, "incompatible version"));
+        return Err(text(StatusCode::PRECONDITION_FAILED, INCOMPATIBLE));
     }
     if shared.log_limiter.may_log() {
         tracing::warn!(
@@ -188,7 +189,7 @@ fn check_compatible(shared: &Shared, headers: &HeaderMap) -> Result<(), Response
             "request cluster ID mismatch"
         );
     }
-    Err(text(StatusCode::PRECONDITION_FAILED, "cluster ID mismatch"))
+    Err(text(StatusCode::PRECONDITION_FAILED, OTHER_CLUSTER))
 }
 
 /// Adds the sender of a request as a remote, so that messages can be sent back to it.

@@ -1,5 +1,7 @@
 //! Findings about the members' data: differences between them, corrupt rows and the CORRUPT alarm.
 
+use api::etcdserverpb::AlarmType;
+
 use super::{
     finding::{Finding, Level::Critical},
     storage::compaction,
@@ -144,7 +146,7 @@ fn without_source(visits: &Visits, visit: &Visit) -> String {
 }
 
 fn corrupt_alarm(visits: &Visits) -> Option<Finding> {
-    let names = visits.alarmed("alarm:CORRUPT")?;
+    let names = visits.alarmed(AlarmType::Corrupt)?;
     let problem = format!(
         "requests are rejected because the data of {names} was found to be inconsistent with \
          the other members (alarm CORRUPT)"

@@ -1,6 +1,6 @@
 //! Findings about a reversible migration: whether etcd can start on each member's data directory.
 
-use api::oxetcdpb::Reversibility;
+use api::{etcdserverpb::AlarmType, oxetcdpb::Reversibility};
 use go_text::size;
 
 use super::{
@@ -19,7 +19,7 @@ pub(super) fn findings(visits: &Visits) -> Vec<Finding> {
     let (ready, blocked): (Vec<_>, Vec<_>) = states.partition(|(_, it)| it.obstacle.is_empty());
     let finalize = visits.etcdctl("finalize-migration");
     let is_corrupt = visits.of_members().any(|it| !it.inspection.damage.is_empty())
-        || visits.alarmed("alarm:CORRUPT").is_some()
+        || visits.alarmed(AlarmType::Corrupt).is_some()
         || !visits.comparison.groups.is_empty();
     let repair_first = is_corrupt.then_some(
         "repair the data first, and do not finalize the migration until then, because \

@@ -11,6 +11,7 @@ use api::{
     error::Error as Etcd,
     etcdserverpb::{MemberListRequest, RangeRequest, StatusRequest},
     oxetcdpb::{InspectRequest, InspectResponse},
+    status::Condition,
 };
 use client::{
     client::Client,
@@ -240,7 +241,7 @@ async fn visit(endpoint: String, client: &Client, limit: Duration) -> Result<Vis
     let mut visit = describe(&endpoint, client, limit).await?;
     let client = &client.pinned_to(visit.id);
     // A read would block one of the member's threads on its stalled disk.
-    if visit.status.is_learner || visit.error_with("has not answered for").is_some() {
+    if visit.status.is_learner || visit.error_for(Condition::DiskStalled).is_some() {
         return Ok(visit);
     }
     let request = RangeRequest { count_only: true, ..kv::get("health") };

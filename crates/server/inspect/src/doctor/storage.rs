@@ -1,5 +1,6 @@
 //! Findings about disks and the backend quota.
 
+use api::{etcdserverpb::AlarmType, status::Condition};
 use go_text::{quote::escape, size::bytes};
 
 use super::{
@@ -68,7 +69,7 @@ fn defragmentation(visits: &Visits, endpoints: &[String]) -> String {
 }
 
 fn no_space_alarm(visits: &Visits) -> Option<Finding> {
-    let names = visits.alarmed("alarm:NOSPACE")?;
+    let names = visits.alarmed(AlarmType::Nospace)?;
     let largest = largest_prefix(visits);
     let problem = format!(
         "puts are rejected because {names} reached the backend quota (alarm NOSPACE){largest}"
@@ -93,7 +94,7 @@ fn free_space(visits: &Visits, visit: &Visit) -> Option<Finding> {
         });
     let step = defragment.unwrap_or_else(|| reduce_data(visits));
     let remedy = format!("enlarge the volume or delete other files from it, or {step}");
-    if visit.error_with("no space left on device").is_some() {
+    if visit.error_for(Condition::DiskFull).is_some() {
         let problem = format!("{name} rejects puts because its disk is full");
         return Some(Critical.of("disk-full", problem, &remedy));
     }
@@ -106,7 +107,7 @@ fn stall(visits: &Visits, visit: &Visit) -> Option<Finding> {
     if !visit.is_stalled() {
         return None;
     }
-    let stall = visit.error_with("has not answered for").cloned().unwrap_or_else(|| {
+    let stall = visit.error_for(Condition::DiskStalled).cloned().unwrap_or_else(|| {
         format!("a write has been pending for {}", seconds(visit.inspection.stalled_ms))
     });
     let problem = format!("{} is running, but its disk is stalled: {stall}", visits.name(visit.id));
@@ -118,7 +119,7 @@ fn stall(visits: &Visits, visit: &Visit) -> Option<Finding> {
 fn quota(visits: &Visits, visit: &Visit) -> Option<Finding> {
     let status = &visit.status;
     let percent = status.db_size.saturating_mul(100).checked_div(status.db_size_quota.max(0))?;
-    if percent < QUOTA_PERCENT || visits.alarmed("alarm:NOSPACE").is_some() {
+    if percent < QUOTA_PERCENT || visits.alarmed(AlarmType::Nospace).is_some() {
         return None;
     }
     let (name, quota) = (visits.name(visit.id), bytes(status.db_size_quota.unsigned_abs()));

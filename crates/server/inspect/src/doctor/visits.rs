@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api::{
     error::Error as Etcd,
-    etcdserverpb::{Member, StatusResponse},
+    etcdserverpb::{AlarmType, Member, StatusResponse},
     oxetcdpb::{InspectResponse, MemberSetup, Replication},
+    status::Condition,
 };
 use client::{error::Error, member::own_urls};
 use go_text::quote::shell_word;
@@ -69,15 +70,15 @@ impl Visit {
         self.status.header.unwrap_or_default().revision
     }
 
-    /// Returns the error in the member's status that contains these words.
-    pub fn error_with(&self, words: &str) -> Option<&String> {
-        self.status.errors.iter().find(|error| error.contains(words))
+    /// Returns the error in the member's status that reports a condition.
+    pub fn error_for(&self, condition: Condition) -> Option<&String> {
+        self.status.errors.iter().find(|error| Condition::parse(error) == Some(condition))
     }
 
     /// Returns whether a disk write is stalled: for 5 s, or for less if reads already fail.
     pub fn is_stalled(&self) -> bool {
         let fails = !self.serves && !self.status.is_learner;
-        self.error_with("has not answered for").is_some()
+        self.error_for(Condition::DiskStalled).is_some()
             || fails && self.inspection.stalled_ms >= 2_000
     }
 
@@ -270,14 +271,15 @@ impl Visits {
     }
 
     /// Returns the names of the members that have an alarm, if any has. This needs no quorum.
-    pub fn alarmed(&self, alarm: &str) -> Option<String> {
-        let name = |text: &String| {
-            let mut words = text.split_whitespace();
-            let id = words.find_map(|word| word.strip_prefix("memberID:")?.parse().ok());
-            id.map_or("the cluster".to_owned(), |id| self.name(id))
+    pub fn alarmed(&self, alarm: AlarmType) -> Option<String> {
+        let name = |error: &String| match Condition::parse(error)? {
+            Condition::Alarm(raised, id) if raised == alarm => {
+                Some(id.map_or("the cluster".to_owned(), |id| self.name(id)))
+            }
+            _ => None,
         };
-        let raised = self.responded.first()?.status.errors.iter().filter(|it| it.contains(alarm));
-        Some(list(raised.map(name))).filter(|names| !names.is_empty())
+        let errors = &self.responded.first()?.status.errors;
+        Some(list(errors.iter().filter_map(name))).filter(|names| !names.is_empty())
     }
 
     /// Returns an endpoint that leads only to this member, if one is known.

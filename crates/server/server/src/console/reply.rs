@@ -54,7 +54,8 @@ impl From<client::Error> for ApiError {
     fn from(error: client::Error) -> ApiError {
         // The server reports a refused watch as the text of a gRPC status.
         let text = error.message();
-        let is = |etcd: Etcd| text.ends_with(etcd.message());
+        let known = Etcd::at_end_of(&text);
+        let is = |etcd: Etcd| known == Some(etcd);
         let (status, code, message) = match error.code() {
             _ if [Etcd::InvalidAuthToken, Etcd::AuthOldRevision, Etcd::UserEmpty]
                 .into_iter()

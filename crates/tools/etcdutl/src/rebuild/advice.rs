@@ -81,8 +81,7 @@ impl Etcdctl {
 pub(super) fn is_denied(error: &Error) -> bool {
     use Etcd::{AuthFailed, PermissionDenied, UserEmpty, UserNotFound};
     matches!(error.etcd(), Some(PermissionDenied | UserNotFound | UserEmpty | AuthFailed))
-        // etcd's table of errors lacks this one.
-        || error.message().ends_with("no password user")
+        || error.message() == api::error::NO_PASSWORD_USER
 }
 
 /// Returns whether a request failed as it does in a cluster without quorum.

@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use api::{error::Error, etcdserverpb::AlarmType};
+use api::{error::Error, etcdserverpb::AlarmType, status::DISK_FULL};
 use backend::ReadTx;
 
 use super::{Shortage, Space};
@@ -20,9 +20,9 @@ const WAIT_MAX: Duration = Duration::from_millis(500);
 const FULL_PAUSE: Duration = Duration::from_millis(100);
 /// The pause between warnings about a full disk.
 const WARNING_PAUSE: Duration = Duration::from_secs(60);
-/// The message about a full disk, in the log and in `Status`.
-const FULL: &str = "no space left on device, or address space exhausted: writes are rejected, but reads and \
-     deletes still work; free up disk space, or delete keys and compact (`etcdctl doctor` prints \
+/// What follows [`DISK_FULL`] in the log and in `Status`.
+const FULL_DETAILS: &str = "or address space exhausted: writes are rejected, but reads and deletes \
+     still work; free up disk space, or delete keys and compact (`etcdctl doctor` prints \
      the commands)";
 
 fn space(handle: &StoreHandle) -> Space {
@@ -160,7 +160,7 @@ pub(crate) fn measure(handle: &StoreHandle, rows_changed: bool) -> Result<(), ba
 /// Returns a message if the disk is too full for a request of the largest size.
 pub fn trouble(handle: &StoreHandle) -> Option<String> {
     let is_short = space(handle).lacks_disk(handle.status.limits.request_bytes_max as u64);
-    (is_short || handle.disks.is_disk_full()).then(|| FULL.to_owned())
+    (is_short || handle.disks.is_disk_full()).then(|| format!("{DISK_FULL}, {FULL_DETAILS}"))
 }
 
 fn warn(handle: &StoreHandle) {
@@ -173,7 +173,7 @@ fn warn(handle: &StoreHandle) {
             "left-for-log-bytes" = handle.disks.wal_free(),
             "current-db-size-bytes" = allocated,
             "current-db-size-in-use-bytes" = in_use,
-            "{FULL}"
+            "{DISK_FULL}, {FULL_DETAILS}"
         );
     }
 }

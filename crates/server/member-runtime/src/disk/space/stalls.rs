@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use api::status::DISK_STALLED;
 use member_core::stall::{Finding, STALLED_AFTER, Stall};
 
 use crate::{common::fatal, disk::store_handle::StoreHandle, handle::Handle};
@@ -58,7 +59,7 @@ fn act(handle: &Handle, of: &str, seconds: u64, finding: Finding) {
 }
 
 fn text(of: &str, seconds: u64) -> String {
-    format!("the disk of the {of} has not answered for {seconds}s")
+    format!("the disk of the {of} {DISK_STALLED} {seconds}s")
 }
 
 /// Returns a message for each disk that is stalled.

@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use api::ids::{ClusterId, MemberId};
+use api::{
+    error::Error as Etcd,
+    ids::{ClusterId, MemberId},
+};
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use membership::Member;
@@ -120,18 +123,12 @@ impl PeerClient {
 }
 
 fn read(status: StatusCode, body: &str) -> Result<HashResponse, HashError> {
-    match status {
-        StatusCode::OK => serde_json::from_str(body)
+    match (status, Etcd::at_end_of(body)) {
+        (StatusCode::OK, _) => serde_json::from_str(body)
             .map_err(|error| HashError::Unknown(format!("failed to decode the response: {error}"))),
-        StatusCode::BAD_REQUEST if body.contains("mvcc: required revision has been compacted") => {
-            Err(HashError::Compacted)
-        }
-        StatusCode::BAD_REQUEST
-            if body.contains("mvcc: required revision is a future revision") =>
-        {
-            Err(HashError::Future)
-        }
-        StatusCode::PRECONDITION_FAILED if body.contains("cluster ID mismatch") => {
+        (StatusCode::BAD_REQUEST, Some(Etcd::Compacted)) => Err(HashError::Compacted),
+        (StatusCode::BAD_REQUEST, Some(Etcd::FutureRev)) => Err(HashError::Future),
+        (StatusCode::PRECONDITION_FAILED, Some(Etcd::ClusterIdMismatch)) => {
             Err(HashError::OtherCluster)
         }
         _ => Err(HashError::Unknown(format!("unknown error: {body}"))),

@@ -68,25 +68,19 @@ impl PeerClient {
 
 /// Decodes the leader's response. Several errors share a status, and differ only in their text.
 fn read(response: &PeerResponse) -> Promotion {
+    use Error::{LearnerNotReady, MemberNotLearner, NotEnoughStartedMembers};
     let refused = |error: Error| Promotion::Refused(error.into());
     let text = response.text();
-    match response.status {
-        StatusCode::OK => match membership::members_from_json(&response.body) {
+    match (response.status, Error::at_end_of(&text)) {
+        (StatusCode::OK, _) => match membership::members_from_json(&response.body) {
             Ok(members) => Promotion::Done(members),
             Err(error) => Promotion::Retry(error.to_string()),
         },
-        StatusCode::NOT_FOUND => refused(Error::MemberNotFound),
-        StatusCode::PRECONDITION_FAILED if text.contains(Error::LearnerNotReady.message()) => {
-            refused(Error::LearnerNotReady)
-        }
-        StatusCode::PRECONDITION_FAILED if text.contains(NOT_LEARNER) => {
-            refused(Error::MemberNotLearner)
-        }
-        StatusCode::PRECONDITION_FAILED
-            if text.contains(Error::NotEnoughStartedMembers.message()) =>
-        {
-            refused(Error::NotEnoughStartedMembers)
-        }
+        (StatusCode::NOT_FOUND, _) => refused(Error::MemberNotFound),
+        (
+            StatusCode::PRECONDITION_FAILED,
+            Some(error @ (LearnerNotReady | MemberNotLearner | NotEnoughStartedMembers)),
+        ) => refused(error),
         _ => Promotion::Retry(format!("member promote: unknown error({text})")),
     }
 }

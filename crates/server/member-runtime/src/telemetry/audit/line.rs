@@ -147,10 +147,10 @@ impl Line<'_> {
         use Code::{Cancelled, DeadlineExceeded, Unavailable, Unknown};
         // Locks and elections report every error as `Unknown`, even a denial or a failed comparison.
         let is_open = |code| matches!(code, Cancelled | DeadlineExceeded | Unavailable | Unknown);
-        let refused =
-            |it: &Error| self.error == Some(it.message()) && !is_open(Code::from(it.code() as i32));
+        let known = self.error.and_then(Error::from_message);
+        let is_refused = known.is_some_and(|error| !is_open(Code::from(error.code() as i32)));
         let has_lost = self.details.succeeded == Some(false) && self.details.pending.is_empty();
-        let is_settled = self.code == Unknown && (has_lost || Error::ALL.iter().any(refused));
+        let is_settled = self.code == Unknown && (has_lost || is_refused);
         self.details.is_proposed && is_open(self.code) && !is_settled
     }
 

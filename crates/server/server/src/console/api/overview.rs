@@ -1,7 +1,7 @@
 //! The overview: the doctor's findings, the members, `top`, and the backup.
 
 use api::{
-    etcdserverpb::Member,
+    etcdserverpb::{AlarmType, Member},
     oxetcdpb::{certificate::Kind, replication::State as Replicating},
 };
 use go_text::quote::shell_word;
@@ -83,13 +83,15 @@ fn visits(snapshot: &Snapshot, own: u64, user: Option<&str>) -> Visits {
 
 fn render(snapshot: &Snapshot, visits: &Visits, is_admin: bool) -> Value {
     let findings = (snapshot.pending() == 0).then(|| inspect::doctor::diagnose(visits));
-    let alarm =
-        |name| Some(json!({ "alarm": name, "members": visits.alarmed(&format!("alarm:{name}"))? }));
+    let alarm = |kind: AlarmType| {
+        Some(json!({ "alarm": kind.as_str_name(), "members": visits.alarmed(kind)? }))
+    };
+    let alarms = [AlarmType::Nospace, AlarmType::Corrupt].into_iter().filter_map(alarm);
     let members = snapshot.members.iter().map(|(it, known)| member(snapshot, visits, it, known));
     json!({
         "findings": findings.map(|all| all.iter().map(finding).collect::<Value>()),
         "members": members.collect::<Value>(),
-        "alarms": (["NOSPACE", "CORRUPT"].into_iter().filter_map(alarm).collect::<Value>()),
+        "alarms": alarms.collect::<Value>(),
         "top": is_admin.then(|| usage(snapshot)),
         "backup": backup(snapshot, visits),
     })

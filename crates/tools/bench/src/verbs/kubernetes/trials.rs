@@ -176,7 +176,7 @@ async fn create(
         let call = channel.unary(request.method, request.message.clone(), Keep::Message);
         match timeout(RECOVERY_TIMEOUT, call).await.context("a write timed out")? {
             Err(Failure::Status { text, .. })
-                if !text.ends_with("database space exceeded")
+                if api::error::Error::from_message(&text) != Some(api::error::Error::NoSpace)
                     && begun.elapsed() < RECOVERY_TIMEOUT =>
             {
                 sleep(LATENCY_LIMIT).await

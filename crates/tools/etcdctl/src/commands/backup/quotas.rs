@@ -7,6 +7,7 @@ use api::{
     kv::KeyValue,
     oxetcdpb::QuotaUse,
     prefix,
+    status::Condition,
 };
 use go_flags::exit::Failure;
 use go_text::{quote::shell_word, size::bytes};
@@ -80,8 +81,9 @@ impl Findings {
     }
 
     fn check_backend(&mut self, status: &StatusResponse, commands: &Commands, puts: &[&KeyValue]) {
-        let rejects_puts =
-            |error: &&String| error.contains("alarm:") || error.starts_with("no space");
+        let rejects_puts = |error: &&String| {
+            matches!(Condition::parse(error), Some(Condition::Alarm(..) | Condition::DiskFull))
+        };
         if let Some(error) = status.errors.iter().find(rejects_puts) {
             self.problems.push(format!(
                 "A member reports {:?}. To find the remedy, run {}.",
