@@ -23,6 +23,7 @@ use client::{
 };
 use go_flags::exit::Failure;
 use tokio::{
+    io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
     net::{TcpStream, UnixStream},
     runtime::Runtime,
     time::{Instant, timeout, timeout_at},
@@ -31,13 +32,13 @@ use tokio::{
 use super::{
     finding::list,
     remedy::Commands,
-    visits::{FailedVisit, Visit, Visits, cause},
+    visits::{FailedVisit, Visit, Visits},
 };
 
 /// How long the doctor waits before it reports what it is waiting for, and between further reports.
 const FIRST_REPORT: Duration = Duration::from_secs(1);
 const NEXT_REPORT: Duration = Duration::from_secs(5);
-/// How long an endpoint that has timed out may take to accept a plain connection.
+/// How long an endpoint that has failed may take to accept a plain connection, and to close it.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a member tries to connect to its peers, which is added to the time limit of that call.
 const LINK_TIMEOUT: Duration = Duration::from_secs(2);
@@ -219,22 +220,32 @@ async fn connect_and_visit(
         Ok(visited) => return Ok(visited),
         Err(error) => error,
     };
-    let why = cause(&error);
-    let timed_out =
-        ["timed out", "timeout", "deadline", "keepalive"].iter().any(|it| why.contains(it));
-    let is_unresponsive = timed_out && accepts_connections(&endpoint).await;
+    let is_unresponsive = match &Endpoint::parse(&endpoint).address {
+        Address::Tcp(address) => is_blocked(TcpStream::connect(address.as_str()), &error).await,
+        Address::Unix(path) => is_blocked(UnixStream::connect(path), &error).await,
+    };
     Err(FailedVisit { endpoint, error, is_unresponsive })
 }
 
-/// The kernel accepts connections for a process that is blocked, but not for one that has exited.
-async fn accepts_connections(endpoint: &str) -> bool {
-    let connect = async {
-        match &Endpoint::parse(endpoint).address {
-            Address::Tcp(address) => TcpStream::connect(address.as_str()).await.is_ok(),
-            Address::Unix(path) => UnixStream::connect(path).await.is_ok(),
+/// Returns whether a visit failed because the process is blocked. The kernel accepts connections
+/// for such a process, but not for one that has exited.
+async fn is_blocked<S: AsyncRead + AsyncWrite + Unpin>(
+    connect: impl Future<Output = std::io::Result<S>>,
+    error: &Error,
+) -> bool {
+    let timed_out = match error.etcd() {
+        Some(Etcd::Timeout | Etcd::TimeoutDueToLeaderFail | Etcd::TimeoutDueToConnectionLost) => {
+            true
         }
+        Some(_) => return false,
+        None => matches!(error, Error::DeadlineExceeded { connecting: None }),
     };
-    timeout(PROBE_TIMEOUT, connect).await == Ok(true)
+    let Ok(Ok(mut socket)) = timeout(PROBE_TIMEOUT, connect).await else { return false };
+    // A handshake or a connection can fail for other reasons too. A process that runs closes a
+    // connection once the client has.
+    timed_out
+        || socket.shutdown().await.is_ok()
+            && timeout(PROBE_TIMEOUT, socket.read_u8()).await.is_err()
 }
 
 async fn visit(endpoint: String, client: &Client, limit: Duration) -> Result<Visit, Error> {
@@ -280,4 +291,19 @@ async fn describe(endpoint: &str, client: &Client, limit: Duration) -> Result<Vi
 
 pub fn unix_ms() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_failed_handshake_is_judged_by_the_socket_and_not_by_its_text() {
+        let error = |why: &str| Error::DeadlineExceeded { connecting: Some(why.to_owned()) };
+        let (silent, _server) = tokio::io::duplex(1);
+        assert!(is_blocked(async { Ok(silent) }, &error("no")).await);
+        let (closed, server) = tokio::io::duplex(1);
+        drop(server);
+        assert!(!is_blocked(async { Ok(closed) }, &error("not valid for timeout.example")).await);
+    }
 }
