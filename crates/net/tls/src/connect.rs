@@ -174,6 +174,7 @@ impl Connector {
             address: format!("{host}:{port}"),
             reason,
             is_refused: false,
+            is_lookup: false,
         })?;
         self.inner.secure(scheme, host.trim_matches(['[', ']']), socket).await
     }
@@ -190,6 +191,7 @@ impl Connector {
             address: path.display().to_string(),
             reason: io_text(&error),
             is_refused: error.kind() == ErrorKind::ConnectionRefused,
+            is_lookup: false,
         };
         let timeout = self.inner.dial_timeout;
         let socket = match tokio::time::timeout(timeout, UnixStream::connect(path)).await {
@@ -217,7 +219,12 @@ impl Inner {
             if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
         };
         let timed_out = || Error::DialTimeout(address());
-        let failed = |reason: String| Error::Dial { address: address(), reason, is_refused: false };
+        let failed = |reason: String| Error::Dial {
+            address: address(),
+            reason,
+            is_refused: false,
+            is_lookup: true,
+        };
         let mut addresses = match tokio::time::timeout_at(deadline, look_up(host, port)).await {
             Err(_) => return Err(failed(format!("lookup {host}: i/o timeout"))),
             Ok(found) => found.map_err(failed)?,
@@ -236,7 +243,7 @@ impl Inner {
                 Ok(Err(error)) => {
                     is_refused |= error.kind() == ErrorKind::ConnectionRefused;
                     let reason = format!("connect: {}", io_text(&error));
-                    last = Error::Dial { address: address(), reason, is_refused };
+                    last = Error::Dial { address: address(), reason, is_refused, is_lookup: false };
                 }
                 Err(_) => last = timed_out(),
             }

@@ -28,7 +28,7 @@ pub enum Error {
     #[error("dial tcp {0}: i/o timeout")]
     DialTimeout(String),
     #[error("dial tcp {address}: {reason}")]
-    Dial { address: String, reason: String, is_refused: bool },
+    Dial { address: String, reason: String, is_refused: bool, is_lookup: bool },
     /// A client spoke TLS to a listener that does not.
     #[error("received a TLS handshake on a listener without TLS; use an http:// URL")]
     TlsWithoutConfig,

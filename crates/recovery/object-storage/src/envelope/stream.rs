@@ -174,7 +174,7 @@ fn no_matching_key(keys: &Keys, recipients: usize) -> Error {
     let text = match keys.decrypt() {
         true => format!(
             "the object is encrypted for {recipients} other public keys; provide the secret \
-             key for one of them"
+             key for one of them (after a rotation, put the old and the new key in one file)"
         ),
         false => "the object is encrypted; provide the file that contains its secret key \
              (AGE-SECRET-KEY-1...)"

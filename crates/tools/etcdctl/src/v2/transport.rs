@@ -181,7 +181,7 @@ async fn connect(connector: &tls::Connector, url: &Url) -> Result<tls::Stream, E
 
 fn dial_error(error: &tls::Error, host: &str) -> Error {
     match error {
-        tls::Error::Dial { reason, .. } if reason.starts_with("lookup ") => {
+        tls::Error::Dial { is_lookup: true, .. } => {
             Error::Connection(format!("dial tcp: lookup {host}: no such host"))
         }
         tls::Error::Dial { .. } | tls::Error::DialTimeout(_) | tls::Error::Io(_) => {

@@ -272,6 +272,7 @@ async fn dial(
                 address.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse().ok()?)));
             let missing = || tls::Error::Dial {
                 is_refused: false,
+                is_lookup: false,
                 address: address.clone(),
                 reason: "missing port in address".to_owned(),
             };

@@ -279,13 +279,7 @@ pub(super) fn missing_end(catalog: &Catalog, selection: &Selection) -> Option<St
 fn explain(failure: &Failure) -> String {
     let (message, advice) = (failure.message.as_str(), format!(". {}", Nearest::default()));
     let why = message.split_once(advice.as_str()).map_or(message, |(why, _)| why);
-    let remedy = if why.contains("key") {
-        "If the encryption key was rotated, put the old and the new secret key in one file, or \
-         select one timeline with --timeline"
-    } else {
-        "To start from a later full backup, if there is one, use --since"
-    };
-    format!("{why}. {remedy}")
+    format!("{why}. To leave that part of the backup out, use --since or --timeline")
 }
 
 fn json_line(version: &Version, event: &str, show: Option<Show>) -> serde_json::Value {

@@ -51,7 +51,7 @@ pub(super) fn status(invocation: &Invocation) -> Outcome {
                 text += &describe(&endpoint, &response);
             }
             Err(error) => {
-                let why = error_text(&error);
+                let why = error.message();
                 eprintln!("Failed to get the backup status of endpoint {endpoint} ({why})");
                 failed = true;
             }
@@ -66,12 +66,6 @@ pub(super) fn status(invocation: &Invocation) -> Outcome {
         Records::List(&list).print(session.format)?;
     }
     if failed { Err(Failure::silent(Code::Error as u8)) } else { Ok(()) }
-}
-
-/// Returns the server's message alone if it is one of oxetcd's, which needs no gRPC prefix.
-fn error_text(error: &Error) -> String {
-    let message = error.message();
-    if message.starts_with("oxetcd: ") { message } else { error.to_string() }
 }
 
 /// Returns the verdict, and the problems in one line.
@@ -165,7 +159,7 @@ pub(super) fn now(invocation: &Invocation) -> Outcome {
     let call = || leader.with_timeout(session.timeout());
     let accept = session.flags.bool("accept-timeline");
     let allow_unencrypted = session.flags.bool("allow-unencrypted");
-    let failure = |error| Failure::error(error_text(&error));
+    let failure = |error: Error| Failure::error(error.message());
     let request_backup = |accept_timeline| {
         let request = MakeBaseRequest { accept_timeline, allow_unencrypted };
         session.run(call().backup_make_base(request)).map_err(failure)
