@@ -146,7 +146,7 @@ fn write(input: &mut Input<'_>, is_forged: bool) -> Writer {
         writer.entry(&entry);
         if input.chance(2) {
             let time_ms = writer.time_ms().saturating_add(input.number());
-            writer.mark(Mark { time_ms, exact: !input.chance(4), precise: !input.chance(4) });
+            writer.mark(Mark { time_ms, exact: !input.chance(4), sampled: input.chance(4) });
         }
         if is_forged && input.chance(12) {
             let (revision, compact_revision) = (input.number() as i64, input.pick(&[-1, 0, 3]));

@@ -280,7 +280,7 @@ impl Replay {
 
     /// Returns the time of an entry between two timestamps, and whether it is exact.
     fn time_between(&self, previous: Option<Mark>, next: Option<Mark>) -> (u64, bool) {
-        let Some(next) = next.filter(|next| next.precise) else {
+        let Some(next) = next.filter(|next| !next.sampled) else {
             return (self.progress.time_ms, false);
         };
         let is_close = |mark: Mark| mark.exact && next.time_ms - mark.time_ms <= TOLERANCE_MS;
@@ -329,7 +329,7 @@ impl Replay {
         let (end, idle_ms) = self.end;
         self.stop_at_full_backup_time(None);
         if !self.progress.is_reached && self.at.index == end && idle_ms > 0 {
-            self.pass(Mark { time_ms: idle_ms, exact: true, precise: true })?;
+            self.pass(Mark { time_ms: idle_ms, exact: true, sampled: false })?;
         }
         self.progress.is_reached |= self.target == Target::Latest && self.at.index >= end;
         if !self.progress.is_reached {

@@ -25,7 +25,7 @@ pub use writer::Writer;
 
 /// A restore to a point in time may be off by this much, by the leader's clock.
 pub const TOLERANCE_MS: u64 = 10;
-/// The interval of timestamps that are not [`Mark::precise`].
+/// The interval of timestamps that are [`Mark::sampled`].
 pub const SAMPLING_MS: u64 = 100;
 /// A clock that goes back by more than this starts a new timeline, so that a time occurs only once in each.
 pub const CLOCK_STEP_MS: u64 = 1_000;
@@ -90,9 +90,9 @@ pub struct Mark {
     /// Whether the entries before it also contain every write that was acknowledged before its time. Only the
     /// leader that created the entries can know that.
     pub exact: bool,
-    /// Whether it records when entries were appended. Earlier releases sampled the commit index every
-    /// [`SAMPLING_MS`] instead, and kept only the last sample of each index.
-    pub precise: bool,
+    /// Whether an earlier release wrote it. Those sampled the commit index every [`SAMPLING_MS`]
+    /// and kept the last sample of each index, instead of recording when entries were appended.
+    pub sampled: bool,
 }
 
 #[derive(Clone, Debug, PartialEq)]

@@ -397,14 +397,14 @@ impl Shipper {
                 }
             }
             (Call::FullBackup, Response::FullBackup(_)) => self.full_backup_done(now_ms),
-            (Call::Combine(parts) | Call::Merge(parts), Response::Done) => {
+            (Call::MergeNewest(parts) | Call::MergeStored(parts), Response::Done) => {
                 self.merged(&parts, now_ms, out);
             }
-            (Call::Confirm(segments) | Call::Check(segments), Response::Done) => {
+            (Call::Confirm(segments) | Call::ReadMerged(segments), Response::Done) => {
                 self.read_back(segments, now_ms, out);
             }
             (
-                Call::Confirm(_) | Call::Check(_) | Call::Merge(_),
+                Call::Confirm(_) | Call::ReadMerged(_) | Call::MergeStored(_),
                 Response::Corrupt(segment, why),
             ) => {
                 self.found_corrupt(segment, why, now_ms);
@@ -442,7 +442,7 @@ impl Shipper {
                 pauses.1 *= 10;
                 self.wants_full_backup = true;
             }
-            Call::Combine(_) => self.list_at_ms = now_ms,
+            Call::MergeNewest(_) => self.list_at_ms = now_ms,
             Call::Verify => {
                 pauses = (self.settings.verify_first_ms, self.settings.verify_every_ms);
                 self.verified(false, now_ms);
@@ -452,8 +452,8 @@ impl Shipper {
             | Call::Mark
             | Call::Idle(_)
             | Call::Confirm(_)
-            | Call::Check(_)
-            | Call::Merge(_) => {}
+            | Call::ReadMerged(_)
+            | Call::MergeStored(_) => {}
         }
         self.errors.failed(aspect, error, now_ms, pauses);
         self.list_soon();

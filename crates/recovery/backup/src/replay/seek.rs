@@ -69,7 +69,7 @@ impl Seek {
         let is_next_sample = mark.exact && self.exact_in == Some(term);
         if late_ms <= TOLERANCE_MS {
             self.has_doubt = false;
-        } else if self.has_doubt && !mark.precise && (is_next_sample || late_ms <= SAMPLING_MS) {
+        } else if self.has_doubt && mark.sampled && (is_next_sample || late_ms <= SAMPLING_MS) {
             (self.has_doubt, self.is_coarse) = (false, true);
         }
         if late_ms == 0 {
@@ -78,8 +78,9 @@ impl Seek {
         self.exact_in = mark.exact.then_some(term);
         // Earlier releases named a segment after its last timestamp even if that was not exact, and such a
         // time is shown as the end of a span.
-        let is_listed = !mark.precise && mark.time_ms == self.target_ms;
-        if !(mark.exact && mark.time_ms >= self.target_ms || is_listed) {
+        let may_end_span = mark.sampled && mark.time_ms == self.target_ms;
+        let covers_target = mark.exact && mark.time_ms >= self.target_ms;
+        if !covers_target && !may_end_span {
             return None;
         }
         let nearest = |after| Nearest { before: Some(self.before), after };

@@ -72,7 +72,7 @@ impl Original {
         for entry in &self.entries[from..to] {
             writer.entry(entry);
             let time_ms = entry.index * 1000;
-            writer.mark(Mark { time_ms, exact: true, precise: true });
+            writer.mark(Mark { time_ms, exact: true, sampled: false });
         }
         Segment::read(writer.finish()).unwrap()
     }
@@ -163,12 +163,14 @@ fn restored(
 
 /// Builds a segment from a script: `e` is the next entry, a number is an exact timestamp, and a number with
 /// `?` is one that is not exact.
-fn scripted(original: &Original, script: &str, precise: bool) -> [Segment; 1] {
+fn scripted(original: &Original, script: &str, is_current: bool) -> [Segment; 1] {
     let mut writer = Writer::new(CLUSTER, Joint::default());
     let mut entries = original.entries.iter();
     for word in script.split(' ') {
         match word.trim_end_matches('?').parse() {
-            Ok(time_ms) => writer.mark(Mark { time_ms, exact: !word.ends_with('?'), precise }),
+            Ok(time_ms) => {
+                writer.mark(Mark { time_ms, exact: !word.ends_with('?'), sampled: !is_current })
+            }
             Err(_) => writer.entry(entries.next().unwrap()),
         }
     }

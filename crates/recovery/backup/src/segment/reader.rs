@@ -140,7 +140,7 @@ fn read_frame(rest: &mut Bytes) -> Result<Read, String> {
         }
         (kind::MARK, 9) => {
             let (time_ms, flags) = (content.get_u64_le(), content.get_u8());
-            Frame::Mark(Mark { time_ms, exact: flags & 1 != 0, precise: flags & 2 != 0 })
+            Frame::Mark(Mark { time_ms, exact: flags & 1 != 0, sampled: flags & 2 == 0 })
         }
         (kind::HASH, 20) => {
             let (revision, compact_revision) = (content.get_i64_le(), content.get_i64_le());

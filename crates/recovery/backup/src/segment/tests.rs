@@ -40,13 +40,13 @@ fn sample() -> (Bytes, Vec<Frame>) {
     let before = Joint { index: RaftIndex(4), term: Term(2), crc: Some(0x0102_0304) };
     let mut writer = Writer::new(CLUSTER, before);
     let frames = vec![
-        Frame::Mark(Mark { time_ms: 1_766_500_000_000, exact: false, precise: false }),
+        Frame::Mark(Mark { time_ms: 1_766_500_000_000, exact: false, sampled: true }),
         Frame::Entry(entry(5, 3, "")),
         Frame::Entry(entry(6, 3, put(1, "a"))),
-        Frame::Mark(Mark { time_ms: 1_766_500_000_100, exact: true, precise: false }),
+        Frame::Mark(Mark { time_ms: 1_766_500_000_100, exact: true, sampled: true }),
         Frame::Hash(HashKv { hash: 0xfeed_beef, compact_revision: -1, revision: 2 }),
         Frame::Entry(entry(7, 3, put(2, "b"))),
-        Frame::Mark(Mark { time_ms: 1_766_500_000_200, exact: true, precise: false }),
+        Frame::Mark(Mark { time_ms: 1_766_500_000_200, exact: true, sampled: true }),
     ];
     for frame in &frames {
         match frame {
@@ -195,8 +195,8 @@ proptest! {
                 }
                 Step::Mark { later, exact } => {
                     time_ms += later;
-                    writer.mark(Mark { time_ms, exact, precise: later % 2 == 0 });
-                    frames.push(Frame::Mark(Mark { time_ms, exact, precise: later % 2 == 0 }));
+                    writer.mark(Mark { time_ms, exact, sampled: later % 2 == 0 });
+                    frames.push(Frame::Mark(Mark { time_ms, exact, sampled: later % 2 == 0 }));
                 }
                 Step::Hash(revision, compact_revision, hash) => {
                     let hash = HashKv { hash, compact_revision, revision };

@@ -72,7 +72,7 @@ impl Writer {
         self.time_ms = self.time_ms.max(mark.time_ms);
         let mut content = [0; 9];
         content[..8].copy_from_slice(&self.time_ms.to_le_bytes());
-        content[8] = u8::from(mark.exact) | u8::from(mark.precise) << 1;
+        content[8] = u8::from(mark.exact) | u8::from(!mark.sampled) << 1;
         self.frame(kind::MARK, &content);
     }
 

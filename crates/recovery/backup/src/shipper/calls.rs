@@ -36,13 +36,13 @@ pub(super) enum Call {
     Idle(Option<Object>),
     FullBackup,
     /// Uploads these segments as one, from memory.
-    Combine(Vec<Segment>),
+    MergeNewest(Vec<Segment>),
     /// Reads new segments back.
     Confirm(Vec<Segment>),
     /// Reads merged segments back, so that their parts can be deleted.
-    Check(Vec<Segment>),
+    ReadMerged(Vec<Segment>),
     /// Downloads these segments and uploads them as one.
-    Merge(Vec<Segment>),
+    MergeStored(Vec<Segment>),
     Verify,
     Delete(Vec<String>),
 }
@@ -56,10 +56,10 @@ impl Call {
             Call::Put(_) | Call::Idle(_) => Aspect::Segment,
             Call::Mark => Aspect::Marker,
             Call::FullBackup => Aspect::FullBackup,
-            Call::Combine(_) => Aspect::Combine,
+            Call::MergeNewest(_) => Aspect::MergeNewest,
             Call::Confirm(_) => Aspect::Read,
-            Call::Check(_) => Aspect::Check,
-            Call::Merge(_) => Aspect::Merge,
+            Call::ReadMerged(_) => Aspect::ReadMerged,
+            Call::MergeStored(_) => Aspect::MergeStored,
             Call::Verify => Aspect::Verify,
             Call::Delete(_) => Aspect::Delete,
         }

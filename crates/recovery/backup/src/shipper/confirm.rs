@@ -27,7 +27,7 @@ impl Shipper {
         let Some(active) = self.active.as_mut().filter(|_| self.state.leads) else { return false };
         if let Some(began_ms) = active.combined_ms.filter(|at_ms| Some(*at_ms) > self.listed_ms) {
             // A slow upload delays the listing only briefly.
-            return self.calls.has(Aspect::Combine)
+            return self.calls.has(Aspect::MergeNewest)
                 && now_ms < began_ms + self.settings.list_ms / 5;
         }
         let mut recent = std::mem::take(&mut active.recent);
@@ -37,7 +37,7 @@ impl Shipper {
         let Some(into) = merge::name(&parts).filter(|_| is_chain && parts.len() > 1) else {
             return false;
         };
-        if self.is_stopping || self.calls.has(Aspect::Combine) {
+        if self.is_stopping || self.calls.has(Aspect::MergeNewest) {
             return false;
         }
         let (mut packs, mut bytes) = (recent.iter().map(|(_, pack)| &pack[..]), Vec::new());
@@ -46,7 +46,7 @@ impl Shipper {
         }
         let name = Object::Segment(active.timeline, into).to_string();
         let work = Work::Store { name, bytes: bytes.into() };
-        self.calls.ask(Call::Combine(parts), work, now_ms + self.settings.request_ms, out);
+        self.calls.ask(Call::MergeNewest(parts), work, now_ms + self.settings.request_ms, out);
         active.combined_ms = Some(now_ms);
         true
     }
@@ -94,7 +94,7 @@ impl Shipper {
         if self.calls.has(call.aspect()) || !self.errors.may_try(call.aspect(), now_ms) {
             return;
         }
-        let into = merge::name(&chain).filter(|_| matches!(call, Call::Merge(_)));
+        let into = merge::name(&chain).filter(|_| matches!(call, Call::MergeStored(_)));
         let time_ms = segments.iter().map(|(_, bytes)| SEGMENT_MS + Settings::transfer_ms(*bytes));
         let deadline_ms = now_ms + self.settings.request_ms + time_ms.sum::<u64>();
         self.calls.ask(
@@ -160,7 +160,7 @@ impl Shipper {
         let has_recent = !active.recent.is_empty();
 
         self.copy(Call::Confirm, &new, now_ms, out);
-        self.copy(Call::Check, &old, now_ms, out);
+        self.copy(Call::ReadMerged, &old, now_ms, out);
         if has_recent {
             self.list_soon();
         }

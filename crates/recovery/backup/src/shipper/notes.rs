@@ -75,7 +75,7 @@ impl Timestamps {
             Some((index, mark)) if (*index, mark.time_ms) == (after, time_ms) => {
                 mark.exact |= exact
             }
-            _ => self.marks.push((after, Mark { time_ms, exact, precise: true })),
+            _ => self.marks.push((after, Mark { time_ms, exact, sampled: false })),
         }
     }
 }

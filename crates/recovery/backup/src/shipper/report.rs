@@ -28,7 +28,7 @@ impl Shipper {
             _ if self.listed_ms.is_none() => Doing::Starting,
             _ if !self.state.leads => Doing::Following,
             None => Doing::Joining,
-            Some(active) if !self.has_full_backup(active) => Doing::Beginning,
+            Some(active) if !self.has_full_backup(active) => Doing::AwaitingFullBackup,
             Some(_) => Doing::Shipping,
         }
     }

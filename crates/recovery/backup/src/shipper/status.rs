@@ -23,8 +23,9 @@ pub struct Status {
     pub other_timelines: Vec<(Timeline, i64)>,
     /// The fingerprint of this member's encryption keys; 0 if it has none.
     pub key: u64,
-    /// Whether this member has had a restore point, or has lacked one, for longer than all members need to
-    /// notice a change in the backup. On the leader, that time starts again when a problem of the backup ends.
+    /// Whether this status is old enough to be compared with those of other members. When a restore
+    /// point appears or vanishes, or the leader resolves a problem, it is false until all members
+    /// have had time to list the backup again.
     pub is_settled: bool,
     /// The last entry of the restore point.
     pub index: RaftIndex,
@@ -87,7 +88,7 @@ pub enum Doing {
     /// It is looking for the position to resume from.
     Joining,
     /// The timeline has no full backup yet.
-    Beginning,
+    AwaitingFullBackup,
     Shipping,
     /// The WAL has outgrown its limit and is being purged; a new timeline will start.
     Overflowing,
@@ -126,9 +127,9 @@ pub enum Aspect {
     Read,
     FullBackup,
     Verify,
-    Combine,
-    Merge,
-    Check,
+    MergeNewest,
+    MergeStored,
+    ReadMerged,
     Delete,
 }
 
@@ -153,9 +154,9 @@ impl Aspect {
             Read,
             FullBackup,
             Verify,
-            Combine,
-            Merge,
-            Check,
+            MergeNewest,
+            MergeStored,
+            ReadMerged,
             Delete,
         ]
     };
@@ -253,13 +254,13 @@ impl Aspect {
                 "fix the cause, set URL to the value of --backup-url, and run `etcdctl backup \
                  verify --from=\"$URL\"`, with --encryption-key if the backup is encrypted",
             ),
-            Aspect::Combine => ("merge", "failed to merge the newest segments", WRITE),
-            Aspect::Merge => (
+            Aspect::MergeNewest => ("merge", "failed to merge the newest segments", WRITE),
+            Aspect::MergeStored => (
                 "merge",
                 "failed to merge segments",
                 "check that the credentials may read, and write in multipart uploads",
             ),
-            Aspect::Check => ("merge", "failed to read a merged segment back", READ),
+            Aspect::ReadMerged => ("merge", "failed to read a merged segment back", READ),
             Aspect::Delete => (
                 "delete",
                 "failed to delete objects, so the backup keeps growing",

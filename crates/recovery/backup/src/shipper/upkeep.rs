@@ -82,7 +82,7 @@ impl Shipper {
             |it: &Segment| it.last <= active.presumed && !active.read.contains(it) && replaces(it);
         let unread = self.batch(layers.outer.iter().filter(|(it, _)| is_unread(it)));
         if may_delete && self.errors.get(Aspect::Delete).is_none() {
-            self.copy(Call::Check, &unread, now_ms, out);
+            self.copy(Call::ReadMerged, &unread, now_ms, out);
         }
         self.merge(timeline, layers, now_ms, out);
         self.verify(timeline, now_ms, out);
@@ -96,8 +96,8 @@ impl Shipper {
 
     /// Clears the error of an operation that has long had nothing to retry, and so cannot succeed either.
     fn forget_obsolete_errors(&mut self, now_ms: u64) {
-        use Aspect::{Check, Combine, Delete, Merge, Segment, Wal};
-        for aspect in [Wal, Segment, Combine, Merge, Check, Delete] {
+        use Aspect::{Delete, MergeNewest, MergeStored, ReadMerged, Segment, Wal};
+        for aspect in [Wal, Segment, MergeNewest, MergeStored, ReadMerged, Delete] {
             let Settings { audit_ms, follow_ms, cut_ms, .. } = self.settings;
             let interval_ms = if aspect == Delete { audit_ms } else { follow_ms + cut_ms };
             if !self.calls.has(aspect) {
@@ -127,9 +127,9 @@ impl Shipper {
         let ends = (segments[run.start].0.first, segments[run.end - 1].0.last);
         let is_repeat =
             |(last, at_ms): (_, u64)| last == ends && now_ms < at_ms + self.settings.late_ms;
-        if !self.upkeep.last_merge.is_some_and(is_repeat) && !self.calls.has(Aspect::Merge) {
+        if !self.upkeep.last_merge.is_some_and(is_repeat) && !self.calls.has(Aspect::MergeStored) {
             self.upkeep.last_merge = Some((ends, now_ms));
-            self.copy(Call::Merge, &segments[run], now_ms, out);
+            self.copy(Call::MergeStored, &segments[run], now_ms, out);
         }
     }
 

@@ -72,7 +72,7 @@ fn to_proto(place: &str, status: shipper::Status) -> BackupStatusResponse {
         shipper::Doing::Starting => Doing::Starting,
         shipper::Doing::Following => Doing::Following,
         shipper::Doing::Joining => Doing::Joining,
-        shipper::Doing::Beginning => Doing::Beginning,
+        shipper::Doing::AwaitingFullBackup => Doing::Beginning,
         shipper::Doing::Shipping => Doing::Shipping,
         shipper::Doing::Overflowing => Doing::Overflowing,
     };

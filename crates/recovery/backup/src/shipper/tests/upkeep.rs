@@ -21,7 +21,7 @@ fn a_large_merge_does_not_delay_the_restore_point() {
     let mut bench = Bench::new(eager());
     bench.stalls = |work| matches!(work, Work::Copy { into: Some(_), .. });
     bench.load(2 * MINUTE_MS);
-    assert!(bench.shipper.calls.has(Aspect::Merge));
+    assert!(bench.shipper.calls.has(Aspect::MergeStored));
     assert!(bench.shipper.status().index.0 >= 220);
 }
 

@@ -23,7 +23,8 @@ impl Backup {
         self.restored.set(age(status.restored_ms));
         self.checked.set(age(status.checked_ms));
         self.verify_failed.set(i64::from(!status.verify_error.is_empty()));
-        self.ships.set(i64::from(matches!(status.doing, Doing::Shipping | Doing::Beginning)));
+        self.ships
+            .set(i64::from(matches!(status.doing, Doing::Shipping | Doing::AwaitingFullBackup)));
         let counters = [
             (&self.segments, status.segments),
             (&self.bytes, status.bytes),
