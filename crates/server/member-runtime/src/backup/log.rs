@@ -25,8 +25,7 @@ pub(super) struct LogOnDisk {
 
 impl LogOnDisk {
     pub(super) fn new(handle: &Handle, dir: PathBuf) -> LogOnDisk {
-        // The first call starts the recording of append times.
-        handle.progress().appends();
+        handle.progress().start_recording_appends();
         LogOnDisk { handle: handle.clone(), dir, follower: None, bytes: 0, measured: None }
     }
 

@@ -22,9 +22,9 @@ impl Proposer {
     /// Proposes a membership change if `check` permits it, and returns the members after it. The change's
     /// ID is assigned here. A leader that is about to be removed transfers leadership first.
     ///
-    /// If another change takes effect first, the leader discards this one. It is then checked against the
-    /// new membership and proposed again, within the same request timeout. etcd and earlier releases may
-    /// still append it, so it is only waited for unless `leader_discards`.
+    /// Another change may take effect first. If `leader_discards` reports that the leader then
+    /// drops this one, it is checked and proposed again, within the same request timeout. etcd and
+    /// earlier releases may still append it, so under such a leader it is proposed only once.
     pub(crate) async fn propose_conf_change<F: Future<Output = bool>>(
         &self,
         mut change: ConfChange,

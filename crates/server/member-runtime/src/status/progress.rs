@@ -133,10 +133,14 @@ impl Progress {
         self.log_end.store(index.0, Ordering::Release);
     }
 
-    /// Returns the times at which entries were appended. They are recorded from the first call on, so a
-    /// member without a backup does not pay for them.
+    /// Starts to record when entries are appended. A member without a backup does not pay for that.
+    pub(crate) fn start_recording_appends(&self) {
+        self.appends.get_or_init(Mutex::default);
+    }
+
+    /// Returns the times at which entries were appended.
     pub(crate) fn appends(&self) -> &Mutex<Appends> {
-        self.appends.get_or_init(Mutex::default)
+        self.appends.get().expect("the backup starts the recording when it opens the log")
     }
 
     /// Records that entries are being appended. The node thread calls this before they can be committed.
