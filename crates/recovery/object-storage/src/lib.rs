@@ -1,6 +1,6 @@
 //! Object storage for backups, selected by URL: Amazon S3 and compatible servers (`s3://`), Google
 //! Cloud Storage (`gs://`), Azure Blob Storage (`az://`) and directories (`file:///`).
-//! docs/operate/object-storage.md describes the URLs and the sources of credentials.
+//! docs/operate/object-storage.md describes the URLs, and docs/reference/backup.md the credentials.
 //!
 //! [`Bucket`] lists, reads, writes and deletes objects. An object is never overwritten, and appears
 //! completely or not at all. A listing is complete or fails. An operation may take any time, but fails
