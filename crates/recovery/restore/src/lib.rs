@@ -6,11 +6,14 @@
 
 #![forbid(unsafe_code)]
 
+pub mod copy;
+pub mod create;
 mod fetch;
 pub mod flags;
 mod layered;
 mod record;
 mod route;
+pub mod snapshot;
 mod start;
 mod state;
 mod time;

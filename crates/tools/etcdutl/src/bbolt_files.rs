@@ -20,11 +20,11 @@ use go_text::{
     hex,
     quote::{is_printable_text, quote},
 };
+use restore::{copy::Copy, flags::REPORTER};
 use serde_json::json;
 
 use crate::{
     cli::{Command, CommandError, Invocation, path, usage_error},
-    copy::Copy,
     exit::{io, printed},
     open,
 };
@@ -162,7 +162,7 @@ fn compact(file: &File, invocation: &Invocation, out: &mut dyn Write) -> Result<
         return Err(Failure::error("required flag(s) \"output\" not set"));
     }
     let copy = Copy::plan(Some(file), BTreeMap::new())?;
-    copy.write(Path::new(target))?;
+    copy.write(Path::new(target), REPORTER)?;
     let (before, after) = (file.size(), copy.bytes());
     let gain = before as f64 / after as f64;
     line(out, &format!("{before} -> {after} bytes (gain={gain:.2}x)"))

@@ -8,6 +8,10 @@ use backend::{
 };
 use go_flags::exit::{Failure, Outcome};
 use go_text::size;
+use restore::{
+    copy::{Copy, Edit},
+    flags::REPORTER,
+};
 use serde_json::Value;
 use vfs::{
     Fs,
@@ -16,7 +20,6 @@ use vfs::{
 
 use crate::{
     console,
-    copy::{Copy, Edit},
     exit::{io, remove_if_present},
     open::{self, Database, Timeout},
 };
@@ -51,7 +54,7 @@ pub(crate) fn rewrite(
     name.push(".tmp");
     let temporary = Path::new(&name);
     remove_if_present(temporary)?;
-    Copy::plan(Some(&db), edits)?.write(temporary).inspect_err(|_| {
+    Copy::plan(Some(&db), edits)?.write(temporary, REPORTER).inspect_err(|_| {
         // The earlier failure matters more than one during cleanup.
         let _ = fs::remove_file(temporary);
     })?;

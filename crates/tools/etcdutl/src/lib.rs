@@ -15,7 +15,6 @@ mod certificates;
 mod check;
 mod cli;
 mod console;
-mod copy;
 mod defrag;
 mod exit;
 mod file_store;

@@ -14,13 +14,13 @@ use backend::{
 use go_flags::exit::Failure;
 use membership::Version;
 use prost::Message;
+use restore::copy::Edit;
 use serde_json::Value;
 use vfs::os::OsFs;
 use wal::{Keep, Wal};
 
 use crate::{
     console,
-    copy::Edit,
     defrag::rewrite,
     file_store::FileStore,
     open::{self, Database, Timeout},

@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use backend::bbolt::{self, Db, Source};
+use backend::bbolt::{self, Db};
 use backend::{
     Backend,
     engine::{DATA_NAME, DB_NAME, DbFile, STORE_NAME, Share, read_cluster_buckets},
@@ -21,23 +21,6 @@ use crate::exit::io;
 
 /// The pause between two attempts to take a lock.
 const RETRY: Duration = Duration::from_millis(50);
-
-/// The magic bytes of compressed and encrypted files. No database matches them, because it begins
-/// with its first page number, 0.
-const WRAPPED: [(&[u8], &str); 9] = [
-    (b"\x1f\x8b", "a gzip file: decompress it first"),
-    (b"PK\x03\x04", "a zip file: extract it first"),
-    (b"\x28\xb5\x2f\xfd", "a zstd file: decompress it first"),
-    (b"\xfd7zXZ\0", "an xz file: decompress it first"),
-    (b"BZh", "a bzip2 file: decompress it first"),
-    (b"\x04\x22\x4d\x18", "an lz4 file: decompress it first"),
-    (b"7z\xbc\xaf\x27\x1c", "a 7z file: extract it first"),
-    (b"Salted__", "encrypted with openssl: decrypt it first"),
-    (b"age-encr", "encrypted with age: decrypt it first"),
-];
-
-/// The offset and value of the number that identifies an LMDB file.
-const LMDB_MAGIC: (u64, u32) = (16, 0xBEEF_C0DE);
 
 /// How long to wait for a lock. `None` waits indefinitely.
 pub(crate) type Timeout = Option<Duration>;
@@ -120,18 +103,10 @@ fn with_advice(path: &Path, failure: Failure) -> Failure {
     ))
 }
 
-/// Returns whether `path` is the file of an oxetcd backend.
-pub(crate) fn is_backend(path: &Path) -> bool {
-    let mut magic = [0; 4];
-    path.is_file()
-        && DbFile::open(path).is_ok_and(|file| file.read_at(LMDB_MAGIC.0, &mut magic).is_ok())
-        && u32::from_ne_bytes(magic) == LMDB_MAGIC.1
-}
-
 /// Opens a file that should be a database, without validating it. Warns about the age of one that
 /// a reversible member has written, wherever it is now.
 pub(crate) fn file(path: &Path) -> Result<DbFile, Failure> {
-    let file = plain_file(path).and_then(|file| {
+    let file = restore::snapshot::open(path).and_then(|file| {
         let name = path.display();
         match Db::open(&file).map(|db| db.mark()) {
             Err(error @ bbolt::Error::Placeholder) => {
@@ -154,35 +129,9 @@ pub(crate) fn file(path: &Path) -> Result<DbFile, Failure> {
     file.map_err(|failure| with_advice(path, failure))
 }
 
-fn plain_file(path: &Path) -> Result<DbFile, Failure> {
-    let file = DbFile::open(path).map_err(|error| match error {
-        backend::Error::Io { source, .. } => io("open", path, &source),
-        error => Failure::error(error),
-    })?;
-    if path.is_dir() {
-        return Err(io("read", path, &std::io::ErrorKind::IsADirectory.into()));
-    }
-    let name = path.display();
-    // A pipe has no length, and does not support random access.
-    if !fs::metadata(path).is_ok_and(|file| file.is_file()) {
-        return Err(Failure::error(format!(
-            "{name} is not a regular file: save the data to a file first"
-        )));
-    }
-    if file.is_empty() {
-        return Err(Failure::error(format!("{name} is empty")));
-    }
-    let mut start = [0; 8];
-    // A shorter file is rejected later, because of its size.
-    if file.read_at(0, &mut start).is_ok()
-        && let Some((_, what)) = WRAPPED.iter().find(|(magic, _)| start.starts_with(magic))
-    {
-        return Err(Failure::error(format!("{name} is {what}")));
-    }
-    if is_backend(path) {
-        return Err(Failure::error(format!("{name} is an oxetcd backend, not a snapshot")));
-    }
-    Ok(file)
+/// Opens the database in a snapshot file, and verifies its hash unless `skip` is set.
+pub(crate) fn verified(path: &Path, skip: bool) -> Result<DbFile, Failure> {
+    restore::snapshot::verified(file(path)?, path, skip, restore::flags::REPORTER)
 }
 
 /// Opens a bbolt file, and waits up to `timeout` for its lock.

@@ -2,8 +2,6 @@
 
 mod create;
 mod from_backend;
-mod hash;
-pub(crate) use hash::verified;
 mod places;
 mod restore;
 mod scratch;

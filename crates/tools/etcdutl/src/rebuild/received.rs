@@ -16,7 +16,7 @@ use membership::Membership;
 use vfs::os::OsFs;
 use wal::Wal;
 
-use crate::{defrag::sync_dir, open, snapshot};
+use crate::{defrag::sync_dir, open};
 
 /// A snapshot that has been verified.
 pub(super) struct Received {
@@ -32,7 +32,7 @@ impl Received {
     /// Reads and verifies the whole file.
     pub(super) fn check(path: &Path, cluster: ClusterId) -> Result<Received> {
         let len = backend::bbolt::Source::len(
-            &snapshot::verified(path, false).map_err(|why| anyhow!("{why}"))?,
+            &open::verified(path, false).map_err(|why| anyhow!("{why}"))?,
         );
         let _step = Step::begin("Verifying the snapshot");
         // The hash at the end is not part of the database.

@@ -19,12 +19,13 @@ use repair::{
     log::Log,
     tail::{self, Tail, Until},
 };
+use restore::{copy::Rows, snapshot::is_backend};
 use vfs::os::OsFs;
 use wal::Wal;
 
 use super::create::Restore;
 
-use crate::{copy::Rows, exit::io, open};
+use crate::{exit::io, open};
 
 /// The writes that a backend lacks if nothing is known about its WAL.
 const USUAL_LOSS: &str = "A member that shut down gracefully has none, but one that crashed may lack \
@@ -44,7 +45,7 @@ pub(super) fn file_of(path: &Path) -> Option<PathBuf> {
     let newer = open::newer_backend(path);
     let path = newer.as_deref().unwrap_or(path);
     let file = if path.is_dir() { path.join(DATA_NAME) } else { path.to_owned() };
-    open::is_backend(&file).then_some(file)
+    is_backend(&file).then_some(file)
 }
 
 /// Passes the data of the backend in `file` to `write`, which returns its revision, and reports which writes

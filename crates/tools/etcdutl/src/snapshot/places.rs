@@ -10,14 +10,13 @@ use api::walpb;
 use datadir::{DataDir, RESTORE_DIR};
 use go_flags::exit::Failure;
 use go_text::quote::shell_word;
+use restore::create::TERM;
 use vfs::os::OsFs;
 use wal::{Keep, Wal};
 
 use super::scratch::Scratch;
 use crate::exit::io;
 
-/// The term of the first entries of a cluster.
-pub(super) const TERM: u64 = 1;
 /// The only segment of a restored WAL.
 const SEGMENT: &str = "0000000000000000-0000000000000000.wal";
 

@@ -4,14 +4,15 @@ use std::path::Path;
 
 use backend::bbolt::Db;
 use go_flags::exit::Failure;
+use restore::copy::Rows;
 use serde_json::Value;
 
 use super::{
     create::{Creation, Restore, Written, cluster},
-    from_backend, hash,
+    from_backend,
     places::owner,
 };
-use crate::{console, copy::Rows, open};
+use crate::{console, open};
 
 const PLACE: &str = "snapshot/restore.rs";
 
@@ -33,7 +34,7 @@ pub(crate) fn restore(config: &Restore) -> Result<(), Failure> {
     match &backend {
         Some(file) => from_backend::restore(config, file, creation.scratch(), write)?,
         None => {
-            _ = write(&Db::open(hash::verified(&config.snapshot, config.skip_hash_check)?)?, None)?
+            _ = write(&Db::open(open::verified(&config.snapshot, config.skip_hash_check)?)?, None)?
         }
     }
     // Unlike a snapshot, a member's own file shows which user the member runs as.

@@ -16,10 +16,10 @@ use backend::{
     Backend, Bucket, Outline,
     bbolt::{Db, Plan, Source, Writer},
 };
-use go_flags::{exit::Failure, progress::Progress};
+use go_flags::exit::Failure;
 use vfs::os::WriteBehind;
 
-use crate::exit::io;
+use crate::{Reporter, fetch::file_error};
 
 /// A file with more buckets than this is not an etcd database.
 const BUCKETS_MAX: usize = 1000;
@@ -27,12 +27,12 @@ const BUCKETS_MAX: usize = 1000;
 const FORGET_BYTES: usize = 64 << 20;
 
 /// Receives the key and the value of an entry.
-pub(crate) type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> Result<(), Failure> + 'a;
+pub type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> Result<(), Failure> + 'a;
 
-pub(crate) type VisitOutline<'a> = dyn FnMut(&[u8], Outline<'_>) -> Result<(), Failure> + 'a;
+pub type VisitOutline<'a> = dyn FnMut(&[u8], Outline<'_>) -> Result<(), Failure> + 'a;
 
 /// The source of a copy.
-pub(crate) trait Rows {
+pub trait Rows {
     fn buckets(&self) -> Result<BTreeSet<Vec<u8>>, Failure>;
 
     /// Visits the entries of a bucket in order. A missing bucket has none.
@@ -122,25 +122,25 @@ pub(crate) fn etcd_buckets() -> impl Iterator<Item = Bucket> {
 
 /// The changes to one bucket. It is created if the source does not have it.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Edit {
+pub struct Edit {
     /// Whether the entries of the source are left out.
-    pub(crate) clear: bool,
+    pub clear: bool,
     /// The entries to set, or to leave out if the value is `None`.
-    pub(crate) entries: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
+    pub entries: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
 }
 
 impl Edit {
-    pub(crate) fn put(&mut self, key: impl Into<Vec<u8>>, value: impl Into<Vec<u8>>) {
+    pub fn put(&mut self, key: impl Into<Vec<u8>>, value: impl Into<Vec<u8>>) {
         self.entries.insert(key.into(), Some(value.into()));
     }
 
-    pub(crate) fn delete(&mut self, key: impl Into<Vec<u8>>) {
+    pub fn delete(&mut self, key: impl Into<Vec<u8>>) {
         self.entries.insert(key.into(), None);
     }
 }
 
 /// A copy whose source has been read once, and whose layout is known.
-pub(crate) struct Copy<'d> {
+pub struct Copy<'d> {
     db: Option<&'d dyn Rows>,
     /// They may be replaced by edits with the same lengths and positions.
     pub(crate) edits: BTreeMap<Vec<u8>, Edit>,
@@ -149,10 +149,7 @@ pub(crate) struct Copy<'d> {
 
 impl<'d> Copy<'d> {
     /// Reads the source, and plans its copy. Without a source, the file has only the entries of `edits`.
-    pub(crate) fn plan(
-        db: Option<&'d dyn Rows>,
-        edits: BTreeMap<Vec<u8>, Edit>,
-    ) -> Result<Self, Failure> {
+    pub fn plan(db: Option<&'d dyn Rows>, edits: BTreeMap<Vec<u8>, Edit>) -> Result<Self, Failure> {
         Copy::plan_checked(db, edits, &mut |_, _| Ok(()))
     }
 
@@ -170,21 +167,21 @@ impl<'d> Copy<'d> {
     }
 
     /// Returns the size of the file.
-    pub(crate) fn bytes(&self) -> u64 {
+    pub fn bytes(&self) -> u64 {
         self.plan.bytes()
     }
 
     /// Writes the copy to a new file, and syncs it. The caller must sync the directory.
-    pub(crate) fn write(&self, path: &Path) -> Result<(), Failure> {
-        let failed = |error: std::io::Error| io("write", path, &error);
+    pub fn write(&self, path: &Path, reporter: Reporter) -> Result<(), Failure> {
+        let failed = |error: std::io::Error| file_error("write", path, &error);
         let mut options = OpenOptions::new();
         let open = options.write(true).create_new(true).mode(0o600).open(path);
-        let file = open.map_err(|error| io("open", path, &error))?;
-        let mut progress = Progress::new("writing the database", self.bytes());
+        let file = open.map_err(|error| file_error("open", path, &error))?;
+        let mut progress = (reporter.begin)("writing the database", self.bytes());
         let mut buffer = BufWriter::with_capacity(WriteBehind::STEP_BYTES, &file);
         let (mut behind, mut end) = (WriteBehind::new(self.bytes()), 0);
         let mut sink = |piece: &[u8]| {
-            progress.add(piece.len() as u64);
+            progress(piece.len() as u64);
             buffer.write_all(piece)?;
             end += piece.len() as u64;
             behind.wrote(&file, end - buffer.buffer().len() as u64)

@@ -1,0 +1,135 @@
+//! Opens a snapshot file, and verifies the SHA-256 hash that a member appends to it.
+
+use std::{fs, path::Path};
+
+use aws_lc_rs::digest::{self, Context, SHA256, SHA256_OUTPUT_LEN};
+use backend::bbolt::{Db, Source};
+use backend::engine::DbFile;
+use go_flags::exit::Failure;
+
+use crate::{Reporter, fetch::file_error};
+
+const BUFFER_BYTES: usize = 1 << 20;
+
+/// A database is a whole number of sectors, so a remainder of 32 bytes is the hash.
+const SECTOR_BYTES: u64 = 512;
+
+/// The magic bytes of compressed and encrypted files. No database matches them, because it begins
+/// with its first page number, 0.
+const WRAPPED: [(&[u8], &str); 9] = [
+    (b"\x1f\x8b", "a gzip file: decompress it first"),
+    (b"PK\x03\x04", "a zip file: extract it first"),
+    (b"\x28\xb5\x2f\xfd", "a zstd file: decompress it first"),
+    (b"\xfd7zXZ\0", "an xz file: decompress it first"),
+    (b"BZh", "a bzip2 file: decompress it first"),
+    (b"\x04\x22\x4d\x18", "an lz4 file: decompress it first"),
+    (b"7z\xbc\xaf\x27\x1c", "a 7z file: extract it first"),
+    (b"Salted__", "encrypted with openssl: decrypt it first"),
+    (b"age-encr", "encrypted with age: decrypt it first"),
+];
+
+/// The offset and value of the number that identifies an LMDB file.
+const LMDB_MAGIC: (u64, u32) = (16, 0xBEEF_C0DE);
+
+/// Returns whether `path` is the file of an oxetcd backend.
+pub fn is_backend(path: &Path) -> bool {
+    let mut magic = [0; 4];
+    path.is_file()
+        && DbFile::open(path).is_ok_and(|file| file.read_at(LMDB_MAGIC.0, &mut magic).is_ok())
+        && u32::from_ne_bytes(magic) == LMDB_MAGIC.1
+}
+
+/// Opens a file that should be a database, and fails if it is clearly something else.
+pub fn open(path: &Path) -> Result<DbFile, Failure> {
+    let file = DbFile::open(path).map_err(|error| match error {
+        backend::Error::Io { source, .. } => file_error("open", path, &source),
+        error => Failure::error(error),
+    })?;
+    if path.is_dir() {
+        return Err(file_error("read", path, &std::io::ErrorKind::IsADirectory.into()));
+    }
+    let name = path.display();
+    // A pipe has no length, and does not support random access.
+    if !fs::metadata(path).is_ok_and(|file| file.is_file()) {
+        return Err(Failure::error(format!(
+            "{name} is not a regular file: save the data to a file first"
+        )));
+    }
+    if file.is_empty() {
+        return Err(Failure::error(format!("{name} is empty")));
+    }
+    let mut start = [0; 8];
+    // A shorter file is rejected later, because of its size.
+    if file.read_at(0, &mut start).is_ok()
+        && let Some((_, what)) = WRAPPED.iter().find(|(magic, _)| start.starts_with(magic))
+    {
+        return Err(Failure::error(format!("{name} is {what}")));
+    }
+    if is_backend(path) {
+        return Err(Failure::error(format!("{name} is an oxetcd backend, not a snapshot")));
+    }
+    Ok(file)
+}
+
+/// Returns the database in the snapshot `file`, and verifies its hash unless `skip` is set.
+pub fn verified(
+    file: DbFile,
+    path: &Path,
+    skip: bool,
+    reporter: Reporter,
+) -> Result<DbFile, Failure> {
+    let len = file.len();
+    if len < SHA256_OUTPUT_LEN as u64 {
+        let name = path.display();
+        return Err(Failure::error(format!(
+            "{name} is not a valid snapshot: it has only {len} bytes"
+        )));
+    }
+    let has_hash = len % SECTOR_BYTES == SHA256_OUTPUT_LEN as u64;
+    if !has_hash {
+        return match skip {
+            true => Ok(file),
+            // Suggest --skip-hash-check only if the file is a complete database.
+            false => Err(match Db::open(file) {
+                Ok(_) => Failure::error("snapshot missing hash but --skip-hash-check=false"),
+                Err(error) => Failure::error(format!(
+                    "{} is truncated or not a snapshot: {error}",
+                    path.display()
+                )),
+            }),
+        };
+    }
+    let database = len - SHA256_OUTPUT_LEN as u64;
+    if !skip {
+        let read = |error| file_error("read", path, &error);
+        let mut expected = [0; SHA256_OUTPUT_LEN];
+        file.read_at(database, &mut expected).map_err(read)?;
+        let actual = hash(&file, database, reporter).map_err(read)?;
+        if actual.as_ref() != expected {
+            let (expected, actual) = (go_bytes(&expected), go_bytes(actual.as_ref()));
+            return Err(Failure::error(format!("expected sha256 {expected}, got {actual}")));
+        }
+    }
+    Ok(file.without_last(SHA256_OUTPUT_LEN as u64))
+}
+
+fn hash(file: &DbFile, len: u64, reporter: Reporter) -> std::io::Result<digest::Digest> {
+    let mut progress = (reporter.begin)("checking the hash", len);
+    let mut context = Context::new(&SHA256);
+    let mut buffer = vec![0; BUFFER_BYTES];
+    let mut at = 0;
+    while at < len {
+        let count = (len - at).min(BUFFER_BYTES as u64) as usize;
+        file.read_at(at, &mut buffer[..count])?;
+        context.update(&buffer[..count]);
+        at += count as u64;
+        progress(count as u64);
+    }
+    Ok(context.finish())
+}
+
+/// Formats bytes as Go does: `[1 2 3]`.
+fn go_bytes(bytes: &[u8]) -> String {
+    let numbers: Vec<String> = bytes.iter().map(u8::to_string).collect();
+    format!("[{}]", numbers.join(" "))
+}
