@@ -157,15 +157,17 @@ impl Application for Router {
                 .is_some_and(|it| it.has(Flag::BeforeReady))
         {
             let _memory = self.connection.hold(CALL_BYTES);
-            if self.connection.check_can_wait().is_err() {
+            if self.connection.check_can_wait().is_ok() {
+                tokio::select! {
+                    () = self.member.progress().wait_ready() => {}
+                    () = self.member.progress().wait_stopping() => {}
+                }
+            }
+            if !self.member.progress().is_ready() {
                 // gRPC clients take this for `Unavailable`.
                 let mut response = Response::default();
                 *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
                 return response;
-            }
-            tokio::select! {
-                () = self.member.progress().wait_ready() => {}
-                () = self.member.progress().wait_stopping() => {}
             }
         }
         let kind = request.headers().get(http::header::CONTENT_TYPE);
