@@ -13,6 +13,7 @@ mod memory;
 mod network;
 mod operations;
 mod same_limit;
+mod seed;
 mod tls;
 mod upgrade;
 mod users;

@@ -24,8 +24,9 @@ pub fn value(name: &str, value: &str) -> String {
         // etcd's help suggests user:password.
         "discovery-user" | "discovery-config.client.auth.username" => up_to(':', value),
         // Other tools accept access keys and signatures in these URLs, so users may try that.
-        "backup-url" if has_credentials(value) => REDACTED.to_string(),
-        "backup-url" => up_to('?', value),
+        "restore-from" if !value.contains("://") => value.to_string(),
+        "backup-url" | "restore-from" if has_credentials(value) => REDACTED.to_string(),
+        "backup-url" | "restore-from" => up_to('?', value),
         _ => value.to_string(),
     }
 }

@@ -157,6 +157,19 @@ impl Fetch {
         self.runtime.block_on(self.bucket.get(name)).map_err(Failure::error)
     }
 
+    /// Copies an object of any size to a new file.
+    pub(crate) fn save(&self, name: &str, path: &Path) -> Result<(), Failure> {
+        let failed = |error: io::Error| file_error("write", path, &error);
+        let mut reader = self.runtime.block_on(self.bucket.read(name)).map_err(Failure::error)?;
+        let mut file = File::create_new(path).map_err(failed)?;
+        let (mut behind, mut end) = (WriteBehind::new(reader.bytes()), 0);
+        while let Some(chunk) = self.runtime.block_on(reader.chunk()).map_err(Failure::error)? {
+            end += chunk.len() as u64;
+            file.write_all(&chunk).and_then(|()| behind.wrote(&file, end)).map_err(failed)?;
+        }
+        Ok(())
+    }
+
     pub(crate) fn put(&self, name: &str, body: Bytes) -> Result<Put, Failure> {
         self.runtime.block_on(self.bucket.put(name, body)).map_err(Failure::error)
     }

@@ -1,6 +1,6 @@
 //! Restores the state of a continuous backup at a point in time ([`State`]), and determines where the revisions
 //! of a restored cluster start ([`Start`]). `etcdutl`, the `etcdctl backup` commands and a member's test restore
-//! all use it.
+//! all use it, and so does the [`Founder`] of a new cluster.
 //!
 //! Nothing here prints. The caller receives progress and warnings through a [`Reporter`].
 
@@ -13,12 +13,16 @@ pub mod flags;
 mod layered;
 mod record;
 mod route;
+mod seed;
 pub mod snapshot;
+mod source;
 mod start;
 mod state;
 mod time;
 
 pub use fetch::Fetch;
+pub use seed::Founder;
+pub use source::Source;
 pub use start::{NewMember, Start};
 pub use state::{Keys, State};
 pub use time::{now_ms, parse as parse_time};

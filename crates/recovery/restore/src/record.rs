@@ -29,7 +29,7 @@ pub(crate) struct Record {
     pub(crate) start: Earlier,
     /// The flags that select its state.
     pub(crate) state: String,
-    /// Its initial cluster and token.
+    /// Its initial cluster and token or, if a server made it, what `--restore-from` selected.
     pub(crate) cluster: String,
     /// The member that wrote the record.
     pub(crate) first: String,
@@ -48,20 +48,25 @@ impl Fetch {
 impl Record {
     pub(crate) fn newest(fetch: &Fetch) -> Result<Option<Record>, Failure> {
         let names = fetch.list(PREFIX)?;
-        let names = || names.iter().filter_map(|(name, _)| name.strip_prefix(PREFIX));
-        let Some(number) = names().filter_map(|name| name.parse::<u32>().ok()).max() else {
-            return Ok(None);
-        };
+        numbers(&names).max().map(|number| Record::read(fetch, &names, number)).transpose()
+    }
+
+    pub(crate) fn all(fetch: &Fetch) -> Result<Vec<Record>, Failure> {
+        let names = fetch.list(PREFIX)?;
+        numbers(&names).map(|number| Record::read(fetch, &names, number)).collect()
+    }
+
+    fn read(fetch: &Fetch, names: &[(String, u64)], number: u32) -> Result<Record, Failure> {
         let name = format!("{PREFIX}{number:08}");
         let json: Value = serde_json::from_slice(&fetch.get(&name)?).unwrap_or_default();
         let text = |field: &str| json[field].as_str().map(str::to_owned);
-        let joined = format!("{number:08}-");
+        let joined = format!("{name}-");
         let parse = || {
             let revision = text("start_revision")?.parse().ok()?;
             let first = text("member")?;
             // Earlier releases wrote no separate object for the first member.
             let mut members = Vec::from_iter((json["is_pending"] != true).then(|| first.clone()));
-            members.extend(names().filter_map(|name| unhex(name.strip_prefix(&joined)?)));
+            members.extend(names.iter().filter_map(|(name, _)| unhex(name.strip_prefix(&joined)?)));
             let start = Earlier { revision, time_ms: json["time_ms"].as_u64()? };
             Some(Record {
                 number,
@@ -73,7 +78,7 @@ impl Record {
                 members,
             })
         };
-        parse().map(Some).ok_or_else(|| Failure::error(format!("{name} is not a valid record")))
+        parse().ok_or_else(|| Failure::error(format!("{name} is not a valid record")))
     }
 
     /// Writes the record. Returns false if a concurrent restore has taken its number.
@@ -114,6 +119,10 @@ impl fmt::Display for Record {
         let others: String = others.map(|member| format!(", {member}")).collect();
         write!(f, "the restore of {}{others} at {}", self.first, Moment(self.start.time_ms))
     }
+}
+
+fn numbers(names: &[(String, u64)]) -> impl Iterator<Item = u32> {
+    names.iter().filter_map(|(name, _)| name.strip_prefix(PREFIX)?.parse().ok())
 }
 
 fn unhex(digits: &str) -> Option<String> {

@@ -14,7 +14,7 @@ use backup::{
 };
 use go_flags::exit::Failure;
 
-use crate::{Fetch, now_ms, record::Record};
+use crate::{Fetch, now_ms, record::Record, seed::REQUEST};
 
 /// How often a restore reads the records again after a concurrent restore has written one.
 const ATTEMPTS: usize = 3;
@@ -35,7 +35,7 @@ pub struct Start {
     /// A description of the recorded restore that the member belongs to, if another member began it.
     pub joined: Option<String>,
     /// The record to which the member is added once it is restored.
-    record: Option<Record>,
+    pub(crate) record: Option<Record>,
 }
 
 impl NewMember<'_> {
@@ -162,6 +162,10 @@ fn join(fetch: &Fetch, record: &Record, next: i64) -> Result<Start, Failure> {
              updated: {error}. If that cluster has not been started yet, join it with \
              --start-revision {revision}. Otherwise, restore all members with --start-revision {next}",
         )));
+    }
+    // A founder is alone, so it only repeats its own interrupted attempt.
+    if record.cluster.starts_with(REQUEST) {
+        return Ok(Start::joining(record));
     }
     (fetch.reporter.warn)(&format!(
         "this member joins {record}. If clients have used that cluster and you are replacing it, \

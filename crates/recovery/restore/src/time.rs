@@ -45,7 +45,7 @@ fn ago_ms(text: &str) -> Option<u64> {
 
 /// Parses an uppercase date with an optional time and zone. Zone names other than UTC are ambiguous, so they
 /// count only after a numeric offset, as Go prints them.
-fn date(text: &str) -> Option<u64> {
+pub(crate) fn date(text: &str) -> Option<u64> {
     let mut words: Vec<&str> = text.split_whitespace().collect();
     let (day, rest) = match words.iter().position(|word| MONTHS.contains(word)) {
         // `Sat, 31 Jan 2026 14:02:11 +0000` from kubectl, or `Sat Jan 31 14:02:11 UTC 2026` from date.

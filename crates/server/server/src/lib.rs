@@ -19,6 +19,8 @@ mod peer_trust;
 mod periodic;
 mod publish;
 mod record;
+mod root_password;
+mod seed;
 mod self_heal;
 mod services;
 mod settings;

@@ -11,7 +11,7 @@ use datadir::DataDir;
 use http_stack::Versions;
 use member_runtime::{backup::Keep, limits::Limits};
 
-use crate::tls_setup::Security;
+use crate::{root_password::RootPassword, tls_setup::Security};
 
 pub(crate) struct Settings {
     pub(crate) data_dir: PathBuf,
@@ -36,6 +36,7 @@ pub(crate) struct Settings {
     /// `--raft-write-timeout`, whichever is longer).
     pub(crate) peer_stalled: Duration,
     pub(crate) security: Security,
+    pub(crate) root_password: Option<RootPassword>,
     pub(crate) backup: Option<member_runtime::backup::Options>,
     /// The file system of the WAL. Tests and embedding programs can replace it.
     pub(crate) fs: Arc<dyn vfs::Fs>,
@@ -65,6 +66,7 @@ impl Settings {
             limits: Limits::new(config),
             peer_stalled: config.raft_read_timeout().max(config.raft_write_timeout()).to_std(),
             security: Security::open(config)?,
+            root_password: RootPassword::read(config)?,
             fs: Arc::new(vfs::os::OsFs),
             config: config.clone(),
         })
@@ -90,6 +92,7 @@ fn backup(config: &Config, wal_dir: &Path) -> Option<member_runtime::backup::Opt
         wal_dir: wal_dir.to_owned(),
         max_learners: usize::try_from(config.max_learners()).unwrap_or(0),
         store_checkpoints: config.feature_gates().enabled("LeaseCheckpointPersist"),
+        waits_until_ready: config.auto_membership(),
     })
 }
 

@@ -606,6 +606,7 @@ fn credentials_are_not_logged_whatever_their_source() {
         ("discovery-user", "user:SECRET"),
         ("backup-url", "s3://id:SECRET@bucket"),
         ("backup-url", "'az://container/prefix?sig=SECRET'"),
+        ("restore-from", "az://container/snapshot?sig=SECRET"),
         ("root-password", "SECRET"),
     ];
     for (name, value) in settings {

@@ -80,6 +80,9 @@ pub struct Options {
     pub max_learners: usize,
     /// Whether lease checkpoints are stored at any cluster version, which a restore also needs.
     pub store_checkpoints: bool,
+    /// Whether the member uploads nothing until it is ready. A cluster that is still forming may be
+    /// abandoned, and its backup would keep the next one from being founded.
+    pub waits_until_ready: bool,
 }
 
 impl Options {
@@ -120,6 +123,7 @@ pub(crate) fn start(handle: &Handle, options: Options) -> Result<Backup> {
         key_file,
         timeline_file,
         log: LogOnDisk::new(handle, options.wal_dir.clone()),
+        waits_until_ready: options.waits_until_ready,
         objects,
         messages: messages.clone(),
         status: status.clone(),
@@ -174,6 +178,7 @@ struct Shipping {
     handle: Handle,
     shipper: Shipper,
     log: LogOnDisk,
+    waits_until_ready: bool,
     objects: Objects,
     /// Delivers the results of storage requests to this thread.
     messages: mpsc::Sender<Message>,
@@ -199,7 +204,7 @@ impl Shipping {
             let pause = Duration::from_millis(TICK_MS - now_ms % TICK_MS);
             let event = match (!is_tick).then(|| inbox.recv_timeout(pause)) {
                 None => {
-                    let state = self.log.state();
+                    let state = self.log_state();
                     idle.tick(&self.handle, &state, &self.messages);
                     Event::Log(state)
                 }
@@ -211,7 +216,7 @@ impl Shipping {
                 }
                 Some(Ok(Message::Stop)) => {
                     end = Some(Instant::now() + DRAIN_LIMIT);
-                    let state = self.log.state();
+                    let state = self.log_state();
                     self.handle_event(Event::Log(state));
                     Event::Stop
                 }
@@ -245,6 +250,12 @@ impl Shipping {
                 return;
             }
         }
+    }
+
+    fn log_state(&mut self) -> LogState {
+        let mut state = self.log.state();
+        state.leads &= !self.waits_until_ready || self.handle.progress().is_ready();
+        state
     }
 
     /// Whether this member has been elected, but does not lead yet according to `state`.

@@ -41,6 +41,8 @@ const MEMBERS_IN_BACKEND: Version = Version { major: 3, minor: 6, patch: 0 };
 pub(crate) struct Takeover {
     snap_dir: PathBuf,
     is_reversible: bool,
+    /// Whether `--restore-from` wrote the database, which is then not worth keeping.
+    is_seed: bool,
     /// The marker, if this takeover has written it.
     new_marker: Option<PathBuf>,
 }
@@ -49,6 +51,9 @@ impl Takeover {
     /// Completes the takeover once the member has started. A reversible member also removes its
     /// former backend, because the operator is never asked to.
     pub(crate) fn finish(self) {
+        if self.is_seed {
+            let _harmless = fs::remove_file(self.snap_dir.join(ADOPTED_NAME));
+        }
         let former = self.snap_dir.join(repair::export::EXPORTED_NAME);
         if self.is_reversible
             && former.exists()
@@ -149,6 +154,7 @@ pub(super) fn run(
     Ok(Some(Takeover {
         snap_dir: snap_dir.to_owned(),
         is_reversible: plan.release.is_some(),
+        is_seed: !settings.config.restore_from().is_empty(),
         new_marker,
     }))
 }

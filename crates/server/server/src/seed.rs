@@ -1,0 +1,110 @@
+//! `--restore-from`: gives a new cluster its first data (docs/reference/membership.md).
+
+use std::{fs, os::unix::fs::DirBuilderExt, pin::pin, time::Duration};
+
+use anyhow::{Context, Result, anyhow, ensure};
+use datadir::{Note, Staged};
+use restore::{Founder, Reporter, Source};
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep, timeout};
+use wal::Wal;
+
+use crate::settings::Settings;
+
+/// An attempt that takes longer than this is reported as the reason for waiting.
+const SLOW: Duration = Duration::from_secs(10);
+/// The bounds of the pause after a failure. It grows with the time that the attempt took.
+const PAUSE_MIN: Duration = Duration::from_secs(1);
+const PAUSE_MAX: Duration = Duration::from_secs(300);
+
+/// The value of `--restore-from` that has been set ever since the member had no data.
+#[derive(PartialEq, Serialize, Deserialize)]
+struct Requested(String);
+
+impl Note for Requested {
+    const PATH: &str = "oxetcd.restore-from";
+}
+
+fn source(settings: &Settings) -> Result<Option<Source>> {
+    let value = settings.config.restore_from();
+    let invalid = || format!("invalid --restore-from: expected {}", Source::FORMS);
+    (!value.is_empty()).then(|| Source::parse(value).with_context(invalid)).transpose()
+}
+
+/// Fails if the member would serve its old data although a restore was asked for.
+pub(crate) fn check(settings: &Settings) -> Result<()> {
+    let dir = settings.dir();
+    if source(settings)?.is_none() {
+        return if dir.path_of::<Requested>().exists() {
+            dir.remove::<Requested>()
+        } else {
+            Ok(())
+        };
+    }
+    ensure!(settings.config.auto_membership(), "--restore-from requires --auto-membership");
+    let (requested, root) = (Requested(settings.config.restore_from().clone()), dir.root());
+    if !Wal::exists(&*settings.fs, dir.wal()).context("failed to look for the WAL")? {
+        let created = fs::DirBuilder::new().recursive(true).mode(0o700).create(root);
+        created.with_context(|| format!("failed to create {}", root.display()))?;
+        return dir.write(&requested);
+    }
+    ensure!(
+        dir.read::<Requested>()? == Some(requested),
+        "nothing was restored, because {} has data from before --restore-from was set: to keep \
+         that data, unset --restore-from; to replace it, stop all members and delete their data",
+        root.display()
+    );
+    tracing::warn!("--restore-from has no effect now that the member has data, and can be unset");
+    Ok(())
+}
+
+/// Fills `staged` with a restored cluster of one member, or returns false if the cluster is to start
+/// empty. After a failure, it passes the reason to `waiting` and pauses before it returns.
+pub(crate) async fn seed(
+    settings: &Settings,
+    staged: &Staged,
+    waiting: impl Fn(&str),
+) -> Result<bool> {
+    let (founder, source, began) = (founder(settings, staged)?, source(settings)?, Instant::now());
+    let mut attempt = pin!(executor::blocking(move || founder.seed(source.as_ref())));
+    let seeded = match timeout(SLOW, &mut attempt).await {
+        Ok(seeded) => seeded,
+        Err(_) => {
+            waiting("the backup or the snapshot is being read");
+            attempt.await
+        }
+    };
+    match seeded? {
+        Ok(None) => Ok(false),
+        Ok(Some(state)) => {
+            tracing::info!(state, "restored the data of the new cluster");
+            Ok(true)
+        }
+        Err(failure) => {
+            let reason = format!("the cluster cannot be founded yet: {failure}");
+            waiting(&reason);
+            sleep((began.elapsed() * 2).clamp(PAUSE_MIN, PAUSE_MAX)).await;
+            Err(anyhow!(reason))
+        }
+    }
+}
+
+fn founder(settings: &Settings, staged: &Staged) -> Result<Founder> {
+    let (name, urls) = (settings.config.name(), &settings.peer_urls);
+    let alone = Vec::from_iter(urls.iter().map(|url| format!("{name}={url}"))).join(",");
+    // The IDs are derived from the token.
+    let mut token = [0; 16];
+    aws_lc_rs::rand::fill(&mut token).expect("the system provides random bytes");
+    let cluster =
+        restore::create::cluster(name, &urls.join(","), &alone, &go_text::hex::encode(&token));
+    let backup = settings.backup.as_ref();
+    Ok(Founder {
+        name: name.clone(),
+        cluster: cluster.map_err(anyhow::Error::msg)?,
+        snap_dir: staged.snap(),
+        wal_dir: staged.wal(),
+        backup_url: backup.map(|backup| backup.url.clone()),
+        key_file: backup.and_then(|backup| backup.key_file.clone()),
+        reporter: Reporter { warn: |warning| tracing::warn!("{warning}"), ..Reporter::SILENT },
+    })
+}

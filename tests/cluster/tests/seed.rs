@@ -1,0 +1,192 @@
+//! Tests of what a new cluster starts with: `--restore-from` and `--root-password-file`.
+
+use std::{fs, net::SocketAddr, os::unix::process::CommandExt, time::Duration};
+
+use anyhow::{Result, ensure};
+use cluster::{
+    advice::Shell,
+    binary::Binary,
+    cluster::until,
+    http,
+    process::{self, Process},
+};
+
+const LIMIT: Duration = Duration::from_secs(120);
+const SECRET_KEY: &str =
+    include_str!("../../../crates/recovery/object-storage/src/envelope/testdata/key.txt");
+const PUBLIC_KEY: &str = "age17qasrl0s0c4xh4s2pva7dyuqy8pnhyrxzqkw6pccf7cfldkd45asmj4j7k";
+const ETCD_SNAPSHOT: &[u8] =
+    include_bytes!("../../../crates/storage/backend/src/bbolt/testdata/etcd-3.5.snap");
+const BACKUP: &str = "--backup-url=file://DIR/backup --backup-encryption-key=DIR/key";
+
+/// Members that all have the same flags, as in a StatefulSet.
+struct Installation {
+    running: Vec<Process>,
+    /// The peer, client and metrics addresses of each member.
+    addresses: Vec<[SocketAddr; 3]>,
+    shell: Shell,
+}
+
+impl Installation {
+    fn new(members: usize) -> Result<Installation> {
+        let reserve = |_| [(); 3].map(|()| test_ports::reserve().unwrap());
+        let addresses = (0..members).map(reserve).collect();
+        Ok(Installation { running: Vec::new(), addresses, shell: Shell::new()? })
+    }
+
+    /// Kills the members, and starts them with `flags`, in which `DIR/` is the working directory.
+    fn restart(&mut self, flags: &str) -> Result<()> {
+        self.running.drain(..).for_each(|mut member| member.kill());
+        let members = self.addresses.iter().enumerate();
+        let list = members.clone().map(|(n, [peer, ..])| format!("m{n}=http://{peer}"));
+        let (list, dir) = (Vec::from_iter(list).join(","), self.shell.file(""));
+        for (n, [peer, client, metrics]) in members {
+            let line = format!(
+                "--auto-membership --name=m{n} --data-dir=DIR/data/m{n} --initial-cluster={list} \
+                 --listen-peer-urls=http://{peer} --initial-advertise-peer-urls=http://{peer} \
+                 --listen-client-urls=http://{client} --advertise-client-urls=http://{client} \
+                 --listen-metrics-urls=http://{metrics} --bcrypt-cost=4 {flags}"
+            );
+            let args = line.split_whitespace().map(|it| it.replace("DIR/", &dir.to_string_lossy()));
+            let mut command = process::command(Binary::under_test()?.path);
+            command.arg0("etcd").args(args).env("TMPDIR", dir.join("missing"));
+            self.running.push(Process::start(command, &dir.join(format!("m{n}.log")))?);
+        }
+        Ok(())
+    }
+
+    fn lose_data_and_restart(&mut self, flags: &str) -> Result<()> {
+        self.running.drain(..).for_each(|mut member| member.kill());
+        fs::remove_dir_all(self.shell.file("data"))?;
+        self.restart(flags)
+    }
+
+    /// Returns an `etcdctl` command for the last member, which is the founder only if it is alone.
+    fn line(&self, words: &str) -> String {
+        format!("etcdctl --endpoints={} {words}", self.addresses.last().unwrap()[1])
+    }
+
+    async fn ctl(&self, words: &str) -> Result<String> {
+        self.readiness(self.addresses.len() - 1, 200, "").await?;
+        let run = async || self.shell.run(&self.line(words), "").await?.success();
+        Ok(until(run, LIMIT).await?.stdout.trim().to_owned())
+    }
+
+    async fn revision(&self) -> Result<i64> {
+        let json: serde_json::Value = serde_json::from_str(&self.ctl("get k -w json").await?)?;
+        Ok(json["header"]["revision"].as_i64().unwrap())
+    }
+
+    async fn readiness(&self, member: usize, status: u16, text: &str) -> Result<()> {
+        let host = self.addresses[member][2].to_string();
+        let ask = async || {
+            let response = http::ask(&host, "GET /readyz", &[], "").await?;
+            ensure!(response.status == status && response.body.contains(text), response.body);
+            Ok(())
+        };
+        until(ask, LIMIT).await
+    }
+
+    async fn waits_because(&self, reason: &str) -> Result<()> {
+        self.readiness(0, 503, reason).await
+    }
+
+    async fn exits_because(&mut self, reason: &str) -> Result<()> {
+        let status = self.running[0].wait(LIMIT).await?;
+        let log = process::read_log(&self.shell.file("m0.log"));
+        ensure!(!status.success() && log.contains(reason), log);
+        Ok(())
+    }
+}
+
+#[tokio::test]
+async fn a_backup_gives_way_only_to_its_latest_state_or_to_a_new_request() -> Result<()> {
+    let mut it = Installation::new(1)?;
+    let from = |value: &str| format!("{BACKUP} --restore-from={value}");
+    fs::write(it.shell.file("key"), PUBLIC_KEY)?;
+    it.restart(&from("latest"))?;
+    it.waits_because("--restore-from takes").await?;
+    it.restart(BACKUP)?;
+    for words in ["put k first", "backup now", "put k second", "backup now"] {
+        it.ctl(words).await?;
+    }
+    it.restart(&from("latest"))?;
+    it.exits_because("nothing was restored").await?;
+
+    for flags in [BACKUP.to_owned(), from("DIR/snapshot")] {
+        it.lose_data_and_restart(&flags)?;
+        it.waits_because("set --restore-from=latest").await?;
+    }
+    it.restart(&from("revision:2"))?;
+    it.waits_because("secret key").await?;
+    fs::write(it.shell.file("key"), SECRET_KEY)?;
+    assert_eq!(it.ctl("get k --print-value-only").await?, "first");
+    assert_eq!(
+        fs::read_to_string(it.shell.file("data/m0/oxetcd.restore-from"))?.trim(),
+        "\"revision:2\""
+    );
+    it.ctl("put k third").await?;
+    it.restart(&from("revision:2"))?;
+    it.ctl("backup now").await?;
+    let revision = it.revision().await?;
+
+    it.lose_data_and_restart(&from("revision:2"))?;
+    it.waits_because("already restored").await?;
+    // The latest state would be ambiguous if the restored cluster had not continued the backup.
+    it.restart(&from("latest"))?;
+    assert_eq!(it.ctl("get k --print-value-only").await?, "third");
+    assert!(it.revision().await? > revision);
+    Ok(())
+}
+
+#[tokio::test]
+async fn no_cluster_is_founded_while_the_backup_cannot_be_read() -> Result<()> {
+    let (mut it, down) = (Installation::new(1)?, test_ports::reserve()?);
+    it.restart(&format!(
+        "--backup-url=s3://b/p?endpoint=http://{down}&credentials=anonymous&timeout=1s"
+    ))?;
+    it.waits_because("cannot tell whether the backup holds data").await
+}
+
+#[tokio::test]
+async fn a_snapshot_reaches_all_members_once_it_is_complete() -> Result<()> {
+    let mut it = Installation::new(3)?;
+    fs::write(it.shell.file("snapshot"), &ETCD_SNAPSHOT[..10_000])?;
+    it.restart("--restore-from=DIR/snapshot")?;
+    it.waits_because("truncated").await?;
+    fs::write(it.shell.file("snapshot"), ETCD_SNAPSHOT)?;
+    let keys = it.ctl("get '' --prefix --keys-only").await?;
+    let revision = it.revision().await?;
+    assert!(!keys.is_empty());
+
+    it.addresses.truncate(1);
+    it.lose_data_and_restart("--restore-from=file://DIR/snapshot")?;
+    assert_eq!(it.ctl("get '' --prefix --keys-only").await?, keys);
+    assert!(it.revision().await? > revision);
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_root_password_applies_only_while_authentication_is_disabled() -> Result<()> {
+    let (mut it, flag) = (Installation::new(3)?, "--root-password-file=DIR/password");
+    fs::write(it.shell.file("password"), "\n")?;
+    it.restart(flag)?;
+    it.exits_because("1 to 72 bytes").await?;
+
+    fs::write(it.shell.file("password"), "one\n")?;
+    it.restart(flag)?;
+    let intrude = async || {
+        let output = it.shell.run(&it.line("put k anonymous"), "").await?;
+        assert!(!output.succeeded);
+        ensure!(output.transcript.contains("user name is empty"), output.transcript);
+        Ok(())
+    };
+    until(intrude, LIMIT).await?;
+
+    fs::write(it.shell.file("password"), "two")?;
+    it.restart(flag)?;
+    it.ctl("--user=root:one auth disable").await?;
+    it.restart(flag)?;
+    assert!(it.ctl("--user=root:two auth status").await?.contains("true"));
+    Ok(())
+}
