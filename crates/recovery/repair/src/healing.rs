@@ -27,12 +27,14 @@ const REPLACEMENTS_MAX: u8 = 4;
 /// busy follower has about this many in flight.
 const LAG_MAX: u64 = 1_000;
 const PLACEHOLDER: &str = "unix://heir-of-";
+pub(crate) const CORRUPT_LEADER: &str =
+    "the leader, which would send the snapshot, has corrupt data";
 
 /// The request of a corrupt, fenced or empty member, which repeats it until it has rejoined.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Request {
     pub cluster: u64,
-    /// The member's previous ID, or 0 for an empty member.
+    /// The member's previous ID, or 0 for an empty member. For [`crate::admission`], its new ID.
     pub member: u64,
     pub urls: Vec<String>,
     /// Only checks whether the next step is possible.
@@ -76,7 +78,7 @@ pub struct View<'a> {
 }
 
 impl View<'_> {
-    fn is_healthy(&self, id: MemberId) -> bool {
+    pub(crate) fn is_healthy(&self, id: MemberId) -> bool {
         let is_caught_up = |matched: u64| matched > 0 && matched + LAG_MAX >= self.commit;
         self.intact.iter().any(|(intact, matched)| *intact == id && is_caught_up(*matched))
     }
@@ -121,7 +123,7 @@ pub fn next_step(view: &View, request: &Request) -> Step {
         }
         (Some(corrupt), new) => {
             let step = may_leave(view, old, new.is_some()).and_then(|()| match new {
-                Some(_) => Ok(propose(ConfChangeType::ConfChangeRemoveNode, old, Vec::new())),
+                Some(_) => Ok(Step::Propose(removal(old))),
                 None => add_replacement(view.members, corrupt),
             });
             step.unwrap_or_else(|why| Step::Respond(Decision::Wait(why)))
@@ -145,8 +147,8 @@ pub fn next_step(view: &View, request: &Request) -> Step {
     }
 }
 
-/// Fails with the reason if the member cannot be removed safely now.
-fn may_leave(view: &View, old: MemberId, has_replacement: bool) -> Result<(), String> {
+/// Fails with the reason unless the leader and a quorum are healthy without the member `old`.
+pub(crate) fn can_do_without(view: &View, old: MemberId) -> Result<(), String> {
     let members = view.members;
     let voters = members.voters().count();
     let healthy =
@@ -158,8 +160,15 @@ fn may_leave(view: &View, old: MemberId, has_replacement: bool) -> Result<(), St
         ));
     }
     if view.leader == old || !view.is_healthy(view.leader) {
-        return Err("the leader, which would send the snapshot, has corrupt data".to_owned());
+        return Err(CORRUPT_LEADER.to_owned());
     }
+    Ok(())
+}
+
+/// Fails with the reason if the member cannot be removed safely now.
+fn may_leave(view: &View, old: MemberId, has_replacement: bool) -> Result<(), String> {
+    can_do_without(view, old)?;
+    let members = view.members;
     let is_unfinished = |id: &MemberId| {
         replacement(members, *id).is_some_and(|(new, votes)| {
             new.id != old && new.is_learner && (votes || !new.is_started())
@@ -190,6 +199,11 @@ fn add_replacement(members: &Membership, corrupt: &Member) -> Result<Step, Strin
     let new =
         Member { id, peer_urls: placeholder(corrupt.id), is_learner: true, ..Member::default() };
     Ok(Step::Propose(members.addition(&new)))
+}
+
+pub fn removal(id: MemberId) -> ConfChange {
+    let r#type = ConfChangeType::ConfChangeRemoveNode as i32;
+    ConfChange { r#type, node_id: id.0, ..ConfChange::default() }
 }
 
 fn propose(kind: ConfChangeType, id: MemberId, context: Vec<u8>) -> Step {

@@ -13,6 +13,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod admission;
 pub mod export;
 pub mod fence;
 pub mod founding;
@@ -24,6 +25,7 @@ pub mod plan;
 pub mod record;
 pub mod recreate;
 pub mod rejoin;
+pub mod resize;
 pub mod salvage;
 pub mod tail;
 

@@ -3,6 +3,7 @@
 
 mod rejoining;
 mod salvaging;
+mod scaling;
 
 use api::ids::{ClusterId, MemberId};
 use membership::{Change, Member, Membership};
