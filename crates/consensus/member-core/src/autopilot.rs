@@ -62,7 +62,7 @@ impl Policy {
         }
     }
 
-    fn is_permanent(&self, learner: &Member) -> bool {
+    pub fn is_permanent(&self, learner: &Member) -> bool {
         let mut names = self.permanent_learners.split(',');
         learner.is_started() && names.any(|name| name.trim() == learner.name)
     }

@@ -5,6 +5,7 @@
 //! repair executes its program again in the same process, so no supervisor is needed.
 
 mod fenced;
+mod lead;
 mod local;
 mod monitor;
 mod peers;

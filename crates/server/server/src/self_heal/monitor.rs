@@ -8,6 +8,7 @@ use api::ids::MemberId;
 use datadir::{Repair, Roster, Superseded};
 use member_runtime::{common::fatal, handle::Handle};
 use repair::{
+    admission::PROMOTE_PATH,
     fence::{absent, are_twins, yields_to},
     healing::{self, Decision, Request},
     member_report::{Activity, Peer, State},
@@ -169,7 +170,7 @@ impl Monitor {
         is_listed && executor::blocking(write).await.unwrap_or(false)
     }
 
-    /// Asks for the member's turn while it is corrupt, and for its promotion while it replaces a voter.
+    /// Asks for the member's turn while it is corrupt, and for its promotion while it is to vote.
     async fn seek_healing(&self) {
         let (handle, mut transferred) = (&self.handle, None);
         loop {
@@ -183,11 +184,13 @@ impl Monitor {
                     Some(self.try_to_heal(&mut transferred).await)
                 }
                 Some(old) => {
-                    self.request(old, false).await;
+                    self.request(HEAL_PATH, old, false).await;
                     Some(format!(
                         "this member replaces voter {old}, and is promoted when it has caught up"
                     ))
                 }
+                None if self.is_to_vote() => self.seek_promotion().await,
+                None if self.local.auto && is_voter => self.applicants().await,
                 None => None,
             };
             let pause = match &state {
@@ -205,6 +208,61 @@ impl Monitor {
         }
     }
 
+    /// Returns whether this member is a learner that `--auto-membership` makes a voter.
+    fn is_to_vote(&self) -> bool {
+        let members = self.handle.shared().membership();
+        let policy = self.handle.monitoring.policy(&members);
+        let own = members.member(self.handle.member()).filter(|own| own.is_learner);
+        // Permanent learners are known by the names that they publish.
+        self.local.auto
+            && own.is_some_and(|own| {
+                policy.permanent_learners.is_empty()
+                    || own.is_started() && !policy.is_permanent(own)
+            })
+    }
+
+    /// Returns why the member is still a learner, if it is.
+    async fn seek_promotion(&self) -> Option<String> {
+        let why = match self.request(PROMOTE_PATH, self.handle.member(), false).await {
+            LeaderResponse::Leader(Decision::Wait(why)) => why,
+            LeaderResponse::Leader(_) => return None,
+            LeaderResponse::NoLeader { .. } => {
+                "no leader that runs with --auto-membership has responded".to_owned()
+            }
+        };
+        Some(format!("this learner cannot be promoted yet: {why}"))
+    }
+
+    /// Returns why listed members wait. The doctor cannot ask them, because they serve no clients.
+    async fn applicants(&self) -> Option<String> {
+        let handle = &self.handle;
+        // One report is enough, so a follower leaves this to its leader.
+        if !handle.status.leads() && handle.progress().leader().0 != 0 {
+            return None;
+        }
+        let mut urls: Vec<String> = match &*self.local.wanted.lock().await {
+            Some(list) => list.iter().flat_map(|(_, urls)| urls.to_vec()).collect(),
+            None => self.local.initial.clone(),
+        };
+        for peer in self.members() {
+            let id = MemberId(peer.id);
+            if id == handle.member() || handle.status.active_since(id).is_some() {
+                urls.retain(|url| !peer.urls.contains(url));
+            }
+        }
+        let replies = peers::ask(&handle.peers, &urls, None).await;
+        let mut reasons = Vec::new();
+        for (url, reply) in urls.iter().zip(replies) {
+            if let Reply::Report(other) = reply
+                && !other.waiting_for.is_empty()
+            {
+                let (activity, why) = (other.activity, &other.waiting_for);
+                reasons.push(format!("the member at {url} is {activity}: {why}"));
+            }
+        }
+        (!reasons.is_empty()).then(|| reasons.join("; "))
+    }
+
     /// Restarts the member if it can heal now. Otherwise returns why it cannot.
     async fn try_to_heal(&self, transferred: &mut Option<Instant>) -> String {
         let handle = &self.handle;
@@ -213,7 +271,7 @@ impl Monitor {
             handle.proposer.hand_over_leadership().await;
             *transferred = Some(Instant::now());
         }
-        let why = match self.request(handle.member(), true).await {
+        let why = match self.request(HEAL_PATH, handle.member(), true).await {
             LeaderResponse::Leader(Decision::Wait(why)) => why,
             LeaderResponse::Leader(Decision::Gone) => {
                 "it has been removed from the cluster".to_owned()
@@ -231,14 +289,14 @@ impl Monitor {
         format!("self-healing cannot replace the corrupt member yet: {why}")
     }
 
-    async fn request(&self, member: MemberId, dry_run: bool) -> LeaderResponse {
+    async fn request(&self, path: &str, member: MemberId, dry_run: bool) -> LeaderResponse {
         let (mut urls, mut others) = (Vec::new(), Vec::new());
         for peer in self.members() {
             if peer.id == self.handle.member().0 { &mut urls } else { &mut others }
                 .extend(peer.urls);
         }
         let request = Request { cluster: self.handle.cluster().0, member: member.0, urls, dry_run };
-        peers::request(&self.handle.peers, &others, HEAL_PATH, &request).await
+        peers::request(&self.handle.peers, &others, path, &request).await
     }
 }
 

@@ -1,26 +1,27 @@
-//! A running member's responses on the peer port: its report, and a leader's steps of healing and rejoining.
+//! A running member's responses on the peer port: its report, and requests to the leader.
 
 use api::{error::Error, ids::MemberId};
 use datadir::Superseded;
-use futures_util::future::join_all;
 use http::{Method, Response, StatusCode};
 use http_body_util::{BodyExt, Limited};
 use http_stack::reply::{go_error, method_not_allowed, reply};
 use hyper::body::Incoming;
 use member_runtime::{common::Failure, handle::Handle};
+use membership::InitialCluster;
 use repair::{
+    admission::{JOIN_PATH, PROMOTE_PATH, RETURN_PATH},
     fence,
-    healing::{self, Decision, Request, Step, View},
+    healing::{Decision, Request},
     member_report::{self, Fault, MemberReport, Position, State},
-    rejoin,
+    resize,
 };
 use tokio::time::timeout;
 use tonic::body::Body;
 
 use super::{
-    fenced,
+    fenced, lead,
     local::Local,
-    peers::{self, FENCE_PATH, HEAL_PATH, REJOIN_PATH, Reply},
+    peers::{self, FENCE_PATH, HEAL_PATH, REJOIN_PATH},
 };
 use crate::{
     peer_http,
@@ -53,6 +54,12 @@ pub(crate) async fn route(
         (HEAL_PATH | REJOIN_PATH, &Method::POST) if local.heals => {
             replace(handle, local, sender, request).await
         }
+        (JOIN_PATH | RETURN_PATH | PROMOTE_PATH, &Method::POST) if local.auto => {
+            replace(handle, local, sender, request).await
+        }
+        (resize::PATH, &Method::POST) if local.auto => {
+            accept_list(handle, local, sender, request).await
+        }
         _ => return peer_http::route(handle, request).await,
     };
     response.unwrap_or_else(|failure| go_error(StatusCode::SERVICE_UNAVAILABLE, failure.message()))
@@ -75,6 +82,7 @@ pub(super) async fn report(handle: &Handle, local: &Local) -> Result<MemberRepor
         self_heal: local.heals,
         ..MemberReport::default()
     };
+    (own.stage, own.service) = super::gate::standing(handle, local);
     let (backend, shared, local) =
         (handle.store.backend.clone(), handle.shared().clone(), local.clone());
     let read = move || {
@@ -140,7 +148,7 @@ async fn replace(
     sender: &Sender,
     request: http::Request<Incoming>,
 ) -> Result<Response<Body>, Failure> {
-    let rejoins = request.uri().path() == REJOIN_PATH;
+    let path = request.uri().path().to_owned();
     let body = peer_http::read(request).await.unwrap_or_default();
     let Ok(request) = serde_json::from_slice::<Request>(&body) else {
         return Ok(go_error(StatusCode::BAD_REQUEST, "error unmarshalling request"));
@@ -156,90 +164,46 @@ async fn replace(
     if request.cluster != handle.cluster().0 {
         return Ok(go_error(StatusCode::PRECONDITION_FAILED, "cluster ID mismatch"));
     }
-    match lead(handle, local, &request, rejoins).await {
+    let decided = match path.as_str() {
+        _ if !handle.status.leads() => Err(Error::NotLeader.into()),
+        HEAL_PATH => lead::heal(handle, &request).await,
+        REJOIN_PATH => {
+            let recoveries = report(handle, local).await?.recoveries;
+            lead::readmit(handle, local, &request, &recoveries).await
+        }
+        PROMOTE_PATH => lead::promote(handle, local, &request).await,
+        _ => lead::admit(handle, local, &request, path == RETURN_PATH).await,
+    };
+    let is_removed = handle.shared().membership().is_removed(MemberId(request.member));
+    match decided {
         Ok(decision) => Ok(json(StatusCode::OK, &decision)),
         // Any member can tell a removed one that it cannot return to its old ID.
-        Err(_) if !rejoins && handle.shared().membership().is_removed(MemberId(request.member)) => {
+        Err(_) if path == HEAL_PATH && is_removed => {
             Ok(json(StatusCode::ACCEPTED, &Decision::Proceed))
         }
         Err(failure) => Err(failure),
     }
 }
 
-/// Takes the next step of healing or rejoining, as the leader.
-async fn lead(
+async fn accept_list(
     handle: &Handle,
     local: &Local,
-    request: &Request,
-    rejoins: bool,
-) -> Result<Decision, Failure> {
-    if !handle.status.leads() {
-        return Err(Error::NotLeader.into());
+    sender: &Sender,
+    request: http::Request<Incoming>,
+) -> Result<Response<Body>, Failure> {
+    if !sender.may_be_at(&member_urls(handle)) {
+        return Ok(peer_trust::refusal());
     }
-    let (is_running, intact, recoveries) = match rejoins {
-        true => (false, Vec::new(), report(handle, local).await?.recoveries),
-        false => (
-            is_running(handle, MemberId(request.member)).await,
-            intact_members(handle, request).await,
-            Vec::new(),
-        ),
+    let body = peer_http::read(request).await.unwrap_or_default();
+    let Ok(request) = serde_json::from_slice::<resize::Request>(&body) else {
+        return Ok(go_error(StatusCode::BAD_REQUEST, "error unmarshalling request"));
     };
-    handle.reader.linearizable().await?;
-    let seen = handle.proposer.inspect().await.filter(|seen| !seen.peers.is_empty());
-    let seen = seen.ok_or(Error::NotLeader)?;
-    let members = handle.shared().membership().clone();
-    let intact = seen.peers.iter().filter(|peer| intact.contains(&peer.id));
-    let intact = intact.map(|peer| (peer.id, peer.matched.0)).collect();
-    let commit = seen.status.positions.committed.0;
-    let view = View { leader: handle.member(), members: &members, commit, intact, is_running };
-    let step = match rejoins {
-        true => rejoin::next_step(&recoveries, &members, &request.urls),
-        false => healing::next_step(&view, request),
+    let list = InitialCluster::parse(&request.list).ok();
+    let Some(list) = list.filter(|list| list.iter().next().is_some()) else {
+        return Ok(go_error(StatusCode::BAD_REQUEST, "invalid list of members"));
     };
-    match step {
-        Step::Respond(decision) => return Ok(decision),
-        Step::Propose(_) if request.dry_run => {}
-        Step::Propose(change) => {
-            tracing::info!(
-                "former-member-id" = %MemberId(request.member),
-                "changed-member-id" = %MemberId(change.node_id),
-                "peer-urls" = %logging::strings(&request.urls),
-                change = change.r#type().as_str_name(),
-                "changing the membership for self-healing"
-            );
-            handle.proposer.change_as_leader(change, &seen.status).await?;
-        }
+    if request.cluster != handle.cluster().0 {
+        return Ok(go_error(StatusCode::PRECONDITION_FAILED, "cluster ID mismatch"));
     }
-    Ok(Decision::Proceed)
-}
-
-/// Returns the reply of a member that is connected and takes part in Raft.
-async fn ask_running(handle: &Handle, id: MemberId) -> Option<Reply> {
-    handle.status.active_since(id)?;
-    let urls = handle.shared().membership().member(id)?.peer_urls.clone();
-    peers::ask(&handle.peers, &urls, None).await.into_iter().find(|reply| match reply {
-        Reply::Report(report) => report.member == id.0 && report.state != State::Stopped,
-        Reply::Unsupported => true,
-        Reply::Silent => false,
-    })
-}
-
-async fn is_running(handle: &Handle, id: MemberId) -> bool {
-    ask_running(handle, id).await.is_some()
-}
-
-/// Returns the members that have started, respond now, and know of no corruption.
-async fn intact_members(handle: &Handle, request: &Request) -> Vec<MemberId> {
-    let others: Vec<MemberId> = {
-        let members = handle.shared().membership();
-        let started = members.members().filter(|other| other.is_started());
-        started.map(|other| other.id).filter(|id| id.0 != request.member).collect()
-    };
-    let queries: Vec<_> = others.iter().map(|id| ask_running(handle, *id)).collect();
-    let intact = others.iter().zip(join_all(queries).await).filter(|(_, reply)| match reply {
-        Some(Reply::Report(report)) => report.fault.is_none(),
-        reply => reply.is_some(),
-    });
-    let own = handle.store.corrupt_rows.reason().is_none().then(|| handle.member());
-    intact.map(|(id, _)| *id).chain(own).collect()
+    Ok(json(StatusCode::OK, &lead::shrink(handle, local, &list, request.dry_run).await?))
 }
