@@ -13,6 +13,7 @@ mod priority;
 mod reconfiguration;
 mod remedy;
 mod restores;
+mod scaling;
 mod shared_urls;
 mod usage;
 

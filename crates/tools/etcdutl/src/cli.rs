@@ -92,6 +92,7 @@ static ROOT: Command = Command::parent(
         &MIGRATE,
         &repair::REBUILD,
         &repair::RECOVER,
+        &repair::RESIZE,
         &FROM_BACKUP,
         &SNAPSHOT,
         &VERSION,

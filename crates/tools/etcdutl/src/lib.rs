@@ -28,6 +28,7 @@ mod peer_query;
 mod print;
 mod rebuild;
 mod recover;
+mod resize;
 mod rollback;
 mod snapshot;
 

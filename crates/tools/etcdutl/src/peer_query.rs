@@ -4,9 +4,11 @@
 use std::time::Duration;
 
 use anyhow::{Result, anyhow, ensure};
+use bytes::Bytes;
 use datadir::DataDir;
 use futures_util::future::join_all;
 use go_flags::progress::Step;
+use http::{Method, StatusCode};
 use rafthttp::{Dial, url::PeerUrl};
 use repair::member_report::{MemberReport, PATH, QUORUM_QUERY, RESPONSE_BYTES_MAX};
 
@@ -37,6 +39,9 @@ impl Reply {
     }
 }
 
+/// The status and body of a response, or the reason why there is none.
+pub(crate) type Response = Result<(StatusCode, Bytes), Reply>;
+
 /// A client of peer ports.
 pub(crate) struct PeerQuery {
     runtime: tokio::runtime::Runtime,
@@ -59,15 +64,39 @@ impl PeerQuery {
     /// Queries all of these URLs at once.
     pub(crate) fn ask(&self, urls: &[String]) -> Vec<Reply> {
         let _step = Step::begin(format!("Waiting for {}", urls.join(", ")));
+        let path = format!("{PATH}?{QUORUM_QUERY}");
+        let read = |response: Response| match response {
+            Ok((status, body)) => read_report(status, &body).unwrap_or_else(failed),
+            Err(reply) => reply,
+        };
+        self.send(urls, &path, None, RESPONSE_LIMIT).into_iter().map(read).collect()
+    }
+
+    /// Sends a request to all of these URLs at once. It is a POST if it has a body.
+    pub(crate) fn send(
+        &self,
+        urls: &[String],
+        path: &str,
+        body: Option<Bytes>,
+        limit: Duration,
+    ) -> Vec<Response> {
         self.runtime.block_on(join_all(urls.iter().map(async |url| {
-            match tokio::time::timeout(RESPONSE_LIMIT, self.ask_one(url)).await {
-                Ok(reply) => reply.unwrap_or_else(|error| Reply::Failed(format!("{error:#}"))),
-                Err(_) => Reply::Stalled,
+            match tokio::time::timeout(limit, self.send_one(url, path, body.clone())).await {
+                Ok(response) => response.unwrap_or_else(|error| Err(failed(error))),
+                Err(_) => Err(Reply::Stalled),
             }
         })))
     }
 
-    async fn ask_one(&self, url: &str) -> Result<Reply> {
+    /// Returns whether the host of a URL has an address.
+    pub(crate) fn resolves(&self, url: &str) -> bool {
+        url.parse::<PeerUrl>().is_ok_and(|url| {
+            url.scheme.is_unix()
+                || self.runtime.block_on(tls::look_up(url.host(), url.port())).is_ok()
+        })
+    }
+
+    async fn send_one(&self, url: &str, path: &str, body: Option<Bytes>) -> Result<Response> {
         let url: PeerUrl = url.parse()?;
         let is_tls = url.scheme.is_tls();
         let connector = match &self.tls {
@@ -83,9 +112,9 @@ impl PeerQuery {
                 let cause = error.get_ref().and_then(|cause| cause.downcast_ref());
                 return match (cause, &self.tls) {
                     (Some(tls::Error::Dial { .. } | tls::Error::DialTimeout(_)), _) => {
-                        Ok(Reply::Unreachable)
+                        Ok(Err(Reply::Unreachable))
                     }
-                    (Some(tls::Error::HandshakeTimeout), _) => Ok(Reply::Stalled),
+                    (Some(tls::Error::HandshakeTimeout), _) => Ok(Err(Reply::Stalled)),
                     (_, Err(files)) if is_tls => Err(anyhow!("{files:#}")),
                     _ => Err(error.into()),
                 };
@@ -93,8 +122,10 @@ impl PeerQuery {
         };
         let mut connection = http_stack::base::Connection::over(Box::new(stream)).await?;
         let host = if url.scheme.is_unix() { "localhost" } else { url.authority() };
-        let request = http::Request::get(format!("{PATH}?{QUORUM_QUERY}")).header("host", host);
-        let response = connection.send(request.body(http_stack::base::empty())?).await;
+        let method = if body.is_some() { Method::POST } else { Method::GET };
+        let request = http::Request::builder().method(method).uri(path).header("host", host);
+        let body = http_stack::base::full(body.unwrap_or_default());
+        let response = connection.send(request.body(body)?).await;
         // With TLS 1.3, a server rejects the client's certificate only after the handshake.
         let response = response.map_err(|error| match is_tls {
             true => anyhow!(error).context(
@@ -103,10 +134,17 @@ impl PeerQuery {
             false => anyhow!(error),
         })?;
         let status = response.status();
-        ensure!(status != 404, "the peer runs etcd or an earlier release of oxetcd");
-        ensure!(status != 403, "the peer serves only members; pass a peer certificate with --cert");
-        ensure!(status.is_success(), "the peer responded with {status}");
-        let body = connection.collect(response.into_body(), RESPONSE_BYTES_MAX).await?;
-        Ok(Reply::Reported(serde_json::from_slice(&body)?))
+        Ok(Ok((status, connection.collect(response.into_body(), RESPONSE_BYTES_MAX).await?)))
     }
+}
+
+fn read_report(status: StatusCode, body: &[u8]) -> Result<Reply> {
+    ensure!(status != 404, "the peer runs etcd or an earlier release of oxetcd");
+    ensure!(status != 403, "the peer serves only members; pass a peer certificate with --cert");
+    ensure!(status.is_success(), "the peer responded with {status}");
+    Ok(Reply::Reported(serde_json::from_slice(body)?))
+}
+
+fn failed(error: anyhow::Error) -> Reply {
+    Reply::Failed(format!("{error:#}"))
 }

@@ -10,11 +10,12 @@ use go_flags::{
     format::Format,
     prompt,
 };
+use membership::InitialCluster;
 
 use super::{
     Command, CommandError, Invocation, MEMBER_DIR, format, path_of, require, some_path, timeout,
 };
-use crate::{certificates::Certificates, exit::chain, lost_writes, rebuild, recover};
+use crate::{certificates::Certificates, exit::chain, lost_writes, rebuild, recover, resize};
 
 const WAL_DIR: Flag = Flag::new(
     "wal-dir",
@@ -251,3 +252,50 @@ pub(super) static LOST_WRITES: Command = Command::new(
     },
 )
 .flags(&[CACERT, CERT, MEMBER_DIR, SKIP_VERIFY, KEY, WAL_DIR]);
+
+pub(super) static RESIZE: Command = Command::new(
+    "resize --initial-cluster {members} [options]",
+    "Removes the members that are not listed from a cluster that runs with --auto-membership",
+    resize,
+)
+.flags(&[
+    Flag::new("cacert", Kind::Text, "verify the members' peer certificates using this CA bundle"),
+    Flag::new("cert", Kind::Text, "authenticate using this peer certificate file"),
+    Flag::new(
+        "if-running",
+        Kind::Bool,
+        "Succeed if no member reports a cluster, unless a host in --peer-urls exists and does not \
+         respond",
+    ),
+    Flag::new(
+        "initial-cluster",
+        Kind::Text,
+        "Required. All members that stay or may join, as NAME=PEER_URL,...",
+    ),
+    Flag::new(
+        "insecure-skip-tls-verify",
+        Kind::Bool,
+        "Skip verification of the members' certificates",
+    ),
+    KEY,
+    Flag::new("peer-urls", Kind::List, "Peer URLs at which members that are not listed may run"),
+]);
+
+fn resize(invocation: &Invocation) -> Result<String, CommandError> {
+    require(invocation, &["initial-cluster"])?;
+    let list = InitialCluster::parse(invocation.flags.text("initial-cluster"))
+        .map_err(|why| Failure::bad_args(format!("--initial-cluster: {why}")))?;
+    // A space after a comma would otherwise remove the rest of the list from the cluster.
+    if list.iter().next().is_none() || !invocation.args.is_empty() {
+        let usage = "list the members in --initial-cluster, separated by commas without spaces";
+        return Err(Failure::bad_args(usage).into());
+    }
+    let config = resize::Resize {
+        list,
+        unlisted: peer_urls(invocation)?,
+        if_running: invocation.flags.bool("if-running"),
+        certificates: certificates(invocation)?,
+        timeout: timeout(invocation),
+    };
+    Ok(resize::resize(&config).map_err(chain)?)
+}

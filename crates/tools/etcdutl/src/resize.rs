@@ -1,0 +1,164 @@
+//! `etcdutl resize`, which has the leader remove the members that a list leaves out. The rules are
+//! in `repair::resize`.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, bail, ensure};
+use http::StatusCode;
+use membership::InitialCluster;
+use repair::{
+    member_report::{MemberReport, Peer, State},
+    resize::{PATH, Progress, Request, check_address, is_listed, surplus},
+};
+
+use crate::{
+    certificates::Certificates,
+    peer_query::{PeerQuery, Reply},
+};
+
+/// The time for a leader to query all members and commit a change.
+const STEP_LIMIT: Duration = Duration::from_secs(10);
+const PAUSE: Duration = Duration::from_millis(200);
+
+pub(crate) struct Resize {
+    pub(crate) list: InitialCluster,
+    /// The peer URLs at which other members may run.
+    pub(crate) unlisted: Vec<String>,
+    pub(crate) if_running: bool,
+    pub(crate) certificates: Certificates,
+    /// How long each removal may be refused.
+    pub(crate) timeout: Option<Duration>,
+}
+
+pub(crate) fn resize(config: &Resize) -> Result<String> {
+    let (list, peers) = (&config.list, PeerQuery::new(&config.certificates, None)?);
+    let mut urls: Vec<String> = list.iter().flat_map(|(_, urls)| urls.to_vec()).collect();
+    urls.extend_from_slice(&config.unlisted);
+    let reports = collect(config, &peers, &urls)?;
+    let rank = |one: &&MemberReport| (one.state == State::Serving, one.state == State::Running);
+    let Some(cluster) = reports.iter().max_by_key(rank).map(|best| best.cluster) else {
+        return Ok("No member reports a cluster, so nothing was checked or changed.\n".to_owned());
+    };
+    let surplus = surplus(list, &reports);
+    for peer in &surplus {
+        check_address(list, peer).map_err(anyhow::Error::msg)?;
+        urls.extend_from_slice(&peer.urls);
+    }
+    let is_split = reports.iter().any(|one| one.state == State::Serving && one.cluster != cluster);
+    ensure!(
+        surplus.is_empty() || !is_split,
+        "the members belong to several clusters; run `etcdctl doctor` with all of their endpoints"
+    );
+    urls.sort_unstable();
+    urls.dedup();
+    // Members keep the list of a real request, which must not happen if it is refused at once.
+    let mut request = Request { cluster, list: list.to_string(), dry_run: !surplus.is_empty() };
+    let (mut needs_leader, mut since) = (request.dry_run, Instant::now());
+    loop {
+        let progress = ask_leader(&peers, &urls, &request);
+        needs_leader |= progress.is_ok();
+        let why = match progress {
+            Ok(Progress::Done) => return Ok("The cluster has only listed members.\n".to_owned()),
+            Err(_) if !needs_leader => {
+                return Ok("The members that responded know only listed members.\n".to_owned());
+            }
+            Ok(Progress::Removed(peer)) => {
+                eprintln!("Removed {} ({}).", peer.label(), peer.urls.join(","));
+                since = Instant::now();
+                continue;
+            }
+            Ok(Progress::Proceed) if request.dry_run => {
+                (request.dry_run, since) = (false, Instant::now());
+                continue;
+            }
+            Ok(Progress::Proceed) => "leadership has not stayed with a listed member".to_owned(),
+            Ok(Progress::Wait(why)) => why,
+            Err(error) => error.to_string(),
+        };
+        if config.timeout.is_some_and(|limit| since.elapsed() >= limit) {
+            let names: Vec<String> = surplus.iter().map(Peer::label).collect();
+            ensure!(
+                !request.dry_run,
+                "cannot remove {}: {why}. Nothing was changed",
+                names.join(", ")
+            );
+            bail!(
+                "unlisted members may remain, so keep them running: {why}. Repeat the command to \
+                 continue, or run it with the former list to admit removed members again"
+            );
+        }
+        std::thread::sleep(PAUSE);
+    }
+}
+
+/// Returns the reports of the cluster that the listed members belong to, or else those of unlisted
+/// members. Fails if there are none, unless `--if-running` allows that.
+fn collect(config: &Resize, peers: &PeerQuery, urls: &[String]) -> Result<Vec<MemberReport>> {
+    let (mut reports, mut clusters, mut unclear) = (Vec::new(), Vec::new(), Vec::new());
+    for (url, reply) in urls.iter().zip(peers.ask(urls)) {
+        let stays = is_listed(&config.list, std::slice::from_ref(url));
+        let may_want_tls = matches!(reply, Reply::Failed(_)) && url.starts_with("http:");
+        let report = match reply {
+            Reply::Reported(report) if report.cluster == 0 => continue,
+            Reply::Reported(report) if report.members.is_empty() => {
+                Err("it is starting".to_owned())
+            }
+            Reply::Reported(report) => Ok(*report),
+            Reply::Failed(why) => members_at(peers, url).ok_or(why),
+            Reply::Unreachable | Reply::Stalled => Err("it does not respond".to_owned()),
+        };
+        match report {
+            Ok(report) => {
+                clusters.extend(stays.then_some(report.cluster));
+                reports.push(report);
+            }
+            Err(why) if may_want_tls => unclear.push(format!("{url} may require TLS: {why}")),
+            Err(why) if !config.if_running || !stays && peers.resolves(url) => {
+                unclear.push(format!("{url}: {why}"));
+            }
+            Err(_) => {}
+        }
+    }
+    if reports.is_empty() {
+        ensure!(
+            unclear.is_empty(),
+            "cannot tell which members the cluster has ({}); start its members, and check the URLs \
+             and certificates",
+            unclear.join("; ")
+        );
+        ensure!(config.if_running, "all members are empty, so there is no cluster yet");
+    }
+    let is_known = !clusters.is_empty() && !clusters.contains(&0);
+    reports.retain(|one| !is_known || one.cluster == 0 || clusters.contains(&one.cluster));
+    Ok(reports)
+}
+
+/// Asks for etcd's member list, which gives a report with the cluster ID 0. It also asks without
+/// TLS, in case the list has changed the scheme.
+fn members_at(peers: &PeerQuery, url: &str) -> Option<MemberReport> {
+    let members =
+        [url.to_owned(), url.replacen("https:", "http:", 1)].into_iter().find_map(|url| {
+            let (_, body) = peers.send(&[url], "/members", None, STEP_LIMIT).pop()?.ok()?;
+            membership::members_from_json(&body).ok().filter(|members| !members.is_empty())
+        })?;
+    let members = members.iter().map(Peer::from).collect();
+    Some(MemberReport { members, ..MemberReport::default() })
+}
+
+/// Sends the request to all members, and returns the leader's response.
+fn ask_leader(peers: &PeerQuery, urls: &[String], request: &Request) -> Result<Progress> {
+    let body = serde_json::to_vec(request)?;
+    let mut why = "no leader has responded; restore the quorum, or run `etcdutl recover`";
+    for (status, body) in peers.send(urls, PATH, Some(body.into()), STEP_LIMIT).iter().flatten() {
+        match *status {
+            StatusCode::OK => return Ok(serde_json::from_slice(body)?),
+            StatusCode::NOT_FOUND => {
+                why = "not all members run with --auto-membership; first enable it with the \
+                       present list, or use `etcdctl member remove`";
+            }
+            StatusCode::FORBIDDEN => why = "--cert must be the peer certificate of a member",
+            _ => {}
+        }
+    }
+    bail!("{why}")
+}
