@@ -6,6 +6,7 @@ mod damage;
 mod disk;
 mod failover;
 mod file_systems;
+mod founding;
 mod large_store;
 mod leases;
 mod members;

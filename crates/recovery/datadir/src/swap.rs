@@ -165,6 +165,15 @@ impl Staged {
         write_json(&self.place_of(&self.0.path_of::<N>()), note)
     }
 
+    /// Deletes the directories that an earlier swap has set aside under `label`.
+    pub fn delete_aside(&self, label: &str) -> Result<()> {
+        let earlier = self.0.directories().into_iter().map(|dir| with_suffix(&dir, label));
+        earlier.filter(|dir| dir.exists()).try_for_each(|dir| {
+            let _parent = self.0.act_in_parent_of(&dir)?;
+            fs::remove_dir_all(&dir).at("remove", &dir)
+        })
+    }
+
     /// Puts the new directories, whose files are synced, in place. Returns where the old ones are now: their
     /// names end in `label`, followed by a number if that name is taken.
     pub fn swap(self, label: &str) -> Result<String> {

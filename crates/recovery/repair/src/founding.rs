@@ -29,7 +29,7 @@ pub enum Stage {
 /// How close a running member is to serving clients.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Service {
-    /// It has no leader, or has not finished starting.
+    /// It has no leader, has not finished starting, or lacks `--auto-membership`.
     #[default]
     None,
     /// It serves unless its next [`review`] objects. It reports this before it asks the others, so
@@ -189,7 +189,8 @@ fn has_voter_at(report: &MemberReport, urls: &[String]) -> bool {
 fn rivalry(own: &MemberReport, rival: &str) -> String {
     format!(
         "this member has data of cluster {}, but {rival} belongs to an unrelated cluster; decide \
-         which one to keep, and delete the data dirs or volumes of the other",
+         which one to keep, and start the members of the other on empty data dirs or volumes, or \
+         restart this member without {rival} in --initial-cluster",
         ClusterId(own.cluster)
     )
 }

@@ -65,6 +65,7 @@ pub struct Limits {
     pub heartbeat: Duration,
     /// Whether membership changes are checked before they are proposed (`--strict-reconfig-check`).
     pub strict_reconfig: bool,
+    pub auto_membership: bool,
     /// Whether responses omit the fields of etcd 3.8 (`--strict-responses`).
     pub strict_responses: bool,
     /// An apply or a read that takes longer is logged (`--warning-apply-duration`).
@@ -175,6 +176,7 @@ impl Limits {
             election_timeout,
             heartbeat: Duration::from_millis(config.heartbeat_interval_ms()),
             strict_reconfig: config.strict_reconfig_check(),
+            auto_membership: config.auto_membership(),
             strict_responses: config.strict_responses(),
             slow_apply: config.warning_apply_duration().to_std(),
             slow_request: config.warning_unary_request_duration().to_std(),

@@ -88,7 +88,7 @@ async fn serve(
     let start = async {
         bootstrap::discover(&mut settings).await?;
         startup_log::warn(config);
-        Member::start(&settings, &listeners.peer).await
+        Member::start(&settings, &listeners.peer, &listeners.clients).await
     };
     let member = tokio::select! {
         member = start => member?,

@@ -125,7 +125,7 @@ async fn run(config: &Config, give_back: fn()) -> Result<i32> {
     let dir = settings.dir();
     let explained = backend::engine::explain_signals(dir.root(), &dir.rebuild_advice());
     let member = tokio::select! {
-        started = Member::start(&settings, &listeners.peer) => started?,
+        started = Member::start(&settings, &listeners.peer, &listeners.clients) => started?,
         signal = signalled(&mut terminate, &mut interrupt) => leave(signal),
     };
     drop((explained, starting));

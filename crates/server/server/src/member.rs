@@ -41,16 +41,18 @@ impl Drop for Release {
 }
 
 impl Member {
-    /// Opens the data dir and starts the threads. During a repair, it responds on the `peer` listeners.
+    /// Opens the data dir and starts the threads. During a repair, it responds to peers and probes.
     pub(crate) async fn start(
         settings: &Settings,
         peer: &[(Listener, tls::Acceptor)],
+        clients: &[Bound],
     ) -> Result<Member> {
+        crate::seed::check(settings)?;
         let dial = Arc::new(dialer(settings));
         let client = PeerClient::new(dial.clone(), tokio::runtime::Handle::current());
         let initialized = wal::Wal::exists(&*settings.fs, &settings.wal_dir);
         startup_log::announce(&settings.config, settings.limits.cpus, initialized.unwrap_or(false));
-        let is_corrupt = self_heal::prepare(settings, &client, peer).await?;
+        let is_corrupt = self_heal::prepare(settings, &client, peer, clients).await?;
         let takeover = bootstrap::prepare(settings).inspect_err(log_bootstrap_failure)?;
         let started = Member::open(settings, dial, client, is_corrupt).await;
         match (&started, takeover) {
@@ -100,6 +102,7 @@ impl Member {
         let handle = self.handle.clone();
         startup_log::serving(&settings.config, &handle.status);
         let local = self_heal::Local::new(settings);
+        let gate = self_heal::Gate::new(&handle, &local);
         let reporter = crate::console::reporter(&handle, &settings.config);
         let mut peer_tasks = tokio::task::JoinSet::new();
         let server = PeerServer {
@@ -143,7 +146,17 @@ impl Member {
             settings.config.name().clone(),
             settings.client_urls.clone(),
         );
-        handle.tasks().spawn(executor::guard_task(repairs.clone().admit(publish)));
+        let (monitor, proposer) = (repairs.clone(), handle.proposer.clone());
+        let root = settings.root_password.clone();
+        let prepare = async move {
+            // Old members that return together have a quorum among themselves.
+            monitor.stop_if_fenced().await;
+            match root {
+                Some(root) => publish.await && root.enable_auth(&proposer).await,
+                None => publish.await,
+            }
+        };
+        handle.tasks().spawn(executor::guard_task(gate.clone().run(prepare)));
         let lowered = handle.tasks().spawn(export::follow(handle.clone()));
         tokio::select! {
             () = stop => {
@@ -154,6 +167,7 @@ impl Member {
             panic = first_panic(&mut tasks) => std::panic::resume_unwind(panic),
             () = handle.progress().wait_removed() => {
                 repairs.removed();
+                gate.removed();
                 let error = "the member has been permanently removed from the cluster";
                 tracing::warn!(error, "server error");
                 tracing::warn!("data-dir used by this member must be removed");

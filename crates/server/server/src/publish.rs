@@ -19,8 +19,8 @@ const VERSION_WAIT: Duration = Duration::from_secs(1);
 /// The first version that knows `ClusterMemberAttrSetRequest`. Older members panic on it.
 const ATTRIBUTES_REQUEST: Version = Version { major: 3, minor: 5, patch: 0 };
 
-/// Proposes the member's attributes until that succeeds, and then marks the member as ready.
-pub(crate) async fn run(proposer: Arc<Proposer>, name: String, client_urls: Vec<String>) {
+/// Proposes the member's attributes until that succeeds. Returns false if it stops before.
+pub(crate) async fn run(proposer: Arc<Proposer>, name: String, client_urls: Vec<String>) -> bool {
     // A joining member knows the cluster version once it has applied its own addition.
     let is_known = || {
         let (members, own) = (proposer.status.shared.membership(), proposer.status.member);
@@ -29,7 +29,7 @@ pub(crate) async fn run(proposer: Arc<Proposer>, name: String, client_urls: Vec<
     let progress = &proposer.status.progress;
     tokio::select! {
         () = progress.wait_for_state(is_known) => {}
-        () = progress.wait_stopping() => return,
+        () = progress.wait_stopping() => return false,
     }
     // The batch that added this member also replaces its provisional connection to the leader. A proposal
     // that is sent before the batch ends is lost with that connection, and has to time out.
@@ -45,7 +45,7 @@ pub(crate) async fn run(proposer: Arc<Proposer>, name: String, client_urls: Vec<
             None => {}
         }
         if proposer.status.progress.stopping() {
-            return;
+            return false;
         }
     }
     let urls = client_urls.join(" ");
@@ -60,7 +60,7 @@ pub(crate) async fn run(proposer: Arc<Proposer>, name: String, client_urls: Vec<
     // writes would otherwise have neither.
     let is_decided = || proposer.status.shared.membership().cluster_version().is_some();
     let _undecided = timeout(VERSION_WAIT, progress.wait_for_state(is_decided)).await;
-    proposer.status.progress.set_ready();
+    true
 }
 
 /// Proposes the attributes in a form that every member can apply.

@@ -5,7 +5,9 @@
 //! repair executes its program again in the same process, so no supervisor is needed.
 
 mod fenced;
+mod gate;
 mod lead;
+mod listed;
 mod local;
 mod monitor;
 mod peers;
@@ -15,6 +17,7 @@ mod routes;
 mod standby;
 mod start;
 
+pub(crate) use gate::Gate;
 pub(crate) use local::Local;
 pub(crate) use monitor::Monitor;
 pub(crate) use restart::has_restarted;

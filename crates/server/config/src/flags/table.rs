@@ -178,11 +178,11 @@ flags! {
          --self-heal, and ignores --initial-cluster-state and --initial-cluster-token.",
         Same;
         "restore-from" => restore_from: String = String::new(), Text, Extension,
-        "Data for a new cluster under --auto-membership: latest, a time or revision:N of the \
-         backup at --backup-url, or the absolute path or object URL of a snapshot.";
+        "Data with which --auto-membership founds a cluster: latest, a time or revision:N of \
+         the backup at --backup-url, or the absolute path or object URL of a snapshot.";
         "root-password-file" => root_password_file: String = String::new(), Text, Extension,
         "File with a password for root. If authentication is disabled, the member sets it and \
-         enables authentication before it serves clients.";
+         enables authentication before it serves clients. Ignored without --auto-membership.";
         "advertise-client-urls" => advertise_client_urls: UrlList = one_url(DEFAULT_CLIENT_URL),
         Urls(""), AS_IN_ETCD,
         "Comma-separated URLs at which clients reach this member, as published in the member list. \

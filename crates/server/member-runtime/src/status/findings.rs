@@ -20,6 +20,8 @@ pub struct Findings {
     pub sync_us: Option<u64>,
     /// The progress of this member's self-healing, or the reason why it cannot heal.
     pub repair: Option<String>,
+    /// Why a member with `--auto-membership` serves no clients yet.
+    pub unready: Option<String>,
     /// The names of the former members that this recovered cluster still expects.
     pub expected: Vec<String>,
     /// A warning for each other cluster that was recovered from the same original, once it has been seen.

@@ -275,7 +275,7 @@ impl Rig {
             true => Vec::new(),
             false => listen::bind_clients(config, security).await?,
         };
-        let member = Member::start(&settings, &peer).await?;
+        let member = Member::start(&settings, &peer, &[]).await?;
         let handle = member.handle.clone();
         let (stop, stopped) = oneshot::channel();
         let task = tokio::spawn(async move {

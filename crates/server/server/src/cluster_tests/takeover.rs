@@ -302,7 +302,7 @@ async fn stale_members_from_an_earlier_takeover_are_corrected() {
 async fn in_a_cluster_of_version_3_4_a_member_publishes_itself_through_the_v2_store() {
     let case = Case::unpack("restored-3.4-unstarted");
     let settings = case.rig.settings(1);
-    let member = Member::start(&settings, &[]).await.unwrap();
+    let member = Member::start(&settings, &[], &[]).await.unwrap();
     let handle = member.handle.clone();
     // Without `serve`, nothing raises the cluster version.
     crate::publish::run(handle.proposer.clone(), "renamed".into(), Vec::new()).await;

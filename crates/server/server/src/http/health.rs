@@ -178,6 +178,9 @@ async fn problem(member: &Handle, query: &Form) -> Option<String> {
 
 /// Reads one key, linearizably unless `serializable`.
 async fn probe(member: &Handle, serializable: bool) -> Result<(), String> {
+    if !serializable && let Some(reason) = member.monitoring.findings().unready {
+        return Err(reason);
+    }
     // Reads continue for a while on a stalled disk, but the member is of no use to the quorum.
     if !serializable && let Some(stall) = stalls::troubles(&member.store).next() {
         return Err(stall);

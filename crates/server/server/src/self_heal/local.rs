@@ -1,8 +1,16 @@
 //! The information about a member and its peers that is available locally.
 
+use std::sync::Arc;
+
 use datadir::{DataDir, Note};
 use membership::InitialCluster;
-use repair::{fence::former_urls, member_report::MemberReport, record::Recovery};
+use parking_lot::Mutex;
+use repair::{
+    fence::former_urls,
+    founding::{Service, Stage},
+    member_report::{MemberReport, Peer},
+    record::Recovery,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::{peer_trust::Trust, settings::Settings};
@@ -24,8 +32,15 @@ pub(crate) struct Local {
     pub(super) heals: bool,
     /// `--initial-advertise-peer-urls`.
     pub(super) urls: Vec<String>,
-    /// The peer URLs in `--initial-cluster`.
-    initial: Vec<String>,
+    /// `--auto-membership`.
+    pub(super) auto: bool,
+    pub(super) name: String,
+    /// The members in `--initial-cluster`, ordered by name.
+    pub(super) list: Vec<Peer>,
+    /// The list of the last `etcdutl resize`.
+    pub(super) wanted: Arc<tokio::sync::Mutex<Option<InitialCluster>>>,
+    /// How far the running member's gate has come.
+    pub(super) standing: Arc<Mutex<(Stage, Service)>>,
     /// How members are recognized on the peer port.
     pub(crate) trust: Trust,
 }
@@ -34,13 +49,24 @@ impl Local {
     pub(crate) fn new(settings: &Settings) -> Local {
         let initial = InitialCluster::parse(settings.config.initial_cluster()).ok();
         let initial = initial.and_then(|initial| initial.members("").ok()).unwrap_or_default();
+        let mut list: Vec<Peer> =
+            initial.iter().map(|it| Peer { id: 0, ..Peer::from(it) }).collect();
+        list.sort_by(|one, other| one.name.cmp(&other.name));
         Local {
             dir: settings.dir(),
-            heals: settings.config.self_heal(),
+            heals: settings.config.heals(),
             urls: settings.peer_urls.clone(),
-            initial: initial.into_iter().flat_map(|member| member.peer_urls).collect(),
+            auto: settings.config.auto_membership(),
+            name: settings.config.name().clone(),
+            list,
+            wanted: Arc::default(),
+            standing: Arc::default(),
             trust: Trust::new(&settings.config),
         }
+    }
+
+    pub(super) fn other_listed(&self) -> Vec<Peer> {
+        self.list.iter().filter(|peer| peer.name != self.name).cloned().collect()
     }
 
     /// Adds the recoveries to the report of a member that has not received its first snapshot.
@@ -63,7 +89,8 @@ impl Local {
         let listed = known.iter().find(|peer| peer.id == own.member);
         let urls = listed.map_or(&self.urls, |peer| &peer.urls).clone();
         let mut others: Vec<String> = known.into_iter().flat_map(|peer| peer.urls).collect();
-        others.extend(former_urls(&own.recoveries).chain(&self.initial).chain(more).cloned());
+        let initial = self.list.iter().flat_map(|peer| &peer.urls);
+        others.extend(former_urls(&own.recoveries).chain(initial).chain(more).cloned());
         others.retain(|url| !urls.contains(url) && !self.urls.contains(url));
         others.sort_unstable();
         others.dedup();

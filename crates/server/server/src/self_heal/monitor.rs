@@ -60,13 +60,6 @@ impl Monitor {
         }
     }
 
-    /// Runs `publish`, after which clients are served, once the peers have been checked. Old members that
-    /// return together have a quorum among themselves.
-    pub(crate) async fn admit(self, publish: impl Future<Output = ()>) {
-        self.stop_if_fenced().await;
-        publish.await;
-    }
-
     /// Continues healing if the member's removal took effect after it had stopped waiting for it.
     pub(crate) fn removed(&self) {
         let handle = &self.handle;
@@ -97,7 +90,7 @@ impl Monitor {
     }
 
     /// Asks the absent members which cluster they belong to. Stops this member, or them.
-    async fn stop_if_fenced(&self) {
+    pub(crate) async fn stop_if_fenced(&self) {
         let (handle, dir) = (&self.handle, &self.local.dir);
         if self.is_complete() {
             return;
@@ -242,7 +235,7 @@ impl Monitor {
         }
         let mut urls: Vec<String> = match &*self.local.wanted.lock().await {
             Some(list) => list.iter().flat_map(|(_, urls)| urls.to_vec()).collect(),
-            None => self.local.initial.clone(),
+            None => self.local.list.iter().flat_map(|peer| peer.urls.clone()).collect(),
         };
         for peer in self.members() {
             let id = MemberId(peer.id);

@@ -10,14 +10,16 @@ use std::{
 
 use anyhow::{Context, Result};
 use api::{ids::MemberId, walpb::Metadata};
-use datadir::{DataDir, Repair, Roster};
+use datadir::{DataDir, Held, Repair, Roster, Staged};
 use member_runtime::peers::client::PeerClient;
 use repair::{
+    founding::Stage,
     healing::{Decision, Request},
     record::Recovery,
 };
 
 use super::{
+    listed::Standing,
     local::Origin,
     peers::{self, LeaderResponse},
 };
@@ -45,13 +47,23 @@ pub(super) struct Applicant<'a> {
     pub(super) dir: &'a DataDir,
     /// The state of the data dir that the request is based on.
     pub(super) version: Version,
-    /// [`peers::HEAL_PATH`] or [`peers::REJOIN_PATH`].
+    /// The path on the peer port that takes the request.
     pub(super) path: &'static str,
     pub(super) request: Request,
     /// The peer URLs at which the leader may be.
     pub(super) others: Vec<String>,
     /// The recoveries that led to the cluster.
     pub(super) origin: Vec<Recovery>,
+    pub(super) aside: Aside,
+    /// The stage at which the new member begins, with `--auto-membership`.
+    pub(super) stage: Option<Stage>,
+}
+
+/// Which of the old directories that get this suffix are kept.
+#[derive(Clone, Copy)]
+pub(super) enum Aside {
+    All(&'static str),
+    Latest(&'static str),
 }
 
 /// The result of one attempt.
@@ -68,25 +80,34 @@ pub(super) enum Outcome {
     Unable(anyhow::Error),
 }
 
+/// Locks the data dir and stages new directories, unless it has changed since `version`. They come
+/// first in the result, so that they are removed while the lock is still held.
+pub(super) async fn stage(
+    dir: &DataDir,
+    version: Version,
+    repair: Repair,
+) -> Result<Result<(Staged, Held), Outcome>> {
+    let dir = dir.clone();
+    let stage = move || {
+        let created = std::fs::DirBuilder::new().recursive(true).mode(0o700).create(dir.root());
+        created.with_context(|| format!("mkdir {}", dir.root().display()))?;
+        let held = dir.hold()?;
+        let staged = (Version::of(&dir) == version).then(|| held.prepare(repair));
+        anyhow::Ok(staged.transpose()?.map(|staged| (staged, held)))
+    };
+    let staged = executor::blocking(stage).await?.map_err(Outcome::Unable);
+    Ok(staged.and_then(|staged| staged.ok_or(Outcome::Interrupted)))
+}
+
 impl Applicant<'_> {
     /// Asks for the member's turn and, if it has come, performs the replacement.
     pub(super) async fn attempt(&self) -> Result<Outcome> {
         if let Err(outcome) = self.ask(true).await {
             return Ok(outcome);
         }
-        let (dir, version) = (self.dir.clone(), self.version);
-        let stage = move || {
-            let created = std::fs::DirBuilder::new().recursive(true).mode(0o700).create(dir.root());
-            created.with_context(|| format!("mkdir {}", dir.root().display()))?;
-            let held = dir.hold()?;
-            let staged = (Version::of(&dir) == version).then(|| held.prepare(Repair::Heal));
-            anyhow::Ok(staged.transpose()?.map(|staged| (staged, held)))
-        };
-        // The staged directories come first, so that they are removed while the lock is still held.
-        let prepared = match executor::blocking(stage).await? {
-            Ok(Some(prepared)) => prepared,
-            Ok(None) => return Ok(Outcome::Interrupted),
-            Err(error) => return Ok(Outcome::Unable(error)),
+        let prepared = match stage(self.dir, self.version, Repair::Heal).await? {
+            Ok(prepared) => prepared,
+            Err(outcome) => return Ok(outcome),
         };
         tracing::info!("staged a new data dir; asking the leader to change the membership");
         for _ in 0..STEPS_MAX {
@@ -96,11 +117,18 @@ impl Applicant<'_> {
                 Err(outcome) => return Ok(outcome),
             };
             let ids = Metadata { node_id: id, cluster_id: self.request.cluster };
-            let label = if self.path == peers::HEAL_PATH { "damaged" } else { "before-recovery" };
+            let (aside, standing) = (self.aside, self.stage.map(Standing::at));
             let origin = Origin(self.origin.clone());
             let swap = move || {
                 let (staged, _held) = prepared;
                 staged.write(&origin)?;
+                if let Some(standing) = standing {
+                    staged.write(&standing)?;
+                }
+                let label = match aside {
+                    Aside::All(label) => label,
+                    Aside::Latest(label) => staged.delete_aside(label).map(|()| label)?,
+                };
                 staged.replace_with_empty(&ids, &Roster(members), label)
             };
             let aside = executor::blocking(swap).await??;

@@ -1,4 +1,4 @@
-//! Responds on the peer port while the member examines, recovers or replaces its data, or waits to.
+//! Responds to peers and probes while the member examines or replaces its data, or waits to.
 //!
 //! A port that accepts connections and never responds could belong to a member with quorum, so it would make
 //! `etcdutl recover` refuse to run.
@@ -8,6 +8,11 @@ use std::{convert::Infallible, sync::Arc, time::Duration};
 use futures_util::future::select_all;
 use http::{Response, StatusCode};
 use http_stack::reply::{go_error, reply};
+use hyper::{body::Incoming, service::service_fn};
+use hyper_util::{
+    rt::{TokioExecutor, TokioIo},
+    server::conn::auto,
+};
 use parking_lot::Mutex;
 use repair::member_report::{self, Activity, MemberReport};
 use tls::Acceptor;
@@ -15,7 +20,7 @@ use tokio::{task::JoinSet, time::timeout};
 use tonic::body::Body;
 
 use crate::{
-    listen::Listener,
+    listen::{Bound, Listener, Surface},
     peer_trust::{self, Sender, Trust},
 };
 
@@ -23,6 +28,14 @@ use crate::{
 const CONNECTIONS_MAX: usize = 256;
 /// The time for which a connection may be idle.
 const IDLE_LIMIT: Duration = Duration::from_secs(10);
+
+#[derive(Clone, Copy)]
+enum Port {
+    Peer,
+    Metrics,
+    /// Its connections are closed at once, so that clients turn to another member.
+    Client,
+}
 
 /// The report of a member that has not started Raft yet.
 #[derive(Clone)]
@@ -52,21 +65,38 @@ impl Standby {
     }
 
     /// Serves the report until the future is dropped, which closes its connections.
-    pub(super) async fn serve(&self, listeners: &[(Listener, Acceptor)]) -> Infallible {
-        if listeners.is_empty() {
+    pub(super) async fn serve(
+        &self,
+        peer: &[(Listener, Acceptor)],
+        clients: &[Bound],
+    ) -> Infallible {
+        let mut each = Vec::new();
+        for (listener, acceptor) in peer {
+            each.push(Box::pin(self.accept(listener, acceptor, Port::Peer)));
+        }
+        for bound in clients {
+            let port = if bound.surface == Surface::Metrics { Port::Metrics } else { Port::Client };
+            each.push(Box::pin(self.accept(&bound.listener, &bound.acceptor, port)));
+        }
+        if each.is_empty() {
             return std::future::pending().await;
         }
-        let each =
-            listeners.iter().map(|(listener, acceptor)| Box::pin(self.accept(listener, acceptor)));
-        select_all(each.collect::<Vec<_>>()).await.0
+        select_all(each).await.0
     }
 
-    async fn accept(&self, listener: &Listener, acceptor: &Acceptor) -> Infallible {
+    async fn accept(&self, listener: &Listener, acceptor: &Acceptor, port: Port) -> Infallible {
         let mut connections = JoinSet::new();
         loop {
             tokio::select! {
                 accepted = listener.accept(), if connections.len() < CONNECTIONS_MAX => match accepted {
-                    Ok(socket) => drop(connections.spawn(self.clone().converse(socket, acceptor.clone()))),
+                    Ok(socket) => {
+                        let (standby, acceptor) = (self.clone(), acceptor.clone());
+                        match port {
+                            Port::Peer => connections.spawn(standby.converse(socket, acceptor)),
+                            Port::Metrics => connections.spawn(standby.probes(socket, acceptor)),
+                            Port::Client => continue,
+                        };
+                    }
                     Err(_) => tokio::time::sleep(Duration::from_millis(50)).await,
                 },
                 Some(_) = connections.join_next() => {}
@@ -87,6 +117,32 @@ impl Standby {
         };
         let _closed =
             rafthttp::serve_connection(stream, IDLE_LIMIT, respond, std::future::pending()).await;
+    }
+
+    async fn probes(self, socket: tls::Socket, acceptor: Acceptor) {
+        let Ok(Ok((stream, _))) = timeout(IDLE_LIMIT, acceptor.accept(socket)).await else {
+            return;
+        };
+        let service = service_fn(move |request: http::Request<Incoming>| {
+            std::future::ready(Ok::<_, Infallible>(self.probe(request.uri().path())))
+        });
+        let mut http = auto::Builder::new(TokioExecutor::new());
+        http.http1().keep_alive(false);
+        let _closed =
+            timeout(IDLE_LIMIT, http.serve_connection(TokioIo::new(stream), service)).await;
+    }
+
+    /// A member that waits is alive, because a restart would not help it.
+    fn probe(&self, path: &str) -> Response<Body> {
+        if path == "/livez" {
+            return reply(StatusCode::OK, "text/plain; charset=utf-8", "ok\n");
+        }
+        let report = self.report.lock();
+        let text = match report.waiting_for.as_str() {
+            "" => format!("the member is {}", report.activity),
+            why => format!("the member is {}: {why}", report.activity),
+        };
+        go_error(StatusCode::SERVICE_UNAVAILABLE, &text)
     }
 
     fn respond(&self, sender: &Sender, path: &str) -> Response<Body> {

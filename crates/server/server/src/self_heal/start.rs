@@ -1,5 +1,6 @@
 //! The repairs that precede a start: an interrupted swap, a requested recovery, healing and rejoining.
 
+mod automatic;
 mod empty;
 mod recover;
 
@@ -9,6 +10,7 @@ use member_runtime::{peers::client::PeerClient, running::Parts};
 use membership::Member;
 use repair::{
     fence,
+    founding::{Hold, Stage},
     healing::Request,
     loss::{self, Summary},
     member_report::{Activity, Fault, MemberReport},
@@ -19,12 +21,16 @@ use wal::Wal;
 
 use super::{
     fenced,
+    listed::Standing,
     local::Local,
     peers::{self, HEAL_PATH, NO_LEADER, REJOIN_PATH},
-    replace::{Applicant, Outcome, PAUSE, Version},
+    replace::{Applicant, Aside, Outcome, PAUSE, Version},
     standby::Standby,
 };
-use crate::{listen::Listener, settings::Settings};
+use crate::{
+    listen::{Bound, Listener},
+    settings::Settings,
+};
 
 /// What follows a step of the preparation.
 enum Next {
@@ -44,14 +50,20 @@ struct Starter<'a> {
 }
 
 /// Performs any repair that must precede opening the data directory, and responds on the peer
-/// `listeners` meanwhile. Returns whether the member starts with corrupt rows, because it cannot
-/// heal yet.
+/// `listeners` meanwhile, and with `--auto-membership` to probes on the metrics listeners among
+/// `clients`. Returns whether the member starts with corrupt rows, because it cannot heal yet.
 pub(crate) async fn prepare(
     settings: &Settings,
     client: &PeerClient,
     listeners: &[(Listener, Acceptor)],
+    clients: &[Bound],
 ) -> Result<bool> {
     let local = Local::new(settings);
+    if !local.auto && local.dir.path_of::<Standing>().exists() {
+        // The member is about to serve whatever the note says, so its data must never be abandoned.
+        local.dir.remove::<Standing>()?;
+    }
+    let clients = if local.auto { clients } else { &[] };
     if !(local.heals || local.dir.is_in_repair() || local.dir.path_of::<Superseded>().exists()) {
         return Ok(false);
     }
@@ -65,11 +77,15 @@ pub(crate) async fn prepare(
             if let Next::Start { is_corrupt } = starter.step().await? {
                 return Ok(is_corrupt);
             }
+            if starter.local.auto {
+                // This withdraws the confirmation that the member is empty.
+                starter.standby.report(&outline(settings, &starter.local.dir), Activity::None);
+            }
         }
     };
     tokio::select! {
         prepared = steps => prepared,
-        never = starter.standby.serve(listeners) => match never {},
+        never = starter.standby.serve(listeners, clients) => match never {},
     }
 }
 
@@ -80,13 +96,14 @@ fn outline(settings: &Settings, dir: &DataDir) -> MemberReport {
         cluster: ids.cluster_id,
         member: ids.node_id,
         members: dir.roster(),
+        stage: dir.read::<Standing>().ok().flatten().unwrap_or_default().stage,
         ..MemberReport::default()
     }
 }
 
 impl Starter<'_> {
     async fn step(&self) -> Result<Next> {
-        let Local { dir, heals, .. } = &self.local;
+        let Local { dir, heals, auto, .. } = &self.local;
         if dir.is_in_repair() && self.run_requested_recovery().await? {
             return Ok(START);
         }
@@ -94,12 +111,30 @@ impl Starter<'_> {
         if !is_fenced && !heals {
             return Ok(START);
         }
+        let version = Version::of(dir);
+        // An operator may restore into the data dir of a member that waits.
+        if *auto && let Err(error) = dir.check_restore_finished() {
+            self.standby.wait_for(&error.to_string());
+            sleep(5 * PAUSE).await;
+            return Ok(Next::Examine);
+        }
+        let note = if *auto { dir.read::<Standing>()? } else { None }.unwrap_or_default();
+        if note.hold == Some(Hold::Abandoned) {
+            return self.enter(None, version).await;
+        }
         // The regular start reports an unreadable data directory with etcd's error.
         match Wal::exists(&*self.settings.fs, dir.wal()) {
-            Ok(false) if !is_fenced && empty::is_empty(dir) => return self.start_empty().await,
+            Ok(false) if !is_fenced && empty::is_empty(dir) => {
+                return match auto {
+                    true => self.enter(None, version).await,
+                    false => self.start_empty().await,
+                };
+            }
             Ok(false) | Err(_) if !is_fenced => return Ok(START),
             // Healing would discard an intact WAL. The start checks whether it matches the backend.
-            Ok(true) if !is_fenced && dir.may_have_foreign_wal() => return Ok(START),
+            Ok(true) if !is_fenced && note.hold.is_none() && dir.may_have_foreign_wal() => {
+                return Ok(START);
+            }
             _ => {}
         }
         let (local, fs) = (self.local.clone(), self.settings.fs.clone());
@@ -113,14 +148,18 @@ impl Starter<'_> {
         match executor::blocking(examine).await? {
             Ok((mut own, mark, log, version)) => {
                 self.local.add_origin(&mut own);
-                match mark {
-                    Some(mark) => self.rejoin(&own, log, mark, version).await,
-                    None => self.heal(&own, version).await,
+                own.stage = note.stage;
+                match (&note.hold, mark) {
+                    (Some(Hold::Removed), _) => self.enter(Some((&own, &note)), version).await,
+                    (Some(Hold::Rival(name)), _) => self.outwait(&own, name, version).await,
+                    (_, Some(mark)) => self.rejoin(&own, log, mark, version).await,
+                    (_, None) => self.heal(&own, version).await,
                 }
             }
             Err(error) if is_fenced => Err(error.context(
                 "this member's cluster was recovered without it, and its data dir cannot be examined",
             )),
+            Err(error) if note.hold.is_some() => Err(error.context("failed to examine the data dir")),
             Err(error) => {
                 tracing::warn!(error = %format!("{error:#}"), "failed to examine the data dir");
                 Ok(START)
@@ -148,6 +187,7 @@ impl Starter<'_> {
         loop {
             match applicant.attempt().await? {
                 Outcome::Replaced => return Ok(START),
+                Outcome::Gone if self.local.auto => return self.mark_removed(),
                 Outcome::Gone => bail!("the member has been permanently removed from the cluster"),
                 // The running member logs the reason, and keeps trying.
                 Outcome::Wait(_) | Outcome::Unable(_) if can_serve => {
@@ -197,6 +237,15 @@ impl Starter<'_> {
             let applicant = self.applicant(own, REJOIN_PATH, &mark, version);
             let loss = loss::assess(own, log.as_ref(), &mark.recoveries);
             let refusal = fenced::refusal(dir, own, &mark, loss);
+            if self.local.auto && !loss.is_none() {
+                // The commands that resolve this must be able to run in the member's container.
+                self.standby.wait_for(&refusal);
+                sleep(5 * PAUSE).await;
+                if Version::of(dir) != version {
+                    return Ok(Next::Examine);
+                }
+                continue;
+            }
             ensure!(self.local.heals && loss.is_none(), refusal);
             if !std::mem::replace(&mut is_logged, true) {
                 tracing::warn!(
@@ -206,6 +255,7 @@ impl Starter<'_> {
             }
             match applicant.attempt().await? {
                 Outcome::Replaced => return Ok(START),
+                Outcome::Gone if self.local.auto => return self.mark_removed(),
                 Outcome::Gone => {
                     bail!("the recovered cluster does not expect this member: {refusal}")
                 }
@@ -239,6 +289,8 @@ impl Starter<'_> {
             request: Request { cluster: target.by, member: own.member, urls, dry_run: true },
             others,
             origin: target.recoveries.clone(),
+            aside: Aside::All(if path == HEAL_PATH { "damaged" } else { "before-recovery" }),
+            stage: self.local.auto.then_some(own.stage.max(Stage::Sealed)),
         }
     }
 }
@@ -246,7 +298,7 @@ impl Starter<'_> {
 /// Gives a new member the addresses of the others, which it needs until it has applied its own addition.
 pub(crate) fn introduce(settings: &Settings, parts: &mut Parts) {
     let is_known = parts.machine.shared().membership().member(parts.member).is_some();
-    if settings.config.self_heal() && parts.had_data && !is_known {
+    if settings.config.heals() && parts.had_data && !is_known {
         parts.remotes = Local::new(settings).dir.roster().iter().map(Member::from).collect();
         parts.members = parts.members.max(parts.remotes.len());
     }

@@ -32,6 +32,13 @@ pub(crate) async fn add(
 ) -> Result<MemberAddResponse> {
     let new = members::new_member(&request.peer_urls, request.is_learner)?;
     note_target(member, new.id)?;
+    // The new member would wait for a leader, which could not be elected without it.
+    let is_alone = member.shared().membership().voters().count() == 1;
+    if member.limits().auto_membership && is_alone && !new.is_learner {
+        let why = "adding a second voter would cost the quorum: start the new member with \
+                   --auto-membership, which adds it, or add it with --learner";
+        return Err(super::failure(api::error::Code::FailedPrecondition, why));
+    }
     let members = members::add(member, &new).await?;
     Ok(MemberAddResponse {
         header: Some(member.status.header_without_revision()),

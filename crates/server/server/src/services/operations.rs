@@ -49,7 +49,7 @@ pub(crate) async fn describe(member: &Handle, is_admin: bool) -> Result<InspectR
         compact_revision: member.status.shared.store.compact_revision(),
         defrag_frees_bytes,
         expected: findings.expected,
-        repair: findings.repair.into_iter().collect(),
+        repair: findings.repair.into_iter().chain(findings.unready).collect(),
         twins: findings.twins,
         reversibility: member.store.reversible.report(),
         run_time_settings: Some(members.settings_hash()),

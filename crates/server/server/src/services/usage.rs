@@ -87,6 +87,10 @@ pub(crate) async fn set_quota(
     caller: &Caller,
     request: SetQuotaRequest,
 ) -> Result<QuotasResponse> {
+    // This write does not wait for readiness, and a forming cluster may be abandoned.
+    if let Some(reason) = member.monitoring.findings().unready {
+        return Err(failure(Code::Unavailable, reason));
+    }
     member.reader.linearizable().await?;
     check(member, &request)?;
     let (quota, removed) = (request.quota.clone().unwrap_or_default(), request.remove);

@@ -1,0 +1,130 @@
+//! Tests the founding rule, and the stages of a new cluster.
+
+use super::peer;
+use crate::{
+    founding::{
+        Confirmation, Hold, Review, Seen, Service, Stage, Start, held_by, review, start_empty,
+        start_removed,
+    },
+    member_report::{MemberReport, State},
+};
+
+fn confirmation(id: u64, nonce: u64) -> Confirmation {
+    Confirmation { nonce, name: peer(id).name, list: (1..=3).map(peer).collect() }
+}
+
+fn seen(id: u64, report: MemberReport) -> Seen {
+    Seen { peer: peer(id), report: Some(report) }
+}
+
+fn confirming(id: u64, empty: Confirmation) -> Seen {
+    seen(id, MemberReport { empty: Some(empty), ..MemberReport::default() })
+}
+
+fn empty(id: u64) -> Seen {
+    confirming(id, confirmation(id, id))
+}
+
+fn silent(id: u64) -> Seen {
+    Seen { peer: peer(id), report: None }
+}
+
+/// A running member of cluster 7, in which the first `voters` members vote.
+fn running(member: u64, voters: u64, stage: Stage) -> MemberReport {
+    let (members, state) = ((1..=voters).map(peer).collect(), State::Running);
+    MemberReport { cluster: 7, member, members, state, stage, ..MemberReport::default() }
+}
+
+fn stranger(id: u64, service: Service) -> Seen {
+    seen(id, MemberReport { cluster: 8, service, ..running(id, 3, Stage::Formed) })
+}
+
+fn start<'a>(id: u64, others: &'a [Seen], confirmed: &[u64]) -> Start<'a> {
+    start_empty(&confirmation(id, id), &peer(id).urls, others, confirmed)
+}
+
+#[test]
+fn only_the_least_name_founds_and_only_after_two_equal_rounds() {
+    let others = [empty(2), empty(3)];
+    assert_eq!(start(1, &others, &[]), Start::Confirm(vec![2, 3]));
+    assert_eq!(start(1, &others, &[2, 9]), Start::Confirm(vec![2, 3]));
+    assert_eq!(start(1, &others, &[2, 3]), Start::Found);
+    assert!(matches!(start(2, &[empty(1), empty(3)], &[1, 3]), Start::Wait(_)));
+}
+
+#[test]
+fn any_doubt_about_a_listed_member_prevents_founding() {
+    for third in [
+        silent(3),
+        seen(3, MemberReport::default()),
+        seen(3, MemberReport { cluster: 7, ..MemberReport::default() }),
+        confirming(3, Confirmation { list: vec![peer(3)], ..confirmation(3, 3) }),
+        // Its address leads to another process.
+        confirming(3, confirmation(2, 3)),
+        seen(3, running(4, 4, Stage::Formed)),
+    ] {
+        let others = [empty(2), third];
+        let decided = start(1, &others, &[2, 3]);
+        assert!(matches!(&decided, Start::Wait(why) if why.contains("m3")), "{decided:?}");
+    }
+}
+
+#[test]
+fn the_replacement_of_a_voter_cannot_abandon_its_data() {
+    for (voters, stage) in [(2, Stage::Forming), (3, Stage::Sealed)] {
+        let first = running(1, voters, Stage::Forming);
+        let others = [seen(1, first.clone()), silent(2)];
+        assert_eq!(start(3, &others, &[]), Start::Join(&first, stage));
+    }
+}
+
+#[test]
+fn nobody_serves_until_every_voter_has_sealed_its_data() {
+    let decide = |voters, own, third| {
+        let others = [seen(2, running(2, 3, own)), seen(3, running(3, 3, third))];
+        review(&running(1, voters, own), "m1", &[], &others)
+    };
+    assert!(matches!(decide(2, Stage::Forming, Stage::Forming), Review::Wait(_)));
+    assert_eq!(decide(3, Stage::Forming, Stage::Forming), Review::Advance(Stage::Sealed));
+    assert!(matches!(decide(3, Stage::Sealed, Stage::Forming), Review::Wait(_)));
+    assert_eq!(decide(3, Stage::Sealed, Stage::Sealed), Review::Advance(Stage::Formed));
+    assert_eq!(decide(1, Stage::Formed, Stage::Formed), Review::Serve);
+}
+
+#[test]
+fn only_unsealed_data_is_abandoned_and_only_if_its_cluster_cannot_continue() {
+    let abandons = |stage, second| {
+        let decided = review(&running(1, 2, stage), "m1", &[], &[second, empty(3)]);
+        decided == Review::Leave(Hold::Abandoned)
+    };
+    assert!(abandons(Stage::Forming, empty(2)));
+    assert!(abandons(Stage::Forming, stranger(2, Service::None)));
+    assert!(!abandons(Stage::Forming, silent(2)));
+    assert!(!abandons(Stage::Sealed, empty(2)) && !abandons(Stage::Formed, empty(2)));
+}
+
+#[test]
+fn a_newcomer_yields_to_an_unrelated_cluster_until_that_is_gone() {
+    let own = |service| MemberReport { service, ..running(1, 3, Stage::Formed) };
+    let decide = |ours, theirs| review(&own(ours), "m1", &[], &[stranger(2, theirs)]);
+    let yields = Review::Leave(Hold::Rival("m2".to_owned()));
+    assert_eq!(decide(Service::Imminent, Service::Imminent), yields);
+    assert_eq!(decide(Service::Serving, Service::Serving), yields);
+    assert_eq!(decide(Service::Serving, Service::Imminent), Review::Serve);
+    assert_eq!(decide(Service::None, Service::None), Review::Serve);
+
+    let own = own(Service::None);
+    assert!(held_by(&own, "m2", &[silent(2)]).is_some());
+    assert_eq!((held_by(&own, "m2", &[empty(2)]), held_by(&own, "m2", &[])), (None, None));
+}
+
+#[test]
+fn a_removed_member_joins_only_its_own_cluster() {
+    let (own, urls) = (running(3, 3, Stage::Formed), peer(3).urls);
+    let ours = [seen(1, MemberReport { removed: vec![3], ..running(1, 1, Stage::Formed) })];
+    assert_eq!(review(&own, "m3", &[], &ours), Review::Leave(Hold::Removed));
+    assert!(matches!(start_removed(&own, &urls, &ours), Start::Join(..)));
+    for first in [stranger(1, Service::Serving), empty(1)] {
+        assert!(matches!(start_removed(&own, &urls, &[first]), Start::Wait(_)));
+    }
+}

@@ -1,0 +1,168 @@
+//! Lets clients in. With `--auto-membership`, it first waits until the cluster has formed, and it
+//! stops a member that was removed or finds an unrelated cluster (`repair::founding`).
+
+use std::{
+    convert::Infallible,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use api::ids::MemberId;
+use member_runtime::{common::fatal, handle::Handle};
+use repair::{
+    founding::{self, Hold, Review, Service, Stage},
+    member_report::Peer,
+};
+use tokio::time::sleep;
+
+use super::{
+    listed::{Standing, survey},
+    local::Local,
+    replace::PAUSE,
+    restart::restart,
+    routes::report,
+};
+
+/// The pause between two reviews. A member that is connected to all listed ones sends nothing.
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// Returns the stage and the service that a running member reports. Without the flag, it must not
+/// stop a cluster whose list still has its address.
+pub(super) fn standing(handle: &Handle, local: &Local) -> (Stage, Service) {
+    let (stage, service) = *local.standing.lock();
+    let is_able = local.auto && stage == Stage::Formed && handle.progress().leader() != MemberId(0);
+    (stage, if is_able { service } else { Service::None })
+}
+
+#[derive(Clone)]
+pub(crate) struct Gate {
+    handle: Handle,
+    local: Local,
+    /// A learner may be removed only to make room for another, so it applies again by itself.
+    has_voted: Arc<AtomicBool>,
+}
+
+impl Gate {
+    /// Must be called before the member responds to peers or probes.
+    pub(crate) fn new(handle: &Handle, local: &Local) -> Gate {
+        let gate = Gate { handle: handle.clone(), local: local.clone(), has_voted: Arc::default() };
+        if local.auto {
+            match local.dir.read::<Standing>() {
+                Ok(note) => local.standing.lock().0 = note.unwrap_or_default().stage,
+                Err(error) => fatal("failed to read the data dir", &format!("{error:#}")),
+            }
+            gate.wait_for("the member has not reached a quorum of its cluster yet".to_owned());
+        }
+        gate
+    }
+
+    /// Runs until the member stops. Clients are served only after `publish` has returned true.
+    pub(crate) async fn run(self, publish: impl Future<Output = bool>) {
+        let steps = async {
+            let is_published = tokio::select! {
+                is_published = publish => is_published,
+                never = self.watch() => match never {},
+            };
+            if !is_published {
+                return;
+            }
+            self.local.standing.lock().1 = Service::Imminent;
+            while self.local.auto && !self.review().await {
+                sleep(PAUSE).await;
+            }
+            self.local.standing.lock().1 = Service::Serving;
+            self.handle.monitoring.note(|findings| findings.unready = None);
+            self.handle.progress().set_ready();
+            match self.watch().await {}
+        };
+        tokio::select! {
+            () = steps => {}
+            () = self.handle.progress().wait_stopping() => {}
+        }
+    }
+
+    /// Makes a removed member wait for its next admission instead of exiting.
+    pub(crate) fn removed(&self) {
+        if self.local.auto {
+            self.leave(founding::removal(self.stage()));
+        }
+    }
+
+    fn stage(&self) -> Stage {
+        self.local.standing.lock().0
+    }
+
+    async fn watch(&self) -> Infallible {
+        if !self.local.auto {
+            return std::future::pending().await;
+        }
+        loop {
+            executor::next_tick(INTERVAL).await;
+            self.review().await;
+        }
+    }
+
+    fn is_connected(&self, listed: &Peer) -> bool {
+        let members: Vec<Peer> =
+            self.handle.shared().membership().members().map(Peer::from).collect();
+        let member = members.iter().find(|member| member.is_at(&listed.urls));
+        member.is_some_and(|it| self.handle.status.active_since(MemberId(it.id)).is_some())
+    }
+
+    /// Asks the listed members, and acts on their reports. Returns whether the member may serve.
+    async fn review(&self) -> bool {
+        let Gate { handle, local, has_voted } = self;
+        let votes = handle.shared().membership().voters().any(|it| it.id == handle.member());
+        has_voted.fetch_or(votes, Ordering::Relaxed);
+        let (is_formed, mut peers) = (self.stage() == Stage::Formed, local.other_listed());
+        peers.retain(|peer| !(is_formed && self.is_connected(peer)));
+        if is_formed && peers.is_empty() {
+            return true;
+        }
+        let Ok(own) = report(handle, local).await else { return false };
+        let (others, _) = survey(&handle.peers, peers).await;
+        let roster = if own.own().is_none() { local.dir.roster() } else { Vec::new() };
+        match founding::review(&own, &local.name, &roster, &others) {
+            Review::Serve => return own.service != Service::None,
+            Review::Wait(why) => self.wait_for(why),
+            Review::Advance(stage) => {
+                self.store(&Standing::at(stage));
+                local.standing.lock().0 = stage;
+            }
+            // Healing has removed it, and the monitor continues that.
+            Review::Leave(Hold::Removed) if handle.store.corrupt_rows.reason().is_some() => {}
+            Review::Leave(hold) => self.leave(hold),
+        }
+        false
+    }
+
+    fn wait_for(&self, reason: String) {
+        self.handle.monitoring.note(|findings| {
+            if findings.unready.as_ref().is_some_and(|earlier| *earlier != reason) {
+                tracing::info!(reason, "the member serves no clients yet");
+            }
+            findings.unready = Some(reason);
+        });
+    }
+
+    fn store(&self, note: &Standing) {
+        if let Err(error) = self.local.dir.write(note) {
+            fatal("failed to write to the data dir", &format!("{error:#}"));
+        }
+    }
+
+    fn leave(&self, hold: Hold) -> ! {
+        let why = match &hold {
+            Hold::Abandoned => "as an empty member, because its cluster cannot continue".to_owned(),
+            Hold::Removed => "because the member has been removed from the cluster".to_owned(),
+            Hold::Rival(name) => format!("because {name} serves an unrelated cluster"),
+        };
+        let had_served =
+            self.handle.progress().is_ready() && self.has_voted.load(Ordering::Relaxed);
+        self.store(&Standing { stage: self.stage(), hold: Some(hold), had_served });
+        restart(&why)
+    }
+}
