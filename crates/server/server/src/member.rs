@@ -9,7 +9,7 @@ use member_runtime::{
     handle::Handle,
     peers::client::PeerClient,
     running::{self, Options, Threads},
-    threads::{lease_loop, mirror_loop},
+    threads::{lease_loop, mirror_loop, sweep_loop},
 };
 
 use crate::{
@@ -117,10 +117,7 @@ impl Member {
         }
         drop(server);
         // Requests still time out during shutdown, so this task outlives the others.
-        let expiring = member_runtime::proposals::expire_waits(
-            handle.proposer.clone(),
-            handle.clients.clone(),
-        );
+        let expiring = sweep_loop::run(handle.proposer.clone(), handle.clients.clone());
         let expiring = handle.tasks().spawn(executor::guard_task(expiring));
         let mut tasks = tokio::task::JoinSet::new();
         for bound in listeners.clients {

@@ -8,7 +8,7 @@ use std::{
         Arc,
         atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
     },
-    time::{Duration, Instant},
+    time::Instant,
 };
 
 use api::{
@@ -26,16 +26,11 @@ use prometheus::IntGauge;
 
 use self::waiters::{Ended, Wait, Waiters};
 use crate::{
-    calls::{self, CallRequest, Clients},
+    calls::{self, CallRequest},
     common::{Failure, Inbox, NodeEvent, Proposal, RequestIds, clock},
     status::MemberStatus,
     telemetry::Observers,
 };
-
-/// The interval of [`expire_waits`] while a request is about to time out or clients hold memory.
-const EXPIRY: Duration = Duration::from_millis(100);
-/// Its interval otherwise. A request's timeout is longer, so a new request need not wake the task.
-const EXPIRY_IDLE: Duration = Duration::from_secs(1);
 
 /// While at most this many proposals are pending, the proposer's thread stands in for the node thread.
 /// With more, the node thread combines proposals into fewer messages.
@@ -90,31 +85,6 @@ pub struct Proposer {
     pub(crate) node_inbox: Arc<Inbox<NodeEvent>>,
     /// Only its size is read, because proposals are rejected while the backend is far behind.
     pub(crate) window: Arc<Window>,
-}
-
-/// Periodically fails the requests that have timed out, and closes connections that have stalled with
-/// memory that others need. Never returns.
-pub async fn expire_waits(proposer: Arc<Proposer>, clients: Arc<Clients>) {
-    let progress = &proposer.status.progress;
-    let mut leader = progress.watch_leader();
-    let mut last_route = None;
-    loop {
-        let now_ms = proposer.status.clock.now_ms();
-        let left =
-            proposer.waiters.expire(now_ms).map(|at_ms| Duration::from_millis(at_ms - now_ms));
-        let holds_memory = clients.sweep(now_ms);
-        let route = (progress.term(), proposer.status.active_since(progress.leader()));
-        if (route.1.is_some() || proposer.status.leads())
-            && last_route.replace(route) != Some(route)
-        {
-            clients.begin_epoch();
-        }
-        let is_busy = holds_memory || left.is_some_and(|left| left <= EXPIRY_IDLE);
-        tokio::select! {
-            () = executor::next_tick(if is_busy { EXPIRY } else { EXPIRY_IDLE }) => {}
-            changed = leader.changed() => changed.expect("the sender is in the proposer"),
-        }
-    }
 }
 
 impl Proposer {

@@ -1,5 +1,6 @@
 //! Metrics, traces, profiles, usage accounting and the audit log.
 
+pub(crate) mod applied;
 pub mod audit;
 pub mod describe;
 pub mod metrics;

@@ -9,21 +9,17 @@ use std::{
 };
 
 use api::{
-    error::Error,
     etcdserverpb::AlarmType,
     event::Changes,
     ids::{RaftIndex, Term},
     raftpb::{Entry, EntryType, Snapshot},
 };
-use apply::{Applied, ApplyError, Context, Effect, Payload, RequestKind, Response};
+use apply::{Applied, Context, Effect, Payload, RequestKind};
 use backend::Op;
-use config::GoDuration;
 use member_core::{
     apply::{Applier, ApplyHooks, At, ROW_BYTES, RequestResult},
     commits::Urgency,
 };
-use membership::Version;
-use prost::Message as _;
 
 use super::{
     WatchCommand,
@@ -33,7 +29,7 @@ use super::{
 use crate::{
     common::{Inbox, NodeEvent, clock, fatal},
     handle::Handle,
-    telemetry::{describe, metrics::Metrics, slow},
+    telemetry::applied::{log_cluster_version, record_metrics, warn_if_slow_or_failed},
 };
 
 pub(crate) enum ApplyJob {
@@ -278,94 +274,6 @@ impl BatchTime {
         let now = Instant::now();
         now - std::mem::replace(&mut self.last, now)
     }
-}
-
-/// Logs the cluster version with etcd's messages.
-fn log_cluster_version(handle: &Handle, version: Version, last: Option<Version>) {
-    let short = |version: Version| format!("{}.{}", version.major, version.minor);
-    match last {
-        Some(last) => tracing::info!(
-            "cluster-id" = %handle.cluster(),
-            "local-member-id" = %handle.member(),
-            from = short(last),
-            to = short(version),
-            "updated cluster version"
-        ),
-        None => tracing::info!(
-            "cluster-id" = %handle.cluster(),
-            "local-member-id" = %handle.member(),
-            "cluster-version" = short(version),
-            "set initial cluster version"
-        ),
-    }
-}
-
-fn record_metrics(metrics: &Metrics, kind: RequestKind, applied: &Applied, took: Duration) {
-    metrics.observe_apply(kind.name(), applied.result.is_ok(), took);
-    match &applied.result {
-        Ok(Response::LeaseGrant(response)) => metrics.leases.grant(response.ttl),
-        Ok(Response::Alarm(response)) => metrics.saw_alarms(&response.alarms),
-        Ok(Response::LeaseRevoke(_)) => metrics.leases.revoked.inc(),
-        Ok(Response::Compaction(_)) => {
-            metrics.compactions.index_pause.observe(took.as_secs_f64() * 1000.0);
-        }
-        _ => {}
-    }
-    if applied.result.is_ok() {
-        metrics.changed(kind, applied.changes.as_ref());
-    }
-}
-
-/// Logs a request that was slow or failed. As in etcd, the error for a compacted revision is not
-/// logged.
-fn warn_if_slow_or_failed(handle: &Handle, entry: &Entry, applied: &Applied, took: Duration) {
-    let error = applied.result.as_ref().err();
-    slow::warn_of_apply(
-        handle.observers().slow_apply(),
-        "",
-        took,
-        error.map(ApplyError::message),
-        || (describe::entry(&entry.data), size_text(&applied.result)),
-    );
-    if let Some(error) = error.filter(|error| !error.is(Error::Compacted)) {
-        tracing::warn!(
-            took = %GoDuration::from(took),
-            request = describe::entry(&entry.data),
-            response = size_text(&applied.result),
-            error = error.message(),
-            "failed to apply request"
-        );
-    }
-}
-
-/// Formats the size of a response as etcd's log does.
-fn size_text(result: &Result<Response, ApplyError>) -> String {
-    let bytes = match result {
-        Ok(Response::Range(response)) => response.encoded_len(),
-        Ok(Response::Put(response)) => response.encoded_len(),
-        Ok(Response::DeleteRange(response)) => response.encoded_len(),
-        Ok(Response::Txn(response)) => response.encoded_len(),
-        Ok(Response::Compaction(response)) => response.encoded_len(),
-        Ok(Response::LeaseGrant(response)) => response.encoded_len(),
-        Ok(Response::LeaseRevoke(response)) => response.encoded_len(),
-        Ok(Response::LeaseCheckpoint(response)) => response.encoded_len(),
-        Ok(Response::Alarm(response)) => response.encoded_len(),
-        Ok(Response::AuthStatus(response)) => response.encoded_len(),
-        Ok(Response::Authenticate { response, .. }) => response.encoded_len(),
-        Ok(Response::UserGet(response)) => response.encoded_len(),
-        Ok(Response::UserList(response)) => response.encoded_len(),
-        Ok(Response::RoleGet(response)) => response.encoded_len(),
-        Ok(Response::RoleList(response)) => response.encoded_len(),
-        Ok(Response::AuthChange(header)) => {
-            // These responses contain only a header.
-            header.as_ref().map_or(0, |header| prost::encoding::message::encoded_len(1, header))
-        }
-        Ok(Response::Empty | Response::Members(_) | Response::V2(_) | Response::Unfinished(_))
-        | Err(_) => {
-            return String::new();
-        }
-    };
-    format!("size:{bytes}")
 }
 
 /// Makes this member responsible for lease expiry if it is the leader of `term`, in which it has now

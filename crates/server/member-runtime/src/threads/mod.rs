@@ -30,6 +30,7 @@ pub mod snapshots;
 
 mod stand_in;
 pub(crate) mod storage_loop;
+pub mod sweep_loop;
 pub(crate) mod wal_loop;
 mod watch_command;
 pub(crate) mod watch_loop;

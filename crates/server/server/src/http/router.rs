@@ -6,15 +6,13 @@
 use std::sync::Arc;
 
 use api::error::Code;
-use bytes::Bytes;
 use http::{HeaderValue, Method, Request, Response, StatusCode, Uri, header, request::Parts};
 use http_stack::{
     Application, Held, Incoming, UnaryCall, Work,
     base::limits::CONNECTION_WINDOW_BYTES,
     grpc::{is_call, not_grpc, not_post},
 };
-use hyper::body::Body as _;
-use tonic::{Status, body::Body};
+use tonic::body::Body;
 
 use super::{
     access::Access,
@@ -27,7 +25,7 @@ use super::{
     plain,
 };
 use member_runtime::{
-    calls::{self, CALL_BYTES, Connection, Ends, Limit, Need, Record},
+    calls::{CALL_BYTES, Connection, Ends, Limit, Need},
     common::Failure,
     handle::Handle,
 };
@@ -69,41 +67,6 @@ impl Router {
         }
     }
 
-    /// Serves and records a request of the v2 API.
-    async fn serve_v2(&self, v2: &crate::v2http::V2, request: Request<Incoming>) -> Response<Body> {
-        let method = match *request.method() {
-            Method::GET | Method::HEAD => "/v2/GET",
-            Method::PUT => "/v2/PUT",
-            Method::POST => "/v2/POST",
-            Method::DELETE => "/v2/DELETE",
-            _ => "unknown",
-        };
-        if let Err(refusal) = self.member.admission.admit_call(method) {
-            let mut response = Response::new(Body::new(format!("{}\n", refusal.message())));
-            *response.status_mut() = http::StatusCode::SERVICE_UNAVAILABLE;
-            return response;
-        }
-        let waits = request.uri().query().is_some_and(|query| query.contains("wait=true"));
-        let mut record = Record::new(self.connection.clone(), method.into(), waits);
-        record.touches(&Bytes::copy_from_slice(request.uri().path().as_bytes()));
-        let bytes_in = request.body().size_hint().lower();
-        let (response, mut record) = calls::within(record, v2.route(request)).await;
-        // The v2 API has no error for a body that the memory budget has refused.
-        if let Some(refusal) = record.error() {
-            let is_final = record.code == tonic::Code::ResourceExhausted;
-            let status = if is_final {
-                StatusCode::PAYLOAD_TOO_LARGE
-            } else {
-                StatusCode::SERVICE_UNAVAILABLE
-            };
-            return http_stack::reply::go_error(status, refusal);
-        }
-        record.transferred(bytes_in, response.body().size_hint().lower());
-        let failed = response.status().is_client_error() || response.status().is_server_error();
-        record.end(failed.then(|| Status::unknown(response.status().to_string())).as_ref());
-        response
-    }
-
     /// Serves a client request that is not gRPC.
     async fn http(&self, mut request: Request<Incoming>) -> Response<Body> {
         if let Some(below) = request.uri().path().strip_prefix("/v3beta/") {
@@ -138,7 +101,7 @@ impl Router {
         };
         let path = request.uri().path();
         if let Some(v2) = self.v2.as_ref().filter(|_| path.starts_with("/v2/")) {
-            return self.serve_v2(v2, request).await;
+            return v2.call(request, &self.connection).await;
         }
         match &self.gateway {
             Some(gateway) if path.starts_with("/v3/") => gateway.route(request).await,

@@ -2,6 +2,7 @@
 //! members, machines, statistics, users and roles.
 
 mod auth;
+mod call;
 mod form;
 mod keys;
 mod members;
@@ -67,7 +68,7 @@ impl V2 {
     }
 
     /// Serves a request whose path begins with `/v2/`.
-    pub(crate) async fn route(&self, request: Request<Incoming>) -> Response<Body> {
+    async fn route(&self, request: Request<Incoming>) -> Response<Body> {
         let Ok(path) = unescape(request.uri().path(), Part::Path) else {
             return go_error(StatusCode::BAD_REQUEST, "400 Bad Request");
         };
