@@ -378,6 +378,9 @@ fn the_environment_sets_flags() {
     assert_eq!(run("get a", "ETCDCTL_COMMAND_TIMEOUT", "\"10s\"\r").1, "");
     let (_, stderr, code) = run("get a", "ETCDCTL_ENDPOINTS", "x:1");
     assert!(stderr.starts_with("{\"level\":\"fatal\"") && code == Some(1), "{stderr}");
+    let defaults = [("ETCDCTL_ENDPOINTS", "127.0.0.1:1"), ("OXETCD_FLAGS_OVERRIDE_ENV", "1")];
+    let output = cluster.command("get a").envs(defaults).output().unwrap();
+    assert!(output.stdout == b"a\n1\n" && output.stderr.is_empty(), "{output:?}");
     let (_, stderr, code) = run("watch a", "ETCDCTL_WATCH_KEY", "b");
     let conflict = "Error: bad number of arguments (found conflicting environment key)\n";
     assert_eq!((stderr.as_str(), code), (conflict, Some(128)));

@@ -17,6 +17,9 @@ use crate::log;
 
 /// The prefix of the flags' environment variables.
 const PREFIX: &str = "ETCDCTL_";
+
+/// Set to 1 where the variables are defaults that the user did not choose, as in the chart's pods.
+const FLAGS_OVERRIDE: &str = "OXETCD_FLAGS_OVERRIDE_ENV";
 /// Variables that `watch` reads itself.
 const WATCH_VARIABLES: [&str; 2] = ["ETCDCTL_WATCH_KEY", "ETCDCTL_WATCH_RANGE_END"];
 
@@ -277,15 +280,18 @@ pub(crate) fn password(
     Ok(Some(Credentials::Password { name, password }))
 }
 
-/// Sets flags from the environment. It is an error to set both a flag and its variable. An unknown
-/// variable or an invalid value only logs a warning.
+/// Sets flags from the environment. It is an error to set both a flag and its variable, except
+/// with [`FLAGS_OVERRIDE`]. An unknown variable or an invalid value only logs a warning.
 pub(crate) fn apply_environment(flags: &mut Flags, watch: bool) -> Result<(), Failure> {
     let mut used = Vec::new();
     let mut shadowed = Vec::new();
+    let flags_override = std::env::var_os(FLAGS_OVERRIDE).is_some_and(|value| value == "1");
     for (flag, set) in flags.inherited() {
         let variable = variable(flag.name);
         let value = std::env::var_os(&variable).unwrap_or_default();
-        if set {
+        if set && flags_override {
+            used.push(variable);
+        } else if set {
             shadowed.push(variable);
         } else if !value.is_empty() {
             let value = value.to_string_lossy();
