@@ -1,88 +1,92 @@
-# The Helm chart is valid for Kubernetes, and the pods that it describes form a cluster.
-# This script is their kubelet: it runs the rendered command in the image, and asks the probes.
+# The packed Helm chart renders valid objects and refuses bad values. The scenarios in
+# tests/kubernetes/kubeadm/chart run it on Kubernetes.
 . tests/install/lib.sh
 chart=$(echo "$DIST"/oxetcd-*.tgz)
 render() { helm template shop "$chart" --namespace prod "$@"; }
-secure=tlsSecret=tls,backup.url=file:///tmp/bucket,backup.encryptionSecret=age
+json() { python3 -c 'import json, sys, yaml; [print(json.dumps(it)) for it in yaml.safe_load_all(sys.stdin)]'; }
+# field KIND FILTER [FLAG..]: prints a part of the rendered objects of that kind.
+field() { render "${@:3}" | json | jq -cSr "select(.kind == \"$1\") | $2"; }
 
-say "templates"
+say "the objects are valid"
 prints ' 0 chart.s. failed' helm lint --strict "$chart"
+cat >values <<END
+members: 5
+join: true
+tlsSecret: tls
+storage: {className: fast}
+backup: {url: "s3://backups/prod", credentialsSecret: s3, encryptionSecret: age}
+restoreFrom: latest
+rootPassword: {secret: root}
+jwt: {secret: jwt}
+networkPolicy: {enabled: true, clients: [podSelector: {}], egress: [{}]}
+service: {annotations: {a: b}, spec: {type: NodePort}}
+flags: [--auto-compaction-retention=1h]
+env: [{name: SSL_CERT_FILE, value: /ca/ca.crt}]
+envFrom: [configMapRef: {name: more}]
+volumes: [{name: ca, configMap: {name: ca}}]
+volumeMounts: [{name: ca, mountPath: /ca}]
+pod: {nodeSelector: {disk: ssd}}
+labels: {team: shop}
+annotations: {owner: shop}
+podLabels: {tier: data}
+podAnnotations: {a: b}
+END
 render >default.yaml
-render --set $secure,members=5,storage.className=fast,backup.credentialsSecret=s3,pod.nodeSelector.disk=ssd \
-  --set 'flags={--auto-compaction-retention=1h}' >full.yaml
-run kubernetes-validate --strict default.yaml full.yaml
-render --set pod.nodeSelektor.disk=ssd >misspelt.yaml
+render -f values >full.yaml
+render --set layout=bitnami,tls.client.auto=true,tls.peer.auto=true,maintenance=true >other.yaml
+run kubernetes-validate --strict --quiet default.yaml full.yaml other.yaml
+render --set pod.nodeSelektor.disk=ssd -s templates/statefulset.yaml >misspelt.yaml
 ends 1 nodeSelektor kubernetes-validate --strict misspelt.yaml
+same "$(json <full.yaml | jq -r '.metadata | .labels.team + .annotations.owner' | uniq)" shopshop
+same "$(field StatefulSet '.spec.template.spec.containers[0].image')" \
+  "$(tar -xOf "${ARCHIVE%.tar.gz}.oci.tar" manifest.json | jq -r '.[0].RepoTags[0]')"
+
+say "scaling restarts no pod, and the fields that cannot change are those of the first chart"
+same "$(field StatefulSet 'del(.spec.replicas)' -f values --set members=1)" \
+  "$(field StatefulSet 'del(.spec.replicas)' -f values)"
+fixed='[.metadata.name, (.spec | .serviceName, .selector[][], .volumeClaimTemplates[].metadata.annotations[]?)] | join(" ")'
+same "$(field StatefulSet "$fixed" --set installedMembers=5)" \
+  'shop-etcd shop-etcd-peers shop oxetcd 5 at http://shop-etcd-peers.prod.svc.cluster.local'
+
+say "a user's flag replaces the chart's variable"
+variables='[.spec.template.spec.containers[0].env[].name | select(test("PEER_CERT|AUTH"))] | join(" ")'
+same "$(field StatefulSet "$variables" -f values)" 'ETCD_AUTH_TOKEN ETCD_PEER_CERT_ALLOWED_HOSTNAME'
+same "$(field StatefulSet "$variables" -f values --set 'flags={--auth-token=simple,--peer-cert-allowed-cn=m}')" ''
+
+say "cert-manager signs the peers' certificate with a CA of their own"
+same "$(field Certificate '.spec | .secretName + ":" + .issuerRef.name' --set tls.issuer.name=company | xargs)" \
+  'shop-etcd-client-tls:company shop-etcd-peer-ca:shop-etcd-self-signed shop-etcd-peer-tls:shop-etcd-peer-ca'
+
+say "every alert selects this release, and the dashboard is the project's"
+monitored=(--set 'monitoring.podMonitor=true,monitoring.rules=true,monitoring.dashboard=true')
+same "$(field PrometheusRule '.spec.groups[].rules[] | select(.expr | contains("job=\"prod/shop-etcd\"")).alert' "${monitored[@]}")" \
+  "$(json <"$SOURCE/packaging/monitoring/rules.yml" | jq -r '.groups[].rules[].alert')"
+same "$(field ConfigMap '.data["oxetcd.json"] // empty | fromjson' "${monitored[@]}")" \
+  "$(jq -cS . "$SOURCE/packaging/monitoring/dashboard.json")"
+
+say "with --reuse-values, only the defaults of the first chart exist"
+tar -xzf "$chart"
+helm show values "$chart" | json |
+  jq '{image, members, tlsSecret, storage, backup, resources, flags, pod, clusterDomain}' >oxetcd/values.yaml
+same "$(chart=./oxetcd render)" "$(<default.yaml)"
+same "$(chart=./oxetcd render -f values)" "$(<full.yaml)"
+
+say "as a subchart, Bitnami's names follow the alias"
+install -D -t parent/charts "$chart"
+cat >parent/Chart.yaml <<END
+apiVersion: v2
+name: parent
+version: 1.0.0
+dependencies: [{name: oxetcd, version: "*", alias: store, condition: store.enabled}]
+END
+same "$(chart=./parent field StatefulSet "$fixed" --set global.a=b,store.enabled=true,store.layout=bitnami)" \
+  'shop-store shop-store-headless etcd shop store'
+
+say "refusals"
 ends 1 members render --set members=0
-ends 1 replicas render --set replicas=3
-
-nodes 4
-unpack_image
-domain=shop-etcd-peers.prod.svc.cluster.local
-certificate tls "$(echo DNS:shop-etcd-{0..3}.$domain | tr ' ' ,)"
-mkdir -p secrets/{tls,age}
-install -m 644 tls.crt tls.key ca.crt secrets/tls
-echo age17qasrl0s0c4xh4s2pva7dyuqy8pnhyrxzqkw6pccf7cfldkd45asmj4j7k >secrets/age/key
-apply() {
-  render --set "$1" | json_of_yaml >objects.json
-  jq '.[] | select(.kind == "StatefulSet").spec.template' objects.json >pod.json
-  jq -r --arg name "$(jq -r '.spec.containers[0].envFrom[0].configMapRef.name' pod.json)" \
-    '.[] | select(.metadata.name == $name).data | to_entries[] | "\(.key)=\(.value)"' objects.json >pod.env
-}
-apply $secure
-same "$(jq -r '.spec.containers[0].image' pod.json)" "$IMAGE"
-user=$(jq .spec.securityContext.runAsUser pod.json)
-install -d -o "$user" bucket
-for n in 0 1 2 3; do
-  container pod$n
-  for m in 0 1 2 3; do echo "192.0.2.1$m shop-etcd-$m.$domain"; done >>pod$n/etc/hosts
-  while read -r name path; do
-    volume=$(jq -r ".spec.volumes[] | select(.name == \"$name\").secret // empty | \"secrets/\" + .secretName" pod.json)
-    [ -n "$volume" ] || install -d -g "$user" -m 2775 "${volume:=volumes/$name$n}"
-    bind "$volume" "pod$n$path"
-  done < <(jq -r '.spec.containers[0].volumeMounts[] | "\(.name) \(.mountPath)"' pod.json)
-  bind bucket pod$n/tmp/bucket
-  mount --rbind pod$n pod$n && mount -o remount,bind,ro pod$n
-done
-
-# field N FILTER: prints a part of the container's spec, with the pod's name put in.
-field() { jq -r ".spec.containers[0]$2" pod.json | sed "s/\$(POD_NAME)/shop-etcd-$1/"; }
-inside() {
-  echo env -i "${IMAGE_ENV[@]}" $(cat pod.env) $(field "$1" '.env[] | select(.value) | "\(.name)=\(.value)"') \
-    "$UNSHARE" --root="pod$1" --setuid="$user" --setgid="$user"
-}
-start_pod() { start "$1" $(inside "$1") $(field "$1" '.command[]'); }
-exec_in() { on "$1" $(inside "$1") "${@:2}"; }
-
-say "three pods with TLS and a backup, as a user without rights in a read-only root"
-for n in 0 1 2; do start_pod $n; done
-for n in 0 1 2; do for kind in startup readiness; do eventually probe $n $kind pod.json; done; done
-eventually exec_in 0 etcdctl put greeting hello
-eventually exec_in 1 etcdctl endpoint health --cluster
-eventually exec_in 2 etcdctl backup now
-prints . find bucket -type f
-
-say "a rolling update: the leader hands over before it ends"
-for n in 2 1 0; do
-  stop $n
-  cat $n.log >>ended
-  eventually exec_in $(((n + 1) % 3)) etcdctl put "without/$n" written
-  start_pod $n
-  eventually probe $n readiness pod.json
-done
-prints . grep -o 'leadership transfer finished' ended
-
-say "without a quorum a pod is alive and not ready"
-stop 1 2
-ends 22 503 probe 0 readiness pod.json
-run probe 0 liveness pod.json
-for n in 1 2; do start_pod $n; done
-
-say "a fourth member, as the notes say; the other pods stay as they are"
-eventually exec_in 0 etcdctl member add shop-etcd-3 --peer-urls=https://shop-etcd-3.$domain:2380 >/dev/null
-cp pod.json before.json
-apply $secure,join=true,members=4
-run cmp pod.json before.json
-start_pod 3
-eventually probe 3 readiness pod.json
-same "$(exec_in 3 etcdctl get --prefix without/ | grep -c written)" 3
+ends 1 replicaCount render --set replicaCount=3
+ends 1 'Set backup.url' render --set restoreFrom=latest
+ends 1 'Set only one' render --set tlsSecret=tls,tls.peer.auto=true
+ends 1 'Set tls.client.keys.ca' render --set tlsSecret=tls,tls.client.keys.ca=
+ends 1 'Set monitoring.podMonitor' render --set monitoring.rules=true
+ends 1 'Set fullnameOverride' render --set "nameOverride=$(printf 'x%.0s' {1..48})"

@@ -119,12 +119,3 @@ container() {
   echo '127.0.0.1 localhost' >"$1/etc/hosts"
 }
 UNSHARE=$(command -v unshare)
-
-json_of_yaml() { python3 -c 'import json, sys, yaml; json.dump(list(yaml.safe_load_all(sys.stdin)), sys.stdout)'; }
-# probe N KIND FILE: asks as the kubelet does, by the probe of the pod whose JSON is in the file.
-probe() {
-  local url='.spec.containers[0] | .[$kind].httpGet as $get
-    | ((.ports[]? | select(.name == $get.port).containerPort) // $get.port) as $port
-    | "http://\($get.host // $pod):\($port)\($get.path)"'
-  on "$1" curl -fsS -m 15 "$(jq -r --arg kind "$2Probe" --arg pod "192.0.2.1$1" "$url" "$3")"
-}

@@ -1,43 +1,88 @@
-{{/* The name of all objects. The labels of a StatefulSet's pods leave it 52 characters. */}}
-{{- define "oxetcd.name" -}}
-{{- $name := ternary .Release.Name (printf "%s-etcd" .Release.Name) (contains "etcd" .Release.Name) -}}
-{{- if gt (len $name) 52 }}{{ fail (printf "the name %s has more than 52 characters" $name) }}{{ end -}}
-{{- $name -}}
+{{/*
+What the templates derive from the values. `helm upgrade --reuse-values` brings the defaults of the
+release's earlier chart, so a value that the schema does not require may be missing.
+*/}}
+{{- define "oxetcd.facts" -}}
+{{- $layout := .Values.layout | default "oxetcd" }}
+{{- $bitnami := ne $layout "oxetcd" }}
+{{- /* Bitnami's names follow the alias that a parent chart gives it. */}}
+{{- $app := .Values.nameOverride | default (ternary .Chart.Name "etcd" (and $bitnami (ne .Chart.Name "oxetcd"))) }}
+{{- $name := .Values.fullnameOverride | default (ternary .Release.Name (printf "%s-%s" .Release.Name $app) (contains $app .Release.Name)) }}
+{{- $headless := printf "%s-%s" $name (ternary "headless" "peers" $bitnami) }}
+name: {{ quote $name }}
+bitnami: {{ $bitnami }}
+headless: {{ quote $headless }}
+domain: {{ $headless }}.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
+service: {{ $name }}.{{ .Release.Namespace }}.svc{{ if $bitnami }}.{{ .Values.clusterDomain }}{{ end }}
+port: {{ (((.Values.service).spec).ports | default list | first).port | default 2379 }}
+mount: {{ ternary "/bitnami/etcd" "/var/lib/etcd" $bitnami }}
+passwordKey: {{ (.Values.rootPassword).key | default (ternary "etcd-root-password" "password" $bitnami) | quote }}
+selector:
+  app.kubernetes.io/name: {{ ternary $app (.Values.nameOverride | default "oxetcd") $bitnami | quote }}
+  app.kubernetes.io/instance: {{ quote .Release.Name }}
+  {{- if eq $layout "bitnami" }}
+  app.kubernetes.io/component: etcd
+  {{- end }}
+{{- range $side, $dir := dict "client" "/etc/etcd/tls" "peer" "/etc/etcd/peer-tls" }}
+{{- $tls := dig $side dict ($.Values.tls | default dict) }}
+{{- $secret := $tls.secret | default $.Values.tlsSecret }}
+{{- $issued := and ($.Values.tls).issuer (not $secret) (not $tls.auto) }}
+{{ $side }}:
+  scheme: http{{ if or $secret $issued $tls.auto }}s{{ end }}
+  auto: {{ not (not $tls.auto) }}
+  {{- if or $secret $issued }}
+  issued: {{ not $secret }}
+  secret: {{ $secret | default (printf "%s-%s-tls" $name $side) | quote }}
+  requireCertificate: {{ dig "requireCertificate" true $tls }}
+  dir: {{ $dir }}
+  {{- range $file, $default := dict "cert" "tls.crt" "key" "tls.key" "ca" "ca.crt" }}
+  {{- with dig "keys" $file $default $tls }}
+  {{ $file }}: {{ $dir }}/{{ . }}
+  {{- end }}
+  {{- end }}
+  {{- end }}
+{{- end }}
 {{- end }}
 
-{{- define "oxetcd.labels" -}}
-app.kubernetes.io/name: oxetcd
-app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{/* An object's metadata. Takes the context, the name, and optionally labels and annotations. */}}
+{{- define "oxetcd.metadata" -}}
+{{- $root := first . }}
+{{- $more := concat (slice . 2) (list dict dict) }}
+{{- $selector := (include "oxetcd.facts" $root | fromYaml).selector -}}
+metadata:
+  {{- with index . 1 }}
+  name: {{ quote . }}
+  namespace: {{ quote $root.Release.Namespace }}
+  {{- end }}
+  labels: {{- merge dict (index $more 0 | default dict) $selector ($root.Values.labels | default dict) | toYaml | nindent 4 }}
+  {{- with merge dict (index $more 1 | default dict) ($root.Values.annotations | default dict) }}
+  annotations: {{- toYaml . | nindent 4 }}
+  {{- end }}
 {{- end }}
 
-{{- define "oxetcd.scheme" -}}
-http{{ if .Values.tlsSecret }}s{{ end }}
+{{/* The members, in the syntax of --initial-cluster. */}}
+{{- define "oxetcd.cluster" -}}
+{{- $f := include "oxetcd.facts" . | fromYaml }}
+{{- range until (int .Values.members) }}
+{{- if . }},{{ end }}{{ $f.name }}-{{ . }}={{ $f.peer.scheme }}://{{ $f.name }}-{{ . }}.{{ $f.domain }}:2380
+{{- end }}
 {{- end }}
 
-{{/* The domain in which each pod has its name. */}}
-{{- define "oxetcd.domain" -}}
-{{ include "oxetcd.name" . }}-peers.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
+{{/* The flags and variables of a container, as one map with the names of the variables. */}}
+{{- define "oxetcd.settings" -}}
+{{- $settings := dict }}
+{{- range .env }}{{ $_ := set $settings .name (.value | default "") }}{{ end }}
+{{- range concat (.command | default list) (.args | default list) }}
+{{- if hasPrefix "--" . }}
+{{- $flag := splitn "=" 2 (trimPrefix "--" .) }}
+{{- $_ := set $settings (print "ETCD_" ($flag._0 | upper | replace "-" "_")) ($flag._1 | default "true") }}
+{{- end }}
+{{- end }}
+{{- toYaml $settings }}
 {{- end }}
 
-{{/* The fields of the pod that the value `pod` may replace. */}}
-{{- define "oxetcd.pod" -}}
-automountServiceAccountToken: false
-# A service called etcd would give the pod variables that begin with ETCD_.
-enableServiceLinks: false
-terminationGracePeriodSeconds: 60
-securityContext:
-  runAsNonRoot: true
-  runAsUser: 65532
-  runAsGroup: 65532
-  fsGroup: 65532
-  fsGroupChangePolicy: OnRootMismatch
-  seccompProfile: {type: RuntimeDefault}
-affinity:
-  podAntiAffinity:
-    preferredDuringSchedulingIgnoredDuringExecution:
-    - weight: 100
-      podAffinityTerm:
-        topologyKey: kubernetes.io/hostname
-        labelSelector:
-          matchLabels: {{- include "oxetcd.labels" . | nindent 12 }}
+{{/* A quantity as a number, because Kubernetes stores 1.5Gi as 1536Mi. */}}
+{{- define "oxetcd.bytes" -}}
+{{- $units := dict "m" 1e-3 "" 1 "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "Ki" 0x1p10 "Mi" 0x1p20 "Gi" 0x1p30 "Ti" 0x1p40 }}
+{{- mulf (regexFind "^[0-9.]+" .) (get $units (regexFind "[a-zA-Z]*$" .)) | int64 }}
 {{- end }}

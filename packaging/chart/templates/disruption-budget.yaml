@@ -1,9 +1,8 @@
+{{- $f := include "oxetcd.facts" . | fromYaml -}}
 apiVersion: policy/v1
 kind: PodDisruptionBudget
-metadata:
-  name: {{ include "oxetcd.name" . }}
-  labels: {{- include "oxetcd.labels" . | nindent 4 }}
+{{ include "oxetcd.metadata" (list . $f.name) }}
 spec:
   maxUnavailable: 1
   selector:
-    matchLabels: {{- include "oxetcd.labels" . | nindent 6 }}
+    matchLabels: {{- toYaml $f.selector | nindent 6 }}

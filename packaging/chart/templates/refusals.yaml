@@ -1,0 +1,97 @@
+{{- /* Refuses, before anything has changed, what cannot be done. `helm template` finds no objects. */}}
+{{- $f := include "oxetcd.facts" . | fromYaml }}
+{{- $namespace := .Release.Namespace }}
+{{- $members := int .Values.members }}
+{{- $app := get $f.selector "app.kubernetes.io/name" }}
+{{- $peers := printf "%s://%s" $f.peer.scheme $f.domain }}
+{{- $orphan := printf "run `kubectl -n %s delete statefulset %s --cascade=orphan`, which leaves the pods running, and upgrade again" $namespace $f.name }}
+{{- $moved := "the members have stored their peer URLs under %s, which cannot change to %s. Keep layout, clusterDomain and the peers' TLS as they were (tls.client may change), or uninstall the release and install it under another name with restoreFrom" }}
+
+{{- /* The values alone. */}}
+{{- if gt (len $f.name) 52 }}
+  {{- fail (printf "the name %s has more than 52 characters, which the pods' labels cannot hold. Set fullnameOverride" $f.name) }}
+{{- end }}
+{{- range $side, $tls := pick $f "client" "peer" }}
+  {{- if and $tls.auto $tls.secret }}
+    {{- fail (printf "tls.%s.auto would ignore the Secret %s. Set only one of them" $side $tls.secret) }}
+  {{- else if and $tls.requireCertificate (not $tls.ca) }}
+    {{- fail (printf "without a CA, the %s port would accept certificates from every public CA. Set tls.%s.keys.ca" $side $side) }}
+  {{- end }}
+{{- end }}
+{{- if and .Values.restoreFrom (not .Values.backup.url) (not (contains "/" .Values.restoreFrom)) }}
+  {{- fail (printf "restoreFrom=%s needs a backup. Set backup.url, or give a snapshot's URL or absolute path" .Values.restoreFrom) }}
+{{- end }}
+{{- if and (.Values.monitoring).rules (not .Values.monitoring.podMonitor) }}
+  {{- fail "monitoring.rules would never fire, because they select the PodMonitor's job. Set monitoring.podMonitor=true" }}
+{{- end }}
+
+{{- $live := lookup "apps/v1" "StatefulSet" $namespace $f.name }}
+{{- if $live }}
+  {{- $old := include "oxetcd.liveSettings" $live | fromYaml }}
+  {{- $selector := $live.spec.selector.matchLabels }}
+  {{- if or (ne $live.spec.serviceName $f.headless) (ne (toJson $selector) (toJson $f.selector)) }}
+    {{- $layout := ternary "bitnami" "bitnami-8" (hasKey $selector "app.kubernetes.io/component") }}
+    {{- fail (printf "the selector %s and the Service %s of the StatefulSet cannot change. Set layout=%s, and keep nameOverride as it was" (toJson $selector) $live.spec.serviceName (ternary "oxetcd" $layout (hasSuffix "-peers" $live.spec.serviceName))) }}
+  {{- end }}
+  {{- $oldPeers := regexReplaceAll `\$\(\w+\)\.|:2380$` (get $old "ETCD_INITIAL_ADVERTISE_PEER_URLS") "" }}
+  {{- if ne $oldPeers $peers }}
+    {{- fail (printf $moved $oldPeers $peers) }}
+  {{- end }}
+  {{- if not $live.spec.volumeClaimTemplates }}
+    {{- fail "the pods have no claims, so replacing them would lose the data. Save a snapshot, and install another release with restoreFrom" }}
+  {{- end }}
+  {{- $claim := (first $live.spec.volumeClaimTemplates).spec }}
+  {{- $size := $claim.resources.requests.storage }}
+  {{- if ne (include "oxetcd.bytes" $size) (include "oxetcd.bytes" .Values.storage.size) }}
+    {{- fail (printf "Kubernetes cannot change a StatefulSet's claims. Set storage.size=%s. For another size, resize each claim, %s" $size $orphan) }}
+  {{- end }}
+  {{- $class := ternary ($claim.storageClassName | default "-") "" (hasKey $claim "storageClassName") }}
+  {{- if ne $class (.Values.storage.className | default "") }}
+    {{- fail (printf "Kubernetes cannot change a StatefulSet's claims. Set storage.className=%q. For another class, %s; then replace the volumes one at a time, which needs three members" $class $orphan) }}
+  {{- end }}
+  {{- if and .Values.restoreFrom $live.status.readyReplicas (ne .Values.restoreFrom (get $old "ETCD_RESTORE_FROM")) }}
+    {{- fail "restoreFrom applies only to empty volumes, and this cluster is serving. Uninstall the release, and either delete its claims or install it under another name" }}
+  {{- end }}
+  {{- if not (hasKey $old "ETCD_AUTO_MEMBERSHIP") }}
+    {{- if ne $members (int $live.spec.replicas) }}
+      {{- fail (printf "the running pods cannot add or remove members. Upgrade with members=%d first, and scale afterwards" (int $live.spec.replicas)) }}
+    {{- end }}
+    {{- if $f.bitnami }}{{ include "oxetcd.checkTakeover" (list . $live) }}{{ end }}
+  {{- end }}
+  {{- if ne $live.spec.podManagementPolicy "Parallel" }}
+    {{- fail (print "the pods must start together, and Kubernetes cannot change podManagementPolicy. To change it, " $orphan) }}
+  {{- end }}
+{{- else }}
+  {{- /* The release under another name. A parent chart may have other clusters. */}}
+  {{- range (lookup "apps/v1" "StatefulSet" $namespace "").items }}
+    {{- if and
+      (eq (dig "annotations" "meta.helm.sh/release-name" "" .metadata) $.Release.Name)
+      (eq (first .spec.template.spec.containers).name "etcd")
+      (or $.Chart.IsRoot $f.bitnami (eq (dig "labels" "app.kubernetes.io/name" "" .metadata) $app)) }}
+      {{- fail (printf "an empty cluster %s would replace this release's cluster. Set fullnameOverride=%s" $f.name .metadata.name) }}
+    {{- end }}
+  {{- end }}
+  {{- /* The claims of an earlier installation. */}}
+  {{- with (lookup "v1" "PersistentVolumeClaim" $namespace (printf "data-%s-0" $f.name)).metadata }}
+    {{- $oldPeers := dig "annotations" "oxetcd/peers" "" . | splitList " " | last }}
+    {{- if and $oldPeers (ne $oldPeers $peers) }}
+      {{- fail (printf $moved $oldPeers $peers) }}
+    {{- else if and (not $oldPeers) (not $f.bitnami) (ne (dig "labels" "app.kubernetes.io/name" "oxetcd" .) "oxetcd") }}
+      {{- fail (printf "the claim %s is from another chart, whose members have other peer URLs. Set layout=bitnami to take over Bitnami's, or choose another release name" .name) }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+
+{{- /* A certificate's DER encoding holds its names as plain text. */}}
+{{- if and $f.peer.secret (not $f.peer.issued) }}
+  {{- $pem := lookup "v1" "Secret" $namespace $f.peer.secret | dig "data" (base $f.peer.cert) "" | b64dec }}
+  {{- with regexFind "BEGIN CERTIFICATE-----[^-]+" $pem | splitList "-" | last | nospace | b64dec | lower }}
+    {{- $certificate := . }}
+    {{- range until $members }}
+      {{- $host := printf "%s-%d.%s" $f.name . $f.domain }}
+      {{- if not (or (contains $host $certificate) (contains (print "*." $f.domain) $certificate)) }}
+        {{- fail (printf "the certificate in the Secret %s is not valid for the member %s. Renew it with the name *.%s" $f.peer.secret $host $f.domain) }}
+      {{- end }}
+    {{- end }}
+  {{- end }}
+{{- end }}
