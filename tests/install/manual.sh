@@ -14,8 +14,8 @@ rm -rf /opt/oxetcd /opt/etcd-old /var/lib/etcd
 
 # Each block becomes the file blocks/PAGE/LINE-HEADING.
 for page in "$SOURCE"/{README.md,docs/start/*.md,docs/operate/security.md}; do
-  # tests/kubernetes/kubeadm runs this page on real nodes.
-  [[ $page != */migrate-kubeadm.md ]] || continue
+  # tests/kubernetes/kubeadm runs these pages on real nodes.
+  [[ $page != */@(migrate-kubeadm|helm|migrate-bitnami).md ]] || continue
   directory=$WORK/blocks/$(basename "$page" .md)
   mkdir -p "$directory"
   awk -v directory="$directory" -f "$SOURCE/tests/install/blocks.awk" "$page"
