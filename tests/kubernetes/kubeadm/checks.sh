@@ -21,6 +21,15 @@ prints() {
   fi
 }
 
+# fails_with PATTERN COMMAND..: the command fails, and a line of its output matches.
+fails_with() {
+  local output
+  if output=$("${@:2}" 2>&1) || ! grep -qE -- "$1" <<<"$output"; then
+    printf '%s\nexpected a failure with /%s/ from: %s\n' "$output" "$1" "${*:2}" >&2
+    return 1
+  fi
+}
+
 # eventually COMMAND..: repeats a command until it succeeds.
 eventually() {
   local end=$((SECONDS + PATIENCE_SECONDS)) output

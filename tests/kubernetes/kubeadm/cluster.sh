@@ -7,6 +7,9 @@ TLS=(--cacert "$PKI/ca.crt" --cert "$PKI/server.crt" --key "$PKI/server.key")
 # The cluster cannot be reached from outside its namespace, so its secrets can be constants.
 TOKEN=abcdef.0123456789abcdef
 CERTIFICATE_KEY=$(printf '%064d' 1)
+# Without elections, these two components need no restart after each outage of etcd.
+export WITHOUT_ELECTIONS="controllerManager: {extraArgs: [{name: leader-elect, value: 'false'}]}
+scheduler: {extraArgs: [{name: leader-elect, value: 'false'}]}"
 
 # node_settings N: prints what InitConfiguration and JoinConfiguration have in common.
 node_settings() {
@@ -41,6 +44,7 @@ $1
 apiVersion: kubelet.config.k8s.io/v1beta1
 kind: KubeletConfiguration
 cgroupDriver: cgroupfs
+clusterDNS: [192.0.2.10]
 failSwapOn: false
 makeIPTablesUtilChains: false
 maxOpenFiles: $(ulimit -Hn)

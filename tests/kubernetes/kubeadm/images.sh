@@ -5,14 +5,16 @@
 ETCD_IMAGE=registry.k8s.io/etcd:3.5.21-0
 # The nodes import this image from the archive when they follow the runbook.
 export OXETCD_IMAGE=localhost/oxetcd/etcd:3.7.1-0
+# The last oxetcd whose chart had no automatic membership. It is packed from $EARLIER_OXETCD.
+EARLIER_IMAGE=localhost/oxetcd/etcd:3.7.1-old
 
-# pack NAME PROGRAM: writes an image that has the program and its libraries, in the format of `docker save`.
+# pack NAME PROGRAM..: writes an image of the programs and their libraries, as `docker save` does.
 pack() {
   local name=${2##*/} root=$WORK/packing/root library digest
   mkdir -p "$root"/{usr/local/bin,etc,tmp}
-  cp -L "$2" "$root/usr/local/bin"
+  cp -L "${@:2}" "$root/usr/local/bin"
   # For conda's binaries, ldd does not print the path of the dynamic loader, so that of Bash is added.
-  for library in $(ldd "$2" "$BASH" 2>/dev/null | grep -oP '\s\K/\S+'); do install -D "$library" "$root$library"; done
+  for library in $(ldd "${@:2}" "$BASH" 2>/dev/null | grep -oP '\s\K/\S+'); do install -D "$library" "$root$library"; done
   tar -C "$root" -cf "$WORK/packing/layer.tar" .
   digest=$(sha256sum <"$WORK/packing/layer.tar")
   cat >"$WORK/packing/config.json" <<END
@@ -21,7 +23,7 @@ pack() {
  "rootfs": {"type": "layers", "diff_ids": ["sha256:${digest%% *}"]}}
 END
   echo "[{\"Config\": \"config.json\", \"RepoTags\": [\"$1\"], \"Layers\": [\"layer.tar\"]}]" >"$WORK/packing/manifest.json"
-  tar -C "$WORK/packing" -cf "$WORK/images/$name.tar" manifest.json config.json layer.tar
+  tar -C "$WORK/packing" -cf "$WORK/images/${1##*/}.tar" manifest.json config.json layer.tar
   rm -r "$WORK/packing"
 }
 
@@ -35,7 +37,11 @@ pack_images() {
 int main(int count, char **arguments) { signal(SIGTERM, _exit); while (count == 1) pause(); }
 END
   pack registry.k8s.io/pause:3.10.1 "$WORK/pause"
-  pack $ETCD_IMAGE "$1"
+  pack $ETCD_IMAGE "$1" "${1%/*}/etcdctl"
+  if [ -n "${EARLIER_OXETCD:-}" ]; then
+    for name in etcd etcdctl; do ln -sr "$EARLIER_OXETCD" "$WORK/$name"; done
+    pack $EARLIER_IMAGE "$WORK"/{etcd,etcdctl}
+  fi
   for name in kube-apiserver kube-controller-manager kube-scheduler; do
     pack "registry.k8s.io/$name:$KUBERNETES" "$2/$name"
   done

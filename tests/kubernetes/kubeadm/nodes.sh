@@ -78,7 +78,7 @@ cni.bin_dir = "/opt/bin"
 END
   cat >"$root/etc/cni/net.d/pods.conflist" <<END
 {"cniVersion": "0.4.0", "name": "pods", "plugins": [{"type": "bridge", "bridge": "pods", "isDefaultGateway": true,
-  "ipam": {"type": "host-local", "subnet": "10.244.$1.0/24", "dataDir": "/run/cni-ipam"}}]}
+  "hairpinMode": true, "ipam": {"type": "host-local", "subnet": "10.244.$1.0/24", "dataDir": "/run/cni-ipam"}}]}
 END
 }
 

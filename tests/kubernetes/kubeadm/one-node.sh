@@ -1,15 +1,14 @@
 # shellcheck shell=bash
 # The life of a cluster with one node: it goes from etcd 3.5 to oxetcd and back in three ways, and then finalizes.
+# The Helm chart's first scenario then uses the same node.
 
 RUNBOOK=docs/start/migrate-kubeadm.md
 
 start_with_etcd() {
   say "kubeadm init with etcd 3.5"
   boot 0
-  # Without elections, these two components need no restart after each outage of etcd.
   init "etcd: {local: {imageTag: ${ETCD_IMAGE##*:}}}
-controllerManager: {extraArgs: [{name: leader-elect, value: 'false'}]}
-scheduler: {extraArgs: [{name: leader-elect, value: 'false'}]}"
+$WITHOUT_ELECTIONS"
   follow 0 migrate-kubeadm 1
   follow 0 kubeadm 'Copy the tools'
   follow 0 migrate-kubeadm 2
@@ -143,3 +142,6 @@ roll_back
 kill_and_take_over after-the-rollback
 finalize
 all_blocks_ran migrate-kubeadm
+
+start_addons
+run_scenarios essentials

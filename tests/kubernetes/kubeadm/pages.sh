@@ -4,7 +4,7 @@
 # Each block becomes the file blocks/PAGE/LINE-HEADING.
 extract_blocks() {
   local page
-  for page in start/migrate-kubeadm operate/kubeadm; do
+  for page in start/migrate-kubeadm operate/kubeadm start/helm start/migrate-bitnami; do
     mkdir -p "$WORK/blocks/${page#*/}"
     awk -v directory="$WORK/blocks/${page#*/}" -f "$SOURCE/tests/install/blocks.awk" "$SOURCE/docs/$page.md"
   done

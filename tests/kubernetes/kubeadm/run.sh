@@ -2,18 +2,22 @@
 # Runs oxetcd's image as the etcd of a kubeadm cluster whose nodes each have their own containerd,
 # runc and kubelet, and runs the commands of the manual's kubeadm pages on those nodes.
 #
-#   run.sh PART IMAGE_ARCHIVE ETCD TOOLS
+#   run.sh PART IMAGE_ARCHIVE ETCD TOOLS [SCENARIO..]
 #
-# PART is one-node or three-nodes. IMAGE_ARCHIVE is an OCI archive from `cargo xtask image`, ETCD is
-# the binary of etcd 3.5, and TOOLS is the directory that .ci/tools prints.
+# PART is one-node, three-nodes or chart. IMAGE_ARCHIVE is an OCI archive from `cargo xtask image`,
+# ETCD is the binary of etcd 3.5, next to its etcdctl, and TOOLS is the directory that .ci/tools
+# prints. The part `chart` runs the named scenarios of the Helm chart, or all in chart/scenarios.
+# Those that upgrade the earlier chart need the binary of commit 31df819d in EARLIER_OXETCD.
 #
-# It needs root, cc, curl, iproute2, procps, util-linux, a merged /usr, 3 GB of memory, and 4 GB under
-# target/ on a file system that can hold overlayfs layers. It needs neither systemd nor a registry.
+# It needs root, cc, curl, iproute2, iptables, jq, procps, /usr/bin/python3, util-linux, a merged
+# /usr, 3 GB of memory, and 5 GB under target/ on a file system that can hold overlayfs layers. The
+# kernel must have br_netfilter. It needs neither systemd nor a registry.
 # With cgroup v2, the root cgroup must be able to delegate its controllers.
 #
 # Everything runs in namespaces without a route to the outside. A node sees the machine's /usr
 # read-only and none of its sockets, and cannot write global kernel parameters. Unlike on a real node,
-# a short script replaces systemctl, OOM scores are not lowered, and there is no kube-proxy or CoreDNS.
+# a short script replaces systemctl, OOM scores are not lowered, and kube-proxy and CoreDNS are
+# processes of the node that run only for the chart.
 # After a failure, the nodes' logs are in target/kubeadm-logs.
 set -Eeuo pipefail
 HERE=$(dirname "$(realpath "$0")")
@@ -28,6 +32,8 @@ SOURCE=$(realpath "$HERE/../../..")
 . "$HERE/cluster.sh"
 # shellcheck source=pages.sh
 . "$HERE/pages.sh"
+# shellcheck source=chart/harness.sh
+. "$HERE/chart/harness.sh"
 
 # The script runs again as the first process of new namespaces, so that its exit kills all nodes.
 if [ "${1:-}" = --inside ]; then
@@ -39,10 +45,16 @@ if [ "${1:-}" = --inside ]; then
   exit
 fi
 
-if [ $# != 4 ] || [ ! -f "$HERE/$1.sh" ]; then
-  echo "usage: $0 one-node|three-nodes IMAGE_ARCHIVE ETCD TOOLS" >&2
+if [ $# -lt 4 ] || [ ! -f "$HERE/$1.sh" ]; then
+  echo "usage: $0 one-node|three-nodes|chart IMAGE_ARCHIVE ETCD TOOLS [SCENARIO..]" >&2
   exit 2
 fi
+for name in "${@:5}"; do
+  if [ "$1" != chart ] || ! declare -F "scenario_$name" >/dev/null; then
+    echo "the part $1 has no scenario \"$name\"" >&2
+    exit 2
+  fi
+done
 
 keep_logs() {
   local logs=$SOURCE/target/kubeadm-logs
@@ -68,13 +80,14 @@ export WORK
 trap clean_up EXIT
 mkdir "$WORK"/{bin,images,backup}
 cp -L "$4"/kube{adm,let,ctl} "$4"/{containerd,containerd-shim-runc-v2,ctr,runc,bridge,host-local,loopback} "$WORK/bin"
-for script in "$HERE"/on-node/*.sh; do install "$script" "$WORK/bin/$(basename "$script" .sh)"; done
+cp -L "$4"/{helm,kube-proxy,coredns,minio,mc} "$WORK/bin"
+for script in "$HERE"/on-node/*.{sh,py}; do install "$script" "$WORK/bin/$(basename "${script%.*}")"; done
 cp "$2" "$WORK/images/oxetcd.oci"
 KUBERNETES=$("$WORK/bin/kubeadm" version -o short)
 export KUBERNETES
 pack_images "$3" "$4"
 
-unshare --mount --net --pid --fork --kill-child --mount-proc bash "$0" --inside "$PART" </dev/null &
+unshare --mount --net --pid --fork --kill-child --mount-proc bash "$0" --inside "$PART" "${@:5}" </dev/null &
 child=$!
 wait $child
 child=
