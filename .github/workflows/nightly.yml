@@ -18,17 +18,19 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [sim, mutants, torture, kubeadm, failures, limits, soak, fuzz]
+        part: [sim, mutants, torture, kubeadm, chart, failures, limits, soak, fuzz]
     # The torture test needs Debian, root, FUSE and network namespaces, and the kubeadm nodes need cgroups.
     container:
       image: rust:1.95-bookworm
       options: --privileged
     steps:
       - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0
       - run: git config --global --add safe.directory "$PWD"
-      - if: matrix.part == 'kubeadm' || matrix.part == 'failures'
+      - if: matrix.part == 'kubeadm' || matrix.part == 'chart' || matrix.part == 'failures'
         uses: mamba-org/setup-micromamba@v2
-      - if: matrix.part == 'kubeadm' || matrix.part == 'failures'
+      - if: matrix.part == 'kubeadm' || matrix.part == 'chart' || matrix.part == 'failures'
         run: apt-get -qq update && apt-get -qq install -y python3-venv
       - if: matrix.part == 'torture' || matrix.part == 'failures'
         uses: actions/setup-go@v5
