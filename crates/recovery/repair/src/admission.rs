@@ -12,6 +12,7 @@
 use api::ids::MemberId;
 use member_core::autopilot;
 use membership::{InitialCluster, Member};
+use mutants::{Mutant, is_on};
 
 use crate::{
     healing::{self, Decision, Request, Step, View},
@@ -46,9 +47,10 @@ pub fn join(
         return refusal;
     }
     let former = members.members().find(|member| Peer::from(*member).is_at(&request.urls));
-    if former.is_some_and(|own| own.id == id && own.is_learner && !own.is_started()) {
+    let is_new = |own: &Member| own.id == id && own.is_learner && !own.is_started();
+    if let Some(own) = former.filter(|own| is_new(own) || is_on(Mutant::EmptyKeepsId)) {
         let members = members.members().map(Peer::from).collect();
-        return Step::Respond(Decision::Join { new_id: id.0, members });
+        return Step::Respond(Decision::Join { new_id: own.id.0, members });
     }
     if id.0 == 0 || members.is_removed(id) || members.member(id).is_some() {
         return Step::Respond(Decision::Gone);
@@ -121,7 +123,7 @@ pub fn promote(view: &View, id: MemberId, wanted: Option<&InitialCluster>) -> St
 
 /// Returns the response to a member at `urls`, if the last `etcdutl resize` has left it out.
 pub fn unwanted(wanted: Option<&InitialCluster>, urls: &[String]) -> Option<Step> {
-    wanted.filter(|list| !is_listed(list, urls)).map(|_| {
+    wanted.filter(|list| !is_listed(list, urls) && !is_on(Mutant::SurplusReturns)).map(|_| {
         wait(
             "the last `etcdutl resize` did not list this member; stop the member, or run that \
              command with a list that has it",

@@ -8,6 +8,7 @@
 //! 5. Sealed data is never abandoned, so a late or duplicate founder never gets to serve.
 
 use api::ids::ClusterId;
+use mutants::{Mutant, is_on};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -135,7 +136,8 @@ pub fn start_empty<'a>(
             Err(why) => doubts.push(format!("{} {why}", seen.peer.name)),
         }
     }
-    if !doubts.is_empty() {
+    let is_enough = is_on(Mutant::MajorityFounds) && doubts.len() <= nonces.len();
+    if !doubts.is_empty() && !is_enough {
         return Start::Wait(format!(
             "a cluster is founded only if every listed member confirms that it is empty, but {}",
             doubts.join("; ")
@@ -228,11 +230,13 @@ pub fn review(own: &MemberReport, name: &str, roster: &[Peer], others: &[Seen]) 
     if ours().any(|other| other.removed.contains(&own.member)) {
         return Review::Leave(removal(own.stage));
     }
-    if is_stranded(own, name, roster, others) {
+    if is_stranded(own, name, roster, others) && !is_on(Mutant::StrandedStays) {
         return Review::Leave(Hold::Abandoned);
     }
     let is_rival = |other: &MemberReport| {
-        !are_related(own, other) && other.service >= own.service.max(Service::Imminent)
+        !are_related(own, other)
+            && other.service >= own.service.max(Service::Imminent)
+            && !is_on(Mutant::RivalsIgnored)
     };
     if let Some(rival) = others.iter().find(|seen| seen.running().is_some_and(is_rival)) {
         return Review::Leave(Hold::Rival(rival.peer.name.clone()));
@@ -253,7 +257,7 @@ pub fn review(own: &MemberReport, name: &str, roster: &[Peer], others: &[Seen]) 
             Stage::Formed
         }
     };
-    match awaited.is_empty() {
+    match awaited.is_empty() || is_on(Mutant::ServesUnformed) {
         true => Review::Advance(next),
         false => Review::Wait(format!("the new cluster is waiting for {}", awaited.join(", "))),
     }

@@ -6,6 +6,7 @@
 
 use api::ids::MemberId;
 use membership::{InitialCluster, Member};
+use mutants::{Mutant, is_on};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -101,7 +102,10 @@ pub fn next_step(view: &View, list: &InitialCluster) -> Step {
         staying.iter().copied().filter(|it| !it.is_learner && view.is_healthy(it.id)).collect();
     // Listed members that have yet to join count, so that a wrong list cannot leave a single copy.
     let size = list.iter().count().max(staying.len());
-    if healthy.len() <= size / 2 && surplus.iter().any(|member| !member.is_learner) {
+    if healthy.len() <= size / 2
+        && surplus.iter().any(|member| !member.is_learner)
+        && !is_on(Mutant::ResizeCostsQuorum)
+    {
         let is_healthy = |urls: &[String]| healthy.iter().any(|it| Peer::from(*it).is_at(urls));
         let missing: Vec<&str> =
             list.iter().filter(|(_, urls)| !is_healthy(urls)).map(|(name, _)| name).collect();

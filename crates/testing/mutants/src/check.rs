@@ -57,6 +57,12 @@ checks! {
     ClusterIds = "recovery: unique cluster IDs";
     Twins = "recovery: one of two twins stops";
     RejoinQuorum = "recovery: rejoining preserves quorum";
+    Founding = "auto-membership: only empty members found";
+    OneCluster = "auto-membership: one cluster serves";
+    OneHistory = "auto-membership: members share one history";
+    WritesKept = "auto-membership: acknowledged writes are safe";
+    Scaling = "auto-membership: scaling preserves quorum";
+    Converges = "auto-membership: all listed members come to serve";
     WalRetained = "backup: WAL retained until uploaded";
     Restorable = "backup: healthy means restorable";
     LastCopy = "backup: the last good copy is kept";

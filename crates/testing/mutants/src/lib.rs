@@ -230,6 +230,20 @@ mutants! {
         "a member applies a committed entry only after its own disk has synced it";
     BackendAheadOfWal = "backend-ahead-of-wal", "oxetcd", "raft_node::Node::durable", Restart,
         "the backend is committed with entries that the member's WAL has not synced";
+    MajorityFounds = "majority-founds", "oxetcd", "repair::founding", Founding,
+        "a cluster is founded as soon as a majority of the listed members is empty";
+    ServesUnformed = "serves-unformed", "oxetcd", "repair::founding", WritesKept,
+        "a founder serves clients before the other listed members vote";
+    RivalsIgnored = "rivals-ignored", "oxetcd", "repair::founding", OneCluster,
+        "members on old volumes serve beside an unrelated cluster";
+    StrandedStays = "stranded-stays", "oxetcd", "repair::founding", Converges,
+        "a member keeps the data of a cluster that has lost its quorum before it formed";
+    EmptyKeepsId = "empty-keeps-id", "oxetcd", "repair::admission", OneHistory,
+        "a member that has lost its volume starts again under its former ID";
+    SurplusReturns = "surplus-returns", "oxetcd", "repair::admission", Scaling,
+        "a member that a resize has removed joins again before its pod is deleted";
+    ResizeCostsQuorum = "resize-costs-quorum", "oxetcd", "repair::resize", Scaling,
+        "a resize removes voters although those that stay are no healthy quorum";
 }
 
 #[cfg(feature = "switch")]

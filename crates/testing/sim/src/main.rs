@@ -1,5 +1,6 @@
 //! `sim [--seeds N] [--from SEED] [--every N] [--threads N]` runs seeds and prints a summary.
-//! Running a failed seed alone reproduces its failure.
+//! Running a failed seed alone reproduces its failure. `--only cluster` and
+//! `--only auto-membership` run one part of each seed.
 //!
 //! With the feature `switch`, `--mutant NAME` runs the seeds with a mutant, and `--table FILE`
 //! finds the first seed that catches each mutant and writes the table.
@@ -8,7 +9,7 @@
 
 use std::process::ExitCode;
 
-use sim::runner::{Seeds, remember_panics, run_many};
+use sim::runner::{Part, Seeds, remember_panics, run_many};
 
 /// The C library's allocator would take a seventh of the run time.
 #[global_allocator]
@@ -20,6 +21,7 @@ struct Options {
     from: u64,
     every: u64,
     threads: usize,
+    parts: &'static [Part],
     mutant: Option<String>,
     table: Option<String>,
 }
@@ -31,7 +33,8 @@ impl Options {
 }
 
 fn options() -> Result<Options, String> {
-    let mut options = Options { seeds: 100, every: 1, threads: 2, ..Options::default() };
+    let mut options =
+        Options { seeds: 100, every: 1, threads: 2, parts: Part::ALL, ..Options::default() };
     let mut args = std::env::args().skip(1);
     while let Some(name) = args.next() {
         let value = args.next().ok_or_else(|| format!("{name} requires a value"))?;
@@ -41,6 +44,9 @@ fn options() -> Result<Options, String> {
             "--from" => options.from = number()?,
             "--every" => options.every = number()?.max(1),
             "--threads" => options.threads = usize::try_from(number()?).unwrap_or(1).max(1),
+            "--only" if value == "cluster" => options.parts = &[Part::Cluster],
+            "--only" if value == "auto-membership" => options.parts = &[Part::AutoMembership],
+            "--only" => return Err("--only requires cluster or auto-membership".to_owned()),
             "--mutant" => options.mutant = Some(value),
             "--table" => options.table = Some(value),
             _ => return Err(format!("unknown option {name}")),
@@ -70,7 +76,7 @@ fn main() -> ExitCode {
 /// Runs the seeds without mutants, and returns whether all passed.
 fn plain(options: &Options) -> Result<bool, String> {
     let failed = |what: &str| println!("FAILED {what}");
-    let sums = run_many(options.seeds(), options.threads, failed);
+    let sums = run_many(options.seeds(), options.parts, options.threads, failed);
     println!("{}", sums.summary());
     Ok(sums.failures.is_empty())
 }

@@ -6,7 +6,7 @@ use mutants::Mutant;
 
 use crate::{
     cluster::kill_then_lose_power,
-    runner::{Seeds, describe, run_one},
+    runner::{Part, Seeds, describe, run_one},
     verdict::{Check, Failure},
 };
 
@@ -36,10 +36,11 @@ pub fn hunt(mutant: Mutant, seeds: Seeds) -> Row {
     let mut row = Row { mutant, caught: None, others: BTreeMap::new() };
     // A mutant that makes the script itself panic is left to the seeds.
     let scripted = row.catch(|| std::panic::catch_unwind(kill_then_lose_power).unwrap_or(Ok(())));
+    let part = Part::of(mutant.check());
     let seeded = |at| {
         let seed = seeds.from + at * seeds.every;
-        let failure = row.catch(|| run_one(seed).map(drop))?;
-        Some((at + 1, describe(seed, &failure)))
+        let failure = row.catch(|| run_one(part, seed).map(drop))?;
+        Some((at + 1, describe(part, seed, &failure)))
     };
     let scripted = scripted.map(|failure| (0, failure.to_string()));
     row.caught = scripted.or_else(|| (0..seeds.count).find_map(seeded));

@@ -14,7 +14,7 @@ use std::{
 use rand::{SeedableRng, rngs::StdRng};
 
 use crate::{
-    cluster::{Report, Swarm, run},
+    cluster::{Report, Swarm, run, run_automatic},
     verdict::{Check, Failure, fail},
 };
 
@@ -24,6 +24,30 @@ pub struct Seeds {
     pub count: u64,
     /// The step between seeds. For example, every seventh seed from 1 has a backup.
     pub every: u64,
+}
+
+/// The runs of one seed, which are independent of each other.
+#[derive(Clone, Copy, Debug)]
+pub enum Part {
+    Cluster,
+    AutoMembership,
+}
+
+impl Part {
+    pub const ALL: &[Part] = &[Part::Cluster, Part::AutoMembership];
+
+    /// Returns the part that is meant to catch the mutants of this check.
+    pub fn of(check: Check) -> Part {
+        match check {
+            Check::Founding
+            | Check::OneCluster
+            | Check::OneHistory
+            | Check::WritesKept
+            | Check::Scaling
+            | Check::Converges => Part::AutoMembership,
+            _ => Part::Cluster,
+        }
+    }
 }
 
 /// The results of many runs.
@@ -105,8 +129,12 @@ pub fn remember_panics() {
     std::panic::set_hook(Box::new(|info| LAST_PANIC.set(info.to_string())));
 }
 
-/// Runs one seed. A panic, such as a violated invariant in a member, is a failure too.
-pub fn run_one(seed: u64) -> Result<Report, Failure> {
+/// Runs one part of a seed. A panic, such as a violated invariant in a member, is a failure too.
+pub fn run_one(part: Part, seed: u64) -> Result<Report, Failure> {
+    let run = match part {
+        Part::Cluster => run,
+        Part::AutoMembership => run_automatic,
+    };
     catch_unwind(|| run(seed)).unwrap_or_else(|_| {
         let what = LAST_PANIC.with_borrow(Clone::clone);
         fail(Check::Assertion, format!("a broken invariant stopped a member: {what}"))
@@ -114,12 +142,20 @@ pub fn run_one(seed: u64) -> Result<Report, Failure> {
 }
 
 /// Describes the failure of a seed, followed by the parameters of its run.
-pub fn describe(seed: u64, failure: &Failure) -> String {
+pub fn describe(part: Part, seed: u64, failure: &Failure) -> String {
+    if let Part::AutoMembership = part {
+        return format!("seed {seed} (--only auto-membership): {failure}");
+    }
     format!("seed {seed}: {failure}\n{:?}", Swarm::draw(&mut StdRng::seed_from_u64(seed)))
 }
 
 /// Runs the seeds on `threads` threads, and calls `failed` for each failure as it occurs.
-pub fn run_many(seeds: Seeds, threads: usize, failed: impl Fn(&str) + Sync) -> Sums {
+pub fn run_many(
+    seeds: Seeds,
+    parts: &[Part],
+    threads: usize,
+    failed: impl Fn(&str) + Sync,
+) -> Sums {
     let began = Instant::now();
     let Seeds { from, count, every } = seeds;
     let next = AtomicU64::new(from);
@@ -133,13 +169,14 @@ pub fn run_many(seeds: Seeds, threads: usize, failed: impl Fn(&str) + Sync) -> S
                     if seed >= end {
                         return;
                     }
-                    let outcome = run_one(seed);
+                    let run =
+                        |part: &Part| run_one(*part, seed).map_err(|it| describe(*part, seed, &it));
+                    let outcome: Result<Vec<Report>, String> = parts.iter().map(run).collect();
                     let mut sums = sums.lock().expect("no thread panics while holding the lock");
                     sums.seeds += 1;
                     match outcome {
-                        Ok(report) => sums.add(report),
-                        Err(failure) => {
-                            let what = describe(seed, &failure);
+                        Ok(reports) => reports.into_iter().for_each(|report| sums.add(report)),
+                        Err(what) => {
                             failed(&what);
                             sums.failures.push((seed, what));
                         }

@@ -17,6 +17,7 @@ use member_core::{
     store::Parts,
 };
 use raft_node::Input;
+use repair::member_report::{MemberReport, Position, State};
 use vfs::fault::{Fault, Operation};
 
 use super::{
@@ -238,6 +239,36 @@ impl Live {
         self.workers.env.now_ms = now_ms;
         self.workers.apply()?;
         self.settle(now_ms)
+    }
+
+    /// Runs all pending WAL and apply jobs, and returns the events.
+    pub(super) fn work(&mut self, now_ms: u64) -> Result<Vec<Output>, Failure> {
+        while self.must_write() || self.must_apply() {
+            if self.must_write() {
+                self.write(now_ms)?;
+            }
+            if self.must_apply() {
+                self.apply(now_ms)?;
+            }
+        }
+        Ok(std::mem::take(&mut self.workers.env.outputs))
+    }
+
+    /// Returns the report that the member serves on its peer port.
+    pub(super) fn report(&self) -> MemberReport {
+        let status = self.consensus.node().status();
+        let mut own = MemberReport {
+            cluster: self.workers.env.identity.cluster.0,
+            member: status.id.0,
+            state: State::Running,
+            last: Some(Position { term: status.last_term.0, index: status.positions.last.0 }),
+            commit: status.positions.committed.0,
+            ..MemberReport::default()
+        };
+        own.read_state(&self.shared(), self.applied().0);
+        own.read_recoveries(&*self.workers.env.backend, &self.shared())
+            .expect("the backend is intact");
+        own
     }
 
     /// Commits the window.

@@ -3,7 +3,8 @@
 
 use rand::{SeedableRng, rngs::StdRng};
 
-use super::{Report, Swarm, kill_then_lose_power, run};
+use super::{Report, Swarm, kill_then_lose_power, run, run_automatic};
+use crate::runner::{Part, Seeds, run_many};
 
 /// The most seeds that a test runs to see all of its events.
 const RUNS_MAX: usize = 30;
@@ -95,6 +96,17 @@ fn no_client_notices_a_single_fault() {
 }
 
 #[test]
+fn automatic_members_found_join_leave_and_return() {
+    let seeds = Seeds { from: 0, count: 40, every: 1 };
+    let sums = run_many(seeds, &[Part::AutoMembership], 1, |what| println!("{what}"));
+    assert!(sums.failures.is_empty(), "{}", sums.summary());
+    for event in ["pods abandon their data", "pods join after their removal", "pods recover"] {
+        assert!(sums.total.faults.contains_key(event), "{}", sums.summary());
+    }
+    assert_eq!(run_automatic(0).unwrap().digest, run_automatic(0).unwrap().digest);
+}
+
+#[test]
 fn the_same_seed_gives_the_same_run() {
     let seed = seeds(|_, swarm| swarm.tuning.lmdb && swarm.quota_bytes.is_some()).next().unwrap();
     let (one, other) = (run_clean(seed), run_clean(seed));
@@ -106,8 +118,6 @@ fn the_same_seed_gives_the_same_run() {
 #[test]
 fn known_bugs_are_caught() {
     use mutants::Mutant;
-
-    use crate::runner::Seeds;
 
     for mutant in [
         Mutant::FutureEvents,

@@ -2,6 +2,7 @@
 //! only they can access its fields.
 
 mod aftermath;
+pub(super) mod automatic;
 mod autopilot;
 mod backup;
 mod clients;

@@ -1,11 +1,6 @@
 //! A simulated machine with one peer address and at most one data directory.
 
-use ::repair::{
-    fence::Fence,
-    member_report::{MemberReport, Position, State},
-    plan::Order,
-    record::Recovery,
-};
+use ::repair::{fence::Fence, member_report::MemberReport, plan::Order, record::Recovery};
 use api::ids::{ClusterId, MemberId};
 
 use crate::{
@@ -115,33 +110,13 @@ impl Host {
     /// Runs all pending WAL and apply jobs of a running member, and returns its events.
     pub(super) fn work(&mut self, now_ms: u64) -> Result<Vec<Output>, Failure> {
         let Process::Running(live) = &mut self.process else { return Ok(Vec::new()) };
-        while live.must_write() || live.must_apply() {
-            if live.must_write() {
-                live.write(now_ms)?;
-            }
-            if live.must_apply() {
-                live.apply(now_ms)?;
-            }
-        }
-        Ok(std::mem::take(&mut live.workers.env.outputs))
+        live.work(now_ms)
     }
 
     /// Returns the report that the host serves on its peer port.
     pub(super) fn report(&self) -> MemberReport {
         let Some(live) = self.live() else { return self.standby.clone() };
-        let (status, (cluster, member)) = (live.consensus.node().status(), self.ids());
-        let mut own = MemberReport {
-            cluster,
-            member,
-            state: State::Running,
-            last: Some(Position { term: status.last_term.0, index: status.positions.last.0 }),
-            commit: status.positions.committed.0,
-            ..MemberReport::default()
-        };
-        own.read_state(&live.shared(), live.applied().0);
-        own.read_recoveries(&*live.workers.env.backend, &live.shared())
-            .expect("the backend is intact");
-        self.add_origin(own)
+        self.add_origin(live.report())
     }
 
     pub(super) fn add_origin(&self, own: MemberReport) -> MemberReport {

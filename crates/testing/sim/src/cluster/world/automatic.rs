@@ -1,0 +1,280 @@
+//! Simulates a StatefulSet of members with `--auto-membership`, from its first installation.
+//!
+//! An operator scales it, reinstalls it with other sizes on the volumes that remain, and runs
+//! recoveries, while volumes are lost, pods crash, the network splits and reports arrive late. Pods
+//! decide by the rules of the `repair` crate, in the order in which the server applies them. Time
+//! passes in rounds of one Raft tick.
+
+mod checks;
+mod leader;
+mod operator;
+mod pod;
+mod rules;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ::repair::founding::{self, Service};
+use api::{
+    etcdserverpb::{InternalRaftRequest, RequestHeader},
+    ids::MemberId,
+    raftpb::{Entry, EntryType},
+};
+use prost::Message;
+use raft_node::Input;
+use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+
+use self::{
+    checks::Cluster,
+    leader::Call,
+    operator::Resize,
+    pod::{Pod, Task},
+};
+use super::Report;
+use crate::{
+    cluster::{
+        Tuning,
+        member::{Live, Output, Packet},
+    },
+    verdict::{Check, Failure, fail},
+};
+
+const PODS: usize = 5;
+/// The place of a first pod that was deleted by force. It keeps running, but has no DNS name.
+const ZOMBIE: usize = PODS;
+const ROUND_MS: u64 = 100;
+/// The rounds after the last fault within which all pods must serve.
+const SETTLE_ROUNDS: u64 = 1_200;
+/// The rounds between two looks that the operator takes after the last fault.
+const VISIT_ROUNDS: u64 = 80;
+/// The number of times that messages are exchanged in one round.
+const HOPS: usize = 3;
+
+struct Installation {
+    rng: StdRng,
+    tuning: Tuning,
+    round: u64,
+    faulty_rounds: u64,
+    /// The chance that a message or a step is late.
+    lateness: f64,
+    /// The number of replicas, and of the members in the list that a new process gets.
+    size: usize,
+    pods: [Pod; PODS + 1],
+    /// Raft messages in transit, each with its sender and the sender's cluster.
+    packets: Vec<(usize, u64, Packet)>,
+    calls: Vec<Call>,
+    resize: Option<Resize>,
+    /// The members whose removal `etcdutl resize` has asked for.
+    dismissed: BTreeSet<u64>,
+    clusters: BTreeMap<u64, Cluster>,
+    /// Whether a cluster was founded from a list that left out a volume with data.
+    has_hidden_data: bool,
+    last_id: u64,
+    /// The events so far, for the message of a failure.
+    journal: Vec<String>,
+    report: Report,
+}
+
+/// Runs one installation. The same seed always has the same result.
+pub fn run(seed: u64) -> Result<Report, Failure> {
+    let mut rng = StdRng::seed_from_u64(seed ^ 0xa070_a070);
+    let mut tuning = Tuning::draw(&mut rng);
+    (tuning.lmdb, tuning.is_reversible) = (false, false);
+    let mut all = Installation {
+        tuning,
+        round: 0,
+        faulty_rounds: rng.random_range(30..700),
+        lateness: [0.0, 0.1, 0.4][rng.random_range(0..3_usize)],
+        size: operator::draw_size(&mut rng),
+        pods: Default::default(),
+        packets: Vec::new(),
+        calls: Vec::new(),
+        resize: None,
+        dismissed: BTreeSet::new(),
+        clusters: BTreeMap::new(),
+        has_hidden_data: false,
+        last_id: 0,
+        journal: Vec::new(),
+        report: Report::default(),
+        rng,
+    };
+    all.run().map_err(|it| Failure::new(it.check, format!("{}\n{}", it.what, all.describe())))?;
+    let digest = crc32c::crc32c(all.describe().as_bytes()).into();
+    Ok(Report { simulated_us: all.now_ms() * 1000, digest, ..all.report })
+}
+
+impl Installation {
+    fn run(&mut self) -> Result<(), Failure> {
+        let faults = operator::draw_faults(&mut self.rng);
+        let chance = [0.01, 0.03, 0.08][self.rng.random_range(0..3_usize)];
+        while self.is_faulty() {
+            if self.rng.random_bool(chance)
+                && let Some(fault) = faults.choose(&mut self.rng)
+            {
+                self.inject(*fault)?;
+            }
+            self.step()?;
+        }
+        self.end_faults();
+        for round in 1..SETTLE_ROUNDS {
+            self.step()?;
+            if self.is_settled() {
+                return self.check_keys();
+            }
+            if round.is_multiple_of(VISIT_ROUNDS) {
+                self.check_one_remains()?;
+                self.visit()?;
+            }
+        }
+        fail(Check::Converges, "the listed members do not become the voters of one cluster")
+    }
+
+    fn step(&mut self) -> Result<(), Failure> {
+        self.round += 1;
+        self.continue_resize()?;
+        for pod in 0..self.pods.len() {
+            self.observe_emptiness();
+            self.act(pod)?;
+        }
+        for _ in 0..HOPS {
+            self.handle_calls()?;
+            self.deliver()?;
+        }
+        self.check_one_serves()
+    }
+
+    fn now_ms(&self) -> u64 {
+        self.round * ROUND_MS
+    }
+
+    fn is_faulty(&self) -> bool {
+        self.round < self.faulty_rounds
+    }
+
+    fn is_late(&mut self) -> bool {
+        self.is_faulty() && self.rng.random_bool(self.lateness)
+    }
+
+    /// Returns the round in which a step takes place that is usually immediate.
+    fn soon(&mut self) -> u64 {
+        let most = if self.rng.random_bool(0.05) { 60 } else { 4 };
+        self.round + if self.is_late() { self.rng.random_range(1..most) } else { 0 }
+    }
+
+    /// Stands for a random ID.
+    fn id(&mut self) -> u64 {
+        self.last_id += 1;
+        (self.rng.random_range(1..16_u64) << 16) + self.last_id
+    }
+
+    fn note(&mut self, event: &'static str, detail: impl std::fmt::Display) {
+        *self.report.faults.entry(event).or_default() += 1;
+        self.journal.push(format!("{}: {event}: {detail}", self.round));
+    }
+
+    fn describe(&self) -> String {
+        let head = format!("round {} with {} replicas", self.round, self.size);
+        let pods = self.pods.iter().enumerate().map(|(at, pod)| format!("pod {at}: {pod}"));
+        let events = self.journal.iter().rev().cloned();
+        [head].into_iter().chain(pods).chain(events).collect::<Vec<_>>().join("\n")
+    }
+
+    fn reaches(&self, from: usize, to: usize) -> bool {
+        self.pods[from].side == self.pods[to].side && self.pods[to].is_up()
+    }
+
+    /// Returns the pod within reach that runs Raft as this member of this cluster.
+    fn connected(&self, from: usize, ids: (u64, u64)) -> Option<usize> {
+        let runs = |pod: &Pod| pod.live().is_some() && pod.ids() == ids;
+        self.pods.iter().position(runs).filter(|to| self.reaches(from, *to))
+    }
+
+    fn propose(&mut self, pod: usize, request: InternalRaftRequest) -> Result<(), Failure> {
+        let ticket = self.id();
+        let header = Some(RequestHeader { id: ticket, ..RequestHeader::default() });
+        let data = InternalRaftRequest { header, ..request }.encode_to_vec().into();
+        self.drive(pod, |live, now_ms| {
+            live.workers.env.waiting.insert(ticket);
+            live.handle(Input::Propose { ticket, data }, now_ms)
+        })
+    }
+
+    fn feed(&mut self, pod: usize, input: Input) -> Result<(), Failure> {
+        self.drive(pod, |live, now_ms| live.handle(input, now_ms))
+    }
+
+    /// Acts on a running member, and lets it do all the work that follows.
+    fn drive(
+        &mut self,
+        pod: usize,
+        action: impl FnOnce(&mut Live, u64) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        let (now_ms, cluster) = (self.now_ms(), self.pods[pod].ids().0);
+        let Some(live) = &mut self.pods[pod].process.live else { return Ok(()) };
+        action(live, now_ms)?;
+        let mut exits = false;
+        for output in live.work(now_ms)? {
+            match output {
+                Output::Send(packets) => {
+                    self.packets.extend(packets.into_iter().map(|packet| (pod, cluster, packet)));
+                }
+                Output::Applied(entry, _) => self.applied(pod, entry)?,
+                Output::ReadReady { id, .. } => self.confirm_call(id),
+                Output::Dropped(id) if id == self.pods[pod].process.change => {
+                    self.pods[pod].process.locked_until = 0;
+                }
+                Output::Exit => exits = true,
+                _ => {}
+            }
+        }
+        if exits {
+            let hold = founding::removal(self.pods[pod].volume().stage);
+            self.leave(pod, hold)?;
+        }
+        Ok(())
+    }
+
+    fn applied(&mut self, pod: usize, entry: Entry) -> Result<(), Failure> {
+        self.check_entry(pod, &entry)?;
+        let process = &mut self.pods[pod].process;
+        if entry.r#type != EntryType::EntryNormal as i32 {
+            process.locked_until = 0;
+            return Ok(());
+        }
+        let request = InternalRaftRequest::decode(entry.data).unwrap_or_default();
+        let waiting = &mut process.live.as_mut().expect("it runs").workers.env.waiting;
+        if !request.header.is_some_and(|header| waiting.remove(&header.id)) {
+            return Ok(());
+        }
+        if let Some(put) = request.put {
+            process.written = self.round;
+            return self.acknowledge(pod, put.key);
+        }
+        if process.service == Service::None {
+            (process.service, process.task, process.due) = (Service::Imminent, Task::Idle, 0);
+        }
+        Ok(())
+    }
+
+    fn deliver(&mut self) -> Result<(), Failure> {
+        for (from, cluster, packet) in std::mem::take(&mut self.packets) {
+            if self.is_late() {
+                self.packets.push((from, cluster, packet));
+                continue;
+            }
+            let (sender, member) = (packet.message.from, packet.message.to);
+            let is_snapshot = packet.database.is_some();
+            let to = self.connected(from, (cluster, member));
+            let to = to.filter(|to| !self.pods[*to].knows_removed(sender));
+            if let Some(to) = to {
+                self.report.messages += 1;
+                self.pods[to].process.heard.insert(sender, self.round);
+                self.drive(to, |live, now_ms| live.receive(packet, now_ms))?;
+            }
+            if is_snapshot && self.pods[from].ids() == (cluster, sender) {
+                let delivered = to.is_some();
+                self.feed(from, Input::SnapshotStatus { to: MemberId(member), delivered })?;
+            }
+        }
+        Ok(())
+    }
+}

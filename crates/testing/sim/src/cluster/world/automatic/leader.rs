@@ -1,0 +1,163 @@
+//! Requests to a leader. They may arrive after their sender has died, and the leader decides each
+//! one after a quorum has confirmed a read.
+
+use ::repair::{
+    admission,
+    healing::{self, Decision, Request, Step, View},
+    rejoin, resize,
+};
+use api::{ids::MemberId, raftpb::ConfChange};
+use raft_node::Input;
+
+use super::{
+    Installation, PODS, ROUND_MS,
+    pod::{Task, list, listed, ordinal},
+};
+use crate::verdict::Failure;
+
+/// The rounds for which either side waits for a request to finish.
+pub(super) const CALL_ROUNDS: u64 = 30;
+/// The rounds for which a leader waits for its membership change.
+const CHANGE_ROUNDS: u64 = 70;
+
+#[derive(Clone, Copy)]
+pub(super) enum Route {
+    Join { was_removed: bool },
+    Promote,
+    Rejoin,
+    Heal,
+    Resize { size: usize, dry_run: bool },
+}
+
+pub(super) struct Call {
+    id: u64,
+    from: usize,
+    to: usize,
+    pub(super) route: Route,
+    request: Request,
+    arrives: u64,
+    is_reading: bool,
+    is_confirmed: bool,
+}
+
+impl Installation {
+    /// Sends a request about `member`, and returns its ID if a leader is within reach.
+    pub(super) fn call(
+        &mut self,
+        from: usize,
+        route: Route,
+        cluster: u64,
+        member: u64,
+    ) -> Option<u64> {
+        let to = (0..PODS).find(|to| self.leads(*to, cluster) && self.reaches(from, *to))?;
+        let request = Request { cluster, member, urls: listed(from).urls, dry_run: false };
+        let (id, arrives) = (self.id(), self.soon());
+        let (is_reading, is_confirmed) = (false, false);
+        self.calls.push(Call { id, from, to, route, request, arrives, is_reading, is_confirmed });
+        Some(id)
+    }
+
+    pub(super) fn leads(&self, pod: usize, cluster: u64) -> bool {
+        self.pods[pod].leads() && self.pods[pod].ids().0 == cluster
+    }
+
+    pub(super) fn confirm_call(&mut self, id: u64) {
+        self.calls.iter_mut().for_each(|call| call.is_confirmed |= call.id == id);
+    }
+
+    pub(super) fn handle_calls(&mut self) -> Result<(), Failure> {
+        for _ in 0..self.calls.len() {
+            let call = self.calls.remove(0);
+            let Call { id, to, arrives, .. } = call;
+            if !self.leads(to, call.request.cluster) || arrives + CALL_ROUNDS < self.round {
+                self.respond(&call, None);
+            } else if call.is_confirmed && self.pods[to].process.locked_until <= self.round {
+                let response = self.lead(&call)?;
+                self.respond(&call, response);
+            } else if !call.is_reading && arrives <= self.round {
+                self.calls.push(Call { is_reading: true, ..call });
+                self.feed(to, Input::ReadIndex { id })?;
+            } else {
+                self.calls.push(call);
+            }
+        }
+        Ok(())
+    }
+
+    fn respond(&mut self, to: &Call, decision: Option<Decision>) {
+        let (due, arrives) = (self.soon(), self.reaches(to.to, to.from));
+        let process = &mut self.pods[to.from].process;
+        if let Task::Apply { call, response, .. } = &mut process.task
+            && *call == to.id
+            && arrives
+        {
+            (*response, process.due) = (decision, due);
+        }
+    }
+
+    fn lead(&mut self, call: &Call) -> Result<Option<Decision>, Failure> {
+        let (pod, request) = (call.to, &call.request);
+        let (process, live) = (&self.pods[pod].process, self.pods[pod].live().expect("it leads"));
+        let (node, members) = (live.consensus.node(), live.shared().membership().clone());
+        let responds = |id| self.connected(pod, (request.cluster, id)).is_some_and(|to| to < PODS);
+        let intact = node.peers().into_iter().filter(|peer| responds(peer.id.0));
+        let status = node.status();
+        let view = View {
+            leader: status.id,
+            members: &members,
+            commit: status.positions.committed.0,
+            intact: intact.map(|peer| (peer.id, peer.matched.0)).collect(),
+            is_running: false,
+        };
+        let wanted = process.wanted.map(list);
+        let step = match call.route {
+            Route::Join { was_removed } => {
+                let is_silent = |id: &MemberId| {
+                    let heard = process.heard.get(&id.0).copied().unwrap_or_default();
+                    (self.round - heard) * ROUND_MS >= admission::SILENT_MS
+                };
+                let silent: Vec<_> = members.members().map(|it| it.id).filter(is_silent).collect();
+                let found = self.ask(pod, ordinal(&request.urls));
+                admission::join(
+                    &view,
+                    request,
+                    wanted.as_ref(),
+                    found.as_ref(),
+                    was_removed,
+                    &silent,
+                )
+            }
+            Route::Promote => admission::promote(&view, MemberId(request.member), wanted.as_ref()),
+            Route::Heal => healing::next_step(&view, request),
+            Route::Rejoin => {
+                admission::unwanted(wanted.as_ref(), &request.urls).unwrap_or_else(|| {
+                    rejoin::next_step(&live.report().recoveries, &members, &request.urls)
+                })
+            }
+            Route::Resize { size, dry_run } => {
+                let step = resize::next_step(&view, &list(size));
+                if !dry_run {
+                    self.pods[pod].process.wanted = Some(size);
+                }
+                return self.take_resize_step(pod, step).map(|()| None);
+            }
+        };
+        match step {
+            Step::Respond(decision) => Ok(Some(decision)),
+            Step::Propose(change) => self.change(pod, change).map(|()| Some(Decision::Proceed)),
+        }
+    }
+
+    pub(super) fn change(&mut self, pod: usize, change: ConfChange) -> Result<(), Failure> {
+        let detail = format!("{pod}, {:?} {:x}", change.r#type(), change.node_id);
+        self.note("pods change the membership", detail);
+        self.check_change(pod, &change)?;
+        let change = ConfChange { id: self.id(), ..change };
+        let status = self.pods[pod].live().expect("it leads").consensus.node().status();
+        let process = &mut self.pods[pod].process;
+        process.heard.entry(change.node_id).or_insert(self.round);
+        (process.locked_until, process.change) = (self.round + CHANGE_ROUNDS, change.id);
+        let (term, members_at) = (status.term, status.members_at);
+        self.feed(pod, Input::ChangeAsLeader { change, term, members_at })
+    }
+}

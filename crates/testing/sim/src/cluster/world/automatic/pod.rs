@@ -1,0 +1,189 @@
+//! A pod: its volume, which outlasts it, and its process.
+
+use std::{collections::BTreeMap, fmt};
+
+use ::repair::{
+    fence::Fence,
+    founding::{Hold, Seen, Service, Stage},
+    healing::Decision,
+    member_report::{MemberReport, Peer},
+    record::Recovery,
+};
+use api::ids::MemberId;
+use membership::InitialCluster;
+
+use super::PODS;
+use crate::cluster::{disk::Disk, member::Live};
+
+#[derive(Default)]
+pub(super) struct Pod {
+    pub(super) volume: Option<Volume>,
+    pub(super) process: Process,
+    /// Pods reach each other if they are on the same side.
+    pub(super) side: u8,
+}
+
+/// A data directory, and the notes that the server keeps in it.
+#[derive(Default)]
+pub(super) struct Volume {
+    pub(super) cluster: u64,
+    pub(super) member: u64,
+    pub(super) is_founder: bool,
+    /// The disk while the member does not run Raft.
+    pub(super) disk: Option<Disk>,
+    pub(super) stage: Stage,
+    pub(super) hold: Option<Hold>,
+    pub(super) fence: Option<Fence>,
+    pub(super) roster: Vec<Peer>,
+    pub(super) origin: Vec<Recovery>,
+}
+
+#[derive(Default)]
+pub(super) struct Process {
+    /// The length of its list, or 0 while the pod is down.
+    pub(super) size: usize,
+    pub(super) live: Option<Box<Live>>,
+    /// Its report while it does not run Raft.
+    pub(super) standby: MemberReport,
+    pub(super) task: Task,
+    /// The round in which the task continues.
+    pub(super) due: u64,
+    pub(super) nonce: u64,
+    pub(super) confirmed: Vec<u64>,
+    pub(super) service: Service,
+    pub(super) had_served: bool,
+    pub(super) was_voter: bool,
+    /// The length of the list of the last `etcdutl resize`.
+    pub(super) wanted: Option<usize>,
+    /// The voters when it last checked whether that list is outdated.
+    pub(super) voters: Vec<u64>,
+    /// A leader takes no other step until then, unless its membership change is applied.
+    pub(super) locked_until: u64,
+    /// The ID of that change.
+    pub(super) change: u64,
+    /// The round of each member's last message.
+    pub(super) heard: BTreeMap<u64, u64>,
+    /// The round of its last acknowledged write.
+    pub(super) written: u64,
+    /// Whether all listed volumes have been empty at once since it drew its nonce.
+    pub(super) were_all_empty: bool,
+    /// Whether it is fenced, and may have writes that the recovered cluster lacks.
+    pub(super) has_refused: bool,
+    pub(super) waiting_for: String,
+}
+
+#[derive(Default)]
+pub(super) enum Task {
+    #[default]
+    Examine,
+    Idle,
+    /// It collects reports, and has yet to hear from the pods in `pending`.
+    Survey {
+        own: Box<MemberReport>,
+        pending: Vec<usize>,
+        seen: Vec<Seen>,
+    },
+    /// It has asked the leader of `target` to add it.
+    Apply {
+        call: u64,
+        target: Fence,
+        stage: Stage,
+        response: Option<Decision>,
+    },
+}
+
+/// Returns the entry of a pod in `--initial-cluster`.
+pub(super) fn listed(pod: usize) -> Peer {
+    let name = format!("p{}", pod % PODS);
+    Peer { urls: vec![format!("http://{name}:2380")], name, ..Peer::default() }
+}
+
+pub(super) fn list(size: usize) -> InitialCluster {
+    let pairs = (0..size).map(listed).map(|peer| format!("{}={}", peer.name, peer.urls[0]));
+    InitialCluster::parse(&pairs.collect::<Vec<_>>().join(",")).expect("the list is valid")
+}
+
+pub(super) fn ordinal(urls: &[String]) -> usize {
+    (0..PODS).find(|pod| listed(*pod).is_at(urls)).expect("every URL is that of a pod")
+}
+
+impl Pod {
+    pub(super) fn is_up(&self) -> bool {
+        self.process.size > 0
+    }
+
+    pub(super) fn live(&self) -> Option<&Live> {
+        self.process.live.as_deref()
+    }
+
+    pub(super) fn leads(&self) -> bool {
+        self.live().is_some_and(Live::leads)
+    }
+
+    pub(super) fn volume(&mut self) -> &mut Volume {
+        self.volume.as_mut().expect("the pod has data")
+    }
+
+    /// Returns its cluster and member IDs, which are 0 without data.
+    pub(super) fn ids(&self) -> (u64, u64) {
+        self.volume.as_ref().map_or((0, 0), |volume| (volume.cluster, volume.member))
+    }
+
+    pub(super) fn members(&self) -> Vec<Peer> {
+        let Some(live) = self.live() else { return Vec::new() };
+        live.workers.env.shared.membership().members().map(Peer::from).collect()
+    }
+
+    pub(super) fn knows_removed(&self, id: u64) -> bool {
+        self.live().is_some_and(|it| it.workers.env.shared.membership().is_removed(MemberId(id)))
+    }
+
+    pub(super) fn service(&self) -> Service {
+        let is_formed = self.volume.as_ref().is_some_and(|it| it.stage == Stage::Formed);
+        let has_leader = self.live().is_some_and(|live| live.workers.env.leader.0 != 0);
+        if is_formed && has_leader { self.process.service } else { Service::None }
+    }
+
+    /// Returns the report that it serves on its peer port.
+    pub(super) fn report(&self) -> MemberReport {
+        let mut own = self.live().map_or_else(|| self.process.standby.clone(), Live::report);
+        if let Some(volume) = &self.volume {
+            (own.cluster, own.member) = self.ids();
+            (own.stage, own.service) = (volume.stage, self.service());
+            if own.members.is_empty() {
+                own.recoveries.clone_from(&volume.origin);
+            }
+        }
+        own
+    }
+
+    /// Ends the process. With a seed, the machine loses power.
+    pub(super) fn stop(&mut self, seed: Option<u64>) {
+        if let Some(live) = std::mem::take(&mut self.process).live {
+            self.volume().disk = Some(live.crash(seed));
+        }
+    }
+
+    /// Starts the process again in place, with the same list.
+    pub(super) fn restart(&mut self) {
+        let size = self.process.size;
+        self.stop(None);
+        self.process.size = size;
+    }
+}
+
+impl fmt::Display for Pod {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (own, Process { size, wanted, waiting_for, .. }) = (self.report(), &self.process);
+        write!(f, "lists {size}, admits {wanted:?}, {:?}", own.activity)?;
+        if let Some(Volume { cluster, member, stage, hold, .. }) = &self.volume {
+            write!(f, ", {member:x} of {cluster:x}, {stage:?}, {hold:?}, {:?}", own.service)?;
+            write!(f, ", applied {} of {:?},", own.applied, own.last.map(|last| last.index))?;
+        }
+        for peer in &own.members {
+            let role = if peer.is_learner { "(learner)" } else { "" };
+            write!(f, " {}={:x}{role}", ordinal(&peer.urls), peer.id)?;
+        }
+        write!(f, "; {waiting_for}")
+    }
+}

@@ -1,0 +1,351 @@
+//! What a pod does on its own. This is the simulator's counterpart of the server's start, gate and
+//! monitor.
+
+use ::repair::{
+    fence::{self, Fence},
+    founding::{self, Confirmation, Hold, Review, Seen, Service, Stage, Start},
+    healing::{self, Decision},
+    loss::{self, Summary},
+    member_report::{Activity, MemberReport},
+};
+use api::{
+    etcdserverpb::{InternalRaftRequest, PutRequest},
+    ids::{ClusterId, MemberId},
+    membershippb::{Attributes, ClusterMemberAttrSetRequest},
+};
+use membership::Member;
+use raft_node::Input;
+use rand::Rng;
+
+use super::{
+    Installation, PODS,
+    leader::{CALL_ROUNDS, Route},
+    pod::{Task, Volume, listed, ordinal},
+};
+use crate::{
+    cluster::{
+        disk::Disk,
+        member::{Identity, Live, wal_dir},
+        world::recovery::{failed, read_report},
+    },
+    verdict::Failure,
+};
+
+/// The rounds between two periodic checks of a member.
+const INTERVAL: u64 = 10;
+
+impl Installation {
+    pub(super) fn act(&mut self, pod: usize) -> Result<(), Failure> {
+        self.feed(pod, Input::Tick)?;
+        if self.rng.random_bool(0.2) {
+            self.drive(pod, Live::flush_store)?;
+        }
+        if self.pods[pod].live().is_some() {
+            self.serve(pod)?;
+        }
+        let (due, is_up) = (self.soon(), self.pods[pod].is_up());
+        let process = &mut self.pods[pod].process;
+        if process.due > self.round || (!is_up && pod >= self.size) {
+            return Ok(());
+        }
+        process.due = due;
+        if !is_up {
+            process.size = self.size;
+            return Ok(());
+        }
+        match std::mem::replace(&mut process.task, Task::Idle) {
+            Task::Examine => self.examine(pod)?,
+            Task::Idle => self.begin_survey(pod),
+            Task::Survey { own, pending, mut seen } if pending.is_empty() => {
+                seen.sort_by(|one, other| one.peer.name.cmp(&other.peer.name));
+                self.decide(pod, &own, &seen)?;
+            }
+            Task::Survey { own, mut pending, mut seen } => {
+                let replying: Vec<usize> = pending.extract_if(.., |_| !self.is_late()).collect();
+                for to in replying {
+                    seen.push(Seen { peer: listed(to), report: self.ask(pod, to) });
+                }
+                self.pods[pod].process.task = Task::Survey { own, pending, seen };
+            }
+            Task::Apply { target, stage, response, .. } => {
+                self.follow(pod, target, stage, response)?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn ask(&self, from: usize, to: usize) -> Option<MemberReport> {
+        self.reaches(from, to).then(|| self.pods[to].report())
+    }
+
+    /// Starts Raft on the volume, or begins to wait.
+    fn examine(&mut self, pod: usize) -> Result<(), Failure> {
+        let nonce = self.id();
+        let own = &mut self.pods[pod];
+        let process = &mut own.process;
+        (process.nonce, process.were_all_empty) = (nonce, false);
+        let Some(volume) = &mut own.volume else {
+            let list = (0..process.size).map(listed).collect();
+            let empty = Some(Confirmation { nonce, name: listed(pod).name, list });
+            process.standby =
+                MemberReport { empty, activity: Activity::Waiting, ..MemberReport::default() };
+            return Ok(());
+        };
+        let disk = volume.disk.take().expect("Raft does not run");
+        if volume.hold.is_some() || volume.fence.is_some() {
+            let activity = if volume.hold.is_some() { Activity::Waiting } else { Activity::Fenced };
+            process.standby = MemberReport { activity, ..read_report(&disk)? };
+            volume.disk = Some(disk);
+            return Ok(());
+        }
+        let id = MemberId(volume.member);
+        let context = membership::member_to_json(&Member { id, ..Member::from(&listed(pod)) });
+        let identity = Identity {
+            member: id,
+            cluster: ClusterId(volume.cluster),
+            founders: if volume.is_founder { vec![(id, context.into())] } else { Vec::new() },
+            tuning: self.tuning.clone(),
+            quota_bytes: None,
+        };
+        process.live = Some(Box::new(Live::start(identity, disk, self.rng.random())?));
+        self.observe_start(pod);
+        self.drive(pod, Live::settle)?;
+        self.monitor(pod);
+        Ok(())
+    }
+
+    fn begin_survey(&mut self, pod: usize) {
+        let own = self.pods[pod].report();
+        let mut pending: Vec<usize> =
+            (0..self.pods[pod].process.size).filter(|to| *to != pod % PODS).collect();
+        if self.pods[pod].live().is_some() && own.stage == Stage::Formed {
+            for peer in own.members.iter().filter(|peer| self.is_active(pod, peer.id)) {
+                let connected = ordinal(&peer.urls);
+                pending.retain(|to| *to != connected);
+            }
+        }
+        self.pods[pod].process.task =
+            Task::Survey { own: Box::new(own), pending, seen: Vec::new() };
+    }
+
+    /// Returns whether the pod has a connection to this member of its cluster.
+    fn is_active(&self, pod: usize, member: u64) -> bool {
+        let (cluster, own) = self.pods[pod].ids();
+        self.connected(pod, (cluster, member)).is_some_and(|to| !self.pods[to].knows_removed(own))
+    }
+
+    fn decide(&mut self, pod: usize, own: &MemberReport, seen: &[Seen]) -> Result<(), Failure> {
+        if self.pods[pod].live().is_some() {
+            return self.review(pod, own, seen);
+        }
+        let confirmed = std::mem::take(&mut self.pods[pod].process.confirmed);
+        let hold = self.pods[pod].volume.as_ref().and_then(|volume| volume.hold.clone());
+        let urls = listed(pod).urls;
+        let start = match (&own.empty, hold) {
+            (Some(empty), _) => founding::start_empty(empty, &urls, seen, &confirmed),
+            (_, Some(Hold::Rival(name))) => {
+                let Some(why) = founding::held_by(own, &name, seen) else {
+                    self.pods[pod].volume().hold = None;
+                    self.pods[pod].restart();
+                    return Ok(());
+                };
+                Start::Wait(why)
+            }
+            (_, Some(_)) => founding::start_removed(own, &urls, seen),
+            (_, None) => return self.rejoin(pod, own),
+        };
+        let process = &mut self.pods[pod].process;
+        match start {
+            Start::Wait(why) => process.waiting_for = why,
+            Start::Confirm(nonces) => process.confirmed = nonces,
+            Start::Join(other, stage) => {
+                let route = Route::Join { was_removed: process.had_served };
+                self.apply(pod, route, Fence::of(other), stage);
+            }
+            Start::Found => {
+                let (cluster, member, stage) = (self.id(), self.id(), Stage::Forming);
+                self.note("pods found a cluster", format!("{pod} as {member:x} of {cluster:x}"));
+                self.check_founding(pod, cluster)?;
+                let new = Volume { cluster, member, stage, is_founder: true, ..Volume::default() };
+                self.replace(pod, new)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn rejoin(&mut self, pod: usize, own: &MemberReport) -> Result<(), Failure> {
+        let others = (0..PODS).filter(|to| *to != pod);
+        let reports: Vec<MemberReport> = others.filter_map(|to| self.ask(pod, to)).collect();
+        let volume = self.pods[pod].volume();
+        let mark = fence::refreshed(own, volume.fence.take().expect("it is fenced"), &reports);
+        volume.fence = Some(mark.clone());
+        let disk = volume.disk.as_ref().expect("Raft does not run");
+        let summary = Summary::read(&disk.fs, &wal_dir()).map_err(failed)?;
+        let is_lossless = loss::assess(own, Some(&summary), &mark.recoveries).is_none();
+        self.pods[pod].process.has_refused = !is_lossless;
+        if is_lossless {
+            self.apply(pod, Route::Rejoin, mark, own.stage.max(Stage::Sealed));
+        }
+        Ok(())
+    }
+
+    fn apply(&mut self, pod: usize, route: Route, target: Fence, stage: Stage) {
+        if let Some(call) = self.call(pod, route, target.by, self.pods[pod].process.nonce) {
+            let process = &mut self.pods[pod].process;
+            process.task = Task::Apply { call, target, stage, response: None };
+            process.due = self.round + CALL_ROUNDS;
+        }
+    }
+
+    /// Acts on the leader's response to an application.
+    fn follow(
+        &mut self,
+        pod: usize,
+        target: Fence,
+        stage: Stage,
+        response: Option<Decision>,
+    ) -> Result<(), Failure> {
+        let own = &mut self.pods[pod];
+        match response {
+            Some(Decision::Join { new_id: member, members: roster }) => {
+                let event = match &own.volume {
+                    None => "pods join empty",
+                    Some(old) if old.hold.is_some() => "pods join after their removal",
+                    Some(_) => "pods join after a recovery",
+                };
+                self.note(event, format!("{pod} as {member:x}, {stage:?}"));
+                let (cluster, origin) = (target.by, target.recoveries);
+                let new = Volume { cluster, member, stage, roster, origin, ..Volume::default() };
+                self.replace(pod, new)?;
+            }
+            Some(Decision::Gone) => {
+                if let Some(volume) = own.volume.as_mut().filter(|volume| volume.hold.is_none()) {
+                    (volume.hold, volume.stage) = (Some(Hold::Removed), Stage::Formed);
+                }
+                (own.process.task, own.process.standby) = Default::default();
+            }
+            Some(Decision::Wait(why)) => own.process.waiting_for = why,
+            Some(Decision::Proceed) | None => {}
+        }
+        Ok(())
+    }
+
+    /// Makes the pod a new member with an empty WAL.
+    fn replace(&mut self, pod: usize, new: Volume) -> Result<(), Failure> {
+        self.check_replacement(pod, &new)?;
+        self.pods[pod].restart();
+        self.pods[pod].volume = Some(Volume { disk: Some(Disk::in_memory()), ..new });
+        Ok(())
+    }
+
+    fn review(&mut self, pod: usize, own: &MemberReport, seen: &[Seen]) -> Result<(), Failure> {
+        let review =
+            founding::review(own, &listed(pod).name, &self.pods[pod].volume().roster, seen);
+        let process = &mut self.pods[pod].process;
+        match review {
+            Review::Serve if own.service == Service::None => {}
+            Review::Serve => {
+                (process.service, process.due) = (Service::Serving, self.round + INTERVAL);
+                process.waiting_for.clear();
+            }
+            Review::Wait(why) => process.waiting_for = why,
+            Review::Advance(stage) => {
+                self.pods[pod].volume().stage = stage;
+                self.note("pods advance", format!("{pod} to {stage:?}"));
+            }
+            Review::Leave(hold) => self.leave(pod, hold)?,
+        }
+        Ok(())
+    }
+
+    pub(super) fn leave(&mut self, pod: usize, hold: Hold) -> Result<(), Failure> {
+        if hold == Hold::Abandoned {
+            self.note("pods abandon their data", pod);
+            self.check_abandoned(pod)?;
+            self.pods[pod].restart();
+            self.pods[pod].volume = None;
+            return Ok(());
+        }
+        let is_removed = hold == Hold::Removed;
+        self.note(if is_removed { "pods are removed" } else { "pods yield to a rival" }, pod);
+        let own = &mut self.pods[pod];
+        let had_served = own.process.service == Service::Serving && own.process.was_voter;
+        own.restart();
+        own.process.had_served = had_served;
+        own.volume().hold = Some(hold);
+        Ok(())
+    }
+
+    /// Does one of the periodic tasks of a running member.
+    fn serve(&mut self, pod: usize) -> Result<(), Failure> {
+        let mut request = InternalRaftRequest::default();
+        match ((self.round + pod as u64) % INTERVAL, self.pods[pod].process.service) {
+            (0, _) => self.monitor(pod),
+            (1 | 6, _) => self.mind_membership(pod),
+            (2 | 7, Service::None) => {
+                let own = listed(pod);
+                request.cluster_member_attr_set = Some(ClusterMemberAttrSetRequest {
+                    member_id: self.pods[pod].ids().1,
+                    member_attributes: Some(Attributes { name: own.name, client_urls: own.urls }),
+                });
+                self.propose(pod, request)?;
+            }
+            (3, Service::Serving) if self.rng.random_bool(0.5) => {
+                let key = format!("k{:x}", self.id()).into();
+                request.put = Some(PutRequest { key, ..PutRequest::default() });
+                self.propose(pod, request)?;
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Notices the member's removal or an outdated list, and asks for its promotion.
+    fn mind_membership(&mut self, pod: usize) {
+        let ((cluster, id), members) = (self.pods[pod].ids(), self.pods[pod].members());
+        let rejects = |peer: &u64| {
+            self.connected(pod, (cluster, *peer)).is_some_and(|to| self.pods[to].knows_removed(id))
+        };
+        let rejecting: Vec<u64> =
+            members.iter().map(|it| it.id).chain([id]).filter(rejects).collect();
+        let now_ms = self.now_ms();
+        let live = self.pods[pod].process.live.as_mut().expect("it runs");
+        for peer in rejecting {
+            live.consensus.removed((peer != id).then_some(MemberId(peer)), now_ms);
+        }
+        let replaces = healing::awaited_vote(&live.shared().membership(), MemberId(id));
+        let Some(own) = members.iter().find(|peer| peer.id == id) else { return };
+        let process = &mut self.pods[pod].process;
+        process.was_voter |= !own.is_learner;
+        let voters = members.iter().filter(|peer| !peer.is_learner);
+        let mut new = voters.clone().filter(|voter| !process.voters.contains(&voter.id));
+        process.wanted.take_if(|size| new.any(|voter| ordinal(&voter.urls) >= *size));
+        process.voters = voters.map(|voter| voter.id).collect();
+        if own.is_learner {
+            let (route, id) = replaces.map_or((Route::Promote, id), |old| (Route::Heal, old.0));
+            self.call(pod, route, cluster, id);
+        }
+        self.pods[pod].volume().roster = members;
+    }
+
+    /// Asks the absent members which cluster they belong to, and fences this member or them.
+    fn monitor(&mut self, pod: usize) {
+        let (own, roster) = (self.pods[pod].report(), self.pods[pod].volume().roster.clone());
+        for url in fence::absent(&own, &roster, |id| self.is_active(pod, id)) {
+            let to = ordinal(&[url]);
+            let Some(other) = self.ask(pod, to) else { continue };
+            if fence::yields_to(&own, &other) {
+                return self.fence(pod, &other);
+            }
+            if self.pods[to].live().is_some() && fence::yields_to(&other, &own) {
+                self.fence(to, &own);
+            }
+        }
+    }
+
+    fn fence(&mut self, pod: usize, winner: &MemberReport) {
+        self.note("pods are fenced", format!("{pod} by {:x}", winner.cluster));
+        self.pods[pod].restart();
+        self.pods[pod].volume().fence = Some(Fence::of(winner));
+    }
+}
