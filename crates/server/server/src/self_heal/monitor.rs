@@ -219,9 +219,7 @@ impl Monitor {
         let why = match self.request(PROMOTE_PATH, self.handle.member(), false).await {
             LeaderResponse::Leader(Decision::Wait(why)) => why,
             LeaderResponse::Leader(_) => return None,
-            LeaderResponse::NoLeader { .. } => {
-                "no leader that runs with --auto-membership has responded".to_owned()
-            }
+            LeaderResponse::NoLeader { .. } => peers::NO_AUTO_LEADER.to_owned(),
         };
         Some(format!("this learner cannot be promoted yet: {why}"))
     }

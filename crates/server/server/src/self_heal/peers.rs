@@ -131,6 +131,8 @@ pub(super) enum LeaderResponse {
 
 /// The reason that is reported for [`LeaderResponse::NoLeader`].
 pub(super) const NO_LEADER: &str = "no leader that runs with --self-heal has responded";
+/// The same for the requests of `repair::admission`.
+pub(super) const NO_AUTO_LEADER: &str = "no leader that runs with --auto-membership has responded";
 
 /// Sends a request to all of these URLs, and returns the leader's decision.
 pub(super) async fn request(

@@ -150,7 +150,10 @@ impl Applicant<'_> {
             LeaderResponse::Leader(Decision::Gone) => Err(Outcome::Gone),
             LeaderResponse::Leader(decision) => Ok(decision),
             LeaderResponse::NoLeader { is_removed: true } => Err(Outcome::Interrupted),
-            LeaderResponse::NoLeader { .. } => Err(Outcome::Wait(peers::NO_LEADER.to_owned())),
+            LeaderResponse::NoLeader { .. } => Err(Outcome::Wait(match self.path {
+                peers::HEAL_PATH | peers::REJOIN_PATH => peers::NO_LEADER.to_owned(),
+                _ => peers::NO_AUTO_LEADER.to_owned(),
+            })),
         }
     }
 }
