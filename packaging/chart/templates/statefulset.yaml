@@ -39,11 +39,13 @@ spec:
           periodSeconds: 2
           timeoutSeconds: 5
         {{- if not .Values.maintenance }}
+        # A member that waits passes /livez, and later responds to nothing while it opens its data.
+        # This path succeeds only after both, which may take days.
         startupProbe:
-          httpGet: {path: /livez, port: 2381}
+          httpGet: {path: /livez/serializable_read, port: 2381}
           periodSeconds: 2
           timeoutSeconds: 15
-          failureThreshold: 300
+          failureThreshold: 1000000
         livenessProbe:
           httpGet: {path: /livez, port: 2381}
           timeoutSeconds: 15

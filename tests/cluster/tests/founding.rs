@@ -91,7 +91,10 @@ fn a_longer_list_grows_the_cluster_that_exists() -> Result<()> {
         ensure!(added.is_err_and(|status| status.message().contains("would cost the quorum")));
         cluster.member(0).kill();
         for slot in [1, 2] {
-            waits(&start(cluster, slot, 3)?, "m1-0 cannot be reached").await?;
+            let metrics = start(cluster, slot, 3)?;
+            waits(&metrics, "m1-0 cannot be reached").await?;
+            // The chart's startup probe must not succeed before the data is open.
+            ensure!(ask(&metrics, "GET /livez/serializable_read", &[], "").await?.status == 503);
         }
         start(cluster, 0, 3)?;
         all_have(cluster, "kept").await
