@@ -37,10 +37,14 @@ impl Installation {
     /// Kills the members, and starts them with `flags`, in which `DIR/` is the working directory.
     fn restart(&mut self, flags: &str) -> Result<()> {
         self.running.drain(..).for_each(|mut member| member.kill());
+        self.start_others(flags)
+    }
+
+    fn start_others(&mut self, flags: &str) -> Result<()> {
         let members = self.addresses.iter().enumerate();
         let list = members.clone().map(|(n, [peer, ..])| format!("m{n}=http://{peer}"));
         let (list, dir) = (Vec::from_iter(list).join(","), self.shell.file(""));
-        for (n, [peer, client, metrics]) in members {
+        for (n, [peer, client, metrics]) in members.skip(self.running.len()) {
             let line = format!(
                 "--auto-membership --name=m{n} --data-dir=DIR/data/m{n} --initial-cluster={list} \
                  --listen-peer-urls=http://{peer} --initial-advertise-peer-urls=http://{peer} \
@@ -158,6 +162,12 @@ async fn a_snapshot_reaches_all_members_once_it_is_complete() -> Result<()> {
     let keys = it.ctl("get '' --prefix --keys-only").await?;
     let revision = it.revision().await?;
     assert!(!keys.is_empty());
+
+    // Replacing the volumes one at a time would keep the old data.
+    it.running.pop().unwrap().kill();
+    fs::remove_dir_all(it.shell.file("data/m2"))?;
+    it.start_others("--restore-from=DIR/other")?;
+    it.readiness(2, 503, "nothing was restored").await?;
 
     it.addresses.truncate(1);
     it.lose_data_and_restart("--restore-from=file://DIR/snapshot")?;

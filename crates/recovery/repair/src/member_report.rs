@@ -193,6 +193,9 @@ pub struct MemberReport {
     pub stage: Stage,
     #[serde(default)]
     pub service: Service,
+    /// The redacted `--restore-from` of a running member, whose cluster was restored from that.
+    #[serde(default)]
+    pub restored_from: String,
 }
 
 fn is_earlier_release() -> bool {

@@ -50,8 +50,9 @@ pub(crate) fn check(settings: &Settings) -> Result<()> {
     }
     ensure!(
         dir.read::<Requested>()? == Some(requested),
-        "nothing was restored, because {} has data from before --restore-from was set: to keep \
-         that data, unset --restore-from; to replace it, stop all members and delete their data",
+        "nothing was restored, because {} has data, and the member last ran without this value of \
+         --restore-from: to keep that data, unset --restore-from; to replace it, stop all members \
+         and delete their data",
         root.display()
     );
     tracing::warn!("--restore-from has no effect now that the member has data, and can be unset");

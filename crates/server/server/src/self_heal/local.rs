@@ -34,6 +34,8 @@ pub(crate) struct Local {
     pub(super) urls: Vec<String>,
     /// `--auto-membership`.
     pub(super) auto: bool,
+    /// `--restore-from`, redacted.
+    pub(super) restore_from: String,
     pub(super) name: String,
     /// The members in `--initial-cluster`, ordered by name.
     pub(super) list: Vec<Peer>,
@@ -57,6 +59,7 @@ impl Local {
             heals: settings.config.heals(),
             urls: settings.peer_urls.clone(),
             auto: settings.config.auto_membership(),
+            restore_from: logging::redact::value("restore-from", settings.config.restore_from()),
             name: settings.config.name().clone(),
             list,
             wanted: Arc::default(),

@@ -80,6 +80,7 @@ pub(super) async fn report(handle: &Handle, local: &Local) -> Result<MemberRepor
         commit: status.positions.committed.0,
         fault: handle.store.corrupt_rows.reason().map(Fault::Rows),
         self_heal: local.heals,
+        restored_from: local.restore_from.clone(),
         ..MemberReport::default()
     };
     (own.stage, own.service) = super::gate::standing(handle, local);

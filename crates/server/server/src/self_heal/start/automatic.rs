@@ -25,6 +25,9 @@ use crate::self_heal::{
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 const ABANDONED: &str = "abandoned";
 const REMOVED: &str = "removed";
+const NOT_RESTORED: &str = "nothing was restored, because a cluster is running without this value \
+                            of --restore-from: to join it, unset --restore-from; to replace it, \
+                            stop all members and delete their data";
 
 impl Starter<'_> {
     /// Founds or joins a cluster, and waits for as long as neither is safe. `removed` is the report
@@ -55,6 +58,12 @@ impl Starter<'_> {
                 Start::Wait(why) if errors.is_empty() => Outcome::Wait(why),
                 Start::Wait(why) => Outcome::Wait(format!("{why} ({})", errors.join("; "))),
                 Start::Found | Start::Confirm(_) => self.found(&empty, version).await?,
+                Start::Join(other, _)
+                    if !["", other.restored_from.as_str()]
+                        .contains(&local.restore_from.as_str()) =>
+                {
+                    Outcome::Wait(NOT_RESTORED.to_owned())
+                }
                 Start::Join(other, stage) => {
                     let mut applicant = self.applicant(own, path, &Superseded::of(other), version);
                     applicant.request.member = empty.nonce;
