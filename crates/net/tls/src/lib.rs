@@ -51,7 +51,7 @@ pub use error::{Error, Rejected};
 pub use identity::{PeerIdentity, VerifiedCertificate};
 pub use key_limits::unsupported_key;
 pub use listen::{ListenOptions, listen};
-pub use lookup::{connect_tcp, look_up};
+pub use lookup::{connect_tcp, is_unknown_host, look_up};
 pub use notes::CertificateNames;
 pub use parts::{check_key_pair, common_name, own_certificate};
 pub use policy::Policy;

@@ -44,12 +44,22 @@ fn resolve(host: &str) -> Result<Vec<SocketAddr>, String> {
     if addresses.is_empty() { Err(format!("lookup {host}: no such host")) } else { Ok(addresses) }
 }
 
-fn failure(host: &str, error: &io::Error, settings: &str) -> String {
+/// Returns whether the resolver confirms that a host has no address, unlike one that fails. It blocks.
+pub fn is_unknown_host(host: &str) -> bool {
+    (host, 0).to_socket_addrs().is_err_and(|error| is_unknown(&error))
+}
+
+fn is_unknown(error: &io::Error) -> bool {
     // Rust does not keep the error code of getaddrinfo, so match the texts of glibc and musl.
     const UNKNOWN: [&str; 3] =
         ["Name or service not known", "No address associated", "Name does not resolve"];
     let text = error.to_string();
-    let reason = match UNKNOWN.iter().any(|words| text.contains(words)) {
+    UNKNOWN.iter().any(|words| text.contains(words))
+}
+
+fn failure(host: &str, error: &io::Error, settings: &str) -> String {
+    let text = error.to_string();
+    let reason = match is_unknown(error) {
         true => "no such host".to_owned(),
         false => match text.split_once("failed to lookup address information: ") {
             Some((_, reason)) => reason.to_lowercase(),

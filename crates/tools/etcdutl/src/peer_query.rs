@@ -88,14 +88,6 @@ impl PeerQuery {
         })))
     }
 
-    /// Returns whether the host of a URL has an address.
-    pub(crate) fn resolves(&self, url: &str) -> bool {
-        url.parse::<PeerUrl>().is_ok_and(|url| {
-            url.scheme.is_unix()
-                || self.runtime.block_on(tls::look_up(url.host(), url.port())).is_ok()
-        })
-    }
-
     async fn send_one(&self, url: &str, path: &str, body: Option<Bytes>) -> Result<Response> {
         let url: PeerUrl = url.parse()?;
         let is_tls = url.scheme.is_tls();

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, bail, ensure};
 use http::StatusCode;
 use membership::InitialCluster;
+use rafthttp::url::PeerUrl;
 use repair::{
     member_report::{MemberReport, Peer, State},
     resize::{PATH, Progress, Request, check_address, is_listed, surplus},
@@ -58,7 +59,7 @@ pub(crate) fn resize(config: &Resize) -> Result<String> {
         let progress = ask_leader(&peers, &urls, &request);
         needs_leader |= progress.is_ok();
         let why = match progress {
-            Ok(Progress::Done) => return Ok("The cluster has only listed members.\n".to_owned()),
+            Ok(Progress::Done) => return Ok("No member is left to remove.\n".to_owned()),
             Err(_) if !needs_leader => {
                 return Ok("The members that responded know only listed members.\n".to_owned());
             }
@@ -113,7 +114,7 @@ fn collect(config: &Resize, peers: &PeerQuery, urls: &[String]) -> Result<Vec<Me
                 reports.push(report);
             }
             Err(why) if may_want_tls => unclear.push(format!("{url} may require TLS: {why}")),
-            Err(why) if !config.if_running || !stays && peers.resolves(url) => {
+            Err(why) if !config.if_running || !stays && !is_absent(url) => {
                 unclear.push(format!("{url}: {why}"));
             }
             Err(_) => {}
@@ -122,8 +123,8 @@ fn collect(config: &Resize, peers: &PeerQuery, urls: &[String]) -> Result<Vec<Me
     if reports.is_empty() {
         ensure!(
             unclear.is_empty(),
-            "cannot tell which members the cluster has ({}); start its members, and check the URLs \
-             and certificates",
+            "cannot tell which members the cluster has ({}); start its members, and check DNS, the \
+             URLs and the certificates",
             unclear.join("; ")
         );
         ensure!(config.if_running, "all members are empty, so there is no cluster yet");
@@ -131,6 +132,12 @@ fn collect(config: &Resize, peers: &PeerQuery, urls: &[String]) -> Result<Vec<Me
     let is_known = !clusters.is_empty() && !clusters.contains(&0);
     reports.retain(|one| !is_known || one.cluster == 0 || clusters.contains(&one.cluster));
     Ok(reports)
+}
+
+/// Returns whether the host of a URL is known not to exist.
+fn is_absent(url: &str) -> bool {
+    url.parse::<PeerUrl>()
+        .is_ok_and(|url| !url.scheme.is_unix() && tls::is_unknown_host(url.host()))
 }
 
 /// Asks for etcd's member list, which gives a report with the cluster ID 0. It also asks without
