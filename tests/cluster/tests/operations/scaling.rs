@@ -129,6 +129,33 @@ fn shrinking_needs_the_staying_members_and_is_undone_by_the_former_list() -> Res
     })
 }
 
+#[test]
+fn a_missed_list_blocks_no_replacement_and_a_permanent_learner_needs_no_listing() -> Result<()> {
+    let options = options(2)?.steady().spare(2).flag("--autopilot-permanent-learners=m4-0");
+    Cluster::with(options.flag("--auto-membership"), async |cluster| {
+        cluster.make_leader(0, READY_LIMIT).await?;
+        let id = cluster.connection(1).status().await?.header.unwrap_or_default().cluster_id;
+        let old = format!(r#"{{"cluster":{id},"list":"{}","dry_run":false}}"#, list(cluster, 2));
+        let follower = cluster.member(1).peer_url().replace("http://", "");
+        let response = cluster::http::ask(&follower, "POST /oxetcd/resize", &[], &old).await?;
+        ensure!(response.body.contains("not leader"), "{}", response.body);
+        let (three, four) = (list(cluster, 3), list(cluster, 4));
+        cluster.member(2).join_as(&three, "existing");
+        cluster.start(2).await?;
+        wait_voters(cluster, 3).await?;
+        cluster.make_leader(1, READY_LIMIT).await?;
+        cluster.member(2).wipe()?;
+        cluster.start(2).await?;
+
+        cluster.member(3).join_as(&four, "existing");
+        cluster.start(3).await?;
+        resize(cluster, &three, "--timeout=60s").await?.success()?;
+        let members = cluster.members().await?;
+        ensure!(members.iter().any(|it| it.is_learner && it.name == "m4-0"), "{members:?}");
+        Ok(())
+    })
+}
+
 fn passes_only_if_nothing_is_to_be_removed(options: Options) -> Result<()> {
     Cluster::with(options, async |cluster| {
         let (one, two) = (list(cluster, 1), list(cluster, 2));

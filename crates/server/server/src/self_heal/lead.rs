@@ -7,7 +7,7 @@
 use api::{error::Error, ids::MemberId, raftpb::ConfChange};
 use futures_util::future::join_all;
 use member_runtime::{common::Failure, handle::Handle};
-use membership::{InitialCluster, Membership};
+use membership::{Change, InitialCluster, Membership};
 use repair::{
     admission,
     healing::{self, Decision, Request, Step, View},
@@ -59,7 +59,10 @@ pub(super) async fn admit(
         intact_members(handle, None)
     );
     let mut replication = handle.monitoring.findings().replication;
-    replication.retain(|status| status.silent_ms >= admission::SILENT_MS);
+    let permanent = leader.permanent_learners();
+    replication.retain(|status| {
+        status.silent_ms >= admission::SILENT_MS && !permanent.contains(&MemberId(status.id))
+    });
     let silent: Vec<MemberId> = replication.iter().map(|status| MemberId(status.id)).collect();
     let wanted = local.wanted.lock().await;
     let view = leader.view(&intact);
@@ -94,7 +97,11 @@ pub(super) async fn shrink(
     if !handle.status.leads() {
         return Err(Error::NotLeader.into());
     }
-    let leader = Leader::confirm(handle).await?;
+    let mut leader = Leader::confirm(handle).await?;
+    // These stay without being listed, so the decision is made on a copy without them.
+    for id in leader.permanent_learners() {
+        leader.members.apply(&Change::Remove(id), &mut Vec::new());
+    }
     let intact = intact_members(handle, None).await;
     let step = resize::next_step(&leader.view(&intact), list);
     Ok(match step {
@@ -130,6 +137,12 @@ impl<'a> Leader<'a> {
         let members = handle.shared().membership().clone();
         let matched = seen.peers.iter().map(|peer| (peer.id, peer.matched.0)).collect();
         Ok(Leader { handle, status: seen.status, members, matched })
+    }
+
+    /// Returns the learners that only an operator removes, such as that of a second site.
+    fn permanent_learners(&self) -> Vec<MemberId> {
+        let policy = self.handle.monitoring.policy(&self.members);
+        self.members.learners().filter(|it| policy.is_permanent(it)).map(|it| it.id).collect()
     }
 
     fn view(&self, intact: &[MemberId]) -> View<'_> {

@@ -12,6 +12,7 @@ use repair::{
     fence::{absent, are_twins, yields_to},
     healing::{self, Decision, Request},
     member_report::{Activity, Peer, State},
+    resize::is_listed,
 };
 use tokio::time::{Instant, sleep};
 
@@ -55,6 +56,7 @@ impl Monitor {
         tokio::select! {
             () = check_peers => {}
             () = self.check_files() => {}
+            () = self.drop_outdated_list(), if self.local.auto => {}
             () = self.seek_healing(), if self.local.heals => {}
             () = self.handle.progress().wait_stopping() => {}
         }
@@ -132,6 +134,22 @@ impl Monitor {
                 }
             }
         });
+    }
+
+    /// Forgets the list of `etcdutl resize` when an unlisted member becomes a voter, which shows
+    /// that this member has missed a later list.
+    async fn drop_outdated_list(&self) {
+        let mut known: Vec<u64> = Vec::new();
+        loop {
+            let mut wanted = self.local.wanted.lock().await;
+            let mut voters = self.members();
+            voters.retain(|peer| !peer.is_learner);
+            let mut new = voters.iter().filter(|voter| !known.contains(&voter.id));
+            wanted.take_if(|list| new.any(|voter| !is_listed(list, &voter.urls)));
+            drop(wanted);
+            known = voters.iter().map(|voter| voter.id).collect();
+            executor::next_tick(INTERVAL).await;
+        }
     }
 
     /// Keeps the roster up to date, and looks for the files that `etcdutl` and peers leave.
