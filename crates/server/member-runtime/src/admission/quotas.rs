@@ -239,8 +239,10 @@ impl PrefixQuotas {
     fn check<'c>(&self, charges: &'c [Charge<'c>], deletion: Option<Deletion>) -> Checked<'_, 'c> {
         let parts: Vec<_> = charges.iter().map(|it| (account_of(it), it.bytes)).collect();
         let store = &self.status.shared.store;
-        let (compacted, backend) = (store.compact_revision(), self.status.progress.db_counted());
+        let compacted = store.compact_revision();
         let mut accounts = self.accounts.lock();
+        // Under this lock, a write that has left `in_flight` is part of the sizes.
+        let backend = self.status.progress.db_counted();
         let sizes = store.sizes();
         for (charge, (account, _)) in charges.iter().zip(&parts) {
             let is_counted = sizes.is_complete(Some(charge.pattern));
