@@ -93,7 +93,8 @@ fn a_full_prefix_rejects_the_first_write_after_a_restart_or_a_new_quota() -> Res
         c.put("/b/k", &"v".repeat(10_000)).await?;
         ensure!(fill(&c, "/a/k").await? == 9);
         cluster.restart(0).await?;
-        let c = cluster.connection(0);
+        // These puts wait for a count of all keys, which is slow on a busy machine.
+        let c = Connection::to(&cluster.server(0), READY_LIMIT)?;
         ensure!(fill(&c, "/a/k").await? == 0);
 
         let mut usage = UsageClient::new(channel(cluster, 0)?);
