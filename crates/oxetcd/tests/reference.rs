@@ -56,13 +56,27 @@ pub(crate) fn subcommands(help: &str) -> Vec<&str> {
 }
 
 /// Formats a help text as a code block, without the parts that every command repeats.
-fn block(help: &str) -> String {
+fn block(help: &str, words: &str) -> String {
     let text = help.split("\n\nGlobal Flags:").next().unwrap_or(help);
     let lines = text.lines().filter(|line| {
         !line.starts_with("Use \"") && !line.trim_start().starts_with("-h, --help ")
     });
     let text = lines.map(str::trim_end).collect::<Vec<_>>().join("\n");
-    format!("\n```text\n{}\n```\n", text.trim_end().trim_end_matches("\n\nFlags:"))
+    let paragraphs = text.trim_end().trim_end_matches("\n\nFlags:").split("\n\n");
+    let kept: Vec<_> = paragraphs.filter(|paragraph| !is_repeated(paragraph, words)).collect();
+    format!("\n```text\n{}\n```\n", kept.join("\n\n"))
+}
+
+/// Returns whether a paragraph of a command's help only repeats its heading or the next sections.
+fn is_repeated(paragraph: &str, words: &str) -> bool {
+    match paragraph.split_once('\n') {
+        Some(("Available Commands:" | "COMMANDS:", _)) => words.contains(' '),
+        Some(("Usage:" | "USAGE:", usage)) => matches!(
+            usage.trim().strip_prefix(words),
+            Some("" | " [flags]" | " [command]" | " [command options]")
+        ),
+        _ => false,
+    }
 }
 
 /// Appends the help of a command and of all its subcommands.
@@ -71,7 +85,7 @@ fn describe(page: &mut String, words: &str, api: Option<&str>) {
         "etcdctl options" => output(words, api),
         _ => output(&format!("{words} --help"), api),
     };
-    *page += &block(&help);
+    *page += &block(&help, words);
     if words == "etcdctl options" {
         return;
     }

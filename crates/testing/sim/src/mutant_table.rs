@@ -79,11 +79,11 @@ pub fn table(rows: &[Row], seeds: u64) -> String {
          fails that check, up to a limit of {seeds}. A seed that fails another check first, or that also fails\n\
          without the mutant, does not count. The `Seeds` column is the number of seeds that this took, or 0\n\
          if the scripted run before them fails the check.\n\
-         A location marked \"as the simulator has it\" is server or client\n\
-         logic that the simulator reimplements instead of running the production code.\n\n\
+         `crates/testing/mutants/src/lib.rs` describes each defect and its location. One marked \"as the\n\
+         simulator has it\" is in logic that the simulator reimplements.\n\n\
          The simulator catches {caught} of {} mutants.\n\n\
-         | Mutant | Origin | Location | Defect | Seeds | Check |\n\
-         |---|---|---|---|---|---|\n",
+         | Mutant | Origin | Seeds | Check |\n\
+         |---|---|---|---|\n",
         rows.len()
     );
     for Row { mutant, caught, .. } in rows {
@@ -92,8 +92,8 @@ pub fn table(rows: &[Row], seeds: u64) -> String {
             None => "**not caught**".to_owned(),
         };
         let (name, origin) = (mutant.name(), mutant.origin());
-        let (place, what, check) = (mutant.place(), mutant.what(), mutant.check());
-        text.push_str(&format!("| `{name}` | {origin} | {place} | {what} | {count} | {check} |\n"));
+        let check = mutant.check();
+        text.push_str(&format!("| `{name}` | {origin} | {count} | {check} |\n"));
     }
     text
 }
