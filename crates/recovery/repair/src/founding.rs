@@ -224,8 +224,8 @@ pub enum Review {
 /// members as of its admission. At [`Stage::Formed`], `others` may omit the connected members.
 pub fn review(own: &MemberReport, name: &str, roster: &[Peer], others: &[Seen]) -> Review {
     let ours = || others.iter().filter_map(Seen::running).filter(|it| it.cluster == own.cluster);
-    if own.stage != Stage::Formed && ours().any(|other| other.stage == Stage::Formed) {
-        return Review::Advance(Stage::Formed);
+    if let Some(stage) = ours().map(|other| other.stage).max().filter(|it| *it > own.stage) {
+        return Review::Advance(stage);
     }
     if ours().any(|other| other.removed.contains(&own.member)) {
         return Review::Leave(removal(own.stage));
@@ -261,6 +261,12 @@ pub fn review(own: &MemberReport, name: &str, roster: &[Peer], others: &[Seen]) 
         true => Review::Advance(next),
         false => Review::Wait(format!("the new cluster is waiting for {}", awaited.join(", "))),
     }
+}
+
+/// Returns whether a leader may promote a learner, given their stages. The cluster may have formed
+/// from a list without the learner, and no write must depend on data that can still be abandoned.
+pub fn may_vote(leader: Stage, learner: Stage) -> bool {
+    leader == Stage::Forming || learner != Stage::Forming
 }
 
 /// Returns what becomes of the data of a member that is removed at this stage.

@@ -3,8 +3,8 @@
 use super::peer;
 use crate::{
     founding::{
-        Confirmation, Hold, Review, Seen, Service, Stage, Start, held_by, review, start_empty,
-        start_removed,
+        Confirmation, Hold, Review, Seen, Service, Stage, Start, held_by, may_vote, review,
+        start_empty, start_removed,
     },
     member_report::{MemberReport, State},
 };
@@ -101,6 +101,16 @@ fn only_unsealed_data_is_abandoned_and_only_if_its_cluster_cannot_continue() {
     assert!(abandons(Stage::Forming, stranger(2, Service::None)));
     assert!(!abandons(Stage::Forming, silent(2)));
     assert!(!abandons(Stage::Sealed, empty(2)) && !abandons(Stage::Formed, empty(2)));
+}
+
+#[test]
+fn a_learner_that_the_others_did_not_wait_for_seals_its_data_before_it_votes() {
+    for stage in [Stage::Sealed, Stage::Formed] {
+        assert!(!may_vote(stage, Stage::Forming) && may_vote(stage, Stage::Sealed));
+        let others = [seen(1, running(1, 2, stage))];
+        let decided = review(&running(3, 2, Stage::Forming), "m3", &[], &others);
+        assert_eq!(decided, Review::Advance(stage));
+    }
 }
 
 #[test]

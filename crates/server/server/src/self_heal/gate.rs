@@ -134,6 +134,9 @@ impl Gate {
             }
             // Healing has removed it, and the monitor continues that.
             Review::Leave(Hold::Removed) if handle.store.corrupt_rows.reason().is_some() => {}
+            // Entries that have arrived during the survey may be writes of clients.
+            Review::Leave(Hold::Abandoned)
+                if !report(handle, local).await.is_ok_and(|now| now.last == own.last) => {}
             Review::Leave(hold) => self.leave(hold),
         }
         false

@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 use member_runtime::{common::Failure, handle::Handle};
 use membership::{Change, InitialCluster, Membership};
 use repair::{
-    admission,
+    admission, founding,
     healing::{self, Decision, Request, Step, View},
     member_report::{Peer, State},
     record::Recovery,
@@ -77,9 +77,14 @@ pub(super) async fn promote(
     request: &Request,
 ) -> Result<Decision, Failure> {
     let leader = Leader::confirm(handle).await?;
-    let intact = intact_members(handle, None).await;
+    let id = MemberId(request.member);
+    let (mut intact, learner) = tokio::join!(intact_members(handle, None), ask_running(handle, id));
     let wanted = local.wanted.lock().await;
-    let step = admission::promote(&leader.view(&intact), MemberId(request.member), wanted.as_ref());
+    let stage = local.standing.lock().0;
+    if !matches!(learner, Some(Reply::Report(it)) if founding::may_vote(stage, it.stage)) {
+        intact.retain(|other| *other != id);
+    }
+    let step = admission::promote(&leader.view(&intact), id, wanted.as_ref());
     leader.take(step, request).await
 }
 

@@ -2,7 +2,7 @@
 //! one after a quorum has confirmed a read.
 
 use ::repair::{
-    admission,
+    admission, founding,
     healing::{self, Decision, Request, Step, View},
     rejoin, resize,
 };
@@ -102,7 +102,7 @@ impl Installation {
         let responds = |id| self.connected(pod, (request.cluster, id)).is_some_and(|to| to < PODS);
         let intact = node.peers().into_iter().filter(|peer| responds(peer.id.0));
         let status = node.status();
-        let view = View {
+        let mut view = View {
             leader: status.id,
             members: &members,
             commit: status.positions.committed.0,
@@ -127,7 +127,12 @@ impl Installation {
                     &silent,
                 )
             }
-            Route::Promote => admission::promote(&view, MemberId(request.member), wanted.as_ref()),
+            Route::Promote => {
+                let [leader, learner] = [pod, call.from].map(|at| self.pods[at].report().stage);
+                let id = MemberId(request.member);
+                view.intact.retain(|(it, _)| *it != id || founding::may_vote(leader, learner));
+                admission::promote(&view, id, wanted.as_ref())
+            }
             Route::Heal => healing::next_step(&view, request),
             Route::Rejoin => {
                 admission::unwanted(wanted.as_ref(), &request.urls).unwrap_or_else(|| {

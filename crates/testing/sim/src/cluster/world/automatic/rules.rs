@@ -241,6 +241,7 @@ impl Installation {
     fn review(&mut self, pod: usize, own: &MemberReport, seen: &[Seen]) -> Result<(), Failure> {
         let review =
             founding::review(own, &listed(pod).name, &self.pods[pod].volume().roster, seen);
+        let last = self.pods[pod].report().last;
         let process = &mut self.pods[pod].process;
         match review {
             Review::Serve if own.service == Service::None => {}
@@ -253,6 +254,7 @@ impl Installation {
                 self.pods[pod].volume().stage = stage;
                 self.note("pods advance", format!("{pod} to {stage:?}"));
             }
+            Review::Leave(Hold::Abandoned) if last != own.last => {}
             Review::Leave(hold) => self.leave(pod, hold)?,
         }
         Ok(())
