@@ -12,7 +12,7 @@ use mutants::{Mutant, is_on};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    fence::yields_to,
+    fence::{Fence, yields_to},
     member_report::{MemberReport, Peer, State},
 };
 
@@ -218,6 +218,8 @@ pub enum Review {
     Advance(Stage),
     /// It stores this reason, and stops taking part in Raft.
     Leave(Hold),
+    /// It stores this marker and stops, because a recovered cluster has replaced its own.
+    Fence(Fence),
 }
 
 /// Decides for the running member `name`, before it serves and periodically. `roster` lists the
@@ -229,6 +231,11 @@ pub fn review(own: &MemberReport, name: &str, roster: &[Peer], others: &[Seen]) 
     }
     if ours().any(|other| other.removed.contains(&own.member)) {
         return Review::Leave(removal(own.stage));
+    }
+    // After scaling, neither cluster may have the other's addresses in its membership.
+    let mut running = others.iter().filter_map(Seen::running);
+    if let Some(winner) = running.find(|it| it.service != Service::None && yields_to(own, it)) {
+        return Review::Fence(Fence::of(winner));
     }
     if is_stranded(own, name, roster, others) && !is_on(Mutant::StrandedStays) {
         return Review::Leave(Hold::Abandoned);

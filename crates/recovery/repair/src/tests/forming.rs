@@ -129,6 +129,14 @@ fn a_newcomer_yields_to_an_unrelated_cluster_until_that_is_gone() {
 }
 
 #[test]
+fn a_listed_member_that_serves_a_recovery_fences_the_old_cluster() {
+    let (own, third) = (running(1, 2, Stage::Formed), running(3, 3, Stage::Formed));
+    let new = MemberReport { cluster: 8, removed: vec![7], service: Service::Serving, ..third };
+    let decided = review(&own, "m1", &[], &[seen(3, new)]);
+    assert!(matches!(decided, Review::Fence(mark) if mark.by == 8));
+}
+
+#[test]
 fn a_removed_member_joins_only_its_own_cluster() {
     let (own, urls) = (running(3, 3, Stage::Formed), peer(3).urls);
     let ours = [seen(1, MemberReport { removed: vec![3], ..running(1, 1, Stage::Formed) })];

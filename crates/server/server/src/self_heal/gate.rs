@@ -11,6 +11,7 @@ use std::{
 };
 
 use api::ids::MemberId;
+use datadir::Note;
 use member_runtime::{common::fatal, handle::Handle};
 use repair::{
     founding::{self, Hold, Review, Service, Stage},
@@ -19,6 +20,7 @@ use repair::{
 use tokio::time::sleep;
 
 use super::{
+    fenced,
     listed::{Standing, survey},
     local::Local,
     replace::PAUSE,
@@ -138,6 +140,11 @@ impl Gate {
             Review::Leave(Hold::Abandoned)
                 if !report(handle, local).await.is_ok_and(|now| now.last == own.last) => {}
             Review::Leave(hold) => self.leave(hold),
+            Review::Fence(mark) => {
+                tracing::error!("{}", fenced::cause(&own, &mark));
+                self.store(&mark);
+                restart("because the member has been fenced")
+            }
         }
         false
     }
@@ -151,7 +158,7 @@ impl Gate {
         });
     }
 
-    fn store(&self, note: &Standing) {
+    fn store(&self, note: &impl Note) {
         if let Err(error) = self.local.dir.write(note) {
             fatal("failed to write to the data dir", &format!("{error:#}"));
         }

@@ -256,6 +256,7 @@ impl Installation {
             }
             Review::Leave(Hold::Abandoned) if last != own.last => {}
             Review::Leave(hold) => self.leave(pod, hold)?,
+            Review::Fence(mark) => self.fence(pod, mark),
         }
         Ok(())
     }
@@ -337,17 +338,17 @@ impl Installation {
             let to = ordinal(&[url]);
             let Some(other) = self.ask(pod, to) else { continue };
             if fence::yields_to(&own, &other) {
-                return self.fence(pod, &other);
+                return self.fence(pod, Fence::of(&other));
             }
             if self.pods[to].live().is_some() && fence::yields_to(&other, &own) {
-                self.fence(to, &own);
+                self.fence(to, Fence::of(&own));
             }
         }
     }
 
-    fn fence(&mut self, pod: usize, winner: &MemberReport) {
-        self.note("pods are fenced", format!("{pod} by {:x}", winner.cluster));
+    fn fence(&mut self, pod: usize, mark: Fence) {
+        self.note("pods are fenced", format!("{pod} by {:x}", mark.by));
         self.pods[pod].restart();
-        self.pods[pod].volume().fence = Some(Fence::of(winner));
+        self.pods[pod].volume().fence = Some(mark);
     }
 }
