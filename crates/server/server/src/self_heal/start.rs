@@ -9,6 +9,7 @@ use datadir::{DataDir, Superseded};
 use member_runtime::{peers::client::PeerClient, running::Parts};
 use membership::Member;
 use repair::{
+    admission::JOIN_PATH,
     fence,
     founding::{Hold, Stage},
     healing::Request,
@@ -230,11 +231,15 @@ impl Starter<'_> {
     ) -> Result<Next> {
         let dir = &self.local.dir;
         self.standby.report(own, Activity::Fenced);
-        let mut is_logged = false;
+        let (mut is_logged, new_id) = (false, automatic::random_id());
         loop {
             let (_, others) = self.local.addresses(own, &mark.peer_urls);
             mark = fence::refreshed(own, mark, &peers::reports(self.client, &others, None).await);
-            let applicant = self.applicant(own, REJOIN_PATH, &mark, version);
+            let mut applicant = self.applicant(own, REJOIN_PATH, &mark, version);
+            if self.local.auto {
+                // Rejoining would wait for former members that may no longer be listed.
+                (applicant.path, applicant.request.member) = (JOIN_PATH, new_id);
+            }
             let loss = loss::assess(own, log.as_ref(), &mark.recoveries);
             let refusal = fenced::refusal(dir, own, &mark, loss);
             if self.local.auto && !loss.is_none() {
@@ -255,7 +260,7 @@ impl Starter<'_> {
             }
             match applicant.attempt().await? {
                 Outcome::Replaced => return Ok(START),
-                Outcome::Gone if self.local.auto => return self.mark_removed(),
+                Outcome::Gone if self.local.auto => return Ok(Next::Examine),
                 Outcome::Gone => {
                     bail!("the recovered cluster does not expect this member: {refusal}")
                 }

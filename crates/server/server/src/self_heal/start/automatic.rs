@@ -181,7 +181,7 @@ fn with_advice(why: String, other: &MemberReport) -> String {
     )
 }
 
-fn random_id() -> u64 {
+pub(super) fn random_id() -> u64 {
     let mut bytes = [0; 8];
     aws_lc_rs::rand::fill(&mut bytes).expect("the system provides random bytes");
     u64::from_le_bytes(bytes).max(1)

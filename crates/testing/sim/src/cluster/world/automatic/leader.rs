@@ -3,8 +3,8 @@
 
 use ::repair::{
     admission, founding,
-    healing::{self, Decision, Request, Step, View},
-    rejoin, resize,
+    healing::{Decision, Request, Step, View},
+    resize,
 };
 use api::{ids::MemberId, raftpb::ConfChange};
 use raft_node::Input;
@@ -24,8 +24,6 @@ const CHANGE_ROUNDS: u64 = 70;
 pub(super) enum Route {
     Join { was_removed: bool },
     Promote,
-    Rejoin,
-    Heal,
     Resize { size: usize, dry_run: bool },
 }
 
@@ -132,12 +130,6 @@ impl Installation {
                 let id = MemberId(request.member);
                 view.intact.retain(|(it, _)| *it != id || founding::may_vote(leader, learner));
                 admission::promote(&view, id, wanted.as_ref())
-            }
-            Route::Heal => healing::next_step(&view, request),
-            Route::Rejoin => {
-                admission::unwanted(wanted.as_ref(), &request.urls).unwrap_or_else(|| {
-                    rejoin::next_step(&live.report().recoveries, &members, &request.urls)
-                })
             }
             Route::Resize { size, dry_run } => {
                 let step = resize::next_step(&view, &list(size));

@@ -4,7 +4,7 @@
 use ::repair::{
     fence::{self, Fence},
     founding::{self, Confirmation, Hold, Review, Seen, Service, Stage, Start},
-    healing::{self, Decision},
+    healing::Decision,
     loss::{self, Summary},
     member_report::{Activity, MemberReport},
 };
@@ -184,7 +184,7 @@ impl Installation {
         let is_lossless = loss::assess(own, Some(&summary), &mark.recoveries).is_none();
         self.pods[pod].process.has_refused = !is_lossless;
         if is_lossless {
-            self.apply(pod, Route::Rejoin, mark, own.stage.max(Stage::Sealed));
+            self.apply(pod, Route::Join { was_removed: false }, mark, own.stage.max(Stage::Sealed));
         }
         Ok(())
     }
@@ -219,9 +219,6 @@ impl Installation {
                 self.replace(pod, new)?;
             }
             Some(Decision::Gone) => {
-                if let Some(volume) = own.volume.as_mut().filter(|volume| volume.hold.is_none()) {
-                    (volume.hold, volume.stage) = (Some(Hold::Removed), Stage::Formed);
-                }
                 (own.process.task, own.process.standby) = Default::default();
             }
             Some(Decision::Wait(why)) => own.process.waiting_for = why,
@@ -316,7 +313,6 @@ impl Installation {
         for peer in rejecting {
             live.consensus.removed((peer != id).then_some(MemberId(peer)), now_ms);
         }
-        let replaces = healing::awaited_vote(&live.shared().membership(), MemberId(id));
         let Some(own) = members.iter().find(|peer| peer.id == id) else { return };
         let process = &mut self.pods[pod].process;
         process.was_voter |= !own.is_learner;
@@ -325,8 +321,7 @@ impl Installation {
         process.wanted.take_if(|size| new.any(|voter| ordinal(&voter.urls) >= *size));
         process.voters = voters.map(|voter| voter.id).collect();
         if own.is_learner {
-            let (route, id) = replaces.map_or((Route::Promote, id), |old| (Route::Heal, old.0));
-            self.call(pod, route, cluster, id);
+            self.call(pod, Route::Promote, cluster, id);
         }
         self.pods[pod].volume().roster = members;
     }
