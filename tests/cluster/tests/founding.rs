@@ -148,12 +148,12 @@ fn the_volumes_of_another_cluster_are_neither_served_nor_discarded() -> Result<(
 }
 
 #[test]
-fn a_server_without_the_flag_at_a_listed_address_stops_nobody() -> Result<()> {
+fn a_cluster_that_reuses_a_listed_address_stops_nobody() -> Result<()> {
     Cluster::with(automatic(1)?, async |cluster| {
         let alone = cluster.initial_cluster(&[1]);
         cluster.member(1).join_as(&alone, "new");
-        cluster.member(1).once.push("--auto-membership=false".to_owned());
         cluster.start(1).await?;
+        cluster.put_patiently(1, "key", "other").await?;
         start(cluster, 0, 2)?;
         cluster.put_patiently(0, "key", "served").await.map(drop)
     })

@@ -243,6 +243,7 @@ pub fn review(own: &MemberReport, name: &str, roster: &[Peer], others: &[Seen]) 
     let is_rival = |other: &MemberReport| {
         !are_related(own, other)
             && other.service >= own.service.max(Service::Imminent)
+            && overlap(own, other)
             && !is_on(Mutant::RivalsIgnored)
     };
     if let Some(rival) = others.iter().find(|seen| seen.running().is_some_and(is_rival)) {
@@ -268,6 +269,17 @@ pub fn review(own: &MemberReport, name: &str, roster: &[Peer], others: &[Seen]) 
         true => Review::Advance(next),
         false => Review::Wait(format!("the new cluster is waiting for {}", awaited.join(", "))),
     }
+}
+
+/// Returns whether clients may take the clusters of `own` and of a listed member for one. Otherwise
+/// the list is outdated, and another cluster has reused the address of a former member.
+fn overlap(own: &MemberReport, other: &MemberReport) -> bool {
+    let has = |peers: &[Peer], member: &MemberReport| {
+        member.own().is_some_and(|member| peers.iter().any(|peer| peer.is_at(&member.urls)))
+    };
+    // A member keeps its shorter list while the installation grows.
+    let has_grown = !other.list.is_empty() && own.list.starts_with(&other.list);
+    has(&own.members, other) || has(&other.members, own) || has(&other.list, own) || has_grown
 }
 
 /// Returns whether a leader may promote a learner, given their stages. The cluster may have formed

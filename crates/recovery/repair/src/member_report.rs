@@ -196,6 +196,9 @@ pub struct MemberReport {
     /// The redacted `--restore-from` of a running member, whose cluster was restored from that.
     #[serde(default)]
     pub restored_from: String,
+    /// The `--initial-cluster` of a running member, ordered by name.
+    #[serde(default)]
+    pub list: Vec<Peer>,
 }
 
 fn is_earlier_release() -> bool {

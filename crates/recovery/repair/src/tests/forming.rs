@@ -137,6 +137,25 @@ fn a_listed_member_that_serves_a_recovery_fences_the_old_cluster() {
 }
 
 #[test]
+fn a_cluster_that_has_only_reused_a_listed_address_is_no_rival() {
+    let serving = |id, members: &[u64], list: &[u64]| MemberReport {
+        cluster: id,
+        members: members.iter().copied().map(peer).collect(),
+        list: list.iter().copied().map(peer).collect(),
+        service: Service::Serving,
+        ..running(id, 0, Stage::Formed)
+    };
+    let serves = |id, members: &[u64], list: &[u64]| {
+        let others = [seen(id, serving(id, members, list))];
+        review(&serving(2, &[2, 3], &[1, 2, 3, 4]), "m2", &[], &others) == Review::Serve
+    };
+    assert!(serves(4, &[4], &[4]) && serves(1, &[1, 9], &[1, 9]));
+    assert!(!serves(3, &[3], &[3]), "it has a member's address");
+    assert!(!serves(4, &[2, 4], &[4]) && !serves(4, &[4], &[2, 4]), "it claims this member");
+    assert!(!serves(1, &[1], &[1]), "it was founded from a shorter list");
+}
+
+#[test]
 fn a_removed_member_joins_only_its_own_cluster() {
     let (own, urls) = (running(3, 3, Stage::Formed), peer(3).urls);
     let ours = [seen(1, MemberReport { removed: vec![3], ..running(1, 1, Stage::Formed) })];

@@ -80,6 +80,7 @@ pub(super) async fn report(handle: &Handle, local: &Local) -> Result<MemberRepor
         commit: status.positions.committed.0,
         fault: handle.store.corrupt_rows.reason().map(Fault::Rows),
         self_heal: local.heals,
+        list: local.list.clone(),
         restored_from: local.restore_from.clone(),
         ..MemberReport::default()
     };

@@ -148,6 +148,7 @@ impl Pod {
     pub(super) fn report(&self) -> MemberReport {
         let mut own = self.live().map_or_else(|| self.process.standby.clone(), Live::report);
         if let Some(volume) = &self.volume {
+            own.list = (0..self.process.size).map(listed).collect();
             (own.cluster, own.member) = self.ids();
             (own.stage, own.service) = (volume.stage, self.service());
             if own.members.is_empty() {
