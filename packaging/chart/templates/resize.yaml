@@ -45,6 +45,9 @@ spec:
         - --if-running
         {{- end }}
         - --initial-cluster={{ include "oxetcd.cluster" . }}
+        {{- with .Values.restoreFrom }}
+        - {{ print "--restore-from=" . | quote }}
+        {{- end }}
         {{- range until 4 }}
         - --peer-urls={{ $f.peer.scheme }}://{{ $f.name }}-{{ add $members . }}.{{ $f.domain }}:2380
         {{- end }}

@@ -172,6 +172,11 @@ async fn a_snapshot_reaches_all_members_once_it_is_complete() -> Result<()> {
     it.addresses.truncate(1);
     it.lose_data_and_restart("--restore-from=file://DIR/snapshot")?;
     assert_eq!(it.ctl("get '' --prefix --keys-only").await?, keys);
+    let hook = format!("etcdutl resize --initial-cluster=m0=http://{}", it.addresses[0][0]);
+    let same = format!("{hook} --restore-from=file://{}", it.shell.file("snapshot").display());
+    it.shell.run(&same, "").await?.success()?;
+    let other = it.shell.run(&format!("{hook} --restore-from=latest"), "").await?;
+    assert!(!other.succeeded && other.transcript.contains("cannot restore"));
     assert!(it.revision().await? > revision);
     Ok(())
 }

@@ -26,6 +26,8 @@ pub(crate) struct Resize {
     /// The peer URLs at which other members may run.
     pub(crate) unlisted: Vec<String>,
     pub(crate) if_running: bool,
+    /// The `--restore-from` that the members are about to get; empty if there is none.
+    pub(crate) restore_from: String,
     pub(crate) certificates: Certificates,
     /// How long each removal may be refused.
     pub(crate) timeout: Option<Duration>,
@@ -36,6 +38,7 @@ pub(crate) fn resize(config: &Resize) -> Result<String> {
     let mut urls: Vec<String> = list.iter().flat_map(|(_, urls)| urls.to_vec()).collect();
     urls.extend_from_slice(&config.unlisted);
     let reports = collect(config, &peers, &urls)?;
+    check_restore(&config.restore_from, &reports)?;
     let rank = |one: &&MemberReport| (one.state == State::Serving, one.state == State::Running);
     let Some(cluster) = reports.iter().max_by_key(rank).map(|best| best.cluster) else {
         return Ok("No member reports a cluster, so nothing was checked or changed.\n".to_owned());
@@ -90,6 +93,20 @@ pub(crate) fn resize(config: &Resize) -> Result<String> {
         }
         std::thread::sleep(PAUSE);
     }
+}
+
+/// Fails if a running member would refuse to start again with this `--restore-from`.
+fn check_restore(value: &str, reports: &[MemberReport]) -> Result<()> {
+    let value = logging::redact::value("restore-from", value);
+    // etcd's reports have the cluster ID 0, and no state.
+    let mut running = reports.iter().filter(|one| one.cluster == 0 || one.state != State::Stopped);
+    ensure!(
+        value.is_empty() || running.all(|one| one.restored_from == value),
+        "cannot restore, because a cluster is running without this value of --restore-from: to \
+         keep it, remove the value; to replace it, stop all members and delete their data. Nothing \
+         was changed"
+    );
+    Ok(())
 }
 
 /// Returns the reports of the cluster that the listed members belong to, or else those of unlisted

@@ -279,6 +279,11 @@ pub(super) static RESIZE: Command = Command::new(
     ),
     KEY,
     Flag::new("peer-urls", Kind::List, "Peer URLs at which members that are not listed may run"),
+    Flag::new(
+        "restore-from",
+        Kind::Text,
+        "Fail if a member runs without this --restore-from, since it would not start with it",
+    ),
 ]);
 
 fn resize(invocation: &Invocation) -> Result<String, CommandError> {
@@ -294,6 +299,7 @@ fn resize(invocation: &Invocation) -> Result<String, CommandError> {
         list,
         unlisted: peer_urls(invocation)?,
         if_running: invocation.flags.bool("if-running"),
+        restore_from: invocation.flags.text("restore-from").to_owned(),
         certificates: certificates(invocation)?,
         timeout: timeout(invocation),
     };
