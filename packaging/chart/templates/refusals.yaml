@@ -82,6 +82,32 @@
   {{- end }}
 {{- end }}
 
+{{- /* A member cannot see the volumes that its list leaves out. These are their times by ordinal. */}}
+{{- $prefix := printf "data-%s-" $f.name }}
+{{- $created := dict }}
+{{- range (lookup "v1" "PersistentVolumeClaim" $namespace "").items }}
+  {{- if and (regexMatch (printf "^%s[0-9]+$" $prefix) .metadata.name) (not .metadata.deletionTimestamp) }}
+    {{- $_ := set $created (trimPrefix $prefix .metadata.name) .metadata.creationTimestamp }}
+  {{- end }}
+{{- end }}
+{{- $inUse := list }}
+{{- range until (int (($live.spec).replicas | default $members)) }}
+  {{- with get $created (toString .) }}{{ $inUse = append $inUse . }}{{ end }}
+{{- end }}
+{{- if and $created (not $inUse) (not $live) }}
+  {{- fail (printf "an empty cluster would start beside the claims %s%s. Raise `members` to include them, or delete them" $prefix (keys $created | sortAlpha | join (print " " $prefix))) }}
+{{- else if and $inUse ($live.status).readyReplicas }}
+  {{- $older := list }}
+  {{- range $ordinal, $time := $created }}
+    {{- if and (lt (int $ordinal) $members) (lt $time (sortAlpha $inUse | first)) }}
+      {{- $older = append $older (print $prefix $ordinal) }}
+    {{- end }}
+  {{- end }}
+  {{- with $older }}
+    {{- fail (printf "the claims %s are older than all that are in use, so they may hold another cluster. If the running cluster has your data, delete them and upgrade again" (join " " .)) }}
+  {{- end }}
+{{- end }}
+
 {{- /* A certificate's DER encoding holds its names as plain text. */}}
 {{- if and $f.peer.secret (not $f.peer.issued) }}
   {{- $pem := lookup "v1" "Secret" $namespace $f.peer.secret | dig "data" (base $f.peer.cert) "" | b64dec }}

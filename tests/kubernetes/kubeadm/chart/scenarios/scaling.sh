@@ -71,6 +71,8 @@ scenario_kubectl_scale() {
   # With --wait, Helm would fail at once because of the crashing pods.
   types helm upgrade etcd ./chart --reuse-values --set members=3
   is_one_cluster 3
+  types helm upgrade etcd ./chart --reuse-values --set members=1 --force-conflicts --wait
+  is_one_cluster 1
 }
 
 scenario_claims_of_another_cluster() {
@@ -79,10 +81,14 @@ scenario_claims_of_another_cluster() {
   uninstall
   types kubectl delete pvc data-etcd-0
   keep_writes 0
-  install_members 1
+  fails_with 'beside the claims data-etcd-1 data-etcd-2' helm install etcd ./chart --set members=1
+  argo_sync --set members=1
+  start_client
+  is_one_cluster 1
 
   say "the two other claims hold a quorum of the first cluster"
-  types helm upgrade etcd ./chart --reuse-values --set members=3
+  fails_with 'data-etcd-1 data-etcd-2 are older' helm template etcd ./chart --dry-run=server
+  argo_sync --set members=3
   waits 1 'unrelated cluster'
   waits 2 'unrelated cluster'
   is_one_cluster 1
@@ -93,8 +99,8 @@ scenario_claims_of_another_cluster() {
 # CoreDNS caches the names of this namespace, and their absence, for 30 seconds.
 scenario_stale_dns() {
   install_members 3
-  lose_volumes 0
-  is_one_cluster 3
   scale_to 1
   scale_to 3
+  lose_volumes 0
+  is_one_cluster 3
 }
