@@ -50,7 +50,7 @@
     {{- fail (printf "Kubernetes cannot change a StatefulSet's claims. Set storage.className=%q. For another class, %s; then replace the volumes one at a time, which needs three members" $class $orphan) }}
   {{- end }}
   {{- if and .Values.restoreFrom $live.status.readyReplicas (ne .Values.restoreFrom (get $old "ETCD_RESTORE_FROM")) }}
-    {{- fail "restoreFrom applies only to empty volumes, and this cluster is serving. Uninstall the release, and either delete its claims or install it under another name" }}
+    {{- fail "restoreFrom applies only to empty volumes, and this cluster is serving. To keep its data, set restoreFrom=''. To restore, uninstall the release, and either delete its claims or install it under another name" }}
   {{- end }}
   {{- if not (hasKey $old "ETCD_AUTO_MEMBERSHIP") }}
     {{- if ne $members (int $live.spec.replicas) }}
