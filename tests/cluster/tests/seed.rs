@@ -121,6 +121,8 @@ async fn a_backup_gives_way_only_to_its_latest_state_or_to_a_new_request() -> Re
         it.lose_data_and_restart(&flags)?;
         it.waits_because("set --restore-from=latest").await?;
     }
+    it.restart(&from("2001-01-01T00:00:00Z"))?;
+    it.waits_because("later:   index:").await?;
     it.restart(&from("revision:2"))?;
     it.waits_because("secret key").await?;
     fs::write(it.shell.file("key"), SECRET_KEY)?;

@@ -88,6 +88,8 @@ pub struct Fetch {
     /// The flag that cancels the work, if that runs in the background.
     cancel: Option<Arc<AtomicBool>>,
     has_found_corruption: AtomicBool,
+    /// Whether the target comes from the server's `--restore-from`.
+    is_for_founder: bool,
 }
 
 impl Fetch {
@@ -98,7 +100,24 @@ impl Fetch {
         let mut builder = tokio::runtime::Builder::new_multi_thread();
         let runtime = builder.worker_threads(2).enable_all().build().map_err(Failure::error)?;
         let (keys, has_found_corruption) = (keys.unwrap_or_default(), AtomicBool::new(false));
-        Ok(Fetch { runtime, bucket, keys, reporter, cancel: None, has_found_corruption })
+        Ok(Fetch {
+            runtime,
+            bucket,
+            keys,
+            reporter,
+            cancel: None,
+            has_found_corruption,
+            is_for_founder: false,
+        })
+    }
+
+    pub(crate) fn for_founder(self) -> Fetch {
+        Fetch { is_for_founder: true, ..self }
+    }
+
+    /// Formats advice with its restore points in the notation that the running program accepts.
+    pub(crate) fn advise(&self, advice: &impl std::fmt::Display) -> String {
+        if self.is_for_founder { format!("{advice:#}") } else { advice.to_string() }
     }
 
     /// Makes restores decode and apply on the calling thread alone, one part at a time, and fail soon after
@@ -135,8 +154,8 @@ impl Fetch {
                 None => format!("{}: {error}", self.bucket),
                 Some(timeline) => format!("{}, timeline {timeline}: {error}", self.bucket),
             }),
-            PlanError::Ambiguous { .. } => Failure::bad_args(error),
-            PlanError::Unreachable { .. } => Failure::error(error),
+            PlanError::Ambiguous { .. } => Failure::bad_args(self.advise(&error)),
+            PlanError::Unreachable { .. } => Failure::error(self.advise(&error)),
         })
     }
 

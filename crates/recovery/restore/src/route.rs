@@ -98,7 +98,7 @@ impl<'a> Route<'a> {
                 let now = replay.apply(part, observe);
                 self.fetch.note_corruption(now.as_ref().is_err_and(ReplayError::is_corruption));
                 let now = now.map_err(|error| match error {
-                    ReplayError::Target(error) => Failure::error(error),
+                    ReplayError::Target(error) => Failure::error(self.fetch.advise(&error)),
                     error => Failure::error(format!("segment {name}: {error}")),
                 })?;
                 progress(now.entries - before);
@@ -137,7 +137,8 @@ impl<'a> Route<'a> {
                 "\nIf the cluster is still running, run `etcdctl backup now` to take a new full backup."
             }
         };
-        match nearest == Nearest::default() {
+        let (is_alone, nearest) = (nearest == Nearest::default(), self.fetch.advise(&nearest));
+        match is_alone {
             true => Failure::error(format!("{message}{advice}")),
             false => Failure::error(format!("{message}. {nearest}{advice}")),
         }

@@ -88,7 +88,7 @@ impl Founder {
     fn restore_backup(&self, selection: &Selection, scratch: &Path) -> Result<String, Failure> {
         let missing = || Failure::error("this value of --restore-from requires --backup-url");
         let url = self.backup_url.as_ref().ok_or_else(missing)?;
-        let fetch = Fetch::open(url, self.key_file.as_deref(), self.reporter)?;
+        let fetch = Fetch::open(url, self.key_file.as_deref(), self.reporter)?.for_founder();
         let mut catalog = fetch.catalog()?;
         let request = request(selection);
         let is_pinned = selection.target != Target::Latest || selection.timeline.is_some();

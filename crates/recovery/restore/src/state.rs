@@ -121,7 +121,10 @@ impl State {
 
         let failed = |error: ReplayError| {
             fetch.note_corruption(error.is_corruption());
-            Failure::error(error)
+            match error {
+                ReplayError::Target(error) => Failure::error(fetch.advise(&error)),
+                error => Failure::error(error),
+            }
         };
         let replay = Replay::open(backend.clone(), info.rules(), &route.plan);
         let mut replay = replay.map_err(failed)?;
@@ -136,6 +139,7 @@ impl State {
         route.apply(&mut replay, observe)?;
         let progress = replay.finish().map_err(failed)?;
         if let Some(before) = progress.coarse_after {
+            let before = fetch.advise(&before);
             (fetch.reporter.warn)(&format!(
                 "an earlier release wrote this part of the backup with coarser \
                  timestamps, so the state may include writes from about {SAMPLING_MS} ms after \

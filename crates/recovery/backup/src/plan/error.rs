@@ -30,12 +30,17 @@ impl Point {
     }
 }
 
-/// Shows the flags that restore the point, and what they restore.
+/// Shows the flags that restore the point, and what they restore. The alternate form shows the
+/// value of `--restore-from` instead.
 impl fmt::Display for Point {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Point { timeline, index, revision, time_ms } = self;
         let time = Moment(*time_ms);
-        write!(f, "--timeline {timeline} --index {index}  (revision {revision}, {time})")
+        match f.alternate() {
+            true => write!(f, "index:{index}@{timeline}")?,
+            false => write!(f, "--timeline {timeline} --index {index}")?,
+        }
+        write!(f, "  (revision {revision}, {time})")
     }
 }
 
@@ -50,9 +55,14 @@ pub struct Nearest {
 
 impl fmt::Display for Nearest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("To accept a nearby restore point, pass its flags instead of the target:")?;
+        f.write_str(match f.alternate() {
+            true => "To accept a nearby restore point, set --restore-from to it:",
+            false => "To accept a nearby restore point, pass its flags instead of the target:",
+        })?;
         for (label, point) in [("earlier:", self.before), ("later:  ", self.after)] {
-            point.map_or(Ok(()), |point| write!(f, "\n  {label} {point}"))?;
+            let Some(point) = point else { continue };
+            write!(f, "\n  {label} ")?;
+            fmt::Display::fmt(&point, f)?;
         }
         Ok(())
     }
@@ -84,23 +94,47 @@ pub enum Reason {
     ClockJumped,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PlanError {
     /// There is no complete full backup, or none in the requested timeline.
-    #[error("no backup found: there is no complete full backup to restore from")]
     Nothing,
-    #[error("cannot restore {target}: {reason}. {nearest}")]
-    Unreachable { target: Target, reason: Reason, nearest: Box<Nearest> },
-    #[error(
-        "cannot restore {target}: it is ambiguous, because {why}. Select a timeline with one of:{}",
-        .choices.iter().map(|choice| format!("\n  {choice}")).collect::<String>()
-    )]
+    Unreachable {
+        target: Target,
+        reason: Reason,
+        nearest: Box<Nearest>,
+    },
     Ambiguous {
         target: Target,
         why: &'static str,
-        /// A line for each timeline, with the flag that selects it.
+        /// A line for each timeline, which begins with its name.
         choices: Vec<String>,
     },
+}
+
+impl std::error::Error for PlanError {}
+
+/// The alternate form advises values of `--restore-from` instead of the tools' flags.
+impl fmt::Display for PlanError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            PlanError::Nothing => {
+                f.write_str("no backup found: there is no complete full backup to restore from")
+            }
+            PlanError::Unreachable { target, reason, nearest } => {
+                write!(f, "cannot restore {target}: {reason}. ")?;
+                fmt::Display::fmt(nearest, f)
+            }
+            PlanError::Ambiguous { target, why, choices } => {
+                let (advice, prefix) = match f.alternate() {
+                    true => ("End --restore-from", "@"),
+                    false => ("Select a timeline", "--timeline "),
+                };
+                write!(f, "cannot restore {target}: it is ambiguous, because {why}. ")?;
+                write!(f, "{advice} with one of:")?;
+                choices.iter().try_for_each(|choice| write!(f, "\n  {prefix}{choice}"))
+            }
+        }
+    }
 }
 
 impl fmt::Display for Target {

@@ -189,7 +189,7 @@ impl Catalog {
             let (first, last) = (spans.first()?.first(), spans.last()?.plan.end_point());
             let origin = self.origins(timeline).pop().filter(|origin| origin.kind != Kind::First);
             Some(format!(
-                "--timeline {timeline}  (cluster {}, revisions {} to {}, {} to {}{})",
+                "{timeline}  (cluster {}, revisions {} to {}, {} to {}{})",
                 timeline.cluster,
                 first.revision,
                 last.revision,
