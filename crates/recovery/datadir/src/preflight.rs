@@ -12,7 +12,10 @@ use anyhow::{Result, bail, ensure};
 use backend::engine::{DATA_NAME, DB_NAME, free_disk_space};
 use rustix::fs::Access;
 
-use crate::place::{At, DataDir, files_below, is_accessible, quoted, staged};
+use crate::{
+    owner::caller,
+    place::{At, DataDir, files_below, is_accessible, quoted, staged},
+};
 
 /// Free space for marker files, `.snap` files and directories.
 const SMALL_FILES_BYTES: u64 = 1_000_000;
@@ -121,7 +124,7 @@ impl DataDir {
             dir.exists() && !is_accessible(dir, Access::WRITE_OK | Access::EXEC_OK)
         };
         let Some(dir) = changed.iter().find(is_denied) else { return Ok(()) };
-        let (path, uid) = (quoted(dir), self.owner().map_or(0, |o| o.uid));
+        let (path, uid) = (quoted(dir), self.user(caller().uid));
         if dir == parent(self.wal()) && !dir.starts_with(self.root()) {
             let words = if repair == Repair::Recover { "recover" } else { "rebuild --replace" };
             bail!(
@@ -134,6 +137,12 @@ impl DataDir {
             "cannot write to {path}: make sure that its file system is not read-only, and run \
              `chown -R {uid} {path} && chmod -R u+rwX {path}`"
         )
+    }
+
+    /// Returns the user that the member runs as. The owner of an empty volume says nothing about it.
+    fn user(&self, caller: u32) -> u32 {
+        let is_member = self.record().map_or(!self.member().exists(), |it| it.uid == caller);
+        self.owner().filter(|_| caller == 0 || !is_member).map_or(caller, |owner| owner.uid)
     }
 
     fn check_space(&self, repair: Repair, free: impl Fn(&Path) -> Option<u64>) -> Result<()> {
@@ -208,6 +217,15 @@ fn is_mount_point(mounts: &[u8], path: &Path) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_empty_data_dir_is_to_belong_to_the_user_that_starts_on_it() {
+        let top = tempfile::tempdir().unwrap();
+        let (dir, owner) = (DataDir::new(top.path(), None), caller().uid);
+        assert_eq!([dir.user(owner + 1), dir.user(0)], [owner + 1, owner]);
+        fs::create_dir(dir.member()).unwrap();
+        assert_eq!(dir.user(owner + 1), owner);
+    }
 
     #[test]
     fn a_bind_mount_is_recognized_by_its_path() {
