@@ -148,6 +148,22 @@ fn the_volumes_of_another_cluster_are_neither_served_nor_discarded() -> Result<(
 }
 
 #[test]
+fn a_member_does_not_start_on_the_data_of_another() -> Result<()> {
+    Cluster::with(automatic(3)?, async |cluster| {
+        cluster.put_patiently(0, "key", "kept").await?;
+        all_have(cluster, "kept").await?;
+        cluster.member(1).terminate().await?;
+        cluster.member(2).wipe()?;
+        let [second, third] = [1, 2].map(|slot| cluster.member(slot).data_dir());
+        std::fs::rename(&second, &third)?;
+        waits(&start(cluster, 2, 3)?, "has the data of m2-0").await?;
+        std::fs::rename(&third, &second)?;
+        cluster.member(1).start()?;
+        all_have(cluster, "kept").await
+    })
+}
+
+#[test]
 fn a_cluster_that_reuses_a_listed_address_stops_nobody() -> Result<()> {
     Cluster::with(automatic(1)?, async |cluster| {
         let alone = cluster.initial_cluster(&[1]);

@@ -286,7 +286,8 @@ impl JobRunner for Workers {
                 "the data directory of this member was lost or replaced",
                 &"this member acknowledged entries that are no longer in its Raft log; \
                      remove the member (etcdctl member remove), add it again (etcdctl member \
-                     add), and start it with an empty data directory",
+                     add), and start it with an empty data directory; with --auto-membership, \
+                     emptying the directory is enough",
             ),
             Job::Refused(from, refusal) => {
                 tracing::warn!("remote-peer-id" = %from, error = %refusal, "rejected a Raft message");

@@ -150,6 +150,10 @@ impl Starter<'_> {
             Ok((mut own, mark, log, version)) => {
                 self.local.add_origin(&mut own);
                 own.stage = note.stage;
+                if let Some(owner) = self.other_owner(&own) {
+                    self.refuse_copy(&own, &owner, version).await;
+                    return Ok(Next::Examine);
+                }
                 match (&note.hold, mark) {
                     (Some(Hold::Removed), _) => self.enter(Some((&own, &note)), version).await,
                     (Some(Hold::Rival(name)), _) => self.outwait(&own, name, version).await,

@@ -55,7 +55,9 @@ impl Starter<'_> {
                 None => founding::start_empty(&empty, &local.urls, &others, &[]),
             };
             let outcome = match start {
-                Start::Wait(why) if errors.is_empty() => Outcome::Wait(why),
+                Start::Wait(why) if errors.is_empty() => {
+                    Outcome::Wait(why + &self.way_out(removed.is_some(), &others))
+                }
                 Start::Wait(why) => Outcome::Wait(format!("{why} ({})", errors.join("; "))),
                 Start::Found | Start::Confirm(_) => self.found(&empty, version).await?,
                 Start::Join(other, _)
@@ -90,6 +92,46 @@ impl Starter<'_> {
             }
         }
         Ok(Next::Examine)
+    }
+
+    /// Returns the advice for the case that all listed members wait, and some of them have data.
+    fn way_out(&self, is_removed: bool, others: &[Seen]) -> String {
+        let reports = || others.iter().filter_map(|seen| seen.report.as_ref());
+        let has_data = is_removed || reports().any(|it| it.cluster != 0);
+        if !has_data || reports().any(|it| it.activity != Activity::Waiting) {
+            return String::new();
+        }
+        let keep = match is_removed.then(|| self.local.dir.restore_advice()).flatten() {
+            Some(restore) => format!(
+                "to continue from this member's data, which lacks all writes since its removal, \
+                 run {restore}; the others join once their data dirs are empty"
+            ),
+            None => "to continue from another member's data, see its log".to_owned(),
+        };
+        format!(
+            "; if the cluster's last members have lost their data for good, start all members on \
+             empty data dirs, with --restore-from if there is a backup or a snapshot; or, {keep}"
+        )
+    }
+
+    /// Returns the name of the other listed member that this data belongs to, if there is one.
+    pub(super) fn other_owner(&self, own: &MemberReport) -> Option<String> {
+        let owner = own.own().filter(|it| self.local.auto && !it.is_at(&self.local.urls))?;
+        let mut others = self.local.other_listed().into_iter();
+        others.find(|it| it.name == owner.name && it.is_at(&owner.urls)).map(|it| it.name)
+    }
+
+    /// Waits until the data of `owner` is gone, because two processes must not vote under one ID.
+    pub(super) async fn refuse_copy(&self, own: &MemberReport, owner: &str, version: Version) {
+        self.standby.report(own, Activity::Waiting);
+        self.standby.wait_for(&format!(
+            "{} has the data of {owner}: if it is a copy, empty it, and this member joins by \
+             itself; otherwise give it back to {owner}",
+            self.local.dir.root().display()
+        ));
+        while Version::of(&self.local.dir) == version {
+            sleep(PAUSE_MAX).await;
+        }
     }
 
     /// Waits until `rival` no longer belongs to an unrelated cluster.
