@@ -103,6 +103,22 @@ pub fn join(
     }
 }
 
+/// Decides the next step for a corrupt member. A learner that leaves no place for its replacement
+/// would block all applicants, so it is removed, and then applies like them.
+pub fn heal(view: &View, request: &Request) -> Step {
+    let (members, id) = (view.members, MemberId(request.member));
+    let is_in_the_way = members.learners().any(|learner| learner.id == id)
+        && members.learners().count() >= members.learner_limit()
+        && healing::replacement(members, id).is_none();
+    if !is_in_the_way || view.is_running && !request.dry_run {
+        return healing::next_step(view, request);
+    }
+    match healing::can_do_without(view, id) {
+        Ok(()) => Step::Propose(healing::removal(id)),
+        Err(why) => wait(why),
+    }
+}
+
 /// Decides whether the learner `id` becomes a voter now.
 pub fn promote(view: &View, id: MemberId, wanted: Option<&InitialCluster>) -> Step {
     let Some(learner) = view.members.member(id).filter(|member| member.is_learner) else {

@@ -16,6 +16,7 @@ mod restart;
 mod routes;
 mod standby;
 mod start;
+mod wanted;
 
 pub(crate) use gate::Gate;
 pub(crate) use local::Local;

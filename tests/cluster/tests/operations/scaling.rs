@@ -115,17 +115,31 @@ fn shrinking_needs_the_staying_members_and_is_undone_by_the_former_list() -> Res
         for slot in [1, 2] {
             cluster.wait_logged(slot, "did not list this member").await?;
         }
-        // A restarted leader has no list, and the removed process still stays out.
+        // A restarted leader keeps out both the removed process and a new one.
         cluster.member(2).kill();
         cluster.member(0).terminate().await?;
         cluster.start(0).await?;
         let reason = ["the member at", "to add it again, restart it"];
         Ctl::at(cluster, 0)?.prints("doctor", 10, &reason).await?;
+        cluster.member(2).start()?;
+        Ctl::at(cluster, 0)?.prints("doctor", 10, &["did not list this member"]).await?;
         wait_voters(cluster, 1).await?;
 
-        cluster.member(2).start()?;
         resize(cluster, &three, "--timeout=60s").await?.success()?;
         wait_voters(cluster, 3).await
+    })
+}
+
+#[test]
+fn a_removed_member_with_the_only_data_names_the_way_out() -> Result<()> {
+    Cluster::with(options(2)?.flag("--auto-membership"), async |cluster| {
+        resize(cluster, &list(cluster, 1), "--timeout=60s").await?.success()?;
+        cluster.wait_logged(1, "did not list this member").await?;
+        cluster.member(0).wipe()?;
+        cluster.member(0).start()?;
+        cluster.wait_logged(0, "start all members on empty data dirs").await?;
+        cluster.wait_logged(1, "etcdutl snapshot restore").await?;
+        Ok(())
     })
 }
 

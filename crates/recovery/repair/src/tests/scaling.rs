@@ -89,6 +89,19 @@ fn a_silent_learner_gives_up_its_place() {
 }
 
 #[test]
+fn a_corrupt_learner_gives_up_its_place_once_it_has_stopped() {
+    let members = &mut cluster(6, 1);
+    let running = View { is_running: true, ..view(members, &[1, 2, 3]) };
+    assert!(matches!(admission::heal(&running, &request(6, 6)), Step::Respond(_)));
+    let mut heal =
+        |id, intact: &[u64]| run(members, intact, |view| admission::heal(view, &request(id, id)));
+    assert!(waits(heal(5, &[1, 2, 3]), "--max-learners"));
+    assert!(waits(heal(6, &[1, 2]), "not a quorum"));
+    assert_eq!(heal(6, &[1, 2, 3]), Decision::Gone);
+    assert!(matches!(join(members, 6, 60, &[1, 2, 3]), Decision::Join { new_id: 60, .. }));
+}
+
+#[test]
 fn only_the_last_list_is_admitted_and_only_a_list_brings_back_a_removed_process() {
     let (members, empty) = (cluster(6, 2), MemberReport::default());
     let (view, short, long) = (view(&members, &[1, 2, 3, 6]), list(&[1]), list(&[1, 5, 7]));

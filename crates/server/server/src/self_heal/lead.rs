@@ -22,7 +22,11 @@ use super::{
     peers::{self, Reply},
 };
 
-pub(super) async fn heal(handle: &Handle, request: &Request) -> Result<Decision, Failure> {
+pub(super) async fn heal(
+    handle: &Handle,
+    local: &Local,
+    request: &Request,
+) -> Result<Decision, Failure> {
     let old = MemberId(request.member);
     let is_running = ask_running(handle, old).await.is_some();
     let mut intact = intact_members(handle, Some(old)).await;
@@ -30,7 +34,11 @@ pub(super) async fn heal(handle: &Handle, request: &Request) -> Result<Decision,
     intact.retain(|id| {
         *id == handle.member() || leader.members.member(*id).is_some_and(|it| it.is_started())
     });
-    let step = healing::next_step(&View { is_running, ..leader.view(&intact) }, request);
+    let view = View { is_running, ..leader.view(&intact) };
+    let step = match local.auto && !leader.permanent_learners().contains(&old) {
+        true => admission::heal(&view, request),
+        false => healing::next_step(&view, request),
+    };
     leader.take(step, request).await
 }
 
@@ -42,7 +50,7 @@ pub(super) async fn readmit(
 ) -> Result<Decision, Failure> {
     let wanted = local.wanted.lock().await;
     let leader = Leader::confirm(handle).await?;
-    let step = admission::unwanted(wanted.as_ref(), &request.urls)
+    let step = admission::unwanted(wanted.admitted(), &request.urls)
         .unwrap_or_else(|| rejoin::next_step(recoveries, &leader.members, &request.urls));
     leader.take(step, request).await
 }
@@ -66,8 +74,9 @@ pub(super) async fn admit(
     let silent: Vec<MemberId> = replication.iter().map(|status| MemberId(status.id)).collect();
     let wanted = local.wanted.lock().await;
     let view = leader.view(&intact);
-    let step =
-        admission::join(&view, request, wanted.as_ref(), found.first(), was_removed, &silent);
+    // A stored list may be outdated, so it brings back no removed process.
+    let list = if was_removed { wanted.received() } else { wanted.admitted() };
+    let step = admission::join(&view, request, list, found.first(), was_removed, &silent);
     leader.take(step, request).await
 }
 
@@ -84,7 +93,7 @@ pub(super) async fn promote(
     if !matches!(learner, Some(Reply::Report(it)) if founding::may_vote(stage, it.stage)) {
         intact.retain(|other| *other != id);
     }
-    let step = admission::promote(&leader.view(&intact), id, wanted.as_ref());
+    let step = admission::promote(&leader.view(&intact), id, wanted.admitted());
     leader.take(step, request).await
 }
 
@@ -97,7 +106,7 @@ pub(super) async fn shrink(
 ) -> Result<Progress, Failure> {
     let mut wanted = local.wanted.lock().await;
     if !dry_run {
-        *wanted = Some(list.clone());
+        wanted.receive(list, &local.dir, &local.list).await;
     }
     if !handle.status.leads() {
         return Err(Error::NotLeader.into());

@@ -13,6 +13,7 @@ use repair::{
 };
 use serde::{Deserialize, Serialize};
 
+use super::wanted::Wanted;
 use crate::{peer_trust::Trust, settings::Settings};
 
 /// The recoveries that led to the cluster that a member is joining. Its backend has them only after the
@@ -40,7 +41,7 @@ pub(crate) struct Local {
     /// The members in `--initial-cluster`, ordered by name.
     pub(super) list: Vec<Peer>,
     /// The list of the last `etcdutl resize`.
-    pub(super) wanted: Arc<tokio::sync::Mutex<Option<InitialCluster>>>,
+    pub(super) wanted: Arc<tokio::sync::Mutex<Wanted>>,
     /// How far the running member's gate has come.
     pub(super) standing: Arc<Mutex<(Stage, Service)>>,
     /// How members are recognized on the peer port.
@@ -54,6 +55,10 @@ impl Local {
         let mut list: Vec<Peer> =
             initial.iter().map(|it| Peer { id: 0, ..Peer::from(it) }).collect();
         list.sort_by(|one, other| one.name.cmp(&other.name));
+        let wanted = match settings.config.auto_membership() {
+            true => Wanted::load(&settings.dir(), &list),
+            false => Wanted::None,
+        };
         Local {
             dir: settings.dir(),
             heals: settings.config.heals(),
@@ -62,7 +67,7 @@ impl Local {
             restore_from: logging::redact::value("restore-from", settings.config.restore_from()),
             name: settings.config.name().clone(),
             list,
-            wanted: Arc::default(),
+            wanted: Arc::new(tokio::sync::Mutex::new(wanted)),
             standing: Arc::default(),
             trust: Trust::new(&settings.config),
         }

@@ -137,15 +137,19 @@ impl Monitor {
     }
 
     /// Forgets the list of `etcdutl resize` when an unlisted member becomes a voter, which shows
-    /// that this member has missed a later list.
+    /// that this member has missed a later list. Also ends the grace period of a stored list.
     async fn drop_outdated_list(&self) {
-        let mut known: Vec<u64> = Vec::new();
+        let (mut known, began) = (Vec::<u64>::new(), Instant::now());
         loop {
             let mut wanted = self.local.wanted.lock().await;
             let mut voters = self.members();
             voters.retain(|peer| !peer.is_learner);
-            let mut new = voters.iter().filter(|voter| !known.contains(&voter.id));
-            wanted.take_if(|list| new.any(|voter| !is_listed(list, &voter.urls)));
+            let is_outdated = wanted.received().is_some_and(|list| {
+                voters.iter().any(|it| !known.contains(&it.id) && !is_listed(list, &it.urls))
+            });
+            if is_outdated || wanted.has_expired(began.elapsed()) {
+                wanted.forget(&self.local.dir).await;
+            }
             drop(wanted);
             known = voters.iter().map(|voter| voter.id).collect();
             executor::next_tick(INTERVAL).await;
@@ -249,7 +253,7 @@ impl Monitor {
         if !handle.status.leads() && handle.progress().leader().0 != 0 {
             return None;
         }
-        let mut urls: Vec<String> = match &*self.local.wanted.lock().await {
+        let mut urls: Vec<String> = match self.local.wanted.lock().await.received() {
             Some(list) => list.iter().flat_map(|(_, urls)| urls.to_vec()).collect(),
             None => self.local.list.iter().flat_map(|peer| peer.urls.clone()).collect(),
         };

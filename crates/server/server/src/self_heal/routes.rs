@@ -168,7 +168,7 @@ async fn replace(
     }
     let decided = match path.as_str() {
         _ if !handle.status.leads() => Err(Error::NotLeader.into()),
-        HEAL_PATH => lead::heal(handle, &request).await,
+        HEAL_PATH => lead::heal(handle, local, &request).await,
         REJOIN_PATH => {
             let recoveries = report(handle, local).await?.recoveries;
             lead::readmit(handle, local, &request, &recoveries).await
