@@ -23,7 +23,7 @@ use tokio::task::JoinSet;
 /// The minimum interval between log lines about one member, whose state may flap.
 const LOG_INTERVAL: Duration = Duration::from_millis(STABLE_MS);
 
-pub(crate) async fn run(handle: Handle) {
+pub(crate) async fn run(handle: Handle, auto_membership: bool) {
     let began = Instant::now();
     let mut tracker = ReplicationTracker::new(handle.limits().election_timeout.as_millis() as u64);
     let (mut pilot, mut logged, mut running_step) =
@@ -47,7 +47,13 @@ pub(crate) async fn run(handle: Handle) {
             && let Some(step) = pilot.step(&view, &policy)
             && let Some(status) = view.into_iter().find(|it| it.member.id == step.member())
         {
-            running_step.spawn(take(handle.clone(), step, status, seen.status));
+            let (handle, seen) = (handle.clone(), seen.status);
+            let must_ask = auto_membership && matches!(step, Step::Promote(_));
+            running_step.spawn(async move {
+                if !must_ask || crate::self_heal::keeps_data(&handle, step.member()).await {
+                    take(handle, step, status, seen).await;
+                }
+            });
         }
         let is_alone = handle.shared().membership().members().nth(1).is_none();
         executor::next_tick(Duration::from_millis(if is_alone {

@@ -31,7 +31,10 @@ async fn until_stop(handle: Handle, endless: impl Future<Output = ()>) {
 
 pub(crate) fn spawn(handle: &Handle, settings: &Settings, tasks: &mut JoinSet<()>) {
     let Settings { config, security, .. } = settings;
-    tasks.spawn(until_stop(handle.clone(), autopilot::run(handle.clone())));
+    tasks.spawn(until_stop(
+        handle.clone(),
+        autopilot::run(handle.clone(), config.auto_membership()),
+    ));
     tasks.spawn(until_stop(handle.clone(), certificates::watch(handle.clone(), security.clone())));
     tasks.spawn(until_stop(handle.clone(), sync_times::watch(handle.clone())));
     tasks.spawn(until_stop(handle.clone(), member_runtime::telemetry::usage::run(handle.clone())));

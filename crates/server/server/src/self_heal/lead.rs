@@ -97,6 +97,14 @@ pub(super) async fn promote(
     leader.take(step, request).await
 }
 
+/// Returns whether a learner is known never to abandon its data, so that any leader may promote it.
+pub(crate) async fn keeps_data(handle: &Handle, id: MemberId) -> bool {
+    match ask_running(handle, id).await {
+        Some(Reply::Report(it)) => founding::may_vote(founding::Stage::Formed, it.stage),
+        reply => reply.is_some(),
+    }
+}
+
 /// Takes one step towards `list`. A follower keeps the list too, because it may lead next.
 pub(super) async fn shrink(
     handle: &Handle,
