@@ -130,6 +130,7 @@ fn the_volumes_of_another_cluster_are_neither_served_nor_discarded() -> Result<(
         cluster.put_patiently(0, "key", "old").await?;
         all_have(cluster, "old").await?;
         ALL.into_iter().for_each(|slot| cluster.member(slot).kill());
+        waits(&start(cluster, 0, 1)?, "voters that --initial-cluster lacks").await?;
         cluster.member(0).wipe()?;
         start(cluster, 0, 1)?;
         cluster.put_patiently(0, "key", "new").await?;

@@ -120,6 +120,9 @@ impl Gate {
         let votes = handle.shared().membership().voters().any(|it| it.id == handle.member());
         has_voted.fetch_or(votes, Ordering::Relaxed);
         let (is_formed, mut peers) = (self.stage() == Stage::Formed, local.other_listed());
+        if is_formed {
+            self.explain_short_list();
+        }
         peers.retain(|peer| !(is_formed && self.is_connected(peer)));
         if is_formed && peers.is_empty() {
             return true;
@@ -147,6 +150,28 @@ impl Gate {
             }
         }
         false
+    }
+
+    /// Names the unlisted voters that a starting member lacks for a quorum.
+    fn explain_short_list(&self) {
+        let Gate { handle, local, .. } = self;
+        if local.standing.lock().1 != Service::None || handle.progress().leader() != MemberId(0) {
+            return;
+        }
+        let mut absent: Vec<Peer> = handle.shared().membership().voters().map(Peer::from).collect();
+        absent.retain(|voter| {
+            voter.id != handle.member().0
+                && !local.list.iter().any(|listed| listed.is_at(&voter.urls))
+                && !self.is_connected(voter)
+        });
+        if !absent.is_empty() {
+            self.wait_for(format!(
+                "the member has no quorum, and its cluster has voters that --initial-cluster lacks \
+                 ({}): start them with the former list, and shrink with `etcdutl resize`; if their \
+                 data is lost, run `etcdutl recover`",
+                Vec::from_iter(absent.iter().map(Peer::label)).join(", ")
+            ));
+        }
     }
 
     fn wait_for(&self, reason: String) {
