@@ -171,6 +171,12 @@ async fn a_snapshot_reaches_all_members_once_it_is_complete() -> Result<()> {
     it.start_others("--restore-from=DIR/other")?;
     it.readiness(2, 503, "nothing was restored").await?;
 
+    // A rollback brings the value back, also to a member that has joined without it.
+    for flags in ["", "--restore-from=DIR/snapshot"] {
+        it.restart(flags)?;
+        assert_eq!(it.ctl("get '' --prefix --keys-only").await?, keys);
+    }
+
     it.addresses.truncate(1);
     it.lose_data_and_restart("--restore-from=file://DIR/snapshot")?;
     assert_eq!(it.ctl("get '' --prefix --keys-only").await?, keys);

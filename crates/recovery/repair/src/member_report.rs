@@ -193,7 +193,7 @@ pub struct MemberReport {
     pub stage: Stage,
     #[serde(default)]
     pub service: Service,
-    /// The redacted `--restore-from` of a running member, whose cluster was restored from that.
+    /// The redacted `--restore-from` that a running member's cluster was restored from.
     #[serde(default)]
     pub restored_from: String,
     /// The `--initial-cluster` of a running member, ordered by name.

@@ -3,7 +3,7 @@
 use std::{fs, os::unix::fs::DirBuilderExt, pin::pin, time::Duration};
 
 use anyhow::{Context, Result, anyhow, ensure};
-use datadir::{Note, Staged};
+use datadir::{DataDir, Note, Staged};
 use restore::{Founder, Reporter, Source};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, timeout};
@@ -17,8 +17,8 @@ const SLOW: Duration = Duration::from_secs(10);
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(300);
 
-/// The value of `--restore-from` that has been set ever since the member had no data.
-#[derive(PartialEq, Serialize, Deserialize)]
+/// The redacted value of `--restore-from` that the member's cluster was restored from.
+#[derive(Serialize, Deserialize)]
 struct Requested(String);
 
 impl Note for Requested {
@@ -31,26 +31,38 @@ fn source(settings: &Settings) -> Result<Option<Source>> {
     (!value.is_empty()).then(|| Source::parse(value).with_context(invalid)).transpose()
 }
 
-/// Fails if the member would serve its old data although a restore was asked for.
-pub(crate) fn check(settings: &Settings) -> Result<()> {
-    let dir = settings.dir();
-    if source(settings)?.is_none() {
-        return if dir.path_of::<Requested>().exists() {
-            dir.remove::<Requested>()
-        } else {
-            Ok(())
-        };
+/// Returns what [`record`] has stored, or else an empty string.
+pub(crate) fn recorded(dir: &DataDir) -> String {
+    dir.read::<Requested>().ok().flatten().map(|note| note.0).unwrap_or_default()
+}
+
+/// Stores what the cluster was restored from. `value` is empty if it was not restored.
+pub(crate) fn record(dir: &DataDir, value: &str) -> Result<()> {
+    match value {
+        _ if recorded(dir) == value => Ok(()),
+        "" => dir.remove::<Requested>(),
+        _ => dir.write(&Requested(value.to_owned())),
     }
-    ensure!(settings.config.auto_membership(), "--restore-from requires --auto-membership");
-    let (requested, root) = (Requested(settings.config.restore_from().clone()), dir.root());
-    if !Wal::exists(&*settings.fs, dir.wal()).context("failed to look for the WAL")? {
+}
+
+/// Fails if the member would serve its old data although another restore was asked for.
+pub(crate) fn check(settings: &Settings) -> Result<()> {
+    let (dir, config) = (settings.dir(), &settings.config);
+    let has_data = || Wal::exists(&*settings.fs, dir.wal()).context("failed to look for the WAL");
+    if source(settings)?.is_none() {
+        // The note stays with the data, because a rollback brings the value back.
+        return if recorded(&dir).is_empty() || has_data()? { Ok(()) } else { record(&dir, "") };
+    }
+    ensure!(config.auto_membership(), "--restore-from requires --auto-membership");
+    let (value, root) = (logging::redact::value("restore-from", config.restore_from()), dir.root());
+    if !has_data()? {
         let created = fs::DirBuilder::new().recursive(true).mode(0o700).create(root);
         created.with_context(|| format!("failed to create {}", root.display()))?;
-        return dir.write(&requested);
+        return record(&dir, &value);
     }
     ensure!(
-        dir.read::<Requested>()? == Some(requested),
-        "nothing was restored, because {} has data, and the member last ran without this value of \
+        recorded(&dir) == value,
+        "nothing was restored, because {} has data that does not come from this value of \
          --restore-from: to keep that data, unset --restore-from; to replace it, stop all members \
          and delete their data",
         root.display()

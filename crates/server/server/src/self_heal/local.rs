@@ -37,6 +37,8 @@ pub(crate) struct Local {
     pub(super) auto: bool,
     /// `--restore-from`, redacted.
     pub(super) restore_from: String,
+    /// The value that the cluster was restored from, even if the flag is no longer set.
+    pub(super) restored_from: String,
     pub(super) name: String,
     /// The members in `--initial-cluster`, ordered by name.
     pub(super) list: Vec<Peer>,
@@ -65,6 +67,7 @@ impl Local {
             urls: settings.peer_urls.clone(),
             auto: settings.config.auto_membership(),
             restore_from: logging::redact::value("restore-from", settings.config.restore_from()),
+            restored_from: crate::seed::recorded(&settings.dir()),
             name: settings.config.name().clone(),
             list,
             wanted: Arc::new(tokio::sync::Mutex::new(wanted)),

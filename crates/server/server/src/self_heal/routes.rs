@@ -81,7 +81,7 @@ pub(super) async fn report(handle: &Handle, local: &Local) -> Result<MemberRepor
         fault: handle.store.corrupt_rows.reason().map(Fault::Rows),
         self_heal: local.heals,
         list: local.list.clone(),
-        restored_from: local.restore_from.clone(),
+        restored_from: local.restored_from.clone(),
         ..MemberReport::default()
     };
     (own.stage, own.service) = super::gate::standing(handle, local);

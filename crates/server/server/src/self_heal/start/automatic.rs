@@ -54,6 +54,10 @@ impl Starter<'_> {
                 Some(_) => founding::start_removed(own, &local.urls, &others),
                 None => founding::start_empty(&empty, &local.urls, &others, &[]),
             };
+            let restored_from = match &start {
+                Start::Join(other, _) => other.restored_from.clone(),
+                _ => local.restore_from.clone(),
+            };
             let outcome = match start {
                 Start::Wait(why) if errors.is_empty() => {
                     Outcome::Wait(why + &self.way_out(removed.is_some(), &others))
@@ -79,7 +83,10 @@ impl Starter<'_> {
                 }
             };
             match &outcome {
-                Outcome::Replaced => return Ok(START),
+                Outcome::Replaced => {
+                    crate::seed::record(&local.dir, &restored_from)?;
+                    return Ok(START);
+                }
                 Outcome::Wait(why) => self.standby.wait_for(why),
                 Outcome::Unable(error) => self.standby.wait_for(&format!("{error:#}")),
                 Outcome::Gone | Outcome::Interrupted => {}
