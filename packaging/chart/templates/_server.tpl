@@ -41,7 +41,7 @@ command:
 # The shell ignores the server's command line, which later upgrades compare with their own.
 - sh
 - -c
-- sleep 31536000
+- echo "no server runs in this pod until the release has maintenance=false"; sleep 31536000
 {{- end }}
 - etcd
 - --name=$(POD_NAME)

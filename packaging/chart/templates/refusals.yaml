@@ -52,6 +52,15 @@
   {{- if and .Values.restoreFrom $live.status.readyReplicas (ne .Values.restoreFrom (get $old "ETCD_RESTORE_FROM")) }}
     {{- fail "restoreFrom applies only to empty volumes, and this cluster is serving. To keep its data, set restoreFrom=''. To restore, uninstall the release, and either delete its claims or install it under another name" }}
   {{- end }}
+  {{- if and .Values.maintenance $live.spec.replicas (ne $members (int $live.spec.replicas)) }}
+    {{- fail (printf "members cannot join or leave during maintenance. Set members=%d, and scale after maintenance=false" (int $live.spec.replicas)) }}
+  {{- end }}
+  {{- if and (not $live.spec.replicas) (hasKey $old "ETCD_AUTO_MEMBERSHIP") }}
+    {{- $listed := lookup "v1" "ConfigMap" $namespace (print $f.name "-bootstrap") | dig "data" "ETCD_INITIAL_CLUSTER" "" | splitList "," | len }}
+    {{- if lt $members $listed }}
+      {{- fail (printf "members cannot be removed while no pod runs. First run `kubectl -n %s scale statefulset %s --replicas=%d`" $namespace $f.name $listed) }}
+    {{- end }}
+  {{- end }}
   {{- if not (hasKey $old "ETCD_AUTO_MEMBERSHIP") }}
     {{- if ne $members (int $live.spec.replicas) }}
       {{- fail (printf "the running pods cannot add or remove members. Upgrade with members=%d first, and scale afterwards" (int $live.spec.replicas)) }}

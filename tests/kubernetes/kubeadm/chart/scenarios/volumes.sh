@@ -75,4 +75,16 @@ scenario_maintenance() {
   install_members 3
   follow_page helm 'Work on a stopped member'
   is_one_cluster 3
+
+  say "a rollback returns to maintenance, and all members stop"
+  types helm rollback etcd
+  refused 'during maintenance' members=1,maintenance=true
+  types kubectl scale statefulset etcd --replicas=0
+  eventually has_no_members
+  refused 'while no pod runs' members=1
+  types kubectl scale statefulset etcd --replicas=3
+  eventually prints maintenance=false k logs etcd-0
+  types helm upgrade etcd ./chart --reuse-values --set maintenance=false
+  types kubectl delete pod etcd-{0,1,2}
+  is_one_cluster 3
 }
