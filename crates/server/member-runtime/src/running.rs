@@ -187,24 +187,27 @@ impl Threads {
     /// Stops each thread after it has finished its queued work, and then fails the requests that still
     /// wait.
     pub fn stop(self) {
-        let joined = "a thread that panics ends the process";
+        // The threads of an embedded member that is killed meanwhile unwind, which is no new panic.
+        let join = |thread: JoinHandle<()>| {
+            thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+        };
         if let Some(backup) = self.handle.backup() {
             backup.stop();
         }
         drop(self.mirroring);
-        self.mirror.join().expect(joined);
+        join(self.mirror);
         self.handle.node_inbox.push_always(NodeEvent::Stop);
-        self.node.join().expect(joined);
-        self.wal.join().expect(joined);
-        self.apply.join().expect(joined);
+        join(self.node);
+        join(self.wal);
+        join(self.apply);
         self.handle.watch.push_always(WatchCommand::Stop);
-        self.watch.join().expect(joined);
+        join(self.watch);
         drop(self.checkpointing);
-        self.checkpoint.join().expect(joined);
+        join(self.checkpoint);
         self.storage.push_always(StorageEvent::Stop);
-        self.store.join().expect(joined);
+        join(self.store);
         drop(self.running);
-        self.disks.join().expect(joined);
+        join(self.disks);
         self.handle.proposer.waiters.forget();
     }
 

@@ -53,7 +53,7 @@ impl Backup {
     pub(crate) fn stop(&self) {
         let _ended = self.messages.send(Message::Stop);
         if let Some(thread) = self.thread.lock().take() {
-            thread.join().expect("a thread that panics ends the process");
+            thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
         }
     }
 }
