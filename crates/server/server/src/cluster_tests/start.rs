@@ -196,11 +196,20 @@ async fn sizes_include_writes_that_wait_for_their_commit() {
     rig.wait_ready().await;
     let handle = rig.handle(1).clone();
     let flush = || disk::flush(&handle.store);
-    // A prompt commit from the startup may still be scheduled, and takes some of these with it.
-    while handle.store.window.queued().0.ops < 20 {
-        rig.put(1, "a", &"x".repeat(1000)).await;
-    }
-    let counted = handle.progress().db_counted();
+    // The metadata of the startup is applied before the first write.
+    rig.put(1, "a", "1").await;
+    // The size can be too low while two threads commit, so a round counts only if no commit that was
+    // left over from the startup took part in it.
+    let counted = loop {
+        flush();
+        for _ in 0..20 {
+            rig.put(1, "a", &"x".repeat(1000)).await;
+        }
+        let counted = handle.progress().db_counted();
+        if handle.store.window.queued().0.ops >= 20 {
+            break counted;
+        }
+    };
     flush();
     assert_eq!(counted, handle.store.backend.size().unwrap().counted());
     assert_eq!(counted, handle.progress().db_counted());
