@@ -1,6 +1,7 @@
 #!/bin/sh
 # Builds the static binary of a release for amd64 or arm64, and prints its path.
 # OXETCD_PROFILES names the directory in which train.sh has recorded a profile of the same commit.
+# OXETCD_AUDITABLE=1 embeds the list of dependencies, and needs cargo-auditable.
 # With the same compilers and profile, two builds of a commit are equal, in any folder and at any time.
 set -eu
 profile=${OXETCD_PROFILES:+$(realpath -e "$OXETCD_PROFILES")/${1:-}.profdata}
@@ -39,5 +40,5 @@ for unused in GREEDY LAZY LAZY2 BTLAZY2 BTOPT BTULTRA; do
   CFLAGS="$CFLAGS -DZSTD_EXCLUDE_${unused}_BLOCK_COMPRESSOR"
 done
 # Optimizing the whole program at once takes one core for minutes, and keeps the image below its limit.
-CARGO_PROFILE_RELEASE_LTO=fat cargo build --locked --release -p oxetcd --bin oxetcd --target $triple >&2
+CARGO_PROFILE_RELEASE_LTO=fat cargo ${OXETCD_AUDITABLE:+auditable} build --locked --release -p oxetcd --bin oxetcd --target $triple >&2
 echo "$target/$triple/release/oxetcd"
