@@ -38,7 +38,14 @@ value_is() { prints "^$2\$" etcdctl get "$1" --print-value-only; }
 OLD=$("$REAL_ETCD" --version | sed -n 's/^etcd Version: //p')
 cp bin/etcd bin/oxetcd
 
+# The pages name the archive for amd64.
+download() {
+  ln -s "$ARCHIVE" "etcd-v$VERSION-linux-amd64.tar.gz"
+  sed -n "s/linux-$ARCH/linux-amd64/p" "$DIST/SHA256SUMS" >SHA256SUMS
+}
+
 new_directory readme
+download
 . "$(blocks README)"
 value_is greeting hello
 kill $!
@@ -46,7 +53,7 @@ wait
 
 new_directory install
 mkdir -p ~/.cargo/bin
-ln -s "$ARCHIVE" "etcd-v$VERSION-linux-amd64.tar.gz"
+download
 . "$(blocks install)" >output
 prints '^hello$' cat output
 prints '^etcdutl version' ~/.cargo/bin/etcdutl version
