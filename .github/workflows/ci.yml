@@ -4,36 +4,56 @@ on:
   push:
     branches: [main]
   pull_request:
+  workflow_call:
 
 permissions:
   contents: read
 
+concurrency:
+  group: ci-${{ github.event.pull_request.number || github.run_id }}
+  cancel-in-progress: true
+
 jobs:
   checks:
-    runs-on: ubuntu-latest
+    name: ${{ matrix.part }}
+    runs-on: ubuntu-24.04
     timeout-minutes: 90
-    # The checks need Debian, root, FUSE, loop devices, mount and network namespaces, and IPv6 on loopback.
+    strategy:
+      fail-fast: false
+      matrix:
+        part: [tests, analyses, simulations, ignored, deployments, interop, torture, etcd-3.6, etcd-3.7]
+    # The checks need Debian, root, FUSE, loop devices, namespaces, and IPv6 on loopback. They use the
+    # host's cgroups, because the container's own has processes and so cannot delegate controllers.
     container:
-      image: rust:1.95-bookworm
-      options: --privileged --sysctl net.ipv6.conf.all.disable_ipv6=0
+      image: rust:1.95.0-bookworm@sha256:6258907abe69656e41cd992e0b705cdcfabcbbe3db374f92ed2d47121282d4a1
+      options: --privileged --init --cgroupns=host --sysctl net.ipv6.conf.all.disable_ipv6=0
+      volumes: ["/lib/modules:/lib/modules:ro"]
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-go@v5
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/setup
+      - uses: actions/setup-go@b7ad1dad31e06c5925ef5d2fc7ad053ef454303e # v7.0.0
         with:
           go-version: "1.26"
-          cache: false
-      - uses: actions/setup-node@v4
+          # All jobs would share one key, so only the job that builds etcd uses it.
+          cache: ${{ matrix.part == 'interop' }}
+          cache-dependency-path: tests/**/go.sum
+      - uses: actions/setup-node@820762786026740c76f36085b0efc47a31fe5020 # v7.0.0
         with:
           node-version: 20
-      - uses: mamba-org/setup-micromamba@v2
-      - name: Install Python and Rust's linters
-        run: |
-          git config --global --add safe.directory "$PWD"
-          apt-get -qq update
-          apt-get -qq install -y python3-pip python3-venv
-          rustup component add clippy rustfmt
-      - run: .ci/run
+      - uses: Swatinem/rust-cache@6323deb102c322ba6fcbdcafc7e3dddab59af2b6 # v2.9.2
+        with:
+          key: ${{ matrix.part }}
+          save-if: ${{ github.ref == 'refs/heads/main' }}
+      - run: .ci/run "$PART"
+        env:
+          PART: ${{ matrix.part }}
       - name: Check dependencies for security advisories
+        if: matrix.part == 'analyses'
         run: |
           PATH="$(.ci/tools):$PATH"
           cargo deny check advisories
+      # The cache would keep their directories without the files, and they would pass for installed.
+      - name: Remove the downloaded programs
+        run: rm -rf --one-file-system target/peers

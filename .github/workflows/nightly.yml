@@ -13,39 +13,48 @@ permissions:
 
 jobs:
   search:
-    runs-on: ubuntu-latest
+    name: ${{ matrix.part }}
+    runs-on: ubuntu-24.04
     timeout-minutes: 240
     strategy:
       fail-fast: false
       matrix:
-        part: [sim, mutants, torture, kubeadm, chart, failures, limits, soak, fuzz]
-    # The torture test needs Debian, root, FUSE and network namespaces, and the kubeadm nodes need cgroups.
+        part: [sim, mutants, torture, upgrade, kubeadm, chart, failures, limits, soak, fuzz, release]
+    # This is the container of ci.yml.
     container:
-      image: rust:1.95-bookworm
-      options: --privileged
+      image: rust:1.95.0-bookworm@sha256:6258907abe69656e41cd992e0b705cdcfabcbbe3db374f92ed2d47121282d4a1
+      options: --privileged --init --cgroupns=host --sysctl net.ipv6.conf.all.disable_ipv6=0
+      volumes: ["/lib/modules:/lib/modules:ro"]
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           fetch-depth: 0
-      - run: git config --global --add safe.directory "$PWD"
-      - if: matrix.part == 'kubeadm' || matrix.part == 'chart' || matrix.part == 'failures'
-        uses: mamba-org/setup-micromamba@v2
-      - if: matrix.part == 'kubeadm' || matrix.part == 'chart' || matrix.part == 'failures'
-        run: apt-get -qq update && apt-get -qq install -y python3-venv
+          persist-credentials: false
+      - uses: ./.github/actions/setup
       - if: matrix.part == 'torture' || matrix.part == 'failures'
-        uses: actions/setup-go@v5
+        uses: actions/setup-go@b7ad1dad31e06c5925ef5d2fc7ad053ef454303e # v7.0.0
         with:
           go-version: "1.26"
           cache: false
-      - run: .ci/nightly ${{ matrix.part }}
+      # The release is built without a cache, as it is for a tag.
+      - if: matrix.part != 'release'
+        uses: Swatinem/rust-cache@6323deb102c322ba6fcbdcafc7e3dddab59af2b6 # v2.9.2
+        with:
+          key: ${{ matrix.part }}
+      - run: .ci/nightly "$PART"
         env:
+          PART: ${{ matrix.part }}
           NIGHTLY_FIRST_SEED: ${{ inputs.first-seed }}
+      # The cache would keep their directories without the files, and they would pass for installed.
+      - name: Remove the downloaded programs and earlier builds
+        run: rm -rf --one-file-system target/peers target/earlier
       - name: Keep logs and failing inputs
         if: failure()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with:
           name: nightly-${{ matrix.part }}
           path: |
             target/nightly
             target/kubeadm-logs
+            target/torture
           if-no-files-found: ignore

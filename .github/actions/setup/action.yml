@@ -1,0 +1,17 @@
+name: Set up the container
+description: Adds what the scripts need to Rust's Debian image. It restores no cache.
+
+runs:
+  using: composite
+  steps:
+    - uses: mamba-org/setup-micromamba@d7c9bd84e824b79d2af72a2d4196c7f4300d3476 # v3.0.0
+      with:
+        init-shell: none
+    - name: Install Python and Rust's linters, and load kernel modules
+      shell: bash
+      run: |
+        git config --global --add safe.directory "$PWD"
+        apt-get -qq update
+        apt-get -qq install -y kmod python3-pip python3-venv
+        rustup component add clippy rustfmt
+        modprobe --all br_netfilter btrfs
