@@ -89,12 +89,10 @@ describe() {
 [ "${RELEASE_TAG:-v$version}" = "v$version" ] || fail "the tag is $RELEASE_TAG, but the version is $version"
 [ "$(id -u) $(uname -m)" = "0 x86_64" ] || fail "run this as root on amd64"
 check_tree
-if [ -z "${RUSTUP_TOOLCHAIN:-}" ]; then
-  export RUSTUP_TOOLCHAIN=$rust
-  rustup toolchain install "$rust" --no-self-update --profile minimal --component llvm-tools \
-    --target aarch64-unknown-linux-gnu
-fi
-[[ $(rustc --version) = "rustc $rust "* ]] || fail "RUSTUP_TOOLCHAIN must be unset, or name Rust $rust"
+export RUSTUP_TOOLCHAIN=$rust
+rustup toolchain install "$rust" --no-self-update --profile minimal --component llvm-tools \
+  --target aarch64-unknown-linux-gnu
+[[ $(rustc --version) = "rustc $rust "* ]] || fail "the first rustc in PATH must be rustup's"
 . .ci/setup
 step install_tools
 # This refuses a bad repository name now instead of after the builds.
