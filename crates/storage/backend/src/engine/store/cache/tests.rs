@@ -60,9 +60,24 @@ fn cached_bytes(file: &DataFile) -> usize {
     all - file.missing(&(0..all)).iter().map(Extent::len).sum::<usize>()
 }
 
+/// Runs a check for each size of value. Some hosts evict pages although memory is free, so a check
+/// that fails while the kernel evicts is repeated. It must pass within ten attempts.
+fn for_sizes(sizes: &[usize], check: fn(usize)) {
+    let evicted = || vfs::memory::field(&vfs::memory::read, "/proc/vmstat", "pgsteal_file");
+    for &value_bytes in sizes {
+        for attempt in 1.. {
+            let before = evicted();
+            let Err(failure) = std::panic::catch_unwind(|| check(value_bytes)) else { break };
+            if attempt == 10 || evicted() == before {
+                std::panic::resume_unwind(failure);
+            }
+        }
+    }
+}
+
 #[test]
 fn a_load_reads_all_pages_of_its_values_and_a_check_reads_none() {
-    for value_bytes in VALUE_BYTES {
+    for_sizes(&VALUE_BYTES, |value_bytes| {
         let (file, revisions, _dir) = scattered(value_bytes);
         let (wanted, before) = (&revisions[..80], cached_bytes(&file));
         assert_eq!(file.load(wanted, Access::Lookup), wanted.len());
@@ -83,12 +98,12 @@ fn a_load_reads_all_pages_of_its_values_and_a_check_reads_none() {
         let others = 1 + if value_bytes > thresholds::WHOLE_BYTES_MAX { wanted.len() } else { 0 };
         assert!(cached_bytes(&file) <= loaded + others * file.page_bytes, "{value_bytes}");
         assert!(file.load(&revisions, Access::Lookup) < revisions.len() / 4);
-    }
+    });
 }
 
 #[test]
 fn a_scan_reads_ahead_once_and_keeps_only_what_was_in_memory() {
-    for value_bytes in VALUE_BYTES {
+    for_sizes(&VALUE_BYTES, |value_bytes| {
         let (file, revisions, _dir) = scattered(value_bytes);
         let hot = &revisions[..file.load(&revisions[..50], Access::Lookup)];
         let (mut rows, before) = (0, cached_bytes(&file));
@@ -106,14 +121,17 @@ fn a_scan_reads_ahead_once_and_keeps_only_what_was_in_memory() {
         assert!(faults < bytes / file.page_bytes / 4, "{value_bytes}: {faults}");
         assert!(cached_bytes(&file) < before + SCANNED_BYTES * 5 / 4, "{value_bytes}");
         assert_eq!(file.first_uncached(&mut hot.iter().copied()), None);
-    }
+    });
 }
 
 #[test]
 fn deletions_read_only_their_rows() {
-    let (file, revisions, _dir) = scattered(12_000);
-    let ops: Vec<Op> = revisions[..2000].iter().flat_map(|it| key::delete(*it, false)).collect();
-    let (bytes, _) = cost(|| file.commit(&ops).unwrap());
-    assert!(bytes < 2000 * 16_000, "{bytes}");
-    assert!(cached_bytes(&file) < SCANNED_BYTES * 9 / 8);
+    for_sizes(&[12_000], |value_bytes| {
+        let (file, revisions, _dir) = scattered(value_bytes);
+        let ops: Vec<Op> =
+            revisions[..2000].iter().flat_map(|it| key::delete(*it, false)).collect();
+        let (bytes, _) = cost(|| file.commit(&ops).unwrap());
+        assert!(bytes < 2000 * 16_000, "{bytes}");
+        assert!(cached_bytes(&file) < SCANNED_BYTES * 9 / 8);
+    });
 }
