@@ -26,7 +26,6 @@ chart=$(echo oxetcd-*.tgz)
 version=$(helm show chart "$chart" | sed -n 's/^version: //p')
 image=$(tar -xOf "${archive/multi/amd64}" manifest.json | jq -r '.[0].RepoTags[0]')
 [ "${image%:*}" = "$repository/etcd" ] || fail "these files were made for ${image%/*}"
-cosign sign-blob "${signing[@]}" --bundle SHA256SUMS.sigstore.json SHA256SUMS
 
 # The image is pushed under a tag of its own first. That creates the repository, whose tags can then
 # be listed, and the tag of the release never names an image without a signature.
@@ -34,12 +33,18 @@ image_digest=$(digest "oci-archive:$archive")
 push() { skopeo copy --quiet --all --preserve-digests "oci-archive:$archive" "docker://$1"; }
 push "$repository/etcd:build-${image_digest:7:12}"
 tags=$(skopeo list-tags "docker://$repository/etcd" | jq -r '.Tags[]')
-if grep -qxF "${image##*:}" <<<"$tags"; then
-  published=$(digest "docker://$image")
-  [ "$published" = "$image_digest" ] || fail "$image exists with other content: raise the revision in release.sh"
-fi
+# The second tag ties the version, and so the chart, to this image.
+names=("$image" "$repository/etcd:oxetcd-$version")
+for name in "${names[@]}"; do
+  grep -qxF "${name##*:}" <<<"$tags" || continue
+  published=$(digest "docker://$name")
+  [ "$published" = "$image_digest" ] ||
+    fail "$name exists with other content: raise the version, and the revision in release.sh"
+done
+
+cosign sign-blob "${signing[@]}" --bundle SHA256SUMS.sigstore.json SHA256SUMS
 cosign sign "${signing[@]}" --recursive "$repository/etcd@$image_digest"
-push "$image"
+for name in "${names[@]}"; do push "$name"; done
 
 helm push "$chart" "oci://$repository/charts"
 chart_digest=$(digest "docker://$repository/charts/oxetcd:$version")

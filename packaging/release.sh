@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Builds and checks every file of a release, and leaves them in target/dist. It publishes nothing.
-# Needs root on Debian for amd64, FUSE, namespaces, rustup, micromamba and Python, and installs the rest.
-# RELEASE_TAG, if set, must name this version.
+# Needs root on Debian for amd64, FUSE, namespaces, memory cgroups, rustup, micromamba and Python, and
+# installs the rest. RELEASE_TAG, if set, must name this version.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -30,7 +30,8 @@ check_tree() {
 }
 
 install_tools() {
-  local tools=$PWD/target/peers/release
+  # The path of cargo-auditable affects the names of symbols, so it must not depend on the checkout.
+  local tools=/opt/oxetcd-release
   need aarch64-linux-gnu-gcc gcc-aarch64-linux-gnu libc6-dev-arm64-cross
   bash tests/install/tools.sh target/peers/install
   cargo install --quiet --debug --locked --root "$tools" "cargo-auditable@$auditable"
@@ -65,6 +66,8 @@ build_both() {
   set +m
   # shellcheck disable=SC2064
   trap "kill -- -$amd64 -$arm64 2>/dev/null || true" EXIT
+  # The first failure ends the run.
+  wait -n
   wait "$amd64"
   wait "$arm64"
   trap - EXIT
@@ -115,7 +118,9 @@ torture=(cargo xtask torture --strict --binary "$work/unpacked/oxetcd" --etcd ta
 step "${torture[@]}" --seed 63 \
   --steps compact+defragment+isolate+power-loss-leader+doctor:1,corrupt-backend:2,concurrent-changes:2,recover-twice:3,export:4,restore-after-empty-start:5 \
   --require history,doctor,backup-status,restore,recovery,one-cluster,repair,membership
-step "${torture[@]}" --seed 7 --swaps 5 --require history,swap,etcd-can-start
+step "${torture[@]}" --seed 7 --swaps 1 \
+  --steps swap:1,isolate-leader+swap:4,swap-corrupt+swap-after-full-disk+swap-after-changes:5 \
+  --require history,swap,etcd-can-start
 
 check_tree
 mv "$out" target/dist

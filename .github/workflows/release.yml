@@ -46,6 +46,13 @@ jobs:
           name: dist
           path: target/dist
           if-no-files-found: error
+      - name: Keep the logs of a failed torture run
+        if: failure()
+        uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
+        with:
+          name: torture
+          path: target/torture
+          if-no-files-found: ignore
 
   publish:
     name: Publish
