@@ -151,6 +151,21 @@ fn lag(name: &str, seen: &Replication) -> String {
     format!("{name} is {entries} entries and {time} behind the leader")
 }
 
+/// Returns the remedy for an absent member, if `--auto-membership` manages it. `etcdutl resize`
+/// does not remove permanent learners.
+fn automatic_remedy(visits: &Visits, member: &Member) -> Option<&'static str> {
+    let inspection = &visits.leader().or(visits.responded.first())?.inspection;
+    let mut settings = inspection.shared_settings.iter();
+    let is_automatic = settings.any(|it| it.flag == "auto-membership" && it.value == "true");
+    let mut names = inspection.autopilot.iter().flat_map(|it| it.permanent_learners().split(','));
+    let is_permanent =
+        member.is_learner && names.any(|it| !it.is_empty() && it.trim() == member.name);
+    (is_automatic && !is_permanent).then_some(
+        "start it with --auto-membership, and it joins by itself even if its data is lost; to do \
+         without it, shrink the cluster with etcdutl resize or the Helm chart",
+    )
+}
+
 fn unstarted(visits: &Visits, member: &Member) -> Finding {
     let (name, peers) = (visits.name(member.id), member.peer_urls.join(", "));
     if visits
@@ -173,17 +188,19 @@ fn unstarted(visits: &Visits, member: &Member) -> Finding {
     };
     let problem = format!("member {name} was added with peer URLs {peers} but has never started");
     let remedy = format!("start it with --initial-cluster-state=existing, or {removal}");
-    Warning.of("unstarted", problem, &remedy)
+    Warning.of("unstarted", problem, automatic_remedy(visits, member).unwrap_or(&remedy))
 }
 
 fn down(visits: &Visits, member: &Member, why: &str) -> Finding {
     let name = visits.name(member.id);
+    let automatic = automatic_remedy(visits, member);
     let removal = format!(
         "start it, or if it is permanently lost, run {} and add a new member",
         visits.removal(member.id)
     );
     if member.is_learner {
-        return Warning.of("down", format!("learner {name} is down ({why})"), &removal);
+        let remedy = automatic.unwrap_or(&removal);
+        return Warning.of("down", format!("learner {name} is down ({why})"), remedy);
     }
     // An etcd leader does not report which followers keep up, so those that respond are assumed to.
     let is_assumed = |id| visits.unreported.contains(&id) && visits.replication(id).is_none();
@@ -217,7 +234,7 @@ fn down(visits: &Visits, member: &Member, why: &str) -> Finding {
             "start it, or add a learner, which the autopilot promotes in its place after {time}"
         )
     });
-    Warning.of("down", format!("{name} is down ({why}) {margin}"), &remedy)
+    Warning.of("down", format!("{name} is down ({why}) {margin}"), automatic.unwrap_or(&remedy))
 }
 
 fn learner(visits: &Visits, member: &Member) -> Option<Finding> {

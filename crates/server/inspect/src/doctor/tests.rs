@@ -315,6 +315,30 @@ fn a_founder_that_has_never_joined_is_not_to_be_removed() {
 }
 
 #[test]
+fn with_automatic_membership_only_a_permanent_learner_is_to_be_removed() {
+    let learner = Member { is_learner: true, ..started(3) };
+    for (member, flag, permanent, is_removed) in [
+        (started(3), "false", "", true),
+        (started(3), "true", "", false),
+        (Member { id: 3, is_learner: true, ..Member::default() }, "true", "", false),
+        (learner.clone(), "true", "", false),
+        (learner, "true", "m3,m4", true),
+    ] {
+        let mut visits = healthy();
+        visits.responded.pop();
+        for Visit { inspection, .. } in &mut visits.responded {
+            inspection.members[2] = member.clone();
+            inspection.replication[2].set_state(State::Silent);
+            inspection.shared_settings.push(setting("auto-membership", flag));
+            inspection.autopilot.as_mut().unwrap().permanent_learners = Some(permanent.into());
+        }
+        let text: String = diagnose(&visits).iter().map(Finding::line).collect();
+        assert_eq!(text.contains("member remove"), is_removed, "{text}");
+        assert_eq!(text.contains("joins by itself"), !is_removed, "{text}");
+    }
+}
+
+#[test]
 fn no_row_is_given_up_while_a_peer_may_have_it() {
     let text = check_all(&["damaged", "no-quorum", "unchecked"], 20, |visits| {
         visits.responded.truncate(1);
