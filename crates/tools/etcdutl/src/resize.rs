@@ -37,7 +37,7 @@ pub(crate) fn resize(config: &Resize) -> Result<String> {
     let (list, peers) = (&config.list, PeerQuery::new(&config.certificates, None)?);
     let mut urls: Vec<String> = list.iter().flat_map(|(_, urls)| urls.to_vec()).collect();
     urls.extend_from_slice(&config.unlisted);
-    let reports = collect(config, &peers, &urls)?;
+    let (reports, silent) = collect(config, &peers, &urls)?;
     check_restore(&config.restore_from, &reports)?;
     let rank = |one: &&MemberReport| (one.state == State::Serving, one.state == State::Running);
     let Some(cluster) = reports.iter().max_by_key(rank).map(|best| best.cluster) else {
@@ -64,6 +64,13 @@ pub(crate) fn resize(config: &Resize) -> Result<String> {
         let why = match progress {
             Ok(Progress::Done) => return Ok("No member is left to remove.\n".to_owned()),
             Err(_) if !needs_leader => {
+                // Without a quorum, those that responded may have missed the addition of a member.
+                ensure!(
+                    silent.is_empty() || reports.iter().any(|one| one.state == State::Serving),
+                    "cannot tell whether the cluster has members at {}, because neither they nor a \
+                     quorum have responded; start them, or restore the quorum first",
+                    silent.join(", ")
+                );
                 return Ok("The members that responded know only listed members.\n".to_owned());
             }
             Ok(Progress::Removed(peer)) => {
@@ -110,8 +117,14 @@ fn check_restore(value: &str, reports: &[MemberReport]) -> Result<()> {
 }
 
 /// Returns the reports of the cluster that the listed members belong to, or else those of unlisted
-/// members. Fails if there are none, unless `--if-running` allows that.
-fn collect(config: &Resize, peers: &PeerQuery, urls: &[String]) -> Result<Vec<MemberReport>> {
+/// members. Fails if there are none, unless `--if-running` allows that. Also returns the unlisted
+/// URLs that gave no report although their hosts may exist.
+fn collect(
+    config: &Resize,
+    peers: &PeerQuery,
+    urls: &[String],
+) -> Result<(Vec<MemberReport>, Vec<String>)> {
+    let mut silent = Vec::new();
     let (mut reports, mut clusters, mut unclear) = (Vec::new(), Vec::new(), Vec::new());
     for (url, reply) in urls.iter().zip(peers.ask(urls)) {
         let stays = is_listed(&config.list, std::slice::from_ref(url));
@@ -125,13 +138,15 @@ fn collect(config: &Resize, peers: &PeerQuery, urls: &[String]) -> Result<Vec<Me
             Reply::Failed(why) => members_at(peers, url).ok_or(why),
             Reply::Unreachable | Reply::Stalled => Err("it does not respond".to_owned()),
         };
+        let may_be_surplus = report.is_err() && !stays && !is_absent(url);
+        silent.extend(may_be_surplus.then(|| url.clone()));
         match report {
             Ok(report) => {
                 clusters.extend(stays.then_some(report.cluster));
                 reports.push(report);
             }
             Err(why) if may_want_tls => unclear.push(format!("{url} may require TLS: {why}")),
-            Err(why) if !config.if_running || !stays && !is_absent(url) => {
+            Err(why) if !config.if_running || may_be_surplus => {
                 unclear.push(format!("{url}: {why}"));
             }
             Err(_) => {}
@@ -148,7 +163,7 @@ fn collect(config: &Resize, peers: &PeerQuery, urls: &[String]) -> Result<Vec<Me
     }
     let is_known = !clusters.is_empty() && !clusters.contains(&0);
     reports.retain(|one| !is_known || one.cluster == 0 || clusters.contains(&one.cluster));
-    Ok(reports)
+    Ok((reports, silent))
 }
 
 /// Returns whether the host of a URL is known not to exist.

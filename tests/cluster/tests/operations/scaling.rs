@@ -107,6 +107,7 @@ fn shrinking_needs_the_staying_members_and_is_undone_by_the_former_list() -> Res
             format!("--if-running --timeout=1ms --peer-urls={}", cluster.member(1).peer_url());
         cluster.member(0).terminate().await?;
         patiently(async || refused(cluster, &one, &words, "repair m1-0 first").await).await?;
+        Ctl::at(cluster, 1)?.prints("doctor", 10, &["joins by itself"]).await?;
         cluster.start(0).await?;
 
         resize(cluster, &one, "--timeout=60s").await?.success()?;
@@ -127,6 +128,18 @@ fn shrinking_needs_the_staying_members_and_is_undone_by_the_former_list() -> Res
 
         resize(cluster, &three, "--timeout=60s").await?.success()?;
         wait_voters(cluster, 3).await
+    })
+}
+
+#[test]
+fn only_a_quorum_can_tell_that_a_silent_host_is_no_member() -> Result<()> {
+    Cluster::with(options(2)?.spare(1).flag("--auto-membership"), async |cluster| {
+        let (two, words) = (list(cluster, 2), "--if-running --timeout=1ms");
+        let shrink = format!("{words} --peer-urls={}", cluster.member(2).peer_url());
+        patiently(async || resize(cluster, &two, &shrink).await?.success()).await?;
+        cluster.member(1).kill();
+        refused(cluster, &two, &shrink, "cannot tell").await?;
+        resize(cluster, &two, words).await?.success().map(drop)
     })
 }
 
