@@ -67,6 +67,17 @@
     {{- end }}
     {{- if $f.bitnami }}{{ include "oxetcd.checkTakeover" (list . $live) }}{{ end }}
   {{- end }}
+  {{- if not $live.status.readyReplicas }}
+    {{- /* To the hook, a pod without an address looks like one that has never existed. */}}
+    {{- range untilStep $members (int $live.spec.replicas) 1 }}
+      {{- $pod := printf "%s-%d" $f.name . }}
+      {{- if and
+        (lookup "v1" "PersistentVolumeClaim" $namespace (print "data-" $pod) | dig "spec" "volumeName" "")
+        (not (lookup "v1" "Pod" $namespace $pod | dig "status" "podIP" "")) }}
+        {{- fail (printf "%s may be a member, and cannot be removed while no pod is ready. Repair the cluster with members=%d first. If it has never served, uninstall it, delete its claims and install it again" $pod (int $live.spec.replicas)) }}
+      {{- end }}
+    {{- end }}
+  {{- end }}
   {{- if ne $live.spec.podManagementPolicy "Parallel" }}
     {{- fail (print "the pods must start together, and Kubernetes cannot change podManagementPolicy. To change it, " $orphan) }}
   {{- end }}

@@ -45,6 +45,19 @@ scenario_scaling_without_quorum() {
   scale_to 1
 }
 
+scenario_scaling_while_down() {
+  install_members 2
+  stop_client
+  detach_volume 0
+  detach_volume 1
+  eventually prints '^0?$' k get statefulset etcd -o 'jsonpath={.status.readyReplicas}'
+  fails_with 'while no pod is ready' helm upgrade etcd ./chart --reuse-values --set members=1
+  types helm upgrade etcd ./chart --reuse-values
+  attach_volume 0
+  attach_volume 1
+  is_one_cluster 2
+}
+
 scenario_reinstallation() {
   install_members 1
   uninstall
