@@ -1,8 +1,9 @@
-{{- $f := include "oxetcd.facts" . | fromYaml -}}
+{{- $f := include "oxetcd.facts" . | fromYaml }}
+{{- $hook := dict "helm.sh/hook" "test" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" -}}
 # `helm test`: the Service and every member must respond to a linearizable read.
 apiVersion: v1
 kind: Pod
-{{ include "oxetcd.metadata" (list . (print $f.name "-test") (include "oxetcd.toolLabels" . | fromYaml) (dict "helm.sh/hook" "test")) }}
+{{ include "oxetcd.metadata" (list . (print $f.name "-test") (include "oxetcd.toolLabels" . | fromYaml) $hook) }}
 spec:
   {{- include "oxetcd.toolPod" . | nindent 2 }}
   containers:

@@ -16,6 +16,7 @@ scenario_essentials() {
   start_client
   is_one_cluster 3
   types helm test etcd
+  eventually prints '^$' k get pod etcd-test --ignore-not-found -o name
 }
 
 scenario_argo() {
