@@ -170,7 +170,11 @@ fn join<'a>(urls: &[String], others: &'a [Seen]) -> Option<Start<'a>> {
     let current = running().filter(|one| !running().any(|other| yields_to(one, other)));
     let best = current.max_by_key(|one| (one.stage, one.service, one.applied))?;
     let is_rival = |other: &&MemberReport| {
-        !are_related(best, other) && (other.stage, other.service) == (best.stage, best.service)
+        // This member's cluster may lack a leader while a stranger serves at a reused address.
+        let is_home =
+            other.stage == Stage::Formed && has_voter_at(other, urls) && !overlap(other, best);
+        !are_related(best, other)
+            && (is_home || (other.stage, other.service) == (best.stage, best.service))
     };
     if let Some(rival) = running().find(is_rival) {
         return Some(Start::Wait(format!(

@@ -156,6 +156,23 @@ fn a_cluster_that_has_only_reused_a_listed_address_is_no_rival() {
 }
 
 #[test]
+fn an_empty_voter_does_not_leave_its_leaderless_cluster_for_a_stranger() {
+    let joins = |list: &[u64]| {
+        let third = MemberReport {
+            cluster: 8,
+            members: vec![peer(3)],
+            list: list.iter().copied().map(peer).collect(),
+            service: Service::Serving,
+            ..running(3, 0, Stage::Formed)
+        };
+        let others = [seen(1, running(1, 2, Stage::Formed)), seen(3, third)];
+        matches!(start(2, &others, &[]), Start::Join(..))
+    };
+    assert!(!joins(&[3]));
+    assert!(joins(&[1, 2, 3]), "the leaderless cluster yields to this one");
+}
+
+#[test]
 fn a_removed_member_joins_only_its_own_cluster() {
     let (own, urls) = (running(3, 3, Stage::Formed), peer(3).urls);
     let ours = [seen(1, MemberReport { removed: vec![3], ..running(1, 1, Stage::Formed) })];
