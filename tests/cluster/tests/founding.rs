@@ -125,6 +125,37 @@ fn a_founder_serves_nobody_alone_and_gives_way_to_a_cluster_that_has_formed() ->
 }
 
 #[test]
+fn a_learner_that_may_abandon_its_data_cannot_be_promoted_by_hand() -> Result<()> {
+    Cluster::with(automatic(1)?.flag("--autopilot-permanent-learners=m2-0"), async |cluster| {
+        // With these entries, a learner that lacks the latest one still counts as in sync.
+        for _ in 0..30 {
+            cluster.put_patiently(0, "key", "kept").await?;
+        }
+        let (two, apart) = (cluster.initial_cluster(&[0, 1]), cluster.initial_cluster(&[1, 2]));
+        cluster.member(1).join_as(&two, "new");
+        cluster.start(1).await?;
+        let id = cluster.id_of(1).await?;
+
+        // Without the leader in its list, it does not learn that the cluster has formed.
+        let learner = cluster.member(1);
+        learner.terminate().await?;
+        let note = r#"{"stage":"Forming","hold":null,"had_served":false}"#;
+        std::fs::write(learner.data_dir().join("member/oxetcd.standing"), note)?;
+        learner.join_as(&apart, "new");
+        learner.start()?;
+        cluster.wait_logged(1, "is waiting for m3-0").await?;
+        let request = api::etcdserverpb::MemberPromoteRequest { id };
+        let promoted = cluster.connection(0).cluster.member_promote(request).await;
+        ensure!(promoted.is_err_and(|status| status.message().contains("in sync with leader")));
+        let forwarded = format!("POST /members/promote/{id}");
+        ensure!(ask(&cluster.network.peer_endpoint(0), &forwarded, &[], "").await?.status == 412);
+
+        start(cluster, 1, 2)?;
+        cluster.promote(1, READY_LIMIT).await
+    })
+}
+
+#[test]
 fn the_volumes_of_another_cluster_are_neither_served_nor_discarded() -> Result<()> {
     Cluster::with(automatic(3)?, async |cluster| {
         cluster.put_patiently(0, "key", "old").await?;

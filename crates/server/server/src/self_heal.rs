@@ -19,7 +19,7 @@ mod start;
 mod wanted;
 
 pub(crate) use gate::Gate;
-pub(crate) use lead::keeps_data;
+pub(crate) use lead::{check_promotion, keeps_data};
 pub(crate) use local::Local;
 pub(crate) use monitor::Monitor;
 pub(crate) use restart::has_restarted;

@@ -105,6 +105,15 @@ pub(crate) async fn keeps_data(handle: &Handle, id: MemberId) -> bool {
     }
 }
 
+/// Refuses a client's promotion of a learner that may still abandon its data.
+pub(crate) async fn check_promotion(handle: &Handle, id: MemberId) -> Result<(), Failure> {
+    let is_learner = handle.shared().membership().learners().any(|it| it.id == id);
+    if handle.limits().auto_membership && is_learner && !keeps_data(handle, id).await {
+        return Err(Error::LearnerNotReady.into());
+    }
+    Ok(())
+}
+
 /// Takes one step towards `list`. A follower keeps the list too, because it may lead next.
 pub(super) async fn shrink(
     handle: &Handle,
