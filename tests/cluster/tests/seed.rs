@@ -132,8 +132,13 @@ async fn a_backup_gives_way_only_to_its_latest_state_or_to_a_new_request() -> Re
         "\"revision:2\""
     );
     it.ctl("put k third").await?;
+    let spare = it.shell.file("data/m0/member/snap/db.adopted");
+    assert!(!spare.exists());
+    // A kill just after the import leaves this file.
+    fs::write(&spare, "")?;
     it.restart(&from("revision:2"))?;
     it.ctl("backup now").await?;
+    assert!(!spare.exists());
     let revision = it.revision().await?;
 
     it.lose_data_and_restart(&from("revision:2"))?;

@@ -60,7 +60,7 @@ impl Member {
             (Ok(_), Some(takeover)) => takeover.finish(),
             (_, None) => {}
         }
-        started
+        started.inspect(|_| crate::seed::remove_database(settings))
     }
 
     async fn open(

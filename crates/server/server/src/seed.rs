@@ -71,6 +71,14 @@ pub(crate) fn check(settings: &Settings) -> Result<()> {
     Ok(())
 }
 
+/// Removes the restored database once the member has started on its import. An earlier process may
+/// have been killed between the two.
+pub(crate) fn remove_database(settings: &Settings) {
+    if !settings.config.restore_from().is_empty() {
+        let _harmless = fs::remove_file(settings.dir().snap().join(backend::engine::ADOPTED_NAME));
+    }
+}
+
 /// Fills `staged` with a restored cluster of one member, or returns false if the cluster is to start
 /// empty. After a failure, it passes the reason to `waiting` and pauses before it returns.
 pub(crate) async fn seed(

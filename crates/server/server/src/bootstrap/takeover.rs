@@ -35,8 +35,6 @@ const FREE_BYTES_MIN: u64 = 32 << 20;
 pub(crate) struct Takeover {
     snap_dir: PathBuf,
     is_reversible: bool,
-    /// Whether `--restore-from` wrote the database, which is then not worth keeping.
-    is_seed: bool,
     /// The marker, if this takeover has written it.
     new_marker: Option<PathBuf>,
 }
@@ -45,9 +43,6 @@ impl Takeover {
     /// Completes the takeover once the member has started. A reversible member also removes its
     /// former backend, because the operator is never asked to.
     pub(crate) fn finish(self) {
-        if self.is_seed {
-            let _harmless = fs::remove_file(self.snap_dir.join(ADOPTED_NAME));
-        }
         let former = self.snap_dir.join(repair::export::EXPORTED_NAME);
         if self.is_reversible
             && former.exists()
@@ -148,7 +143,6 @@ pub(super) fn run(
     Ok(Some(Takeover {
         snap_dir: snap_dir.to_owned(),
         is_reversible: plan.release.is_some(),
-        is_seed: !settings.config.restore_from().is_empty(),
         new_marker,
     }))
 }
