@@ -138,7 +138,8 @@ async fn propose_promotion(handle: &Handle, id: MemberId) -> Result<Vec<Member>,
     propose(handle, Step::Promote(id).change(), check).await
 }
 
-fn count_promotion<T>(handle: &Handle, promoted: Result<T, Failure>) -> Result<T, Failure> {
+/// Records the result of a promotion in the metrics.
+pub fn count_promotion<T>(handle: &Handle, promoted: Result<T, Failure>) -> Result<T, Failure> {
     handle.observers().metrics.promoted(promoted.as_ref().err().map(Failure::message));
     promoted
 }

@@ -6,7 +6,7 @@
 
 use api::{error::Error, ids::MemberId, raftpb::ConfChange};
 use futures_util::future::join_all;
-use member_runtime::{common::Failure, handle::Handle};
+use member_runtime::{common::Failure, handle::Handle, operations::members};
 use membership::{Change, InitialCluster, Membership};
 use repair::{
     admission, founding,
@@ -107,9 +107,13 @@ pub(crate) async fn keeps_data(handle: &Handle, id: MemberId) -> bool {
 
 /// Refuses a client's promotion of a learner that may still abandon its data.
 pub(crate) async fn check_promotion(handle: &Handle, id: MemberId) -> Result<(), Failure> {
+    if !handle.limits().auto_membership {
+        return Ok(());
+    }
+    handle.status.catch_up().await?;
     let is_learner = handle.shared().membership().learners().any(|it| it.id == id);
-    if handle.limits().auto_membership && is_learner && !keeps_data(handle, id).await {
-        return Err(Error::LearnerNotReady.into());
+    if is_learner && !keeps_data(handle, id).await {
+        return members::count_promotion(handle, Err(Error::LearnerNotReady.into()));
     }
     Ok(())
 }
