@@ -74,7 +74,7 @@
       {{- if and
         (lookup "v1" "PersistentVolumeClaim" $namespace (print "data-" $pod) | dig "spec" "volumeName" "")
         (not (lookup "v1" "Pod" $namespace $pod | dig "status" "podIP" "")) }}
-        {{- fail (printf "%s may be a member, and cannot be removed while no pod is ready. Repair the cluster with members=%d first. If it has never served, uninstall it, delete its claims and install it again" $pod (int $live.spec.replicas)) }}
+        {{- fail (printf "%s may be a member, and cannot be removed while no pod is ready. Repair the cluster with members=%d first. To discard all of its data instead, uninstall it, delete its claims and install it again" $pod (int $live.spec.replicas)) }}
       {{- end }}
     {{- end }}
   {{- end }}
