@@ -19,7 +19,10 @@ pub(crate) fn run(options: &[String]) -> Result<()> {
     };
     let from = earlier(commit).with_context(|| format!("build {commit}"))?;
     let to = oxetcd_under_test()?;
-    for members in ["3", "1"] {
+    // Faults are injected while the releases are mixed, which they never are in a single member.
+    let has_faults = options.iter().any(|option| option == "--faults");
+    let sizes: &[&str] = if has_faults { &["3"] } else { &["3", "1"] };
+    for &members in sizes {
         let mut upgrade = command("cargo");
         upgrade.args(["run", "--quiet", "-p", "cluster", "--bin", "upgrade", "--"]);
         upgrade.arg("--from").arg(&from).arg("--to").arg(&to);

@@ -12,6 +12,8 @@
 //! refuses it without modifying it. They then downgrade anyway: an empty member joins, or a single
 //! member is restored from a snapshot.
 
+mod faults;
+
 use std::{
     fmt,
     os::unix::process::CommandExt,
@@ -23,6 +25,7 @@ use anyhow::{Context, Result, ensure};
 
 use crate::{
     binary::Binary,
+    chaos::{self, nemesis::Nemesis},
     cluster::{Cluster, Options, READY_LIMIT, until},
     http,
     judgement::{Evidence, Judgement},
@@ -51,6 +54,8 @@ pub struct Plan {
     /// How often all members are replaced, alternating between the two executables. 1 only
     /// upgrades.
     pub rounds: usize,
+    /// Injects faults while the releases are mixed. Both must have the same backend format.
+    pub faults: bool,
     pub load: load::Plan,
     pub flags: Vec<String>,
     /// The directory for logs, data and, after a violation, the history.
@@ -60,7 +65,7 @@ pub struct Plan {
 #[derive(Debug, Default)]
 pub struct Summary {
     pub replaced: usize,
-    /// The longest time without an acknowledged write.
+    /// The longest time without an acknowledged write during a replacement.
     pub pause: Duration,
     /// The problems that were found outside the history.
     pub faults: Vec<String>,
@@ -78,7 +83,7 @@ impl fmt::Display for Summary {
         let Summary { replaced, pause, faults, judgement } = self;
         writeln!(
             f,
-            "{replaced} members replaced; longest time without an answered write: {pause:.1?}"
+            "{replaced} members replaced; longest time without an answered write during a replacement: {pause:.1?}"
         )?;
         write!(f, "{judgement}")?;
         for fault in faults {
@@ -90,7 +95,9 @@ impl fmt::Display for Summary {
 
 /// Runs the rounds, prints each step, and checks the history.
 pub fn run(plan: &Plan) -> Result<Summary> {
+    ensure!(!plan.faults || plan.members > 2, "faults need at least three members");
     let mut options = Options::of(plan.from.clone(), plan.members);
+    (options.wired, options.volatile, options.seed) = (plan.faults, plan.faults, plan.load.seed);
     options.flags = plan.from.short_log_flags(SNAPSHOT.0, SNAPSHOT.1);
     options.flags.extend_from_slice(&plan.flags);
     options.directory.clone_from(&plan.directory);
@@ -98,16 +105,22 @@ pub fn run(plan: &Plan) -> Result<Summary> {
     let (mut summary, evidence) = Cluster::with(options, async move |cluster| {
         let load = Load::start(cluster.servers(), of.load, Clock::start());
         let leader = cluster.wait_leader(READY_LIMIT).await?;
+        let chaos = chaos::Plan { seed: of.load.seed, verbose: true, ..chaos::Plan::default() };
+        let mut nemesis = Nemesis::new(&chaos, load.clock());
         let mut run = Run { cluster, load, leader, plan: &of, summary: Summary::default() };
         tokio::time::sleep(STEP_PAUSE).await;
         for round in 0..of.rounds {
-            if round + 1 == of.rounds {
-                // No downgrade follows this round, so it may write data that the older release
-                // cannot read.
+            if of.faults || round + 1 == of.rounds {
+                // A release with an older format cannot read these values.
                 run.load.write_large();
             }
             let (from, to) = if round % 2 == 0 { (&of.from, &of.to) } else { (&of.to, &of.from) };
-            run.round(round, from, to).await?;
+            println!("round {}: {} to {}", round + 1, from.path.display(), to.path.display());
+            if of.faults {
+                run.round_with(&mut nemesis, to).await?;
+            } else {
+                run.round(round, from, to).await?;
+            }
         }
         let Run { cluster, load, mut summary, .. } = run;
         let lost = load.lost_leases();
@@ -138,7 +151,6 @@ struct Run<'a> {
 impl Run<'_> {
     /// Replaces all members, which currently run `from`, by `to`.
     async fn round(&mut self, number: usize, from: &Binary, to: &Binary) -> Result<()> {
-        println!("round {}: {} to {}", number + 1, from.path.display(), to.path.display());
         let mut all = self.cluster.configured();
         if all.len() < 3 {
             for slot in all {
@@ -192,7 +204,7 @@ impl Run<'_> {
         );
         self.summary.replaced += 1;
         self.summary.pause = self.summary.pause.max(pause);
-        if self.plan.members > 2 && pause > PAUSE_LIMIT {
+        if self.plan.members > 2 && !self.plan.faults && pause > PAUSE_LIMIT {
             self.summary.faults.push(format!("{what}: no write was answered for {pause:.1?}"));
         }
         self.summary.faults.extend(self.cluster.crashes());

@@ -26,9 +26,13 @@ struct Arguments {
     #[arg(long, default_value_t = 3)]
     members: usize,
     /// How often all are replaced: there, back, there.
-    #[arg(long, default_value_t = 3)]
+    #[arg(long, default_value_t = 3, default_value_if("faults", "true", "2"))]
     rounds: usize,
-    /// Decides requests.
+    /// Injects faults while the releases are mixed, in two rounds by default. It needs root, FUSE,
+    /// and releases with the same backend format.
+    #[arg(long)]
+    faults: bool,
+    /// Decides requests and faults.
     #[arg(long, default_value_t = 1)]
     seed: u64,
     /// Requests a second of all clients.
@@ -53,10 +57,12 @@ fn main() -> Result<ExitCode> {
         from: Binary::named(&arguments.from)?,
         to: Binary::named(&arguments.to)?,
         rounds: arguments.rounds,
+        faults: arguments.faults,
         load: load::Plan {
             seed: arguments.seed,
             rate: arguments.rate,
-            kept_leases: 4,
+            // A fault can keep a client from renewing its lease.
+            kept_leases: if arguments.faults { 0 } else { 4 },
             keep: 5000,
             ..load::Plan::default()
         },
