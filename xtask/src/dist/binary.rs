@@ -17,13 +17,11 @@ pub(super) struct Arch {
     /// The name in rpm.
     pub(super) cpu: &'static str,
     elf_machine: u16,
-    /// The limit of the image's compressed size. Only amd64 has a profile, which shrinks cold code.
-    pub(super) layer_bytes_max: u64,
 }
 
 pub(super) const ARCHES: [Arch; 2] = [
-    Arch { name: "amd64", cpu: "x86_64", elf_machine: 62, layer_bytes_max: 16_000_000 },
-    Arch { name: "arm64", cpu: "aarch64", elf_machine: 183, layer_bytes_max: 18_000_000 },
+    Arch { name: "amd64", cpu: "x86_64", elf_machine: 62 },
+    Arch { name: "arm64", cpu: "aarch64", elf_machine: 183 },
 ];
 
 pub(super) struct Binary {

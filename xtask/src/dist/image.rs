@@ -13,6 +13,9 @@ use super::{
 };
 use crate::shell::{capture, command};
 
+/// The documented limit on the compressed size of the image.
+const LAYER_BYTES_MAX: u64 = 16_000_000;
+
 /// Mozilla's root certificates, from the package ca-certificates. The bundle in `/etc/ssl` would
 /// include the build machine's private CAs.
 const ROOTS: &str = "/usr/share/ca-certificates/mozilla";
@@ -48,10 +51,9 @@ fn image(release: &Release, binary: &Binary, layout: &Tree) -> Result<Value> {
     let packed = scratch.place("layer")?;
     let diff_id = file_system(release, binary)?.tar_gz(&packed)?;
     let (arch, bytes) = (binary.arch.name, fs::metadata(&packed)?.len());
-    let limit = binary.arch.layer_bytes_max;
     ensure!(
-        release.trial || bytes <= limit,
-        "the image for {arch} has {bytes} bytes compressed, more than {limit}"
+        release.trial || bytes <= LAYER_BYTES_MAX,
+        "the image for {arch} has {bytes} bytes compressed, more than {LAYER_BYTES_MAX}"
     );
     let layer = blob(layout, LAYER, fs::read(&packed)?)?;
     let created =
