@@ -26,6 +26,8 @@ export RUSTFLAGS="-C target-feature=+crt-static --remap-path-prefix=$sources=/ca
 export CFLAGS="-ffile-prefix-map=$sources=/cargo -ffile-prefix-map=$target=/target"
 export SOURCE_DATE_EPOCH=0
 export OXETCD_GIT_SHA="${OXETCD_GIT_SHA:-$(git describe --always --dirty --abbrev=7 --exclude '*')}"
+# By default, getrandom looks for its function with dlsym, which fails here, and then needs /dev/random.
+RUSTFLAGS="$RUSTFLAGS --cfg getrandom_backend=\"linux_getrandom\""
 [ $cc = cc ] || RUSTFLAGS="$RUSTFLAGS -C linker=$cc"
 if [ "${2:-}" = instrumented ]; then
   # rustc would keep unused code here, some of which needs symbols that the static C library lacks.

@@ -31,13 +31,26 @@ run exec_in etcdctl put /registry/pods/a one
   echo exit
 } | on 0 timeout $PATIENCE_SECONDS script -qefc "${inside[*]} sh" terminal.log >/dev/null
 
+say "random numbers need no device"
+umount root/dev/{,u}random
+rm root/dev/{,u}random
+prints '^hello$' exec_in etcdctl get greeting
+
 if ! ldd bin/etcd 2>/dev/null | grep '=>' >/dev/null; then
   say "a static binary ignores the modules that the host names for look-ups"
-  echo 'hosts: myhostname' >root/etc/nsswitch.conf
+  printf '%s: systemd\n' hosts passwd group initgroups >root/etc/nsswitch.conf
   echo '127.0.0.1 member.test' >>root/etc/hosts
   prints '^hello$' exec_in etcdctl --endpoints member.test:2379 get greeting
 fi
 stop 0
+
+say "root works on a data directory that its owner reaches only through a group"
+echo 'member:x:4711:4711::/:' >>root/etc/passwd
+echo 'storage:x:4712:member' >>root/etc/group
+install -d -m 750 -g 4712 root/storage
+cp -a root/var/lib/etcd/default.etcd root/storage/data
+chown -R 4711:4711 root/storage/data
+run exec_in etcdutl export --target-version 3.7 --data-dir /storage/data
 
 foreign=$DIST/etcd-v$VERSION-linux-arm64.oci.tar
 if [ "$ARCH" != arm64 ] && [ -e "$foreign" ]; then
