@@ -178,8 +178,8 @@ impl Aspect {
             Aspect::Unrestorable => (
                 "unrestorable",
                 "nothing can be restored",
-                "wait for the first full backup, or fix the error that `etcdctl backup status \
-                 --cluster` shows",
+                "wait for the first full backup, which needs a leader that runs oxetcd, or fix the \
+                 error that `etcdctl backup status --cluster` shows",
             ),
             Aspect::Location => (
                 "location",

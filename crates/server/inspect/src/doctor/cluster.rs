@@ -209,6 +209,11 @@ fn versions(visits: &Visits) -> Option<Finding> {
         programs.map(|(program, ids)| format!("{program} on {}", visits.names(ids))).collect();
     let mut downgrades = visits.of_members().filter_map(|it| it.status.downgrade_info.as_ref());
     let remedy = match downgrades.find(|downgrade| downgrade.enabled) {
+        Some(downgrade) if all.len() == 1 => {
+            let problem = format!("a downgrade to {} is enabled", downgrade.target_version);
+            let remedy = "replace the members, or run `etcdctl downgrade cancel`";
+            return Some(Note.of("downgrade-enabled", problem, remedy));
+        }
         Some(downgrade) => format!("finish the downgrade to {}", downgrade.target_version),
         None => "finish the upgrade or rollback".to_owned(),
     };

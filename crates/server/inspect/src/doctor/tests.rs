@@ -197,6 +197,15 @@ fn a_half_finished_upgrade_names_the_members_of_each_version() {
 }
 
 #[test]
+fn a_downgrade_is_noted_before_any_member_is_replaced() {
+    let text = check_all(&["healthy", "downgrade-enabled"], 0, |visits| {
+        let downgrade = DowngradeInfo { enabled: true, target_version: "3.6".into() };
+        visits.responded[0].status.downgrade_info = Some(downgrade);
+    });
+    assert!(text.contains("a downgrade to 3.6 is enabled"), "{text}");
+}
+
+#[test]
 fn a_downgrade_is_not_called_an_upgrade() {
     let text = check_all(&["partly-checked", "mixed-versions", "unchecked"], 0, |visits| {
         visits.responded[0].clock_ahead_ms = None;
