@@ -44,13 +44,13 @@ if ! ldd bin/etcd 2>/dev/null | grep '=>' >/dev/null; then
 fi
 stop 0
 
-say "root works on a data directory that its owner reaches only through a group"
+say "root works on a data directory that its owner can change only through a group"
 echo 'member:x:4711:4711::/:' >>root/etc/passwd
 echo 'storage:x:4712:member' >>root/etc/group
-install -d -m 750 -g 4712 root/storage
-cp -a root/var/lib/etcd/default.etcd root/storage/data
-chown -R 4711:4711 root/storage/data
-run exec_in etcdutl export --target-version 3.7 --data-dir /storage/data
+cp -a root/var/lib/etcd/default.etcd root/data
+chown -R 4711:4711 root/data
+install -d -m 770 -o 0 -g 4712 root/data/member/snap
+run exec_in etcdutl export --target-version 3.7 --data-dir /data
 
 foreign=$DIST/etcd-v$VERSION-linux-arm64.oci.tar
 if [ "$ARCH" != arm64 ] && [ -e "$foreign" ]; then
