@@ -81,7 +81,21 @@ is_one_cluster() {
 # lose_volumes N..: deletes the claims and the pods of these members.
 lose_volumes() {
   types kubectl delete --wait=false "${@/#/pvc/data-$RELEASE-}"
-  types kubectl delete "${@/#/pod/$RELEASE-}"
+  delete_pods "${@/#/$RELEASE-}"
+}
+
+# delete_pods ARGUMENT..: waits by UID, because with several pods, kubectl's own wait can hang when one
+# is replaced under the same name.
+delete_pods() {
+  local uids
+  uids=$(pod_uids "$@")
+  types kubectl delete pod --wait=false "$@"
+  eventually are_gone "$uids"
+}
+pod_uids() { k get pod --no-headers -o custom-columns=:metadata.uid "$@"; }
+are_gone() {
+  local present
+  present=$(pod_uids) && ! grep -F "$1" <<<"$present"
 }
 
 # Uninstalls the release, which keeps its claims. Helm 4.2's --wait sometimes gives up at once.

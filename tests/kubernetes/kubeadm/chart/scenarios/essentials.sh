@@ -39,7 +39,7 @@ scenario_argo() {
   argo_sync -f values.yaml
   waits 0 'holds data'
   argo_sync -f values.yaml --set restoreFrom=latest
-  types kubectl delete pod etcd-{0,1,2}
+  delete_pods etcd-{0,1,2}
   start_client
   is_one_cluster 3
 

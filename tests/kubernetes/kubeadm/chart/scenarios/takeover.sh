@@ -108,12 +108,12 @@ scenario_export() {
   types helm install etcd ./chart --wait
   start_client
   types helm upgrade etcd ./chart --set maintenance=true
-  types kubectl delete pod etcd-{0,1,2}
+  delete_pods etcd-{0,1,2}
   for n in 0 1 2; do
     eventually pod $n sh -c true
     types kubectl exec etcd-$n -- etcdutl export --data-dir /var/lib/etcd/data --target-version 3.5 --all-stopped
   done
   types helm upgrade etcd ./chart --set "image=$ETCD_IMAGE,hookImage=$OXETCD_IMAGE"
-  types kubectl delete pod -l app.kubernetes.io/name=oxetcd
+  delete_pods -l app.kubernetes.io/name=oxetcd
   rolls_to "$ETCD_IMAGE" 3
 }

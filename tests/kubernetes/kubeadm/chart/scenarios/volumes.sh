@@ -85,6 +85,6 @@ scenario_maintenance() {
   types kubectl scale statefulset etcd --replicas=3
   eventually prints maintenance=false k logs etcd-0
   types helm upgrade etcd ./chart --reuse-values --set maintenance=false
-  types kubectl delete pod etcd-{0,1,2}
+  delete_pods etcd-{0,1,2}
   is_one_cluster 3
 }
