@@ -101,6 +101,8 @@ boot() {
   parent=$!
   disown
   eventually test -e "$root/started"
+  # With cgroup v2, the waiting `unshare` must leave the node's root cgroup too, as node-init.sh has.
+  [ ! -e /sys/fs/cgroup/cgroup.controllers ] || echo $parent >"$(cgroups)/node$1/init/cgroup.procs"
   pid=$(pgrep -P $parent)
   echo "$pid" >"$root.pid"
   ip link del "node$1" 2>/dev/null || true
