@@ -23,7 +23,7 @@ updates:
       github-actions:
         update-types: [minor, patch]
   - package-ecosystem: gomod
-    directories: [/tests/clients/go, /tests/performance]
+    directories: [/tests]
     schedule:
       interval: weekly
     cooldown:

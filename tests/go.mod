@@ -1,4 +1,4 @@
-module oxetcd/tests/performance
+module oxetcd/tests
 
 go 1.26.0
 
@@ -10,6 +10,7 @@ require (
 	go.etcd.io/raft/v3 v3.7.0
 	go.uber.org/zap v1.27.1
 	golang.org/x/sys v0.49.0
+	google.golang.org/grpc v1.83.2
 	google.golang.org/protobuf v1.36.11
 )
 
@@ -62,7 +63,6 @@ require (
 	golang.org/x/time v0.15.0 // indirect
 	google.golang.org/genproto/googleapis/api v0.0.0-20260803160001-6ac0973c030d // indirect
 	google.golang.org/genproto/googleapis/rpc v0.0.0-20260803160001-6ac0973c030d // indirect
-	google.golang.org/grpc v1.83.2 // indirect
 	gopkg.in/natefinch/lumberjack.v2 v2.2.1 // indirect
 	k8s.io/utils v0.0.0-20260108192941-914a6e750570 // indirect
 	sigs.k8s.io/yaml v1.6.0 // indirect
@@ -70,3 +70,6 @@ require (
 
 // .ci/run and .ci/nightly build the etcd to compare with from this module.
 tool go.etcd.io/etcd/server/v3
+
+// The npm packages of the console test contain Go files.
+ignore node_modules

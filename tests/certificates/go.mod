@@ -1,3 +1,0 @@
-module oxetcd/tests/certificates
-
-go 1.26.0
