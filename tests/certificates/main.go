@@ -11,6 +11,8 @@ import (
 	"slices"
 	"strings"
 	"text/tabwriter"
+
+	"oxetcd/tests/launcher"
 )
 
 var (
@@ -92,7 +94,7 @@ func judge(p program, chains []*chain) verdicts {
 			}
 		}
 		loaded = append(loaded, v.incoming(p, likely)...)
-		serve(loaded, func() process { return p.start(ordinary, loaded, mockPeers) },
+		serve(loaded, func() *launcher.Process { return p.start(ordinary, loaded, mockPeers) },
 			func(c *chain, verdict string) { v[trial{outgoingPeer, c}] = verdict })
 	}
 	for _, c := range chains {
@@ -112,9 +114,11 @@ func judgeEtcdctl(chains []*chain, theirs, ours verdicts) {
 		}
 		theirs[trial{etcdctl, c}] = theirs[trial{outgoingPeer, c}]
 		ca := writePEM("ca.crt", "CERTIFICATE", c.trusted...)
-		serve([]*chain{c}, func() process {
-			return spawn(*oxetcd, "ctl", "--cacert="+ca, "--endpoints="+mockURL(0), "get", "a",
-				"--dial-timeout=1m", "--command-timeout=1m")
+		serve([]*chain{c}, func() *launcher.Process {
+			ctl := &launcher.Process{Log: newLog()}
+			check(ctl.Spawn(*oxetcd, "ctl", "--cacert="+ca, "--endpoints="+mockURL(0), "get", "a",
+				"--dial-timeout=1m", "--command-timeout=1m"))
+			return ctl
 		}, func(c *chain, verdict string) { ours[trial{etcdctl, c}] = verdict })
 	}
 }

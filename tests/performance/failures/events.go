@@ -29,7 +29,7 @@ type scene struct {
 }
 
 var events = []event{
-	{"kill", "The leader is killed", toLeader((*member).kill)},
+	{"kill", "The leader is killed", toLeader((*member).Kill)},
 	{"freeze", "The leader freezes", toLeader(freeze)},
 	{"cut", "The leader is cut off", cut},
 	{"term", "The leader gets SIGTERM", toLeader(terminate)},
@@ -47,26 +47,26 @@ func toLeader(fault func(*member)) func(*cluster) scene {
 }
 
 func freeze(m *member) {
-	check(m.process.Signal(syscall.SIGSTOP))
+	check(m.Signal(syscall.SIGSTOP))
 	// Its threads do not stop at once.
 	time.Sleep(100 * time.Millisecond)
 }
 
 func terminate(m *member) {
-	check(m.process.Signal(syscall.SIGTERM))
+	check(m.Signal(syscall.SIGTERM))
 	m.awaitExit()
 }
 
 // cut drops the packets of both directions, on the peer connections that the leader has opened or accepted.
 func cut(c *cluster) scene {
-	table := fmt.Sprint("ip cut", c.members[0].peerPort)
+	table := fmt.Sprint("ip cut", c.members[0].PeerPort)
 	rule := "add rule " + table + " out "
 	run("nft", fmt.Sprintf("add table %s; add chain %[1]s out { type filter hook output priority 0; }", table))
 	for _, m := range c.members {
 		run("nft", rule+fmt.Sprintf("ct state new meta skgid %d ct mark set %[1]d", m.group()))
 	}
 	leader, followers := c.start()
-	drop := fmt.Sprintf("%s ct mark %d drop; %[1]s tcp sport %[3]d drop; %[1]s tcp dport %[3]d drop", rule, leader.group(), leader.peerPort)
+	drop := fmt.Sprintf("%s ct mark %d drop; %[1]s tcp sport %[3]d drop; %[1]s tcp dport %[3]d drop", rule, leader.group(), leader.PeerPort)
 	return scene{loaded: followers, strike: func() { run("nft", drop) }, finish: func() { run("nft", "delete table "+table) }}
 }
 
@@ -74,7 +74,7 @@ func remove(c *cluster) scene {
 	// The check refuses to remove a member in the first five seconds of a cluster.
 	leader, followers := c.start("--strict-reconfig-check=false")
 	return scene{loaded: followers, strike: func() {
-		must(followers[0].client.MemberRemove(c.ctx, leader.id))
+		must(followers[0].Client.MemberRemove(c.ctx, leader.id))
 		leader.awaitExit()
 	}}
 }
@@ -106,22 +106,22 @@ func snapshot(c *cluster) scene {
 	leader, followers := c.start("--snapshot-count=100", "--snapshot-catchup-entries=100")
 	down, up := followers[:len(followers)/2], followers[len(followers)/2:]
 	for _, m := range down {
-		m.kill()
+		m.Kill()
 	}
 	value := make([]byte, 1_000_000)
 	for n := range 200 {
 		rand.Read(value)
-		must(leader.client.Put(c.ctx, fmt.Sprint("large/", n), string(value)))
+		must(leader.Client.Put(c.ctx, fmt.Sprint("large/", n), string(value)))
 	}
 	// These entries push the large ones out of the Raft log.
 	for range 200 {
-		must(leader.client.Put(c.ctx, "small", ""))
+		must(leader.Client.Put(c.ctx, "small", ""))
 	}
 	return scene{loaded: slices.Concat([]*member{leader}, up[1:]), strike: func() {
-		up[0].kill()
-		down[0].start()
+		up[0].Kill()
+		c.startMember(down[0])
 	}, finish: func() {
-		if !bytes.Contains(must(os.ReadFile(down[0].log)), []byte("received and saved database snapshot")) {
+		if !bytes.Contains(must(os.ReadFile(down[0].Log)), []byte("received and saved database snapshot")) {
 			panic("the follower did not receive a snapshot")
 		}
 	}}

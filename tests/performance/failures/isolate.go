@@ -23,7 +23,7 @@ func isolate() string {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	inner := exec.CommandContext(ctx, must(os.Executable()), os.Args[1:]...)
-	// The members inherit this environment, so no ETCD_ variable or proxy reaches them.
+	// No ETCD_ variable or proxy reaches the clients.
 	inner.Env = []string{variable + "=" + work, "PATH=" + os.Getenv("PATH")}
 	inner.Stdout, inner.Stderr = os.Stdout, os.Stderr
 	inner.SysProcAttr = &syscall.SysProcAttr{

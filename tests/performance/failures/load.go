@@ -38,20 +38,20 @@ type load struct {
 // startLoad starts requests at a fixed rate until `sending` ends, whatever has become of the earlier ones.
 func startLoad(ctx, sending context.Context, m *member, interval time.Duration) *load {
 	l := &load{member: m}
-	lease := must(m.client.Grant(ctx, 30))
+	lease := must(m.Client.Grant(ctx, 30))
 	go l.watch(ctx)
 	l.pending.Go(func() {
 		tick := time.Tick(interval)
 		for n := 0; sending.Err() == nil; n++ {
-			key := fmt.Sprint(m.name, "/", n)
+			key := fmt.Sprint(m.Name, "/", n)
 			l.send("write", key, func(ctx context.Context) (any, error) {
 				// Both branches write, so that a second copy shows in the key's version.
 				put := clientv3.OpPut(key, "v")
-				return m.client.Txn(ctx).If(clientv3.Compare(clientv3.ModRevision(key), "=", 0)).Then(put).Else(put).Commit()
+				return m.Client.Txn(ctx).If(clientv3.Compare(clientv3.ModRevision(key), "=", 0)).Then(put).Else(put).Commit()
 			})
-			l.send("read", "", func(ctx context.Context) (any, error) { return m.client.Get(ctx, "ready") })
+			l.send("read", "", func(ctx context.Context) (any, error) { return m.Client.Get(ctx, "ready") })
 			if n%10 == 0 {
-				l.send("renewal", "", func(ctx context.Context) (any, error) { return m.client.KeepAliveOnce(ctx, lease.ID) })
+				l.send("renewal", "", func(ctx context.Context) (any, error) { return m.Client.KeepAliveOnce(ctx, lease.ID) })
 			}
 			<-tick
 		}
@@ -71,7 +71,7 @@ func (l *load) send(kind, key string, call func(context.Context) (any, error)) {
 
 func (l *load) watch(ctx context.Context) {
 	err := errors.New("ended")
-	for response := range l.member.client.Watch(clientv3.WithRequireLeader(ctx), l.member.name+"/", clientv3.WithPrefix(), clientv3.WithRev(1)) {
+	for response := range l.member.Client.Watch(clientv3.WithRequireLeader(ctx), l.member.Name+"/", clientv3.WithPrefix(), clientv3.WithRev(1)) {
 		l.watched.Add(int64(len(response.Events)))
 		if response.Err() != nil {
 			err = response.Err()
@@ -97,7 +97,7 @@ func (l *load) history() []request {
 
 // awaitWrite waits until a write that began after the given time has succeeded.
 func (l *load) awaitWrite(after time.Time) {
-	await("a write on "+l.member.name, func(context.Context) bool {
+	await("a write on "+l.member.Name, func(context.Context) bool {
 		return slices.ContainsFunc(l.history(), func(r request) bool { return r.wrote() && r.began.After(after) })
 	})
 }
@@ -105,9 +105,9 @@ func (l *load) awaitWrite(after time.Time) {
 // versions returns how often each write was applied, once the watch has delivered exactly as many events.
 func (l *load) versions() map[string]int64 {
 	versions := map[string]int64{}
-	await("one watch event for each write on "+l.member.name, func(ctx context.Context) bool {
+	await("one watch event for each write on "+l.member.Name, func(ctx context.Context) bool {
 		var total int64
-		for _, kv := range must(l.member.client.Get(ctx, l.member.name+"/", clientv3.WithPrefix())).Kvs {
+		for _, kv := range must(l.member.Client.Get(ctx, l.member.Name+"/", clientv3.WithPrefix())).Kvs {
 			versions[string(kv.Key)] = kv.Version
 			total += kv.Version
 		}

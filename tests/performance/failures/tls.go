@@ -14,6 +14,8 @@ import (
 	"os"
 	"path/filepath"
 	"time"
+
+	"oxetcd/tests/launcher"
 )
 
 // certify writes a CA and one certificate for everyone. It returns the members' flags and the clients' settings.
@@ -38,10 +40,7 @@ func certify(dir string) (flags []string, config *tls.Config) {
 	caFile := write("ca.crt", "CERTIFICATE", must(x509.CreateCertificate(rand.Reader, ca, ca, caKey.Public(), caKey)))
 	certFile := write("member.crt", "CERTIFICATE", must(x509.CreateCertificate(rand.Reader, leaf, ca, key.Public(), caKey)))
 	keyFile := write("member.key", "PRIVATE KEY", must(x509.MarshalPKCS8PrivateKey(key)))
-	for _, prefix := range []string{"--", "--peer-"} {
-		flags = append(flags, prefix+"client-cert-auth", prefix+"trusted-ca-file="+caFile, prefix+"cert-file="+certFile, prefix+"key-file="+keyFile)
-	}
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(must(os.ReadFile(caFile)))
-	return flags, &tls.Config{RootCAs: roots, Certificates: []tls.Certificate{must(tls.LoadX509KeyPair(certFile, keyFile))}}
+	return launcher.TLSFlags(caFile, certFile, keyFile), &tls.Config{RootCAs: roots, Certificates: []tls.Certificate{must(tls.LoadX509KeyPair(certFile, keyFile))}}
 }

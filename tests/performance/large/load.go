@@ -63,17 +63,17 @@ func verified(pods []*mvccpb.KeyValue) (bytes float64) {
 }
 
 func (m *member) get(ctx context.Context, n int) float64 {
-	pods := must(m.client.Get(ctx, key(n))).Kvs
+	pods := must(m.Client.Get(ctx, key(n))).Kvs
 	require(len(pods) == 1, "%s is missing", key(n))
 	return verified(pods)
 }
 
 func (b *bench) verify(ctx context.Context, m *member) {
 	// A learner serves only serializable reads.
-	count := must(m.client.Get(ctx, prefix, clientv3.WithPrefix(), clientv3.WithCountOnly(), clientv3.WithSerializable())).Count
+	count := must(m.Client.Get(ctx, prefix, clientv3.WithPrefix(), clientv3.WithCountOnly(), clientv3.WithSerializable())).Count
 	require(int(count) == b.keys, "found %d of %d keys", count, b.keys)
 	parallel(4, 100, func(int) {
-		pods := must(m.client.Get(ctx, key(rand.IntN(b.keys)), clientv3.WithSerializable())).Kvs
+		pods := must(m.Client.Get(ctx, key(rand.IntN(b.keys)), clientv3.WithSerializable())).Kvs
 		require(verified(pods) > 0, "a key is missing")
 	})
 }
@@ -87,7 +87,7 @@ func (b *bench) putAll(ctx context.Context, keys []int) {
 			puts = append(puts, put(k))
 		}
 		b.ox.await(ctx, func() bool {
-			_, err := b.ox.client.Txn(ctx).Then(puts...).Commit()
+			_, err := b.ox.Client.Txn(ctx).Then(puts...).Commit()
 			if !errors.Is(err, rpctypes.ErrTooManyRequests) && !errors.Is(err, rpctypes.ErrTimeout) {
 				check(err)
 			}
@@ -120,7 +120,7 @@ func (b *bench) startPuts(m *member, r *row) (stop func()) {
 			running.Go(func() {
 				ctx, cancel := context.WithTimeout(b.ctx, 10*time.Second)
 				defer cancel()
-				_, err := m.client.Do(ctx, put(b.hotKeys()+rand.IntN(b.keys-b.hotKeys())))
+				_, err := m.Client.Do(ctx, put(b.hotKeys()+rand.IntN(b.keys-b.hotKeys())))
 				lock.Lock()
 				defer lock.Unlock()
 				r.puts = append(r.puts, time.Since(next))

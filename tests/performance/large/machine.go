@@ -52,11 +52,9 @@ func (g group) evict() {
 	}
 }
 
-func (g group) command(ctx context.Context, args ...string) *exec.Cmd {
-	c := exec.CommandContext(ctx, "sh", append([]string{"-c", `echo $$ >"$0" && exec "$@"`, g.file("cgroup.procs")}, args...)...)
-	c.Env = []string{"PATH=" + os.Getenv("PATH")}
-	c.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
-	return c
+// enter returns a command line that runs the program in the group.
+func (g group) enter(program string, args ...string) []string {
+	return append([]string{"sh", "-c", `echo $$ >"$0" && exec "$@"`, g.file("cgroup.procs"), program}, args...)
 }
 
 // A disk is ext4 on a loop device, whose sparse file is named after the mount point.

@@ -82,7 +82,7 @@ func (b *bench) run() {
 }
 
 func (b *bench) member(server, data string) *member {
-	return &member{server: server, data: b.disk.path + "/" + data, group: b.serving}
+	return newMember(server, b.disk.path+"/"+data, 0, b.serving)
 }
 
 func (b *bench) sequence() {
@@ -197,7 +197,7 @@ func (b *bench) fill(ctx context.Context, needsHistory bool) {
 }
 
 func (m *member) compact(ctx context.Context) {
-	must(m.client.Compact(ctx, must(m.client.Do(ctx, put(0))).Put().Header.Revision, clientv3.WithCompactPhysical()))
+	must(m.Client.Compact(ctx, must(m.Client.Do(ctx, put(0))).Put().Header.Revision, clientv3.WithCompactPhysical()))
 }
 
 // dropHistory compacts the store unless an earlier step has.
@@ -213,7 +213,7 @@ func (b *bench) shrink(ctx context.Context) {
 	b.ox.dropHistory(ctx)
 	if b.ox.metric(ctx, "oxetcd_store_file_size_bytes") > 1.3*b.ox.inUse(ctx) {
 		b.ox.stop()
-		b.tool(ctx, "utl", "defrag", "--data-dir", b.ox.data)
+		b.tool(ctx, "utl", "defrag", "--data-dir", b.ox.Data)
 	}
 }
 
@@ -221,7 +221,7 @@ func (b *bench) shrink(ctx context.Context) {
 func (b *bench) handOver() error {
 	return b.prepare("make etcd's store", *oxetcdLimit, func(ctx context.Context) {
 		defer b.ox.stop()
-		if exists(b.etcd.data) {
+		if exists(b.etcd.Data) {
 			return
 		}
 		b.ox.serve(ctx)
@@ -229,7 +229,7 @@ func (b *bench) handOver() error {
 			b.ox.dropPuts(ctx)
 			b.save(ctx, b.ox)
 		}
-		b.etcd.adopt(b.snapshotFile(), must(b.ox.client.Status(ctx, b.ox.address())).Header)
+		b.etcd.adopt(b.snapshotFile(), must(b.ox.Client.Status(ctx, b.ox.Address())).Header)
 	})
 }
 
@@ -260,12 +260,12 @@ func (b *bench) measureTakeover() {
 		}
 		return
 	}
-	hasRun := exists(b.etcd.data) && b.rows[len(b.rows)-1].took > 0
+	hasRun := exists(b.etcd.Data) && b.rows[len(b.rows)-1].took > 0
 	err := b.handOver()
 	if err == nil && !hasRun {
 		err = b.prepare("write with etcd", *oxetcdLimit, func(ctx context.Context) {
 			b.etcd.serve(ctx)
-			must(b.etcd.client.Do(ctx, put(0)))
+			must(b.etcd.Client.Do(ctx, put(0)))
 		})
 	}
 	b.etcd.stop()

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"oxetcd/tests/launcher"
 )
 
 // A trial is one step on one member. It fills in its row.
@@ -38,14 +40,14 @@ func (b *bench) backupSize() float64  { return largest(b.backupDir() + "/v1/*/ba
 func (b *bench) hasBackup() bool { return largest(b.backupDir()+"/v1/*/base/*/info.json") > 0 }
 
 func (b *bench) tool(ctx context.Context, args ...string) {
-	output, err := b.tools.command(ctx, append([]string{*oxetcd}, args...)...).CombinedOutput()
+	output, err := launcher.Command(ctx, b.tools.enter(*oxetcd, args...)...).CombinedOutput()
 	text := strings.TrimSpace(string(output))
 	require(err == nil, "%s %s failed: %v: %s", args[0], args[1], err, text[strings.LastIndex(text, "\n")+1:])
 }
 
 func (b *bench) save(ctx context.Context, m *member) {
 	defer remove(b.snapshotFile() + ".*")
-	b.tool(ctx, "ctl", "snapshot", "save", b.snapshotFile(), "--endpoints", m.address())
+	b.tool(ctx, "ctl", "snapshot", "save", b.snapshotFile(), "--endpoints", m.Address())
 }
 
 // timed runs work on throttled disks, and records its time and the traffic of the busier disk.
@@ -110,9 +112,9 @@ func (t trial) online(work func()) {
 
 func (t trial) restart() {
 	var revision int64
-	if t.m.running() {
+	if t.m.Running() {
 		// On average, a crash leaves half of --snapshot-count entries to be read from the WAL.
-		parallel(16, min(5000, t.keys/20), func(int) { must(t.m.client.Do(t.ctx, put(rand.IntN(t.keys)))) })
+		parallel(16, min(5000, t.keys/20), func(int) { must(t.m.Client.Do(t.ctx, put(rand.IntN(t.keys)))) })
 		revision = t.m.revision(t.ctx)
 		t.m.kill()
 	} else {
@@ -143,7 +145,7 @@ func (t trial) list() {
 	t.online(func() {
 		from, revision := prefix, t.m.revision(t.ctx)
 		for began := time.Now(); returned < *size*1e9/30 && time.Since(began) < readTime; {
-			page := must(t.m.client.Get(t.ctx, from, clientv3.WithRange(clientv3.GetPrefixRangeEnd(prefix)),
+			page := must(t.m.Client.Get(t.ctx, from, clientv3.WithRange(clientv3.GetPrefixRangeEnd(prefix)),
 				clientv3.WithLimit(500), clientv3.WithRev(revision))).Kvs
 			require(len(page) == 500, "a page has %d of 500 keys", len(page))
 			returned += verified(page)
@@ -176,34 +178,34 @@ func (t trial) defrag() {
 	if t.server == "etcd" && !*full {
 		t.note = "the file had no history"
 	}
-	t.online(func() { must(t.m.client.Defragment(t.ctx, t.m.address())) })
+	t.online(func() { must(t.m.Client.Defragment(t.ctx, t.m.Address())) })
 }
 
 // removeLearners also runs after a step's context has ended. If it fails, the next join tries again.
 func (m *member) removeLearners() {
 	ctx, cancel := context.WithTimeout(context.Background(), 15*time.Second)
 	defer cancel()
-	for _, other := range must(m.client.MemberList(ctx)).Members {
+	for _, other := range must(m.Client.MemberList(ctx)).Members {
 		if other.IsLearner {
-			must(m.client.MemberRemove(ctx, other.ID))
+			must(m.Client.MemberRemove(ctx, other.ID))
 		}
 	}
 }
 
 func (t trial) join() {
-	joiner := &member{server: t.server, data: t.joinerDisk.path + "/joiner", number: 1, group: t.joining}
+	joiner := newMember(t.server, t.joinerDisk.path+"/joiner", 1, t.joining)
 	t.m.removeLearners()
 	defer try(t.m.removeLearners)
 	defer joiner.discard()
 	var received float64
 	t.online(func() {
-		must(t.m.client.MemberAddAsLearner(t.ctx, []string{joiner.peerURL()}))
-		joiner.start("--initial-cluster-state=existing", "--initial-cluster="+t.m.entry()+","+joiner.entry())
+		must(t.m.Client.MemberAddAsLearner(t.ctx, []string{joiner.PeerURL()}))
+		joiner.start("--initial-cluster-state=existing", "--initial-cluster="+t.m.Entry()+","+joiner.Entry())
 		// The second round covers the writes that were made during the transfer.
 		for range 2 {
-			latest := must(t.m.client.Get(t.ctx, key(0))).Header.Revision
+			latest := must(t.m.Client.Get(t.ctx, key(0))).Header.Revision
 			joiner.await(t.ctx, func() bool {
-				received = max(received, largest(joiner.data+"/member/snap/*"))
+				received = max(received, largest(joiner.Data+"/member/snap/*"))
 				return joiner.revision(t.ctx, clientv3.WithSerializable()) >= latest
 			})
 		}
@@ -245,7 +247,7 @@ func (t trial) restore() {
 	defer t.m.kill()
 	var trimming time.Duration
 	t.offline(func() {
-		t.tool(t.ctx, append([]string{"utl", "restore", "--from=file://" + t.backupDir()}, t.m.identity()...)...)
+		t.tool(t.ctx, append([]string{"utl", "restore", "--from=file://" + t.backupDir()}, t.m.Identity()...)...)
 		began := time.Now()
 		t.disk.trim() // The host needs the space of the temporary files for the backend.
 		trimming = time.Since(began)
@@ -257,7 +259,7 @@ func (t trial) restore() {
 
 func (t trial) takeover() {
 	input := largest(t.m.db())
-	remove(t.m.log())
+	remove(t.m.Log)
 	t.offline(func() {})
 	t.needed = input + t.m.inUse(t.ctx)
 	if !chosen("oxetcd", "renewal") { // The renewal has begun, so its measurement cannot wait.
@@ -270,7 +272,7 @@ func (t trial) renewal() {
 	t.timed(true, func() {
 		t.store, input = t.m.dbSize(t.ctx), t.m.inUse(t.ctx)
 		t.m.await(t.ctx, func() bool {
-			text := read(t.m.log())
+			text := read(t.m.Log)
 			require(!strings.Contains(text, "failed to renew") && !strings.Contains(text, "removed the etcd database"),
 				"the renewal failed; see the server log")
 			return strings.Contains(text, "renewed the etcd database")

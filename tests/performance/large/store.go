@@ -1,4 +1,4 @@
-// One member's process, client and data directory.
+// A member that holds the store: its readiness, its sizes and its data directory.
 
 package main
 
@@ -7,15 +7,11 @@ import (
 	"encoding/binary"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 
 	"go.etcd.io/bbolt"
@@ -27,93 +23,51 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
 	"google.golang.org/protobuf/proto"
+
+	"oxetcd/tests/launcher"
 )
 
 type member struct {
-	server, data string
-	number       int // 0, or 1 for a joining member.
-	group        group
-	client       *clientv3.Client // Nil until the member listens.
-	process      *exec.Cmd
-	exited       chan struct{}
+	launcher.Member
+	server string
 }
 
-func (m *member) address() string { return fmt.Sprint("127.0.0.1:", *port+2*m.number) }
-func (m *member) peerURL() string { return fmt.Sprint("http://127.0.0.1:", *port+2*m.number+1) }
-func (m *member) entry() string   { return fmt.Sprint("m", m.number, "=", m.peerURL()) }
-func (m *member) log() string {
-	return filepath.Join(*dir, m.server+"-"+filepath.Base(m.data)+".log")
-}
-
-// identity returns the flags that the server and a restore share.
-func (m *member) identity() []string {
-	return []string{fmt.Sprint("--name=m", m.number), "--data-dir=" + m.data,
-		"--initial-cluster=" + m.entry(), "--initial-advertise-peer-urls=" + m.peerURL()}
+// newMember takes the number 0, or 1 for a joining member.
+func newMember(server, data string, number int, g group) *member {
+	program := g.enter(*etcd)
+	if server == "oxetcd" {
+		program = g.enter(*oxetcd, "--auto-defrag-percent=0")
+	}
+	m := &member{launcher.Member{Program: program, Name: fmt.Sprint("m", number), Data: data,
+		Scheme: "http", ClientPort: *port + 2*number, PeerPort: *port + 2*number + 1}, server}
+	m.Log = filepath.Join(*dir, server+"-"+filepath.Base(data)+".log")
+	return m
 }
 
 func (m *member) start(flags ...string) {
 	m.kill()
-	check(must(net.Listen("tcp", m.address())).Close()) // The load must never reach another server.
-	program := []string{*etcd}
-	if m.server == "oxetcd" {
-		program = []string{*oxetcd, "--auto-defrag-percent=0"}
-	}
-	c := m.group.command(context.Background(), slices.Concat(program, m.identity(), []string{
-		"--listen-client-urls=http://" + m.address(), "--advertise-client-urls=http://" + m.address(),
-		"--listen-peer-urls=" + m.peerURL(), fmt.Sprint("--quota-backend-bytes=", int64(*size*2e9+4e9)),
-	}, flags)...)
-	output := must(os.OpenFile(m.log(), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o644))
-	defer output.Close()
-	c.Stdout, c.Stderr = output, output
-	check(c.Start())
-	m.process, m.exited = c, make(chan struct{})
-	go func() {
-		c.Wait()
-		close(m.exited)
-	}()
+	check(m.Start(append(flags, fmt.Sprint("--quota-backend-bytes=", int64(*size*2e9+4e9)))...))
 }
 
-func (m *member) running() bool {
-	select {
-	case <-m.exited:
-		return false
-	default:
-		return m.process != nil
-	}
-}
-
-// stop shuts the member down in order, if that takes less than a minute.
 func (m *member) stop() {
-	if m.running() {
-		m.process.Process.Signal(syscall.SIGTERM)
-		select {
-		case <-m.exited:
-		case <-time.After(time.Minute):
-		}
-	}
-	m.kill()
+	m.Stop()
+	m.Disconnect()
 }
 
 func (m *member) kill() {
-	if m.running() {
-		m.process.Process.Kill()
-		<-m.exited
-	}
-	if m.client != nil {
-		m.client.Close()
-		m.client = nil
-	}
+	m.Kill()
+	m.Disconnect()
 }
 
 func (m *member) discard() {
 	m.kill()
-	remove(m.data)
+	remove(m.Data)
 }
 
 func (m *member) await(ctx context.Context, done func() bool) {
 	for !done() {
-		if !m.running() {
-			panic(fmt.Sprintf("the member exited (%v); see %s", m.process.ProcessState, filepath.Base(m.log())))
+		if !m.Running() {
+			panic(fmt.Sprintf("the member exited (%v); see %s", m.ExitState(), filepath.Base(m.Log)))
 		}
 		sleep(ctx, 50*time.Millisecond)
 		check(context.Cause(ctx))
@@ -122,20 +76,14 @@ func (m *member) await(ctx context.Context, done func() bool) {
 
 // revision returns 0 unless the member serves a read.
 func (m *member) revision(ctx context.Context, options ...clientv3.OpOption) int64 {
-	if m.client == nil {
-		// gRPC would pause for a second or more after a refusal.
-		connection, err := net.Dial("tcp", m.address())
-		if err != nil {
-			return 0
-		}
-		connection.Close()
-		m.client = must(clientv3.New(clientv3.Config{Endpoints: []string{m.address()}, Logger: zap.NewNop()}))
+	if m.Client == nil && m.Connect(clientv3.Config{}) != nil {
+		return 0
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	response, err := m.client.Get(ctx, key(0), options...)
+	response, err := m.Client.Get(ctx, key(0), options...)
 	if err != nil {
-		m.client.ActiveConnection().ResetConnectBackoff()
+		m.Client.ActiveConnection().ResetConnectBackoff()
 		return 0
 	}
 	return response.Header.Revision
@@ -143,7 +91,7 @@ func (m *member) revision(ctx context.Context, options ...clientv3.OpOption) int
 
 // serve starts the member if necessary, and waits for a linearizable read.
 func (m *member) serve(ctx context.Context) {
-	if !m.running() {
+	if !m.Running() {
 		m.start()
 	}
 	m.await(ctx, func() bool { return m.revision(ctx) > 0 })
@@ -151,7 +99,7 @@ func (m *member) serve(ctx context.Context) {
 
 // metric returns 0 for a series that is absent.
 func (m *member) metric(ctx context.Context, name string) float64 {
-	response := must(http.DefaultClient.Do(must(http.NewRequestWithContext(ctx, "GET", "http://"+m.address()+"/metrics", nil))))
+	response := must(http.DefaultClient.Do(must(http.NewRequestWithContext(ctx, "GET", m.ClientURL()+"/metrics", nil))))
 	defer response.Body.Close()
 	for line := range strings.Lines(string(must(io.ReadAll(response.Body)))) {
 		if value, found := strings.CutPrefix(line, name+" "); found {
@@ -173,7 +121,7 @@ func (m *member) inUse(ctx context.Context) float64 {
 	return m.metric(ctx, "oxetcd_store_file_in_use_bytes")
 }
 
-func (m *member) db() string { return m.data + "/member/snap/db" }
+func (m *member) db() string { return m.Data + "/member/snap/db" }
 
 // adopt makes a data directory from a snapshot of the given member. Unlike a restore, it moves the file.
 func (m *member) adopt(file string, origin *etcdserverpb.ResponseHeader) {
@@ -191,7 +139,7 @@ func (m *member) adopt(file string, origin *etcdserverpb.ResponseHeader) {
 	check(snap.New(zap.NewNop(), filepath.Dir(m.db())).SaveSnap(
 		&raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{Index: index, Term: term, ConfState: voters}}))
 	ids := must(proto.Marshal(&etcdserverpb.Metadata{NodeID: &origin.MemberId, ClusterID: &origin.ClusterId}))
-	w := must(wal.Create(zap.NewNop(), m.data+"/member/wal", ids))
+	w := must(wal.Create(zap.NewNop(), m.Data+"/member/wal", ids))
 	defer w.Close()
 	check(w.SaveSnapshot(&walpb.Snapshot{Index: index, Term: term, ConfState: voters}))
 	check(w.Save(&raftpb.HardState{Term: term, Commit: index}, nil))

@@ -1,4 +1,4 @@
-// Runs real members, and obtains their verdicts on chains in each role.
+// Obtains the verdicts of real members on chains in each role.
 
 package main
 
@@ -11,13 +11,14 @@ import (
 	"io"
 	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
 	"syscall"
 	"time"
+
+	"oxetcd/tests/launcher"
 )
 
 // A verdict is one of these two, or tells how a connection was rejected.
@@ -59,31 +60,15 @@ func writePEM(name, label string, blocks ...[]byte) string {
 // A program is the command that starts a member.
 type program []string
 
-type process struct {
-	*exec.Cmd
-	exited chan struct{}
-}
-
-func spawn(command ...string) process {
-	p := process{exec.Command(command[0], command[1:]...), make(chan struct{})}
-	log := must(os.Create(filepath.Join(scratch, "log")))
-	defer log.Close()
-	p.Stderr, p.Env, p.SysProcAttr = log, []string{}, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	check(p.Start())
-	go func() {
-		p.Wait()
-		close(p.exited)
-	}()
-	return p
-}
-
-func (p process) stop() {
-	p.Process.Kill()
-	<-p.exited
+// newLog returns the path for the log of the next process, and deletes that of the previous one.
+func newLog() string {
+	path := filepath.Join(scratch, "log")
+	check(os.RemoveAll(path))
+	return path
 }
 
 // start runs a member that presents `own`, and trusts the CAs of `chains`.
-func (p program) start(own *chain, chains []*chain, peers int) process {
+func (p program) start(own *chain, chains []*chain, peers int) *launcher.Process {
 	trusted := slices.Clone(ordinary.trusted)
 	for _, c := range chains {
 		trusted = append(trusted, c.trusted...)
@@ -92,38 +77,31 @@ func (p program) start(own *chain, chains []*chain, peers int) process {
 	cert := writePEM("own.crt", "CERTIFICATE", own.presented.Certificate...)
 	key := writePEM("own.key", "PRIVATE KEY",
 		must(x509.MarshalPKCS8PrivateKey(own.presented.PrivateKey)))
-	data := filepath.Join(scratch, "data")
-	check(os.RemoveAll(data))
-	client, peer := "https://"+address(clientPort), "https://"+address(peerPort)
-	cluster := "default=" + peer
+	m := &launcher.Member{Program: p, Name: "default", Data: filepath.Join(scratch, "data"),
+		Scheme: "https", ClientPort: *firstPort + clientPort, PeerPort: *firstPort + peerPort}
+	m.Log = newLog()
+	check(os.RemoveAll(m.Data))
+	cluster := m.Entry()
 	for number := range peers {
 		cluster += fmt.Sprintf(",mock%d=%s", number, mockURL(number))
 	}
-	flags := []string{"--data-dir=" + data, "--initial-cluster=" + cluster, "--unsafe-no-fsync",
-		"--listen-client-urls=" + client, "--advertise-client-urls=" + client,
-		"--listen-peer-urls=" + peer, "--initial-advertise-peer-urls=" + peer,
-		"--heartbeat-interval=10", "--election-timeout=50", "--log-level=error",
+	check(m.Start(append(launcher.TLSFlags(ca, cert, key), "--initial-cluster="+cluster,
+		"--unsafe-no-fsync", "--heartbeat-interval=10", "--election-timeout=50", "--log-level=error",
 		// Without this flag, the member would look up the generated names.
-		"--peer-skip-client-san-verification"}
-	for _, prefix := range []string{"--", "--peer-"} {
-		flags = append(flags, prefix+"cert-file="+cert, prefix+"key-file="+key,
-			prefix+"trusted-ca-file="+ca, prefix+"client-cert-auth")
-	}
-	return spawn(slices.Concat(p, flags)...)
+		"--peer-skip-client-san-verification")...))
+	return &m.Process
 }
 
 // starts returns whether a member comes to answer a handshake with these files, or exits.
 func (p program) starts(own *chain, chains []*chain, then func()) bool {
 	member := p.start(own, chains, 0)
-	defer member.stop()
+	defer member.Kill()
 	for begin := time.Now(); time.Since(begin) < patience; time.Sleep(5 * time.Millisecond) {
-		select {
-		case <-member.exited:
-			if member.ProcessState.ExitCode() != 1 {
-				panic(fmt.Sprint(p, " crashed: ", member.ProcessState))
+		if !member.Running() {
+			if member.ExitState().ExitCode() != 1 {
+				panic(fmt.Sprint(p, " crashed: ", member.ExitState()))
 			}
 			return false
-		default:
 		}
 		// A complaint about the member's certificate also shows that it has answered.
 		var network *net.OpError
@@ -191,7 +169,7 @@ func ask(c *chain, port int) string {
 }
 
 // serve presents each chain to a process that keeps connecting to the mock peers.
-func serve(chains []*chain, start func() process, record func(*chain, string)) {
+func serve(chains []*chain, start func() *launcher.Process, record func(*chain, string)) {
 	type answer struct {
 		chain   *chain
 		verdict string
@@ -225,7 +203,7 @@ func serve(chains []*chain, start func() process, record func(*chain, string)) {
 			}
 		})
 	}
-	defer start().stop()
+	defer start().Kill()
 	for range chains {
 		select {
 		case answer := <-answers:
