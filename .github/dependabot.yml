@@ -1,7 +1,7 @@
 version: 2
 updates:
   - package-ecosystem: cargo
-    directories: [/, /tests/clients/rust, /tools/codegen]
+    directories: [/, /tests/clients/rust]
     schedule:
       interval: weekly
     cooldown:

@@ -37,10 +37,5 @@ elif [ -f "$profile" ]; then
 else
   echo "there is no profile for $1, so this binary needs more CPU; see packaging/train.sh" >&2
 fi
-# Backups are written at zstd's level 1. Its slow compressors are left out; all levels are still read.
-for unused in GREEDY LAZY LAZY2 BTLAZY2 BTOPT BTULTRA; do
-  CFLAGS="$CFLAGS -DZSTD_EXCLUDE_${unused}_BLOCK_COMPRESSOR"
-done
-# Optimizing the whole program at once takes one core for minutes, and keeps the image below its limit.
-CARGO_PROFILE_RELEASE_LTO=fat cargo ${OXETCD_AUDITABLE:+auditable} build --locked --release -p oxetcd --bin oxetcd --target $triple >&2
-echo "$target/$triple/release/oxetcd"
+cargo ${OXETCD_AUDITABLE:+auditable} build --locked --profile dist -p oxetcd --bin oxetcd --target $triple >&2
+echo "$target/$triple/dist/oxetcd"

@@ -11,7 +11,7 @@ use anyhow::{Context, Result, ensure};
 
 use crate::{
     peers,
-    shell::{build_release, capture, command, root, run as sh},
+    shell::{build_oxetcd, capture, command, root, run as sh},
 };
 
 const PAGE: &str = "docs/reference/performance.md";
@@ -101,7 +101,7 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
 
 /// Builds oxetcd with whole-program optimization, like the files of a release.
 fn build() -> Result<PathBuf> {
-    build_release(command("cargo").env("CARGO_PROFILE_RELEASE_LTO", "fat"))
+    build_oxetcd("dist")
 }
 
 /// Returns the sentence that identifies both binaries.

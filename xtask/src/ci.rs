@@ -4,27 +4,22 @@ use anyhow::Result;
 
 use crate::{
     bans,
-    shell::{command, run as sh},
+    shell::{command, run as sh, test_program},
     tidy,
 };
 
 /// Checks formatting, lints, the bans, `tidy` and the generated code.
 pub(crate) fn run() -> Result<()> {
     sh(command("cargo").args(["fmt", "--all", "--check"]))?;
-    sh(command("cargo").args(["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"]))?;
+    // The feature adds the code that searches for mutants, and takes away only a few lines.
+    let everything = ["--workspace", "--all-targets", "--features", "sim/switch"];
+    sh(command("cargo").arg("clippy").args(everything).args(["--", "-D", "warnings"]))?;
     bans::test()?;
     tidy::run()?;
     codegen(true)
 }
 
-/// Writes or checks the generated protocol code. The generator has its own workspace, and builds
-/// into this project's target directory.
+/// Writes or checks the generated protocol code.
 pub(crate) fn codegen(check: bool) -> Result<()> {
-    let mut generate = command("cargo");
-    generate.args(["run", "--quiet", "--manifest-path", "tools/codegen/Cargo.toml"]);
-    generate.env("CARGO_TARGET_DIR", crate::shell::root().join("target"));
-    if check {
-        generate.args(["--", "--check"]);
-    }
-    sh(&mut generate)
+    sh(test_program("codegen")?.args(check.then_some("--check")))
 }

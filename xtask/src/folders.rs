@@ -23,6 +23,7 @@ const ORDER: &[&str] = &[
     "crates/oxetcd",
     "crates/testing",
     "tests",
+    "tools",
     "xtask",
 ];
 

@@ -1,12 +1,17 @@
 //! Builds and runs commands in the root of the project.
 
 use std::{
+    fs,
     path::{Path, PathBuf},
     process::Command,
 };
 
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
+
+/// The variable with the path of Cargo's messages from a build of the whole workspace. `.ci/run` sets
+/// it, so that its parts need only the executables, which may come from another machine.
+const BUILT: &str = "OXETCD_BUILT";
 
 pub(crate) fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("xtask is in the root").to_owned()
@@ -19,7 +24,7 @@ pub(crate) fn command(program: impl AsRef<std::ffi::OsStr>) -> Command {
     command
 }
 
-/// Builds a program of the test packages, and returns a command that runs it.
+/// Builds a program of the workspace, and returns a command that runs it.
 pub(crate) fn test_program(name: &str) -> Result<Command> {
     // Selecting a test as well gives the dependencies the features that `cargo test --workspace`
     // gives them, so that Cargo reuses that build.
@@ -28,27 +33,33 @@ pub(crate) fn test_program(name: &str) -> Result<Command> {
     let program = artifacts(&mut build)?
         .into_iter()
         .filter(|artifact| artifact["target"]["name"] == name)
+        .filter(|artifact| artifact["profile"]["test"] == false)
         .find_map(|artifact| artifact["executable"].as_str().map(command));
     program.with_context(|| format!("Cargo did not build the program {name}"))
 }
 
-/// Runs a Cargo build, and returns its JSON messages, which describe the built files.
+/// Runs a Cargo build, and returns its JSON messages, which describe the built files. If [`BUILT`]
+/// is set, it builds nothing and returns the messages in that file.
 pub(crate) fn artifacts(build: &mut Command) -> Result<Vec<Value>> {
-    let messages = capture(build.arg("--message-format=json-render-diagnostics"))?;
+    let messages = match std::env::var_os(BUILT) {
+        Some(file) => fs::read_to_string(&file)
+            .with_context(|| format!("read {}, which {BUILT} names", file.display()))?,
+        None => capture(build.arg("--message-format=json-render-diagnostics"))?,
+    };
     Ok(messages.lines().filter_map(|line| serde_json::from_str(line).ok()).collect())
 }
 
-/// Builds oxetcd in release mode with `cargo`, and returns the path of the binary.
-pub(crate) fn build_release(cargo: &mut Command) -> Result<PathBuf> {
-    run(cargo.args(["build", "--release", "-p", "oxetcd"]))?;
-    Ok(root().join("target/release/oxetcd"))
+/// Builds oxetcd with the profile `release` or `dist`, and returns the path of the binary.
+pub(crate) fn build_oxetcd(profile: &str) -> Result<PathBuf> {
+    run(command("cargo").args(["build", "--profile", profile, "-p", "oxetcd"]))?;
+    Ok(root().join("target").join(profile).join("oxetcd"))
 }
 
 /// Returns the binary that `OXETCD_BIN` names, or else a release build.
 pub(crate) fn oxetcd_under_test() -> Result<PathBuf> {
     match std::env::var_os("OXETCD_BIN") {
         Some(binary) => Ok(binary.into()),
-        None => build_release(&mut command("cargo")),
+        None => build_oxetcd("release"),
     }
 }
 

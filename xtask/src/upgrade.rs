@@ -4,7 +4,7 @@ use std::{fs, path::PathBuf};
 
 use anyhow::{Context, Result};
 
-use crate::shell::{command, oxetcd_under_test, root, run as sh};
+use crate::shell::{command, oxetcd_under_test, root, run as sh, test_program};
 
 /// The earlier release, unless another commit is named.
 const EARLIER: &str = "30cf536";
@@ -23,8 +23,7 @@ pub(crate) fn run(options: &[String]) -> Result<()> {
     let has_faults = options.iter().any(|option| option == "--faults");
     let sizes: &[&str] = if has_faults { &["3"] } else { &["3", "1"] };
     for &members in sizes {
-        let mut upgrade = command("cargo");
-        upgrade.args(["run", "--quiet", "-p", "cluster", "--bin", "upgrade", "--"]);
+        let mut upgrade = test_program("upgrade")?;
         upgrade.arg("--from").arg(&from).arg("--to").arg(&to);
         sh(upgrade.args(["--members", members]).args(options))?;
     }

@@ -49,13 +49,13 @@ const NAMES: &[(&str, u32, &str)] = &[
 ];
 
 /// Returns etcd's name of a field.
-pub fn of(message: &str, number: u32, name: &str) -> String {
+pub(crate) fn of(message: &str, number: u32, name: &str) -> String {
     let found = NAMES.iter().find(|(m, n, _)| (*m, *n) == (message, number));
     found.map_or(name, |(.., name)| name).to_owned()
 }
 
 /// Converts a name to camel case, as protobuf's JSON mapping does.
-pub fn camel(name: &str) -> String {
+pub(crate) fn camel(name: &str) -> String {
     let mut camel = String::new();
     let mut upper = false;
     for next in name.chars() {

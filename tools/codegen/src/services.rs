@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 use prost_build::{Method, Service, ServiceGenerator};
 
 /// Writes a client and a server for every service.
-pub struct Stubs;
+pub(crate) struct Stubs;
 
 impl ServiceGenerator for Stubs {
     fn generate(&mut self, service: Service, text: &mut String) {

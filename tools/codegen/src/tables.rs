@@ -38,7 +38,7 @@ impl Found {
 }
 
 /// Returns the tables as Rust source.
-pub fn tables(pool: &DescriptorPool) -> String {
+pub(crate) fn tables(pool: &DescriptorPool) -> String {
     let mut found = Found::default();
     let mut methods = String::new();
     for service in pool.services().filter(|s| PACKAGES.contains(&s.package_name())) {

@@ -114,7 +114,8 @@ mod tests {
 
     #[test]
     fn the_dictionary_is_that_of_format_4() {
-        let sum = format!("{:x}", Sha256::digest(&*DICTIONARY));
+        let digest = Sha256::digest(&*DICTIONARY);
+        let sum: String = digest.iter().map(|byte| format!("{byte:02x}")).collect();
         assert_eq!(sum, "7cdc9b8314a505552d088e4a9c3f46ba5f5221cde522a2fa377a6b0343043963");
     }
 
