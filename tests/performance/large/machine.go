@@ -4,6 +4,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -31,6 +32,27 @@ func runGroup() group {
 
 func (g group) file(name string) string { return string(g) + "/" + name }
 
+// set writes a control file in blocking mode. Go's own files do not block, so a write to memory.reclaim would
+// wait forever after EAGAIN, and newer kernels would not enforce a lower memory.max at once.
+func (g group) set(name, value string) error {
+	fd, err := syscall.Open(g.file(name), syscall.O_WRONLY|syscall.O_CLOEXEC, 0)
+	if err != nil {
+		return &os.PathError{Op: "open", Path: g.file(name), Err: err}
+	}
+	file := os.NewFile(uintptr(fd), g.file(name))
+	defer file.Close()
+	_, err = file.WriteString(value)
+	return err
+}
+
+// delegate enables the controllers of version 2 for the group's children.
+func (g group) delegate() {
+	err := g.set("cgroup.subtree_control", "+memory +io")
+	// Only the host's root group may have both processes and such children.
+	require(!errors.Is(err, syscall.EBUSY), "%s has processes, so its children cannot have limits: start the container with --cgroupns=host", g)
+	require(err == nil, "failed to enable the memory and io controllers: %v", err)
+}
+
 func (g group) limit(on bool) {
 	file, value := "memory.limit_in_bytes", "-1"
 	if isV2 {
@@ -39,16 +61,17 @@ func (g group) limit(on bool) {
 	if on {
 		value = fmt.Sprint(int64(*memory * (1 << 30)))
 	}
-	write(g.file(file), value)
+	check(g.set(file, value))
 }
 
 // evict drops the group's page cache, including mapped pages.
 func (g group) evict() {
 	if isV2 {
-		// The kernel reports an error because it finds less than this amount.
-		_ = os.WriteFile(g.file("memory.reclaim"), []byte("1T"), 0)
+		// The kernel reports EAGAIN because it finds less than this amount.
+		err := g.set("memory.reclaim", "1T")
+		require(err == nil || errors.Is(err, syscall.EAGAIN), "failed to drop the page cache, which needs Linux 5.19: %v", err)
 	} else {
-		write(g.file("memory.force_empty"), 1)
+		check(g.set("memory.force_empty", "1"))
 	}
 }
 
@@ -98,7 +121,7 @@ func (d *disk) limit(on bool) {
 		rate = "max"
 	}
 	if isV2 {
-		write(runGroup().file("io.max"), device+" rbps="+rate+" wbps="+rate)
+		check(runGroup().set("io.max", device+" rbps="+rate+" wbps="+rate))
 		return
 	}
 	// Version 1 charges writeback to the root group, and a rule does not apply to child groups.

@@ -65,8 +65,8 @@ func (b *bench) run() {
 		defer os.Remove(string(g))
 	}
 	if isV2 {
-		write(cgroups+"/cgroup.subtree_control", "+memory +io")
-		write(parent.file("cgroup.subtree_control"), "+memory +io")
+		group(cgroups).delegate()
+		parent.delegate()
 	}
 	withDisk("member", *keep, func(first *disk) {
 		withDisk("joiner", false, func(second *disk) {
