@@ -7,6 +7,7 @@
 
 mod allocator;
 mod go_runtime;
+mod huge_pages;
 mod overview;
 mod pipe;
 mod resolver;
@@ -38,9 +39,10 @@ fn main() -> ExitCode {
     if role != Role::Sh {
         go_runtime::set_signal_defaults();
     }
-    // The tools keep their limit, because the commands that they run would inherit a higher one.
+    // The tools keep these settings, because the commands that they run would inherit the changes.
     if matches!(role, Role::Server | Role::Unnamed | Role::Proxy) {
         go_runtime::raise_file_limit();
+        huge_pages::disable();
     }
     match role {
         Role::Unnamed if overview::print_if_requested(&args) => ExitCode::SUCCESS,

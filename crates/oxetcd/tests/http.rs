@@ -43,6 +43,13 @@ fn an_idle_member_on_many_cpus_starts_few_threads() {
 }
 
 #[test]
+fn a_member_gets_no_transparent_huge_pages() {
+    let member = Process::member(&[]);
+    let status = fs::read_to_string(format!("/proc/{}/status", member.child.pid())).unwrap();
+    assert!(status.contains("THP_enabled:\t0\n"), "{status}");
+}
+
+#[test]
 fn version_options_and_unknown_paths() {
     let member = Process::member(&[]);
     let expected = r#"{"etcdserver":"3.7.1","etcdcluster":"3.7.0","storage":"3.7.0"}"#;
