@@ -7,15 +7,20 @@ use std::{
     sync::atomic::{AtomicUsize, Ordering},
 };
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 
 const VERSION_1: &str = "/sys/fs/cgroup/memory";
 const VERSION_2: &str = "/sys/fs/cgroup";
+/// The variable that names the file in which limits are set. With `memory.high` of version 2, the kernel
+/// stalls a process above its limit instead of killing it.
+const LIMIT_FILE: &str = "OXETCD_MEMORY_LIMIT_FILE";
 
 /// A memory cgroup without swap. Dropping it removes it, so its processes must have exited by then.
 #[derive(Debug)]
 pub struct Cgroup {
     path: PathBuf,
+    /// The file that holds its limit.
+    limit: PathBuf,
     /// The list of its processes, open for writing.
     processes: File,
 }
@@ -30,16 +35,30 @@ impl Cgroup {
             true => (VERSION_1, "memory.limit_in_bytes", "memory.swappiness"),
             false => (VERSION_2, "memory.max", "memory.swap.max"),
         };
+        let limit = std::env::var(LIMIT_FILE).unwrap_or_else(|_| limit.to_owned());
         let path = Path::new(root).join(format!("oxetcd-test-{}-{number}", std::process::id()));
         fs::create_dir(&path).with_context(|| format!("create the cgroup {}", path.display()))?;
         let processes = File::options().write(true).open(path.join("cgroup.procs"))?;
-        let cgroup = Cgroup { path, processes };
-        fs::write(cgroup.path.join(limit), bytes.to_string()).context("set the memory limit")?;
+        let cgroup = Cgroup { limit: path.join(limit), path, processes };
+        let limit = &cgroup.limit;
+        ensure!(
+            limit.exists(),
+            "{} does not exist: enable the memory controller for the children of {root}",
+            limit.display()
+        );
+        cgroup.set_memory(Some(bytes))?;
         // A kernel without swap accounting lacks this file.
         if cgroup.path.join(swap).exists() {
             fs::write(cgroup.path.join(swap), "0").context("disable swap")?;
         }
         Ok(cgroup)
+    }
+
+    /// Changes the limit, or removes it.
+    pub fn set_memory(&self, bytes: Option<u64>) -> Result<()> {
+        let unlimited = if self.path.starts_with(VERSION_1) { "-1" } else { "max" };
+        let text = bytes.map_or(unlimited.to_owned(), |bytes| bytes.to_string());
+        fs::write(&self.limit, text).context("set the memory limit")
     }
 
     /// Moves the calling process into the cgroup. It allocates nothing, so it can run between fork and exec.
