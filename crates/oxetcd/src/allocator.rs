@@ -66,15 +66,15 @@ pub(crate) fn give_back() {
 }
 
 /// Sets how long free pages are retained before they return to the kernel, unless `MIMALLOC_PURGE_DELAY`
-/// does. Call this before other threads are busy.
+/// does. Only one thread may call this.
 pub(crate) fn retain_for(millis: u16) {
-    // SAFETY: this stores one number, which mimalloc reads whenever it frees a page.
+    // SAFETY: this stores one aligned word, which mimalloc reads whenever it frees a page. Either
+    // value is valid for a thread that reads it meanwhile.
     unsafe { mi_option_set_default(PURGE_DELAY, millis.into()) };
-    if millis == 0 {
-        // Such pages would stay with an idle thread after others have emptied them, as a compaction does.
-        // SAFETY: this also stores one number.
-        unsafe { mi_option_set_default(RECLAIM_ON_FREE, -1) };
-    }
+    // Reclaimed pages stay with an idle thread after others have emptied them, as a compaction
+    // does. mimalloc's default is 0.
+    // SAFETY: this also stores one such word.
+    unsafe { mi_option_set_default(RECLAIM_ON_FREE, if millis == 0 { -1 } else { 0 }) };
 }
 
 /// Returns whether mimalloc gives a block of this size the alignment by default. Blocks below

@@ -60,7 +60,7 @@ pub type RequestResult = (u64, Result<Response, ApplyError>);
 pub struct Applier {
     pub machine: StateMachine,
     at: At,
-    cuts: Cuts,
+    pub cuts: Cuts,
 }
 
 impl Applier {

@@ -174,6 +174,10 @@ impl Consensus {
         self.priority.set(priority);
     }
 
+    pub fn limit_bytes(&mut self, limits: raft_node::ByteLimits) {
+        self.node.limit_bytes(limits);
+    }
+
     /// Forces a member without peers into the inline or the threaded mode, regardless of its load.
     pub fn force_inline(&mut self, inline: bool) {
         self.inline.force(inline);

@@ -51,7 +51,7 @@ pub struct Cuts {
     count: u64,
     /// The size of the entries since the last snapshot or the start, and its limit.
     bytes: u64,
-    bytes_max: u64,
+    pub bytes_max: u64,
     at_once: bool,
 }
 

@@ -50,6 +50,19 @@ pub struct Config {
     pub seed: u64,
 }
 
+/// The limits of a [`Config`] that depend on the member's memory, and so can change while it runs.
+#[derive(Clone, Copy, Debug)]
+pub struct ByteLimits {
+    /// Replaces [`Config::max_waiting_bytes`].
+    pub waiting: usize,
+    /// Replaces [`Config::max_log_bytes`].
+    pub log: u64,
+    /// Replaces [`Config::max_held_log_bytes`].
+    pub held_log: u64,
+    /// Replaces [`Config::max_ahead_bytes`].
+    pub ahead: u64,
+}
+
 impl Config {
     /// Returns the defaults, which assume etcd's heartbeat of 100 ms and an election timeout of 1000
     /// ms.

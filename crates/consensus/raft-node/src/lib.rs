@@ -29,7 +29,7 @@ mod timeout;
 mod tests;
 
 pub use bootstrap::bootstrap_entries;
-pub use config::{Config, Error, Recovered};
+pub use config::{ByteLimits, Config, Error, Recovered};
 pub use input::Input;
 pub use node::{Node, PeerProgress, ReplicationState, Status};
 pub use output::{Output, Refusal, Role};

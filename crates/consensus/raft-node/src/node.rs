@@ -410,6 +410,15 @@ impl Node {
         self.raw.mut_store().compact(enough.min(applied));
     }
 
+    /// Replaces the limits in bytes of the [`Config`]. Queued proposals stay, and the log shrinks
+    /// when it is next compacted.
+    pub fn limit_bytes(&mut self, limits: crate::ByteLimits) {
+        self.proposals.max_bytes = limits.waiting;
+        self.config.max_log_bytes = limits.log;
+        self.config.max_held_log_bytes = limits.held_log;
+        self.config.max_ahead_bytes = limits.ahead;
+    }
+
     /// Returns whether the in-memory log exceeds [`Config::max_log_bytes`].
     pub fn is_log_full(&self) -> bool {
         self.raw.store().bytes() > self.config.max_log_bytes

@@ -15,7 +15,7 @@ pub(crate) struct Proposals {
     conf_changes: VecDeque<Proposal>,
     bytes: usize,
     max_count: usize,
-    max_bytes: usize,
+    pub(crate) max_bytes: usize,
 }
 
 #[derive(Debug)]

@@ -12,7 +12,7 @@ use std::{
     future::Future,
     io,
     pin::Pin,
-    sync::Arc,
+    sync::{Arc, atomic::Ordering},
     task::{Context, Poll, Waker},
 };
 
@@ -84,8 +84,8 @@ impl Outbox {
         if !state.attached {
             return Pushed::Detached;
         }
-        let full =
-            state.bytes + bytes > self.pipe.config.stream_bytes_max && !state.queue.is_empty();
+        let bytes_max = self.pipe.stream_bytes_max.load(Ordering::Relaxed);
+        let full = state.bytes + bytes > bytes_max && !state.queue.is_empty();
         if full || state.queue.len() >= STREAM_MESSAGES_MAX {
             return Pushed::Full;
         }

@@ -48,6 +48,7 @@ fn pipe(id: MemberId, urls: Vec<PeerUrl>, shared: &Shared) -> Pipe {
     Pipe {
         peer: id,
         config: config.clone(),
+        stream_bytes_max: shared.stream_bytes_max.clone(),
         picker: Arc::new(Picker::new(urls)),
         status: Arc::new(Status::new(id, stats.clone())),
         stats,

@@ -3,7 +3,7 @@
 //! **Invariant:** a message that may have reached the peer is never posted again. Raft tolerates the
 //! loss of any message, but it would append a duplicated proposal twice.
 
-use std::sync::Arc;
+use std::sync::{Arc, atomic::AtomicUsize};
 
 use api::{
     ids::MemberId,
@@ -37,6 +37,7 @@ const PATH: &str = "/raft";
 pub(crate) struct Pipe {
     pub(crate) peer: MemberId,
     pub(crate) config: Arc<Config>,
+    pub(crate) stream_bytes_max: Arc<AtomicUsize>,
     pub(crate) picker: Arc<Picker>,
     pub(crate) status: Arc<Status>,
     pub(crate) stats: Arc<PeerStats>,

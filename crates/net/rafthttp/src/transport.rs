@@ -1,6 +1,14 @@
 //! [`Transport`], which keeps the set of peers and routes outgoing messages to them.
 
-use std::{collections::BTreeMap, sync::Arc, task::Waker, time::Instant};
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+    task::Waker,
+    time::Instant,
+};
 
 use api::{ids::MemberId, raftpb::Message};
 use executor::Shortcut;
@@ -32,6 +40,8 @@ pub struct Transport {
 
 pub(crate) struct Shared {
     pub(crate) config: Arc<Config>,
+    /// The current value of [`Config::stream_bytes_max`].
+    pub(crate) stream_bytes_max: Arc<AtomicUsize>,
     pub(crate) inbound: Inbound,
     pub(crate) receiving: Arc<SnapshotSlots>,
     /// Rate-limits the log lines about rejected requests.
@@ -51,10 +61,25 @@ impl Transport {
     pub fn new(config: Config, sink: Arc<dyn Sink>) -> Transport {
         let (stats, log_limiter) = (Arc::default(), Arc::default());
         let inbound = Inbound { member: config.member, sink, stats, log_limiter };
+        let stream_bytes_max = Arc::new(config.stream_bytes_max.into());
         let config = Arc::new(config);
         let receiving = Arc::<SnapshotSlots>::default();
         let (log_limiter, members) = (LogLimiter::default(), RwLock::default());
-        Transport { shared: Arc::new(Shared { config, inbound, receiving, log_limiter, members }) }
+        Transport {
+            shared: Arc::new(Shared {
+                config,
+                stream_bytes_max,
+                inbound,
+                receiving,
+                log_limiter,
+                members,
+            }),
+        }
+    }
+
+    /// Replaces [`Config::stream_bytes_max`]. Messages that are already queued stay.
+    pub fn limit_streams(&self, bytes_max: usize) {
+        self.shared.stream_bytes_max.store(bytes_max, Ordering::Relaxed);
     }
 
     pub fn stats(&self) -> Arc<Stats> {

@@ -1,9 +1,18 @@
 //! The limits of a running member. Every queue that clients can fill has one.
+//!
+//! The limits that depend on the memory are methods, because it can change while the member runs.
+//! Whoever keeps a copy of one must renew it.
 
-use std::time::Duration;
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use config::Config;
-use member_core::commits;
+use member_core::{commits, fair::memory::budget};
 
 /// The bytes by which a gRPC message may exceed the largest proposal.
 const GRPC_OVERHEAD_BYTES: usize = 512 * 1024;
@@ -46,8 +55,8 @@ pub struct Limits {
     /// The CPUs by which thread pools are sized (`--max-cpus`). This is also the limit of connection
     /// threads.
     pub cpus: usize,
-    /// The memory that the process may use.
-    pub memory_bytes: usize,
+    /// The memory that the process may use. Clones share it.
+    pub(crate) memory: Arc<AtomicUsize>,
     /// The size limit of an encoded proposal (`--max-request-bytes`).
     pub request_bytes_max: usize,
     /// The size limit of the backend (`--quota-backend-bytes`).
@@ -88,25 +97,13 @@ pub struct Limits {
     /// The number of new entries from which a single member persists and applies them on separate
     /// threads.
     pub one_thread_entries_max: usize,
-    /// The largest that the memory budget of all clients can be (`--client-memory-bytes`).
-    pub client_memory_bytes: usize,
-    /// The bytes of applied entries that stay in memory for lagging followers.
-    pub raft_log_bytes_max: usize,
-    /// Replaces `raft_log_bytes_max` while a follower receives or installs a snapshot.
-    pub held_log_bytes_max: usize,
-    /// The recent changes that stay in memory for reads and watchers. As many bytes may wait for the
-    /// watch thread, and beyond that watchers catch up from history.
-    pub recent: mvcc::RecentLimits,
-    /// The uncommitted bytes of the window from which large client writes wait.
-    pub window_bytes_wait: usize,
-    /// The bytes that may wait for the node thread, for the WAL, or for the backend. Beyond that, peer
-    /// messages are dropped, which Raft tolerates, and proposals are refused.
-    pub queue_bytes_max: usize,
+    /// The ceiling of the clients' memory budget, if `--client-memory-bytes` sets one.
+    pub client_memory_ceiling: Option<usize>,
     /// When the window is committed (`--backend-batch-interval` and `--backend-batch-limit`).
+    /// `Limits::urgency` also considers the memory.
     pub commits: commits::Rule,
-    /// The bytes of entries that may wait for the WAL or the state machine on a follower. It drops
-    /// further entries, and the leader sends them again. It also bounds those that wait for a leader or a peer.
-    pub backlog_bytes_max: usize,
+    /// The largest that `Limits::backlog_bytes_max` can be.
+    pub backlog_ceiling: usize,
     /// The number of responses that may be queued for one watch stream.
     pub watch_stream_max: usize,
     /// The size limit of a received gRPC message, and the size at which watch responses are
@@ -147,6 +144,76 @@ impl Limits {
         self.cpus.min(TASK_THREADS_MAX)
     }
 
+    /// Returns the memory that the process may use, as of the last reading.
+    pub fn memory_bytes(&self) -> usize {
+        self.memory.load(Relaxed)
+    }
+
+    pub(crate) fn set_memory_bytes(&self, bytes: usize) {
+        self.memory.store(bytes, Relaxed);
+    }
+
+    /// Every queue of entries or values gets a share of the memory, because a fixed limit that
+    /// suits a large machine would never be reached in a small container.
+    fn share(&self, divisor: usize, bytes_max: usize) -> usize {
+        (self.memory_bytes() / divisor).min(bytes_max)
+    }
+
+    /// Returns the largest that the memory budget of all clients can be.
+    pub fn client_memory_bytes(&self) -> usize {
+        self.client_memory_ceiling.unwrap_or_else(|| budget(self.memory_bytes(), 0))
+    }
+
+    /// Returns the bytes of applied entries that stay in memory for lagging followers.
+    pub fn raft_log_bytes_max(&self) -> usize {
+        self.share(16, 256 << 20)
+    }
+
+    /// Returns the limits of the Raft node.
+    pub(crate) fn raft_bytes(&self) -> raft_node::ByteLimits {
+        let memory = self.memory_bytes() as u64;
+        raft_node::ByteLimits {
+            waiting: self.backlog_bytes_max(),
+            log: self.raft_log_bytes_max() as u64,
+            held_log: (memory / 8).max((memory / 2).saturating_sub(96 << 20)),
+            // Clients then wait for the disk before the backlog is so large that entries are
+            // dropped.
+            ahead: self.backlog_bytes_max() as u64 / 4,
+        }
+    }
+
+    /// Returns the recent changes that stay in memory for reads and watchers. As many bytes may
+    /// wait for the watch thread, and beyond that watchers catch up from history.
+    pub fn recent(&self) -> mvcc::RecentLimits {
+        let usual = mvcc::RecentLimits::default();
+        mvcc::RecentLimits { bytes: self.share(16, usual.bytes), ..usual }
+    }
+
+    /// Returns the uncommitted bytes of the window from which large client writes wait.
+    pub(crate) fn window_bytes_wait(&self) -> usize {
+        self.share(16, 224 << 20)
+    }
+
+    /// Returns how soon a window with these changes must be committed.
+    pub(crate) fn urgency(&self, queued: backend::Queued) -> commits::Urgency {
+        // The commit must begin before writes have to wait for it.
+        let full_bytes = self.commits.full_bytes.min(self.window_bytes_wait() / 2);
+        commits::Rule { full_bytes, ..self.commits }.urgency(queued)
+    }
+
+    /// Returns the bytes that may wait for the node thread, for the WAL, or for the backend. Beyond
+    /// that, peer messages are dropped, which Raft tolerates, and proposals are refused.
+    pub(crate) fn queue_bytes_max(&self) -> usize {
+        self.share(4, 256 << 20)
+    }
+
+    /// Returns the bytes of entries that may wait for the WAL or the state machine on a follower.
+    /// It drops further entries, and the leader sends them again. It also bounds those that wait
+    /// for a leader or a peer.
+    pub(crate) fn backlog_bytes_max(&self) -> usize {
+        self.share(8, self.backlog_ceiling)
+    }
+
     /// Derives the limits from the flags and the available memory.
     pub fn new(config: &Config) -> Limits {
         let defaults = Config::default();
@@ -155,15 +222,9 @@ impl Limits {
         let request_bytes_max = config.max_request_bytes().min(u32::MAX.into()) as usize;
         let catchup_entries =
             if_zero(config.snapshot_catchup_entries(), defaults.snapshot_catchup_entries());
-        // Every queue of entries or values gets a share of the memory, because a fixed limit that suits
-        // a large machine would never be reached in a small container.
-        let memory = vfs::memory::memory_bytes();
-        let share =
-            |divisor: usize, mebibytes_max: usize| (memory / divisor).min(mebibytes_max << 20);
-        let (window_bytes_wait, recent) = (share(16, 224), mvcc::RecentLimits::default());
         Limits {
             cpus: crate::common::resources::cpus(config.max_cpus()),
-            memory_bytes: memory,
+            memory: Arc::new(vfs::memory::memory_bytes().into()),
             quota: apply::Quota::new(config.quota_backend_bytes()),
             quota_bytes: match config.quota_backend_bytes() {
                 0 => config::DEFAULT_QUOTA_BYTES as i64,
@@ -190,17 +251,12 @@ impl Limits {
             // several. With more clients, only separate threads enforce `apply_gap_max`, because a
             // single thread has always applied everything that is committed.
             one_thread_entries_max: thresholds::ONE_THREAD_ENTRIES_MAX,
-            client_memory_bytes: match config.client_memory_bytes() {
-                0 => member_core::fair::memory::budget(memory, 0),
-                bytes => usize::try_from(bytes).unwrap_or(usize::MAX),
+            client_memory_ceiling: match config.client_memory_bytes() {
+                0 => None,
+                bytes => Some(usize::try_from(bytes).unwrap_or(usize::MAX)),
             },
-            raft_log_bytes_max: share(16, 256),
-            held_log_bytes_max: (memory / 8).max((memory / 2).saturating_sub(96 << 20)),
-            recent: mvcc::RecentLimits { bytes: recent.bytes.min(memory / 16), ..recent },
-            window_bytes_wait,
-            queue_bytes_max: share(4, 256),
-            commits: commit_rule(config, catchup_entries, window_bytes_wait),
-            backlog_bytes_max: share(8, 128),
+            commits: commit_rule(config, catchup_entries),
+            backlog_ceiling: rafthttp::config::STREAM_BYTES_MAX,
             watch_stream_max: 128,
             grpc_bytes_max: request_bytes_max.saturating_add(GRPC_OVERHEAD_BYTES),
             compaction_batch: usize::try_from(config.compaction_batch_revisions()).unwrap_or(1000),
@@ -219,7 +275,7 @@ impl Limits {
     }
 }
 
-fn commit_rule(config: &Config, catchup_entries: u64, window_bytes_wait: usize) -> commits::Rule {
+fn commit_rule(config: &Config, catchup_entries: u64) -> commits::Rule {
     let (usual, interval) = (commits::Rule::default(), config.backend_commit_interval().to_std());
     let is_explicit = !config.backend_batch_interval().is_zero();
     let (full_bytes, full_ops) = if is_explicit || config.backend_batch_limit() > 0 {
@@ -233,8 +289,7 @@ fn commit_rule(config: &Config, catchup_entries: u64, window_bytes_wait: usize) 
         // The Raft log in memory is trimmed only after a commit.
         prompt_ops: catchup_entries.min(usual.prompt_ops as u64) as usize,
         full_ops,
-        // The commit must begin before writes have to wait for it.
-        full_bytes: full_bytes.min(window_bytes_wait / 2),
+        full_bytes,
         ..usual
     }
 }
@@ -249,11 +304,45 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_shares_of_a_clone_follow_the_memory_down_and_up() {
+        let limits = Limits::new(&Config::default());
+        let clone = limits.clone();
+        let mebibytes_under = |memory: usize| {
+            limits.set_memory_bytes(memory << 20);
+            let shares = [
+                clone.client_memory_bytes(),
+                clone.raft_log_bytes_max(),
+                clone.raft_bytes().held_log as usize,
+                clone.recent().bytes,
+                clone.window_bytes_wait(),
+                clone.queue_bytes_max(),
+                clone.backlog_bytes_max(),
+            ];
+            shares.map(|bytes| bytes >> 20)
+        };
+        assert_eq!(mebibytes_under(512), [384, 32, 160, 16, 32, 128, 64]);
+        assert_eq!(mebibytes_under(128), [96, 8, 16, 8, 8, 32, 16]);
+        assert_eq!(mebibytes_under(8192), [6144, 256, 4000, 16, 224, 256, 128]);
+    }
+
+    #[test]
+    fn a_commit_begins_before_writes_wait_whatever_the_batch_flags() {
+        let mut config = Config::default();
+        config.set("backend-batch-interval", "1m").unwrap();
+        let limits = Limits::new(&config);
+        let queued = backend::Queued { bytes: 5 << 20, ..Default::default() };
+        limits.set_memory_bytes(1 << 30);
+        assert_eq!(limits.urgency(queued), commits::Urgency::Prompt);
+        limits.set_memory_bytes(128 << 20);
+        assert_eq!(limits.urgency(queued), commits::Urgency::Now);
+    }
+
+    #[test]
     fn commits_are_small_unless_a_flag_sets_the_batches() {
         let full_with = |flag, value| {
             let mut config = Config::default();
             config.set(flag, value).unwrap();
-            let rule = commit_rule(&config, 5000, usize::MAX);
+            let rule = commit_rule(&config, 5000);
             (rule.full_bytes >> 20, rule.full_ops)
         };
         assert_eq!(full_with("backend-batch-limit", "0"), (2, 2500));

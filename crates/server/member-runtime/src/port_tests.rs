@@ -105,6 +105,18 @@ async fn request_id(handle: &Handle) -> u64 {
 }
 
 #[tokio::test]
+async fn writes_are_refused_only_while_the_backlog_exceeds_the_current_memory_limit() {
+    let (handle, _dir) = member(|limits| limits.set_memory_bytes(1 << 30));
+    handle.progress().add_unsynced(40 << 20);
+    let is_refused_under = |memory| {
+        crate::threads::sweep_loop::follow_memory(&handle, memory);
+        let outcome = handle.proposer.propose(InternalRaftRequest::default()).now_or_never();
+        outcome.is_some_and(|outcome| outcome.is_err())
+    };
+    assert_eq!([1 << 30, 128 << 20, 512 << 20].map(is_refused_under), [false, true, false]);
+}
+
+#[tokio::test]
 async fn a_proposal_is_pending_until_it_has_a_result() {
     let (handle, _dir) = member(|_| {});
     let mut proposal = pin!(handle.proposer.propose(InternalRaftRequest::default()));

@@ -147,7 +147,7 @@ impl Threads {
         let Parts { member, mut machine, wal, recovered, recorded, members, .. } = parts;
         machine.defer_reads_above(APPLY_READ_KEYS, APPLY_READ_BYTES);
         let at = (recovered.applied, Term(recovered.hard_state.term));
-        let log_bytes_max = options.limits.raft_log_bytes_max as u64;
+        let log_bytes_max = options.limits.raft_log_bytes_max() as u64;
         let cuts = Cuts::new(recorded, options.limits.snapshot_count, log_bytes_max);
         let storage = Arc::new(Inbox::new(usize::MAX));
         let outputs = Outputs { storage: storage.clone(), tasks: handle.tasks().clone() };
@@ -325,7 +325,7 @@ fn start_network(
         peer_urls: options.peer_urls.clone(),
         dial: options.dial.clone(),
         runtime: handle.tasks().clone(),
-        stream_bytes_max: options.limits.backlog_bytes_max.min(rafthttp::config::STREAM_BYTES_MAX),
+        stream_bytes_max: options.limits.backlog_bytes_max(),
         timing: rafthttp::Timing { stalled: options.peer_stalled, ..rafthttp::Timing::default() },
     };
     let sink = Arc::new(peers::MemberSink(handle.clone()));
@@ -381,16 +381,12 @@ fn node_loop(
     let config = raft_node::Config {
         election_tick: election_ticks(options),
         tick_ms: options.limits.heartbeat.as_millis() as u64,
-        // Clients then wait for the disk before the backlog is so large that entries are dropped.
-        max_ahead_bytes: options.limits.backlog_bytes_max as u64 / 4,
         pre_vote: options.config.pre_vote(),
-        max_log_bytes: options.limits.raft_log_bytes_max as u64,
-        max_held_log_bytes: options.limits.held_log_bytes_max as u64,
-        max_waiting_bytes: options.limits.backlog_bytes_max,
         waiting_timeout_ms: options.limits.request_timeout.as_millis() as u64,
         ..raft_node::Config::new(member, rand::rng().random())
     };
     let mut node = Node::new(config, recovered).context("failed to start raft")?;
+    node.limit_bytes(options.limits.raft_bytes());
     if members <= 1 {
         node.advance_ticks(election_ticks(options) - 1);
     }

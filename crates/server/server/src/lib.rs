@@ -36,6 +36,7 @@ use std::{ffi::OsString, process::ExitCode, time::Duration};
 
 use anyhow::{Context, Result};
 use config::Config;
+use member_runtime::limits::Limits;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use member::{Listeners, Member};
@@ -72,10 +73,9 @@ pub fn main(args: Vec<OsString>, allocator: Allocator) -> ExitCode {
         Err(status) => return ExitCode::from(u8::try_from(status).unwrap_or(1)),
     };
     datadir::create_files_as_owner(config.data_dir().as_ref());
-    let is_small = member_runtime::limits::Limits::new(&config).memory_bytes <= SMALL_MEMORY_BYTES;
-    (allocator.retain_for)(if is_small { 0 } else { RETAIN_MS });
-    let result = start_runtime(&config)
-        .and_then(|runtime| runtime.block_on(run(&config, allocator.give_back)));
+    (allocator.retain_for)(retain_ms(&Limits::new(&config)));
+    let result =
+        start_runtime(&config).and_then(|runtime| runtime.block_on(run(&config, allocator)));
     logging::written();
     match result {
         Ok(0) => ExitCode::SUCCESS,
@@ -85,6 +85,10 @@ pub fn main(args: Vec<OsString>, allocator: Allocator) -> ExitCode {
             logging::fatal!(error = %format!("{error:#}"), "discovery failed")
         }
     }
+}
+
+fn retain_ms(limits: &Limits) -> u16 {
+    if limits.memory_bytes() <= SMALL_MEMORY_BYTES { 0 } else { RETAIN_MS }
 }
 
 fn start_runtime(config: &Config) -> Result<tokio::runtime::Runtime> {
@@ -99,13 +103,13 @@ fn start_runtime(config: &Config) -> Result<tokio::runtime::Runtime> {
 /// Configures the runtime for peer connections and periodic tasks.
 fn runtime_builder(config: &Config) -> tokio::runtime::Builder {
     let mut builder = tokio::runtime::Builder::new_multi_thread();
-    builder.worker_threads(member_runtime::limits::Limits::new(config).task_threads()).enable_all();
+    builder.worker_threads(Limits::new(config).task_threads()).enable_all();
     builder
 }
 
 /// Serves until a signal arrives, and returns that signal. Returns 0 if the member was removed from
 /// the cluster.
-async fn run(config: &Config, give_back: fn()) -> Result<i32> {
+async fn run(config: &Config, allocator: Allocator) -> Result<i32> {
     let starting = systemd::starting();
     check_data_dir(config);
     datadir::DataDir::new(config.data_dir().as_ref(), None).check_restore_finished()?;
@@ -135,7 +139,10 @@ async fn run(config: &Config, give_back: fn()) -> Result<i32> {
         received = loop {
             tokio::select! {
                 signal = signalled(&mut terminate, &mut interrupt) => break signal,
-                () = executor::next_tick(GIVE_BACK_INTERVAL) => give_back(),
+                () = executor::next_tick(GIVE_BACK_INTERVAL) => {
+                    (allocator.give_back)();
+                    (allocator.retain_for)(retain_ms(&settings.limits));
+                }
             }
         };
     };

@@ -117,7 +117,7 @@ impl Member {
         }
         drop(server);
         // Requests still time out during shutdown, so this task outlives the others.
-        let expiring = sweep_loop::run(handle.proposer.clone(), handle.clients.clone());
+        let expiring = sweep_loop::run(handle.clone());
         let expiring = handle.tasks().spawn(executor::guard_task(expiring));
         let mut tasks = tokio::task::JoinSet::new();
         for bound in listeners.clients {

@@ -41,6 +41,12 @@ pub struct RecentLimits {
     pub revisions: usize,
 }
 
+impl RecentLimits {
+    pub(crate) fn listed_bytes(self) -> usize {
+        self.bytes / 8
+    }
+}
+
 impl Default for RecentLimits {
     fn default() -> RecentLimits {
         RecentLimits { bytes: 16 << 20, revisions: 10_000 }

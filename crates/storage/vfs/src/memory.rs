@@ -1,6 +1,12 @@
 //! Finds out how much memory this process may use, for itself and for the page cache.
 
-use std::{fs, path::Path};
+use std::{
+    collections::BTreeMap,
+    fs, io,
+    path::{Path, PathBuf},
+};
+
+use parking_lot::Mutex;
 
 /// The memory that is assumed if the system reports none.
 const UNKNOWN_BYTES: u64 = 4 << 30;
@@ -27,8 +33,21 @@ pub fn used_and_free(limit: u64, read: Read<'_>) -> (u64, u64) {
 /// Reads a file of the kernel. Tests replace it.
 pub type Read<'a> = &'a dyn Fn(&Path) -> Option<String>;
 
+/// Returns the text of a file. If it exists but cannot be read now, as when the process has run out
+/// of descriptors, this returns its previous text, so that a limit does not seem to be gone.
 pub fn read(path: &Path) -> Option<String> {
-    fs::read_to_string(path).ok()
+    static PREVIOUS: Mutex<BTreeMap<PathBuf, String>> = Mutex::new(BTreeMap::new());
+    let result = fs::read(path);
+    let mut previous = PREVIOUS.lock();
+    match result {
+        Ok(bytes) if !bytes.is_empty() => {
+            previous.insert(path.to_owned(), String::from_utf8_lossy(&bytes).into_owned());
+        }
+        // A cgroup loses its files when its memory controller is turned off.
+        Err(error) if error.kind() == io::ErrorKind::NotFound => drop(previous.remove(path)),
+        _ => {}
+    }
+    previous.get(path).cloned()
 }
 
 pub fn field(read: Read<'_>, file: &str, name: &str) -> Option<u64> {
@@ -44,7 +63,7 @@ fn smallest_limit(read: Read<'_>) -> Option<u64> {
     for line in read(Path::new("/proc/self/cgroup")).unwrap_or_default().lines() {
         let (root, files, group) = match line.splitn(3, ':').collect::<Vec<_>>()[..] {
             [_, "", group] => ("/sys/fs/cgroup", &["memory.max", "memory.high"][..], group),
-            [_, "memory", group] => {
+            [_, controllers, group] if controllers.split(',').any(|name| name == "memory") => {
                 ("/sys/fs/cgroup/memory", &["memory.limit_in_bytes"][..], group)
             }
             _ => continue,
@@ -86,5 +105,32 @@ mod tests {
             ("/sys/fs/cgroup/memory/memory.limit_in_bytes", "600\n"),
         ];
         assert_eq!(limit(&version_1), Some(600));
+        let shared_mount = ("/proc/self/cgroup", "4:cpu,memory:/a\n");
+        assert_eq!(limit(&[shared_mount, version_1[1]]), Some(600));
+    }
+
+    #[test]
+    fn a_container_finds_its_limit_at_the_root_of_its_cgroup_namespace() {
+        let groups = ("/proc/self/cgroup", "0::/\n");
+        assert_eq!(limit(&[groups, ("/sys/fs/cgroup/memory.max", "700\n")]), Some(700));
+        assert_eq!(limit(&[groups, ("/sys/fs/cgroup/memory.max", "max\n")]), Some(8_192_000));
+    }
+
+    #[test]
+    fn an_unreadable_file_keeps_its_text_and_a_removed_one_does_not() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("memory.max");
+        for text in ["700", "600"] {
+            fs::write(&path, text).unwrap();
+            assert_eq!(read(&path).unwrap(), text);
+        }
+        fs::write(&path, "").unwrap();
+        assert_eq!(read(&path).unwrap(), "600");
+        fs::remove_file(&path).unwrap();
+        // Not even root can read a directory.
+        fs::create_dir(&path).unwrap();
+        assert_eq!(read(&path).unwrap(), "600");
+        fs::remove_dir(&path).unwrap();
+        assert_eq!(read(&path), None);
     }
 }

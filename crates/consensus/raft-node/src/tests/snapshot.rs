@@ -177,4 +177,11 @@ fn entries_that_are_retained_for_a_follower_have_a_limit_in_bytes() {
     });
     assert_eq!(index.0 - member.node.positions().compacted.0, 20, "each entry counts 25 bytes");
     assert!(member.node.is_log_full());
+
+    let raised = crate::ByteLimits { waiting: 1000, log: 1000, held_log: 1000, ahead: 1000 };
+    member.node.limit_bytes(raised);
+    assert!(!member.node.is_log_full());
+    member.node.limit_bytes(crate::ByteLimits { log: 50, ..raised });
+    member.step(Input::Compact { index: RaftIndex(0), needed: None });
+    assert_eq!(index.0 - member.node.positions().compacted.0, 2, "a lowered limit applies");
 }

@@ -70,7 +70,7 @@ impl Proposer {
 
     fn must_wait_for_backend(&self, turn: &Turn) -> bool {
         turn.cost() > SMALL_COST
-            && self.window.pending_bytes() > self.status.limits.window_bytes_wait
+            && self.window.pending_bytes() > self.status.limits.window_bytes_wait()
     }
 
     /// Notes that the write is about to be proposed.

@@ -42,6 +42,9 @@ const BUFFER_BYTES: usize = 128 << 10;
 const STALLED_MS: u64 = 4000;
 /// The interval at which a request that waits for memory tries again.
 const RETRY: Duration = Duration::from_millis(10);
+/// The parts into which the lane is divided. Their size follows the memory, so that their number
+/// need not change while requests hold them.
+const LANE_PARTS: usize = 1 << 16;
 
 /// The budget of all clients.
 pub(super) struct Budget {
@@ -58,7 +61,7 @@ pub(super) struct Budget {
     lasting: AtomicUsize,
     /// The memory by which the buffers of all connections may grow at any moment.
     buffers: AtomicUsize,
-    /// The units of large requests that are read although others wait, and the number of those so far.
+    /// The parts for large requests that are read although others wait, and the number of those so far.
     lane: Arc<Semaphore>,
     passed: AtomicUsize,
     /// Whether any connection has lacked memory since the last sweep, and when that was first noticed.
@@ -67,33 +70,42 @@ pub(super) struct Budget {
 }
 
 fn lane_bytes(limits: &Limits) -> usize {
-    (limits.client_memory_bytes / 16).clamp(4 << 20, 1 << 30)
+    (limits.client_memory_bytes() / 16).clamp(4 << 20, 1 << 30)
+}
+
+/// Returns the budget of a member that needs no memory for itself.
+fn largest_budget(limits: &Limits) -> usize {
+    limits.client_memory_bytes().min(budget(limits.memory_bytes(), 0))
+}
+
+/// Warns if the budget cannot hold the largest request that the flags allow.
+pub(crate) fn warn_if_requests_cannot_fit(limits: &Limits) {
+    let limit = largest_budget(limits);
+    // A write and the entry that is made of it exist at the same time.
+    let largest = response_max(limit).saturating_sub(CALL_BYTES) / 2;
+    if largest < limits.request_bytes_max {
+        tracing::warn!(
+            "max-request-bytes" = limits.request_bytes_max,
+            "client-memory-bytes" = limit,
+            "largest-write-bytes" = largest,
+            "--max-request-bytes allows writes that do not fit into the memory budget, and that will \
+                 be refused; give the member more memory, raise --client-memory-bytes or lower \
+                 --max-request-bytes"
+        );
+    }
 }
 
 impl Budget {
-    /// Creates the budget, and warns if it cannot hold the largest request that the flags allow.
     pub(super) fn new(limits: &Limits) -> Budget {
-        let limit = limits.client_memory_bytes.min(budget(limits.memory_bytes, 0));
-        // A write and the entry that is made of it exist at the same time.
-        let largest = response_max(limit).saturating_sub(CALL_BYTES) / 2;
-        if largest < limits.request_bytes_max {
-            tracing::warn!(
-                "max-request-bytes" = limits.request_bytes_max,
-                "client-memory-bytes" = limit,
-                "largest-write-bytes" = largest,
-                "--max-request-bytes allows writes that do not fit into the memory budget, and that will \
-                 be refused; give the member more memory, raise --client-memory-bytes or lower \
-                 --max-request-bytes"
-            );
-        }
+        warn_if_requests_cannot_fit(limits);
         Budget {
             limits: limits.clone(),
-            limit: limit.into(),
+            limit: largest_budget(limits).into(),
             own: 0.into(),
             measured_at: 0.into(),
             used: 0.into(),
             lasting: 0.into(),
-            lane: Arc::new(Semaphore::new(lane_bytes(limits) / UNIT_BYTES)),
+            lane: Arc::new(Semaphore::new(LANE_PARTS)),
             passed: 0.into(),
             buffers: 0.into(),
             lacks: false.into(),
@@ -183,12 +195,25 @@ impl Connection {
         }
         let budget = &self.clients.budget;
         self.check_can_wait()?;
-        let (fits, mut moved) = (bytes <= lane_bytes(&budget.limits), Instant::now());
-        let mut lane = std::pin::pin!(async {
-            let _first = self.account.line.lock().await;
-            budget.lane.clone().acquire_many_owned((bytes / UNIT_BYTES) as u32).await.ok()
-        });
+        let enter = |width: usize| {
+            let account = &self.account;
+            async move {
+                let parts = bytes as u64 * LANE_PARTS as u64 / width as u64;
+                let _first = account.line.lock().await;
+                budget.lane.clone().acquire_many_owned(parts as u32).await.ok()
+            }
+        };
+        let mut width = lane_bytes(&budget.limits);
+        let mut lane = std::pin::pin!(enter(width));
+        let mut moved = Instant::now();
         while moved.elapsed() < budget.limits.request_timeout {
+            // A small change is not worth the request's place in the queue.
+            let current = lane_bytes(&budget.limits);
+            if current.abs_diff(width) > width / 8 {
+                width = current;
+                lane.set(enter(width));
+            }
+            let fits = bytes <= width;
             let passed = budget.passed.load(Relaxed);
             if !fits && let Some(memory) = self.try_reserve(bytes, Need::Ordinary) {
                 return Ok(memory);
@@ -276,7 +301,8 @@ impl Connection {
     pub fn could_take(&self, more: usize, promised: usize, need: Need) -> bool {
         let (budget, account) = (&self.clients.budget, &self.account);
         // Connections and streams take more than they reserve, and can fill the memory between two sweeps.
-        if budget.reserved() > budget.measured_at.load(Relaxed) + budget.limits.memory_bytes / 128 {
+        if budget.reserved() > budget.measured_at.load(Relaxed) + budget.limits.memory_bytes() / 128
+        {
             self.clients.measure(budget.own.load(Relaxed));
         }
         let buffers = if need == Need::Ahead { budget.buffers.load(Relaxed) / 2 } else { 0 };
@@ -317,10 +343,12 @@ impl Clients {
         let this = &self.budget;
         let reserved = this.reserved();
         this.measured_at.store(reserved, Relaxed);
-        let (used, free) =
-            vfs::memory::used_and_free(this.limits.memory_bytes as u64, &vfs::memory::read);
+        let memory = this.limits.memory_bytes();
+        let (used, free) = vfs::memory::used_and_free(memory as u64, &vfs::memory::read);
         let own = own_memory(this.own.load(Relaxed), used as usize, reserved).max(own_min);
-        let limit = budget((used + free) as usize, own).min(this.limits.client_memory_bytes);
+        // The process can be above a limit that has just been lowered.
+        let available = memory.min((used + free) as usize);
+        let limit = budget(available, own).min(this.limits.client_memory_bytes());
         this.own.store(own, Relaxed);
         this.limit.store(limit, Relaxed);
         let most = limit.saturating_sub(this.lasting.load(Relaxed)) / 4 * 3;
@@ -330,7 +358,7 @@ impl Clients {
 
     /// Returns how much the member's own memory could still grow without clients.
     pub(crate) fn spare_memory(&self) -> usize {
-        (self.budget.limits.memory_bytes / 8 * 7).saturating_sub(self.budget.own.load(Relaxed))
+        (self.budget.limits.memory_bytes() / 8 * 7).saturating_sub(self.budget.own.load(Relaxed))
     }
 
     /// Resizes the budget, and closes stalled connections after a shortage. Returns
@@ -387,7 +415,7 @@ impl Reservation {
             // Others may have exceeded the budget, which is no reason to refuse a modest client.
             let budget = &self.connection.clients.budget;
             let used = budget.own.load(Relaxed) + budget.reserved();
-            let free = (budget.limits.memory_bytes / 16 * 15)
+            let free = (budget.limits.memory_bytes() / 16 * 15)
                 .saturating_sub(used)
                 .min(budget.limit.load(Relaxed));
             if need == Need::Lasting || bytes > SMALL_BYTES || self.connection.held() > free / 32 {
@@ -465,11 +493,66 @@ mod tests {
     const MIB: usize = 1 << 20;
 
     fn connections<const N: usize>() -> [Arc<Connection>; N] {
+        connections_under(Some(30 * MIB))
+    }
+
+    fn connections_under<const N: usize>(ceiling: Option<usize>) -> [Arc<Connection>; N] {
         let config = config::Config::default();
-        let limits = Limits { client_memory_bytes: 30 * MIB, ..Limits::new(&config) };
+        let limits = Limits { client_memory_ceiling: ceiling, ..Limits::new(&config) };
         let clients =
             Arc::new(Clients::new(&config, &limits, 1, Isolation::new(&Default::default())));
         std::array::from_fn(|at| clients.connect(Ends::default(), Some(&at.to_string())))
+    }
+
+    /// Changes the memory limit, and returns the new budget. Other tests use memory of this process
+    /// too, so the budget is between a sixteenth and three quarters of the limit.
+    fn resize(connection: &Connection, memory: usize) -> usize {
+        connection.clients.budget.limits.set_memory_bytes(memory);
+        connection.clients.sweep(0);
+        connection.clients.metrics.memory_limit.get() as usize
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_waiter_continues_when_the_limit_rises_or_when_the_excess_has_drained() {
+        for is_raised in [true, false] {
+            let [holder, waiter] = connections_under(None);
+            resize(&holder, 1024 * MIB);
+            let held = holder.try_reserve(20 * MIB, Need::Ordinary).unwrap();
+            assert!(resize(&holder, 16 * MIB) <= 12 * MIB);
+            let mut waiting = std::pin::pin!(waiter.wait_for_memory(4 * MIB));
+            assert!(tokio::time::timeout(100 * RETRY, &mut waiting).await.is_err());
+            if is_raised {
+                resize(&holder, 1024 * MIB);
+            } else {
+                drop(held);
+            }
+            assert!(tokio::time::timeout(2 * RETRY, &mut waiting).await.is_ok());
+        }
+    }
+
+    #[test]
+    fn the_flag_stays_a_ceiling_when_the_limit_changes() {
+        let [connection] = connections();
+        assert!(resize(&connection, 16 * MIB) <= 12 * MIB);
+        assert_eq!(resize(&connection, 1024 * MIB), 30 * MIB);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_lane_narrows_with_the_limit() {
+        let [greedy, modest] = connections_under(None);
+        let limits = &modest.clients.budget.limits;
+        // Requests need the lane, because more than half of the budget is in use.
+        modest.clients.budget.limit.store(1024 * MIB, Relaxed);
+        let _held = greedy.hold(600 * MIB);
+        modest.clients.budget.measured_at.store(1024 * MIB, Relaxed);
+        let admitted_under = |memory| {
+            limits.set_memory_bytes(memory);
+            let receive = || modest.clone().wait_to_receive(MIB).now_or_never();
+            std::iter::from_fn(receive).map(Result::unwrap).collect::<Vec<_>>().len()
+        };
+        assert_eq!(admitted_under(256 * MIB), 12);
+        assert_eq!(admitted_under(128 * MIB), 6);
+        assert_eq!(admitted_under(512 * MIB), 24);
     }
 
     #[test]

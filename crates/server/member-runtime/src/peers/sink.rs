@@ -40,14 +40,14 @@ impl MemberSink {
     fn is_behind(&self) -> bool {
         let progress = self.0.progress();
         let backlog = progress.peer_bytes() + progress.unsynced() + progress.unapplied();
-        backlog > self.0.limits().backlog_bytes_max
+        backlog > self.0.limits().backlog_bytes_max()
     }
 
     /// Returns whether the backend is so far behind that a follower accepts no more entries. A leader
     /// makes its clients wait for its own backend, but not for those of its followers.
     fn is_backend_behind(&self) -> bool {
         let limits = self.0.limits();
-        let bytes_max = (2 * limits.window_bytes_wait).min(limits.queue_bytes_max);
+        let bytes_max = (2 * limits.window_bytes_wait()).min(limits.queue_bytes_max());
         self.0.store.window.pending_bytes() > bytes_max
     }
 }
@@ -61,7 +61,7 @@ impl Sink for MemberSink {
         messages.retain(|message| self.admit(message));
         let came = messages.len();
         self.0.observers().v2_stats.received(&messages, size_of_message);
-        if self.0.progress().peer_bytes() > self.0.limits().queue_bytes_max {
+        if self.0.progress().peer_bytes() > self.0.limits().queue_bytes_max() {
             return came;
         }
         if self.is_behind() {

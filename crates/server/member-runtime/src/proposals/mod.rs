@@ -258,8 +258,8 @@ impl Proposer {
         }
         let behind =
             self.status.progress.committed().0.saturating_sub(self.status.progress.applied().0);
-        let unflushed = self.window.pending_bytes() > self.status.limits.queue_bytes_max;
-        let unsynced = self.status.progress.unsynced() > self.status.limits.queue_bytes_max;
+        let unflushed = self.window.pending_bytes() > self.status.limits.queue_bytes_max();
+        let unsynced = self.status.progress.unsynced() > self.status.limits.queue_bytes_max();
         if behind > apply_gap_max || unflushed || unsynced {
             return Err(Error::TooManyRequests.into());
         }

@@ -67,7 +67,7 @@ fn readers() -> Arc<RangeReaders> {
 /// Connects to a member whose clients have `budget` bytes.
 fn connect(budget: usize) -> Arc<Connection> {
     let config = config::Config::default();
-    let limits = Limits { client_memory_bytes: budget, ..Limits::new(&config) };
+    let limits = Limits { client_memory_ceiling: Some(budget), ..Limits::new(&config) };
     let clients = Arc::new(Clients::new(&config, &limits, 1, Isolation::new(&Default::default())));
     clients.connect(Ends::default(), None)
 }

@@ -89,6 +89,7 @@ impl ApplyLoop {
         if handle.store.disks.take_snapshot_request() {
             self.applier.request_snapshot();
         }
+        self.applier.cuts.bytes_max = handle.limits().raft_log_bytes_max() as u64;
         self.applier.run(entries, &mut MemberHooks::new(handle, &self.outputs));
         if entries.iter().any(|entry| entry.r#type() == EntryType::EntryConfChange) {
             handle.progress().set_members_changed(self.applier.at().0);
@@ -176,7 +177,7 @@ impl ApplyHooks for MemberHooks<'_> {
         // Admission bounds the size of entries, but not the rows that they turn into.
         let window = &self.handle.store.window;
         let bytes = window.pending_bytes() + 2 * ROW_BYTES * window.pending_ops();
-        if bytes > self.handle.limits().queue_bytes_max {
+        if bytes > self.handle.limits().queue_bytes_max() {
             crate::disk::flush(&self.handle.store);
         }
     }
@@ -231,7 +232,7 @@ impl ApplyHooks for MemberHooks<'_> {
         let handle = self.handle;
         let (backlog, inbox) = (&handle.watch_backlog, &handle.watch);
         if !backlog.try_deliver(inbox, &changes, &handle.shared().store, &handle.watch_stats) {
-            backlog.hand_over(inbox, changes, handle.limits().recent.bytes);
+            backlog.hand_over(inbox, changes, handle.limits().recent().bytes);
         }
     }
 

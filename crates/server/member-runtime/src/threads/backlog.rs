@@ -70,12 +70,17 @@ fn bytes_of(changes: &[Changes]) -> usize {
     events.map(|event| event.kv.0.len() + size_of::<api::event::Event>()).sum()
 }
 
+/// Returns the most memory of one delivery. The hub builds events before they are counted, so this
+/// is only a small part of the clients' memory `budget`.
+pub(super) fn delivery_bytes_max(budget: usize) -> usize {
+    (budget / 32).min(DELIVERY_BYTES_MAX)
+}
+
 impl Backlog {
-    /// Creates the hub, which will be notified of every change after `revision`. It builds events before
-    /// they are counted, so one delivery may take only a small part of the clients' memory `budget`.
+    /// Creates the hub, which will be notified of every change after `revision`.
     pub(super) fn open(&self, revision: i64, budget: usize) {
         let mut hub = WatchHub::new(revision, Budget::ETCD);
-        hub.limit_deliveries((budget / 32).min(DELIVERY_BYTES_MAX));
+        hub.limit_deliveries(delivery_bytes_max(budget));
         *self.lock() = Some(Watchers { hub, outlets: Outlets::default() });
     }
 

@@ -70,6 +70,7 @@ pub(crate) fn run(handle: &Handle, ended: &mpsc::Receiver<()>) {
         let mut state = reversible.state.lock();
         let Some(Start { mirror, .. }) = &mut *state else { return };
         let (before, began) = (facts(handle), Instant::now());
+        mirror.status.limits.bytes_min = handle.limits().raft_log_bytes_max() as u64;
         mirror.inspect(before);
         publish(handle, mirror, before);
         if !handle.progress().stopping()

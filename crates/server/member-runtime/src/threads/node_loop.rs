@@ -120,6 +120,7 @@ impl NodeLoop {
         let is_serving = status.progress.is_ready() && !status.progress.stopping();
         let works = is_serving && store.disks.is_usable() && store.corrupt_rows.reason().is_none();
         self.consensus.set_health(works, |member| status.active_since(member).is_some());
+        self.consensus.limit_bytes(status.limits.raft_bytes());
         match self.consensus.tick(now_ms) {
             Ticked::Passed => {}
             Ticked::Yielding(transferee) => tracing::info!(

@@ -51,7 +51,7 @@ pub(crate) enum StorageEvent {
 pub(crate) fn appended(handle: &Handle, inbox: &Inbox<StorageEvent>) {
     let (queued, growth) = handle.store.window.queued();
     handle.progress().set_db_growth(growth);
-    request_commit(handle, inbox, handle.limits().commits.urgency(queued));
+    request_commit(handle, inbox, handle.limits().urgency(queued));
 }
 
 /// Wakes the storage thread, unless it has already scheduled a commit that is at least as urgent.
@@ -75,6 +75,10 @@ pub(crate) fn run(handle: &Handle, inbox: &Arc<Inbox<StorageEvent>>) {
         inbox.drain([Some(look_at), flush_at, step_at].into_iter().flatten().min(), &mut batch);
         if is_due(Some(look_at)) {
             refresh_size(&handle.store);
+            // If the memory has shrunk, writes may now be waiting for this commit.
+            if handle.limits().urgency(handle.store.window.queued().0) == Urgency::Now {
+                schedule.request(Urgency::Now, now_ms());
+            }
             look_at = Instant::now() + IDLE_LOOK;
         }
         let mut stop = false;
@@ -126,7 +130,7 @@ impl Waiting {
             waited_ms: now_ms - *since_ms,
             grown: size - *least,
             is_scarce: !fits(1)
-                || handle.clients.spare_memory() < handle.limits().memory_bytes / 16,
+                || handle.clients.spare_memory() < handle.limits().memory_bytes() / 16,
             is_awaited: handle.store.compactions.is_awaited(),
         };
         if let Some(reason) = delay.must_end(fits) {

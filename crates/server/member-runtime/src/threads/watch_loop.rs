@@ -18,7 +18,7 @@ use watch::{
 
 use super::{
     Surveyed, WatchCommand,
-    backlog::{Outlets, Watchers},
+    backlog::{Outlets, Watchers, delivery_bytes_max},
 };
 use crate::{common::fatal, handle::Handle};
 
@@ -65,7 +65,7 @@ pub(crate) fn run(handle: &Handle) {
 
     handle
         .watch_backlog
-        .open(handle.shared().store.revision(), handle.limits().client_memory_bytes);
+        .open(handle.shared().store.revision(), handle.limits().client_memory_bytes());
     handle.shared().store.pin_for_watchers(i64::MAX);
     let _close = Close(handle);
     let mut timers =
@@ -75,6 +75,7 @@ pub(crate) fn run(handle: &Handle) {
         handle.watch.drain(deadline, &mut batch);
         let mut watchers = handle.watch_backlog.lock();
         let Watchers { hub, outlets } = watchers.as_mut().expect("the hub was created above");
+        hub.limit_deliveries(delivery_bytes_max(handle.limits().client_memory_bytes()));
         let mut watch = WatchLoop { handle, hub, outlets, timers: &mut timers };
         for command in batch.drain(..) {
             if matches!(command, WatchCommand::Stop) {

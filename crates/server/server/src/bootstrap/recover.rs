@@ -40,7 +40,7 @@ pub(super) fn recover(
         snapshots::remove_covered(&snap_dir, RaftIndex(applied(&*backend)?));
     }
     let at = newest_covered(&*backend, &settings.dir(), records)?;
-    let log_bytes_max = settings.limits.raft_log_bytes_max as u64;
+    let log_bytes_max = settings.limits.raft_log_bytes_max() as u64;
     let keep = Keep::for_restart(RaftIndex(applied(&*backend)?), log_bytes_max);
     let (mut wal, log) =
         Wal::open_keeping(fs.clone(), &settings.wal_dir, &at, wal_options(settings), keep)
@@ -151,7 +151,7 @@ pub(super) fn apply_config(
         lease: lease_options(settings),
         store_checkpoints: settings.config.feature_gates().enabled("LeaseCheckpointPersist"),
         token_ttl_ms: settings.config.auth_token_ttl().saturating_mul(1000),
-        recent: settings.limits.recent,
+        recent: settings.limits.recent(),
         ..apply::Config::new(member, cluster)
     }
 }

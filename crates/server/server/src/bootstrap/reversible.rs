@@ -82,7 +82,7 @@ pub(super) fn open(
     let is_simple = settings.config.auth_token().starts_with("simple");
     let limits = Limits {
         entries_min: settings.limits.snapshot_count,
-        bytes_min: settings.limits.raft_log_bytes_max as u64,
+        bytes_min: settings.limits.raft_log_bytes_max() as u64,
         quota: settings.limits.quota.bytes(),
         token_ttl_ms: is_simple.then(|| settings.config.auth_token_ttl().saturating_mul(1000)),
         retry_ms: RETRY_MS,

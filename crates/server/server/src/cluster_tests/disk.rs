@@ -100,7 +100,7 @@ async fn with_switches(impatient: &[usize]) -> (Rig, Vec<Arc<AtomicBool>>) {
     for number in 1..=3 {
         let mut settings = rig.settings(number);
         settings.fs = Arc::new(StallingFs { is_stalled: switches[number - 1].clone() });
-        settings.limits.backlog_bytes_max = BACKLOG;
+        settings.limits.backlog_ceiling = BACKLOG;
         if impatient.contains(&number) {
             settings.limits.election_timeout = SHORT_ELECTION;
         }

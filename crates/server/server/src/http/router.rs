@@ -175,7 +175,7 @@ impl Application for Router {
 
     fn stream_window(&self) -> usize {
         // Each request that waits for memory holds this much.
-        self.member.limits().client_memory_bytes / 4096
+        self.member.limits().client_memory_bytes() / 4096
     }
 
     fn hold_buffer(&self, bytes: usize) -> Held {

@@ -220,9 +220,8 @@ impl Store {
                     return ControlFlow::Break(());
                 }
             }
-            let (_, events, listing) = group.get_or_insert_with(|| {
-                (revision.main, Vec::new(), Listing::new(self.listed_bytes))
-            });
+            let (_, events, listing) =
+                group.get_or_insert_with(|| (revision.main, Vec::new(), self.listing()));
             if event.kind == EventKind::Put || listing.lists(&event.key) {
                 events.push(event);
             }

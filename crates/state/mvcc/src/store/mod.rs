@@ -16,7 +16,7 @@ mod write;
 
 use std::sync::{
     Arc,
-    atomic::{AtomicBool, AtomicI64, Ordering},
+    atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering},
 };
 
 use api::ids::{LeaseId, Revision};
@@ -27,8 +27,9 @@ use parking_lot::{Mutex, RwLock};
 use crate::{
     ReadError,
     checkpoint::{Origin, seal::Seal},
+    deletions::Listing,
     index::Index,
-    recent::Recent,
+    recent::{Recent, RecentLimits},
     sizes::Sizes,
 };
 
@@ -49,7 +50,7 @@ pub struct Store {
     backend: Arc<dyn Backend>,
     index: Arc<RwLock<Index>>,
     /// The memory up to which the deletions of one transaction are listed as events.
-    listed_bytes: usize,
+    listed_bytes: AtomicUsize,
     recent: RwLock<Recent>,
     /// The last published main revision. It is updated after the ring.
     current: AtomicI64,
@@ -108,6 +109,16 @@ impl Store {
         let removed = self.recent.write().committed(revision);
         // The evicted revisions are freed after the lock is released.
         drop(removed);
+    }
+
+    /// Replaces the limits of the ring of recent revisions. The next commit evicts the excess.
+    pub fn limit_recent(&self, limits: RecentLimits) {
+        self.listed_bytes.store(limits.listed_bytes(), Ordering::Relaxed);
+        self.recent.write().limits = limits;
+    }
+
+    fn listing(&self) -> Listing {
+        Listing::new(self.listed_bytes.load(Ordering::Relaxed))
     }
 
     /// Returns whether the value that was put at `revision` can be read without the backend.

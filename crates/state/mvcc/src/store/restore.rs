@@ -67,7 +67,7 @@ impl Store {
         let store = Store {
             backend,
             index: Arc::new(RwLock::new(index)),
-            listed_bytes: recent.bytes / 8,
+            listed_bytes: recent.listed_bytes().into(),
             recent: RwLock::new(Recent::new(current, recent)),
             current: current.into(),
             compacted: compacted.into(),

@@ -216,6 +216,18 @@ impl Backend for Interrupted {
 
 /// Runs a whole compaction after a read has chosen its keys but before it reads from the backend.
 #[test]
+fn a_commit_evicts_recent_revisions_above_a_lowered_limit() {
+    let Opened { store, .. } = Store::open(Arc::new(MemBackend::new())).unwrap();
+    put(&store, &mut Vec::new(), "a", "value");
+    let revision = api::ids::Revision { main: store.revision(), sub: 0 };
+    store.committed(revision.main);
+    assert!(store.is_in_memory(revision));
+    store.limit_recent(RecentLimits { bytes: 0, ..RecentLimits::default() });
+    store.committed(revision.main);
+    assert!(!store.is_in_memory(revision));
+}
+
+#[test]
 fn a_compaction_in_the_middle_of_a_read_is_noticed() {
     let inner = MemBackend::new();
     let backend = Arc::new(Interrupted { inner: inner.clone(), before_read: Mutex::default() });

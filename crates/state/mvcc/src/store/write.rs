@@ -38,7 +38,7 @@ impl Store {
             main,
             count: 0,
             events: Vec::new(),
-            listing: Listing::new(self.listed_bytes),
+            listing: self.listing(),
             runs: Vec::new(),
             run: None,
             writer,

@@ -82,7 +82,7 @@ pub struct Database {
 /// stays true during a long renewal.
 #[derive(Clone, Debug)]
 pub struct Status {
-    pub(super) limits: Limits,
+    pub limits: Limits,
     pub activity: Arc<Activity>,
     /// The file, or the reason why there is none.
     pub database: Result<Database, String>,

@@ -123,7 +123,7 @@ pub(crate) fn while_full<T>(
         let is_full = matches!(done, Err(backend::Error::Full(_)));
         handle.disks.disk_full.store(is_full, Ordering::Relaxed);
         let may_wait = !handle.status.progress.stopping()
-            && handle.window.pending_bytes() <= handle.status.limits.queue_bytes_max;
+            && handle.window.pending_bytes() <= handle.status.limits.queue_bytes_max();
         if !is_full || !may_wait {
             return done;
         }
