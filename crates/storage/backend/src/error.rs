@@ -20,10 +20,11 @@ pub enum Error {
     Io { action: &'static str, path: PathBuf, source: std::io::Error },
     #[error("write {}: no space left on device", .0.display())]
     Full(PathBuf),
-    /// The file has outgrown the address space of the process.
+    /// The system refuses a memory map that is large enough for the file.
     #[error(
-        "the backend cannot grow beyond {bytes} bytes: the process is out of address space; \
-         raise the limit (`ulimit -v`, LimitAS=)"
+        "the backend cannot grow beyond {bytes} bytes: the system refused a larger memory map; \
+         if the address space is limited (`ulimit -v`, LimitAS=), raise that limit, and otherwise \
+         check the free memory and vm.max_map_count"
     )]
     AddressSpace {
         /// The size of the memory map.

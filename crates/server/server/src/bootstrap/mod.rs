@@ -191,8 +191,8 @@ fn open_store(snap_dir: &Path, settings: &Settings) -> Result<Arc<dyn Backend>> 
         tracing::warn!(
             "quota-bytes" = quota,
             "store-bytes-max" = backend.map_bytes(),
-            "the address space limit is too low for a backend as large as the quota; raise the \
-             limit (`ulimit -v`, LimitAS=)"
+            "the address space is too small for a backend as large as the quota; if it is limited \
+             (`ulimit -v`, LimitAS=), raise that limit, and otherwise lower --quota-backend-bytes"
         );
     }
     if settings.config.memory_mlock() {

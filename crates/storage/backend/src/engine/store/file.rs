@@ -246,22 +246,31 @@ impl Backend for Arc<DataFile> {
     }
 }
 
-/// Opens the file with a map of the requested size, or a smaller one if address space is limited.
+/// Opens the file with a map of the requested size, or a smaller one if the system refuses that.
 fn open_env(path: &Path, options: LmdbOptions, used: usize) -> Result<Env<WithoutTls>, Error> {
     let least = used.saturating_add(options.map_size.min(MAP_STEP_BYTES));
-    let map_size = space::affordable(options.map_size.max(least), least);
-    let opened = readers::with_table(path, options.max_readers, |path, flags| {
+    let mut map_size = space::affordable(options.map_size.max(least), least);
+    loop {
+        match open_with_map(path, options.max_readers, map_size) {
+            Err(heed::Error::Io(source)) if source.raw_os_error() == Some(libc::ENOMEM) => {
+                if map_size == least {
+                    return Err(Error::AddressSpace { bytes: used });
+                }
+                // Free addresses may not be enough: QEMU counts the map of a file as memory.
+                map_size = (map_size / 2).max(least);
+            }
+            opened => return opened.map_err(|error| space::write_error(path, error)),
+        }
+    }
+}
+
+fn open_with_map(path: &Path, max_readers: u32, map_size: usize) -> heed::Result<Env<WithoutTls>> {
+    readers::with_table(path, max_readers, |path, flags| {
         let mut open = EnvOpenOptions::new().read_txn_without_tls();
-        open.map_size(round_up(map_size)).max_readers(options.max_readers).max_dbs(DATABASES_MAX);
+        open.map_size(round_up(map_size)).max_readers(max_readers).max_dbs(DATABASES_MAX);
         // SAFETY: Nothing else may modify the file while it is mapped. This process holds `LOCK` and
         // writes only through LMDB, and no unsafe flag is set.
         unsafe { open.flags(flags).open(path) }
-    });
-    opened.map_err(|error| match error {
-        heed::Error::Io(source) if source.raw_os_error() == Some(libc::ENOMEM) => {
-            Error::AddressSpace { bytes: used }
-        }
-        error => space::write_error(path, error),
     })
 }
 
