@@ -98,7 +98,14 @@ pub(crate) fn quoted(path: &Path) -> String {
 
 /// Returns whether this thread has the permissions in `mode` for a path.
 pub(crate) fn is_accessible(path: &Path, mode: Access) -> bool {
-    rustix::fs::accessat(CWD, path, mode, AtFlags::EACCESS).is_ok()
+    match rustix::fs::accessat(CWD, path, mode, AtFlags::EACCESS) {
+        // Old kernels and container runtimes reject `faccessat2`. The older call checks the real
+        // user, and also answers EPERM for an immutable file.
+        Err(rustix::io::Errno::NOSYS | rustix::io::Errno::PERM) => {
+            rustix::fs::access(path, mode).is_ok()
+        }
+        checked => checked.is_ok(),
+    }
 }
 
 /// Lists a path and everything below it that can be read. Links are not followed.
