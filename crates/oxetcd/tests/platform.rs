@@ -3,7 +3,7 @@
 use std::{io, os::unix::process::CommandExt as _, process::Command};
 
 use cluster::process::{self, Signal, stopped_gracefully};
-use libc::{BPF_ABS, BPF_JEQ, BPF_JMP, BPF_LD, BPF_RET, BPF_W, c_ulong};
+use libc::{BPF_ABS, BPF_JEQ, BPF_JGE, BPF_JMP, BPF_LD, BPF_RET, BPF_W, c_ulong};
 use rustix::process::{Pid, kill_process};
 use tempfile::TempDir;
 
@@ -11,17 +11,29 @@ use crate::process::{Process, await_text, free_ports, lone_member, oxetcd};
 
 const SERVES: &str = "ready to serve client requests";
 
+/// The offsets of a system call's number and of its first argument in the input of a seccomp filter.
+const CALL: u32 = 0;
+const ARGUMENTS: u32 = 16;
+
 /// Makes a system call fail with `errno`, either always or for one value of its first argument.
 fn deny(command: &mut Command, call: libc::c_long, argument: Option<i32>, errno: i32) {
+    let mut conditions = vec![(CALL, BPF_JEQ, call as u32)];
+    conditions.extend(argument.map(|value| (ARGUMENTS, BPF_JEQ, value as u32)));
+    deny_if(command, &conditions, errno);
+}
+
+/// Makes the system calls fail that meet all conditions. Each condition is the offset of a word, a
+/// comparison and a value.
+fn deny_if(command: &mut Command, conditions: &[(u32, u32, u32)], errno: i32) {
     let step = |code: u32, jf, k| libc::sock_filter { code: code as u16, jt: 0, jf, k };
-    let mut steps = [
-        step(BPF_LD | BPF_W | BPF_ABS, 0, 0),
-        step(BPF_JMP | BPF_JEQ, 3, call as u32),
-        step(BPF_LD | BPF_W | BPF_ABS, 0, 16),
-        step(BPF_JMP | BPF_JEQ, u8::from(argument.is_some()), argument.unwrap_or(0) as u32),
-        step(BPF_RET, 0, libc::SECCOMP_RET_ERRNO | errno as u32),
-        step(BPF_RET, 0, libc::SECCOMP_RET_ALLOW),
-    ];
+    let mut steps = Vec::new();
+    for (at, (offset, comparison, value)) in conditions.iter().enumerate() {
+        let to_last_step = 2 * (conditions.len() - at) as u8 - 1;
+        steps.push(step(BPF_LD | BPF_W | BPF_ABS, 0, *offset));
+        steps.push(step(BPF_JMP | comparison, to_last_step, *value));
+    }
+    steps.push(step(BPF_RET, 0, libc::SECCOMP_RET_ERRNO | errno as u32));
+    steps.push(step(BPF_RET, 0, libc::SECCOMP_RET_ALLOW));
     let install = move || {
         rustix::thread::set_no_new_privs(true)?;
         let filter = libc::sock_fprog { len: steps.len() as u16, filter: steps.as_mut_ptr() };
@@ -121,6 +133,78 @@ fn a_member_starts_with_limited_address_space() {
         let script = format!(r#"ulimit -v {kib} && exec "$0" "$@""#);
         command.args(["-c", &script, env!("CARGO_BIN_EXE_oxetcd")]);
         let (_dir, _child) = start(command, &member_arguments(), SERVES);
+    }
+}
+
+/// Returns the program on a system that refuses the shared maps that meet a further condition.
+fn refusing_shared_maps(condition: (u32, u32, u32)) -> Command {
+    let mut command = oxetcd();
+    let is_map = (CALL, BPF_JEQ, libc::SYS_mmap as u32);
+    let is_shared = (ARGUMENTS + 3 * 8, BPF_JEQ, libc::MAP_SHARED as u32);
+    deny_if(&mut command, &[is_map, is_shared, condition], libc::ENOMEM);
+    command
+}
+
+#[test]
+fn a_member_serves_where_large_maps_of_files_are_refused() {
+    // This is the upper half of the length.
+    let from_4_gib = (ARGUMENTS + 8 + 4, BPF_JGE, 1);
+    let (_dir, _child) = start(refusing_shared_maps(from_4_gib), &member_arguments(), SERVES);
+}
+
+#[test]
+fn a_member_that_gets_no_map_does_not_blame_a_limit_alone() {
+    let is_read_only = (ARGUMENTS + 2 * 8, BPF_JEQ, libc::PROT_READ as u32);
+    let advice = "otherwise check the free memory";
+    let (_dir, mut child) = start(refusing_shared_maps(is_read_only), &member_arguments(), advice);
+    assert_eq!(child.wait_blocking().unwrap().code(), Some(1));
+}
+
+/// Returns the program on a system that answers newer and optional system calls with `errno`, and
+/// whose file system cannot reserve space.
+fn without_optional_calls(errno: i32) -> Command {
+    let mut command = oxetcd();
+    let calls = [
+        libc::SYS_close_range,
+        libc::SYS_faccessat2,
+        libc::SYS_mincore,
+        libc::SYS_sched_getattr,
+        libc::SYS_statx,
+        libc::SYS_sync_file_range,
+    ];
+    for call in calls {
+        deny(&mut command, call, None, errno);
+    }
+    let is_control = (CALL, BPF_JEQ, libc::SYS_fcntl as u32);
+    let is_lock = (ARGUMENTS + 8, BPF_JEQ, libc::F_OFD_SETLK as u32);
+    deny_if(&mut command, &[is_control, is_lock], errno);
+    deny(&mut command, libc::SYS_fallocate, None, libc::EOPNOTSUPP);
+    command
+}
+
+#[test]
+fn a_member_serves_and_is_exported_without_optional_system_calls() {
+    // Old kernels answer with the first error, and old container runtimes with the second.
+    for errno in [libc::ENOSYS, libc::EPERM] {
+        let data = TempDir::new().unwrap();
+        let data_dir = format!("--data-dir={}", data.path().join("data").display());
+        let mut arguments = member_arguments();
+        let url = arguments.last().unwrap().split_once('=').unwrap().1.to_owned();
+        arguments.push(data_dir.clone());
+        let ctl = |words: &[&str]| {
+            let mut ctl = without_optional_calls(errno);
+            ctl.args(["ctl", "--endpoints", &url]).args(words).envs(process::PATIENT_ETCDCTL);
+            process::stdout_of(&mut ctl).unwrap()
+        };
+        let first = start(without_optional_calls(errno), &arguments, SERVES);
+        ctl(&["put", "key", "value"]);
+        ctl(&["defrag"]);
+        drop(first);
+        let mut export = without_optional_calls(errno);
+        export.args(["utl", "export", "--target-version=3.7", &data_dir]);
+        process::stdout_of(&mut export).unwrap();
+        let _second = start(without_optional_calls(errno), &arguments, SERVES);
+        assert_eq!(ctl(&["get", "key", "--print-value-only"]).trim(), "value");
     }
 }
 
