@@ -1,7 +1,10 @@
 package main
 
 import (
+	"cmp"
 	"errors"
+	"fmt"
+	"sync"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -101,6 +104,75 @@ func keepAlive(e *env) error {
 	for range answers {
 	}
 	return errors.Join(e.ctx.Err(), want("TTL of one renewal", once.TTL, ttl))
+}
+
+// manyLeases takes up all leases at once, as a client does that has lost its connection, and writes and
+// watches on the same connection meanwhile. It leaves the leases to expire, which saves time.
+func manyLeases(e *env) error {
+	// So many small messages exceed the default limit of the server's HTTP/2 library, which ends the connection.
+	const count, workers, ttl = 10_000, 250, 3600
+	ids, failures := make([]clientv3.LeaseID, count), make([]error, workers)
+	var granting sync.WaitGroup
+	for worker := range workers {
+		granting.Go(func() {
+			for i := worker; i < count; i += workers {
+				lease, err := e.c.Grant(e.ctx, ttl)
+				if err != nil {
+					failures[worker] = err
+					return
+				}
+				ids[i] = lease.ID
+			}
+		})
+	}
+	granting.Wait()
+	if err := cmp.Or(failures...); err != nil {
+		return err
+	}
+	if err := e.settle(); err != nil {
+		return err
+	}
+	start, err := e.c.Get(e.ctx, e.p)
+	if err != nil {
+		return err
+	}
+	events := e.c.Watch(e.ctx, e.p+"a", clientv3.WithRev(start.Header.Revision+1))
+	var unanswered []<-chan *clientv3.LeaseKeepAliveResponse
+	for _, id := range ids {
+		answers, err := e.c.KeepAlive(e.ctx, id)
+		if err != nil {
+			return err
+		}
+		unanswered = append(unanswered, answers)
+	}
+	for len(unanswered) > 0 {
+		select {
+		case answer := <-unanswered[0]:
+			if answer == nil || answer.TTL != ttl {
+				return fmt.Errorf("a lease was not kept alive: got %v", answer)
+			}
+			unanswered = unanswered[1:]
+		default:
+			if err := e.put("a", ""); err != nil {
+				return fmt.Errorf("put with %d renewals unanswered: %w", len(unanswered), err)
+			}
+			if err := want("events of a put", len((<-events).Events), 1); err != nil {
+				return err
+			}
+		}
+	}
+	all, err := e.c.Leases(e.ctx)
+	if err != nil {
+		return err
+	}
+	gone := map[clientv3.LeaseID]bool{}
+	for _, id := range ids {
+		gone[id] = true
+	}
+	for _, lease := range all.Leases {
+		delete(gone, lease.ID)
+	}
+	return want("leases gone from the server", len(gone), 0)
 }
 
 func expiry(e *env) error {

@@ -1,8 +1,6 @@
 // Command go runs the Go client of etcd against a cluster and checks what it gets.
 //
 // Usage: go [-cacert F -cert F -key F] [-through-proxy] ENDPOINT,ENDPOINT...
-// With -logins N it measures N clients that log in at once instead, on a member without users.
-// With -leases N it keeps N leases alive through one endpoint for -seconds S and says how many were lost.
 // With -restart it checks what survives a rolling restart, which its caller performs.
 // Each check of each run has a prefix of its own. Exits non-zero after the first failure.
 package main
@@ -69,6 +67,7 @@ var checks = []struct {
 	{"maintenance", maintenance, false},
 	{"snapshot", snapshots, false},
 	{"auth", auth, false},
+	{"many leases", manyLeases, false},
 }
 
 func main() {
@@ -77,9 +76,6 @@ func main() {
 	key := flag.String("key", "", "its key")
 	proxied := flag.Bool("through-proxy", false, "leave out what a gRPC proxy does not serve")
 	only := flag.String("only", "", "run this check alone")
-	storm := flag.Int("logins", 0, "measure so many clients that log in at once")
-	leases := flag.Int("leases", 0, "keep so many leases alive and count those that are lost")
-	seconds := flag.Int("seconds", 120, "for how long")
 	restarts := flag.Bool("restart", false, "check what survives a rolling restart")
 	flag.Parse()
 	security, err := tlsConfig(*cacert, *cert, *key)
@@ -87,18 +83,6 @@ func main() {
 		fail("TLS", err)
 	}
 	endpoints := strings.Split(flag.Arg(0), ",")
-	if *storm > 0 {
-		if err := logins(endpoints[0], *storm); err != nil {
-			fail("logins", err)
-		}
-		return
-	}
-	if *leases > 0 {
-		if err := keepers(endpoints[0], *leases, time.Duration(*seconds)*time.Second); err != nil {
-			fail("leases", err)
-		}
-		return
-	}
 	if *restarts {
 		if err := restart(endpoints); err != nil {
 			fail("restart", err)
