@@ -1,6 +1,6 @@
 // Command large measures operations on a store that is far larger than the memory, and prints a Markdown table.
 //
-//	large -oxetcd PATH [-etcd PATH] [-only SERVER] [-size GB] [-steps a,b] [-full] [-dir DIR] [-keep]
+//	large -oxetcd PATH [-etcd PATH] [-only SERVER] [-size GB] [-steps a,b] [-full] [-dir DIR] [-keep] [-targets=false]
 //
 // It exits with 1 if oxetcd fails a step or misses a target.
 // It needs root, cgroups, losetup, mkfs.ext4 and fstrim. `docs/reference/performance.md` describes the method.
@@ -33,6 +33,7 @@ var (
 	dir         = flag.String("dir", "/var/tmp/oxetcd-large", "the `directory` for the disks and the server logs")
 	steps       = flag.String("steps", allSteps, "the `list` of steps to measure")
 	full        = flag.Bool("full", false, "run every step but defrag before the compaction, which needs more space")
+	targets     = flag.Bool("targets", true, "judge oxetcd's times, which a small store or a shared machine cannot meet")
 	keep        = flag.Bool("keep", false, "keep oxetcd's store in -dir, where the next run finds it")
 	etcdLimit   = flag.Duration("etcd-limit", 3*time.Minute, "the time limit of each of etcd's steps")
 	oxetcdLimit = flag.Duration("oxetcd-limit", 20*time.Minute, "the time limit of each of oxetcd's steps")

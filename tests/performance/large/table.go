@@ -47,8 +47,8 @@ func (r *row) problem() string {
 	if r.failure != "" || r.server != "oxetcd" {
 		return strings.NewReplacer("\n", " ", "|", `\|`).Replace(r.failure)
 	}
-	return list(when(r.needed > 0 && !r.paced && r.ratio() > maxRatio, "too slow"),
-		when(len(r.puts) > 0 && r.p99() >= maxP99, "put p99 too high"), when(r.errors > 0, "puts failed"))
+	return list(when(*targets && r.needed > 0 && !r.paced && r.ratio() > maxRatio, "too slow"),
+		when(*targets && len(r.puts) > 0 && r.p99() >= maxP99, "put p99 too high"), when(r.errors > 0, "puts failed"))
 }
 
 func (r *row) String() string {
