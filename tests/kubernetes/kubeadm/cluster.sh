@@ -23,8 +23,8 @@ timeouts: {controlPlaneComponentHealthCheck: 10m, kubeletHealthCheck: 10m, kuber
 END
 }
 
-# init SETTINGS: runs kubeadm init on node 0, with further fields of the ClusterConfiguration.
-init() {
+# configure_init SETTINGS: writes node 0's /root/kubeadm.yaml, with further fields of the ClusterConfiguration.
+configure_init() {
   cat >"$WORK/node0/root/kubeadm.yaml" <<END
 apiVersion: kubeadm.k8s.io/v1beta4
 kind: InitConfiguration
@@ -54,6 +54,11 @@ evictionHard: {nodefs.available: 100Mi}
 featureGates: {KubeletCrashLoopBackOffMax: true}
 crashLoopBackOff: {maxContainerRestartPeriod: 10s}
 END
+}
+
+# init SETTINGS: runs kubeadm init on node 0.
+init() {
+  configure_init "$1"
   quietly on 0 kubeadm init --config /root/kubeadm.yaml --upload-certs
 }
 

@@ -27,9 +27,7 @@ END
   rm -r "$WORK/packing"
 }
 
-# pack_images ETCD TOOLS
-pack_images() {
-  local name
+pack_pause() {
   # With an argument, as in the health check of `kubeadm upgrade`, the program exits at once.
   cc -xc -o "$WORK/pause" - <<'END'
 #include <signal.h>
@@ -37,12 +35,24 @@ pack_images() {
 int main(int count, char **arguments) { signal(SIGTERM, _exit); while (count == 1) pause(); }
 END
   pack registry.k8s.io/pause:3.10.1 "$WORK/pause"
+}
+
+# pack_control_plane TOOLS
+pack_control_plane() {
+  local name
+  for name in kube-apiserver kube-controller-manager kube-scheduler; do
+    pack "registry.k8s.io/$name:$KUBERNETES" "$1/$name"
+  done
+}
+
+# pack_images ETCD TOOLS
+pack_images() {
+  local name
+  pack_pause
   pack $ETCD_IMAGE "$1" "${1%/*}/etcdctl"
   if [ -n "${EARLIER_OXETCD:-}" ]; then
     for name in etcd etcdctl; do ln -sr "$EARLIER_OXETCD" "$WORK/$name"; done
     pack $EARLIER_IMAGE "$WORK"/{etcd,etcdctl}
   fi
-  for name in kube-apiserver kube-controller-manager kube-scheduler; do
-    pack "registry.k8s.io/$name:$KUBERNETES" "$2/$name"
-  done
+  pack_control_plane "$2"
 }

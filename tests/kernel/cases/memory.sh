@@ -1,0 +1,6 @@
+# shellcheck shell=bash
+# memory/FILE/TEST: runs one test of the package `cluster`, with its limits in memory.max or memory.high.
+
+OXETCD_BIN=/opt/oxetcd/oxetcd OXETCD_REFERENCE_ETCD=/opt/etcd/etcd OXETCD_MEMORY_LIMIT_FILE=memory.${1%%/*} \
+  /opt/tests --ignored --nocapture --color=never --exact "${1#*/}" | tee result
+grep -q '^test result: ok. 1 passed' result
