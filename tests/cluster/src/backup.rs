@@ -2,13 +2,9 @@
 //! deleted, and the cluster is restored from its backup to a point in time in the middle of the
 //! run. The acknowledged writes determine which keys it must have.
 
-pub mod figures;
-pub mod moto;
-
 use std::{
     collections::BTreeMap,
     fmt,
-    path::Path,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -22,10 +18,11 @@ use tokio::task::JoinSet;
 use tokio_stream::StreamExt as _;
 
 use crate::{
+    binary::Binary,
     cluster::{Cluster, READY_LIMIT, until},
     connection::{Connection, Server},
     http,
-    process::{Process, command, stdout_of},
+    process::{PATIENT_ETCDCTL, command, stdout_of},
     requests::{put_request, range_request, watch_request},
 };
 
@@ -219,17 +216,18 @@ async fn covers(cluster: &Cluster, moment_ms: u64) -> Result<()> {
 
 /// Restores a member's data directory from the backup, and returns the command's output.
 fn restore(cluster: &mut Cluster, slot: usize, what: &[&str]) -> Result<String> {
-    let initial_cluster = cluster.initial_cluster(&cluster.configured());
-    let member = cluster.member(slot);
-    stdout_of(
-        command(&member.binary.path)
-            .args(["utl", "restore"])
-            .args(what)
-            .args(["--name", &member.name(), "--initial-advertise-peer-urls", member.peer_url()])
-            .args(["--initial-cluster", &initial_cluster])
-            .arg("--data-dir")
-            .arg(member.data_dir()),
-    )
+    let mut etcdutl = command(&cluster.member(slot).binary.path);
+    stdout_of(etcdutl.args(["utl", "restore"]).args(what).args(restore_flags(cluster, slot)))
+}
+
+/// Returns the flags that tell a restore which member it creates.
+fn restore_flags(cluster: &mut Cluster, slot: usize) -> [String; 4] {
+    [
+        format!("--name={}", cluster.member(slot).name()),
+        format!("--initial-advertise-peer-urls={}", cluster.member(slot).peer_url()),
+        format!("--initial-cluster={}", cluster.initial_cluster(&cluster.configured())),
+        cluster.data_dir_flag(slot),
+    ]
 }
 
 /// Lists the clients' keys in pages at one revision, as Kubernetes does. Returns them with that
@@ -292,30 +290,22 @@ async fn check_watch_must_relist(
     Ok(())
 }
 
-/// Saves and restores a member's snapshot with etcd's own tools from the directory `tools`, and
-/// checks that a real etcd then lists the same keys. Returns the number of keys.
-pub async fn hand_to_etcd(cluster: &mut Cluster, tools: &Path) -> Result<usize> {
+/// Saves and restores a snapshot of the only member with the etcdctl that is next to `etcd`, and
+/// checks that `etcd` then lists the same keys at the same revision.
+pub async fn hand_to_etcd(cluster: &mut Cluster, etcd: &Binary) -> Result<()> {
     let ours = list_all(&cluster.connection(0)).await?;
+    let etcdctl = etcd.path.with_file_name("etcdctl");
     let file = cluster.directory.join("snapshot.db");
     let save = ["--endpoints", &cluster.server(0).address, "snapshot", "save"];
-    stdout_of(command(tools.join("etcdctl")).args(save).arg(&file))?;
-    cluster.configured().into_iter().for_each(|slot| cluster.member(slot).kill());
-    let member = cluster.member(0);
-    std::fs::remove_dir_all(member.data_dir())?;
-    let mut etcdutl = command(tools.join("etcdutl"));
-    etcdutl.args(["snapshot", "restore"]).arg(&file).arg("--data-dir").arg(member.data_dir());
-    stdout_of(&mut etcdutl)?;
-    let mut arguments = member.arguments()?;
-    arguments.retain(|flag| !flag.starts_with("--backup"));
-    let mut etcd = command(tools.join("etcd"));
-    etcd.args(arguments);
-    let _etcd = Process::start(etcd, &member.log_path())?;
-    let same = async || {
-        ensure!(list_all(&cluster.connection(0)).await? == ours, "etcd lists other keys");
-        Ok(())
-    };
-    until(same, READY_LIMIT).await?;
-    Ok(ours.0.len())
+    stdout_of(command(&etcdctl).envs(PATIENT_ETCDCTL).args(save).arg(&file))?;
+    cluster.member(0).wipe()?;
+    let mut restore = command(&etcdctl);
+    restore.args(["snapshot", "restore"]).arg(&file).args(restore_flags(cluster, 0));
+    stdout_of(&mut restore)?;
+    cluster.member(0).install(etcd);
+    cluster.start(0).await?;
+    ensure!(list_all(&cluster.connection(0)).await? == ours, "etcd lists other keys");
+    Ok(())
 }
 
 /// Watches from `revision + 1`, and returns the first response that has events or reports a

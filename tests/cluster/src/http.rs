@@ -139,7 +139,7 @@ pub async fn ask(host: &str, line: &str, headers: &[(&str, &str)], body: &str) -
     Exchange::open(host, line, headers, Some(body)).await?.whole().await
 }
 
-/// Returns the value of a series without labels in the `/metrics` of `host:port`.
+/// Returns the value of a series in the `/metrics` of `host:port`. `name` includes any labels.
 pub async fn metric<T: FromStr>(host: &str, name: &str) -> Result<T> {
     let page = ask(host, "GET /metrics", &[], "").await?.body;
     let value = page.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));

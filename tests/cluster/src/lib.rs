@@ -16,7 +16,7 @@
 //! | [`load`] | Clients that record their requests and responses |
 //! | [`history`] | Checkers for linearizability, watches and leases |
 //! | [`judgement`] | Collects the record of a load, and runs the checkers on it |
-//! | [`measure`] | Measures put latency |
+//! | [`measure`] | Fills a backend with incompressible values |
 //! | [`chaos`] | Random faults under load |
 //! | [`torture`] | Seeded schedules of faults, repairs and restores, checked against a model |
 //! | [`upgrade`] | Rolling upgrades and downgrades under load |

@@ -1,7 +1,5 @@
 //! Drills in which a cluster loses its quorum, and is recovered with `etcdutl recover`.
 
-use std::time::{Duration, Instant};
-
 use anyhow::{Result, ensure};
 use api::{authpb::UserAddOptions, etcdserverpb as pb};
 
@@ -11,7 +9,8 @@ use crate::{
     measure, process,
 };
 
-/// The size of the values that fill the backend.
+/// The number and the size of the values that fill the backend.
+const VALUES: u32 = 100;
 const VALUE_BYTES: usize = 10_000;
 /// The user `nobody`.
 const NOBODY: u32 = 65534;
@@ -34,13 +33,11 @@ pub fn etcdutl(
 }
 
 /// Fills a cluster. Returns the slot of a follower, the revision, and its hash.
-async fn fill(cluster: &mut Cluster, megabytes: u32) -> Result<(usize, i64, u32)> {
+async fn fill(cluster: &mut Cluster) -> Result<(usize, i64, u32)> {
     let leader = cluster.wait_leader(READY_LIMIT).await?;
-    let count = megabytes.saturating_mul((1_000_000 / VALUE_BYTES) as u32);
     // An election fails the puts that are in flight.
-    let fill = async || {
-        Ok(measure::fill(cluster.connection(leader), 16, count, VALUE_BYTES).await.map(drop)?)
-    };
+    let fill =
+        async || Ok(measure::fill(cluster.connection(leader), 16, VALUES, VALUE_BYTES).await?);
     until(fill, READY_LIMIT).await?;
     let (revision, hash) = cluster.wait_equal(5 * READY_LIMIT).await?;
     let survivor = (leader + 1) % cluster.configured().len();
@@ -49,31 +46,20 @@ async fn fill(cluster: &mut Cluster, megabytes: u32) -> Result<(usize, i64, u32)
     Ok((survivor, revision, hash))
 }
 
-/// Fills a cluster, kills all members except one follower, and recovers from that one. If `stopped`
-/// is set, the follower is killed too. Returns its slot, and the time from the kills to the first
-/// accepted write. Fails if the recovery has changed the history.
-pub async fn drill(
-    cluster: &mut Cluster,
-    megabytes: u32,
-    stopped: bool,
-) -> Result<(usize, Duration)> {
-    let (survivor, revision, hash) = fill(cluster, megabytes).await?;
-
-    let began = Instant::now();
-    for slot in cluster.running().into_iter().filter(|slot| stopped || *slot != survivor) {
+/// Fills a cluster, kills all members except one follower, and recovers from that one. Returns its
+/// slot. Fails if the recovery has changed the history.
+pub async fn drill(cluster: &mut Cluster) -> Result<usize> {
+    let (survivor, revision, hash) = fill(cluster).await?;
+    for slot in cluster.running().into_iter().filter(|slot| *slot != survivor) {
         cluster.member(slot).kill();
     }
     let (done, printed) = etcdutl(cluster, "recover --yes", &[survivor], "")?;
     ensure!(done && printed.contains("Recovered"), "{printed}");
-    if stopped {
-        cluster.member(survivor).start()?;
-    }
     let put = async || Ok(cluster.connection(survivor).put("recovered", "yes").await.map(drop)?);
     until(put, READY_LIMIT).await?;
-    let took = began.elapsed();
     let found = cluster.connection(survivor).hash_kv(revision).await?.hash;
     ensure!(found == hash, "the history up to revision {revision} has changed");
-    Ok((survivor, took))
+    Ok(survivor)
 }
 
 pub fn is_root() -> bool {
@@ -125,17 +111,16 @@ pub async fn wait_for_voters(cluster: &Cluster, slot: usize, count: usize) -> Re
     until(look, 3 * READY_LIMIT).await
 }
 
-/// Loses two members of a [`production`] cluster, and runs `etcdutl recover` once. `wiped` of the two return
-/// empty, before the command unless the survivor is `stopped` too, and the others return with their data after
-/// it. Returns the survivor's slot and the time from the command to three voters.
+/// Loses two members of a [`production`] cluster, and runs `etcdutl recover` once. `wiped` of the
+/// two return empty, before the command unless the survivor is `stopped` too, and the others return
+/// with their data after it. Returns the survivor's slot once the cluster has three voters.
 pub async fn drill_to_three_voters(
     cluster: &mut Cluster,
-    megabytes: u32,
     stopped: bool,
     wiped: usize,
-) -> Result<(usize, Duration)> {
+) -> Result<usize> {
     enable_auth(cluster).await?;
-    let (survivor, revision, hash) = fill(cluster, megabytes).await?;
+    let (survivor, revision, hash) = fill(cluster).await?;
     let lost = [(survivor + 1) % 3, (survivor + 2) % 3];
     lost.into_iter()
         .chain(stopped.then_some(survivor))
@@ -148,21 +133,17 @@ pub async fn drill_to_three_voters(
         }
     }
 
-    let began = Instant::now();
     let (done, printed) = etcdutl(cluster, "recover --yes", &[survivor], "")?;
     ensure!(done && printed.contains("Recovered"), "{printed}");
     if stopped {
         cluster.restart(survivor).await?;
     }
-    println!("[{:.1?}] the survivor serves", began.elapsed());
     for slot in lost {
         if !cluster.member(slot).is_running() {
             cluster.member(slot).start()?;
         }
     }
     wait_for_voters(cluster, survivor, 3).await?;
-    let took = began.elapsed();
-    println!("[{took:.1?}] the cluster has three voters");
 
     for slot in 0..3 {
         let put = async || Ok(cluster.connection(slot).put("recovered", "yes").await.map(drop)?);
@@ -172,5 +153,5 @@ pub async fn drill_to_three_voters(
         let found = cluster.connection(slot).hash_kv(revision).await?.hash;
         ensure!(found == hash, "slot {slot} has another history up to revision {revision}");
     }
-    Ok((survivor, took))
+    Ok(survivor)
 }

@@ -1,4 +1,4 @@
-//! Short runs of the chaos test. Start long ones with `cargo run -p cluster --bin chaos`.
+//! Short runs of the chaos test. `cargo xtask torture` injects the same faults for longer.
 
 use std::time::Duration;
 

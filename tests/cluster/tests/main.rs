@@ -11,6 +11,8 @@ mod large_store;
 mod leases;
 mod members;
 mod memory;
+mod metrics;
+mod mixed;
 mod network;
 mod operations;
 mod same_limit;

@@ -3,7 +3,10 @@
 //! Every test must also pass if `OXETCD_BIN` names a real etcd.
 
 use anyhow::{Context, Result, ensure};
-use cluster::cluster::{Cluster, Options, READY_LIMIT, patiently};
+use cluster::{
+    cluster::{Cluster, Options, READY_LIMIT, patiently},
+    measure,
+};
 
 /// Checks the value of a key with a linearizable read on every running member.
 async fn expect(cluster: &Cluster, key: &str, value: &str) -> Result<()> {
@@ -136,6 +139,27 @@ fn a_wiped_member_is_replaced() -> Result<()> {
         ensure!(cluster.id_of(2).await? != old, "the wiped member has its old id");
         expect(cluster, "key", "value").await?;
         cluster.wait_equal(READY_LIMIT).await?;
+        Ok(())
+    })
+}
+
+#[test]
+fn a_member_that_is_within_the_raft_log_catches_up_without_a_snapshot() -> Result<()> {
+    let mut options = Options::under_test(3)?.steady();
+    options.flags.extend(options.binaries[0].short_log_flags(100, 1000));
+    Cluster::with(options, async |cluster| {
+        let leader = cluster.wait_leader(READY_LIMIT).await?;
+        let away = cluster.follower(leader)?;
+        cluster.member(away).kill();
+        measure::fill(cluster.connection(leader), 16, 300, 1024).await?;
+        cluster.trim_raft_logs(None).await?;
+        cluster.member(away).start()?;
+        // None of the puts during the catch-up may fail.
+        measure::fill(cluster.connection(leader), 1, 100, 1024).await?;
+        cluster.wait_ready(READY_LIMIT).await?;
+        cluster.wait_equal(READY_LIMIT).await?;
+        ensure!(cluster.wait_leader(READY_LIMIT).await? == leader, "the leadership moved");
+        ensure!(!cluster.member(away).log().contains("applied snapshot"), "it got a snapshot");
         Ok(())
     })
 }

@@ -255,6 +255,16 @@ async fn the_metrics_of_dashboards_and_alerts_exist() -> Result<()> {
     assert_eq!(count("grpc_server_handled_total", "Campaign", Some("Unavailable")), 0.0);
     assert_eq!(count("grpc_server_msg_sent_total", "Put", None), 1.0);
     assert_eq!(count("grpc_server_msg_received_total", "Range", None), 1.0);
+    // The panels and alerts select calls by these values.
+    for (service, kind) in [("KV", "unary"), ("Watch", "bidi_stream"), ("Lease", "bidi_stream")] {
+        let service = format!("etcdserverpb.{service}");
+        for name in ["grpc_server_started_total", "grpc_server_handled_total"] {
+            let mut labels = found[name].samples.iter().map(|(labels, _)| labels);
+            let is_found =
+                labels.any(|it| it["grpc_service"] == service && it["grpc_type"] == kind);
+            assert!(is_found, "{name} has no {kind} call of {service}");
+        }
+    }
     Ok(())
 }
 

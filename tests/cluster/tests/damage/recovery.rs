@@ -62,7 +62,7 @@ fn replace(cluster: &mut Cluster, slot: usize, peer: usize) -> Result<(bool, Str
 #[test]
 fn a_running_survivor_of_three_is_recovered_and_the_old_members_are_refused() -> Result<()> {
     Cluster::with(members(3)?, async |cluster| {
-        let (survivor, _) = drill(cluster, 1, false).await?;
+        let survivor = drill(cluster).await?;
         ensure!(cluster.member(survivor).data_dir().join("member.before-recovery/wal").is_dir());
         expect(etcdutl(cluster, "recover --yes", &[survivor], "")?, true, &["nothing to recover"])?;
 

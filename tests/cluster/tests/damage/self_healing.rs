@@ -63,7 +63,7 @@ async fn kill_at_each(cluster: &mut Cluster, slot: usize, steps: &[&str]) -> Res
 #[test]
 fn one_command_leads_from_two_of_three_gone_to_three_voters() -> Result<()> {
     Cluster::with(production(Binary::under_test()?), async |cluster| {
-        let (survivor, _) = drill_to_three_voters(cluster, 1, false, 2).await?;
+        let survivor = drill_to_three_voters(cluster, false, 2).await?;
         // In ordinary operation, a member without its data is refused.
         let slot = (survivor + 1) % 3;
         cluster.member(slot).wipe()?;
@@ -77,7 +77,7 @@ fn one_command_leads_from_two_of_three_gone_to_three_voters() -> Result<()> {
 fn root_recovers_members_that_run_as_their_own_user() -> Result<()> {
     ensure!(is_root(), "this test must run as root");
     Cluster::with(production(Binary::under_test()?), async |cluster| {
-        drill_to_three_voters(cluster, 1, true, 1).await.map(drop)
+        drill_to_three_voters(cluster, true, 1).await.map(drop)
     })
 }
 
