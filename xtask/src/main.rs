@@ -33,7 +33,7 @@ cargo xtask TASK
   interop [PART..]  tests with a real etcd, the real etcdctl and other languages' clients; parts:
                     clients, transcripts, ctl, ctl-v2, server-v2, way-back, differential,
                     rights; the last three use $OXETCD_REFERENCE_ETCD (3.5 to 3.7) if it is set;
-                    jetcd and patroni run only if they are named
+                    rust-client, jetcd and patroni run only if they are named
   upgrade [COMMIT] [OPTION..]
                     build an earlier release and replace its members one by one by this one's, there
                     and back, under load; options are those of `cargo run -p cluster --bin upgrade`
@@ -41,7 +41,7 @@ cargo xtask TASK
   torture [OPTION..]
                     test the release binary against a model, under faults, repairs and restores;
                     options: --seed N, --minutes M, --binary PATH, --etcd PATH, --help for more
-  mutants [--seeds N] [--threads N] [--mutant NAME,..] [--table FILE]
+  mutants [--seeds N] [--threads N] [--mutant NAME,..|common] [--table FILE]
                     find the first seed that catches each mutant; without --mutant, write the table to
                     FILE or docs/internals/mutants.md
   bench [SECTION..] [OPTION..]
@@ -79,7 +79,7 @@ fn main() -> ExitCode {
         "peers" if args.iter().any(|arg| arg == "etcd") => {
             peers::etcd_35().map(|etcd| println!("{}", etcd.display()))
         }
-        "peers" => peers::Peers::fetch().map(|peers| println!("{peers:#?}")),
+        "peers" => peers::all(),
         _ => {
             eprintln!("{USAGE}");
             return ExitCode::from(2);

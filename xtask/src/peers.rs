@@ -1,5 +1,6 @@
 //! Fetches the programs that `interop` needs into `target/peers`: etcd releases and the clients of
-//! other languages. Only protoc is installed system-wide.
+//! other languages. `conformance/src/interop.rs` finds them there by their names. Only protoc is
+//! installed system-wide.
 
 use std::{
     env, fs,
@@ -26,6 +27,9 @@ struct Pin {
 const ETCD_34: Pin = Pin { release: "3.4", patch: 23, suite: "bookworm" };
 const ETCD_35: Pin = Pin { release: "3.5", patch: 30, suite: "forky" };
 
+/// The oldest minor release of Go that builds the client library.
+const GO_MINOR: u32 = 26;
+
 impl Pin {
     /// Returns the version in the output of `etcd --version` or `etcdctl version`, if it is pinned.
     fn check<'a>(&self, printed: &'a str) -> Result<&'a str> {
@@ -41,21 +45,6 @@ impl Pin {
     }
 }
 
-/// The paths of the fetched programs.
-#[derive(Debug)]
-pub(crate) struct Peers {
-    /// `etcd` and `etcdctl` of 3.4.
-    pub(crate) etcd_34: PathBuf,
-    /// `etcd` and `etcdctl` of 3.5.
-    pub(crate) etcd_35: PathBuf,
-    /// A Python path with the etcd3 client.
-    pub(crate) python: PathBuf,
-    /// A `node_modules` with the etcd3 client.
-    pub(crate) node: PathBuf,
-    /// The program built from `tests/clients/rust`.
-    pub(crate) rust: PathBuf,
-}
-
 /// Fetches only etcd 3.5, and returns the path of the server.
 pub(crate) fn etcd_35() -> Result<PathBuf> {
     Ok(etcd(&ETCD_35)?.join("etcd"))
@@ -67,25 +56,36 @@ pub(crate) fn reference() -> Result<PathBuf> {
     env::var_os(REFERENCE).map_or_else(etcd_35, |path| Ok(std::path::absolute(path)?))
 }
 
-impl Peers {
-    /// Fetches the programs that are missing.
-    pub(crate) fn fetch() -> Result<Peers> {
-        let base = root().join("target/peers");
-        Ok(Peers {
-            etcd_34: etcd(&ETCD_34)?,
-            etcd_35: etcd(&ETCD_35)?,
-            python: python(&base).context("fetch the Python client")?,
-            node: node(&base).context("fetch the Node client")?,
-            rust: rust_client().context("build the Rust client")?,
-        })
-    }
+/// Fetches what the usual parts of `interop` need.
+pub(crate) fn all() -> Result<()> {
+    etcd_releases()?;
+    clients()
+}
+
+/// Fetches `etcd` and `etcdctl` of 3.4 and 3.5.
+pub(crate) fn etcd_releases() -> Result<()> {
+    [ETCD_34, ETCD_35].iter().try_for_each(|pin| etcd(pin).map(drop))
+}
+
+/// Fetches the Python and Node clients, and builds the program of the Go client.
+pub(crate) fn clients() -> Result<()> {
+    python().context("fetch the Python client")?;
+    node().context("fetch the Node client")?;
+    go_client().context("build the Go client")
+}
+
+/// Creates `target/peers` if it is missing, and returns its path.
+fn directory() -> Result<PathBuf> {
+    let directory = root().join("target/peers");
+    fs::create_dir_all(&directory).context("create target/peers")?;
+    Ok(directory)
 }
 
 /// Returns the directory of `etcd` and `etcdctl` of a release. Fetches them if they are missing,
 /// and checks and prints their versions.
 fn etcd(pin: &Pin) -> Result<PathBuf> {
     let Pin { release, suite, .. } = pin;
-    let base = root().join("target/peers");
+    let base = directory()?;
     let bin = base.join(release).join("bin");
     if !bin.join("etcd").exists() || !bin.join("etcdctl").exists() {
         download(suite, &base.join(format!("{release}.work")), &bin)
@@ -162,30 +162,50 @@ fn suite_sources(suite: &str) -> Result<String> {
     bail!("interop needs Debian's apt with {}", deb822.display())
 }
 
-fn python(base: &Path) -> Result<PathBuf> {
-    let target = base.join("python");
+fn python() -> Result<()> {
+    let target = directory()?.join("python");
     if !target.join("etcd3").exists() || !target.join("etcd3gw").exists() {
         let mut pip = command("python3");
         pip.args(["-m", "pip", "install", "--quiet", "--root-user-action=ignore", "--target"]);
         // The client's generated code predates protobuf 4.
         run(pip.arg(&target).args(["etcd3==0.12.0", "protobuf<3.21", "etcd3gw==2.7.0"]))?;
     }
-    Ok(target)
+    Ok(())
 }
 
-fn node(base: &Path) -> Result<PathBuf> {
-    let target = base.join("node");
+fn node() -> Result<()> {
+    let target = directory()?.join("node");
     if !target.join("node_modules/etcd3").exists() {
         fs::create_dir_all(&target).context("create the node folder")?;
         let mut npm = command("npm");
         npm.args(["install", "--silent", "--no-audit", "--no-fund", "etcd3@1.1.2"]);
         run(npm.current_dir(&target))?;
     }
-    Ok(target.join("node_modules"))
+    Ok(())
+}
+
+fn go_client() -> Result<()> {
+    let version = capture(command("go").args(["env", "GOVERSION"]))?;
+    let minor = version.trim().strip_prefix("go1.").and_then(|rest| rest.split('.').next());
+    let minor = minor.and_then(|minor| minor.parse::<u32>().ok());
+    ensure!(minor >= Some(GO_MINOR), "the Go client needs Go 1.{GO_MINOR} or newer, not {version}");
+    let mut build = command("go");
+    build.current_dir(root().join("tests/clients/go"));
+    build.args(["build", "-o"]).arg(directory()?.join("go-client")).arg(".");
+    run(build.env("GOFLAGS", "-mod=mod -buildvcs=false").env("GOTOOLCHAIN", "local"))
+}
+
+/// Fetches jetcd with Maven, and writes its class path to a file.
+pub(crate) fn jetcd() -> Result<()> {
+    let jars = directory()?.join("jetcd-classpath");
+    let mut maven = command("mvn");
+    maven.args(["--quiet", "--batch-mode", "--file", "tests/clients/java/pom.xml"]);
+    maven.arg("org.apache.maven.plugins:maven-dependency-plugin:3.8.1:build-classpath");
+    run(maven.arg(format!("-Dmdep.outputFile={}", jars.display()))).context("fetch jetcd")
 }
 
 /// Builds the Rust client, whose build needs protoc (oxetcd's own does not).
-fn rust_client() -> Result<PathBuf> {
+pub(crate) fn rust_client() -> Result<()> {
     if capture(command("protoc").arg("--version")).is_err() {
         run(command("apt-get").args(["-qq", "update"]))?;
         run(command("apt-get").args(["-qq", "install", "-y", "protobuf-compiler"]))?;
@@ -194,7 +214,9 @@ fn rust_client() -> Result<PathBuf> {
     let mut build = command("cargo");
     build.args(["build", "--quiet", "--manifest-path", "tests/clients/rust/Cargo.toml"]);
     run(build.env("CARGO_TARGET_DIR", &target))?;
-    Ok(target.join("debug/rust-client"))
+    fs::copy(target.join("debug/rust-client"), directory()?.join("rust-client"))
+        .context("copy the Rust client")?;
+    Ok(())
 }
 
 #[cfg(test)]

@@ -19,7 +19,8 @@ const STEP_PAUSE: Duration = Duration::from_secs(1);
 /// An etcd leader checks every 5 s whether it can finish a downgrade.
 const DOWNGRADE_CHECK: Duration = Duration::from_secs(6);
 /// The size of the values that fill the backend, which is that of a small Kubernetes object.
-const VALUE_BYTES: u32 = 4000;
+const VALUE_BYTES: usize = 4000;
+const VALUES: u32 = 250;
 
 #[derive(Clone, Debug)]
 pub struct Programs {
@@ -70,33 +71,25 @@ impl Programs {
         let judgement = evidence.judge(None)?;
         print!("{judgement}");
         ensure!(judgement.is_ok(), "clients saw what must not be");
-        println!("journey with {}: PASSED, writes lost: 0", self.etcd.describe());
         Ok(())
     }
 
-    /// Fills and stops a new oxetcd cluster, measures the export of each member, and starts etcd on
-    /// the data.
-    pub fn all_at_once(&self, members: usize, megabytes: u32) -> Result<()> {
-        let quota = (u64::from(megabytes) * 4 + 1000) << 20;
-        let options = Options::of(self.oxetcd.clone(), members);
-        Cluster::with(options.flag(&format!("--quota-backend-bytes={quota}")), async |cluster| {
-            let count = megabytes * (1_000_000 / VALUE_BYTES);
+    /// Fills and stops three new oxetcd members, exports each, and starts etcd on the data.
+    pub fn all_at_once(&self) -> Result<()> {
+        Cluster::with(Options::of(self.oxetcd.clone(), 3), async |cluster| {
             // An election can fail a put, and repeating the puts does no harm.
             let fill = async || {
-                measure::fill(cluster.connection(0), 64, count, VALUE_BYTES as usize).await?;
+                measure::fill(cluster.connection(0), 64, VALUES, VALUE_BYTES).await?;
                 Ok(())
             };
             until(fill, READY_LIMIT).await?;
             wait_version(cluster, self.oxetcd.release()).await?;
             let before = cluster.wait_equal(READY_LIMIT).await?;
-            for slot in 0..members {
+            for slot in 0..3 {
                 cluster.member(slot).terminate().await?;
             }
-            let mut longest = Duration::ZERO;
-            for slot in 0..members {
-                let began = Instant::now();
-                self.export(cluster, slot, members > 1)?;
-                longest = longest.max(began.elapsed());
+            for slot in 0..3 {
+                self.export(cluster, slot, true)?;
                 cluster.member(slot).install(&self.etcd);
                 cluster.member(slot).start()?;
             }
@@ -106,14 +99,7 @@ impl Programs {
             let put =
                 async || Ok(cluster.connection(0).put("after", "the export").await.map(drop)?);
             until(put, READY_LIMIT).await?;
-            ensure_no_crash(cluster)?;
-            let file = cluster.connection(0).status().await?.db_size / 1_000_000;
-            println!(
-                "export of {members} x {megabytes} MB (database: {file} MB) for {}: PASSED, \
-                 {longest:.1?} a member, HashKV equal",
-                self.etcd.describe()
-            );
-            Ok(())
+            ensure_no_crash(cluster)
         })
     }
 

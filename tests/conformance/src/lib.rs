@@ -9,7 +9,7 @@
 //! OXETCD_BIN=/path/to/etcd cargo test -p conformance       the same against a real etcd
 //! cargo run -p conformance --bin differential -- --ops 50000 --seed 7
 //! cargo run -p conformance --bin rights -- --calls 100000
-//! cargo run -p conformance --bin kubernetes -- --binary target/debug/oxetcd
+//! cargo xtask interop                                      all programs, with what they need
 //! ```
 //!
 //! `OXETCD_BIN` names the executable under test, and `OXETCD_REFERENCE_ETCD` a real etcd from
@@ -22,12 +22,14 @@ pub mod authentication;
 pub mod client;
 pub mod differential;
 pub mod durability;
+pub mod interop;
 pub mod kubernetes;
 pub mod member;
 pub mod permissions;
 pub mod plain;
 pub mod requests;
 pub mod tool;
+pub mod v2;
 pub mod watching;
 pub mod wire;
 

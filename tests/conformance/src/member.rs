@@ -1,7 +1,8 @@
 //! A single-member server for one test, on free loopback ports and in a temporary directory.
 //!
-//! It keeps its ports and its data directory across restarts. Its output goes to a log file, and a
-//! crash in that log fails the test that owns the member.
+//! It wraps a member of the `cluster` package, which has the command line and the process. It keeps
+//! its ports and its data directory across restarts, and a crash in its log fails the test that
+//! owns it.
 
 mod crash;
 
@@ -12,7 +13,10 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail, ensure};
-use cluster::process::{self, Process, stopped_gracefully};
+use cluster::{
+    connection::{Connection, Server},
+    process::stopped_gracefully,
+};
 use tempfile::TempDir;
 
 use crate::{PATIENCE, client::Client};
@@ -25,12 +29,12 @@ const POLL: Duration = Duration::from_millis(10);
 /// A running or stopped server.
 pub struct Member {
     pub binary: Binary,
-    extra: Vec<String>,
-    directory: TempDir,
     /// The host and port for clients.
     pub address: String,
-    peer_address: String,
-    process: Option<Process>,
+    /// How to connect, if the member serves clients with TLS.
+    tls: Option<tls::Connector>,
+    launched: cluster::cluster::Member,
+    _directory: TempDir,
     /// Set once a crash or a failed start has been reported, so that dropping the member does not
     /// panic.
     crash_reported: bool,
@@ -65,25 +69,46 @@ impl Member {
         extra: &[&str],
         fill: impl Fn(&Path) -> Result<()>,
     ) -> Result<Member> {
-        let reserve = || anyhow::Ok(test_ports::reserve().context("reserve a port")?.to_string());
+        Member::launch(binary, extra, None, fill).await
+    }
+
+    /// Like [`Member::start`], with an `https` client URL that `tls` can connect to. `extra` must
+    /// name the certificates. The member is meant for external clients, since [`Client`] has no TLS.
+    pub async fn start_secure(
+        binary: &Binary,
+        extra: &[&str],
+        tls: tls::Connector,
+    ) -> Result<Member> {
+        Member::launch(binary, extra, Some(tls), |_| Ok(())).await
+    }
+
+    async fn launch(
+        binary: &Binary,
+        extra: &[&str],
+        tls: Option<tls::Connector>,
+        fill: impl Fn(&Path) -> Result<()>,
+    ) -> Result<Member> {
+        let directory = TempDir::with_prefix("conformance-").context("create a directory")?;
+        let scheme = if tls.is_some() { "https" } else { "http" };
+        let launched =
+            cluster::cluster::Member::alone("default", binary, scheme, directory.path(), extra)?;
         let mut member = Member {
             binary: binary.clone(),
-            extra: extra.iter().map(ToString::to_string).collect(),
-            directory: TempDir::with_prefix("conformance-").context("create a directory")?,
-            address: reserve()?,
-            peer_address: reserve()?,
-            process: None,
+            address: launched.client_url().replace(&format!("{scheme}://"), ""),
+            tls,
+            launched,
+            _directory: directory,
             crash_reported: false,
         };
         fill(&member.data_dir())?;
-        member.spawn().await.inspect_err(|_| member.crash_reported = true)?;
+        member.restart().await.inspect_err(|_| member.crash_reported = true)?;
         Ok(member)
     }
 
     /// Starts the process again on the same directory and ports, and waits until it serves.
     pub async fn restart(&mut self) -> Result<()> {
-        ensure!(self.process.is_none(), "restart of a member that still runs");
-        self.spawn().await
+        self.launched.start()?;
+        self.wait_ready().await
     }
 
     /// Kills the process, starts it again, and returns a new connection to it.
@@ -95,13 +120,12 @@ impl Member {
 
     /// Kills the process with SIGKILL.
     pub fn kill(&mut self) {
-        self.process = None;
+        self.launched.kill();
     }
 
     /// Sends SIGTERM, and fails unless the server shuts down gracefully.
     pub async fn terminate(&mut self) -> Result<()> {
-        let mut process = self.process.take().context("the member is not running")?;
-        let status = process.terminate().await.with_context(|| self.log_tail())?;
+        let status = self.launched.stop().await.with_context(|| self.log_tail())?;
         ensure!(stopped_gracefully(status), "after SIGTERM: {status}\n{}", self.log_tail());
         Ok(())
     }
@@ -112,16 +136,16 @@ impl Member {
     }
 
     pub fn client_url(&self) -> String {
-        format!("http://{}", self.address)
+        self.launched.client_url().to_owned()
     }
 
     pub fn data_dir(&self) -> PathBuf {
-        self.directory.path().join("data")
+        self.launched.data_dir()
     }
 
     /// Returns the process ID, and fails if the member is not running.
     pub fn pid(&self) -> Result<u32> {
-        Ok(self.process.as_ref().context("the member is not running")?.pid())
+        self.launched.pid().context("the member is not running")
     }
 
     /// Returns the value of a series without labels.
@@ -130,7 +154,7 @@ impl Member {
     }
 
     pub fn log(&self) -> String {
-        process::read_log(&self.log_path())
+        self.launched.log()
     }
 
     /// Waits until the log contains `text`, and returns it. A line is written a moment after its
@@ -163,51 +187,21 @@ impl Member {
         Some(format!("{} crashed:\n{crash}", self.binary.path.display()))
     }
 
-    async fn spawn(&mut self) -> Result<()> {
-        let mut command = process::command(&self.binary.path);
-        command.args(self.own_arguments()).args(&self.extra);
-        self.process = Some(Process::start(command, &self.log_path())?);
-        self.wait_ready().await
-    }
-
+    /// Waits until the member reports a leader. It sends no read, which tests of the metrics and the
+    /// logs would see.
     async fn wait_ready(&mut self) -> Result<()> {
+        let server = Server { address: self.address.clone(), tls: self.tls.clone() };
         let deadline = Instant::now() + PATIENCE;
         while Instant::now() < deadline {
-            if let Some(status) = self.process.as_mut().expect("spawned by the caller").status()? {
-                self.process = None;
-                bail!("the server ended at start with {status}\n{}", self.log_tail());
+            self.launched.ensure_alive().inspect_err(|_| self.kill())?;
+            match Connection::to(&server, PATIENCE)?.status().await {
+                Ok(status) if status.leader != 0 => return Ok(()),
+                // With authentication, Status is rejected, but only by a member that is serving.
+                Err(refused) if refused.message().ends_with("user name is empty") => return Ok(()),
+                _ => tokio::time::sleep(POLL).await,
             }
-            if let Ok(mut client) = Client::connect(&self.client_url()).await {
-                match client.status().await {
-                    Ok(status) if status.leader != 0 => return Ok(()),
-                    // With authentication enabled, Status is rejected, but only by a member that is
-                    // serving.
-                    Err(refused) if refused.message().ends_with("user name is empty") => {
-                        return Ok(());
-                    }
-                    _ => {}
-                }
-            }
-            tokio::time::sleep(POLL).await;
         }
         bail!("not ready within {PATIENCE:?}\n{}", self.log_tail())
-    }
-
-    fn own_arguments(&self) -> Vec<String> {
-        let client = self.client_url();
-        let peer = format!("http://{}", self.peer_address);
-        vec![
-            format!("--data-dir={}", self.data_dir().display()),
-            format!("--listen-client-urls={client}"),
-            format!("--advertise-client-urls={client}"),
-            format!("--listen-peer-urls={peer}"),
-            format!("--initial-advertise-peer-urls={peer}"),
-            format!("--initial-cluster=default={peer}"),
-        ]
-    }
-
-    fn log_path(&self) -> PathBuf {
-        self.directory.path().join("server.log")
     }
 
     fn log_tail(&self) -> String {

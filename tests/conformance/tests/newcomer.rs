@@ -4,7 +4,6 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
-use cluster::process::{Process, command};
 use conformance::{
     member::{Binary, Member},
     plain::call,
@@ -16,23 +15,12 @@ async fn a_new_member_that_would_bootstrap_the_cluster_prints_how_to_join_it() -
     let listed = call(&running, "/v3/cluster/member/list", "{}").await?.body;
     let listed: serde_json::Value = serde_json::from_str(&listed)?;
     let first = listed["members"][0]["peerURLs"][0].as_str().context("a peer URL")?;
-    let url = || -> Result<String> { Ok(format!("http://{}", test_ports::reserve()?)) };
-    let (client, peer) = (url()?, url()?);
     let directory = tempfile::tempdir()?;
-    let log = directory.path().join("log");
     let binary = Binary::under_test()?;
-    let mut command = command(binary.path);
-    command.args([
-        "--name=newcomer".to_owned(),
-        format!("--data-dir={}", directory.path().join("data").display()),
-        format!("--listen-client-urls={client}"),
-        format!("--advertise-client-urls={client}"),
-        format!("--listen-peer-urls={peer}"),
-        format!("--initial-advertise-peer-urls={peer}"),
-        format!("--initial-cluster=default={first},newcomer={peer}"),
-        "--initial-cluster-state=new".to_owned(),
-    ]);
-    let _newcomer = Process::start(command, &log)?;
+    let mut newcomer =
+        cluster::cluster::Member::alone("newcomer", &binary, "http", directory.path(), &[])?;
+    newcomer.join_as(&format!("default={first},{}", newcomer.initial_entry()), "new");
+    newcomer.start()?;
     let deadline = Instant::now() + conformance::PATIENCE;
     // The advice appears once at startup, and in each line about a refused peer request.
     let has_advice = |text: &str| {
@@ -42,8 +30,8 @@ async fn a_new_member_that_would_bootstrap_the_cluster_prints_how_to_join_it() -
             |line: &&str| line.contains("ignored by remote peer due to cluster ID mismatch");
         lines.iter().any(refused) && lines.iter().any(|line| !refused(line))
     };
-    while !has_advice(&std::fs::read_to_string(&log)?) {
-        ensure!(Instant::now() < deadline, "{}", std::fs::read_to_string(&log)?);
+    while !has_advice(&newcomer.log()) {
+        ensure!(Instant::now() < deadline, "{}", newcomer.log());
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     // The existing member is configured correctly, so it logs no advice.

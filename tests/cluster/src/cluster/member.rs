@@ -1,8 +1,9 @@
-//! One member of a test cluster: its flags, data directory, disk and process.
+//! Launches the members of tests: the flags, data directory, disk and process of one member.
 
 use std::{
     os::unix::process::CommandExt,
     path::{Path, PathBuf},
+    process::ExitStatus,
     sync::Arc,
     time::Duration,
 };
@@ -25,11 +26,16 @@ pub(crate) const NO_PEER_REACHABLE: &str = "cannot fetch cluster info from peer 
 /// The message with which a member exits after its removal.
 const REMOVED: &str = "the member has been permanently removed from the cluster";
 
+/// The default of `--initial-cluster-token`.
+const DEFAULT_TOKEN: &str = "etcd-cluster";
+
 /// A slot of a cluster, and the member that currently occupies it.
 pub struct Member {
     slot: usize,
     /// The number of earlier members in this slot. Each has its own name and data directory.
     generation: u32,
+    /// The name of a member that is not named after its slot.
+    name: Option<String>,
     pub binary: Binary,
     client: String,
     peer: String,
@@ -90,6 +96,7 @@ impl Member {
         Member {
             slot,
             generation: 0,
+            name: None,
             binary,
             client: format!("{scheme}://{}", network.client_endpoint(slot)),
             peer: format!("{scheme}://{}", network.peer_endpoint(slot)),
@@ -121,8 +128,27 @@ impl Member {
         }
     }
 
+    /// Returns a member on free loopback ports that founds a cluster of its own when it is started.
+    /// `scheme` applies only to its client URL.
+    pub fn alone(
+        name: &str,
+        binary: &Binary,
+        scheme: &str,
+        directory: &Path,
+        flags: &[&str],
+    ) -> Result<Member> {
+        let network = Network::loopback(1)?;
+        let flags: Vec<String> = flags.iter().map(ToString::to_string).collect();
+        let mut member =
+            Member::new(0, binary.clone(), (&network, "http"), directory, DEFAULT_TOKEN, &flags);
+        member.name = Some(name.to_owned());
+        member.client = format!("{scheme}://{}", network.client_endpoint(0));
+        member.join_as(&member.initial_entry(), "new");
+        Ok(member)
+    }
+
     pub fn name(&self) -> String {
-        format!("m{}-{}", self.slot + 1, self.generation)
+        self.name.clone().unwrap_or_else(|| format!("m{}-{}", self.slot + 1, self.generation))
     }
 
     pub fn peer_url(&self) -> &str {
@@ -309,11 +335,15 @@ impl Member {
         self.paused = false;
     }
 
+    /// Sends SIGTERM, and returns the exit status.
+    pub async fn stop(&mut self) -> Result<ExitStatus> {
+        self.process.take().context("the member is not running")?.terminate().await
+    }
+
     /// Sends SIGTERM, and fails unless the process shuts down gracefully.
     pub async fn terminate(&mut self) -> Result<()> {
         let name = self.name();
-        let mut process = self.process.take().context("the member is not running")?;
-        let status = process.terminate().await?;
+        let status = self.stop().await?;
         let is_graceful = stopped_gracefully(status) || status.success();
         ensure!(is_graceful, "{name} after SIGTERM: {status}\n{}", self.log_tail(20));
         Ok(())
@@ -337,6 +367,11 @@ impl Member {
         self.process.as_mut().context("the member is not running")?.signal(Signal::CONT)?;
         self.paused = false;
         Ok(())
+    }
+
+    /// Changes or removes the memory limit of the running process, which must have started with one.
+    pub fn resize_memory(&self, bytes: Option<u64>) -> Result<()> {
+        self.cgroup.as_ref().context("the member has no cgroup")?.set_memory(bytes)
     }
 
     /// Fails if the process has exited.

@@ -24,9 +24,9 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
+use cluster::process::{command, stdout_of};
 
-use super::{normalise, server::Server};
-use crate::shell::{command, root};
+use super::{normalise, root, server::Server};
 
 /// A transcript and how it is run.
 #[derive(Clone, Copy)]
@@ -223,21 +223,21 @@ struct Running {
 
 impl Running {
     fn start(script: Script, side: &Side<'_>, step: &Step) -> Result<Running> {
-        let port = side.server.port;
-        let dir = side.server.dir.clone();
+        let port = side.server.port();
+        let dir = side.server.dir.path().to_owned();
         let mut tool = command(side.program);
         tool.args(side.first);
         tool.envs(script.api.map(|api| ("ETCDCTL_API", api)));
         if !step.bare && script.api == Some("2") {
-            tool.args(["--endpoints", &side.server.endpoint()]).args(side.server.v2_flags());
+            tool.args(["--endpoints", &side.server.endpoint()]);
+            tool.args(side.server.tls_flags(["--ca-file", "--cert-file", "--key-file"]));
         } else if !step.bare {
             // No scheme: etcdctl 3.4 would put it into :authority (see COMPAT.md).
-            tool.args(["--endpoints", &format!("127.0.0.1:{port}")])
-                .args(side.server.etcdctl_flags());
+            tool.args(["--endpoints", &side.server.address]);
+            tool.args(side.server.tls_flags(["--cacert", "--cert", "--key"]));
         }
-        let place = |word: String| {
-            word.replace("{PORT}", &port.to_string()).replace("{TMP}", &dir.to_string_lossy())
-        };
+        let place =
+            |word: String| word.replace("{PORT}", port).replace("{TMP}", &dir.to_string_lossy());
         tool.args(words(&step.line).into_iter().map(place));
         tool.envs(step.environment.iter().map(|(name, value)| (name, value)));
         tool.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
@@ -271,7 +271,7 @@ impl Running {
     fn interrupt(mut self) -> Result<Output> {
         if self.child.try_wait().context("look at the tool")?.is_none() {
             let id = self.child.id().to_string();
-            crate::shell::capture(command("kill").args(["-TERM", &id]))?;
+            stdout_of(command("kill").args(["-TERM", &id]))?;
         }
         // The tool must see the signal before the end of its input.
         let input = self.child.stdin.take();
