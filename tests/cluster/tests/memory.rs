@@ -1,14 +1,15 @@
 //! Members with values of 1 MB or with a million keys, under the memory limit of a small container.
 
-use std::{path::Path, time::Duration};
+use std::{ops::Range, path::Path, time::Duration};
 
 use anyhow::{Context, Result, bail, ensure};
 use api::{error::Error, etcdserverpb as pb};
 use cluster::{
     binary::Binary,
-    cluster::{Cluster, Options, READY_LIMIT},
+    cluster::{Cluster, Options, READY_LIMIT, until},
     connection::Connection,
     dataset::{Dataset, watch},
+    http::metric,
     measure::noise,
     process::{command, stdout_of},
     requests::{put_op, put_request, success},
@@ -107,6 +108,32 @@ fn three_members_stay_within_the_limit_while_a_follower_stalls_and_catches_up() 
         cluster.restart(follower).await?;
         cluster.wait_ready(5 * READY_LIMIT).await?;
         cluster.wait_equal(5 * READY_LIMIT).await.map(drop)
+    })
+}
+
+/// Changes the limit of the running member, and waits until the clients' budget is in the range.
+async fn resize(cluster: &mut Cluster, limit: Option<u64>, budgets: Range<u64>) -> Result<()> {
+    cluster.member(0).resize_memory(limit)?;
+    let address = cluster.server(0).address;
+    let follows = async || {
+        let budget = metric(&address, "oxetcd_client_memory_limit_bytes").await?;
+        ensure!(budgets.contains(&budget), "the budget is {budget} under the limit {limit:?}");
+        Ok(())
+    };
+    until(follows, READY_LIMIT).await
+}
+
+#[test]
+#[ignore = "needs root and memory cgroups"]
+fn a_running_member_follows_a_memory_limit_that_changes() -> Result<()> {
+    // This is more than the machine has, so the member starts as it would without a limit.
+    let options = Options { memory_limit: Some(1 << 50), ..Options::under_test(1)? };
+    Cluster::with(options, async |cluster| {
+        resize(cluster, Some(LIMIT), 0..LIMIT).await?;
+        // With its first limit, the Raft log would keep more of these entries than now fits.
+        write(cluster, &[0], false).await?;
+        resize(cluster, Some(2 * LIMIT), LIMIT..2 * LIMIT).await?;
+        resize(cluster, None, 2 * LIMIT..u64::MAX).await
     })
 }
 
