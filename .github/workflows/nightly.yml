@@ -19,7 +19,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [sim, mutants, torture, upgrade, kubeadm, chart, failures, limits, soak, fuzz, release]
+        part: [sim, mutants, torture, upgrade, kubeadm, chart, failures, limits, kernels, soak, fuzz, release]
     # This is the container of ci.yml.
     container:
       image: rust:1.95.0-bookworm@sha256:6258907abe69656e41cd992e0b705cdcfabcbbe3db374f92ed2d47121282d4a1
@@ -55,6 +55,7 @@ jobs:
           name: nightly-${{ matrix.part }}
           path: |
             target/nightly
+            target/kernel-logs
             target/kubeadm-logs
             target/torture
           if-no-files-found: ignore
