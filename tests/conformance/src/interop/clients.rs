@@ -9,7 +9,7 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use cluster::{
     cluster::{Cluster, Options},
-    process::{self, all_output, command},
+    process::{all_output, command},
 };
 
 use super::{Attempt, Check, peer, root, server::Server};
@@ -93,7 +93,7 @@ fn endpoints(cluster: &Cluster) -> String {
 
 /// Runs a client that must succeed, and returns the last line of its standard output.
 fn succeeds(client: &mut Command) -> Result<String> {
-    let output = process::run(client, b"")?;
+    let output = client.output().context("start the client")?;
     ensure!(output.status.success(), "{client:?}: {}\n{}", output.status, all_output(&output));
     Ok(String::from_utf8_lossy(&output.stdout).lines().last().unwrap_or("passed").to_owned())
 }

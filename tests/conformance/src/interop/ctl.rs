@@ -20,7 +20,7 @@ use std::{
     io::Write,
     path::{Path, PathBuf},
     process::{Child, Stdio},
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use anyhow::{Context, Result, ensure};
@@ -40,7 +40,7 @@ pub(super) struct Script {
     pub(super) is_old: bool,
     /// Removes what may differ from a line of output.
     pub(super) normalise: fn(&str) -> String,
-    /// The wait after a background command has started, and again before it is stopped.
+    /// The least wait after a background command has started, and again before it is stopped.
     pub(super) pause: Duration,
 }
 
@@ -99,21 +99,25 @@ pub(super) fn compare(script: Script, ours: &Side<'_>, theirs: &Side<'_>) -> Res
     let transcript = Transcript::read(&text, script.servers)?;
     let mut compared = Compared { commands: 0, differing: 0 };
     let mut wrong = String::new();
+    let mut durations = Vec::new();
     let mut waiting: Option<(&Step, Running, Running)> = None;
     for step in transcript.steps.iter().filter(|step| !(step.needs_35 && script.is_old)) {
         let start = |side| Running::start(script, side, step);
         let (step, first, second) = if step.line == "join" {
             let (step, first, second) = waiting.take().context("join without async")?;
-            std::thread::sleep(script.pause);
+            std::thread::sleep(script.pause + allowance(&durations));
             (step, first.interrupt()?, second.interrupt()?)
         } else if step.background {
             waiting = Some((step, start(ours)?, start(theirs)?));
-            std::thread::sleep(script.pause);
+            std::thread::sleep(script.pause + allowance(&durations));
             continue;
         } else {
             // Both run concurrently, because some commands take seconds.
+            let began = Instant::now();
             let (first, second) = (start(ours)?, start(theirs)?);
-            (step, first.finish()?, second.finish()?)
+            let finished = (step, first.finish()?, second.finish()?);
+            durations.push(began.elapsed());
+            finished
         };
         compared.commands += 1;
         compared.differing += usize::from(step.reason.is_some());
@@ -125,6 +129,14 @@ pub(super) fn compare(script: Script, ours: &Side<'_>, theirs: &Side<'_>) -> Res
     }
     ensure!(wrong.is_empty(), "{wrong}");
     Ok(compared)
+}
+
+/// Returns how much longer a pause must be on a machine where the commands so far took `durations`.
+/// It uses the median of the latest ones, because some commands wait for a timeout.
+fn allowance(durations: &[Duration]) -> Duration {
+    let mut latest = durations[durations.len().saturating_sub(9)..].to_vec();
+    latest.sort_unstable();
+    latest.get(latest.len() / 2).map_or(Duration::ZERO, |median| *median * 3)
 }
 
 /// The commands of a transcript, and for each reason whether the exit codes may differ too.
