@@ -1,7 +1,8 @@
 //! The client, and what it adds to each call: metadata, size limits, the deadline and retries.
 
-use std::{sync::Arc, time::Duration};
+use std::{pin::Pin, sync::Arc, time::Duration};
 
+use bytes::Bytes;
 use http::uri::PathAndQuery;
 use parking_lot::RwLock;
 use prost::Message;
@@ -19,6 +20,7 @@ use tower_service::Service as _;
 use crate::{
     balancer::Balancer,
     channel::{Channel, InProcess},
+    codec::{AnyCodec, AnyResponse},
     config::{Config, Credentials},
     connect::Connector,
     endpoint::Endpoint,
@@ -205,8 +207,7 @@ impl Client {
                     name: name.clone(),
                     password: password.clone(),
                 };
-                // The future is boxed because it is recursive: a call may refresh the token.
-                match Box::pin(self.authenticate(request)).await {
+                match self.authenticate(request).await {
                     Ok(response) => response.token,
                     Err(error) if error.is(api::error::Error::AuthNotEnabled) => String::new(),
                     Err(error) => return Err(error),
@@ -235,10 +236,33 @@ impl Client {
         message: M,
     ) -> Result<R, Error>
     where
-        M: Message + Clone + Send + Sync + 'static,
+        M: Message,
         R: Message + Default + Send + 'static,
     {
-        let size = message.encoded_len();
+        let request = Bytes::from(message.encode_to_vec());
+        let response = self.start_unary(path, policy, request, AnyCodec::expecting::<R>()).await?;
+        Ok(*response.downcast().expect("the codec decodes the expected type"))
+    }
+
+    /// Boxes the future, which would otherwise be compiled in each crate that awaits it. It is also
+    /// recursive, because a call may refresh the token.
+    fn start_unary(
+        &self,
+        path: &'static str,
+        policy: Policy,
+        request: Bytes,
+        codec: AnyCodec,
+    ) -> Pin<Box<dyn Future<Output = Result<AnyResponse, Error>> + Send + '_>> {
+        Box::pin(self.attempt_unary(path, policy, request, codec))
+    }
+
+    async fn attempt_unary(
+        &self,
+        path: &'static str,
+        policy: Policy,
+        message: Bytes,
+        codec: AnyCodec,
+    ) -> Result<AnyResponse, Error> {
         let mut attempt = 0;
         // A response from the wrong member explains a later timeout.
         let mut misdirected: Option<Error> = None;
@@ -252,17 +276,15 @@ impl Client {
                 self.bounded(sleep).await.map_err(|late| misdirected.take().unwrap_or(late))?;
             }
             let call = async {
-                self.check_size(size)?;
+                self.check_size(message.len())?;
                 let mut grpc = self.grpc();
                 let request = self.request(message.clone());
-                let response = grpc
-                    .unary(request, PathAndQuery::from_static(path), ProstCodec::<M, R>::default())
-                    .await;
+                let response = grpc.unary(request, PathAndQuery::from_static(path), codec).await;
                 response.map(tonic::Response::into_inner).map_err(|status| self.error(status))
             };
             let error = match self.bounded(call).await {
                 Ok(response) => {
-                    let Err(error) = member::check(self.options.member, &response) else {
+                    let Err(error) = member::check(self.options.member, &*response) else {
                         return Ok(response);
                     };
                     attempt += 1;

@@ -37,6 +37,7 @@ mod balancer;
 pub mod builders;
 mod channel;
 pub mod client;
+mod codec;
 pub mod config;
 mod connect;
 pub mod discovery;

@@ -3,7 +3,11 @@
 
 pub(crate) mod kubeadm;
 
-use std::{io::Write, time::Duration};
+use std::{
+    io::Write,
+    pin::{Pin, pin},
+    time::Duration,
+};
 
 use api::etcdserverpb::{Member, ResponseHeader};
 use client::{client::Client, member::own_urls};
@@ -72,7 +76,7 @@ impl Session {
     /// codes.
     pub(crate) fn client_of(&self, spec: &Spec) -> Result<Client, Failure> {
         let config = spec.config()?;
-        let client = self.runtime.block_on(Client::new(config));
+        let client = self.run(Client::new(config));
         client.map_err(|error| Failure::new(Code::BadConnection, error))
     }
 
@@ -113,7 +117,13 @@ impl Session {
     }
 
     pub(crate) fn run<T>(&self, work: impl Future<Output = T>) -> T {
-        self.runtime.block_on(work)
+        // Behind one type of future, the runtime's loop is compiled once instead of for each command.
+        let mut output = None;
+        {
+            let work: Pin<&mut dyn Future<Output = ()>> = pin!(async { output = Some(work.await) });
+            self.runtime.block_on(work);
+        }
+        output.expect("the work has finished")
     }
 
     pub(crate) fn display(&self) -> Display {
