@@ -13,9 +13,18 @@ mod check;
 
 pub use check::Check;
 
+/// How often a seed of the simulator catches a mutant.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Rarity {
+    /// It takes about five seeds at most, so `.ci/run` searches for it.
+    Common,
+    /// It takes more, so only `.ci/nightly` searches for it.
+    Rare,
+}
+
 /// Declares the mutants and their descriptions for `docs/internals/mutants.md`.
 macro_rules! mutants {
-    ($($name:ident = $text:literal, $origin:literal, $place:literal, $check:ident, $what:literal;)*) => {
+    ($($name:ident = $text:literal, $origin:literal, $place:literal, $check:ident, $rarity:ident, $what:literal;)*) => {
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Mutant {
             $(
@@ -47,6 +56,11 @@ macro_rules! mutants {
                 match self { $(Mutant::$name => Check::$check,)* }
             }
 
+            /// How often a seed catches it.
+            pub fn rarity(self) -> Rarity {
+                match self { $(Mutant::$name => Rarity::$rarity,)* }
+            }
+
             /// A description of the defect.
             pub fn what(self) -> &'static str {
                 match self { $(Mutant::$name => $what,)* }
@@ -56,193 +70,193 @@ macro_rules! mutants {
 }
 
 mutants! {
-    IndexAhead = "index-ahead", "etcd 13766", "backend::Window", EqualEffects,
+    IndexAhead = "index-ahead", "etcd 13766", "backend::Window", EqualEffects, Common,
         "the consistent index is committed without the latest writes";
-    AckBeforeSync = "ack-before-sync", "etcd 14370", "wal::Wal::save", DurableEntries,
+    AckBeforeSync = "ack-before-sync", "etcd 14370", "wal::Wal::save", DurableEntries, Common,
         "entries are treated as durable before they are synced";
-    AuthNotReloaded = "auth-not-reloaded", "etcd 14571", "apply::StateMachine::restore", EqualEffects,
+    AuthNotReloaded = "auth-not-reloaded", "etcd 14571", "apply::StateMachine::restore", EqualEffects, Common,
         "a member keeps its old users and roles after installing the leader's snapshot";
-    DefragIndex = "defrag-index", "etcd 14685", "defragmentation (as the simulator has it)", EqualEffects,
+    DefragIndex = "defrag-index", "etcd 14685", "defragmentation (as the simulator has it)", EqualEffects, Rare,
         "defragmentation commits the consistent index without the pending writes";
-    ProgressUnsynced = "progress-unsynced", "etcd 15220", "watch::WatchHub::progress", WatchProgress,
+    ProgressUnsynced = "progress-unsynced", "etcd 15220", "watch::WatchHub::progress", WatchProgress, Rare,
         "a progress notification is sent while earlier events are still pending";
-    WatchBack = "watch-back-in-time", "etcd 15271", "watch::WatchHub::lagged", WatchEvents,
+    WatchBack = "watch-back-in-time", "etcd 15271", "watch::WatchHub::lagged", WatchEvents, Rare,
         "watchers restart at an earlier revision after the leader's snapshot is installed";
-    EventTwice = "event-twice", "etcd 17247", "mvcc::Store::events", WatchEvents,
+    EventTwice = "event-twice", "etcd 17247", "mvcc::Store::events", WatchEvents, Rare,
         "a transaction at the boundary between two buffers is replayed from both";
-    EventsLostWhenFull = "events-lost-when-full", "etcd 17529", "watch::WatchHub::notify", WatchEvents,
+    EventsLostWhenFull = "events-lost-when-full", "etcd 17529", "watch::WatchHub::notify", WatchEvents, Common,
         "events that do not fit in a full queue are never sent";
-    RevisionFalls = "revision-falls", "etcd 17780", "mvcc index", EqualEffects,
+    RevisionFalls = "revision-falls", "etcd 17780", "mvcc index", EqualEffects, Common,
         "the current revision of an opened backend is derived from the keys that exist, without the deletes";
-    DeleteLost = "delete-lost", "etcd 18089", "mvcc index", WatchEvents,
+    DeleteLost = "delete-lost", "etcd 18089", "mvcc index", WatchEvents, Rare,
         "compacting at a delete's revision drops the delete if the key was later recreated";
-    SecondSnapshotLost = "second-snapshot-lost", "etcd 18055", "member_core::transfer", Snapshots,
+    SecondSnapshotLost = "second-snapshot-lost", "etcd 18055", "member_core::transfer", Snapshots, Rare,
         "installing a snapshot deletes the file of a newer snapshot that has already arrived";
-    TxnCheckedWhereAwaited = "txn-checked-where-awaited", "etcd 18667", "apply::txn", EqualEffects,
+    TxnCheckedWhereAwaited = "txn-checked-where-awaited", "etcd 18667", "apply::txn", EqualEffects, Common,
         "only the responding member checks whether a transaction reads compacted revisions";
-    LastDeleteLost = "last-delete-lost", "etcd 19179", "mvcc index", WatchEvents,
+    LastDeleteLost = "last-delete-lost", "etcd 19179", "mvcc index", WatchEvents, Rare,
         "compacting at a delete's revision drops the delete if it is the key's last change";
-    FutureProgress = "future-progress", "etcd 20221", "watch::WatchHub", WatchProgress,
+    FutureProgress = "future-progress", "etcd 20221", "watch::WatchHub", WatchProgress, Common,
         "a progress notification is sent to a watcher that starts at a future revision";
-    FutureEvents = "future-events", "etcd 20221", "watch::WatchHub", WatchEvents,
+    FutureEvents = "future-events", "etcd 20221", "watch::WatchHub", WatchEvents, Common,
         "a watcher that starts at a future revision receives earlier events";
-    SnapshotOfTwoViews = "snapshot-of-two-views", "etcd 20271", "member_core::transfer", Snapshots,
+    SnapshotOfTwoViews = "snapshot-of-two-views", "etcd 20271", "member_core::transfer", Snapshots, Common,
         "a snapshot sent to a member mixes data from two states of the backend";
-    ReadIdReused = "read-id-reused", "etcd 20418", "member_core::reads", RealTime,
+    ReadIdReused = "read-id-reused", "etcd 20418", "member_core::reads", RealTime, Rare,
         "a response to an older ReadIndex request is accepted for a newer one";
-    LostLeadershipServes = "lost-leadership-serves", "oxetcd", "member_core::reads", RealTime,
+    LostLeadershipServes = "lost-leadership-serves", "oxetcd", "member_core::reads", RealTime, Common,
         "reads that Raft has not confirmed are served when another leader is elected";
-    LockNotChecked = "lock-not-checked", "Jepsen, etcd 3.4.3", "lock (as the simulator has it)", LockOwner,
+    LockNotChecked = "lock-not-checked", "Jepsen, etcd 3.4.3", "lock (as the simulator has it)", LockOwner, Common,
         "a client that waited for a lock does not check whether its lease has expired";
-    LockNotFenced = "lock-not-fenced", "Jepsen, etcd 3.4.3", "lock (as the simulator has it)", LockUpdates,
+    LockNotFenced = "lock-not-fenced", "Jepsen, etcd 3.4.3", "lock (as the simulator has it)", LockUpdates, Common,
         "writes made under a lock are not conditional on the lock's key";
-    TxnRetried = "txn-retried", "Jepsen, jetcd", "client retry (as the simulator has it)", ExactlyOnce,
+    TxnRetried = "txn-retried", "Jepsen, jetcd", "client retry (as the simulator has it)", ExactlyOnce, Common,
         "a write with an unknown outcome is retried";
-    LogDirNotSynced = "log-dir-not-synced", "oxetcd", "wal::Wal::create", DurableEntries,
+    LogDirNotSynced = "log-dir-not-synced", "oxetcd", "wal::Wal::create", DurableEntries, Common,
         "the parent of a new WAL directory is not synced";
-    FoundNotDurable = "found-not-durable", "oxetcd", "wal::Wal::open", DurableEntries,
+    FoundNotDurable = "found-not-durable", "oxetcd", "wal::Wal::open", DurableEntries, Common,
         "unsynced writes of a killed process are treated as durable after a restart";
-    ExpiryForwarded = "expiry-forwarded", "oxetcd", "raft_node::Node", EarlyExpiry,
+    ExpiryForwarded = "expiry-forwarded", "oxetcd", "raft_node::Node", EarlyExpiry, Common,
         "a deposed leader forwards a lease expiry to the new leader";
-    RenewalUnconfirmed = "renewal-unconfirmed", "oxetcd", "member_core::renewals", EarlyExpiry,
+    RenewalUnconfirmed = "renewal-unconfirmed", "oxetcd", "member_core::renewals", EarlyExpiry, Rare,
         "a deposed leader renews leases";
-    GoneUnconfirmed = "gone-unconfirmed", "oxetcd", "member_core::renewals", MissingLease,
+    GoneUnconfirmed = "gone-unconfirmed", "oxetcd", "member_core::renewals", MissingLease, Common,
         "a deposed leader reports a lease as missing because it has not seen the grant";
-    PromoteKeepsTime = "promote-keeps-time", "oxetcd", "lease::Lessor::promote", EarlyExpiry,
+    PromoteKeepsTime = "promote-keeps-time", "oxetcd", "lease::Lessor::promote", EarlyExpiry, Common,
         "a new leader does not reset leases to their full TTL";
-    PromotedAgain = "promoted-again", "oxetcd", "lease::Lessor::promote", EarlyExpiry,
+    PromotedAgain = "promoted-again", "oxetcd", "lease::Lessor::promote", EarlyExpiry, Common,
         "a second promotion in the same term revives leases whose revocation is pending";
-    ExpiryForgotten = "expiry-forgotten", "oxetcd", "lease::Lessor", EventualExpiry,
+    ExpiryForgotten = "expiry-forgotten", "oxetcd", "lease::Lessor", EventualExpiry, Rare,
         "the revocation of an expired lease is proposed once and never retried";
-    AttachmentsLost = "attachments-lost", "oxetcd", "lease::Lessor::restore", EqualEffects,
+    AttachmentsLost = "attachments-lost", "oxetcd", "lease::Lessor::restore", EqualEffects, Common,
         "keys are not reattached to their leases after a restart";
-    StaleWindow = "stale-window", "oxetcd", "backend::Window::replace", Hashes,
+    StaleWindow = "stale-window", "oxetcd", "backend::Window::replace", Hashes, Rare,
         "writes buffered for the old backend are committed to its replacement";
-    WatchersOfOldStore = "watchers-of-old-store", "oxetcd", "mvcc::Store::replace", Assertion,
+    WatchersOfOldStore = "watchers-of-old-store", "oxetcd", "mvcc::Store::replace", Assertion, Rare,
         "the cached events of the old backend are kept when a snapshot is installed, so the next write panics";
-    VoteForgotten = "vote-forgotten", "oxetcd", "member_core::wal_writer", DurableVotes,
+    VoteForgotten = "vote-forgotten", "oxetcd", "member_core::wal_writer", DurableVotes, Common,
         "the term is saved without the vote";
-    VoteNotSynced = "vote-not-synced", "oxetcd", "wal::Wal::save", DurableVotes,
+    VoteNotSynced = "vote-not-synced", "oxetcd", "wal::Wal::save", DurableVotes, Rare,
         "a new vote is written but not synced";
-    EarlyVote = "early-vote", "oxetcd", "raft_node::Node", DurableVotes,
+    EarlyVote = "early-vote", "oxetcd", "raft_node::Node", DurableVotes, Rare,
         "a member grants its vote before persisting it";
-    EarlyAcknowledgement = "early-acknowledgement", "oxetcd", "raft_node::Node", DurableEntries,
+    EarlyAcknowledgement = "early-acknowledgement", "oxetcd", "raft_node::Node", DurableEntries, Rare,
         "a follower acknowledges entries before persisting them";
-    UnsavedTerm = "unsaved-term", "oxetcd", "raft_node::Node", LogsMatch,
+    UnsavedTerm = "unsaved-term", "oxetcd", "raft_node::Node", LogsMatch, Rare,
         "a leader that is the only voter sends entries before persisting its term";
-    ChecksumIgnored = "checksum-ignored", "oxetcd", "wal reader", LogsMatch,
+    ChecksumIgnored = "checksum-ignored", "oxetcd", "wal reader", LogsMatch, Rare,
         "the WAL is read without verifying its checksums";
-    FailedSyncIgnored = "failed-sync-ignored", "oxetcd", "wal::Wal", Restart,
+    FailedSyncIgnored = "failed-sync-ignored", "oxetcd", "wal::Wal", Restart, Rare,
         "a failed sync is treated as successful";
-    RecordBeforeStore = "record-before-store", "oxetcd", "member_core::snapshots", Restart,
+    RecordBeforeStore = "record-before-store", "oxetcd", "member_core::snapshots", Restart, Common,
         "a Raft snapshot is recorded before the backend has committed up to its index";
-    AnsweredBeforeSaved = "answered-before-saved", "oxetcd", "member_core::consensus", LogsMatch,
+    AnsweredBeforeSaved = "answered-before-saved", "oxetcd", "member_core::consensus", LogsMatch, Rare,
         "a single member applies an entry and responds before the entry is in its WAL";
-    LogReleasedBeyondStore = "log-released-beyond-store", "oxetcd", "member_core::wal_writer", Restart,
+    LogReleasedBeyondStore = "log-released-beyond-store", "oxetcd", "member_core::wal_writer", Restart, Common,
         "a Raft snapshot releases all but the last WAL segment, even those still needed";
-    ReadWithoutQuorum = "read-without-quorum", "oxetcd", "raft_node::Node", RealTime,
+    ReadWithoutQuorum = "read-without-quorum", "oxetcd", "raft_node::Node", RealTime, Rare,
         "a leader serves reads without confirming that it is still the leader";
-    ReadBeforeApplied = "read-before-applied", "oxetcd", "raft_node::Node", RealTime,
+    ReadBeforeApplied = "read-before-applied", "oxetcd", "raft_node::Node", RealTime, Rare,
         "a single member serves reads before applying writes that it acknowledged earlier";
-    AuthRevisionIgnored = "auth-revision-ignored", "oxetcd", "auth::AuthStore", Responses,
+    AuthRevisionIgnored = "auth-revision-ignored", "oxetcd", "auth::AuthStore", Responses, Rare,
         "an identity resolved before a permission change is still accepted";
-    CompactedReadable = "compacted-readable", "oxetcd", "mvcc::Store", Reads,
+    CompactedReadable = "compacted-readable", "oxetcd", "mvcc::Store", Reads, Common,
         "a read at a compacted revision succeeds instead of returning an error";
-    RecoveryKeepsId = "recovery-keeps-id", "etcd, --force-new-cluster", "repair::plan", ClusterIds,
+    RecoveryKeepsId = "recovery-keeps-id", "etcd, --force-new-cluster", "repair::plan", ClusterIds, Common,
         "a recovered cluster keeps the ID of the cluster that lost quorum";
-    RecoveryDropsTail = "recovery-drops-tail", "etcd, --force-new-cluster", "repair::recreate", RecoveryLoss,
+    RecoveryDropsTail = "recovery-drops-tail", "etcd, --force-new-cluster", "repair::recreate", RecoveryLoss, Common,
         "a surviving member drops the entries that it does not know to be committed";
-    TwinsIgnored = "twins-ignored", "oxetcd", "repair::fence", Twins,
+    TwinsIgnored = "twins-ignored", "oxetcd", "repair::fence", Twins, Common,
         "two clusters that were recovered from the same one both continue after they meet";
-    RejoinsAsVoter = "rejoins-as-voter", "oxetcd", "repair::rejoin", RejoinQuorum,
+    RejoinsAsVoter = "rejoins-as-voter", "oxetcd", "repair::rejoin", RejoinQuorum, Rare,
         "a former member is added to the recovered cluster as a voter before it has any data";
-    HealingCostsQuorum = "healing-costs-quorum", "oxetcd", "repair::healing", Healing,
+    HealingCostsQuorum = "healing-costs-quorum", "oxetcd", "repair::healing", Healing, Rare,
         "a corrupt member is removed while the other members have no quorum";
-    PromotedUnready = "promoted-unready", "oxetcd", "member_core::autopilot", Autopilot,
+    PromotedUnready = "promoted-unready", "oxetcd", "member_core::autopilot", Autopilot, Rare,
         "a learner is promoted even if it has not caught up";
-    ReplacedInRestart = "replaced-in-restart", "oxetcd", "member_core::autopilot", Autopilot,
+    ReplacedInRestart = "replaced-in-restart", "oxetcd", "member_core::autopilot", Autopilot, Rare,
         "a voter that is briefly unresponsive is replaced as if it had failed";
-    LogReleasedUnseen = "log-released-unseen", "oxetcd", "backup::shipper", WalRetained,
+    LogReleasedUnseen = "log-released-unseen", "oxetcd", "backup::shipper", WalRetained, Rare,
         "the WAL is released when an upload is acknowledged, before the object is listed";
-    HistoryJoinedUnproven = "history-joined-unproven", "oxetcd", "backup::shipper", Restorable,
+    HistoryJoinedUnproven = "history-joined-unproven", "oxetcd", "backup::shipper", Restorable, Rare,
         "a timeline is continued without checking that the Raft log matches its last entry";
-    PartsDeletedUnverified = "parts-deleted-unverified", "oxetcd", "backup::shipper", Restorable,
+    PartsDeletedUnverified = "parts-deleted-unverified", "oxetcd", "backup::shipper", Restorable, Rare,
         "the parts of a merged segment are deleted before it is listed and read back";
-    RestorePointUnconfirmed = "restore-point-unconfirmed", "oxetcd", "backup::shipper", Restorable,
+    RestorePointUnconfirmed = "restore-point-unconfirmed", "oxetcd", "backup::shipper", Restorable, Common,
         "the reported restore point advances when an upload is acknowledged, before it is read back";
-    AnyTimelineSuperseded = "any-timeline-superseded", "oxetcd", "backup::shipper", LastCopy,
+    AnyTimelineSuperseded = "any-timeline-superseded", "oxetcd", "backup::shipper", LastCopy, Rare,
         "a new timeline supersedes every older one with the same cluster ID, even after an empty restart";
-    RunningClusterSuperseded = "running-cluster-superseded", "oxetcd", "backup::lineage", LastCopy,
+    RunningClusterSuperseded = "running-cluster-superseded", "oxetcd", "backup::lineage", LastCopy, Common,
         "a restored cluster supersedes the timeline of a cluster that has run since the restore";
-    RetentionTrustsClock = "retention-trusts-clock", "oxetcd", "backup::retention", LastCopy,
+    RetentionTrustsClock = "retention-trusts-clock", "oxetcd", "backup::retention", LastCopy, Rare,
         "a jump of the clock counts towards the age of backups";
-    IndexBehind = "index-behind", "oxetcd", "backend::Window", EqualEffects,
+    IndexBehind = "index-behind", "oxetcd", "backend::Window", EqualEffects, Common,
         "writes are committed without their consistent index, so they are applied again";
-    RestoreTakesLaterState = "restore-takes-later-state", "oxetcd", "backup::replay", Restore,
+    RestoreTakesLaterState = "restore-takes-later-state", "oxetcd", "backup::replay", Restore, Rare,
         "a point-in-time restore includes writes without checking when they were sent";
-    RestoreRepeatsRevisions = "restore-repeats-revisions", "oxetcd", "backup::revisions", Revisions,
+    RestoreRepeatsRevisions = "restore-repeats-revisions", "oxetcd", "backup::revisions", Revisions, Common,
         "a restore starts above the revisions in the backup, but not above those of an earlier restore";
-    PiecesOfLongerKeys = "pieces-of-longer-keys", "oxetcd", "backend::engine", Storage,
+    PiecesOfLongerKeys = "pieces-of-longer-keys", "oxetcd", "backend::engine", Storage, Rare,
         "the pieces of a large row include those of every row whose key starts with its key";
-    ReadAfterRemoval = "read-after-removal", "oxetcd", "raft_node::Node", RealTime,
+    ReadAfterRemoval = "read-after-removal", "oxetcd", "raft_node::Node", RealTime, Rare,
         "the last member serves reads before applying writes that a removed member acknowledged";
-    CheckpointOverflow = "checkpoint-overflow", "oxetcd", "mvcc index", Assertion,
+    CheckpointOverflow = "checkpoint-overflow", "oxetcd", "mvcc index", Assertion, Rare,
         "a checkpoint that continues in the middle of a chunk overflows with the default chunk size";
-    QuotaCountsPages = "quota-counts-pages", "oxetcd", "backend::Size", Quota,
+    QuotaCountsPages = "quota-counts-pages", "oxetcd", "backend::Size", Quota, Rare,
         "the quota counts LMDB's pages, which take more space than etcd's file";
-    CompactionsStarveWaiters = "compactions-starve-waiters", "oxetcd", "member_core::store", CompactionWaiters,
+    CompactionsStarveWaiters = "compactions-starve-waiters", "oxetcd", "member_core::store", CompactionWaiters, Common,
         "a compaction is reported as finished only when no later one is queued";
-    RecordAheadOfEtcd = "record-ahead-of-etcd", "oxetcd", "member_core::snapshots", Rollback,
+    RecordAheadOfEtcd = "record-ahead-of-etcd", "oxetcd", "member_core::snapshots", Rollback, Common,
         "a reversible member records a Raft snapshot that etcd's database does not contain";
-    FormerPeersForgotten = "former-peers-forgotten", "oxetcd", "repair::fence", Twins,
+    FormerPeersForgotten = "former-peers-forgotten", "oxetcd", "repair::fence", Twins, Common,
         "a recovered member forgets its former peers, so two recovered clusters never meet";
-    StaleChangeAccepted = "stale-change-accepted", "oxetcd", "raft_node::Node", ChangeChecked,
+    StaleChangeAccepted = "stale-change-accepted", "oxetcd", "raft_node::Node", ChangeChecked, Common,
         "a queued membership change is appended although the membership has changed since its check";
-    ChangeNotDurable = "change-not-durable", "oxetcd", "raft_node::Node", ChangeDurable,
+    ChangeNotDurable = "change-not-durable", "oxetcd", "raft_node::Node", ChangeDurable, Common,
         "a membership change is applied and acknowledged before its commit index is synced";
-    RemovedExitsEarly = "removed-exits-early", "oxetcd", "member_core::removal", Liveness,
+    RemovedExitsEarly = "removed-exits-early", "oxetcd", "member_core::removal", Liveness, Rare,
         "a removed member exits after a second, although a remaining voter still needs its vote";
-    PrevKvDropped = "prev-kv-dropped", "oxetcd", "mvcc::Store::events", PreviousValues,
+    PrevKvDropped = "prev-kv-dropped", "oxetcd", "mvcc::Store::events", PreviousValues, Common,
         "events that are read from the backend lack their previous values";
-    PinsIgnored = "pins-ignored", "oxetcd", "mvcc::Store::pin", Reads,
+    PinsIgnored = "pins-ignored", "oxetcd", "mvcc::Store::pin", Reads, Rare,
         "a compaction removes the revision of a list that is still being read";
-    SlowWatchersUnpinned = "slow-watchers-unpinned", "oxetcd", "watch::WatchHub::oldest_needed", WatchCompaction,
+    SlowWatchersUnpinned = "slow-watchers-unpinned", "oxetcd", "watch::WatchHub::oldest_needed", WatchCompaction, Rare,
         "a compaction removes the events of a watcher whose queue is full";
-    FenceIgnored = "fence-ignored", "oxetcd", "raft_node::Node::screen_proposal", ExactlyOnce,
+    FenceIgnored = "fence-ignored", "oxetcd", "raft_node::Node::screen_proposal", ExactlyOnce, Common,
         "a proposal for an earlier term is accepted, although its sender sends it again";
-    ClosedAccepted = "closed-accepted", "oxetcd", "raft_node::Node::screen_proposal", ExactlyOnce,
+    ClosedAccepted = "closed-accepted", "oxetcd", "raft_node::Node::screen_proposal", ExactlyOnce, Rare,
         "the leader accepts a late proposal after it has closed its number";
-    ResentUncommitted = "resent-uncommitted", "oxetcd", "raft_node::in_flight", ExactlyOnce,
+    ResentUncommitted = "resent-uncommitted", "oxetcd", "raft_node::in_flight", ExactlyOnce, Common,
         "a proposal is sent again while its first copy may be uncommitted in the leader's log";
-    ResentAfterSnapshot = "resent-after-snapshot", "oxetcd", "raft_node::in_flight", ExactlyOnce,
+    ResentAfterSnapshot = "resent-after-snapshot", "oxetcd", "raft_node::in_flight", ExactlyOnce, Rare,
         "a proposal is sent again although the leader's snapshot may contain it";
-    UnfencedResent = "unfenced-resent", "oxetcd", "raft_node::in_flight", ExactlyOnce,
+    UnfencedResent = "unfenced-resent", "oxetcd", "raft_node::in_flight", ExactlyOnce, Rare,
         "a proposal is sent again although its first copy went to a leader that may pass it on";
-    LostNotResent = "lost-not-resent", "oxetcd", "raft_node::in_flight", Availability,
+    LostNotResent = "lost-not-resent", "oxetcd", "raft_node::in_flight", Availability, Common,
         "a proposal that is known to be lost fails instead of being sent again";
-    DeadLeaderAwaited = "dead-leader-awaited", "oxetcd", "raft_node::Node::member_gone", Failover,
+    DeadLeaderAwaited = "dead-leader-awaited", "oxetcd", "raft_node::Node::member_gone", Failover, Common,
         "followers wait for the election timeout although the leader is known to be gone";
-    RandomSuccession = "random-succession", "oxetcd", "raft_node::Node::count_silence", Failover,
+    RandomSuccession = "random-succession", "oxetcd", "raft_node::Node::count_silence", Failover, Rare,
         "a silent leader is replaced only after a random timeout";
-    OneLinkDeposes = "one-link-deposes", "oxetcd", "raft_node::Node::take_turn", StableLeader,
+    OneLinkDeposes = "one-link-deposes", "oxetcd", "raft_node::Node::take_turn", StableLeader, Common,
         "a member that has lost its link to the leader campaigns without a pre-vote";
-    OwnDiskAwaited = "own-disk-awaited", "oxetcd", "raft_node::Node::poll_ready", Failover,
+    OwnDiskAwaited = "own-disk-awaited", "oxetcd", "raft_node::Node::poll_ready", Failover, Common,
         "a member applies a committed entry only after its own disk has synced it";
-    BackendAheadOfWal = "backend-ahead-of-wal", "oxetcd", "raft_node::Node::durable", Restart,
+    BackendAheadOfWal = "backend-ahead-of-wal", "oxetcd", "raft_node::Node::durable", Restart, Rare,
         "the backend is committed with entries that the member's WAL has not synced";
-    MajorityFounds = "majority-founds", "oxetcd", "repair::founding", Founding,
+    MajorityFounds = "majority-founds", "oxetcd", "repair::founding", Founding, Common,
         "a cluster is founded as soon as a majority of the listed members is empty";
-    ServesUnformed = "serves-unformed", "oxetcd", "repair::founding", WritesKept,
+    ServesUnformed = "serves-unformed", "oxetcd", "repair::founding", WritesKept, Common,
         "a founder serves clients before the other listed members vote";
-    RivalsIgnored = "rivals-ignored", "oxetcd", "repair::founding", OneCluster,
+    RivalsIgnored = "rivals-ignored", "oxetcd", "repair::founding", OneCluster, Rare,
         "members on old volumes serve beside an unrelated cluster";
-    StrandedStays = "stranded-stays", "oxetcd", "repair::founding", Converges,
+    StrandedStays = "stranded-stays", "oxetcd", "repair::founding", Converges, Rare,
         "a member keeps the data of a cluster that has lost its quorum before it formed";
-    EmptyKeepsId = "empty-keeps-id", "oxetcd", "repair::admission", OneHistory,
+    EmptyKeepsId = "empty-keeps-id", "oxetcd", "repair::admission", OneHistory, Rare,
         "a member that has lost its volume starts again under its former ID";
-    SurplusReturns = "surplus-returns", "oxetcd", "repair::admission", Scaling,
+    SurplusReturns = "surplus-returns", "oxetcd", "repair::admission", Scaling, Rare,
         "a member that a resize has removed joins again before its pod is deleted";
-    ResizeCostsQuorum = "resize-costs-quorum", "oxetcd", "repair::resize", Scaling,
+    ResizeCostsQuorum = "resize-costs-quorum", "oxetcd", "repair::resize", Scaling, Rare,
         "a resize removes voters although those that stay are no healthy quorum";
 }
 

@@ -2,8 +2,8 @@
 //! Running a failed seed alone reproduces its failure. `--only cluster` and
 //! `--only auto-membership` run one part of each seed.
 //!
-//! With the feature `switch`, `--mutant NAME` runs the seeds with a mutant, and `--table FILE`
-//! finds the first seed that catches each mutant and writes the table.
+//! With the feature `switch`, `--mutant NAME,..` or `--mutant common` runs the seeds with those
+//! mutants, and `--table FILE` finds the first seed that catches each mutant and writes the table.
 
 #![forbid(unsafe_code)]
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use mutants::Mutant;
+use mutants::{Mutant, Rarity};
 
 use crate::{
     cluster::kill_then_lose_power,
@@ -20,8 +20,12 @@ pub struct Row {
     pub others: BTreeMap<Check, u64>,
 }
 
-/// Returns the mutants in a list of names that are separated by commas.
+/// Returns the mutants in a list of names that are separated by commas, or all that are `common`.
 pub fn named(names: &str) -> Result<Vec<Mutant>, String> {
+    if names == "common" {
+        let all = Mutant::ALL.iter().copied();
+        return Ok(all.filter(|mutant| mutant.rarity() == Rarity::Common).collect());
+    }
     let find = |name| {
         let found = Mutant::ALL.iter().copied().find(|mutant| mutant.name() == name);
         found.ok_or_else(|| {
@@ -49,7 +53,7 @@ pub fn hunt(mutant: Mutant, seeds: Seeds) -> Row {
 
 impl Row {
     /// Returns the failure of a run that fails the mutant's check with the mutant, and passes without it.
-    fn catch(&mut self, run: impl Fn() -> Result<(), Failure>) -> Option<Failure> {
+    pub fn catch(&mut self, run: impl Fn() -> Result<(), Failure>) -> Option<Failure> {
         mutants::switch(Some(self.mutant));
         let outcome = run();
         mutants::switch(None);
@@ -96,43 +100,4 @@ pub fn table(rows: &[Row], seeds: u64) -> String {
         text.push_str(&format!("| `{name}` | {origin} | {count} | {check} |\n"));
     }
     text
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::verdict::fail;
-
-    #[test]
-    fn only_a_failure_of_the_declared_check_that_needs_the_mutant_is_a_catch() {
-        let mutant = Mutant::PromotedAgain;
-        let mut row = Row { mutant, caught: None, others: BTreeMap::new() };
-        let with_mutant =
-            |check| move || if mutants::is_on(mutant) { fail(check, "") } else { Ok(()) };
-        assert!(row.catch(with_mutant(Check::EarlyExpiry)).is_some());
-        assert!(row.catch(with_mutant(Check::ChangeChecked)).is_none());
-        assert!(row.catch(|| fail(Check::EarlyExpiry, "")).is_none());
-        assert!(row.catch(|| Ok(())).is_none());
-        assert_eq!(row.others, BTreeMap::from([(Check::ChangeChecked, 1)]));
-    }
-
-    #[test]
-    fn a_panic_in_another_crate_is_no_catch() {
-        let mutant = Mutant::CheckpointOverflow;
-        let mut row = Row { mutant, caught: None, others: BTreeMap::new() };
-        let at = |file| {
-            move || if mutants::is_on(mutant) { fail(Check::Assertion, file) } else { Ok(()) }
-        };
-        assert!(row.catch(at("crates/state/mvcc/src/lib.rs")).is_some());
-        assert!(row.catch(at("crates/testing/sim/src/lib.rs")).is_none());
-    }
-
-    #[test]
-    fn an_unknown_name_is_an_error() {
-        assert_eq!(
-            named("txn-retried,early-vote"),
-            Ok(vec![Mutant::TxnRetried, Mutant::EarlyVote])
-        );
-        assert!(named("txn-retried,txn").unwrap_err().starts_with("unknown mutant \"txn\""));
-    }
 }

@@ -113,19 +113,3 @@ fn the_same_seed_gives_the_same_run() {
     assert!(one.entries > 10 && one.completed > 20, "{one:?}");
     assert_eq!(format!("{one:?}"), format!("{other:?}"));
 }
-
-#[cfg(feature = "switch")]
-#[test]
-fn known_bugs_are_caught() {
-    use mutants::Mutant;
-
-    for mutant in [
-        Mutant::FutureEvents,
-        Mutant::TxnRetried,
-        Mutant::CompactedReadable,
-        Mutant::FoundNotDurable,
-    ] {
-        let row = crate::mutant_table::hunt(mutant, Seeds { from: 0, count: 20, every: 1 });
-        assert!(row.caught.is_some(), "{row:?}");
-    }
-}

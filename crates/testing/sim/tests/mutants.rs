@@ -1,0 +1,57 @@
+//! The search for mutants, which needs the feature `switch`.
+
+use std::{collections::BTreeMap, process::Command};
+
+use mutants::Mutant;
+use sim::{
+    mutant_table::{Row, named},
+    verdict::{Check, Failure},
+};
+
+fn fail(check: Check, what: &str) -> Result<(), Failure> {
+    Err(Failure { check, what: what.to_owned() })
+}
+
+#[test]
+fn the_common_mutants_are_caught() {
+    // A search ends at the first seed that catches its mutant, and any change of behaviour moves
+    // that seed, so the limit is generous.
+    let mut search = Command::new(env!("CARGO_BIN_EXE_sim"));
+    let status = search.args(["--mutant", "common", "--seeds", "300"]).status().unwrap();
+    assert!(status.success());
+}
+
+#[test]
+fn only_a_failure_of_the_declared_check_that_needs_the_mutant_is_a_catch() {
+    let mutant = Mutant::PromotedAgain;
+    let mut row = Row { mutant, caught: None, others: BTreeMap::new() };
+    let with_mutant = |check| move || if mutants::is_on(mutant) { fail(check, "") } else { Ok(()) };
+    assert!(row.catch(with_mutant(Check::EarlyExpiry)).is_some());
+    assert!(row.catch(with_mutant(Check::ChangeChecked)).is_none());
+    assert!(row.catch(|| fail(Check::EarlyExpiry, "")).is_none());
+    assert!(row.catch(|| Ok(())).is_none());
+    assert_eq!(row.others, BTreeMap::from([(Check::ChangeChecked, 1)]));
+}
+
+#[test]
+fn a_panic_in_another_crate_is_no_catch() {
+    let mutant = Mutant::CheckpointOverflow;
+    let mut row = Row { mutant, caught: None, others: BTreeMap::new() };
+    let at =
+        |file| move || if mutants::is_on(mutant) { fail(Check::Assertion, file) } else { Ok(()) };
+    assert!(row.catch(at("crates/state/mvcc/src/lib.rs")).is_some());
+    assert!(row.catch(at("crates/testing/sim/src/lib.rs")).is_none());
+}
+
+#[test]
+fn the_common_mutants_are_selected_by_their_rarity() {
+    let common = named("common").unwrap();
+    assert!(common.contains(&Mutant::TxnRetried));
+    assert!(!common.contains(&Mutant::RivalsIgnored));
+}
+
+#[test]
+fn an_unknown_name_is_an_error() {
+    assert_eq!(named("txn-retried,early-vote"), Ok(vec![Mutant::TxnRetried, Mutant::EarlyVote]));
+    assert!(named("txn-retried,txn").unwrap_err().starts_with("unknown mutant \"txn\""));
+}
