@@ -4,7 +4,7 @@ use anyhow::Result;
 
 use crate::{
     bans,
-    shell::{command, run as sh, test_program},
+    shell::{command, program, run as sh},
     tidy,
 };
 
@@ -21,5 +21,7 @@ pub(crate) fn run() -> Result<()> {
 
 /// Writes or checks the generated protocol code.
 pub(crate) fn codegen(check: bool) -> Result<()> {
-    sh(test_program("codegen")?.args(check.then_some("--check")))
+    // The rest of the workspace may not compile until the code is generated.
+    let mut generate = program("codegen", &["-p", "codegen"])?;
+    sh(generate.args(check.then_some("--check")))
 }

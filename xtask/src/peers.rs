@@ -192,7 +192,7 @@ fn go_client() -> Result<()> {
     let mut build = command("go");
     build.current_dir(root().join("tests/clients/go"));
     build.args(["build", "-o"]).arg(directory()?.join("go-client")).arg(".");
-    run(build.env("GOFLAGS", "-mod=mod -buildvcs=false").env("GOTOOLCHAIN", "local"))
+    run(build.env("GOFLAGS", "-buildvcs=false").env("GOTOOLCHAIN", "local"))
 }
 
 /// Fetches jetcd with Maven, and writes its class path to a file.

@@ -24,12 +24,17 @@ pub(crate) fn command(program: impl AsRef<std::ffi::OsStr>) -> Command {
     command
 }
 
-/// Builds a program of the workspace, and returns a command that runs it.
+/// Builds a program of the test packages, and returns a command that runs it.
 pub(crate) fn test_program(name: &str) -> Result<Command> {
     // Selecting a test as well gives the dependencies the features that `cargo test --workspace`
     // gives them, so that Cargo reuses that build.
+    program(name, &["--workspace", "--test", "binary"])
+}
+
+/// Builds a program with Cargo's options that select its package, and returns a command that runs it.
+pub(crate) fn program(name: &str, selection: &[&str]) -> Result<Command> {
     let mut build = command("cargo");
-    build.args(["build", "--quiet", "--workspace", "--test", "binary", "--bin", name]);
+    build.args(["build", "--quiet", "--bin", name]).args(selection);
     let program = artifacts(&mut build)?
         .into_iter()
         .filter(|artifact| artifact["target"]["name"] == name)

@@ -12,6 +12,6 @@ runs:
       run: |
         git config --global --add safe.directory "$PWD"
         apt-get -qq update
-        apt-get -qq install -y kmod python3-pip python3-venv
+        apt-get -qq install -y jq kmod python3-pip python3-venv zstd
         rustup component add clippy rustfmt
         modprobe --all br_netfilter btrfs
