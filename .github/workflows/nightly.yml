@@ -31,11 +31,15 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/setup
-      - if: matrix.part == 'torture' || matrix.part == 'failures' || matrix.part == 'large'
+      - if: contains(fromJSON('["torture", "failures", "large", "clients"]'), matrix.part)
         uses: actions/setup-go@b7ad1dad31e06c5925ef5d2fc7ad053ef454303e # v7.0.0
         with:
           go-version: "1.26"
           cache: false
+      - if: matrix.part == 'clients'
+        uses: actions/setup-node@820762786026740c76f36085b0efc47a31fe5020 # v7.0.0
+        with:
+          node-version: 20
       # The release is built without a cache, as it is for a tag.
       - if: matrix.part != 'release'
         uses: Swatinem/rust-cache@6323deb102c322ba6fcbdcafc7e3dddab59af2b6 # v2.9.2

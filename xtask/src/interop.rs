@@ -15,9 +15,9 @@ use crate::{
 /// The parts that run if none is named.
 const USUAL: [&str; 8] =
     ["clients", "transcripts", "ctl", "ctl-v2", "server-v2", "way-back", "differential", "rights"];
-/// The parts that run only if they are named, because they need a Rust build of their own, Java or
-/// PostgreSQL.
-const ON_REQUEST: [&str; 3] = ["rust-client", "jetcd", "patroni"];
+/// The parts that run only if they are named, because they need an optimized server, a Rust build
+/// of their own, Java or PostgreSQL.
+const ON_REQUEST: [&str; 4] = ["many-leases", "rust-client", "jetcd", "patroni"];
 
 /// The parts that are programs of their own, which send the same random requests to oxetcd and the
 /// reference etcd. Before a release, they are run manually with `--ops 50000` and `--calls 100000`.
@@ -71,7 +71,7 @@ fn fetch(parts: &[&str]) -> Result<()> {
         peers::etcd_releases()?;
     }
     parts.iter().try_for_each(|part| match *part {
-        "clients" => peers::clients(),
+        "clients" | "many-leases" => peers::clients(),
         "rust-client" => peers::rust_client(),
         "jetcd" => peers::jetcd(),
         _ => Ok(()),

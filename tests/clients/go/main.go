@@ -1,6 +1,6 @@
 // Command go runs the Go client of etcd against a cluster and checks what it gets.
 //
-// Usage: go [-cacert F -cert F -key F] [-through-proxy] ENDPOINT,ENDPOINT...
+// Usage: go [-cacert F -cert F -key F] [-through-proxy] [-many-leases] ENDPOINT,ENDPOINT...
 // With -restart it checks what survives a rolling restart, which its caller performs.
 // Each check of each run has a prefix of its own. Exits non-zero after the first failure.
 package main
@@ -33,12 +33,14 @@ type env struct {
 	proxied   bool
 }
 
-var checks = []struct {
+type check struct {
 	name string
 	run  func(*env) error
 	// direct checks ask for what a gRPC proxy does not serve.
 	direct bool
-}{
+}
+
+var checks = []check{
 	{"keys", keys, false},
 	{"ranges", ranges, false},
 	{"history", history, false},
@@ -67,7 +69,6 @@ var checks = []struct {
 	{"maintenance", maintenance, false},
 	{"snapshot", snapshots, false},
 	{"auth", auth, false},
-	{"many leases", manyLeases, false},
 }
 
 func main() {
@@ -77,7 +78,11 @@ func main() {
 	proxied := flag.Bool("through-proxy", false, "leave out what a gRPC proxy does not serve")
 	only := flag.String("only", "", "run this check alone")
 	restarts := flag.Bool("restart", false, "check what survives a rolling restart")
+	many := flag.Bool("many-leases", false, "also renew 10,000 leases at once, which needs an optimized server")
 	flag.Parse()
+	if *many {
+		checks = append(checks, check{"many leases", manyLeases, false})
+	}
 	security, err := tlsConfig(*cacert, *cert, *key)
 	if err != nil {
 		fail("TLS", err)

@@ -22,6 +22,7 @@ pub(super) const CHECKS: &[Check] = &[
     ("clients", "Go, with TLS", |it| go(it, true)),
     ("clients", "Go, through a proxy", go_through_proxy),
     ("clients", "Go, with three members", go_with_three_members),
+    ("many-leases", "Go", go_with_many_leases),
     ("rust-client", "etcd-client", rust),
     ("jetcd", "with three members", |it| jetcd(it, false)),
     ("jetcd", "through a proxy", |it| jetcd(it, true)),
@@ -53,6 +54,11 @@ fn go(attempt: &Attempt<'_>, tls: bool) -> Result<String> {
     let server = Server::member(attempt.oxetcd, &[], tls)?;
     let flags = server.tls_flags(["-cacert", "-cert", "-key"]);
     succeeds(command(peer("go-client")?).args(flags).arg(server.endpoint()))
+}
+
+fn go_with_many_leases(attempt: &Attempt<'_>) -> Result<String> {
+    let server = Server::member(attempt.oxetcd, &[], false)?;
+    succeeds(command(peer("go-client")?).args(["-many-leases", &server.endpoint()]))
 }
 
 fn go_through_proxy(attempt: &Attempt<'_>) -> Result<String> {
