@@ -37,5 +37,5 @@ elif [ -f "$profile" ]; then
 else
   echo "there is no profile for $1, so this binary needs more CPU; see packaging/train.sh" >&2
 fi
-cargo ${OXETCD_AUDITABLE:+auditable} build --locked --profile dist -p oxetcd --bin oxetcd --target $triple >&2
-echo "$target/$triple/dist/oxetcd"
+cargo ${OXETCD_AUDITABLE:+auditable} build --locked --profile published -p oxetcd --bin oxetcd --target $triple >&2
+echo "$target/$triple/published/oxetcd"

@@ -101,7 +101,7 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
 
 /// Builds oxetcd with whole-program optimization, like the files of a release.
 fn build() -> Result<PathBuf> {
-    build_oxetcd("dist")
+    build_oxetcd("published")
 }
 
 /// Returns the sentence that identifies both binaries.

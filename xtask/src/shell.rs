@@ -54,7 +54,7 @@ pub(crate) fn artifacts(build: &mut Command) -> Result<Vec<Value>> {
     Ok(messages.lines().filter_map(|line| serde_json::from_str(line).ok()).collect())
 }
 
-/// Builds oxetcd with the profile `release` or `dist`, and returns the path of the binary.
+/// Builds oxetcd with the profile `release` or `published`, and returns the path of the binary.
 pub(crate) fn build_oxetcd(profile: &str) -> Result<PathBuf> {
     run(command("cargo").args(["build", "--profile", profile, "-p", "oxetcd"]))?;
     Ok(root().join("target").join(profile).join("oxetcd"))
