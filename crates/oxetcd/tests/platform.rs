@@ -149,7 +149,9 @@ fn refusing_shared_maps(condition: (u32, u32, u32)) -> Command {
 fn a_member_serves_where_large_maps_of_files_are_refused() {
     // This is the upper half of the length.
     let from_4_gib = (ARGUMENTS + 8 + 4, BPF_JGE, 1);
-    let (_dir, _child) = start(refusing_shared_maps(from_4_gib), &member_arguments(), SERVES);
+    let (dir, _child) = start(refusing_shared_maps(from_4_gib), &member_arguments(), SERVES);
+    let log = process::read_log(&dir.path().join("log"));
+    assert!(log.contains("too small for a backend as large as the quota"), "{log}");
 }
 
 #[test]

@@ -14,7 +14,7 @@ use super::{
     error::io,
     limits::MAP_BYTES,
     readers,
-    store::{DataFile, file::LmdbOptions, space::are_addresses_free},
+    store::{DataFile, file::LmdbOptions},
 };
 use crate::{Access, Backend, CorruptRow, Defragmented, Error, Op, ReadTx, Size};
 
@@ -50,8 +50,7 @@ impl LmdbBackend {
     /// means that address space is not limited.
     pub fn can_map(&self, quota: u64) -> bool {
         let needed = quota.saturating_mul(2 * Size::EXPANSION_MAX).min(MAP_BYTES as u64);
-        let growth = needed.saturating_sub(self.map_bytes());
-        growth == 0 || are_addresses_free(growth as usize)
+        self.current.file().is_ok_and(|file| file.can_map(needed as usize))
     }
 
     /// Locks the file in memory, including pages that are added later. Fails if that exceeds the

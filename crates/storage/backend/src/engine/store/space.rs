@@ -1,6 +1,13 @@
 //! Grows the memory map, and determines how much address space and disk space is left.
 
-use std::{path::Path, ptr, sync::atomic::Ordering};
+use std::{
+    ffi::c_int,
+    fs::File,
+    os::fd::{AsRawFd as _, RawFd},
+    path::Path,
+    ptr,
+    sync::atomic::Ordering,
+};
 
 use super::DataFile;
 use crate::{
@@ -26,25 +33,47 @@ pub(super) fn affordable(wanted: usize, least: usize) -> usize {
     bytes
 }
 
-/// Returns how much a map of `size` can grow. It doubles if address space allows.
-fn step(size: usize) -> Option<usize> {
+/// Returns how much a map of `size` can grow. It doubles if the system allows.
+fn step(file: &File, size: usize) -> Option<usize> {
     let steps = std::iter::successors(Some(size), |step| Some(step / 2));
-    let mut steps = steps.take_while(|step| *step >= MAP_STEP_BYTES.min(size));
-    steps.find(|step| are_addresses_free(*step)).map(|step| step.next_multiple_of(1 << 16))
+    let steps = steps.take_while(|step| *step >= MAP_STEP_BYTES.min(size));
+    steps.map(|step| step.next_multiple_of(1 << 16)).find(|step| can_grow(file, size, *step))
+}
+
+/// Whether a map of `size` can be replaced by one that is larger by `growth`. This must be known
+/// beforehand, because LMDB releases the old map first.
+fn can_grow(file: &File, size: usize, growth: usize) -> bool {
+    let total = size.saturating_add(growth);
+    if !are_addresses_free(total) {
+        // The new map cannot be tried beside the old one, whose addresses it will reuse.
+        return are_addresses_free(growth);
+    }
+    // Free addresses may not be enough: QEMU counts the map of a file as memory.
+    try_map(total, libc::PROT_READ, libc::MAP_SHARED, file.as_raw_fd())
 }
 
 /// Whether `bytes` can be mapped and still leave [`ADDRESSES_LEFT_BYTES`] for the process.
-pub(in crate::engine) fn are_addresses_free(bytes: usize) -> bool {
+fn are_addresses_free(bytes: usize) -> bool {
     let Some(bytes) = bytes.checked_add(ADDRESSES_LEFT_BYTES) else { return false };
+    let flags = libc::MAP_PRIVATE | libc::MAP_ANONYMOUS | libc::MAP_NORESERVE;
+    try_map(bytes, libc::PROT_NONE, flags, -1)
+}
+
+fn try_map(bytes: usize, protection: c_int, flags: c_int, file: RawFd) -> bool {
     // SAFETY: The kernel chooses an unused range, which is never accessed and is unmapped at once.
     unsafe {
-        let flags = libc::MAP_PRIVATE | libc::MAP_ANONYMOUS | libc::MAP_NORESERVE;
-        let start = libc::mmap(ptr::null_mut(), bytes, libc::PROT_NONE, flags, -1, 0);
+        let start = libc::mmap(ptr::null_mut(), bytes, protection, flags, file, 0);
         start != libc::MAP_FAILED && libc::munmap(start, bytes) == 0
     }
 }
 
 impl DataFile {
+    /// Whether the map has `bytes`, or can grow to them.
+    pub(in crate::engine) fn can_map(&self, bytes: usize) -> bool {
+        let size = self.map_bytes() as usize;
+        bytes <= size || can_grow(&self.data, size, bytes - size)
+    }
+
     /// Grows the map once no transaction is open. Meanwhile `pinned_bytes` returns the maximum, so
     /// that long read transactions end.
     pub(super) fn grow(&self) -> Result<(), Error> {
@@ -52,7 +81,7 @@ impl DataFile {
         let _exclusive = self.gate.write();
         self.growing.store(false, Ordering::Relaxed);
         let size = self.env.info().map_size;
-        let step = step(size).ok_or(Error::AddressSpace { bytes: size })?;
+        let step = step(&self.data, size).ok_or(Error::AddressSpace { bytes: size })?;
         // SAFETY: No transaction may be open. Each holds the gate shared, and it is held
         // exclusively here.
         if let Err(error) = unsafe { self.env.resize(size + step) } {
@@ -86,7 +115,7 @@ impl DataFile {
         let map = self.env.info().map_size;
         let mut free = (map as u64).saturating_sub(file_bytes);
         if free < MAP_STEP_BYTES as u64 {
-            free += step(map).unwrap_or(0) as u64;
+            free += step(&self.data, map).unwrap_or(0) as u64;
         }
         free_disk_space(&self.data_file).map_or(free, |disk| free.min(disk))
     }

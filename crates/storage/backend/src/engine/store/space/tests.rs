@@ -35,9 +35,18 @@ fn the_map_is_limited_by_the_available_address_space() {
     let some = affordable(1 << 50, 1 << 20);
     assert!((1 << 30..1 << 48).contains(&some), "{some}");
     assert_eq!(affordable(1 << 50, 1 << 49), 1 << 49);
-    assert_eq!(step(1 << 20), Some(1 << 20));
-    let some = step(1 << 47).unwrap();
+    let file = tempfile::tempfile().unwrap();
+    assert_eq!(step(&file, 1 << 20), Some(1 << 20));
+    let some = step(&file, 1 << 47).unwrap();
     assert!((MAP_STEP_BYTES..1 << 47).contains(&some), "{some}");
+}
+
+#[test]
+fn the_map_does_not_grow_to_a_size_that_is_refused_for_its_file() {
+    let dir = tempfile::tempdir().unwrap();
+    // A file that is open only for writing cannot be mapped, however many addresses are free.
+    let file = File::create(dir.path().join("file")).unwrap();
+    assert_eq!(step(&file, 1 << 30), None);
 }
 
 #[test]
