@@ -84,12 +84,6 @@ jobs:
       - uses: actions/setup-node@820762786026740c76f36085b0efc47a31fe5020 # v7.0.0
         with:
           node-version: 20
-      # Only clippy runs the compiler here.
-      - if: matrix.part == 'analyses'
-        uses: Swatinem/rust-cache@6323deb102c322ba6fcbdcafc7e3dddab59af2b6 # v2.9.2
-        with:
-          key: analyses
-          save-if: ${{ github.ref == 'refs/heads/main' }}
       - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
         with:
           name: built
@@ -103,5 +97,3 @@ jobs:
         run: |
           PATH="$(.ci/tools):$PATH"
           cargo deny check advisories
-      - name: Remove the downloaded programs
-        run: rm -rf --one-file-system target/peers
