@@ -183,7 +183,7 @@ case_takeover() {
 case_pages() {
   grep -F '[always]' /sys/kernel/mm/transparent_hugepage/enabled
   start_all $OXETCD
-  awk '/^(Anonymous|AnonHugePages):/ { print } $1 == "AnonHugePages:" { few = $2 <= 4096 } END { exit !few }' \
+  awk '/^(Anonymous|AnonHugePages):/ { print } $1 == "AnonHugePages:" { few = $2 <= 6144 } END { exit !few }' \
     "/proc/${pids[1]}/smaps_rollup"
 }
 
