@@ -62,9 +62,11 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
         script
             .env_clear()
             .envs(std::env::vars_os().filter(|(name, _)| kept.iter().any(|kept| name == kept)));
-        // The scripts change HOME, and packing reads the crates' licences from Cargo's cache.
-        if std::env::var_os("CARGO_HOME").is_none() {
-            script.env("CARGO_HOME", std::env::home_dir().unwrap_or_default().join(".cargo"));
+        // The scripts change HOME, and packing asks Cargo for the crates' licences in its cache.
+        for (name, default) in [("CARGO_HOME", ".cargo"), ("RUSTUP_HOME", ".rustup")] {
+            if std::env::var_os(name).is_none() {
+                script.env(name, std::env::home_dir().unwrap_or_default().join(default));
+            }
         }
         script.envs([("DIST", &dist), ("TOOLS", &tools), ("REAL_ETCD", &etcd)]);
         let began = Instant::now();
