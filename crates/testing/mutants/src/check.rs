@@ -23,6 +23,7 @@ macro_rules! checks {
 checks! {
     RealTime = "linearizability: real-time order";
     ExactlyOnce = "linearizability: writes apply exactly once";
+    AbandonedWrites = "writes: none is first sent after its client has left";
     Responses = "linearizability: responses match the model";
     Reads = "linearizability: reads match the model";
     LogsMatch = "replication: Raft logs match";
@@ -40,6 +41,7 @@ checks! {
     CompactionWaiters = "compaction: waiters are released";
     WatchEvents = "watch: ordered, unique, atomic, complete";
     WatchProgress = "watch: progress notifications";
+    WatchResumption = "watch: a resumed watch misses nothing";
     WatchCompaction = "watch: resumption after a compaction";
     PreviousValues = "watch: previous values";
     EarlyExpiry = "leases: no early expiry";
@@ -68,6 +70,7 @@ checks! {
     LastCopy = "backup: the last good copy is kept";
     Restore = "backup: point-in-time restore";
     Revisions = "backup: revisions never repeat";
+    Installations = "backup: one installation never changes what another restores";
     BackupLiveness = "backup: complete and healthy after faults stop";
     Availability = "single fault: no request on the quorum fails";
     Failover = "single fault: requests wait no longer than promised";

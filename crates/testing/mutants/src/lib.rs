@@ -244,6 +244,16 @@ mutants! {
         "a member applies a committed entry only after its own disk has synced it";
     BackendAheadOfWal = "backend-ahead-of-wal", "oxetcd", "raft_node::Node::durable", Restart, Rare,
         "the backend is committed with entries that the member's WAL has not synced";
+    TimeoutInvitesRetry = "timeout-invites-retry", "oxetcd", "raft_node::Node::withdraw", ExactlyOnce, Rare,
+        "a write that was sent fails with an error that clients retry, because no leader is known";
+    AbandonedSent = "abandoned-sent", "oxetcd", "raft_node::Node::flush_proposals", AbandonedWrites, Common,
+        "a write that waited for a leader is sent although its client has left";
+    ReadContextReused = "read-context-reused", "etcd 20418", "raft_node::Node::read", RealTime, Rare,
+        "an older acknowledgement confirms a read that a follower has repeated under the same ID";
+    HeaderAhead = "header-ahead", "oxetcd", "watch::WatchHub", WatchResumption, Rare,
+        "a part of a watcher's backlog carries the current revision in its header";
+    ForeignFounderSucceeds = "foreign-founder-succeeds", "oxetcd", "backup::succession", Installations, Common,
+        "a restore names itself the successor of another installation's timeline";
     MajorityFounds = "majority-founds", "oxetcd", "repair::founding", Founding, Common,
         "a cluster is founded as soon as a majority of the listed members is empty";
     ServesUnformed = "serves-unformed", "oxetcd", "repair::founding", WritesKept, Common,
