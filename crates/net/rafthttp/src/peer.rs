@@ -63,18 +63,21 @@ impl Peer {
         let pipe = pipe(id, urls.clone(), shared);
         let paused = Arc::new(AtomicBool::new(false));
         let mut readers = JoinSet::new();
-        for kind in [StreamKind::MsgAppV2, StreamKind::Message] {
+        let msgapp = Arc::new(Outbox::new(StreamKind::MsgAppV2, pipe.clone()));
+        let message = Arc::new(Outbox::new(StreamKind::Message, pipe.clone()));
+        for (kind, outbox) in [(StreamKind::MsgAppV2, &msgapp), (StreamKind::Message, &message)] {
             let reader = Reader {
                 kind,
                 pipe: pipe.clone(),
                 inbound: shared.inbound.clone(),
+                outbox: outbox.clone(),
                 paused: paused.clone(),
             };
             readers.spawn_on(direct(reader.run()), &shared.config.runtime);
         }
         let peer = Peer {
-            msgapp: Arc::new(Outbox::new(StreamKind::MsgAppV2, pipe.clone())),
-            message: Arc::new(Outbox::new(StreamKind::Message, pipe.clone())),
+            msgapp,
+            message,
             pipeline: Pipeline::start(&pipe),
             paused,
             _readers: readers,

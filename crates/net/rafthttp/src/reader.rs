@@ -22,6 +22,7 @@ use crate::{
     },
     headers,
     inbound::Inbound,
+    outbox::Outbox,
     pipeline::Pipe,
     sink::advice_on_mismatch,
     stream::StreamKind,
@@ -36,6 +37,9 @@ pub(crate) struct Reader {
     pub(crate) kind: StreamKind,
     pub(crate) pipe: Pipe,
     pub(crate) inbound: Inbound,
+    /// The stream in the other direction. The peer has opened it, so it closes with the peer's
+    /// process, but not because the peer's port is blocked.
+    pub(crate) outbox: Arc<Outbox>,
     /// While this is set, received messages are dropped. Tests use it to simulate partitions.
     pub(crate) paused: Arc<AtomicBool>,
 }
@@ -87,6 +91,7 @@ impl Reader {
                     failures = failures.map(|count| count.saturating_add(1));
                     if let RequestError::Exchange(ExchangeError::Io(error)) = error
                         && error.kind() == ErrorKind::ConnectionRefused
+                        && !self.outbox.is_attached()
                         && failures.take().is_some()
                     {
                         self.inbound.sink.gone(self.pipe.peer);

@@ -29,8 +29,8 @@ pub trait Sink: Send + Sync + 'static {
     /// Reports that a message to `id` was not delivered.
     fn unreachable(&self, id: MemberId);
 
-    /// Reports that a stream from `id` has ended and that its port refuses connections, as it does when its
-    /// process is gone. Each stream reports this once, after its last message.
+    /// Reports that the streams from and to `id` have ended and that its port refuses connections, as
+    /// happens when its process is gone. Each kind of stream reports this once, after its last message.
     fn gone(&self, _id: MemberId) {}
 
     /// Reports that sending a snapshot to `id` has succeeded or failed.

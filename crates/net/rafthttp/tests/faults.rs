@@ -149,7 +149,7 @@ async fn a_posted_proposal_whose_response_is_lost_is_not_posted_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_stream_reports_once_that_a_connected_peer_is_gone() {
+async fn a_peer_is_reported_as_gone_once_per_stream_and_not_while_its_own_connections_last() {
     let (one, mut two) = crate::harness::pair().await;
     one.transport.add_peer(MemberId(3), &crate::harness::nowhere()).unwrap();
     two.transport.send(
@@ -159,6 +159,12 @@ async fn each_stream_reports_once_that_a_connected_peer_is_gone() {
     );
     until("both streams have delivered", || one.received().len() == 2).await;
     two.stop_listening().await;
+    until("the streams are lost", || !two.transport.has_streams(one.id)).await;
+    tokio::time::sleep(5 * timing().redial).await;
+    two.transport.send(vec![message(MessageType::MsgHeartbeat, &two, &one, 1)]);
+    until("a heartbeat still arrives", || one.received().len() == 3).await;
+    assert!(one.sink.gone.lock().is_empty());
+    two.transport.stop();
     until("both streams have reported", || one.sink.gone.lock().len() >= 2).await;
     tokio::time::sleep(5 * timing().redial).await;
     assert_eq!(*one.sink.gone.lock(), [two.id; 2]);
