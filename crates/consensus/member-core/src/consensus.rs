@@ -66,6 +66,9 @@ pub enum Job {
     ReadReady(u64, RaftIndex),
     /// The proposal with this ticket was dropped and will not be committed.
     Dropped(u64),
+    /// The proposal with this ticket found no leader in time and will not be committed. This is the
+    /// only ground for the code DeadlineExceeded, which makes Go's client repeat a write.
+    Expired(u64),
     /// The proposal with this ticket will get no result, but may take effect.
     Unknown(u64),
     Refused(MemberId, Refusal),
@@ -380,9 +383,10 @@ impl Consensus {
     }
 
     fn poll(&mut self, now_ms: u64, runner: &impl JobRunner) {
-        self.node.poll_ready(&mut self.outputs);
-        if self.node.follow_up(now_ms, |ticket| runner.is_awaited(ticket), &mut self.outputs) {
-            self.node.poll_ready(&mut self.outputs);
+        let is_awaited = |ticket| runner.is_awaited(ticket);
+        self.node.poll_ready(is_awaited, &mut self.outputs);
+        if self.node.follow_up(now_ms, is_awaited, &mut self.outputs) {
+            self.node.poll_ready(is_awaited, &mut self.outputs);
         }
         if let Some(at) = self.node.durable().filter(|at| at.0 > self.durable) {
             self.durable = at.0;
@@ -453,6 +457,7 @@ impl Consensus {
             Output::Term(term) => Job::Term(term),
             Output::ReadReady { id, index } => Job::ReadReady(id, index),
             Output::Dropped { ticket } => Job::Dropped(ticket),
+            Output::Expired { ticket } => Job::Expired(ticket),
             Output::Unknown { ticket } => Job::Unknown(ticket),
             Output::Refused { from, refusal } => Job::Refused(from, refusal),
         })

@@ -30,8 +30,7 @@ pub struct Config {
     pub max_waiting_proposals: usize,
     /// The size limit of those proposals. One always fits.
     pub max_waiting_bytes: usize,
-    /// Proposals that have been queued for longer are discarded. Their clients have timed out by
-    /// then.
+    /// Proposals that have waited longer for a leader [expire](crate::Output::Expired).
     pub waiting_timeout_ms: u64,
     /// The maximum number of reads that are queued until a new leader's first commit. Further ones
     /// are dropped, and their callers retry.

@@ -59,7 +59,8 @@ pub enum Input {
     /// A message has arrived from another member. A malformed one is rejected.
     Message(Message),
     Unreachable(MemberId),
-    /// A connection to this member was lost, and its port refuses new ones. Its process has probably ended.
+    /// The connections to and from this member were lost, and its port refuses new ones. Its process has
+    /// probably ended.
     Gone(MemberId),
     /// The transfer of the snapshot for a [`MsgSnap`](api::raftpb::MessageType::MsgSnap) has finished.
     SnapshotStatus {

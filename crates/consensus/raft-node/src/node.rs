@@ -9,6 +9,7 @@ mod fewer;
 mod forwarding;
 mod guard;
 mod leading;
+mod reads;
 mod ready;
 mod recover;
 mod status;
@@ -52,6 +53,8 @@ pub struct Node {
     /// The local and forwarded reads that wait for the leader's first commit in its term. raft-rs would
     /// drop them, whereas etcd keeps them.
     deferred_reads: Vec<Message>,
+    /// The number of reads that this member has passed to Raft as the leader.
+    numbered_reads: u64,
     /// The last term that is durable.
     saved_term: u64,
     /// The readies that have been issued but not acknowledged.
@@ -122,6 +125,7 @@ impl Node {
             now_ms: 0,
             unsynced_bytes: 0,
             deferred_reads: Vec::new(),
+            numbered_reads: 0,
             saved_term: raw.raft.term,
             outstanding: VecDeque::new(),
             recovered_commit: raw.raft.raft_log.committed,
@@ -154,7 +158,7 @@ impl Node {
         self.now_ms = now_ms;
         self.keep_pace(now_ms);
         match input {
-            Input::Tick => self.tick(now_ms),
+            Input::Tick => self.tick(now_ms, out),
             Input::Propose { ticket, data } => self.propose(ticket, convert::proposal(data), out),
             Input::ProposeAsLeader { ticket, data, .. } if is_on(Mutant::ExpiryForwarded) => {
                 self.propose(ticket, convert::proposal(data), out);
@@ -188,9 +192,8 @@ impl Node {
         self.timeout.settle(&mut self.raw.raft);
     }
 
-    /// Does the work that is due between ticks, and must follow [`Node::poll_ready`]. If it returns `true`,
-    /// that must be called again. A lost proposal is sent again only if its ticket `is_awaited`, because it
-    /// could otherwise overwrite what its client has written since giving up.
+    /// Does the work that is due between ticks, and must follow [`Node::poll_ready`]. If it returns
+    /// `true`, that must be called again. Both take the same `is_awaited`.
     pub fn follow_up(
         &mut self,
         now_ms: u64,
@@ -216,9 +219,11 @@ impl Node {
         }
     }
 
-    fn tick(&mut self, now_ms: u64) {
+    fn tick(&mut self, now_ms: u64, out: &mut Vec<Output>) {
         if !self.can_propose() {
-            self.proposals.expire(now_ms.saturating_sub(self.config.waiting_timeout_ms));
+            let oldest_ms = now_ms.saturating_sub(self.config.waiting_timeout_ms);
+            let expired = self.proposals.expire(oldest_ms);
+            out.extend(expired.into_iter().map(|ticket| Output::Expired { ticket }));
         }
         self.count_silence();
         self.raft_tick();
@@ -244,38 +249,6 @@ impl Node {
             self.hand_over();
         }
         self.timeout.settle(&mut self.raw.raft);
-    }
-
-    fn read(&mut self, read: Message) {
-        let raft = &mut self.raw.raft;
-        if raft.state == StateRole::Leader && (self.leaving || !raft.commit_to_current_term()) {
-            // If the queue is full, the caller retries.
-            if self.deferred_reads.len() < self.config.max_deferred_reads {
-                self.deferred_reads.push(read);
-            }
-        } else {
-            // Without a leader the request is lost. That is not an error, because the caller retries.
-            let (queued, from) = (raft.msgs.len(), read.from);
-            let _ = raft.step(read);
-            self.ask_quorum_only(queued, from);
-        }
-    }
-
-    /// Passes Raft the reads that waited for the leader's first commit. A member that has lost
-    /// leadership forwards its own reads and drops those of other members.
-    fn flush_reads(&mut self) {
-        let raft = &mut self.raw.raft;
-        let leads = raft.state == StateRole::Leader;
-        if self.deferred_reads.is_empty()
-            || (leads && (self.leaving || !raft.commit_to_current_term()))
-        {
-            return;
-        }
-        for read in std::mem::take(&mut self.deferred_reads) {
-            if leads || read.from == 0 {
-                let _ = raft.step(read);
-            }
-        }
     }
 
     fn message(&mut self, message: raftpb::Message, out: &mut Vec<Output>) {

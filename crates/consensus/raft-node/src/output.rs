@@ -78,6 +78,11 @@ pub enum Output {
         /// The proposer's ID for this proposal.
         ticket: u64,
     },
+    /// A proposal has waited too long for a leader. No copy of it can be committed, so its client
+    /// may repeat it.
+    Expired {
+        ticket: u64,
+    },
     /// No result is to be expected for a proposal, and this member cannot tell whether it takes effect.
     Unknown {
         ticket: u64,

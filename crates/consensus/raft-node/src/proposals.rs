@@ -107,14 +107,33 @@ impl Proposals {
         });
     }
 
-    /// Drops the proposals that were queued before `since_ms`.
-    pub(crate) fn expire(&mut self, since_ms: u64) {
+    /// Returns whether a proposal other than a membership change was queued before `now_ms`.
+    pub(crate) fn has_waited(&self, now_ms: u64) -> bool {
+        self.normal.front().is_some_and(|oldest| oldest.since_ms < now_ms)
+    }
+
+    /// Discards this member's proposals whose clients have left.
+    pub(crate) fn discard_abandoned(&mut self, is_awaited: impl Fn(u64) -> bool) {
+        for queue in [&mut self.normal, &mut self.conf_changes] {
+            queue.retain(|waiting| {
+                let is_kept = waiting.ticket.is_none_or(&is_awaited);
+                self.bytes -= if is_kept { 0 } else { payload_len(&waiting.entry) };
+                is_kept
+            });
+        }
+    }
+
+    /// Drops the proposals that were queued before `since_ms`, and returns their tickets.
+    pub(crate) fn expire(&mut self, since_ms: u64) -> Vec<u64> {
+        let mut tickets = Vec::new();
         for queue in [&mut self.normal, &mut self.conf_changes] {
             while queue.front().is_some_and(|waiting| waiting.since_ms < since_ms) {
                 let expired = queue.pop_front().expect("the front was just seen");
                 self.bytes -= payload_len(&expired.entry);
+                tickets.extend(expired.ticket);
             }
         }
+        tickets
     }
 }
 

@@ -128,12 +128,12 @@ async fn a_proposal_is_pending_until_it_has_a_result() {
 }
 
 #[tokio::test]
-async fn a_proposal_that_never_met_a_leader_ends_with_the_deadline() {
+async fn a_timeout_without_a_leader_does_not_claim_that_the_proposal_was_never_sent() {
     let (handle, _dir) = member(|_| {});
     let mut proposal = pin!(handle.proposer.propose(InternalRaftRequest::default()));
     assert!(proposal.as_mut().now_or_never().is_none());
     handle.proposer.waiters.expire(u64::MAX);
-    assert_eq!(proposal.await.unwrap_err(), Failure::DEADLINE);
+    assert!(proposal.await.unwrap_err().is(Error::Timeout));
     assert_eq!(handle.observers().metrics.proposals_failed.get(), 1);
 }
 

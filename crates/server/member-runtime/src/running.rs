@@ -378,11 +378,14 @@ fn node_loop(
         install_ms: snapshots::INSTALL_MS,
     };
     let snapshots = Snapshots::new(limits, recovered.snapshot.2.clone(), recovered.applied);
+    // A proposal expires at a tick, and its waiter must not have timed out by then.
+    let waiting_timeout =
+        options.limits.request_timeout.saturating_sub(2 * options.limits.heartbeat);
     let config = raft_node::Config {
         election_tick: election_ticks(options),
         tick_ms: options.limits.heartbeat.as_millis() as u64,
         pre_vote: options.config.pre_vote(),
-        waiting_timeout_ms: options.limits.request_timeout.as_millis() as u64,
+        waiting_timeout_ms: waiting_timeout.as_millis() as u64,
         ..raft_node::Config::new(member, rand::rng().random())
     };
     let mut node = Node::new(config, recovered).context("failed to start raft")?;

@@ -244,8 +244,8 @@ mutants! {
         "a member applies a committed entry only after its own disk has synced it";
     BackendAheadOfWal = "backend-ahead-of-wal", "oxetcd", "raft_node::Node::durable", Restart, Rare,
         "the backend is committed with entries that the member's WAL has not synced";
-    TimeoutInvitesRetry = "timeout-invites-retry", "oxetcd", "raft_node::Node::withdraw", ExactlyOnce, Rare,
-        "a write that was sent fails with an error that clients retry, because no leader is known";
+    UnknownInvitesRetry = "unknown-invites-retry", "oxetcd", "raft_node::Node::resend_lost", ExactlyOnce, Rare,
+        "a write that may have been applied fails with the code that Go's client retries";
     AbandonedSent = "abandoned-sent", "oxetcd", "raft_node::Node::flush_proposals", AbandonedWrites, Common,
         "a write that waited for a leader is sent although its client has left";
     ReadContextReused = "read-context-reused", "etcd 20418", "raft_node::Node::read", RealTime, Rare,

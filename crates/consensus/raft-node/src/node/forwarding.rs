@@ -46,8 +46,12 @@ impl Fences {
 
 impl Node {
     pub(super) fn propose(&mut self, ticket: u64, entry: Entry, out: &mut Vec<Output>) {
-        if self.proposals.is_full(&entry) {
-            self.flush_proposals();
+        // The clients of older proposals may have left, which only the next poll can tell.
+        if self.proposals.is_full(&entry)
+            && self.can_propose()
+            && !self.proposals.has_waited(self.now_ms)
+        {
+            self.flush_batches();
         }
         if self.proposals.is_full(&entry) {
             return out.push(Output::Dropped { ticket });
@@ -71,33 +75,42 @@ impl Node {
         self.fences.accepted_in == self.raw.raft.term
     }
 
-    /// Passes the queued proposals to Raft, in messages of the configured size.
-    pub(super) fn flush_proposals(&mut self) {
+    /// Passes the queued proposals whose clients still wait to Raft.
+    pub(super) fn flush_proposals(&mut self, is_awaited: impl Fn(u64) -> bool) {
         if self.proposals.len() == 0 || !self.can_propose() {
             return;
         }
-        let leads = self.leads();
-        let has_fence = leads || self.leader_accepts_fenced();
-        // Nobody would send another member's proposal again, so its next recipient must not drop it.
-        let delivery = |proposal: &Proposal| match has_fence && proposal.ticket.is_some() {
-            true => Delivery::Fenced,
-            false => Delivery::Unfenced,
-        };
-        loop {
-            let batch = self.proposals.take_batch(self.config.max_size_per_msg);
-            let Some(delivery) = batch.first().map(delivery) else { break };
-            self.send_proposals(batch, delivery);
+        if !is_on(Mutant::AbandonedSent) {
+            self.proposals.discard_abandoned(is_awaited);
         }
+        self.flush_batches();
+        let leads = self.leads();
         // The leader turns a conf change into an empty entry while another is unapplied.
         if leads && !is_on(Mutant::StaleChangeAccepted) {
             self.proposals.discard_outdated(self.conf_index);
         }
         while !(leads && self.raw.raft.has_pending_conf()) {
             let Some(change) = self.proposals.take_conf_change() else { break };
-            let delivery = delivery(&change);
+            let delivery = self.delivery_of(&change);
             self.send_proposals(vec![change], delivery);
         }
         self.fill_pipelines();
+    }
+
+    /// Passes all proposals but membership changes to Raft, in messages of the configured size.
+    fn flush_batches(&mut self) {
+        loop {
+            let batch = self.proposals.take_batch(self.config.max_size_per_msg);
+            let Some(first) = batch.first() else { return };
+            let delivery = self.delivery_of(first);
+            self.send_proposals(batch, delivery);
+        }
+    }
+
+    fn delivery_of(&self, proposal: &Proposal) -> Delivery {
+        let has_fence = self.leads() || self.leader_accepts_fenced();
+        // Nobody would send another member's proposal again, so its next recipient must not drop it.
+        if has_fence && proposal.ticket.is_some() { Delivery::Fenced } else { Delivery::Unfenced }
     }
 
     /// Appends proposals or forwards them in one message. [`Node::can_propose`] must hold.
@@ -195,7 +208,11 @@ impl Node {
                 && proposal.since_ms >= oldest_ms
                 && proposal.ticket.is_some_and(&is_awaited)
         });
-        out.extend(missing.unknown.into_iter().map(|ticket| Output::Unknown { ticket }));
+        let report = |ticket| match is_on(Mutant::UnknownInvitesRetry) {
+            true => Output::Expired { ticket },
+            false => Output::Unknown { ticket },
+        };
+        out.extend(missing.unknown.into_iter().map(report));
         let has_lost = !missing.lost.is_empty();
         self.proposals.put_back(missing.lost);
         has_lost

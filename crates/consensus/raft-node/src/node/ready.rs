@@ -26,7 +26,7 @@ use api::{
 };
 use mutants::{Mutant, is_on};
 
-use super::Node;
+use super::{Node, reads};
 use crate::{
     convert::{self, EntryType, Message, MessageType, Ready, StateRole, Storage},
     log::weight,
@@ -47,10 +47,12 @@ pub(super) struct Outstanding {
 }
 
 impl Node {
-    /// Appends all work that has become due since the last call to `out`.
-    pub fn poll_ready(&mut self, out: &mut Vec<Output>) {
+    /// Appends all work that has become due since the last call to `out`. A proposal is sent only
+    /// if its ticket `is_awaited`, because it could otherwise overwrite what its client has written
+    /// since giving up.
+    pub fn poll_ready(&mut self, is_awaited: impl Fn(u64) -> bool, out: &mut Vec<Output>) {
         self.flush_reads();
-        self.flush_proposals();
+        self.flush_proposals(is_awaited);
         self.timeout.settle(&mut self.raw.raft);
         while self.raw.has_ready() {
             let ready = self.raw.ready();
@@ -64,7 +66,7 @@ impl Node {
 
     fn take_ready(&mut self, mut ready: Ready, out: &mut Vec<Output>) {
         for read in ready.take_read_states() {
-            if let Ok(id) = read.request_ctx[..].try_into().map(u64::from_be_bytes) {
+            if let Some(id) = reads::id_in(&read.request_ctx) {
                 out.push(Output::ReadReady { id, index: RaftIndex(read.index) });
             }
         }
@@ -80,8 +82,10 @@ impl Node {
         let term = self.raw.raft.term;
         let mut messages = ready.take_messages();
         let mut responses = ready.take_persisted_messages();
-        self.write_fences(&mut messages);
-        self.write_fences(&mut responses);
+        for outgoing in [&mut messages, &mut responses] {
+            self.write_fences(outgoing);
+            reads::remove_numbers(outgoing);
+        }
         let mut early = Vec::new();
         if term > self.saved_term && !is_on(Mutant::UnsavedTerm) {
             early = std::mem::take(&mut messages);

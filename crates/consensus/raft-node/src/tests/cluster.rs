@@ -135,7 +135,7 @@ fn a_large_backlog_is_sent_without_waiting_for_each_message() {
         member.handle(Input::Propose { ticket, data: vec![b'x'; 512 << 10].into() });
     }
     let mut out = Vec::new();
-    member.node.poll_ready(&mut out);
+    member.node.poll_ready(|_| true, &mut out);
     let entries_sent = |o: &Output| match o {
         Output::Send(messages) => Some(messages.iter().map(|m| m.entries.len()).collect()),
         _ => None,

@@ -67,6 +67,38 @@ fn a_lost_proposal_is_not_sent_again_after_its_client_has_given_up() {
 }
 
 #[test]
+fn a_proposal_that_waited_for_a_leader_is_not_sent_after_its_client_has_given_up() {
+    let (mut network, _, follower) = cluster();
+    network.isolate(follower);
+    network.ticks(30);
+    network.propose(follower, "abandoned");
+    network.act(follower, Input::Propose { ticket: 1, data: "awaited".into() });
+    network.member(follower).cancelled.insert(0);
+    network.heal();
+    network.ticks(5);
+    network.assert_payloads(&["awaited"]);
+}
+
+#[test]
+fn only_a_proposal_that_was_never_sent_expires() {
+    let (mut network, leader, follower) = cluster();
+    network.cut.insert((leader, follower));
+    network.propose(follower, "sent");
+    network.isolate(follower);
+    network.ticks(30);
+    network.act(follower, Input::Propose { ticket: 1, data: "queued".into() });
+    network.ticks(100);
+    let expired = network.members[&follower].outputs(0, |output| match output {
+        Output::Expired { ticket } => Some(*ticket),
+        _ => None,
+    });
+    assert_eq!(expired, [1]);
+    network.heal();
+    network.ticks(5);
+    network.assert_payloads(&["sent"]);
+}
+
+#[test]
 fn a_lost_membership_change_is_sent_again() {
     let (mut network, leader, follower) = cluster();
     let r#type = ConfChangeType::ConfChangeAddLearnerNode as i32;

@@ -199,8 +199,8 @@ impl Member {
     pub(crate) fn run(&mut self) {
         loop {
             let mut out = Vec::new();
-            self.node.poll_ready(&mut out);
             let is_awaited = |ticket| !self.cancelled.contains(&ticket);
+            self.node.poll_ready(is_awaited, &mut out);
             if !self.node.follow_up(self.now_ms, is_awaited, &mut out) && out.is_empty() {
                 return;
             }
@@ -248,6 +248,7 @@ impl Member {
                 | Output::SoftState { .. }
                 | Output::ReadReady { .. }
                 | Output::Dropped { .. }
+                | Output::Expired { .. }
                 | Output::Unknown { .. }
                 | Output::Refused { .. } => {}
             }

@@ -31,6 +31,40 @@ fn a_partitioned_leader_confirms_no_read() {
 }
 
 #[test]
+fn a_late_acknowledgement_does_not_confirm_a_request_that_is_repeated_under_its_id() {
+    let (mut network, old) = Network::led(&[1, 2, 3], 2);
+    let follower = network.follower();
+    network.member(follower).step(Input::ReadIndex { id: 7 });
+    let mut late = Vec::new();
+    network.deliver_and(|message| late.extend((message.to == old).then(|| message.clone())));
+    let kinds: Vec<_> = late.iter().map(|message| message.r#type()).collect();
+    assert_eq!(kinds[..2], [MessageType::MsgReadIndex, MessageType::MsgHeartbeatResp]);
+
+    // The former leader is paused, so it does not notice its successor.
+    let mut paused = network.members.remove(&old).unwrap();
+    let new = network.elect();
+    network.propose(new, "a");
+    paused.step(Input::ReadIndex { id: 8 });
+    late.into_iter().for_each(|message| paused.step(Input::Message(message)));
+    network.members.insert(old, paused);
+    assert_eq!(network.reads(old), []);
+}
+
+#[test]
+fn a_response_has_the_context_of_its_request() {
+    let (mut network, _) = Network::led(&[1, 2, 3], 2);
+    let follower = network.follower();
+    network.member(follower).step(Input::ReadIndex { id: 7 });
+    let mut contexts = Vec::new();
+    network.deliver_and(|message| {
+        if message.r#type() == MessageType::MsgReadIndexResp {
+            contexts.push(message.entries[0].data.to_vec());
+        }
+    });
+    assert_eq!(contexts, [7_u64.to_be_bytes()]);
+}
+
+#[test]
 fn a_read_without_a_leader_is_lost() {
     let mut network = Network::found(&[1, 2, 3], 3);
     network.act(1, Input::ReadIndex { id: 7 });

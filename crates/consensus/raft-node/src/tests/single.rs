@@ -286,7 +286,7 @@ fn applying_past_an_unacknowledged_conf_change_panics() {
     let recovered = Recovered { hard_state, entries, ..Recovered::default() };
     let mut node = Node::new(config(1, 7), recovered).expect("the bootstrap entries are valid");
     let mut out = Vec::new();
-    node.poll_ready(&mut out);
+    node.poll_ready(|_| true, &mut out);
     node.handle(Input::Applied { index: RaftIndex(1) }, 0, &mut out);
 }
 

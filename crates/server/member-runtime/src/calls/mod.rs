@@ -108,6 +108,8 @@ pub struct Record {
     ended: Option<Instant>,
     key: Option<Bytes>,
     request: Option<CallRequest>,
+    /// Whether the call has passed a proposal to Raft.
+    pub has_proposed: bool,
     /// The summary of a successful response of the KV service.
     pub response: Option<ResponseSummary>,
     pub cost: Cost,
@@ -131,6 +133,7 @@ impl Record {
             ended: None,
             key: None,
             request: None,
+            has_proposed: false,
             response: None,
             cost: Cost::default(),
             code: Code::Cancelled,

@@ -19,7 +19,8 @@ pub struct Failure {
 }
 
 impl Failure {
-    /// etcd's error for a request whose own deadline has passed.
+    /// etcd's error for a request whose own deadline has passed. Go's client repeats any call that
+    /// fails with this code before its deadline, so a write gets it only if it cannot be applied.
     pub const DEADLINE: Failure = Failure {
         code: Code::DeadlineExceeded,
         message: Cow::Borrowed("context deadline exceeded"),
@@ -62,6 +63,18 @@ impl Failure {
             self.message
         );
         Failure::new(Code::FailedPrecondition, text.into())
+    }
+
+    /// Makes the failure of a login recognizable as temporary, if it is. Go's client logs in before
+    /// it reopens a stream, and ends all its watches if that fails with any error of etcd's table.
+    /// `no leader` stays as it is, because only a client that wants this to happen gets it.
+    pub fn of_login(self) -> Failure {
+        let is_temporary = self.code == Code::Unavailable || self.is(Error::TooManyRequests);
+        if !is_temporary || self.is(Error::NoLeader) {
+            return self;
+        }
+        let message = format!("{}; repeat the login", self.message).into();
+        Failure { code: Code::Unavailable, message, known: None, ..self }
     }
 
     /// Returns the exact text that the client receives.
@@ -144,6 +157,19 @@ mod tests {
             let status = tonic::Status::from(Failure::from(*error));
             assert_eq!(status.code() as i32, error.code() as i32);
             assert_eq!(status.message(), error.message());
+        }
+    }
+
+    #[test]
+    fn a_temporary_failure_of_a_login_is_unavailable_and_not_in_etcds_table() {
+        for error in [Error::Stopped, Error::Timeout, Error::LeaderChanged, Error::TooManyRequests]
+        {
+            let failure = Failure::from(error).of_login();
+            assert_eq!(failure.code, Code::Unavailable);
+            assert!(Error::ALL.iter().all(|known| known.message() != failure.message()));
+        }
+        for error in [Error::AuthFailed, Error::AuthNotEnabled, Error::NoLeader] {
+            assert!(Failure::from(error).of_login().is(error));
         }
     }
 

@@ -66,7 +66,6 @@ impl Drop for Pending<'_> {
 pub(crate) struct Sent<'a> {
     wait: Wait<'a, Outcome>,
     began_ms: u64,
-    had_leader: bool,
     pending: Option<Pending<'a>>,
     /// How the proposed transaction differs from the client's.
     rewrite: Option<Box<Rewrite>>,
@@ -159,11 +158,10 @@ impl Proposer {
     pub(crate) fn wait_for(&self, id: u64) -> Sent<'_> {
         let began_ms = self.status.clock.now_ms();
         let limit_ms = self.status.limits.request_timeout.as_millis() as u64;
-        let had_leader = self.status.progress.leader() != MemberId(0);
+        calls::note(|call| call.has_proposed = true);
         Sent {
             wait: self.waiters.register(id, began_ms + limit_ms),
             began_ms,
-            had_leader,
             pending: None,
             rewrite: None,
         }
@@ -232,7 +230,7 @@ impl Proposer {
             Ended::Dropped => Err(Error::Stopped.into()),
             Ended::Expired => {
                 self.observers.metrics.proposals_failed.inc();
-                let failure = self.timed_out(sent.began_ms, sent.had_leader);
+                let failure = self.timed_out(sent.began_ms);
                 crate::telemetry::trace::failed(failure.message());
                 Err(failure)
             }
@@ -267,11 +265,8 @@ impl Proposer {
     }
 
     /// Returns the error for a proposal that timed out (`docs/internals/spec/raft-server.md`, section
-    /// 2). If no leader was known throughout, it was never proposed.
-    fn timed_out(&self, began_ms: u64, had_leader: bool) -> Failure {
-        if !had_leader && self.status.progress.leader() == MemberId(0) {
-            return Failure::DEADLINE;
-        }
+    /// 2). It may still be applied. Only the node thread can tell that a proposal was never sent.
+    fn timed_out(&self, began_ms: u64) -> Failure {
         let grace_ms = 2 * self.status.limits.election_timeout.as_millis() as u64;
         let since = self.status.progress.leader_since_ms();
         if since != 0 && began_ms < since && since - began_ms < grace_ms {

@@ -31,7 +31,7 @@ use super::{
     worker::Worker,
 };
 use crate::{
-    common::{Gather, NodeEvent, fatal, node_event::Inspection},
+    common::{Failure, Gather, NodeEvent, fatal, node_event::Inspection},
     handle::Handle,
     peers,
 };
@@ -277,6 +277,10 @@ impl JobRunner for Workers {
             Job::Dropped(ticket) => {
                 let failure = api::error::Error::TooManyRequests.into();
                 handle.proposer.waiters.deliver([(ticket, Err(failure))]);
+            }
+            Job::Expired(ticket) => {
+                handle.observers().metrics.proposals_failed.inc();
+                handle.proposer.waiters.deliver([(ticket, Err(Failure::DEADLINE))]);
             }
             Job::Unknown(ticket) => {
                 handle.observers().metrics.proposals_failed.inc();

@@ -10,11 +10,23 @@ pub(super) const LOCK_LEASES: i64 = 1_000;
 pub(super) struct Client {
     /// The operation that the client is waiting for.
     pub(super) pending: Option<usize>,
+    /// The request that it last sent for that operation, if that is a write.
+    pub(super) attempt: Option<Attempt>,
     pub(super) caller: Caller,
     /// Set if the client increments a counter under a lock.
     pub(super) locker: Option<Locker>,
     /// Whether it acts only at the moments when a member changes its view of the cluster.
     pub(super) is_probe: bool,
+}
+
+/// A write that a member has received in one of its lives.
+#[derive(Clone, Copy)]
+pub(super) struct Attempt {
+    pub(super) id: u64,
+    pub(super) member: u64,
+    pub(super) life: u64,
+    /// Whether the member has known a leader at any time since.
+    pub(super) has_met_leader: bool,
 }
 
 impl Client {

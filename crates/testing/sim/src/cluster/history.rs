@@ -2,7 +2,7 @@
 
 mod check;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) use crate::model::Caller;
 use api::{
@@ -88,6 +88,8 @@ pub(super) struct History {
     log: Vec<Committed>,
     /// The index in `operations` of each write, by request ID.
     pub(super) by_id: BTreeMap<u64, usize>,
+    /// The IDs of the writes whose clients left before their members knew a leader.
+    pub(super) abandoned: BTreeSet<u64>,
     /// The revocations that a lessor has proposed, by request ID.
     pub(super) expiries: BTreeMap<u64, Expiry>,
     /// The clock jumps: the member, the time, and the distance in milliseconds.

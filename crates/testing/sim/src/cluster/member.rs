@@ -57,6 +57,8 @@ pub(super) enum Output {
     ServesReads,
     /// Raft dropped the proposal with this ID.
     Dropped(u64),
+    /// The proposal with this ID fails with DeadlineExceeded, because it found no leader.
+    NeverSent(u64),
     /// The outcome of the proposal with this ID cannot be known.
     Unknown(u64),
     /// The lessor of the leader of this term found these leases expired.
@@ -162,6 +164,9 @@ impl Live {
 
     /// Passes an input to `Consensus`. In the inline mode, it is queued until the next `write`.
     pub(super) fn handle(&mut self, input: Input, now_ms: u64) -> Result<(), Failure> {
+        if let Input::Propose { ticket, .. } = &input {
+            self.workers.env.waiting.insert(*ticket);
+        }
         if self.workers.inline {
             self.inputs.push(input);
             return Ok(());

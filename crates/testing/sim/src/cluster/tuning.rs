@@ -93,6 +93,7 @@ impl Tuning {
                 max_log_bytes: one_of(rng, &[4 << 10, raft.max_log_bytes, raft.max_log_bytes]),
                 max_ahead_bytes: one_of(rng, &[500, raft.max_ahead_bytes, raft.max_ahead_bytes]),
                 catch_up_rate: one_of(rng, &[0, 1 << 20, raft.catch_up_rate]),
+                waiting_timeout_ms: one_of(rng, &[1_000, raft.waiting_timeout_ms]),
                 ..raft
             },
             snapshot_count,

@@ -234,6 +234,7 @@ impl consensus::JobRunner for Workers {
                 self.env.outputs.push(Output::Send(packets));
             }
             Job::Durable(at) => self.env.durable = at.max(self.env.durable),
+            Job::Expired(ticket) => self.env.outputs.push(Output::NeverSent(ticket)),
             Job::Unknown(ticket) => self.env.outputs.push(Output::Unknown(ticket)),
             Job::Exit => self.env.outputs.push(Output::Exit),
             Job::Term(term) => self.env.term = term,

@@ -16,11 +16,13 @@ mod reads;
 mod reconfiguration;
 mod recovery;
 mod restore;
+mod retries;
 pub(super) mod run;
 #[cfg(test)]
 mod scenarios;
 pub(super) mod single_fault;
 mod steps;
+mod stragglers;
 mod watchers;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,17 +34,14 @@ use self::{
     watchers::Watcher,
 };
 use ::backup::shipper::Response;
-use api::{
-    etcdserverpb::InternalRaftRequest,
-    ids::{MemberId, RaftIndex, Term},
-};
+use api::ids::{MemberId, RaftIndex, Term};
 use membership::{Member, Membership};
 use rand::rngs::StdRng;
 
 use super::{
     client::Client,
     disk::Disk,
-    history::{Caller, History},
+    history::History,
     member::{Identity, Live, Packet},
     swarm::{FaultKind, Swarm},
 };
@@ -96,15 +95,17 @@ pub(super) enum Event {
     Probe {
         member: u64,
     },
+    LateRead {
+        member: u64,
+    },
     GiveUp {
         client: usize,
         operation: usize,
     },
+    /// A client's library sends a write again, as a new request.
     Retry {
-        member: u64,
+        client: usize,
         operation: usize,
-        request: Box<InternalRaftRequest>,
-        caller: Caller,
     },
     Replace {
         member: u64,

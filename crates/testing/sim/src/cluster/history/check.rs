@@ -94,6 +94,14 @@ impl History {
                 format!("request {id} was applied twice, again at entry {index}"),
             );
         }
+        if self.abandoned.contains(&id) {
+            return fail(
+                Check::AbandonedWrites,
+                format!(
+                    "request {id} was applied at entry {index}, but sent after its client left"
+                ),
+            );
+        }
         if let Some(expiry) = self.expiries.get(&id) {
             self.check_expiry(*expiry, model, &seen.grants)?;
         }

@@ -1,12 +1,11 @@
-//! The simulated clients. Each sends one request at a time to a random member. After a timeout, it
-//! gives up without knowing the outcome.
+//! The simulated clients. Each sends one request at a time to a random member. `retries.rs` has
+//! what it does without a response.
 
 use api::{
     etcdserverpb::{InternalRaftRequest, LeaseRevokeRequest, RequestHeader},
     ids::Term,
 };
 use member_core::renewals::is_outdated;
-use mutants::{Mutant, is_on};
 use prost::Message;
 use raft_node::Input;
 use rand::Rng;
@@ -15,7 +14,7 @@ use super::{Event, World, reads::Waiter};
 use crate::{
     cluster::{
         boot::ELECTION_MS,
-        client::{Client, LOCK_LEASES},
+        client::{Attempt, Client, LOCK_LEASES},
         history::{Call, Caller, Expiry, Reply},
     },
     requests,
@@ -24,7 +23,9 @@ use crate::{
 
 /// The possible timeouts of a request. Most are short, because a client that waits for an
 /// unresponsive member does not exercise the others.
-const TIMEOUTS_US: [u64; 4] = [100_000, 400_000, 1_500_000, 5_000_000];
+pub(super) const TIMEOUTS_US: [u64; 4] = [100_000, 400_000, 1_500_000, 5_000_000];
+/// The timeout of one request in twenty. It outlasts a member's wait for a leader.
+const LONG_TIMEOUT_US: u64 = 9_000_000;
 /// TTLs are short, so that leases expire within a run.
 const TTL_MAX: i64 = 8;
 
@@ -46,7 +47,7 @@ impl World {
     }
 
     /// The members that clients use. During the faults, these include former and future members.
-    fn reachable(&self) -> Vec<u64> {
+    pub(super) fn reachable(&self) -> Vec<u64> {
         let members = self.members();
         let avoided = self.single_fault.unwrap_or_default().avoided;
         let is_used = |id: &u64| (self.faulty || members.contains(id)) && *id != avoided;
@@ -100,7 +101,8 @@ impl World {
         }
     }
 
-    /// Sends a read at the moment when a member starts serving reads without ReadIndex rounds.
+    /// Sends a read at a critical moment, such as when a member starts serving reads without
+    /// ReadIndex rounds.
     pub(super) fn read_at_once(&mut self, member: u64) -> Result<(), Failure> {
         let Some(client) = self.free_probe() else { return Ok(()) };
         let revision = self.live(member).map_or(1, |l| l.shared().store.revision());
@@ -151,7 +153,11 @@ impl World {
     pub(super) fn begin(&mut self, client: usize, call: Call, caller: Caller) -> usize {
         let operation = self.history.begin(call, caller, self.now_us);
         self.clients[client].pending = Some(operation);
-        let timeout_us = TIMEOUTS_US[self.rng.random_range(0..TIMEOUTS_US.len())];
+        self.clients[client].attempt = None;
+        let timeout_us = match self.rng.random_bool(0.05) {
+            true => LONG_TIMEOUT_US,
+            false => TIMEOUTS_US[self.rng.random_range(0..TIMEOUTS_US.len())],
+        };
         if self.single_fault.is_none() {
             self.after(timeout_us, Event::GiveUp { client, operation });
         }
@@ -167,12 +173,13 @@ impl World {
         caller: Caller,
     ) -> Result<usize, Failure> {
         let operation = self.begin(client, Call::Change(Box::new(request.clone())), caller.clone());
-        self.send_change(member, operation, request, caller)?;
+        self.send_change(client, member, operation, request, caller)?;
         Ok(operation)
     }
 
     pub(super) fn send_change(
         &mut self,
+        client: usize,
         member: u64,
         operation: usize,
         mut request: InternalRaftRequest,
@@ -182,8 +189,10 @@ impl World {
         let Caller { user: username, revision: auth_revision } = caller;
         request.header = Some(RequestHeader { id, username, auth_revision });
         self.history.by_id.insert(id, operation);
-        let Some(live) = &mut self.slot(member).live else { return Ok(()) };
-        live.workers.env.waiting.insert(id);
+        let Some(live) = self.live(member) else { return Ok(()) };
+        let has_met_leader = live.consensus.node().status().leader.0 != 0;
+        let life = self.slots[&member].life;
+        self.clients[client].attempt = Some(Attempt { id, member, life, has_met_leader });
         let data = request.encode_to_vec().into();
         self.feed(member, Input::Propose { ticket: id, data })
     }
@@ -244,28 +253,7 @@ impl World {
         self.next(client);
     }
 
-    pub(super) fn client_gives_up(&mut self, client: usize, operation: usize) {
-        if self.clients[client].pending != Some(operation) {
-            return;
-        }
-        let again = is_on(Mutant::TxnRetried) && !self.quiet;
-        if let (true, Call::Change(request)) = (again, self.history.call(operation)) {
-            let (request, caller) = ((**request).clone(), self.history.caller(operation).clone());
-            let members: Vec<u64> = self.slots.keys().copied().collect();
-            let member = members[self.rng.random_range(0..members.len())];
-            self.after(TIMEOUTS_US[3], Event::GiveUp { client, operation });
-            self.after(
-                1_000,
-                Event::Retry { member, operation, request: Box::new(request), caller },
-            );
-            return;
-        }
-        self.clients[client].pending = None;
-        self.advance_locker(client, operation, &Reply::Refused);
-        self.next(client);
-    }
-
-    fn next(&mut self, client: usize) {
+    pub(super) fn next(&mut self, client: usize) {
         if self.clients[client].locker.is_some() || self.clients[client].is_probe {
             return;
         }

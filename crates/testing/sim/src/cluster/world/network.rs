@@ -87,6 +87,7 @@ impl World {
         if let Some(pilots) = &mut self.pilots {
             pilots.delivered(&packet.message, self.now_us);
         }
+        self.slot(to).readers.stragglers.note(&packet.message);
         self.mix(from << 32 | to);
         let now_ms = self.clock(to);
         self.attempt(to, |live| live.receive(packet, now_ms))

@@ -11,7 +11,7 @@ use member_core::{
 use mvcc::RangeQuery;
 use raft_node::Input;
 
-use super::{Task, World};
+use super::{Task, World, stragglers::Stragglers};
 use crate::{
     cluster::{
         boot::ELECTION_MS,
@@ -41,11 +41,17 @@ pub(super) struct Readers {
     reads: Reads<Waiter>,
     due_ms: u64,
     renewals: Renewals,
+    pub(super) stragglers: Stragglers,
 }
 
 impl Default for Readers {
     fn default() -> Readers {
-        Readers { reads: Reads::new(LIMITS), due_ms: 0, renewals: Renewals::new(ELECTION_MS) }
+        Readers {
+            reads: Reads::new(LIMITS),
+            due_ms: 0,
+            renewals: Renewals::new(ELECTION_MS),
+            stragglers: Stragglers::default(),
+        }
     }
 }
 
@@ -72,6 +78,7 @@ impl World {
                     let id = self.id();
                     self.slot(member).readers.reads.asked(id, now_ms);
                     self.feed(member, Input::ReadIndex { id })?;
+                    self.deliver_stragglers(member)?;
                 }
                 Step::Hurry => self.feed(member, Input::HurryReads)?,
                 Step::Wait { until_ms, .. } => {

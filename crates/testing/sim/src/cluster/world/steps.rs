@@ -54,13 +54,12 @@ impl World {
             Event::Gone { member, observer } => {
                 self.feed(observer, Input::Gone(MemberId(member)))?
             }
-            Event::Retry { member, operation, request, caller } => {
-                self.send_change(member, operation, *request, caller)?;
-            }
+            Event::Retry { client, operation } => self.retry(client, operation)?,
             Event::Replace { member } => self.replace(member)?,
             Event::Client(client) => self.client_acts(client)?,
             Event::Operator => self.operator_acts()?,
             Event::Probe { member } => self.probe(member)?,
+            Event::LateRead { member } => self.read_late(member)?,
             Event::Sample => self.sample()?,
             Event::GiveUp { client, operation } => self.client_gives_up(client, operation),
             Event::Fault(kind) => self.fault(kind)?,
@@ -370,19 +369,16 @@ impl World {
                 self.notify_reads(member, |reads| reads.confirmed(id, index))?;
             }
             Output::LeaderChanged(leader) => {
+                if leader.0 != 0 {
+                    self.leader_met(member);
+                }
                 self.notify_reads(member, |reads| reads.leader_changed(leader))?;
             }
             Output::FirstCommit => self.notify_reads(member, Reads::first_commit)?,
             Output::ServesReads => self.read_at_once(member)?,
             Output::Dropped(id) => self.respond(member, id, history::Reply::Refused),
-            Output::Unknown(id) => {
-                self.count("proposals whose outcome is reported as unknown");
-                let operation = self.history.by_id.get(&id).copied();
-                let client = self.clients.iter().position(|client| client.pending == operation);
-                if let (Some(client), Some(operation)) = (client, operation) {
-                    self.client_gives_up(client, operation);
-                }
-            }
+            Output::NeverSent(id) => self.fail_as_never_sent(member, id),
+            Output::Unknown(id) => self.fail_as_unknown(member, id),
             Output::Expired(leases, term) => {
                 // The server first confirms its leadership, which can be slow.
                 let slow = self.rng.random_bool(0.2);
@@ -429,6 +425,7 @@ impl World {
             && let Some(operation) = self.history.by_id.get(&id).copied()
         {
             self.end(operation, reply);
+            self.plan_late_read();
         }
     }
 }
