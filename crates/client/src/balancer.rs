@@ -1,5 +1,6 @@
 //! Keeps a connection to every endpoint, and distributes calls over the connected ones in
-//! round-robin order. A call waits while none is connected.
+//! round-robin order. A call waits while none is connected. A member that is not ready gets calls
+//! only if no other endpoint can take them, because it responds to few of them.
 //!
 //! Each endpoint has a task that connects, drives the connection, and reconnects with exponential
 //! backoff. The tasks stop when the balancer is dropped.
@@ -13,7 +14,7 @@ use parking_lot::Mutex;
 use tokio::{sync::Notify, task::AbortHandle, time::Instant};
 
 use crate::{
-    connect::{Connection, Connector, cause},
+    connect::{Connected, Connection, Connector, cause},
     endpoint::Endpoint,
     retry::jitter,
 };
@@ -54,6 +55,8 @@ struct Member {
 
 enum Link {
     Connecting,
+    /// The member is not ready yet.
+    Starting(Connection),
     Ready(Connection),
     Failed(String),
 }
@@ -122,7 +125,7 @@ impl Balancer {
         let mut failure = None;
         for member in &state.members {
             match &member.link {
-                Link::Ready(_) => return None,
+                Link::Starting(_) | Link::Ready(_) => return None,
                 Link::Failed(why) => failure = Some(why.clone()),
                 Link::Connecting => {}
             }
@@ -151,7 +154,15 @@ impl State {
                 return Some(connection.clone());
             }
         }
-        None
+        if self.members.iter().any(|member| matches!(member.link, Link::Connecting)) {
+            return None;
+        }
+        self.members.iter().find_map(|member| match &member.link {
+            Link::Starting(connection) if !connection.sender.is_closed() => {
+                Some(connection.clone())
+            }
+            _ => None,
+        })
     }
 }
 
@@ -173,12 +184,21 @@ async fn maintain(shared: Weak<Shared>, id: u64, endpoint: Endpoint, connector: 
     let mut pause = FIRST_PAUSE;
     loop {
         let failure = match connector.connect(&endpoint).await {
-            Ok((connection, driver)) => {
-                if set(Link::Ready(connection)).is_none() {
-                    return;
-                }
+            Ok(Connected { connection, driver, serves }) => {
                 let since = Instant::now();
-                let end = driver.await;
+                let announce = async {
+                    if serves.is_empty() {
+                        set(Link::Starting(connection.clone()));
+                    }
+                    if serves.await.is_ok() {
+                        set(Link::Ready(connection));
+                    }
+                    std::future::pending().await
+                };
+                let end = tokio::select! {
+                    end = driver => end,
+                    never = announce => never,
+                };
                 if since.elapsed() >= SHORT_LIFE {
                     pause = FIRST_PAUSE;
                     set(Link::Connecting);

@@ -430,7 +430,9 @@ impl Client {
     /// gRPC library.
     fn error(&self, status: Status) -> Error {
         let late = self.options.deadline.is_some_and(|deadline| deadline <= Instant::now());
-        if late && matches!(status.code(), tonic::Code::DeadlineExceeded | tonic::Code::Cancelled) {
+        let has_timed_out = status.message() == api::error::Error::Timeout.message()
+            || matches!(status.code(), tonic::Code::DeadlineExceeded | tonic::Code::Cancelled);
+        if late && has_timed_out {
             return Error::DeadlineExceeded { connecting: None };
         }
         if let Some(bytes) = oversized(status.message()) {

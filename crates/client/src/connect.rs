@@ -30,6 +30,15 @@ pub(crate) struct Connection {
     pub(crate) authority: http::uri::Authority,
 }
 
+/// A connection on which the server has begun its preface.
+pub(crate) struct Connected {
+    pub(crate) connection: Connection,
+    pub(crate) driver: Driver,
+    /// Resolves when the server continues after the first byte. A member does that once it is
+    /// ready, or to respond to a request.
+    pub(crate) serves: oneshot::Receiver<()>,
+}
+
 /// The settings that all connections of a client share.
 #[derive(Clone)]
 pub(crate) struct Connector {
@@ -73,14 +82,13 @@ impl Connector {
     }
 
     /// Connects to an endpoint. Errors name the failed step, with the texts of Go's gRPC library.
-    pub(crate) async fn connect(
-        &self,
-        endpoint: &Endpoint,
-    ) -> Result<(Connection, Driver), String> {
+    pub(crate) async fn connect(&self, endpoint: &Endpoint) -> Result<Connected, String> {
         let authority = http::uri::Authority::try_from(endpoint.authority.as_str())
             .map_err(|error| format!("invalid endpoint {endpoint}: {error}"))?;
         let (stream, encrypted) = self.dial(endpoint).await?;
-        let (stream, first_byte) = Preface::new(stream);
+        let (has_first_byte, first_byte) = oneshot::channel();
+        let (has_more, serves) = oneshot::channel();
+        let stream = Preface { stream, signals: vec![has_more, has_first_byte] };
         let (sender, mut driver) = handshake(stream, self.keepalive)
             .await
             .map_err(|error| format!("transport: {}", cause(&error)))?;
@@ -101,7 +109,7 @@ impl Connector {
             true => http::uri::Scheme::HTTPS,
             false => http::uri::Scheme::HTTP,
         };
-        Ok((Connection { sender, scheme, authority }, driver))
+        Ok(Connected { connection: Connection { sender, scheme, authority }, driver, serves })
     }
 
     /// Opens the endpoint's socket, and returns it with whether it uses TLS.
@@ -150,17 +158,11 @@ pub(crate) fn cause(error: &dyn std::error::Error) -> String {
     inner.to_string()
 }
 
-/// A stream that signals when the server's first byte arrives.
+/// A stream that signals when the server's first bytes arrive.
 struct Preface<S> {
     stream: S,
-    first_byte: Option<oneshot::Sender<()>>,
-}
-
-impl<S> Preface<S> {
-    fn new(stream: S) -> (Preface<S>, oneshot::Receiver<()>) {
-        let (sender, receiver) = oneshot::channel();
-        (Preface { stream, first_byte: Some(sender) }, receiver)
-    }
+    /// One signal for each of the next bytes, starting from the end.
+    signals: Vec<oneshot::Sender<()>>,
 }
 
 impl<S: AsyncRead + Unpin> AsyncRead for Preface<S> {
@@ -171,11 +173,10 @@ impl<S: AsyncRead + Unpin> AsyncRead for Preface<S> {
     ) -> Poll<io::Result<()>> {
         let before = buf.filled().len();
         let polled = Pin::new(&mut self.stream).poll_read(cx, buf);
-        if buf.filled().len() > before
-            && let Some(sender) = self.first_byte.take()
-        {
+        let left = self.signals.len().saturating_sub(buf.filled().len() - before);
+        for signal in self.signals.drain(left..) {
             // The receiver is gone if the attempt was abandoned.
-            let _ = sender.send(());
+            let _ = signal.send(());
         }
         polled
     }

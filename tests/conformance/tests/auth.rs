@@ -181,7 +181,48 @@ async fn users_outlive_a_crash_and_simple_tokens_do_not() -> Result<()> {
     Ok(())
 }
 
-/// A token whose index is in the future is refused after a bounded wait.
+#[tokio::test]
+async fn simple_tokens_outlive_a_graceful_restart_unless_they_are_outdated() -> Result<()> {
+    use std::os::unix::fs::PermissionsExt;
+
+    let (mut member, mut client) = member_with_auth(&[CHEAP]).await?;
+    let token = login(&mut client, "alice").await?;
+    let path = member.data_dir().join("member/oxetcd.tokens");
+    member.terminate().await?;
+    assert_eq!(std::fs::metadata(&path)?.permissions().mode() & 0o777, 0o600);
+    member.restart().await?;
+    let mut client = member.client().await;
+    get_as(&mut client, &token, "a").await?;
+    assert_eq!(refused(get_as(&mut client, &token, "b").await).0, Code::PermissionDenied);
+    assert!(!path.exists());
+
+    // This is also the fixture of the file's format.
+    let now_ms = std::time::UNIX_EPOCH.elapsed()?.as_millis();
+    let file = |revision: u64, saved_ms: u128| {
+        format!(
+            r#"{{"auth_revision":{revision},"saved_unix_ms":{saved_ms},"users":{{"alice":{{"a.1":300000}}}}}}"#
+        )
+    };
+    for (case, text, is_valid) in [
+        ("intact", file(7, now_ms), true),
+        ("other users", file(6, now_ms), false),
+        ("expired", file(7, now_ms - 300_001), false),
+        ("clock set back", file(7, now_ms + 3_600_000), false),
+        ("torn", file(7, now_ms)[..40].to_owned(), false),
+    ] {
+        member.terminate().await?;
+        std::fs::write(&path, text)?;
+        member.restart().await?;
+        assert_eq!(
+            get_as(&mut member.client().await, "a.1", "a").await.is_ok(),
+            is_valid,
+            "{case}"
+        );
+    }
+    Ok(())
+}
+
+/// A token whose index is in the future is refused once the member knows that it is up to date.
 #[tokio::test]
 async fn tokens_from_the_future_are_refused() -> Result<()> {
     let (_member, mut client) = member_with_auth(&[CHEAP]).await?;

@@ -10,6 +10,9 @@ use crate::{body::Incoming, h2::call::UnaryCall};
 /// A part of an application's memory budget, which is returned when this is dropped.
 pub type Held = Box<dyn Send + Sync>;
 
+/// Resolves when an application reaches some state.
+pub type Signal = Pin<Box<dyn Future<Output = ()> + Send>>;
+
 /// Responds to the requests of connections. Each connection has its own clone.
 pub trait Application: Clone + Send + Sync + Unpin + 'static {
     /// A unary gRPC method that [`Application::serve_unary`] serves.
@@ -61,6 +64,13 @@ pub trait Application: Clone + Send + Sync + Unpin + 'static {
 
     /// Notes that a stream was refused, because the connection has as many as it may have.
     fn refused_stream(&self) {}
+
+    /// Returns the signal that the application serves, unless it does already. Until then, an
+    /// HTTP/2 client gets only the first byte of the server's preface. gRPC libraries wait for all
+    /// of it, and use other endpoints meanwhile. A client that sends a request gets the rest.
+    fn starting(&self) -> Option<Signal> {
+        None
+    }
 
     /// Resolves when the server shuts down. Requests in flight are finished, and then connections
     /// close.

@@ -25,7 +25,7 @@ pub mod reply;
 mod testing;
 
 pub use self::h2::{call::UnaryCall, client::connect, exchange::wait_for_capacity};
-pub use application::{Application, Held, Work};
+pub use application::{Application, Held, Signal, Work};
 pub use authority::INVALID_AUTHORITY;
 pub use body::Incoming;
 pub use connection::{Broken, Settings, Versions, serve};

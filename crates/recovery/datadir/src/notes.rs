@@ -15,10 +15,14 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::place::{At, DataDir, rename, sync, with_suffix};
 
+const READABLE: u32 = 0o644;
+
 /// A value that is stored as a JSON file in the data dir.
 pub trait Note: Serialize + DeserializeOwned {
     /// The path, relative to the data dir.
     const PATH: &str;
+    /// The permissions of the file.
+    const MODE: u32 = READABLE;
 }
 
 /// The last membership that included this member. It is used when the backend is locked or corrupt.
@@ -73,7 +77,7 @@ impl DataDir {
     pub fn write<N: Note>(&self, note: &N) -> Result<()> {
         let path = self.path_of::<N>();
         let _parent = self.act_in_parent_of(&path)?;
-        write_json(&path, note)
+        write_json_with_mode(&path, note, N::MODE)
     }
 
     /// Removes a note durably, if it exists.
@@ -106,12 +110,16 @@ pub(crate) fn read_json<T: DeserializeOwned>(path: &Path) -> Result<Option<T>> {
 /// Replaces a JSON file durably and atomically. Each call has its own temporary file, because several
 /// threads and `etcdutl` may write the same note at once.
 pub(crate) fn write_json(path: &Path, value: &impl Serialize) -> Result<()> {
+    write_json_with_mode(path, value, READABLE)
+}
+
+fn write_json_with_mode(path: &Path, value: &impl Serialize, mode: u32) -> Result<()> {
     static WRITES: AtomicU64 = AtomicU64::new(0);
     let suffix = format!("{}-{}.tmp", std::process::id(), WRITES.fetch_add(1, Ordering::Relaxed));
     let (temporary, json) = (with_suffix(path, &suffix), serde_json::to_vec(value)?);
     // If a leftover cannot be removed, creating the file reports it.
     let _ = fs::remove_file(&temporary);
-    let file = fs::File::options().write(true).create_new(true).mode(0o644).open(&temporary);
+    let file = fs::File::options().write(true).create_new(true).mode(mode).open(&temporary);
     let written = file.and_then(|mut file| file.write_all(&json).and_then(|()| file.sync_all()));
     let replaced = written.at("write", &temporary).and_then(|()| rename(&temporary, path));
     if replaced.is_err() {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use anyhow::Result;
 use executor::Cores;
 use member_runtime::{
-    auth,
+    auth::{self, saved_tokens},
     handle::Handle,
     peers::client::PeerClient,
     running::{self, Options, Threads},
@@ -87,6 +87,7 @@ impl Member {
         if parts.had_data && settings.config.feature_gates().enabled("InitialCorruptCheck") {
             corruption::check_initially(&handle).await?;
         }
+        saved_tokens::load(&settings.dir(), &handle.status);
         let threads = Threads::start(&handle, &options, parts)?;
         Ok(Member { handle, threads, _release: release })
     }
@@ -183,6 +184,7 @@ impl Member {
         let snap_dir = handle.snap_dir.to_owned();
         let files =
             repair::export::Files::new(settings.fs.clone(), snap_dir, settings.wal_dir.clone());
+        saved_tokens::save(&settings.dir(), &handle.status);
         export::export_if_due(&handle, &files, lowered.await.ok().flatten());
         handle.observers().tracer.close().await;
         let observers = handle.observers().clone();

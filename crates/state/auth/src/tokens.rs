@@ -1,6 +1,6 @@
 //! Simple tokens, which are random strings that are assigned at login and known to every member.
 //!
-//! Tokens are kept only in memory. Each use restarts a token's TTL on the member that served the
+//! Tokens are not part of the backend. Each use restarts a token's TTL on the member that served the
 //! request. The caller passes in the time in milliseconds.
 
 use std::collections::{BTreeMap, HashMap};
@@ -41,10 +41,15 @@ impl SimpleTokens {
     }
 
     pub fn assign(&mut self, user: &str, token: String, now_ms: u64) {
+        self.assign_for(user, token, self.ttl_ms, now_ms);
+    }
+
+    /// Adds a token that expires after `left_ms` unless it is used, but no later than a new one.
+    pub fn assign_for(&mut self, user: &str, token: String, left_ms: u64, now_ms: u64) {
         if !self.enabled {
             return;
         }
-        let expires_ms = now_ms.saturating_add(self.ttl_ms);
+        let expires_ms = now_ms.saturating_add(left_ms.min(self.ttl_ms));
         self.schedule(token.clone(), expires_ms);
         self.tokens.insert(token, Token { user: user.to_owned(), expires_ms });
     }
@@ -54,6 +59,13 @@ impl SimpleTokens {
         let known = self.tokens.get_mut(token).filter(|token| now_ms <= token.expires_ms)?;
         known.expires_ms = now_ms.saturating_add(self.ttl_ms);
         Some(&known.user)
+    }
+
+    /// Returns each valid token with its user and the time that it has left.
+    pub fn valid(&self, now_ms: u64) -> impl Iterator<Item = (&str, &str, u64)> {
+        self.tokens.iter().filter_map(move |(name, token)| {
+            Some((name.as_str(), token.user.as_str(), token.expires_ms.checked_sub(now_ms)?))
+        })
     }
 
     /// Invalidates the tokens of a user who was deleted or has a new password.

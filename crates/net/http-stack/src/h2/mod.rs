@@ -32,7 +32,7 @@ use std::{
 };
 
 use crate::{
-    application::{Application, Held, Work},
+    application::{Application, Held, Signal, Work},
     base::{
         Io,
         limits::{CONNECTION_WINDOW_BYTES, STREAM_WINDOW_BYTES},
@@ -110,6 +110,7 @@ async fn drive<S: Io, A: Application>(
         let pings = library.ping_pong()?;
         Some(KeepAlive::new(pings, interval, settings.ping_timeout))
     });
+    let starting = application.starting();
     let stopping = application.stopping();
     let connection = Connection {
         library,
@@ -125,6 +126,7 @@ async fn drive<S: Io, A: Application>(
         unread: Unread::default(),
         accepted: 0,
         keep_alive,
+        starting,
         stopping: Some(Box::pin(stopping)),
     };
     connection.await
@@ -160,8 +162,10 @@ struct Connection<S, A: Application> {
     /// The last stream that was accepted.
     accepted: u32,
     keep_alive: Option<KeepAlive>,
+    /// The signal that the application serves, while the server's preface is withheld.
+    starting: Option<Signal>,
     /// The shutdown signal, or `None` once the client has been notified of the shutdown.
-    stopping: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
+    stopping: Option<Signal>,
 }
 
 impl<S: Io, A: Application> Future for Connection<S, A> {
@@ -208,7 +212,12 @@ impl<S: Io, A: Application> Future for Connection<S, A> {
         if outgoing.pings_too_much(has_calls) {
             return Poll::Ready(Err(Broken::TooManyPings));
         }
-        let flushed = outgoing.poll_flush(cx);
+        let must_respond = this.accepted != 0 || this.stopping.is_none() || ended.is_ready();
+        this.starting.take_if(|serves| must_respond || serves.as_mut().poll(cx).is_ready());
+        let flushed = match this.starting {
+            Some(_) => outgoing.poll_first_byte(cx),
+            None => outgoing.poll_flush(cx),
+        };
         if flushed.is_ready() {
             this.unsent = None;
         } else if this.unsent.is_none() {

@@ -61,6 +61,8 @@ thread_local! {
 pub(super) struct Outgoing<S> {
     stream: S,
     buffer: BytesMut,
+    /// Whether [`Outgoing::poll_first_byte`] has done its work.
+    has_sent_first_byte: bool,
     /// Whether anything was received since the last call of `take_received`.
     has_received: bool,
     /// The number of bytes that may still be read in this turn. A read may slightly exceed it.
@@ -131,6 +133,7 @@ impl<S: AsyncWrite + Unpin> Outgoing<S> {
         let outgoing = Outgoing {
             stream,
             buffer,
+            has_sent_first_byte: false,
             has_received: false,
             read_budget,
             held_back: false,
@@ -162,6 +165,16 @@ impl<S: AsyncWrite + Unpin> Outgoing<S> {
             self.buffer = BytesMut::new();
         }
         // TLS has a buffer of its own.
+        Pin::new(&mut self.stream).poll_flush(cx)
+    }
+
+    /// Like [`Outgoing::poll_flush`], but writes nothing beyond the connection's first byte.
+    pub(super) fn poll_first_byte(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if !self.has_sent_first_byte && !self.buffer.is_empty() {
+            let sent = ready!(Pin::new(&mut self.stream).poll_write(cx, &self.buffer[..1]))?;
+            self.buffer.advance(sent);
+            self.has_sent_first_byte = true;
+        }
         Pin::new(&mut self.stream).poll_flush(cx)
     }
 

@@ -7,6 +7,7 @@ mod caller;
 mod jwt;
 mod leases;
 mod login;
+pub mod saved_tokens;
 
 use std::{sync::Arc, time::Duration};
 
@@ -97,7 +98,7 @@ impl Authenticator {
         if let Some(token) = &caller.token {
             let who = match &self.provider {
                 // Boxing keeps the futures of calls without a token small.
-                Provider::Simple => Box::pin(self.of_simple_token(token)).await,
+                Provider::Simple => Box::pin(self.of_simple_token(token)).await?,
                 Provider::Jwt(jwt) => jwt.verify(token, since_epoch()),
                 Provider::None => None,
             };
@@ -119,16 +120,23 @@ impl Authenticator {
 
     /// Returns the user of a simple token. The token contains the index before that of the entry that
     /// created it, and this member must apply that entry before it can validate the token.
-    async fn of_simple_token(&self, token: &str) -> Option<Identity> {
-        let (_, index) = token.split_once('.')?;
-        let made = index.parse::<u64>().ok()?.saturating_add(1);
-        let known = self.status.progress.wait_applied(RaftIndex(made));
-        timeout(self.status.limits.request_timeout, known).await.ok()?;
+    ///
+    /// A member that cannot catch up fails instead of calling the token invalid, because clients end
+    /// their watches for good on that error.
+    async fn of_simple_token(&self, token: &str) -> Result<Option<Identity>, Failure> {
+        let index = token.split_once('.').and_then(|(_, index)| index.parse::<u64>().ok());
+        let Some(index) = index else { return Ok(None) };
+        tokio::select! {
+            biased;
+            () = self.status.progress.wait_applied(RaftIndex(index.saturating_add(1))) => {}
+            // The token of another cluster may name an entry that never comes.
+            caught_up = self.reader.linearizable() => caught_up?,
+        }
         // The lock ensures that the returned revision is the one at which the token was valid.
         let auth = self.status.shared.auth();
         let mut tokens = self.status.shared.tokens();
-        let user = tokens.user_of(token, self.status.clock.now_ms())?.to_owned();
-        Some(Identity { user, revision: auth.revision() })
+        let user = tokens.user_of(token, self.status.clock.now_ms());
+        Ok(user.map(|user| Identity { user: user.to_owned(), revision: auth.revision() }))
     }
 
     /// Rejects an anonymous call while authentication is enabled.

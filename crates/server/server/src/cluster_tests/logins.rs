@@ -11,9 +11,9 @@ use api::{
 use super::*;
 use member_runtime::limits::LOGINS_AT_ONCE_MAX;
 
-/// Starts a member with authentication enabled and the user root, whose password is `r`.
-async fn with_root() -> Rig {
-    let rig = Rig::new(1).launch().await;
+/// Starts a cluster with authentication enabled and the user root, whose password is `r`.
+pub(super) async fn with_root(rig: Rig) -> Rig {
+    let rig = rig.launch().await;
     rig.leader().await;
     let hash = auth::password::hash(b"r", 4, [7; 16]).unwrap();
     let user = AuthUserAddRequest {
@@ -40,7 +40,7 @@ async fn with_root() -> Rig {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn concurrent_logins_are_limited_and_all_complete() {
-    let rig = with_root().await;
+    let rig = with_root(Rig::new(1)).await;
     let logins = u32::try_from(LOGINS_AT_ONCE_MAX).unwrap();
     let handle = rig.handle(1).clone();
     let turns = handle.auth.logins.acquire_many(logins).await.unwrap();

@@ -18,6 +18,7 @@ mod races;
 mod renewals;
 mod requests;
 mod responses;
+mod retries;
 mod snapshots;
 mod start;
 mod stop;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use api::error::Code;
 use http::{HeaderValue, Method, Request, Response, StatusCode, Uri, header, request::Parts};
 use http_stack::{
-    Application, Held, Incoming, UnaryCall, Work,
+    Application, Held, Incoming, Signal, UnaryCall, Work,
     base::limits::CONNECTION_WINDOW_BYTES,
     grpc::{is_call, not_grpc, not_post},
 };
@@ -199,6 +199,14 @@ impl Application for Router {
     fn refused_stream(&self) {
         let text = "the connection has too many open streams";
         self.connection.refuse(Limit::Streams, Failure::new(Code::Unavailable, text.into()));
+    }
+
+    fn starting(&self) -> Option<Signal> {
+        if self.surface == Surface::Metrics || self.member.progress().is_ready() {
+            return None;
+        }
+        let member = self.member.clone();
+        Some(Box::pin(async move { member.progress().wait_ready().await }))
     }
 
     fn stopping(&self) -> impl Future<Output = ()> + Send + 'static {

@@ -36,6 +36,14 @@ use super::{
 use crate::report::Failure;
 
 const MEMBER_LIST: &str = "/etcdserverpb.Cluster/MemberList";
+/// The methods whose repetition can change the keys or leases once more.
+const WRITES: [&str; 5] = [
+    "/etcdserverpb.KV/Put",
+    "/etcdserverpb.KV/DeleteRange",
+    "/etcdserverpb.KV/Txn",
+    "/etcdserverpb.Lease/LeaseGrant",
+    "/v3electionpb.Election/Proclaim",
+];
 
 /// What a listener serves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -194,7 +202,7 @@ impl Proxy {
             Some(expiry) => tokio::select! {
                 // The upstream call expires at about the same time, but may report another status.
                 biased;
-                () = expiry => Status::deadline_exceeded(EXPIRED).into_http(),
+                () = expiry => late(&path).into_http(),
                 response = called => response,
             },
         };
@@ -283,6 +291,15 @@ impl Application for ProxyConnection {
     /// The proxy has no graceful shutdown.
     fn stopping(&self) -> impl Future<Output = ()> + Send + 'static {
         std::future::pending()
+    }
+}
+
+/// Returns the status of a call at its deadline. Go's client repeats a call that fails with
+/// DeadlineExceeded before its own deadline, which a write that was passed on does not allow.
+fn late(path: &str) -> Status {
+    match WRITES.contains(&path) {
+        true => Status::unavailable(api::error::Error::Timeout.message()),
+        false => Status::deadline_exceeded(EXPIRED),
     }
 }
 

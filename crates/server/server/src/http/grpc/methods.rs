@@ -10,6 +10,7 @@
 //! | `ServerStream` | a message | a stream of messages |
 //! | `BidiStream` | a stream of messages | a stream of messages |
 
+use api::error::Error;
 use futures_util::future::BoxFuture;
 use http_stack::grpc::split_path;
 use member_runtime::{auth::Caller, common::Failure, handle::Handle, telemetry::audit::Class};
@@ -41,6 +42,8 @@ pub(in crate::http) enum Flag {
     /// The stream has a last message, so it may still succeed while the member stops. Any other stream then
     /// ends with `server stopped`, whatever its service returns, because clients take OK as final.
     Finite,
+    /// The call writes and then waits. Repeating it with the same lease has no further effect.
+    Idempotent,
     /// As in etcd, the stream closes with OK if its service fails. Only the call's record has the error.
     HidesFailure,
 }
@@ -175,10 +178,10 @@ methods! {
     RoleGrantPermission "/etcdserverpb.Auth/RoleGrantPermission" Unary Proposed Write auth::role_grant_permission "auth/role/grant";
     RoleRevokePermission "/etcdserverpb.Auth/RoleRevokePermission" Unary Proposed Write auth::role_revoke_permission "auth/role/revoke";
 
-    Lock "/v3lockpb.Lock/Lock" Unary Keys Write lock::lock "lock/lock";
+    Lock "/v3lockpb.Lock/Lock" Unary Keys Write lock::lock [Idempotent] "lock/lock";
     Unlock "/v3lockpb.Lock/Unlock" Unary Keys Write lock::unlock "lock/unlock";
 
-    Campaign "/v3electionpb.Election/Campaign" Unary Keys Write election::campaign "election/campaign";
+    Campaign "/v3electionpb.Election/Campaign" Unary Keys Write election::campaign [Idempotent] "election/campaign";
     Proclaim "/v3electionpb.Election/Proclaim" Unary Keys Write election::proclaim "election/proclaim";
     Leader "/v3electionpb.Election/Leader" Unary Keys Read election::leader "election/leader";
     Observe "/v3electionpb.Election/Observe" ServerStream Keys Read election::observe [HidesFailure] "election/observe";
@@ -208,7 +211,12 @@ impl Method {
             Permission::Root => member.auth.require_admin(caller).await?,
             // Such a stream checks its caller later, where the call's record is out of reach.
             Permission::Keys if self.kind() != Kind::Unary && !self.has(Finite) => {
-                let _reported_by_the_stream = member.auth.identify(caller).await;
+                // The stream itself reports an invalid token, as in etcd.
+                if let Err(failure) = member.auth.identify(caller).await
+                    && !failure.is(Error::InvalidAuthToken)
+                {
+                    return Err(failure);
+                }
             }
             Permission::Open | Permission::Proposed | Permission::Keys => {}
         }

@@ -70,6 +70,16 @@ impl Call<'_> {
         self.method.is_some_and(|method| method.kind() != Kind::Unary)
     }
 
+    /// Returns the error at the deadline. The client's own deadline may be later, for example if
+    /// a proxy has shortened it, and it must then not repeat a write that may be applied.
+    fn late(&self) -> Failure {
+        let has_proposed = calls::note(|record| record.has_proposed) == Some(true);
+        if has_proposed && !self.has(Flag::Idempotent) {
+            return Error::Timeout.into();
+        }
+        Failure::DEADLINE
+    }
+
     /// Returns the priority of the call's first `bytes` in the memory budget.
     fn need(&self, bytes: usize) -> Need {
         if self.has(Flag::Urgent) || (self.has(Flag::UrgentIfSmall) && bytes <= BUFFER_BYTES) {
@@ -205,7 +215,9 @@ impl Grpc {
                 }
                 match call.deadline {
                     None => serving?.await,
-                    Some(at) => timeout_at(at, serving?).await.unwrap_or(Err(Failure::DEADLINE)),
+                    // The client has left, and a timeout would still poll the service once.
+                    Some(at) if at <= Instant::now() => serving.and(Err(Failure::DEADLINE)),
+                    Some(at) => timeout_at(at, serving?).await.unwrap_or_else(|_| Err(call.late())),
                 }
             }),
         );
