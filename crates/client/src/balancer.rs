@@ -26,6 +26,10 @@ const MAX_PAUSE: Duration = Duration::from_secs(5);
 /// A connection that closes sooner than this counts as a failed attempt.
 const SHORT_LIFE: Duration = Duration::from_secs(1);
 
+/// How long a call waits for the endpoints that are connecting, before it goes to a member that is
+/// not ready.
+const PATIENCE: Duration = Duration::from_secs(1);
+
 /// Picks connections for calls.
 pub(crate) struct Balancer {
     shared: Arc<Shared>,
@@ -108,14 +112,19 @@ impl Balancer {
 
     /// Returns the connection for the next call, waiting until there is one.
     pub(crate) async fn pick(&self) -> Connection {
+        let patient_until = Instant::now() + PATIENCE;
         loop {
+            let is_patient = Instant::now() < patient_until;
             let changed = self.shared.changed.notified();
             tokio::pin!(changed);
             changed.as_mut().enable();
-            if let Some(connection) = self.shared.state.lock().pick() {
+            if let Some(connection) = self.shared.state.lock().pick(is_patient) {
                 return connection;
             }
-            changed.await;
+            tokio::select! {
+                () = changed => {}
+                () = tokio::time::sleep_until(patient_until), if is_patient => {}
+            }
         }
     }
 
@@ -143,7 +152,7 @@ impl Drop for Member {
 }
 
 impl State {
-    fn pick(&mut self) -> Option<Connection> {
+    fn pick(&mut self, is_patient: bool) -> Option<Connection> {
         let count = self.members.len();
         for step in 0..count {
             let at = (self.next + step) % count;
@@ -154,7 +163,7 @@ impl State {
                 return Some(connection.clone());
             }
         }
-        if self.members.iter().any(|member| matches!(member.link, Link::Connecting)) {
+        if is_patient && self.members.iter().any(|member| matches!(member.link, Link::Connecting)) {
             return None;
         }
         self.members.iter().find_map(|member| match &member.link {

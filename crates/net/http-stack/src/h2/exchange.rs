@@ -249,7 +249,8 @@ async fn try_send(
                             None => capacity.await,
                         };
                         if !is_open {
-                            stream.send_reset(Reason::CANCEL);
+                            // After CANCEL, Go's etcd client would repeat a write that is applied.
+                            stream.send_reset(Reason::INTERNAL_ERROR);
                             return Ok(());
                         }
                         unchecked = 0;

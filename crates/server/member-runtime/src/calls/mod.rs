@@ -108,7 +108,7 @@ pub struct Record {
     ended: Option<Instant>,
     key: Option<Bytes>,
     request: Option<CallRequest>,
-    /// Whether the call has passed a proposal to Raft.
+    /// Whether the call has passed a proposal to Raft or to the leader.
     pub has_proposed: bool,
     /// The summary of a successful response of the KV service.
     pub response: Option<ResponseSummary>,

@@ -69,7 +69,8 @@ impl Failure {
     /// it reopens a stream, and ends all its watches if that fails with any error of etcd's table.
     /// `no leader` stays as it is, because only a client that wants this to happen gets it.
     pub fn of_login(self) -> Failure {
-        let is_temporary = self.code == Code::Unavailable || self.is(Error::TooManyRequests);
+        let is_overloaded = self.message.starts_with(Error::TooManyRequests.message());
+        let is_temporary = self.code == Code::Unavailable || is_overloaded;
         if !is_temporary || self.is(Error::NoLeader) {
             return self;
         }

@@ -174,6 +174,8 @@ async fn promote_with_leader(
                     handle.progress().wait_leader(|current| current != leader.id).await;
                     sleep(handle.limits().election_timeout).await;
                 };
+                // A leader that runs etcd proposes the promotion itself.
+                crate::calls::note(|call| call.has_proposed = true);
                 tokio::select! {
                     promotion = ask_leader(handle, (leader.id, url), id, token, deadline) => promotion,
                     () = replaced => break,

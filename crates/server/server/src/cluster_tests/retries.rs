@@ -109,6 +109,13 @@ async fn the_client_prefers_a_member_that_is_ready() {
         tokio::time::timeout(TIMEOUT, put).await.unwrap().unwrap();
     }
     drop(client);
+
+    // A silent endpoint does not keep a diagnosis from the member that is not ready.
+    let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let endpoints = [format!("http://{}", silent.local_addr().unwrap()), starting.client_url(1)];
+    let client = Client::connect(endpoints).await.unwrap();
+    client.with_timeout(Duration::from_secs(15)).inspect().await.unwrap();
+    drop(client);
     starting.end().await;
     ready.end().await;
 }

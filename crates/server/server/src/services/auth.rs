@@ -5,7 +5,7 @@
 
 use api::etcdserverpb::{self as pb, InternalRaftRequest, ResponseHeader};
 use apply::Response as Applied;
-use member_runtime::{auth::Caller, common::Failure, handle::Handle};
+use member_runtime::{auth::Caller, handle::Handle};
 
 use super::Result;
 
@@ -96,7 +96,7 @@ pub(crate) async fn authenticate(
     _: &Caller,
     request: pb::AuthenticateRequest,
 ) -> Result<pb::AuthenticateResponse> {
-    let mut response = member.auth.authenticate(request).await.map_err(Failure::of_login)?;
+    let mut response = member.auth.authenticate(request).await?;
     member.status.complete_header(&mut response.header);
     Ok(response)
 }

@@ -36,13 +36,20 @@ use super::{
 use crate::report::Failure;
 
 const MEMBER_LIST: &str = "/etcdserverpb.Cluster/MemberList";
-/// The methods whose repetition can change the keys or leases once more.
-const WRITES: [&str; 5] = [
-    "/etcdserverpb.KV/Put",
-    "/etcdserverpb.KV/DeleteRange",
-    "/etcdserverpb.KV/Txn",
-    "/etcdserverpb.Lease/LeaseGrant",
-    "/v3electionpb.Election/Proclaim",
+/// The unary methods that a client may repeat without any further effect.
+const REPEATABLE: [&str; 12] = [
+    "Range",
+    "LeaseTimeToLive",
+    "LeaseLeases",
+    "MemberList",
+    "Status",
+    "Hash",
+    "HashKV",
+    "Defragment",
+    "Authenticate",
+    "Lock",
+    "Campaign",
+    "Leader",
 ];
 
 /// What a listener serves.
@@ -202,7 +209,7 @@ impl Proxy {
             Some(expiry) => tokio::select! {
                 // The upstream call expires at about the same time, but may report another status.
                 biased;
-                () = expiry => late(&path).into_http(),
+                () = expiry => late(&path, is_stream).into_http(),
                 response = called => response,
             },
         };
@@ -296,10 +303,10 @@ impl Application for ProxyConnection {
 
 /// Returns the status of a call at its deadline. Go's client repeats a call that fails with
 /// DeadlineExceeded before its own deadline, which a write that was passed on does not allow.
-fn late(path: &str) -> Status {
-    match WRITES.contains(&path) {
-        true => Status::unavailable(api::error::Error::Timeout.message()),
-        false => Status::deadline_exceeded(EXPIRED),
+fn late(path: &str, is_stream: bool) -> Status {
+    match is_stream || REPEATABLE.contains(&split_path(path).1) {
+        true => Status::deadline_exceeded(EXPIRED),
+        false => Status::unavailable(api::error::Error::Timeout.message()),
     }
 }
 

@@ -223,6 +223,10 @@ impl Grpc {
         );
         async move {
             let (output, record) = serving.await;
+            let output = match call.method {
+                Some(Method::Authenticate) => output.map_err(Failure::of_login),
+                _ => output,
+            };
             (output.map_err(Status::from), Accounts { record, metrics })
         }
     }
