@@ -39,7 +39,8 @@ const NO_WATCH: i64 = -1;
 /// One response of a watch: the events of one or more revisions, a progress notification, or its end.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct WatchResponse {
-    /// The cluster, the member, and the revision of the key space when the response was sent.
+    /// The cluster, the member, and a revision that is at least that of the last event. oxetcd has
+    /// sent all events up to it, whereas etcd may still owe some to a watch that is catching up.
     pub header: ResponseHeader,
     /// The changes, in revision order. The events of one revision are never split across responses.
     pub events: Vec<Event>,

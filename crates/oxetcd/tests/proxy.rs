@@ -212,6 +212,25 @@ async fn requested_progress_is_current_and_follows_all_events() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_header_names_no_revision_whose_events_are_still_to_come() {
+    let member = Process::member(&[]);
+    let proxy = proxy_of(&member.address(), &[]);
+    let client = client_of(&proxy).await;
+    // The proxy asks for previous values, so they limit a response although this watcher does not.
+    for _ in 0..8 {
+        client.put(put_request("k", "v".repeat(400_000))).await.unwrap();
+    }
+    let mut watcher = client.watch(watch_key("k", 2)).await;
+    let mut next = 2;
+    while next <= 9 {
+        let response = receive(&mut watcher).await;
+        assert!((1..8).contains(&response.events.len()), "the member splits the history");
+        next += response.events.len() as i64;
+        assert_eq!(response.header.revision, next - 1);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_large_revision_is_fragmented_for_watchers_that_ask() {
     let member = Process::member(&[]);
     let proxy = proxy_of(&member.address(), &[]);

@@ -462,3 +462,27 @@ async fn closing_streams_removes_their_watchers() -> Result<()> {
     assert_eq!(mod_revision(&stream.next().await?.events[0]), at);
     Ok(())
 }
+
+#[tokio::test]
+async fn a_watch_that_resumes_after_each_header_misses_nothing() -> Result<()> {
+    let (_member, mut client) = Member::with_client(&[]).await;
+    // Other keys fill a member's read from history, first with bytes and then with revisions.
+    let mut written = vec![client.put("p/a", "1").await?];
+    for (count, bytes) in [(3, 500_000), (1100, 1)] {
+        for _ in 0..count {
+            client.put("other", vec![b'x'; bytes]).await?;
+        }
+        written.push(client.put("p/a", "1").await?);
+    }
+    let (last, mut seen) = (written[2], Vec::new());
+    let mut start_revision = written[0];
+    while start_revision <= last {
+        let request = pb::WatchCreateRequest { start_revision, ..watch_prefix("p/") };
+        let (mut stream, _) = WatchStream::create(&client, request).await?;
+        let response = stream.next().await?;
+        seen.extend(response.events.iter().map(mod_revision));
+        start_revision = revision(&response.header) + 1;
+    }
+    assert_eq!(seen, written);
+    Ok(())
+}

@@ -25,7 +25,8 @@ pub enum Delivery {
     /// Events of whole revisions, in order; never empty.
     Events {
         watch_id: i64,
-        /// The revision for the response header, which is at least that of the last event.
+        /// The revision for the response header. These events complete those of the watcher up
+        /// to it.
         header_revision: i64,
         /// The events in their wire form, shared by all watchers that receive the same ones.
         events: Arc<[mvccpb::Event]>,

@@ -333,13 +333,13 @@ impl WatchHub {
         taken
     }
 
-    /// Offers a watcher these events of the chunk. If its queue fills up, the error is the first
-    /// revision that was not accepted.
+    /// Offers a watcher these events of the chunk, which are all that it has up to the revision
+    /// `through`. If its queue fills up, the error is the first revision that was not accepted.
     fn deliver(
         &mut self,
         slot: Slot,
         mut positions: &[u32],
-        header_revision: i64,
+        through: i64,
         chunk: &mut Chunk<'_>,
         sink: &mut dyn Sink,
     ) -> Result<(), i64> {
@@ -353,14 +353,19 @@ impl WatchHub {
                 return Err(revision);
             }
             let ready = self.ready_events(slot, positions, chunk).ok_or(revision)?;
-            let delivery = match chunk.build(ready, self.watcher(slot), sizes) {
+            let events = chunk.build(ready, self.watcher(slot), sizes);
+            let count = match &events {
+                Some(events) => events.len(),
+                None => positions.partition_point(|at| chunk.revision(*at) == revision),
+            };
+            let header_revision =
+                positions.get(count).map_or(through, |at| chunk.revision(*at) - 1);
+            let delivery = match events {
                 Some(events) => Delivery::Events { watch_id, header_revision, events, fragment },
                 None => {
-                    let count = positions.partition_point(|at| chunk.revision(*at) == revision);
                     self.large(slot, chunk.events[*first as usize].revision, count, header_revision)
                 }
             };
-            let count = delivery.count();
             if !self.offer_events(slot, delivery, sink) {
                 return Err(revision);
             }

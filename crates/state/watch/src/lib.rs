@@ -15,6 +15,8 @@
 //! - A watcher has received exactly the events that match its range and filters and have a revision
 //!   in `[start, cursor)`.
 //! - No revision is split over two deliveries.
+//! - A delivery's header revision is at least that of its last event, and below that of the
+//!   watcher's next event. A client can therefore resume after either.
 //! - A progress notification never overtakes an event.
 #![forbid(unsafe_code)]
 

@@ -7,6 +7,8 @@
 
 use std::collections::VecDeque;
 
+use mutants::{Mutant, is_on};
+
 use super::{Budget, SyncState, WatchHub, large::listed};
 use crate::{
     chunk::Chunk,
@@ -23,7 +25,6 @@ struct Batch<'a> {
     first: i64,
     /// The last revision that the read covers.
     last: i64,
-    header_revision: i64,
 }
 
 impl WatchHub {
@@ -106,9 +107,8 @@ impl WatchHub {
             bytes += read;
             revisions += changes.len();
             let last = changes.last().map_or(current, |change| change.revision);
-            let header_revision = last.max(current);
             let chunk = Chunk::new(changes, history);
-            let mut batch = Batch { chunk, first: cursor, last, header_revision };
+            let mut batch = Batch { chunk, first: cursor, last };
             self.serve_from(&mut batch, turns, sink);
         }
         Ok(())
@@ -133,9 +133,7 @@ impl WatchHub {
         for turn in turns.iter().filter(|turn| self.is_at(**turn, cursor, revision)) {
             group.add(&self.watcher(turn.slot).spec.range, turn.slot);
         }
-        let header_revision = history.revision().max(revision);
-        let full = match self.offer_unlisted(revision, header_revision, Some(&group), history, sink)
-        {
+        let full = match self.offer_unlisted(revision, revision, Some(&group), history, sink) {
             Err(HistoryError::Compacted { .. }) => return Ok(()),
             outcome => outcome?,
         };
@@ -171,9 +169,11 @@ impl WatchHub {
     fn serve_one(&mut self, turn: Turn, batch: &mut Batch<'_>, sink: &mut dyn Sink) {
         let slot = turn.slot;
         let positions = batch.chunk.select(self.watcher(slot));
-        let header_revision = batch.header_revision;
-        if let Err(first) = self.deliver(slot, &positions, header_revision, &mut batch.chunk, sink)
-        {
+        let through = match is_on(Mutant::HeaderAhead) {
+            true => batch.chunk.history.revision(),
+            false => batch.last,
+        };
+        if let Err(first) = self.deliver(slot, &positions, through, &mut batch.chunk, sink) {
             self.watcher_mut(slot).cursor = first;
             self.put_back(turn);
             return;

@@ -494,3 +494,43 @@ fn an_event_whose_previous_value_is_corrupt_fails_instead_of_lacking_it() {
     };
     assert!(crate::large::Pieces::new(events).read(&world.store, 1).is_err());
 }
+
+#[test]
+fn a_header_names_no_revision_whose_events_are_still_to_come() {
+    let budget = Budget { max_watchers: 8, max_revisions: 3, max_bytes: 1000 };
+    let mut world = World::with_budget(1, 100, budget);
+    let large = "v".repeat(1000);
+    // The first read ends at its limit of revisions, and the second at its limit of bytes.
+    for (key, value) in [("a", "1"), ("x", ""), ("x", ""), ("a", "2"), ("x", &*large), ("a", "3")] {
+        world.put(key, value);
+    }
+    world.put("x", "");
+    world.watch(0, 0, spec("a", "", Start::At(2)));
+    world.sync();
+    assert_eq!(world.read(0), "0@4: a=1/2\n0@6: a=2/5\n0@8: a=3/7");
+}
+
+#[test]
+fn headers_rise_when_previous_values_split_a_batch() {
+    let mut world = World::new(1, 100);
+    world.hub.limit_deliveries(1500);
+    let value = "v".repeat(1000);
+    world.write(&["a", "b", "c", "d"].map(|key| (key, Some(&*value))));
+    let watcher = WatcherSpec { prev_kv: true, ..spec("a", "e", Start::At(3)) };
+    world.watch(0, 0, watcher.clone());
+    let batch = [
+        world.store.write(&[("a", None)]),
+        world.store.write(&[("x", Some(""))]),
+        world.store.write(&[("b", None), ("c", None)]),
+        world.store.write(&[("d", None)]),
+    ];
+    let headers = |world: &mut World| -> Vec<i64> {
+        let responses = world.take(0).into_iter().map(crate::response::response);
+        responses.map(|response| response.header.unwrap().revision).collect()
+    };
+    world.notify(&batch);
+    assert_eq!(headers(&mut world), [4, 5, 6]);
+    world.watch(0, 1, watcher);
+    world.sync();
+    assert_eq!(headers(&mut world), [4, 5, 6]);
+}

@@ -310,8 +310,8 @@ impl Broadcasts {
     fn share(self: &Arc<Self>, inner: &mut Inner, feed: &Feed, shared: &Shared) -> Step {
         let Feed { ref watched, ref caller, number } = *feed;
         let Some(broadcast) = inner.find(watched, number) else { return Step::End };
-        // The header has the cluster's revision, but only the last event shows how far this watch
-        // has come.
+        // etcd's header can be ahead of a watch that is catching up, so only the last event shows
+        // how far it has come.
         match shared.events.last() {
             Some((last, _)) => broadcast.next_revision = last + 1,
             None if broadcast.next_revision == 0 || shared.is_progress() => {

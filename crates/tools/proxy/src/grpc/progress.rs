@@ -29,7 +29,7 @@ pub(crate) struct Position {
     pub(crate) passed: i64,
     /// All of the watcher's events up to this revision have been queued.
     pub(crate) complete: i64,
-    /// The store's revision in the last upstream response.
+    /// The revision of the last upstream response, which the store has reached.
     pub(crate) store: i64,
 }
 

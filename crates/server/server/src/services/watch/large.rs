@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use api::{
     error::{Code, Error},
-    etcdserverpb::WatchResponse,
+    etcdserverpb::{ResponseHeader, WatchResponse},
     mvccpb::Event,
 };
 use bytes::BytesMut;
@@ -70,11 +70,13 @@ impl Sending {
 
     /// Cancels the watcher as if the revision had been compacted. Every client then reads the keys again and
     /// watches from a later revision, whereas it would resume at the same one after any other error.
+    /// As after a compaction, the header has no revision, so no client resumes behind the events.
     fn cancel(self, cancel_reason: String) -> Messages<Part> {
         let compact_revision =
             self.member.shared().store.compact_revision().max(self.large.first.main + 1);
+        let header = self.empty.header.map(|header| ResponseHeader { revision: 0, ..header });
         let notice =
-            WatchResponse { canceled: true, compact_revision, cancel_reason, ..self.empty };
+            WatchResponse { header, canceled: true, compact_revision, cancel_reason, ..self.empty };
         stream::iter([Ok(Part::Whole(notice))]).boxed()
     }
 

@@ -132,6 +132,11 @@ impl Client {
         }
         assert!(rest.is_empty(), "events that nobody wrote: {rest:?}");
         assert!(header_revision <= store.revision());
+        let is_owed = |change: &Changes| {
+            (self.next..=header_revision).contains(&change.revision)
+                && !wanted(&self.spec, change).is_empty()
+        };
+        assert!(!store.changes.iter().any(is_owed), "header {header_revision} overtook events");
     }
 
     fn compare(&self, received: &mvccpb::Event, wanted: &Event, store: &Store) {
