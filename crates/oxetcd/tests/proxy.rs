@@ -216,7 +216,7 @@ async fn a_header_names_no_revision_whose_events_are_still_to_come() {
     let member = Process::member(&[]);
     let proxy = proxy_of(&member.address(), &[]);
     let client = client_of(&proxy).await;
-    // The proxy asks for previous values, so they limit a response although this watcher does not.
+    // This history is larger than one read of the member.
     for _ in 0..8 {
         client.put(put_request("k", "v".repeat(400_000))).await.unwrap();
     }

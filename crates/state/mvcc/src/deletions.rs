@@ -107,6 +107,31 @@ impl Run {
         &self,
         mut convert: impl FnMut(&[u8], Revision, &Entry<'_>) -> T,
     ) -> Vec<T> {
+        let mut all = Vec::with_capacity(self.keys.count);
+        let _finished = self.visit(|revision, entry, buffer| {
+            all.push(convert(entry.key_in(buffer), revision, entry));
+            ControlFlow::Continue(())
+        });
+        all
+    }
+
+    /// Passes on the events from `from` on, and builds no more than `take` accepts.
+    pub(crate) fn events_from(
+        &self,
+        from: Revision,
+        mut take: impl FnMut(Event) -> ControlFlow<()>,
+    ) -> ControlFlow<()> {
+        self.visit(|revision, entry, buffer| match revision >= from {
+            true => take(event(entry.key_in(buffer), revision, entry.replaced_by(revision))),
+            false => ControlFlow::Continue(()),
+        })
+    }
+
+    /// Visits each deletion that has not been compacted, with a buffer for its key.
+    fn visit(
+        &self,
+        mut visit: impl FnMut(Revision, &Entry<'_>, &mut Vec<u8>) -> ControlFlow<()>,
+    ) -> ControlFlow<()> {
         let Unlisted { lowest, highest, .. } = &self.keys;
         let end = if highest.len() < BOUND_BYTES {
             [highest, &[0][..]].concat().into()
@@ -114,22 +139,21 @@ impl Run {
             prefix_end(highest)
         };
         let mut rest = Some(Bounds::from(&KeyRange::new(lowest.clone().into(), end)));
-        let (mut all, mut buffer) = (Vec::with_capacity(self.keys.count), Vec::new());
+        let mut buffer = Vec::new();
+        let mut flow = ControlFlow::Continue(());
         while let Some(bounds) = rest {
             let piece = self.index.read().piece(&bounds, thresholds::RANGE_PIECE_KEYS);
             rest = piece.walk(|entry| {
                 let revisions = entry.versions_through(self.first.main).map(|it| it.revision());
                 let own =
                     revisions.take_while(|it| *it >= self.first).find(|it| it.sub < self.end());
-                all.extend(own.map(|revision| convert(entry.key_in(&mut buffer), revision, entry)));
-                ControlFlow::Continue(())
+                if let Some(revision) = own {
+                    flow = visit(revision, entry, &mut buffer);
+                }
+                flow
             });
         }
-        all
-    }
-
-    pub(crate) fn events(&self) -> Vec<Event> {
-        self.map(|key, revision, entry| event(key, revision, entry.replaced_by(revision)))
+        flow
     }
 
     /// Returns the operation that stores the tombstones in one of their two buckets.

@@ -18,6 +18,7 @@ use api::{
 
 use crate::{
     history::{History, HistoryError},
+    matches::Matches,
     watcher::Watcher,
 };
 
@@ -62,6 +63,15 @@ impl<'a> Chunk<'a> {
 
     pub(crate) fn revision(&self, position: u32) -> i64 {
         self.events[position as usize].revision.main
+    }
+
+    /// Converts positions that all belong to one revision.
+    pub(crate) fn matches(&self, positions: &[u32]) -> Matches {
+        let mut matches = Matches::new(self.revision(positions[0]));
+        for position in positions {
+            matches.add(self.events[*position as usize].revision.sub);
+        }
+        matches
     }
 
     /// Returns the sorted positions of the events that match a watcher, from its cursor on.

@@ -49,7 +49,8 @@ use crate::{
 pub struct Budget {
     /// The most waiting watchers that one `sync` serves.
     pub max_watchers: usize,
-    /// The most revisions in one read from history, and in one delivery.
+    /// The most revisions in one read from history, and in one delivery. A revision with more
+    /// events than this is large (see `hub/large.rs`).
     pub max_revisions: usize,
     /// The most bytes of key-values in one read from history, and in one delivery. A larger
     /// transaction is not split.
@@ -181,6 +182,7 @@ impl WatchHub {
             quiet: true,
             events_loaded: None,
             values_loaded: None,
+            located: None,
         };
         let slot = match self.free.pop() {
             Some(slot) => slot,
@@ -274,6 +276,7 @@ impl WatchHub {
     /// Makes a watcher synced or waiting, depending on its cursor.
     fn enlist(&mut self, slot: Slot) {
         let (stream, cursor) = (self.watcher(slot).key.stream, self.watcher(slot).cursor);
+        self.watcher_mut(slot).located.take_if(|located| located.matches.main < cursor);
         let state = if cursor > self.revision && cursor >= self.watcher(slot).compacted {
             self.synced.add(&self.watcher(slot).spec.range.clone(), slot);
             State::Synced
@@ -362,9 +365,7 @@ impl WatchHub {
                 positions.get(count).map_or(through, |at| chunk.revision(*at) - 1);
             let delivery = match events {
                 Some(events) => Delivery::Events { watch_id, header_revision, events, fragment },
-                None => {
-                    self.large(slot, chunk.events[*first as usize].revision, count, header_revision)
-                }
+                None => self.large(slot, chunk.matches(&positions[..count]), header_revision),
             };
             if !self.offer_events(slot, delivery, sink) {
                 return Err(revision);

@@ -11,11 +11,9 @@ use api::{event::Event, ids::Revision, mvccpb};
 use crate::{
     chunk::{memory_of, replaced_by, wire_form},
     history::{History, HistoryError},
+    matches::Matches,
     watcher::WatcherSpec,
 };
-
-/// The bytes of events that are read from history at a time, without their previous values.
-pub(crate) const BATCH_BYTES: usize = 64 << 10;
 
 /// Describes the events of one revision for one watcher. The hub keeps them from being compacted
 /// for as long as this exists.
@@ -27,6 +25,7 @@ pub struct Large {
     /// The number of events that the watcher receives.
     pub count: usize,
     pub spec: WatcherSpec,
+    pub(crate) matches: Matches,
 }
 
 /// Reads the events of a [`Large`] piece by piece.
@@ -34,8 +33,8 @@ pub struct Large {
 pub struct Pieces {
     large: Arc<Large>,
     batch: IntoIter<Event>,
-    /// The position after `batch`.
-    next: Revision,
+    /// The sub revision after `batch`.
+    next: i64,
     left: usize,
 }
 
@@ -44,7 +43,7 @@ impl Pieces {
         Pieces {
             large: large.clone(),
             batch: IntoIter::default(),
-            next: large.first,
+            next: large.first.sub,
             left: large.count,
         }
     }
@@ -77,12 +76,9 @@ impl Pieces {
                 break;
             }
             let Some(event) = self.batch.next() else {
-                let mut batch = history.events_of(self.next, BATCH_BYTES)?;
-                let compact_revision = self.next.main + 1;
-                let last = batch.last().ok_or(HistoryError::Compacted { compact_revision })?;
-                self.next.sub = last.revision.sub + 1;
-                batch.retain(|event| spec.range.contains(&event.key) && spec.admits(event));
-                self.batch = batch.into_iter();
+                let batch = self.large.matches.read(&mut self.next, spec, history)?;
+                let compact_revision = self.large.first.main + 1;
+                self.batch = batch.ok_or(HistoryError::Compacted { compact_revision })?.into_iter();
                 continue;
             };
             let prev_kv = if spec.prev_kv { replaced_by(&event, history)? } else { None };

@@ -27,6 +27,7 @@ pub mod history;
 pub mod hub;
 mod interval_map;
 pub mod large;
+mod matches;
 pub mod request;
 pub mod response;
 mod scheduler;

@@ -11,7 +11,7 @@ use api::{
 
 use mutants::{Mutant, is_on};
 
-use crate::delivery::WatcherKey;
+use crate::{delivery::WatcherKey, matches::Matches};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Start {
@@ -92,9 +92,35 @@ pub(crate) struct Watcher {
     /// The revisions for which events and previous values were last loaded from the disk.
     pub(crate) events_loaded: Option<i64>,
     pub(crate) values_loaded: Option<i64>,
+    /// Where its events are in a large revision. It may have passed that since.
+    pub(crate) located: Option<Box<Located>>,
+}
+
+/// What a pass over a large revision has found for a waiting watcher.
+#[derive(Debug)]
+pub(crate) struct Located {
+    pub(crate) matches: Matches,
+    /// Whether the watcher is served from an ordinary read all the same. It is if that lists many
+    /// events for it, which watchers then share.
+    pub(crate) is_read_whole: bool,
 }
 
 impl Watcher {
+    fn located_ahead(&self) -> Option<&Located> {
+        self.located.as_deref().filter(|located| located.matches.main >= self.cursor)
+    }
+
+    /// Returns its events in a coming revision that need not be read whole for it.
+    pub(crate) fn matches_ahead(&self) -> Option<&Matches> {
+        self.located_ahead().filter(|it| !it.is_read_whole).map(|it| &it.matches)
+    }
+
+    /// Whether its events in the revision `main` should be located. It keeps only those of the
+    /// earliest revision that it has not passed.
+    pub(crate) fn needs_locating(&self, main: i64) -> bool {
+        self.cursor <= main && self.located_ahead().is_none_or(|it| it.matches.main > main)
+    }
+
     /// Whether the hub's `revision` may be reported as this watcher's progress. A watcher that is
     /// ahead of the hub has received later events, and a lower revision would make its client
     /// receive them again after reconnecting.

@@ -134,9 +134,11 @@ impl Store {
             let listed = listed[listed.partition_point(|event| event.revision < from)..].iter();
             let listed =
                 listed.take_while(|it| run.as_ref().is_none_or(|run| it.revision < run.first));
-            let unlisted = run.iter().flat_map(|run| run.events()).filter(|it| it.revision >= from);
-            match (listed.cloned().chain(unlisted).try_for_each(&mut add), &run) {
-                (ControlFlow::Continue(()), Some(run)) => from.sub = run.end(),
+            let is_full = listed.cloned().try_for_each(&mut add).is_break();
+            match run {
+                Some(run) if !is_full && run.events_from(from, &mut add).is_continue() => {
+                    from.sub = run.end();
+                }
                 _ => return Ok(events),
             }
         }

@@ -13,10 +13,9 @@ use super::{Budget, SyncState, WatchHub, large::listed};
 use crate::{
     chunk::Chunk,
     delivery::{Delivery, Sink, StreamId},
-    group::Group,
     history::{History, HistoryError},
     scheduler::Turn,
-    watcher::State,
+    watcher::{Slot, State},
 };
 
 /// A range of revisions that was read from history.
@@ -86,19 +85,37 @@ impl WatchHub {
                 self.skip_or_drop(turn, history.compact_revision(), sink);
                 continue;
             }
+            let located = watcher.matches_ahead().map(|matches| matches.main);
+            if located == Some(cursor) {
+                let turn = turns.pop_front().expect("looked at above");
+                self.serve_located(turn, history, sink);
+                continue;
+            }
             if self.waits_for_events(turn.slot, history) {
                 continue;
             }
             let current = history.revision();
             assert!(cursor <= current, "watch hub: a waiting watcher has history to read");
-            let changes = match history.events(cursor, max_revisions, max_bytes) {
+            // The read ends before a large revision that need not be read again.
+            let wanted = located.map_or(max_revisions, |main| (main - cursor) as usize);
+            let changes = match history.events(cursor, wanted.min(max_revisions), max_bytes) {
                 Err(HistoryError::Compacted { .. }) if cursor < history.oldest_revision() => {
                     continue;
                 }
                 outcome => outcome?,
             };
+            match self.locate(&changes, turns, history) {
+                Err(HistoryError::Compacted { .. }) => return Ok(()),
+                outcome => outcome?,
+            }
             if let Some(first) = changes.first().filter(|first| first.unlisted.is_some()) {
-                return self.serve_unlisted(cursor, first.revision, turns, history, sink);
+                // The next round serves it from the located events. Revision numbers have gaps.
+                for turn in &*turns {
+                    if self.is_at(turn.slot, cursor, first.revision) {
+                        self.watcher_mut(turn.slot).cursor = first.revision;
+                    }
+                }
+                return Ok(());
             }
             let changes = listed(&changes);
             let events = changes.iter().flat_map(|change| change.events.iter());
@@ -115,37 +132,20 @@ impl WatchHub {
     }
 
     /// Returns whether a watcher's next revision is one of `first..=last`, and it may read that.
-    fn is_at(&self, turn: Turn, first: i64, last: i64) -> bool {
-        let watcher = self.watcher(turn.slot);
+    fn is_at(&self, slot: Slot, first: i64, last: i64) -> bool {
+        let watcher = self.watcher(slot);
         (first.max(watcher.compacted)..=last).contains(&watcher.cursor)
     }
 
-    /// Serves a revision with unlisted events, which is the first at or after `cursor`.
-    fn serve_unlisted(
-        &mut self,
-        cursor: i64,
-        revision: i64,
-        turns: &mut VecDeque<Turn>,
-        history: &dyn History,
-        sink: &mut dyn Sink,
-    ) -> Result<(), HistoryError> {
-        let mut group = Group::new();
-        for turn in turns.iter().filter(|turn| self.is_at(**turn, cursor, revision)) {
-            group.add(&self.watcher(turn.slot).spec.range, turn.slot);
+    /// Serves a watcher whose next revision is the one in which its events have been located.
+    fn serve_located(&mut self, turn: Turn, history: &dyn History, sink: &mut dyn Sink) {
+        let matches = self.watcher(turn.slot).matches_ahead().expect("they are located").clone();
+        if self.offer_matches(turn.slot, &matches, history, sink) {
+            self.watcher_mut(turn.slot).cursor = matches.main + 1;
+            self.enlist(turn.slot);
+        } else {
+            self.put_back(turn);
         }
-        let full = match self.offer_unlisted(revision, revision, Some(&group), history, sink) {
-            Err(HistoryError::Compacted { .. }) => return Ok(()),
-            outcome => outcome?,
-        };
-        turns.retain(|turn| {
-            let is_served = self.is_at(*turn, cursor, revision) && !full.contains(&turn.slot);
-            if is_served {
-                self.watcher_mut(turn.slot).cursor = revision + 1;
-                self.enlist(turn.slot);
-            }
-            !is_served
-        });
-        Ok(())
     }
 
     /// Serves, in turn order, every watcher whose cursor lies in the batch.
@@ -157,7 +157,7 @@ impl WatchHub {
     ) {
         for _ in 0..turns.len() {
             let turn = turns.pop_front().expect("as many as were counted");
-            if self.is_at(turn, batch.first, batch.last) {
+            if self.is_at(turn.slot, batch.first, batch.last) {
                 self.serve_one(turn, batch, sink);
             } else {
                 turns.push_back(turn);

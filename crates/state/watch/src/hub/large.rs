@@ -1,16 +1,27 @@
-//! Describes a large revision to the watchers that it matches (see [`crate::large`]).
+//! Serves large revisions at a cost of their events plus their watchers.
+//!
+//! A stream's queue takes only some of its watchers' responses at a time. The hub therefore goes
+//! over a large revision once, and notes for each watcher where its events are ([`Matches`]). When
+//! a watcher's turn comes, the hub reads just those if they are few, and otherwise describes them
+//! to the stream (see [`crate::large`]).
 
-use std::sync::Arc;
+use std::{collections::VecDeque, sync::Arc};
 
-use api::{event::Changes, ids::Revision};
+use api::{
+    event::{Changes, Event},
+    ids::Revision,
+};
 
 use super::WatchHub;
 use crate::{
+    chunk::Chunk,
     delivery::{Delivery, Sink},
     group::Group,
     history::{History, HistoryError},
-    large::{BATCH_BYTES, Large},
-    watcher::{Slot, WatcherSpec},
+    large::Large,
+    matches::{Matches, PAGE_BYTES},
+    scheduler::Turn,
+    watcher::{Located, Slot, WatcherSpec},
 };
 
 /// Returns the changes before the first that does not list all its events.
@@ -19,53 +30,141 @@ pub(super) fn listed(changes: &[Changes]) -> &[Changes] {
 }
 
 impl WatchHub {
-    /// Describes a watcher's `count` events from `first` on.
-    pub(super) fn large(
-        &mut self,
-        slot: Slot,
-        first: Revision,
-        count: usize,
-        header_revision: i64,
-    ) -> Delivery {
+    /// Describes a watcher's events of one revision. There must be at least one.
+    pub(super) fn large(&mut self, slot: Slot, matches: Matches, header_revision: i64) -> Delivery {
         let watcher = self.watcher(slot);
-        let (watch_id, prev_kv) =
-            (watcher.key.watch_id, watcher.spec.prev_kv && first.main > watcher.compacted);
+        let watch_id = watcher.key.watch_id;
+        let prev_kv = watcher.spec.prev_kv && matches.main > watcher.compacted;
         let spec = WatcherSpec { prev_kv, ..watcher.spec.clone() };
-        let events = Arc::new(Large { header_revision, first, count, spec });
+        let first = matches.starts().next().expect("watch hub: a delivery has an event");
+        let events =
+            Arc::new(Large { header_revision, first, count: matches.count, spec, matches });
         if self.sending.len() == self.sending.capacity() {
             self.sending.retain(|large| large.strong_count() > 0);
+            self.sending.reserve(self.sending.len());
         }
         self.sending.push(Arc::downgrade(&events));
         Delivery::Large { watch_id, events }
     }
 
-    /// Goes over a revision once, and offers it to the watchers of `group`, or else to the synced ones.
-    /// Returns those whose queue was full.
-    pub(super) fn offer_unlisted(
+    /// Goes over a revision once, and returns the matches of the group's watchers by slot.
+    fn scan(
+        &self,
+        changes: &Changes,
+        group: &Group,
+        history: &dyn History,
+    ) -> Result<Vec<Option<Matches>>, HistoryError> {
+        let main = changes.revision;
+        let mut all = vec![None; self.watchers.len()];
+        let mut visit = |event: &Event| {
+            group.matching(&event.key, |slot| {
+                let watcher = self.watcher(slot);
+                if watcher.cursor <= main && watcher.spec.admits(event) {
+                    let matches = all[slot.0 as usize].get_or_insert_with(|| Matches::new(main));
+                    matches.add(event.revision.sub);
+                }
+            });
+        };
+        if changes.unlisted.is_none() {
+            changes.events.iter().for_each(visit);
+            return Ok(all);
+        }
+        let mut next = Revision { main, sub: 0 };
+        while let events @ [.., last] = &history.events_of(next, PAGE_BYTES)?[..] {
+            next.sub = last.revision.sub + 1;
+            events.iter().for_each(&mut visit);
+        }
+        Ok(all)
+    }
+
+    /// Offers a revision with unlisted events to the synced watchers.
+    pub(super) fn dispatch_unlisted(
         &mut self,
-        main: i64,
-        header_revision: i64,
-        group: Option<&Group>,
+        changes: &Changes,
         history: &dyn History,
         sink: &mut dyn Sink,
-    ) -> Result<Vec<Slot>, HistoryError> {
-        let (mut next, mut matches) = (Revision { main, sub: 0 }, vec![None; self.watchers.len()]);
-        while let events @ [.., last] = &history.events_of(next, BATCH_BYTES)?[..] {
-            next.sub = last.revision.sub + 1;
-            for event in events {
-                group.unwrap_or(&self.synced).matching(&event.key, |slot| {
-                    let watcher = self.watcher(slot);
-                    if watcher.cursor <= main && watcher.spec.admits(event) {
-                        matches[slot.0 as usize].get_or_insert((event.revision, 0)).1 += 1;
-                    }
-                });
+    ) -> Result<(), HistoryError> {
+        for (slot, matches) in (0..).map(Slot).zip(self.scan(changes, &self.synced, history)?) {
+            let Some(matches) = matches else { continue };
+            if !self.offer_matches(slot, &matches, history, sink) {
+                self.unsync(slot, changes.revision);
+                let located = Located { matches, is_read_whole: false };
+                self.watcher_mut(slot).located = Some(Box::new(located));
             }
         }
-        let full = (0..).map(Slot).zip(matches).filter_map(|(slot, matched)| {
-            let (first, count) = matched?;
-            let delivery = self.large(slot, first, count, header_revision);
-            (!self.offer_events(slot, delivery, sink)).then_some(slot)
-        });
-        Ok(full.collect())
+        Ok(())
+    }
+
+    /// Prepares the first large revision of a read for all watchers that will reach it, unless that
+    /// was done for the first of `turns`, whose read it is.
+    pub(super) fn locate(
+        &mut self,
+        read: &[Changes],
+        turns: &VecDeque<Turn>,
+        history: &dyn History,
+    ) -> Result<(), HistoryError> {
+        let events_max = self.budget.max_revisions;
+        let large = read.iter().find(|it| it.unlisted.is_some() || it.events.len() > events_max);
+        let Some(large) = large else { return Ok(()) };
+        let needs_it = |slot: &Slot| self.watcher(*slot).needs_locating(large.revision);
+        if !needs_it(&turns[0].slot) {
+            return Ok(());
+        }
+        let serving = turns.iter().map(|turn| turn.slot);
+        let slots: Vec<Slot> = serving.chain(self.scheduler.waiting()).filter(needs_it).collect();
+        let mut group = Group::new();
+        for slot in &slots {
+            group.add(&self.watcher(*slot).spec.range, *slot);
+        }
+        let mut all = self.scan(large, &group, history)?;
+        for slot in slots {
+            let matches = all[slot.0 as usize].take().unwrap_or(Matches::new(large.revision));
+            let is_read_whole = large.unlisted.is_none() && !self.are_few(&matches);
+            self.watcher_mut(slot).located = Some(Box::new(Located { matches, is_read_whole }));
+        }
+        Ok(())
+    }
+
+    fn are_few(&self, matches: &Matches) -> bool {
+        matches.width() <= self.budget.max_revisions.div_ceil(4)
+    }
+
+    /// Offers a watcher its events of one revision. Returns false if it has to wait.
+    pub(super) fn offer_matches(
+        &mut self,
+        slot: Slot,
+        matches: &Matches,
+        history: &dyn History,
+        sink: &mut dyn Sink,
+    ) -> bool {
+        if self.scheduler.is_blocked(self.watcher(slot).key.stream) {
+            return false;
+        }
+        let Some(events) = self.read_few(slot, matches, history) else {
+            let delivery = self.large(slot, matches.clone(), matches.main);
+            return self.offer_events(slot, delivery, sink);
+        };
+        let positions = Vec::from_iter(0..events.len() as u32);
+        let changes = [Changes { revision: matches.main, events: events.into(), unlisted: None }];
+        self.deliver(slot, &positions, matches.main, &mut Chunk::new(&changes, history), sink)
+            .is_ok()
+    }
+
+    /// Reads a watcher's events if they are few, small and in memory. The stream reads all others
+    /// itself, and reports any error to its client.
+    fn read_few(&self, slot: Slot, matches: &Matches, history: &dyn History) -> Option<Vec<Event>> {
+        if !self.are_few(matches) || history.first_uncached(&mut matches.starts()).is_some() {
+            return None;
+        }
+        let mut events = Vec::new();
+        let (mut next, mut bytes) = (0, 0);
+        while let Some(page) = matches.read(&mut next, &self.watcher(slot).spec, history).ok()? {
+            bytes += page.iter().map(|event| event.kv.0.len()).sum::<usize>();
+            if bytes > PAGE_BYTES {
+                return None;
+            }
+            events.extend(page);
+        }
+        Some(events)
     }
 }

@@ -97,11 +97,9 @@ impl WatchHub {
             self.dispatch(listed(&changes), history, sink);
             if changes.is_empty() {
                 self.revision = current;
-            } else if let Some(&Changes { revision, .. }) = changes.get(listed(&changes).len()) {
-                for slot in self.offer_unlisted(revision, revision, None, history, sink)? {
-                    self.unsync(slot, revision);
-                }
-                self.revision = revision;
+            } else if let Some(unlisted) = changes.get(listed(&changes).len()) {
+                self.dispatch_unlisted(unlisted, history, sink)?;
+                self.revision = unlisted.revision;
             }
         }
         self.behind &= self.revision < current;

@@ -10,7 +10,7 @@ use api::{
 };
 use proptest::prelude::*;
 
-use super::world::{Store, World, spec};
+use super::world::{Store, World, read_all, spec};
 use crate::{
     delivery::{Delivery, NO_WATCH_ID, StreamId},
     history::History,
@@ -298,10 +298,14 @@ impl Model {
     fn cancel(&mut self, stream: u64, nth: usize) {
         let ids = self.ids(stream);
         if let Some(id) = ids.get(nth % ids.len().max(1)) {
-            assert!(self.world.cancel(stream, *id), "an id is in use until it is cancelled");
-            self.clients.remove(&(stream, *id));
-            self.cancelled.insert((stream, *id));
+            self.cancel_watcher(stream, *id);
         }
+    }
+
+    fn cancel_watcher(&mut self, stream: u64, id: i64) {
+        assert!(self.world.cancel(stream, id), "an id is in use until it is cancelled");
+        self.clients.remove(&(stream, id));
+        self.cancelled.insert((stream, id));
     }
 
     fn read(&mut self, stream: u64, count: usize) {
@@ -334,7 +338,14 @@ impl Model {
             Delivery::Events { header_revision, events, .. } => {
                 client.receive(&events, header_revision, store);
             }
-            Delivery::Large { .. } => unreachable!("deliveries have no limit"),
+            Delivery::Large { events: large, .. } => match read_all(&large, store) {
+                Ok(events) => client.receive(&events, large.header_revision, store),
+                // This store's compactions wait for nobody, so the stream cancels the watcher.
+                Err(_) => {
+                    assert!(large.first.main < store.compact_revision());
+                    self.cancel_watcher(stream, watch_id);
+                }
+            },
             Delivery::Compacted { compact_revision, .. } => {
                 assert!(compact_revision <= store.compact_revision());
                 assert!(client.next < compact_revision && !client.compacted);
@@ -388,10 +399,12 @@ proptest! {
         steps in proptest::collection::vec(step(), 1..300),
         capacity in 1usize..5,
         budget in (1usize..5, 1usize..6, 40usize..400),
+        listed_max in 1usize..6,
     ) {
         let (max_watchers, max_revisions, max_bytes) = budget;
         let budget = Budget { max_watchers, max_revisions, max_bytes };
         let mut model = Model::new(capacity, budget);
+        model.world.store.listed_max = Some(listed_max);
         for step in &steps {
             model.step(step);
         }

@@ -3,10 +3,11 @@
 use std::{
     cell::Cell,
     collections::{BTreeMap, VecDeque},
+    sync::Arc,
 };
 
 use api::{
-    event::{Changes, Event, EventKind},
+    event::{Changes, Event, EventKind, Unlisted},
     ids::Revision,
     kv::{KeyValue, RawKeyValue},
     mvccpb,
@@ -18,6 +19,7 @@ use crate::{
     delivery::{Delivery, Full, Sink, StreamId, WatcherKey},
     history::{History, HistoryError},
     hub::{Budget, Load, WatchHub},
+    large::{Large, Pieces},
     watcher::{Start, WatcherSpec},
 };
 
@@ -35,6 +37,10 @@ pub(super) struct Store {
     pub(super) has_corrupt_values: bool,
     pub(super) value_reads: Cell<usize>,
     pub(super) event_reads: Cell<usize>,
+    /// The events that all reads have gone over.
+    pub(super) events_visited: Cell<usize>,
+    /// The most events that a transaction lists, and that a page has.
+    pub(super) listed_max: Option<usize>,
 }
 
 impl Store {
@@ -50,7 +56,31 @@ impl Store {
         assert!(!events.is_empty(), "a transaction that changes nothing has no revision");
         let changes = Changes { revision: main, events: events.into(), unlisted: None };
         self.changes.push(changes.clone());
-        changes
+        self.as_listed(&changes)
+    }
+
+    fn as_listed(&self, changes: &Changes) -> Changes {
+        let Some(listed) = self.listed_max.filter(|listed| *listed < changes.events.len()) else {
+            return changes.clone();
+        };
+        let unlisted = Unlisted { count: changes.events.len() - listed, ..Unlisted::default() };
+        let events = changes.events[..listed].into();
+        Changes { revision: changes.revision, events, unlisted: Some(Box::new(unlisted)) }
+    }
+
+    fn check_readable(&self, from: i64) -> Result<(), HistoryError> {
+        self.event_reads.set(self.event_reads.get() + 1);
+        if self.broken {
+            return Err(HistoryError::Failed("the disk is gone".into()));
+        }
+        if from < self.compact_revision() {
+            return Err(HistoryError::Compacted { compact_revision: self.compact_revision() });
+        }
+        Ok(())
+    }
+
+    fn count_visits(&self, events: usize) {
+        self.events_visited.set(self.events_visited.get() + events);
     }
 
     fn change(&mut self, key: Bytes, value: Option<&str>, revision: Revision) -> Option<Event> {
@@ -120,13 +150,7 @@ impl History for Store {
         max_revisions: usize,
         max_bytes: usize,
     ) -> Result<Vec<Changes>, HistoryError> {
-        self.event_reads.set(self.event_reads.get() + 1);
-        if self.broken {
-            return Err(HistoryError::Failed("the disk is gone".into()));
-        }
-        if from < self.compact_revision() {
-            return Err(HistoryError::Compacted { compact_revision: self.compact_revision() });
-        }
+        self.check_readable(from)?;
         let mut bytes = 0;
         let found = self.changes.iter().skip_while(|change| change.revision < from);
         let found = found.take(max_revisions).take_while(|change| {
@@ -134,12 +158,24 @@ impl History for Store {
             bytes += change.events.iter().map(|event| event.kv.0.len()).sum::<usize>();
             before < max_bytes
         });
-        Ok(found.cloned().collect())
+        let found: Vec<Changes> = found.map(|change| self.as_listed(change)).collect();
+        // A backend has to go over the unlisted events too.
+        self.count_visits(found.iter().map(Changes::count).sum());
+        Ok(found)
     }
 
-    fn events_of(&self, from: Revision, _max_bytes: usize) -> Result<Vec<Event>, HistoryError> {
-        let changes = self.events(from.main, 1, 1)?;
-        Ok(changes[0].events.iter().skip(from.sub as usize).take(2).cloned().collect())
+    fn events_of(&self, from: Revision, max_bytes: usize) -> Result<Vec<Event>, HistoryError> {
+        self.check_readable(from.main)?;
+        let change = self.changes.iter().find(|change| change.revision == from.main).unwrap();
+        let mut bytes = 0;
+        let page = change.events[from.sub as usize..].iter().take_while(|event| {
+            let before = bytes;
+            bytes += size_of::<Event>() + event.kv.0.len();
+            before < max_bytes
+        });
+        let page: Vec<Event> = page.take(self.listed_max.unwrap_or(usize::MAX)).cloned().collect();
+        self.count_visits(page.len());
+        Ok(page)
     }
 
     fn first_uncached(
@@ -189,6 +225,19 @@ pub(super) fn spec(key: &str, range_end: &str, start: Start) -> WatcherSpec {
         progress_notify: false,
         fragment: false,
     }
+}
+
+/// Reads the events of a large revision, as its stream does.
+pub(super) fn read_all(
+    large: &Arc<Large>,
+    store: &Store,
+) -> Result<Vec<mvccpb::Event>, HistoryError> {
+    let mut pieces = Pieces::new(large);
+    let mut events = Vec::new();
+    while !pieces.is_done() {
+        events.extend(pieces.read(store, usize::MAX)?);
+    }
+    Ok(events)
 }
 
 pub(super) struct World {
