@@ -5,8 +5,11 @@
 //! once and in order, with each transaction complete, and resumes after a disconnection. No event
 //! at or below a progress notification follows it. Only a compaction that precedes the watcher or
 //! overrides its pin may drop events, and the watcher is then notified.
+//!
+//! A watcher stands for an application with its client library. It may lose its connection between
+//! any two responses, and resumes after its last event or after its last header.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, ops::Range};
 
 use api::{
     etcdserverpb::{WatchCreateRequest, watch_create_request::FilterType},
@@ -36,10 +39,39 @@ struct Segment {
     events: Vec<mvccpb::Event>,
     /// For each event, the highest compaction that had not waited for the watcher when it arrived.
     compacted: Vec<i64>,
+    /// The revisions that it has passed over because it resumed after a header.
+    skipped: Vec<Range<i64>>,
 }
 
+impl Segment {
+    /// Returns the check that fails if this event was expected and another one, or none, came.
+    fn check_for(&self, expected: Option<&Watched>) -> Check {
+        let revision = expected.map_or(0, |watched| watched.change.kv.mod_revision);
+        match self.skipped.iter().any(|skipped| skipped.contains(&revision)) {
+            true => Check::WatchResumption,
+            false => Check::WatchEvents,
+        }
+    }
+}
+
+/// Where a client resumes after a response with events.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+enum Resumption {
+    /// As in the clients for Go and Java.
+    #[default]
+    AfterEvent,
+    /// As in npm's `etcd3` and in APISIX.
+    AfterHeader,
+}
+
+#[derive(Default)]
 pub(super) struct Watcher {
     request: WatchCreateRequest,
+    resumption: Resumption,
+    /// The probability that a response is the last one of its connection, while there are faults.
+    cut_chance: f64,
+    /// The header revision of the last events on the current connection, or 0.
+    header: i64,
     /// The member that it is connected to, that member's life, and its stream there.
     at: Option<(u64, u64, StreamId)>,
     /// The first revision that no event or progress notification has covered yet.
@@ -70,6 +102,17 @@ impl Watcher {
         self.next = first;
     }
 
+    /// Drops the connection, and chooses the revision at which the next one starts.
+    fn disconnect(&mut self) {
+        self.at = None;
+        let after_header = std::mem::take(&mut self.header) + 1;
+        if self.resumption == Resumption::AfterHeader && after_header > self.next {
+            let segment = self.segments.last_mut().expect("a watcher has a segment");
+            segment.skipped.push(self.next..after_header);
+            self.next = after_header;
+        }
+    }
+
     fn receive(&mut self, delivery: Delivery, compacted: i64) -> Result<(), Failure> {
         match delivery {
             Delivery::Events { header_revision, events, .. } => {
@@ -96,6 +139,16 @@ impl Watcher {
                         format!("header {header_revision} of events up to {last}"),
                     );
                 }
+                if self.resumption == Resumption::AfterHeader && header_revision <= self.header {
+                    return fail(
+                        Check::WatchResumption,
+                        format!(
+                            "header {header_revision} after header {} looks like a restarted store",
+                            self.header
+                        ),
+                    );
+                }
+                self.header = header_revision;
                 self.next = last + 1;
                 segment.events.extend(events.iter().cloned());
                 segment.compacted.resize(segment.events.len(), compacted);
@@ -117,7 +170,7 @@ impl Watcher {
                         format!("compacted at {compact_revision}, but {} was wanted", self.next),
                     );
                 }
-                self.at = None;
+                self.disconnect();
                 self.segments.push(Segment { first: compact_revision, ..Segment::default() });
                 self.next = compact_revision;
             }
@@ -157,7 +210,20 @@ impl World {
                 ..WatchCreateRequest::default()
             };
             let segments = vec![Segment { first, ..Segment::default() }];
-            self.watchers.push(Watcher { request, at: None, next: first, segments });
+            let resumption = match self.rng.random() {
+                true => Resumption::AfterEvent,
+                false => Resumption::AfterHeader,
+            };
+            // Watchers with lasting connections are needed too, because only they fall far behind.
+            let cut_chance = if self.rng.random_bool(0.3) { 0.2 } else { 0.0 };
+            self.watchers.push(Watcher {
+                request,
+                resumption,
+                cut_chance,
+                next: first,
+                segments,
+                ..Watcher::default()
+            });
         }
     }
 
@@ -201,10 +267,14 @@ impl World {
                     };
                     for delivery in taken {
                         watcher.receive(delivery, watching.excused(stream))?;
+                        if self.faulty && self.rng.random_bool(watcher.cut_chance) {
+                            watcher.disconnect();
+                            break;
+                        }
                     }
                     if leaves || !may_connect || watcher.at.is_none() {
                         watching.close(stream);
-                        watcher.at = None;
+                        watcher.disconnect();
                     }
                 }
                 None if connects => {
@@ -221,7 +291,9 @@ impl World {
     pub(super) fn disconnect_clients(&mut self, member: u64) {
         self.slot(member).readers = Default::default();
         for watcher in &mut self.watchers {
-            watcher.at.take_if(|(on, ..)| *on == member);
+            if watcher.at.is_some_and(|(on, ..)| on == member) {
+                watcher.disconnect();
+            }
         }
     }
 
@@ -255,7 +327,7 @@ impl World {
                 let short = (counts.0 != counts.1).then(|| counts.0.min(counts.1));
                 if let Some(wrong) = wrong.or(short) {
                     return fail(
-                        Check::WatchEvents,
+                        segment.check_for(expected.get(wrong)),
                         format!(
                             "watcher {at} {:?} segment {number} of {} next {} from {} to {last}: \
                          {counts:?} events, {wrong} is wrong: expected {:?}, got {:?}",
@@ -371,20 +443,45 @@ mod tests {
         assert!(!passes(Some(2), 5), "a wrong value is never excused");
     }
 
+    fn watcher(resumption: Resumption) -> Watcher {
+        Watcher { resumption, next: 1, segments: vec![Segment::default()], ..Watcher::default() }
+    }
+
+    fn response(revision: i64, header_revision: i64) -> Delivery {
+        let events = [event(&change(b"a", revision, false))].into();
+        Delivery::Events { watch_id: 0, header_revision, events, fragment: false }
+    }
+
     #[test]
     fn a_compaction_counts_only_for_the_events_that_arrive_after_it() {
-        let segments = vec![Segment::default()];
-        let mut watcher = Watcher { request: Default::default(), at: None, next: 1, segments };
+        let mut watcher = watcher(Resumption::AfterEvent);
         for (revision, compacted) in [(2, 0), (3, 3)] {
-            let events = [event(&change(b"a", revision, false))].into();
-            watcher
-                .receive(
-                    Delivery::Events { watch_id: 0, header_revision: 3, events, fragment: false },
-                    compacted,
-                )
-                .unwrap();
+            watcher.receive(response(revision, 3), compacted).unwrap();
         }
         assert_eq!(watcher.segments[0].compacted, [0, 3]);
+    }
+
+    #[test]
+    fn an_event_that_a_header_made_a_watcher_skip_is_blamed_on_the_resumption() {
+        let rules = [
+            (Resumption::AfterEvent, 3, Check::WatchEvents),
+            (Resumption::AfterHeader, 10, Check::WatchResumption),
+        ];
+        for (resumption, next, check) in rules {
+            let mut watcher = watcher(resumption);
+            watcher.receive(response(2, 9), 0).unwrap();
+            watcher.disconnect();
+            assert_eq!(watcher.next, next);
+            let missing = |main| watcher.segments[0].check_for(Some(&change(b"a", main, false)));
+            assert_eq!([missing(9), missing(10)], [check, Check::WatchEvents]);
+        }
+    }
+
+    #[test]
+    fn a_watcher_that_follows_headers_needs_them_to_rise() {
+        let mut watcher = watcher(Resumption::AfterHeader);
+        watcher.receive(response(2, 9), 0).unwrap();
+        assert!(watcher.receive(response(3, 9), 0).is_err());
     }
 
     #[test]
