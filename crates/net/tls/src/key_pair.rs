@@ -13,20 +13,24 @@ use rustls::{
     sign::{CertifiedKey, SigningKey},
 };
 
-use crate::{error::Error, key_limits::unsupported_key, x509::Certificate};
+use crate::{error::Error, key_limits::unsupported_key, pem, x509::Certificate};
 
 /// Appears in the label of a password-protected key, or in a header in the legacy format.
 const ENCRYPTED: &[u8] = b"ENCRYPTED";
 
 pub(crate) fn load(cert_file: &Path, key_file: &Path) -> Result<CertifiedKey, Error> {
     let read = |path: &Path| std::fs::read(path).map_err(|error| Error::reading(path, &error));
-    parse(&read(cert_file)?, &read(key_file)?).map_err(Error::File)
+    let cert_pem = read(cert_file)?;
+    let chain = pem::certificates(&cert_pem, cert_file);
+    parse(chain, &cert_pem, &read(key_file)?).map_err(Error::File)
 }
 
-/// Parses a pair, with Go's error texts.
-pub(crate) fn parse(cert_pem: &[u8], key_pem: &[u8]) -> Result<CertifiedKey, String> {
-    let chain: Vec<CertificateDer<'static>> =
-        CertificateDer::pem_slice_iter(cert_pem).filter_map(Result::ok).collect();
+/// Pairs the chain that was decoded from `cert_pem` with its key, with Go's error texts.
+fn parse(
+    chain: Vec<CertificateDer<'static>>,
+    cert_pem: &[u8],
+    key_pem: &[u8],
+) -> Result<CertifiedKey, String> {
     let Some(first) = chain.first() else {
         let text = match labels(cert_pem).iter().any(|label| label.ends_with("PRIVATE KEY")) {
             true => {

@@ -29,6 +29,7 @@ mod listen;
 mod lookup;
 mod notes;
 mod parts;
+mod pem;
 mod policy;
 mod proxy;
 mod read_ahead;

@@ -6,14 +6,12 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-use rustls::{
-    DistinguishedName,
-    pki_types::{CertificateDer, pem::PemObject},
-};
+use rustls::{DistinguishedName, pki_types::CertificateDer};
 
 use crate::{
+    crl,
     error::Error,
-    key_pair,
+    key_pair, pem,
     x509::{Certificate, Invalid},
 };
 
@@ -36,7 +34,7 @@ fn is_transient(error: &rustls_native_certs::ErrorKind) -> bool {
 
 impl Roots {
     /// Loads a PEM bundle. As in etcd, an empty bundle is not an error, but a file with only other
-    /// PEM blocks is.
+    /// PEM blocks is, and so is one with a revocation list.
     pub(crate) fn load(path: &Path) -> Result<Roots, Error> {
         let (roots, malformed) = Roots::read(path)?;
         malformed.into_iter().next().map_or(Ok(roots), Err)
@@ -49,12 +47,13 @@ impl Roots {
             if roots.is_empty() {
                 return Err(error);
             }
-            tracing::warn!(%error, "skipped a CA certificate");
+            tracing::warn!(%error, "skipped a part of a CA file");
         }
         Ok(roots)
     }
 
-    /// Returns the well-formed certificates of a bundle, and an error for each of the others.
+    /// Returns the well-formed certificates of a bundle, and an error for each other certificate
+    /// and for revocation lists.
     fn read(path: &Path) -> Result<(Roots, Vec<Error>), Error> {
         let pem = std::fs::read(path).map_err(|error| Error::reading(path, &error))?;
         // Like etcd, accept the other labels that OpenSSL gives to a certificate.
@@ -62,9 +61,9 @@ impl Roots {
             .replace(" TRUSTED CERTIFICATE-----", " CERTIFICATE-----")
             .replace(" X509 CERTIFICATE-----", " CERTIFICATE-----")
             .into_bytes();
+        let certificates = pem::certificates(&pem, path);
         let (mut roots, mut malformed, path) = (Roots::default(), Vec::new(), path.display());
-        for (certificate, number) in CertificateDer::pem_slice_iter(&pem).zip(1_usize..) {
-            let Ok(certificate) = certificate else { continue };
+        for (certificate, number) in certificates.into_iter().zip(1_usize..) {
             if let Err(Invalid(why)) = roots.add(certificate) {
                 malformed.push(Error::File(format!(
                     "x509: malformed certificate in {path}: {why}; reissue or remove certificate \
@@ -76,6 +75,13 @@ impl Roots {
             let why =
                 format!("x509: no certificate in {path}: the file holds a key or other PEM data");
             return Err(Error::File(why));
+        }
+        // OpenSSL applies such a list, so whoever put it there expects certificates to be rejected.
+        if pem::count(&pem, crl::LABEL) > 0 {
+            malformed.push(Error::File(format!(
+                "x509: the CA file {path} holds a revocation list, which has no effect there; \
+                 move it to the file of --client-crl-file or --peer-crl-file"
+            )));
         }
         Ok((roots, malformed))
     }

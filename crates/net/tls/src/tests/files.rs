@@ -177,6 +177,16 @@ async fn a_malformed_ca_is_named_or_skipped() {
     open_with(&Connector::skipping_malformed_cas(options).unwrap(), port).await.unwrap();
 }
 
+#[test]
+fn a_revocation_list_in_a_ca_file_is_refused_instead_of_ignored() {
+    let ca = Ca::new("ca");
+    let pem = format!("{}{}", ca.pem, include_str!("../../testdata/revoked.crl.pem"));
+    let trusted_ca_file = Some(ca.write("bundle.crt", pem.as_bytes()));
+    let options = ServerOptions { trusted_ca_file, ..server(&ca.issue(&Leaf::default())) };
+    let error = Acceptor::tls(options).err().unwrap().to_string();
+    assert!(error.contains("holds a revocation list"), "{error}");
+}
+
 #[tokio::test]
 async fn self_signed_certificates_are_made_once() {
     let dir = tempfile::TempDir::new().unwrap();

@@ -207,6 +207,12 @@ fn setting<'a>(text: &'a str, name: &str) -> Option<&'a str> {
 
 /// Parses an account key in Base64, a SAS token, or a connection string that contains either.
 fn credential(text: &str, what: &str) -> Result<AzureCredential, Failure> {
+    let is_repeated = |name: &str| text.to_ascii_lowercase().matches(name).count() > 1;
+    if is_repeated("accountkey=") || is_repeated("sharedaccesssignature=") {
+        return Err(Failure::Keys(format!(
+            "{what} holds several connection strings; keep only one"
+        )));
+    }
     let secret = setting(text, "AccountKey").or(setting(text, "SharedAccessSignature"));
     let text = for_header(secret.unwrap_or(text), what)?;
     let bad = || {
@@ -220,4 +226,18 @@ fn credential(text: &str, what: &str) -> Result<AzureCredential, Failure> {
         return Ok(AzureCredential::SASToken(pairs));
     }
     Ok(AzureCredential::AccessKey(AzureAccessKey::try_new(&text).map_err(|_| bad())?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_second_connection_string_is_refused() {
+        for one in ["AccountName=a;AccountKey=aw==;\n", "SharedAccessSignature=sv=1&sig=x;\n"] {
+            assert!(credential(one, "the file").is_ok());
+            let error = credential(&one.repeat(2), "the file").unwrap_err().to_string();
+            assert!(error.contains("several connection strings"), "{error}");
+        }
+    }
 }

@@ -101,6 +101,19 @@ pub(crate) fn first_pem(file: &[u8]) -> Option<Vec<u8>> {
     STANDARD.decode(body).ok()
 }
 
+/// Returns whether another block follows the first one with a key of the same kind, private or
+/// public. It has no effect, whereas the two halves of a pair may share a file.
+pub(crate) fn has_second_key(file: &[u8]) -> bool {
+    let text = String::from_utf8_lossy(file);
+    let labels = text.split("-----BEGIN ").skip(1).filter_map(|block| block.split_once("-----"));
+    let mut are_private = labels.filter_map(|(label, _)| {
+        let is_key = label.ends_with(" KEY") || label == "CERTIFICATE";
+        is_key.then(|| label.ends_with("PRIVATE KEY"))
+    });
+    let Some(first) = are_private.next() else { return false };
+    are_private.any(|is_private| is_private == first)
+}
+
 /// Returns the algorithm parameters and the key of a SubjectPublicKeyInfo or a certificate.
 fn public_key<'a>(der: &'a [u8], algorithm: &[u8]) -> Result<(Reader<'a>, &'a [u8]), Malformed> {
     let key = |mut info: Reader<'a>| Ok((parameters(&mut info, algorithm)?, info.bits()?));

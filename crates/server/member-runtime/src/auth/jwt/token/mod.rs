@@ -245,6 +245,11 @@ fn load_keys(
         }
         return Ok(Keys::Secret(hmac::Key::new(algorithm, private)));
     }
+    for (option, file) in [("pub-key", public), ("priv-key", private)] {
+        if keys::has_second_key(file) {
+            tracing::warn!(option, "ignoring all keys of a JWT key file except the first");
+        }
+    }
     let unusable = |file: &'static str, reason: Option<String>| {
         let other =
             "the file does not hold an unencrypted PEM key of the type that this method needs";

@@ -186,6 +186,15 @@ fn bad_options_are_refused() {
     }
 }
 
+#[test]
+fn a_second_key_of_the_same_kind_is_noticed() {
+    let has_second =
+        |names: [&str; 2]| keys::has_second_key(&names.map(|it| file(it).unwrap()).concat());
+    assert!(has_second(["rsa_pkcs8.pem", "p256_sec1.pem"]));
+    assert!(has_second(["rsa_cert.pem", "rsa_cert.pem"]));
+    assert!(!has_second(["rsa_pkcs8.pem", "rsa_cert.pem"]));
+}
+
 /// Parsing a corrupt key must not read out of bounds.
 #[test]
 fn corrupt_keys_do_not_cause_a_panic() {
