@@ -89,6 +89,7 @@ fn watchers_that_catch_up_share_a_pass_over_a_deletion() {
         for streams in [1, 20] {
             let mut world = filled(streams, listed_max);
             write(&mut world, 0..KEYS, None);
+            world.sync();
             watch(&mut world, streams, 1, 3);
             assert_eq!(drain(&mut world, streams), WATCHERS);
             assert_linear(&world);
@@ -102,6 +103,7 @@ fn watchers_that_wait_before_a_deletion_do_not_read_into_it() {
         let mut world = filled(1, listed_max);
         write(&mut world, 0..1, Some("w"));
         write(&mut world, 0..KEYS, None);
+        world.sync();
         for watcher in 0..WATCHERS as i64 {
             world.watch(0, watcher, spec(&key(0), "", Start::At(3)));
         }
@@ -126,6 +128,7 @@ fn the_header_of_a_large_revision_does_not_pass_later_events() {
     let mut world = filled(1, LISTINGS[0]);
     write(&mut world, 0..KEYS, None);
     write(&mut world, 0..1, Some("w"));
+    world.sync();
     world.watch(0, 0, spec("k", "l", Start::At(3)));
     world.sync();
     let deliveries = world.take(0);
