@@ -112,7 +112,15 @@ impl WatchHub {
                 // The next round serves it from the located events. Revision numbers have gaps.
                 for turn in &*turns {
                     if self.is_at(turn.slot, cursor, first.revision) {
-                        self.watcher_mut(turn.slot).cursor = first.revision;
+                        let watcher = self.watcher_mut(turn.slot);
+                        watcher.cursor = first.revision;
+                        // It may have listed all its events under an earlier memory limit.
+                        let located = watcher.located.as_deref_mut();
+                        if let Some(located) =
+                            located.filter(|it| it.matches.main == first.revision)
+                        {
+                            located.is_read_whole = false;
+                        }
                     }
                 }
                 return Ok(());

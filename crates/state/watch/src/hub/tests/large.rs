@@ -137,3 +137,17 @@ fn the_header_of_a_large_revision_does_not_pass_later_events() {
     };
     assert_eq!((events.header_revision, world.store.revision()), (3, 4));
 }
+
+#[test]
+fn a_watcher_is_served_if_its_revision_stops_being_listed_while_it_waits() {
+    let mut world = filled(1, None);
+    write(&mut world, 0..KEYS, None);
+    world.sync();
+    for watcher in 0..=QUEUE as i64 {
+        world.watch(0, watcher, spec("k", "l", Start::At(3)));
+    }
+    world.sync();
+    // A lower memory limit has this effect.
+    world.store.listed_max = LISTINGS[0];
+    assert_eq!(drain(&mut world, 1), (QUEUE + 1) * KEYS);
+}
