@@ -1,0 +1,96 @@
+//! Resizes the budget by what the process uses, and closes the stalled connections whose memory
+//! others need.
+
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
+
+use api::error::Code;
+use member_core::fair::memory::{budget, own_memory, to_close};
+
+use super::{Account, BUFFER_BYTES};
+use crate::{
+    calls::{Clients, Connection, Limit},
+    common::Failure,
+};
+
+/// The length of a shortage after which stalled connections are closed.
+const STALLED_MS: u64 = 4000;
+
+impl Clients {
+    /// Sizes the budget by what the process uses. Returns the reserved memory and the new limit.
+    pub(super) fn measure(&self, own_min: usize) -> (usize, usize) {
+        let this = &self.budget;
+        let reserved = this.reserved();
+        this.measured_at.store(reserved, Relaxed);
+        let memory = this.limits.memory_bytes();
+        let (used, free) = vfs::memory::used_and_free(memory as u64, &vfs::memory::read);
+        let own = own_memory(this.own.load(Relaxed), used as usize, reserved).max(own_min);
+        // The process can be above a limit that has just been lowered.
+        let available = memory.min((used + free) as usize);
+        let limit = budget(available, own).min(this.limits.client_memory_bytes());
+        this.own.store(own, Relaxed);
+        this.limit.store(limit, Relaxed);
+        let most = limit.saturating_sub(this.lasting.load(Relaxed)) / 4 * 3;
+        this.buffers.store(most.min(BUFFER_BYTES * self.connections.lock().len()), Relaxed);
+        (reserved, limit)
+    }
+
+    /// Returns how much the member's own memory could still grow without clients.
+    pub(crate) fn spare_memory(&self) -> usize {
+        (self.budget.limits.memory_bytes() / 8 * 7).saturating_sub(self.budget.own.load(Relaxed))
+    }
+
+    /// Resizes the budget, and closes stalled connections after a shortage. Returns
+    /// whether clients hold memory.
+    pub(crate) fn sweep(&self, now_ms: u64) -> bool {
+        let this = &self.budget;
+        let (reserved, limit) = self.measure(0);
+        self.metrics.memory_used.set(reserved as i64);
+        self.metrics.memory_limit.set(limit as i64);
+        self.refusals.lock().expire(std::time::Instant::now());
+
+        let (mut since, is_over) = (this.short_since.lock(), reserved > limit + limit / 8);
+        let waited = since.map_or(u64::MAX, |since| now_ms - since);
+        if (this.lacks.swap(false, Relaxed) || is_over) && waited >= STALLED_MS {
+            *since = Some(now_ms);
+            let (mut stalled, mut is_needed) = (Vec::new(), is_over);
+            for open in self.connections() {
+                let Account { sent, unsent, lacks, .. } = &open.account;
+                let (unsent, lacks) = (unsent.load(Relaxed), lacks.swap(false, Relaxed));
+                // A connection that frees a sixteenth of its memory is merely slow.
+                match sent.swap(0, Relaxed) < unsent / 16 {
+                    true => stalled.push((open.held(), open)),
+                    false => is_needed |= lacks,
+                }
+            }
+            if is_needed && waited < 2 * STALLED_MS {
+                to_close(limit, stalled).iter().for_each(|connection| connection.evict());
+            }
+        }
+        reserved > 0
+    }
+}
+
+impl Connection {
+    /// Closes the connection because of the memory that it holds.
+    pub fn evict(&self) {
+        if self.account.is_evicted.swap(true, SeqCst) {
+            return;
+        }
+        self.clients.metrics.closed.inc();
+        let text = format!(
+            "closing a stalled client connection, because other requests need the {} bytes of memory \
+             that it holds",
+            self.held()
+        );
+        self.refuse(Limit::Stalled, Failure::new(Code::Unavailable, text.into()));
+        self.account.evicted.notify_waiters();
+    }
+
+    /// Resolves when the connection must be closed, because it has stalled with memory that others need.
+    pub async fn evicted(&self) {
+        let notified = self.account.evicted.notified();
+        if !self.account.is_evicted.load(SeqCst) {
+            notified.await;
+        }
+    }
+}

@@ -1,0 +1,123 @@
+//! Tests of the waits for memory, and of a budget that changes.
+
+use futures_util::FutureExt as _;
+use tokio::time::Instant;
+
+use super::*;
+use crate::calls::{Clients, Ends, Isolation};
+
+const MIB: usize = 1 << 20;
+
+fn connections<const N: usize>() -> [Arc<Connection>; N] {
+    connections_under(Some(30 * MIB))
+}
+
+fn connections_under<const N: usize>(ceiling: Option<usize>) -> [Arc<Connection>; N] {
+    let config = config::Config::default();
+    let limits = Limits { client_memory_ceiling: ceiling, ..Limits::new(&config) };
+    let clients = Arc::new(Clients::new(&config, &limits, 1, Isolation::new(&Default::default())));
+    std::array::from_fn(|at| clients.connect(Ends::default(), Some(&at.to_string())))
+}
+
+/// Changes the memory limit, and returns the new budget. Other tests use memory of this process
+/// too, so the budget is between a sixteenth and three quarters of the limit.
+fn resize(connection: &Connection, memory: usize) -> usize {
+    connection.clients.budget.limits.set_memory_bytes(memory);
+    connection.clients.sweep(0);
+    connection.clients.metrics.memory_limit.get() as usize
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_waiter_continues_when_the_limit_rises_or_when_the_excess_has_drained() {
+    for is_raised in [true, false] {
+        let [holder, waiter] = connections_under(None);
+        resize(&holder, 1024 * MIB);
+        let held = holder.try_reserve(20 * MIB, Need::Ordinary).unwrap();
+        assert!(resize(&holder, 16 * MIB) <= 12 * MIB);
+        let mut waiting = std::pin::pin!(waiter.wait_for_memory(4 * MIB));
+        assert!(tokio::time::timeout(100 * RETRY, &mut waiting).await.is_err());
+        if is_raised {
+            resize(&holder, 1024 * MIB);
+        } else {
+            drop(held);
+        }
+        assert!(tokio::time::timeout(2 * RETRY, &mut waiting).await.is_ok());
+    }
+}
+
+#[test]
+fn the_flag_stays_a_ceiling_when_the_limit_changes() {
+    let [connection] = connections();
+    assert!(resize(&connection, 16 * MIB) <= 12 * MIB);
+    assert_eq!(resize(&connection, 1024 * MIB), 30 * MIB);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_lane_narrows_with_the_limit() {
+    let [greedy, modest] = connections_under(None);
+    let limits = &modest.clients.budget.limits;
+    // Requests need the lane, because more than half of the budget is in use.
+    modest.clients.budget.limit.store(1024 * MIB, Relaxed);
+    let _held = greedy.hold(600 * MIB);
+    modest.clients.budget.measured_at.store(1024 * MIB, Relaxed);
+    let admitted_under = |memory| {
+        limits.set_memory_bytes(memory);
+        let receive = || modest.clone().wait_to_receive(MIB).now_or_never();
+        std::iter::from_fn(receive).map(Result::unwrap).collect::<Vec<_>>().len()
+    };
+    assert_eq!(admitted_under(256 * MIB), 12);
+    assert_eq!(admitted_under(128 * MIB), 6);
+    assert_eq!(admitted_under(512 * MIB), 24);
+}
+
+#[test]
+fn only_a_stalled_connection_is_closed_and_only_when_memory_is_short() {
+    let [stalled, slow, other] = connections();
+    let mut held = (stalled.hold_unsent(10 * MIB), slow.hold_unsent(15 * MIB));
+    let is_evicted = |connection: &Connection| connection.evicted().now_or_never().is_some();
+    let lack = |connection: &Arc<Connection>, at| {
+        assert!(connection.try_reserve(10 * MIB, Need::Ordinary).is_none());
+        other.clients.sweep(at);
+    };
+    lack(&stalled, 0);
+    lack(&stalled, 5000);
+    lack(&other, 20_000);
+    lack(&other, 23_000);
+    other.clients.sweep(24_000);
+    assert!(!is_evicted(&stalled));
+    held.1.resize(13 * MIB);
+    lack(&other, 24_100);
+    assert_eq!([&stalled, &slow, &other].map(|open| is_evicted(open)), [true, false, false]);
+    drop(held);
+    assert_eq!((bytes(&other.clients.budget.used), stalled.held()), (0, 0));
+    assert_eq!(stalled.account.unsent.load(Relaxed), 0);
+}
+
+#[test]
+fn small_calls_of_a_modest_client_are_served_after_others_have_exceeded_the_budget() {
+    let [greedy, modest] = connections();
+    let _held = (greedy.hold(40 * MIB), modest.hold(100 * CALL_BYTES));
+    assert!(modest.hold(0).grow_to(CALL_BYTES, Need::Ordinary).is_ok());
+    assert!(greedy.hold(0).grow_to(CALL_BYTES, Need::Ordinary).is_err());
+}
+
+#[tokio::test(start_paused = true)]
+async fn requests_wait_while_others_finish_and_are_refused_when_none_does() {
+    let [greedy, modest] = connections();
+    let (mut burst, began) = (tokio::task::JoinSet::new(), Instant::now());
+    for greedy in std::iter::repeat_n(greedy.clone(), 500) {
+        burst.spawn(async move {
+            let _memory = greedy.clone().wait_to_receive(MIB).await.unwrap();
+            assert!(greedy.held() < 20 * MIB);
+            sleep(Duration::from_millis(500)).await;
+        });
+    }
+    sleep(RETRY).await;
+    modest.clone().wait_to_receive(MIB).await.unwrap();
+    assert!(began.elapsed() < Duration::from_secs(1), "it waited behind the whole burst");
+    burst.join_all().await;
+
+    let _stuck = (greedy.hold(26 * MIB), greedy.clone().wait_to_receive(4 * MIB).await.unwrap());
+    let refusal = greedy.wait_to_receive(MIB).await.err().unwrap();
+    assert!(refusal.message().ends_with("short of memory"), "{refusal:?}");
+}
