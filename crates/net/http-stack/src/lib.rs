@@ -24,7 +24,12 @@ pub mod reply;
 #[cfg(test)]
 mod testing;
 
-pub use self::h2::{call::UnaryCall, client::connect, exchange::wait_for_capacity};
+pub use self::h2::{
+    call::UnaryCall,
+    client::connect,
+    exchange::Applied,
+    sending::{LARGE_MESSAGE_BYTES, Outbound, Urgent},
+};
 pub use application::{Application, Held, Signal, Work};
 pub use authority::INVALID_AUTHORITY;
 pub use body::Incoming;

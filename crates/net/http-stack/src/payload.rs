@@ -36,6 +36,28 @@ pub fn keeping(data: Bytes, guard: impl Send + 'static) -> Bytes {
 }
 
 impl Payload {
+    /// Removes the first `count` bytes, and returns them. The payload must have that many.
+    pub(crate) fn split_to(&mut self, count: usize) -> Payload {
+        if count == self.remaining() {
+            return std::mem::replace(self, Bytes::new().into());
+        }
+        match self {
+            Payload::Whole(bytes) => bytes.split_to(count).into(),
+            Payload::Parts { parts, remaining } => {
+                let (mut first, mut left) = (VecDeque::new(), count);
+                while let Some(part) = parts.pop_front_if(|part| part.len() <= left) {
+                    left -= part.len();
+                    first.push_back(part);
+                }
+                if left > 0 {
+                    first.push_back(parts[0].split_to(left));
+                }
+                *remaining -= count;
+                Payload::Parts { parts: first, remaining: count }
+            }
+        }
+    }
+
     /// Keeps `guard` alive until the payload has been written or dropped.
     pub fn keep(&mut self, guard: impl Send + 'static) {
         let last = match self {
@@ -198,6 +220,16 @@ mod tests {
             assert!(taken == all, "in steps of {step}");
             assert_eq!(payload.chunk(), b"");
             assert_eq!(payload.chunks_vectored(&mut [IoSlice::new(&[]); 3]), 0);
+        }
+    }
+
+    #[test]
+    fn a_payload_splits_at_any_position() {
+        for count in 0..=payload().1.len() {
+            let (mut rest, all) = payload();
+            let first = rest.split_to(count);
+            assert_eq!((first.remaining(), rest.remaining()), (count, all.len() - count));
+            assert!(first.chain(rest).copy_to_bytes(all.len()) == all, "at {count}");
         }
     }
 

@@ -1,6 +1,9 @@
 //! Receives the whole message of a unary gRPC call before the call is served.
 
-use std::task::{Context, Poll, Waker};
+use std::{
+    sync::Arc,
+    task::{Context, Poll, Waker},
+};
 
 use bytes::{Bytes, BytesMut};
 use h2::{RecvStream, server::SendResponse};
@@ -8,6 +11,7 @@ use http::request::Parts;
 
 use super::{
     exchange::{Received, UnreadBody},
+    sending::Outbound,
     unread::{self, Unread},
 };
 use crate::{Application, Held, framing, grpc::PREFIX_BYTES, payload::Payload};
@@ -18,6 +22,8 @@ pub struct UnaryCall {
     /// The only message of the request, without its prefix. It is not compressed.
     pub message: Bytes,
     pub respond: SendResponse<Payload>,
+    /// Sends the data of a large response.
+    pub outbound: Arc<Outbound>,
 }
 
 /// A call, and the part of its message that has arrived.
@@ -41,11 +47,11 @@ impl Call {
     }
 
     /// Stops receiving, and converts the call for the fast path.
-    pub(super) fn into_unary(self, message: Bytes) -> UnaryCall {
+    pub(super) fn into_unary(self, message: Bytes, outbound: Arc<Outbound>) -> UnaryCall {
         if let Some(rest) = self.rest {
             rest.keep(self.stream);
         }
-        UnaryCall { head: self.head, message, respond: self.respond }
+        UnaryCall { head: self.head, message, respond: self.respond, outbound }
     }
 
     /// Converts the call into an ordinary request.

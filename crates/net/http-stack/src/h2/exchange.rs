@@ -13,14 +13,17 @@ use std::{
 
 use crate::base::limits::{REST_MAX_BYTES, REST_TIMEOUT};
 use bytes::Bytes;
-use h2::{Reason, RecvStream, SendStream, server::SendResponse};
+use h2::{Reason, RecvStream, server::SendResponse};
 use http::{HeaderMap, Response, header};
 use hyper::body::{Body as HttpBody, Frame, SizeHint};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tonic::body::Body;
 
-use super::unread::Counted;
+use super::{
+    sending::{Outbound, Urgent},
+    unread::Counted,
+};
 use crate::{framing, grpc::PREFIX_BYTES, payload::Payload};
 
 /// A frame up to this size is passed to the library without checking the flow control window. The check
@@ -32,6 +35,11 @@ const UNCHECKED_MAX_BYTES: usize = 16 * 1024;
 
 /// The HTTP/1 connection headers that HTTP/2 forbids.
 const CONNECTION_HEADERS: [&str; 3] = ["keep-alive", "proxy-connection", "upgrade"];
+
+/// Marks the response to a write that has taken effect. Its stream is never reset as canceled,
+/// because clients repeat such calls.
+#[derive(Clone, Copy)]
+pub struct Applied;
 
 /// The data that a client sends on one stream.
 pub struct Received {
@@ -202,17 +210,22 @@ pub(super) async fn send(
     mut respond: SendResponse<Payload>,
     response: Response<Body>,
     deadline: Option<Instant>,
+    outbound: &Outbound,
 ) {
     // Any error means that the stream or the connection has closed.
-    let _over = try_send(&mut respond, response, deadline).await;
+    let _over = try_send(&mut respond, response, deadline, outbound).await;
 }
 
 async fn try_send(
     respond: &mut SendResponse<Payload>,
     response: Response<Body>,
     deadline: Option<Instant>,
+    outbound: &Outbound,
 ) -> Result<(), h2::Error> {
     let (mut head, mut body) = response.into_parts();
+    let is_urgent = head.extensions.remove::<Urgent>().is_some();
+    let is_applied = head.extensions.remove::<Applied>().is_some();
+    let late = if is_applied { Reason::INTERNAL_ERROR } else { Reason::CANCEL };
     strip(&mut head.headers);
     if let Some(length) = body.size_hint().exact().filter(|length| *length > 0)
         && !head.headers.contains_key(header::CONTENT_LENGTH)
@@ -242,22 +255,30 @@ async fn try_send(
                 Ok(data) if data.is_empty() => {}
                 Ok(data) => {
                     unchecked += data.len();
-                    if data.len() > SHORT_BYTES || unchecked > UNCHECKED_MAX_BYTES {
-                        let capacity = wait_for_capacity(&mut stream, data.len());
-                        let is_open = match deadline {
-                            Some(at) => tokio::time::timeout_at(at, capacity).await == Ok(true),
-                            None => capacity.await,
-                        };
-                        if !is_open {
-                            // After CANCEL, Go's etcd client would repeat a write that is applied.
-                            stream.send_reset(Reason::INTERNAL_ERROR);
+                    let must_check = data.len() > SHORT_BYTES || unchecked > UNCHECKED_MAX_BYTES;
+                    let is_last = body.is_end_stream();
+                    if !must_check && !(is_urgent && outbound.is_busy()) {
+                        stream.send_data(data.into(), is_last)?;
+                        if is_last {
                             return Ok(());
                         }
-                        unchecked = 0;
+                        continue;
                     }
-                    let last = body.is_end_stream();
-                    stream.send_data(data.into(), last)?;
-                    if last {
+                    unchecked = 0;
+                    let sent = async {
+                        match is_urgent {
+                            true => outbound.send_urgent(&mut stream, data.into()).await,
+                            false => outbound.send(&mut stream, data.into()).await,
+                        }
+                    };
+                    // Boxing keeps the futures of idle streams small.
+                    let sent = Box::pin(sent);
+                    let is_open = match deadline {
+                        Some(at) => tokio::time::timeout_at(at, sent).await == Ok(true),
+                        None => sent.await,
+                    };
+                    if !is_open {
+                        stream.send_reset(late);
                         return Ok(());
                     }
                 }
@@ -268,24 +289,6 @@ async fn try_send(
             },
         }
     }
-}
-
-/// Waits until the flow control window accepts some of `bytes`. Returns `false` if the stream has
-/// closed.
-pub async fn wait_for_capacity(stream: &mut SendStream<Payload>, bytes: usize) -> bool {
-    stream.reserve_capacity(bytes);
-    poll_fn(|cx| {
-        loop {
-            if stream.capacity() > 0 {
-                return Poll::Ready(true);
-            }
-            match ready!(stream.poll_capacity(cx)) {
-                Some(Ok(_)) => {}
-                Some(Err(_)) | None => return Poll::Ready(false),
-            }
-        }
-    })
-    .await
 }
 
 fn strip(headers: &mut HeaderMap) {
@@ -340,6 +343,32 @@ mod tests {
         drop((sender, body));
         driver.await.unwrap().unwrap();
         (reset, server.await.unwrap())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_unread_response_to_a_write_is_not_reset_as_canceled_at_its_deadline() {
+        for (is_applied, reason) in [(false, Reason::CANCEL), (true, Reason::INTERNAL_ERROR)] {
+            let (near, far) = tokio::io::duplex(1 << 20);
+            tokio::spawn(async move {
+                let mut connection = h2::server::Builder::new().handshake(far).await.unwrap();
+                let (_, respond) = connection.accept().await.unwrap().unwrap();
+                let body = http_body_util::Full::new(Bytes::from(vec![7; 1 << 20]));
+                let mut response = Response::new(Body::new(body));
+                if is_applied {
+                    response.extensions_mut().insert(Applied);
+                }
+                let deadline = Some(Instant::now() + Duration::from_secs(1));
+                tokio::spawn(
+                    async move { send(respond, response, deadline, &Outbound::new()).await },
+                );
+                while connection.accept().await.is_some() {}
+            });
+            let (mut sender, connection) = h2::client::handshake(near).await.unwrap();
+            tokio::spawn(connection);
+            let request = Request::post("http://localhost/").body(()).unwrap();
+            let (_response, mut body) = sender.send_request(request, false).unwrap();
+            assert_eq!(poll_fn(|cx| body.poll_reset(cx)).await.unwrap(), reason);
+        }
     }
 
     #[tokio::test(start_paused = true)]

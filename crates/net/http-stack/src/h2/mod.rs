@@ -19,10 +19,12 @@ mod keep_alive;
 mod pause;
 mod ping_limit;
 mod resets;
+pub(crate) mod sending;
 mod socket;
 mod unread;
 
 use std::{
+    collections::VecDeque,
     future::poll_fn,
     net::SocketAddr,
     pin::Pin,
@@ -55,6 +57,7 @@ use exchange::Received;
 use keep_alive::KeepAlive;
 use pause::Pause;
 use ping_limit::PingLimit;
+use sending::Outbound;
 use socket::{Outgoing, Socket};
 use unread::Unread;
 
@@ -117,7 +120,8 @@ async fn drive<S: Io, A: Application>(
         outgoing,
         application,
         known,
-        calls: Vec::new(),
+        outbound: Outbound::new(),
+        calls: VecDeque::new(),
         work: InFlight::new(),
         has_more: false,
         handled: 0,
@@ -147,8 +151,10 @@ struct Connection<S, A: Application> {
     application: A,
     /// Facts about the client: its certificate's name, and whether the connection is encrypted.
     known: Extensions,
-    /// The fast-path calls whose message is incomplete.
-    calls: Vec<Receiving<A::Method>>,
+    outbound: Arc<Outbound>,
+    /// The fast-path calls whose message is incomplete. They start in their order, in which a
+    /// client may also read their responses.
+    calls: VecDeque<Receiving<A::Method>>,
     work: InFlight,
     /// Whether requests are left over from the last turn.
     has_more: bool,
@@ -263,7 +269,7 @@ impl<S: Io, A: Application> Connection<S, A> {
         }
         match self.application.method(&head) {
             Some(method) if self.calls.len() < CALLS_MAX => {
-                self.calls.push(Receiving::new(method, head, stream, respond));
+                self.calls.push_back(Receiving::new(method, head, stream, respond));
             }
             _ => {
                 let counted =
@@ -289,7 +295,9 @@ impl<S: Io, A: Application> Connection<S, A> {
             // The general path waits for the memory of a message.
             let is_whole = is_whole && !self.calls[at].is_refused();
             // A call is dropped if its client has cancelled it.
-            let Some((method, call)) = self.calls.swap_remove(at).take() else { continue };
+            let Some((method, call)) = self.calls.remove(at).and_then(Receiving::take) else {
+                continue;
+            };
             if let Some(rest) = &call.rest {
                 self.work.push(Box::pin(rest.clone().read()));
             }
@@ -299,8 +307,9 @@ impl<S: Io, A: Application> Connection<S, A> {
                 self.serve(head, body, respond);
                 continue;
             };
-            let Work { mut future, starts_at_once } =
-                self.application.serve_unary(method, call.into_unary(message));
+            let Work { mut future, starts_at_once } = self
+                .application
+                .serve_unary(method, call.into_unary(message, self.outbound.clone()));
             if !starts_at_once || future.as_mut().poll(cx).is_pending() {
                 self.work.push(future);
             }
@@ -310,6 +319,7 @@ impl<S: Io, A: Application> Connection<S, A> {
     /// Passes a request to [`Application::route`].
     fn serve(&mut self, head: Parts, body: Received, mut respond: SendResponse<Payload>) {
         let application = self.application.clone();
+        let outbound = self.outbound.clone();
         let mut request = Request::from_parts(head, body);
         let deadline = grpc::deadline(request.headers()).map(|timeout| Instant::now() + timeout);
         let is_call = grpc::is_call(&request);
@@ -324,7 +334,7 @@ impl<S: Io, A: Application> Connection<S, A> {
         self.work.push(Box::pin(tokio::task::unconstrained(async move {
             let routed = exchange::while_wanted(&mut respond, application.route(request)).await;
             if let Some(response) = routed {
-                exchange::send(respond, response, deadline).await;
+                exchange::send(respond, response, deadline, &outbound).await;
                 if let Some(rest) = rest {
                     rest.read().await;
                 }

@@ -11,14 +11,14 @@ use std::{
     time::Duration,
 };
 
+use api::error::Code;
 use bytes::Buf as _;
 use h2::{SendStream, server::SendResponse};
 use http::{HeaderMap, HeaderValue, header, request::Parts};
 use http_stack::{
-    UnaryCall,
+    LARGE_MESSAGE_BYTES, Outbound, UnaryCall,
     grpc::{self, PREFIX_BYTES},
     payload::{Payload, keeping},
-    wait_for_capacity,
 };
 use member_runtime::calls::{CALL_BYTES, Connection};
 use tonic::Status;
@@ -31,7 +31,8 @@ use super::{
 };
 use crate::services::kv::Pieces;
 
-/// If a client reads nothing of a large response for this long, other responses stop waiting for it.
+/// If a client takes this long for a piece of a large response, other responses stop waiting for
+/// it.
 const STALL: Duration = Duration::from_millis(50);
 
 /// Returns the method that a request calls, if it can take the fast path.
@@ -54,7 +55,7 @@ pub(in crate::http) fn serve(
     grpc: Arc<Grpc>,
     connection: Arc<Connection>,
     method: Method,
-    UnaryCall { head, message, mut respond }: UnaryCall,
+    UnaryCall { head, message, mut respond, outbound }: UnaryCall,
 ) -> impl Future<Output = ()> + Send {
     async move {
         let mut call = grpc.describe(method.path(), Some(method), head, &connection);
@@ -75,7 +76,7 @@ pub(in crate::http) fn serve(
             output
         };
         // This fails only if the client has disconnected.
-        let _ = send(&mut respond, output, &connection).await;
+        let _ = send(&mut respond, output, &connection, &outbound).await;
     }
 }
 
@@ -99,53 +100,78 @@ async fn send(
     respond: &mut SendResponse<Payload>,
     output: Result<Output, Status>,
     connection: &Arc<Connection>,
+    outbound: &Outbound,
 ) -> Result<(), h2::Error> {
     let output = match output {
         Ok(output) => output,
         Err(status) => return respond.send_response(status.into_http(), true).map(drop),
     };
     let mut stream = respond.send_response(grpc::response(()), false)?;
-    match output {
+    // Boxing keeps the futures of calls with short responses small.
+    let is_whole = match output {
         Output::Message(message) => {
             let unsent = connection.hold_unsent(CALL_BYTES / 2 + message.len() - PREFIX_BYTES);
-            stream.send_data(keeping(message.freeze(), unsent).into(), false)?;
-        }
-        Output::Large(mut pieces) => loop {
-            let mut piece = match pieces.next().await {
-                Ok(Some(piece)) => piece,
-                Ok(None) => break,
-                Err(failure) => {
-                    // The message stays shorter than its prefix states, so no client accepts it.
-                    tracing::debug!(error = failure.message(), "failed to send a response");
-                    stream.send_reset(h2::Reason::INTERNAL_ERROR);
-                    return Ok(());
-                }
-            };
-            piece.keep(connection.hold_unsent(piece.remaining()));
-            if !wait_for_client(&mut stream, piece.remaining(), &mut pieces).await {
-                return Ok(());
+            let message = Payload::from(keeping(message.freeze(), unsent));
+            if message.remaining() > LARGE_MESSAGE_BYTES {
+                Box::pin(outbound.send(&mut stream, message)).await
+            } else {
+                stream.send_data(message, false).is_ok()
             }
-            stream.send_data(piece, false)?;
-        },
+        }
+        Output::Large(pieces) => {
+            Box::pin(send_pieces(&mut stream, pieces, connection, outbound)).await
+        }
         Output::Stream(_) => unreachable!("a stream has no fast path"),
+    };
+    if !is_whole {
+        return Ok(());
     }
     let mut trailers = HeaderMap::with_capacity(1);
     trailers.insert(Status::GRPC_STATUS, HeaderValue::from_static("0"));
     stream.send_trailers(trailers)
 }
 
-/// Like [`wait_for_capacity`], but releases the responses that wait for this one if its client stalls.
-async fn wait_for_client(
+/// Sends a long message. Returns `false` if its stream has ended early.
+async fn send_pieces(
     stream: &mut SendStream<Payload>,
-    bytes: usize,
-    pieces: &mut Pieces,
+    mut pieces: Box<Pieces>,
+    connection: &Arc<Connection>,
+    outbound: &Outbound,
 ) -> bool {
-    let mut capacity = pin!(wait_for_capacity(stream, bytes));
+    loop {
+        let mut piece = match pieces.next().await {
+            Ok(Some(piece)) => piece,
+            Ok(None) => return true,
+            Err(failure) => {
+                // The message stays shorter than its prefix states, so no client accepts it. A
+                // write may have been applied, so the code must not invite a retry.
+                let mut trailers = HeaderMap::new();
+                if Status::from(failure.with_code(Code::Internal))
+                    .add_header(&mut trailers)
+                    .is_err()
+                    || stream.send_trailers(trailers).is_err()
+                {
+                    stream.send_reset(h2::Reason::INTERNAL_ERROR);
+                }
+                return false;
+            }
+        };
+        piece.keep(connection.hold_unsent(piece.remaining()));
+        if !wait_for_client(outbound.send(stream, piece), &mut pieces).await {
+            return false;
+        }
+    }
+}
+
+/// Waits until a piece is `sent`, and releases the responses that wait for this one if its client
+/// stalls.
+async fn wait_for_client(sent: impl Future<Output = bool>, pieces: &mut Pieces) -> bool {
+    let mut sent = pin!(sent);
     if let Some(share) = pieces.lists.share().filter(|share| share.is_waited_for()) {
-        match tokio::time::timeout(STALL, capacity.as_mut()).await {
+        match tokio::time::timeout(STALL, sent.as_mut()).await {
             Ok(is_open) => return is_open,
             Err(_) => share.stalled(),
         }
     }
-    capacity.await
+    sent.await
 }

@@ -32,7 +32,8 @@ pub(in crate::http) enum Flag {
     Fast,
     /// A learner serves the method. `kv::range` further limits ranges to serializable ones.
     Learner,
-    /// The method is served when the memory budget is exhausted.
+    /// The method is served when the memory budget is exhausted, and its responses overtake large
+    /// ones.
     Urgent,
     /// A small request is urgent. It may renew a Kubernetes Lease object, which is known only later, when
     /// it reserves the memory of its entry.

@@ -16,7 +16,7 @@ use flate2::{Compression, write::GzEncoder};
 use futures_util::{Stream, future::BoxFuture, stream};
 use http::{HeaderMap, HeaderValue, Response};
 use http_stack::{
-    framing,
+    Applied, Urgent, framing,
     grpc::{self, ENCODING, PREFIX_BYTES},
     payload::{Payload, keeping},
 };
@@ -258,6 +258,13 @@ pub(super) fn respond(
     if is_gzip {
         response.headers_mut().insert(ENCODING, HeaderValue::from_static("gzip"));
     }
+    if call.has(Flag::Urgent) {
+        response.extensions_mut().insert(Urgent);
+    }
+    let is_write = !call.is_stream() && matches!(record.request(), Some(CallRequest::Proposal(_)));
+    if is_write {
+        response.extensions_mut().insert(Applied);
+    }
     let mut encoder = Encoder { is_gzip, ..Encoder::default() };
     let source = match output {
         Output::Message(message) => {
@@ -278,6 +285,7 @@ pub(super) fn respond(
         cutoff,
         encoder,
         is_stream: call.is_stream(),
+        is_write,
         is_endless: call.is_stream() && !call.has(Flag::Finite),
         hides_failure: call.has(Flag::HidesFailure),
         failure: None,
@@ -299,6 +307,7 @@ struct Responses {
     cutoff: Option<BoxFuture<'static, Failure>>,
     encoder: Encoder,
     is_stream: bool,
+    is_write: bool,
     is_endless: bool,
     hides_failure: bool,
     /// The error that follows the encoded messages.
@@ -320,12 +329,10 @@ impl Responses {
         if let Some(record) = &mut self.record {
             // A write has taken effect when its response begins. Its record must not depend on whether
             // the client reads the rest.
-            let is_write =
-                !self.is_stream && matches!(record.request(), Some(CallRequest::Proposal(_)));
-            let whole = framing::prefix(&data).filter(|_| is_write);
+            let whole = framing::prefix(&data).filter(|_| self.is_write);
             let sent = whole.map_or(data.len(), |(_, length)| PREFIX_BYTES + length);
             record.transferred(self.received.lock().take_bytes(), sent as u64);
-            if let Some(record) = self.record.take_if(|_| is_write) {
+            if let Some(record) = self.record.take_if(|_| self.is_write) {
                 end_record(record, None, &self.member);
             }
         }
