@@ -2,11 +2,17 @@
 //! it. [`member_core::fair::memory`] sizes the budget, and decides whether a connection may take more.
 //!
 //! Invariants:
-//! - No task waits for memory while holding a turn or the memory of a response, so there is no deadlock.
+//! - No task waits for memory while it holds a turn.
+//! - Requests (`memory/requests.rs`) and responses (`memory/responses.rs`) hold some memory while
+//!   they wait for more. Each kind therefore has a lane beside the budget, through which a few
+//!   proceed when the waiting ones fill the budget, and a wait fails once nothing has moved for a
+//!   while.
+//! - A watch stream that lacks memory for its next events holds none, and falls behind instead.
 //! - A connection is closed only if others have waited in vain for memory that only its client can free.
 
 mod requests;
 mod reservation;
+mod responses;
 mod sweep;
 #[cfg(test)]
 mod tests;
@@ -22,12 +28,10 @@ use std::{
 use api::error::{Code, Error};
 use member_core::fair::memory::{Need, Usage, budget, response_max};
 use parking_lot::Mutex;
-use tokio::{
-    sync::{Notify, Semaphore},
-    time::sleep,
-};
+use tokio::sync::{Notify, Semaphore};
 
 pub use self::reservation::Reservation;
+pub(crate) use self::responses::{LongResponse, Origin};
 use super::{CALL_BYTES, Limit, clients::Connection};
 use crate::{common::Failure, limits::Limits};
 
@@ -36,10 +40,10 @@ use crate::{common::Failure, limits::Limits};
 const UNIT_BYTES: usize = 16 << 10;
 /// What the buffers of an idle connection take once its client sends a large request.
 const BUFFER_BYTES: usize = 128 << 10;
-/// The interval at which a request that waits for memory tries again.
+/// The interval at which a call that waits for memory tries again.
 const RETRY: Duration = Duration::from_millis(10);
-/// The parts into which the lane is divided. Their size follows the memory, so that their number
-/// need not change while requests hold them.
+/// The parts into which a lane is divided. Their size follows the memory, so that their number
+/// need not change while calls hold them.
 const LANE_PARTS: usize = 1 << 16;
 
 /// The budget of all clients.
@@ -60,6 +64,8 @@ pub(super) struct Budget {
     /// The parts for large requests that are read although others wait, and the number of those so far.
     lane: Arc<Semaphore>,
     passed: AtomicUsize,
+    /// The parts for long responses that are read although their connection has no share left.
+    response_lane: Arc<Semaphore>,
     /// Whether any connection has lacked memory since the last sweep, and when that was first noticed.
     lacks: AtomicBool,
     short_since: Mutex<Option<u64>>,
@@ -103,6 +109,7 @@ impl Budget {
             lasting: 0.into(),
             lane: Arc::new(Semaphore::new(LANE_PARTS)),
             passed: 0.into(),
+            response_lane: Arc::new(Semaphore::new(LANE_PARTS)),
             buffers: 0.into(),
             lacks: false.into(),
             short_since: Mutex::default(),
@@ -123,9 +130,14 @@ pub(super) struct Account {
     /// The bytes that wait for the client to read or send, and those that it has freed during a shortage.
     unsent: AtomicUsize,
     sent: AtomicUsize,
+    /// The value of `unsent` when `sent` began to count.
+    unsent_before: AtomicUsize,
     lacks: AtomicBool,
     /// Lets one request at a time wait for the lane, so that connections take turns.
     line: tokio::sync::Mutex<()>,
+    responses: Mutex<responses::Open>,
+    /// How often any of those has got memory.
+    response_moves: AtomicUsize,
     is_evicted: AtomicBool,
     evicted: Notify,
 }
@@ -151,16 +163,6 @@ impl Connection {
     pub fn try_reserve(self: &Arc<Self>, bytes: usize, need: Need) -> Option<Reservation> {
         let mut reservation = self.hold(0);
         reservation.try_grow_to(bytes, need).then_some(reservation)
-    }
-
-    /// Waits for the memory of a response.
-    pub async fn wait_for_memory(self: &Arc<Self>, bytes: usize) -> Reservation {
-        loop {
-            match self.try_reserve(bytes, Need::Ordinary) {
-                Some(reservation) => return reservation,
-                None => sleep(RETRY).await,
-            }
-        }
     }
 
     /// Returns the memory of the connection's requests, responses and events.
@@ -191,8 +193,12 @@ impl Connection {
     }
 
     fn exhausted(&self) -> Failure {
+        self.refuse_memory("the member is short of memory")
+    }
+
+    fn refuse_memory(&self, why: &str) -> Failure {
         self.clients.metrics.refused_exhausted.inc();
-        let text = format!("{}: the member is short of memory", Error::TooManyRequests.message());
+        let text = format!("{}: {why}", Error::TooManyRequests.message());
         self.refuse(Limit::Memory, Failure::new(Code::ResourceExhausted, text.into()))
     }
 

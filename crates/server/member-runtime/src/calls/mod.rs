@@ -31,7 +31,7 @@ use tonic::{Code, Status};
 
 pub use member_core::fair::memory::Need;
 
-pub(crate) use self::memory::warn_if_requests_cannot_fit;
+pub(crate) use self::memory::{LongResponse, Origin, warn_if_requests_cannot_fit};
 pub use self::{
     body::BodyError,
     clients::{Client, Clients, Connection, Ends},

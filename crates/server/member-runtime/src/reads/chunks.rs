@@ -1,5 +1,6 @@
 //! Reads the chunks of a `RangeStream` (`docs/internals/spec/grpc.md`, section 4.3). As in etcd, the number
-//! of keys in a chunk adapts, so that its size stays near the request size limit.
+//! of keys in a chunk adapts, so that its size stays near the request size limit. While memory is
+//! scarce, a chunk has only one page.
 
 use std::sync::Arc;
 
@@ -9,7 +10,7 @@ use mvcc::{
     Cursor, ListSize, Meter, Pin, RangeQuery, RangeResult, SELECTED_KEY_BYTES, Store, Value,
 };
 
-use super::{PAGE_BYTES, Pages, Payer, RangeReaders, Source};
+use super::{PAGE_BYTES, Pages, Payer, RangeReaders, Source, bytes_of};
 use crate::common::Failure;
 
 const FIRST_CHUNK_KEYS: usize = 10;
@@ -26,6 +27,8 @@ struct Chunks {
     open: (Vec<RawKeyValue>, ListSize, usize),
     keys: usize,
     target_bytes: usize,
+    /// The memory at which the next chunk ends.
+    bytes_max: usize,
     _pin: Pin,
 }
 
@@ -37,10 +40,19 @@ impl RangeReaders {
         query: RangeQuery,
         target_bytes: usize,
     ) -> Result<Pages<(RangeResult, bool)>, Failure> {
-        let (_pin, query) = (store.pin(query.revision)?, RangeQuery { pinned: true, ..query });
-        let ((page, open), keys) = (Default::default(), FIRST_CHUNK_KEYS);
-        let chunks = Chunks { query, cursor: None, page, open, keys, target_bytes, _pin };
-        Ok(self.pages(store, Payer::current(), CHUNK_BYTES, chunks))
+        let pin = store.pin(query.revision)?;
+        let paid = Payer::current().map(|payer| payer.respond(pin.revision));
+        let chunks = Chunks {
+            query: RangeQuery { pinned: true, ..query },
+            cursor: None,
+            page: Default::default(),
+            open: Default::default(),
+            keys: FIRST_CHUNK_KEYS,
+            target_bytes,
+            bytes_max: CHUNK_BYTES,
+            _pin: pin,
+        };
+        Ok(self.pages(store, paid, chunks))
     }
 }
 
@@ -49,6 +61,16 @@ impl Source for Chunks {
 
     fn is_done(&self) -> bool {
         self.page.len() == 0 && self.cursor.as_ref().is_some_and(Cursor::is_done)
+    }
+
+    fn held(&self) -> usize {
+        bytes_of(self.page.as_slice())
+    }
+
+    fn plan_page(&mut self, is_scarce: bool) -> usize {
+        self.bytes_max = if is_scarce { PAGE_BYTES } else { CHUNK_BYTES };
+        // The last value may be as large as a request.
+        (self.bytes_max + self.target_bytes).min(CHUNK_BYTES)
     }
 
     fn read(
@@ -71,7 +93,7 @@ impl Source for Chunks {
                 self.page = cursor.read(store, PAGE_BYTES, meter)?.into_iter();
                 executor::priority::yield_now();
             }
-            let is_full = kvs.len() == self.keys || bytes >= CHUNK_BYTES;
+            let is_full = kvs.len() == self.keys || bytes >= self.bytes_max;
             let Some(value) = (if is_full { None } else { self.page.next() }) else { break };
             size.add(value.length());
             bytes += SELECTED_KEY_BYTES + value.length();

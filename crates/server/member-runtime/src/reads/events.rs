@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
-use api::{error::Error, mvccpb::Event};
+use api::{
+    error::{Code, Error},
+    mvccpb::Event,
+};
 use member_core::history::StoreHistory;
 use mvcc::{Meter, ReadError, Store};
 use prost::Message as _;
@@ -30,16 +33,24 @@ impl RangeReaders {
         payer: Option<Payer>,
         large: &Arc<Large>,
     ) -> Pages<(Vec<Event>, bool)> {
-        // A page with a larger value is counted once it has been read.
-        self.pages(&member.shared.store, payer, 4 * PAGE_BYTES, Pieces::new(large))
+        let paid = payer.map(|payer| payer.respond(large.first.main - 1));
+        self.pages(&member.shared.store, paid, Pieces::new(large))
     }
 }
 
 impl Source for Pieces {
     type Page = (Vec<Event>, bool);
 
+    /// Clients resume their watchers after this code.
+    const WITHOUT_MEMORY: Code = Code::Unavailable;
+
     fn is_done(&self) -> bool {
         Pieces::is_done(self)
+    }
+
+    fn plan_page(&mut self, _is_scarce: bool) -> usize {
+        // A page with a larger value is counted once it has been read.
+        4 * PAGE_BYTES
     }
 
     fn read(

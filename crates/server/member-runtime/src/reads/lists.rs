@@ -106,6 +106,8 @@ impl Lists {
 /// The second pass of a response.
 pub(super) struct Rest {
     pub(super) cursors: VecDeque<Cursor>,
+    /// The most memory of one page.
+    pub(super) page_bytes: usize,
     pub(super) _pin: Arc<Pin>,
     /// The memory of the sorted keys in the cursors.
     pub(super) _sorted: Option<Reservation>,
@@ -116,6 +118,10 @@ impl Source for Rest {
 
     fn is_done(&self) -> bool {
         self.cursors.is_empty()
+    }
+
+    fn plan_page(&mut self, _is_scarce: bool) -> usize {
+        self.page_bytes
     }
 
     fn read(

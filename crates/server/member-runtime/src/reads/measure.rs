@@ -5,7 +5,7 @@
 
 use std::{collections::VecDeque, sync::Arc};
 
-use api::error::Code;
+use api::{error::Code, range::KeyRange};
 use executor::{LargeResponse, priority};
 use member_core::fair;
 use mvcc::{
@@ -13,7 +13,7 @@ use mvcc::{
     SortTarget, Store, Value,
 };
 
-use super::{Lists, PAGE_BYTES, Payer, RangeReaders, Read, bytes_of, lists::Rest, take_turn};
+use super::{Lists, PAGE_BYTES, Paid, Payer, RangeReaders, Read, bytes_of, lists::Rest, take_turn};
 use crate::{
     calls::{self, Need, Reservation, Share, Turn},
     common::Failure,
@@ -26,7 +26,7 @@ const STEP_KEYS: u64 = 10_000;
 const SAMPLE_KEYS: usize = 8;
 /// The number of keys that a sorted read holds beyond twice its limit.
 const SORTED_KEYS: usize = 1500;
-/// The memory that a response may use for sorting without waiting for it.
+/// The memory with which a response first tries to sort.
 const SORTING_BYTES: usize = 256 << 10;
 /// One response keeps at most this fraction of the memory that it could wait for.
 const KEPT_FRACTION: usize = 3;
@@ -46,8 +46,17 @@ pub(super) async fn read(
     let named = queries.iter().map(|query| query.revision).filter(|revision| *revision > 0).min();
     let pin = pin.map_or_else(|| store.pin(named.unwrap_or(0)).map(Arc::new), Ok)?;
     let bytes_max = payer.as_ref().map_or(usize::MAX, |payer| payer.connection.response_max());
-    let (mut sorting_bytes, mut sorting) = (SORTING_BYTES, None);
-    let (pass, ranges) = 'attempt: loop {
+    let mut paid = payer.clone().map(|payer| payer.respond(pin.revision));
+    let mut sorting_bytes = SORTING_BYTES;
+    let mut must_reserve = queries.iter().any(is_sorted);
+    let (pass, ranges, sorting) = 'attempt: loop {
+        let sorting = match &mut paid {
+            // Sorts that take all the memory would leave none for sending their results.
+            Some(Paid { response, .. }) if must_reserve => {
+                Some(response.reserve(sorting_bytes + 2 * PAGE_BYTES).await?)
+            }
+            _ => None,
+        };
         let mut pass = Pass::new(store, payer.clone(), bytes_max / KEPT_FRACTION, sorting_bytes);
         let mut ranges = Vec::with_capacity(queries.len());
         for query in queries {
@@ -59,34 +68,39 @@ pub(super) async fn read(
                 ranges.push(range);
                 continue;
             }
-            // A task must not wait for memory while holding a turn or other memory.
-            drop((pass, sorting.take()));
             let expected = held + sorted_keys(store, &query) * (SELECTED_KEY_BYTES + 8);
             // The estimate may be too high, so a sort is refused only after the most memory was too little.
             let most = if sorting_bytes < bytes_max { bytes_max } else { usize::MAX };
             sorting_bytes = expected.max(2 * sorting_bytes).min(most);
-            if let Some(Payer { connection, .. }) = &payer {
-                if sorting_bytes > bytes_max {
-                    connection.check_fits("sorting this many keys", sorting_bytes)?;
-                }
-                sorting = Some(connection.wait_for_memory(sorting_bytes).await);
+            if let Some(payer) = payer.as_ref().filter(|_| sorting_bytes > bytes_max) {
+                payer.connection.check_fits("sorting this many keys", sorting_bytes)?;
             }
+            // This attempt gives up its turn and its memory before the next one waits.
+            must_reserve = true;
             continue 'attempt;
         }
-        break (pass, ranges);
+        break (pass, ranges, sorting);
     };
     calls::note(|call| call.visited(pass.meter.keys as u64));
-    drop(sorting);
     let Pass { sizes, kept, memory, rest, turn, meter, total, .. } = pass;
     let long = payer.as_ref().filter(|_| total >= LONG_BYTES).and_then(|_| LargeResponse::begin());
     let mut lists = Lists::new(sizes, kept, memory.map(|memory| Share::new(memory, turn, long)));
     if !rest.is_empty() {
         let sorted = payer.as_ref().map(|payer| payer.connection.hold(meter.bytes));
+        drop(sorting);
         let longest = lists.sizes.iter().map(|size| size.longest).max().unwrap_or(0);
-        let rest = Rest { cursors: rest.into(), _pin: pin, _sorted: sorted };
-        lists.rest = Some(readers.pages(store, payer, (PAGE_BYTES + longest).min(total), rest));
+        let page_bytes = (PAGE_BYTES + longest).min(total);
+        let rest = Rest { cursors: rest.into(), page_bytes, _pin: pin, _sorted: sorted };
+        lists.rest = Some(readers.pages(store, paid, rest));
     }
     Ok(Read { result: ranges, lists: Some(Box::new(lists)) })
+}
+
+/// Returns whether a read holds all the keys that it returns.
+fn is_sorted(query: &RangeQuery) -> bool {
+    query.target != SortTarget::Key
+        && !query.count_only
+        && !matches!(query.range, KeyRange::Single(_))
 }
 
 fn limited(query: &RangeQuery, keys: usize) -> usize {

@@ -40,7 +40,7 @@ pub use self::{
     pages::{Pages, Source},
 };
 use crate::{
-    calls::{self, Client, Connection, Need, Queue, Turn},
+    calls::{self, Connection, LongResponse, Need, Origin, Queue, Turn},
     common::Failure,
 };
 
@@ -73,22 +73,31 @@ impl<A> Read<A> {
 #[derive(Clone)]
 pub struct Payer {
     pub connection: Arc<Connection>,
-    client: Arc<Client>,
+    call: Origin,
 }
 
 impl Payer {
     /// Returns the sender of the current call, or `None` outside of a call.
     pub fn current() -> Option<Payer> {
-        calls::note(|call| Payer {
-            connection: call.connection.clone(),
-            client: call.client().clone(),
-        })
+        calls::note(|call| Payer { connection: call.connection.clone(), call: Origin::of(call) })
     }
+
+    /// Begins a long response that reads at `revision`.
+    fn respond(self, revision: i64) -> Paid {
+        Paid { response: LongResponse::new(&self.connection, &self.call, revision), payer: self }
+    }
+}
+
+/// A long response, and the client that pays for it.
+struct Paid {
+    payer: Payer,
+    response: LongResponse,
 }
 
 async fn take_turn(payer: Option<&Payer>, cost: u64) -> Option<Turn> {
     let payer = payer?;
-    Some(Turn::request(&payer.connection, Queue::LongRead, cost, false)?.wait(&payer.client).await)
+    let turn = Turn::request(&payer.connection, Queue::LongRead, cost, false)?;
+    Some(turn.wait(&payer.call.client).await)
 }
 
 /// Returns the memory of a page once it is decompressed.

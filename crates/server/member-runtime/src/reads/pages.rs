@@ -1,9 +1,10 @@
 //! The paging loop of everything that is read while it is sent: large ranges, range streams, and the events
 //! of large revisions.
 //!
-//! A task stays one page ahead of the sender. For each page it waits for memory and for a turn in the fair
-//! queue, and reads on a background thread. In between it holds no lock and no read transaction, so a client
-//! may pause for as long as it likes.
+//! While memory is plentiful, a task stays one page ahead of the sender. Otherwise it reads only
+//! what the sender asks for, so that a response which is not read holds little. For each page it
+//! waits for memory and for a turn in the fair queue, and reads on a background thread. In between
+//! it holds no lock and no read transaction, so a client may pause for as long as it likes.
 
 use std::{
     sync::Arc,
@@ -13,9 +14,9 @@ use std::{
 use api::error::{Code, Error};
 use member_core::fair;
 use mvcc::{Meter, Store};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 
-use super::{Payer, RangeReaders, take_turn};
+use super::{Paid, Payer, RangeReaders, take_turn};
 use crate::{
     calls::{Limit, Reservation},
     common::Failure,
@@ -28,7 +29,19 @@ const RECHECK: Duration = Duration::from_secs(1);
 pub trait Source: Send + 'static {
     type Page: Send;
 
+    /// The code with which its call fails if it has waited for memory in vain.
+    const WITHOUT_MEMORY: Code = Code::ResourceExhausted;
+
     fn is_done(&self) -> bool;
+
+    /// Returns the memory that it keeps between two pages, and has not counted itself.
+    fn held(&self) -> usize {
+        0
+    }
+
+    /// Returns the most memory that the next page needs. A source may make it small if memory
+    /// `is_scarce`, as of the last call before [`Source::read`].
+    fn plan_page(&mut self, is_scarce: bool) -> usize;
 
     /// Returns the next page and the memory that it takes, or `None` if `meter` has missing values.
     fn read(
@@ -38,15 +51,25 @@ pub trait Source: Send + 'static {
     ) -> Result<Option<(Self::Page, usize)>, Failure>;
 }
 
+type Item<T> = Result<(T, Option<Reservation>), Failure>;
+
 /// The pages of a [`Source`]. Dropping this drops the source.
-pub struct Pages<T>(mpsc::Receiver<Result<(T, Option<Reservation>), Failure>>);
+pub struct Pages<T> {
+    pages: mpsc::Receiver<Item<T>>,
+    /// The number of pages that have been asked for, and that have been returned.
+    wanted: watch::Sender<u64>,
+    taken: u64,
+}
 
 impl<T> Pages<T> {
     /// Returns the next page, which the caller must count against the memory budget before it waits. It is
     /// an error to ask for more than the source has.
     pub async fn next(&mut self) -> Result<T, Failure> {
         let missing = Failure::new(Code::Internal, "etcdserver: the response ended early".into());
-        Ok(self.0.recv().await.ok_or(missing)??.0)
+        self.wanted.send_replace(self.taken + 1);
+        let (page, _memory) = self.pages.recv().await.ok_or(missing)??;
+        self.taken += 1;
+        Ok(page)
     }
 }
 
@@ -61,68 +84,126 @@ impl Payer {
 }
 
 impl RangeReaders {
-    /// Starts to read a source whose pages need at most `bytes_max` each.
-    pub fn pages<S: Source>(
+    /// Starts to read a source.
+    pub(super) fn pages<S: Source>(
         self: &Arc<Self>,
         store: &Arc<Store>,
-        payer: Option<Payer>,
-        bytes_max: usize,
-        mut source: S,
+        paid: Option<Paid>,
+        source: S,
     ) -> Pages<S::Page> {
-        let (readers, store, (sender, pages)) = (self.clone(), store.clone(), mpsc::channel(1));
+        let (sender, pages) = mpsc::channel(1);
+        let (wanted, demand) = watch::channel(0);
+        let mut pager = Pager { readers: self.clone(), store: store.clone(), paid, demand };
         executor::spawn(async move {
-            let connection = payer.as_ref().map(|payer| &payer.connection);
-            let all = async {
-                let (mut bytes, mut meter) = (0, Meter::up_to(usize::MAX).without_waiting());
-                let mut checked = Instant::now();
-                while !source.is_done()
-                    && let Ok(slot) = sender.reserve().await
-                {
-                    let memory = match connection {
-                        Some(connection) => Some(connection.wait_for_memory(bytes_max).await),
-                        None => None,
-                    };
-                    if checked.elapsed() > RECHECK {
-                        (meter.is_current, checked) = (false, Instant::now());
-                    }
-                    let page;
-                    (page, bytes) = loop {
-                        let turn =
-                            take_turn(payer.as_ref(), fair::cost(0, bytes as u64, 250)).await;
-                        let moved = store.clone();
-                        let read = readers.run(move || {
-                            let _turn = turn;
-                            source.read(&moved, &mut meter).map(|page| (page, source, meter))
-                        });
-                        let page;
-                        (page, source, meter) = read.await??;
-                        match page {
-                            Some(page) => break page,
-                            None => readers.loader.values(&store, meter.take_missing()).await,
-                        }
-                    };
-                    slot.send(Ok((page, connection.map(|it| it.hold_unsent(bytes)))));
-                    drop(memory);
-                }
-                Ok::<_, Failure>(())
-            };
             let read = tokio::select! {
-                read = all => read,
+                read = pager.read_all(source, &sender) => read,
                 () = sender.closed() => Ok(()),
             };
             let Err(failure) = read else { return };
-            if let Some(payer) = payer.as_ref().filter(|_| failure.is(Error::Compacted)) {
-                payer.report_compacted();
-            } else if !failure.is(Error::FutureRev) {
-                let client = payer.as_ref().map(|payer| &*payer.client.name);
-                tracing::warn!(
-                    client,
-                    error = failure.message(),
-                    "aborted a response that was partly sent"
-                );
-            }
+            let failure = pager.report::<S>(failure);
             let _gone = sender.send(Err(failure)).await;
         });
-        Pages(pages)
+        Pages { pages, wanted, taken: 0 }
+    }
+}
+
+/// The task that reads the pages of one source.
+struct Pager {
+    readers: Arc<RangeReaders>,
+    store: Arc<Store>,
+    paid: Option<Paid>,
+    /// The number of pages that the sender has asked for.
+    demand: watch::Receiver<u64>,
+}
+
+/// Why a source was not read to its end.
+enum Abort {
+    Memory(Failure),
+    Read(Failure),
+}
+
+impl Pager {
+    async fn read_all<S: Source>(
+        &mut self,
+        mut source: S,
+        sender: &mpsc::Sender<Item<S::Page>>,
+    ) -> Result<(), Abort> {
+        let payer = self.paid.as_ref().map(|paid| paid.payer.clone());
+        let connection = payer.as_ref().map(|payer| &payer.connection);
+        let mut of_source = connection.map(|connection| connection.hold(source.held()));
+        let mut meter = Meter::up_to(usize::MAX).without_waiting();
+        let mut checked = Instant::now();
+        let mut bytes = 0;
+        let mut count = 0;
+        while !source.is_done()
+            && let Ok(slot) = sender.reserve().await
+        {
+            count += 1;
+            let memory = self.reserve(count, &mut source).await.map_err(Abort::Memory)?;
+            if checked.elapsed() > RECHECK {
+                (meter.is_current, checked) = (false, Instant::now());
+            }
+            let page;
+            (page, bytes) = loop {
+                let turn = take_turn(payer.as_ref(), fair::cost(0, bytes as u64, 250)).await;
+                let store = self.store.clone();
+                let read = self.readers.run(move || {
+                    let _turn = turn;
+                    source.read(&store, &mut meter).map(|page| (page, source, meter))
+                });
+                let page;
+                (page, source, meter) = read.await.flatten().map_err(Abort::Read)?;
+                match page {
+                    Some(page) => break page,
+                    None => self.readers.loader.values(&self.store, meter.take_missing()).await,
+                }
+            };
+            if let Some(of_source) = &mut of_source {
+                of_source.resize(source.held());
+            }
+            slot.send(Ok((page, connection.map(|it| it.hold_unsent(bytes)))));
+            drop(memory);
+        }
+        Ok(())
+    }
+
+    /// Waits until the page with this number, counted from 1, may be read.
+    async fn reserve(
+        &mut self,
+        number: u64,
+        source: &mut impl Source,
+    ) -> Result<Option<Reservation>, Failure> {
+        let Some(Paid { response, .. }) = &mut self.paid else { return Ok(None) };
+        let plenty = source.plan_page(false);
+        let mut memory = response.try_reserve_ahead(plenty);
+        if memory.is_none() {
+            // This fails if the sender has left, which ends the task anyway.
+            let _is_wanted = self.demand.wait_for(|wanted| *wanted >= number).await.is_ok();
+            memory = response.try_reserve_ahead(plenty);
+        }
+        match memory {
+            Some(memory) => Ok(Some(memory)),
+            None => response.reserve(source.plan_page(true)).await.map(Some),
+        }
+    }
+
+    /// Logs why a response ends early, and returns its error.
+    fn report<S: Source>(self, abort: Abort) -> Failure {
+        let failure = match abort {
+            Abort::Memory(refusal) => return refusal.with_code(S::WITHOUT_MEMORY),
+            Abort::Read(failure) => failure,
+        };
+        let payer = self.paid.as_ref().map(|paid| &paid.payer);
+        if let Some(payer) = payer.filter(|_| failure.is(Error::Compacted)) {
+            payer.report_compacted();
+        } else if !failure.is(Error::FutureRev) {
+            let client = payer.map(|payer| &*payer.call.client.name);
+            tracing::warn!(
+                client,
+                error = failure.message(),
+                "aborted a response that was partly sent"
+            );
+        }
+        failure
     }
 }

@@ -165,6 +165,35 @@ async fn only_a_sort_whose_keys_exceed_the_budget_is_refused() {
 }
 
 #[tokio::test]
+async fn sorted_lists_whose_keys_together_exceed_the_budget_are_all_served() {
+    let (connection, store) = (connect(BUDGET), store(3500));
+    let sorted = [RangeQuery { target: SortTarget::Mod, order: SortOrder::Descend, ..all() }];
+    let expected = [store.range(&sorted[0]).unwrap()];
+    let list = async || {
+        let read = begin(&connection, &store, &sorted).await.unwrap();
+        assert!(connection.held() < 2 * BUDGET, "a sort has not asked the budget");
+        assert!(complete(read).await.unwrap() == expected);
+    };
+    let lists = futures_util::future::join_all((0..16).map(|_| list()));
+    tokio::time::timeout(std::time::Duration::from_secs(120), lists).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn while_memory_is_scarce_chunks_are_small_and_are_not_read_ahead() {
+    let (connection, store) = (connect(16 * BUDGET), store(0));
+    for number in 0..10 {
+        put(&store, key(number), vec![7; PAGE_BYTES]);
+    }
+    let half = connection.hold(8 * BUDGET);
+    let record = Record::new(connection.clone(), "test".into(), true);
+    let open = async { readers().chunks(&store, all(), BUDGET).unwrap() };
+    let mut chunks = calls::within(record, open).await.0;
+    tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+    assert_eq!(connection.held(), half.bytes());
+    assert_eq!(chunks.next().await.unwrap().0.kvs.len(), 1);
+}
+
+#[tokio::test]
 async fn a_chunk_of_large_values_ends_early_and_reports_that_there_are_more() {
     let store = store(0);
     for number in 0..8 {

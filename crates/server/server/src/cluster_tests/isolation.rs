@@ -10,7 +10,7 @@ use prost::Message as _;
 use tokio::time::timeout;
 
 use super::{
-    requests::{all, stalled},
+    requests::{all, finish, framed, stalled},
     *,
 };
 
@@ -82,5 +82,44 @@ async fn watchers_that_together_exceed_the_budget_receive_every_event() {
     let is_freed = || metric(&rig, "oxetcd_client_memory_bytes") == 0;
     eventually("closed streams free their memory", is_freed).await;
     drop(client);
+    rig.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn range_streams_that_together_exceed_the_budget_can_be_read_one_after_another() {
+    let (rig, client) = member().await;
+    let socket = tokio::net::TcpStream::connect(("127.0.0.1", rig.client_ports[0])).await.unwrap();
+    socket.set_nodelay(true).unwrap();
+    let mut settings = h2::client::Builder::new();
+    settings.initial_connection_window_size(1 << 30);
+    let (mut sender, connection) = settings.handshake(socket).await.unwrap();
+    tokio::spawn(connection);
+    let mut responses = Vec::new();
+    for _ in 0..50 {
+        let request = http::Request::post("http://localhost/etcdserverpb.KV/RangeStream");
+        let request = request.header("content-type", "application/grpc").body(()).unwrap();
+        let (response, mut body) = sender.send_request(request, false).unwrap();
+        body.send_data(framed(&all()), true).unwrap();
+        responses.push(response.await.unwrap());
+    }
+    for response in responses {
+        let body = timeout(TIMEOUT, finish(response)).await.expect("the stream hangs");
+        assert!(body.expect("the stream ends with the status OK").len() > KEYS * VALUE_BYTES);
+    }
+    drop((sender, client));
+    rig.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_responses_to_renewals_are_urgent_and_those_to_watchers_are_not() {
+    let rig = Rig::serving(1).launch().await;
+    rig.leader().await;
+    for (method, is_urgent) in [("Lease/LeaseKeepAlive", true), ("Watch/Watch", false)] {
+        let connection = rig.handle(1).clients.connect(Default::default(), None);
+        let request = http::Request::post(format!("/etcdserverpb.{method}"));
+        let request = request.body(tonic::body::Body::empty()).unwrap();
+        let response = crate::http::grpc::Grpc::new(rig.handle(1)).call(request, &connection).await;
+        assert_eq!(response.extensions().get::<http_stack::Urgent>().is_some(), is_urgent);
+    }
     rig.end().await;
 }

@@ -51,7 +51,7 @@ impl Pins {
 #[derive(Debug)]
 pub struct Pin {
     pins: Arc<Pins>,
-    revision: i64,
+    pub revision: i64,
 }
 
 impl PartialEq for Pin {
@@ -95,7 +95,12 @@ impl Store {
     /// Returns the oldest revision that existing watchers can read.
     pub fn oldest_watchable(&self) -> i64 {
         let watched = self.pins.watched.load(SeqCst).min(self.compact_revision());
-        watched.max(self.pins.oldest.load(SeqCst))
+        watched.max(self.oldest_retained())
+    }
+
+    /// Returns the oldest revision that pins still protect.
+    pub fn oldest_retained(&self) -> i64 {
+        self.pins.oldest.load(SeqCst)
     }
 
     /// Lets the compactions up to `revision` proceed. The readers of older revisions then fail.
@@ -105,6 +110,6 @@ impl Store {
 
     /// Fails if a compaction has begun to remove `revision`.
     pub(super) fn check_retained(&self, revision: i64) -> Result<(), ReadError> {
-        if revision < self.pins.oldest.load(SeqCst) { Err(ReadError::Compacted) } else { Ok(()) }
+        if revision < self.oldest_retained() { Err(ReadError::Compacted) } else { Ok(()) }
     }
 }

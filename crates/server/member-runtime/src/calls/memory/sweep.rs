@@ -54,8 +54,11 @@ impl Clients {
             *since = Some(now_ms);
             let (mut stalled, mut is_needed) = (Vec::new(), is_over);
             for open in self.connections() {
-                let Account { sent, unsent, lacks, .. } = &open.account;
+                let Account { sent, unsent, unsent_before, lacks, .. } = &open.account;
                 let (unsent, lacks) = (unsent.load(Relaxed), lacks.swap(false, Relaxed));
+                // A client that has waited for memory has had no time to read what it just got.
+                let before = unsent_before.swap(unsent, Relaxed);
+                let unsent = if is_over { unsent } else { unsent.min(before) };
                 // A connection that frees a sixteenth of its memory is merely slow.
                 match sent.swap(0, Relaxed) < unsent / 16 {
                     true => stalled.push((open.held(), open)),

@@ -1,10 +1,10 @@
 //! Tests of the waits for memory, and of a budget that changes.
 
 use futures_util::FutureExt as _;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep, timeout};
 
-use super::*;
-use crate::calls::{Clients, Ends, Isolation};
+use super::{responses::STUCK, *};
+use crate::calls::{Clients, Ends, Isolation, Record};
 
 const MIB: usize = 1 << 20;
 
@@ -17,6 +17,11 @@ fn connections_under<const N: usize>(ceiling: Option<usize>) -> [Arc<Connection>
     let limits = Limits { client_memory_ceiling: ceiling, ..Limits::new(&config) };
     let clients = Arc::new(Clients::new(&config, &limits, 1, Isolation::new(&Default::default())));
     std::array::from_fn(|at| clients.connect(Ends::default(), Some(&at.to_string())))
+}
+
+fn response(connection: &Arc<Connection>, method: &'static str) -> LongResponse {
+    let call = Record::new(connection.clone(), method.into(), false);
+    LongResponse::new(connection, &Origin::of(&call), 1)
 }
 
 /// Changes the memory limit, and returns the new budget. Other tests use memory of this process
@@ -34,14 +39,15 @@ async fn a_waiter_continues_when_the_limit_rises_or_when_the_excess_has_drained(
         resize(&holder, 1024 * MIB);
         let held = holder.try_reserve(20 * MIB, Need::Ordinary).unwrap();
         assert!(resize(&holder, 16 * MIB) <= 12 * MIB);
-        let mut waiting = std::pin::pin!(waiter.wait_for_memory(4 * MIB));
-        assert!(tokio::time::timeout(100 * RETRY, &mut waiting).await.is_err());
+        let [_oldest, mut later] = [(); 2].map(|()| response(&waiter, "Range"));
+        let mut waiting = std::pin::pin!(later.reserve(4 * MIB));
+        assert!(timeout(100 * RETRY, &mut waiting).await.is_err());
         if is_raised {
             resize(&holder, 1024 * MIB);
         } else {
             drop(held);
         }
-        assert!(tokio::time::timeout(2 * RETRY, &mut waiting).await.is_ok());
+        assert!(timeout(2 * RETRY, &mut waiting).await.is_ok());
     }
 }
 
@@ -94,6 +100,21 @@ fn only_a_stalled_connection_is_closed_and_only_when_memory_is_short() {
 }
 
 #[test]
+fn a_connection_is_not_closed_for_a_response_that_it_has_only_just_got() {
+    let [reader, other] = connections();
+    let _held = other.hold(20 * MIB);
+    let is_evicted_at = |at| {
+        assert!(other.try_reserve(10 * MIB, Need::Ordinary).is_none());
+        other.clients.sweep(at);
+        reader.evicted().now_or_never().is_some()
+    };
+    assert!(!is_evicted_at(0));
+    let _unsent = reader.hold_unsent(MIB);
+    assert!(!is_evicted_at(4000));
+    assert!(is_evicted_at(8000));
+}
+
+#[test]
 fn small_calls_of_a_modest_client_are_served_after_others_have_exceeded_the_budget() {
     let [greedy, modest] = connections();
     let _held = (greedy.hold(40 * MIB), modest.hold(100 * CALL_BYTES));
@@ -120,4 +141,37 @@ async fn requests_wait_while_others_finish_and_are_refused_when_none_does() {
     let _stuck = (greedy.hold(26 * MIB), greedy.clone().wait_to_receive(4 * MIB).await.unwrap());
     let refusal = greedy.wait_to_receive(MIB).await.err().unwrap();
     assert!(refusal.message().ends_with("short of memory"), "{refusal:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_oldest_response_of_each_method_passes_a_full_budget_within_the_lane() {
+    let [first, second] = connections();
+    let _held = (first.hold(20 * MIB), second.hold(20 * MIB));
+    let passes = |response: &mut LongResponse| response.reserve(MIB).now_or_never().is_some();
+    let [mut oldest, mut later] = [(); 2].map(|()| response(&first, "Range"));
+    let mut stream = response(&first, "RangeStream");
+    let mut other = response(&second, "Range");
+    assert!(!passes(&mut later));
+    assert!(passes(&mut oldest) && passes(&mut oldest) && passes(&mut stream));
+    assert!(!passes(&mut other), "the lane is full");
+    drop(oldest);
+    assert!(passes(&mut later));
+    drop(stream);
+    assert!(other.reserve(8 * MIB).now_or_never().is_none(), "it is wider than the lane");
+    assert!(passes(&mut other));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_waiting_response_fails_only_when_no_other_on_its_connection_moves() {
+    let [connection] = connections();
+    let _held = connection.hold(40 * MIB);
+    let [mut oldest, mut later] = [(); 2].map(|()| response(&connection, "Range"));
+    let mut waiting = std::pin::pin!(later.reserve(MIB));
+    for _ in 0..3 {
+        assert!(timeout(STUCK / 4 * 3, &mut waiting).await.is_err());
+        oldest.reserve(MIB).await.unwrap();
+    }
+    let refusal = timeout(2 * STUCK, waiting).await.unwrap().err().unwrap();
+    assert!(refusal.message().contains("has advanced for a minute"), "{refusal:?}");
+    assert_eq!(tonic::Status::from(refusal).code(), tonic::Code::ResourceExhausted);
 }
