@@ -115,6 +115,13 @@ groups:
         annotations:
           summary: "The prefix {{ $labels.prefix }} uses more than 80% of its quota."
 
+      - alert: EtcdCompactionWaiting
+        expr: oxetcd_store_compaction_waiting_seconds{job=~".*etcd.*"} > 600
+        labels:
+          severity: warning
+        annotations:
+          summary: "A slow reader or watcher has delayed a compaction on {{ $labels.instance }} for more than 10 minutes."
+
       - alert: EtcdRequestsRefused
         expr: oxetcd_client_recent_refusals{job=~".*etcd.*"} > 0
         for: 1m

@@ -116,6 +116,8 @@ tests:
       - {series: 'oxetcd_prefix_quota_bytes{job="etcd", instance="b", prefix="/e/"}', values: 1000+0x40}
       - {series: 'oxetcd_prefix_quota_used_bytes{job="etcd", instance="a", prefix="/unlimited/"}', values: 900+0x40}
       - {series: 'oxetcd_prefix_quota_bytes{job="etcd", instance="a", prefix="/unlimited/"}', values: 0+0x40}
+      - {series: 'oxetcd_store_compaction_waiting_seconds{job="etcd", instance="a"}', values: 0+60x40}
+      - {series: 'oxetcd_store_compaction_waiting_seconds{job="etcd", instance="b"}', values: 30+0x40}
       - {series: 'oxetcd_audit_failing{job="etcd", instance="a"}', values: 1+0x40}
       - {series: 'oxetcd_audit_dropped_records_total{job="etcd", instance="a"}', values: 0+5x40}
       - {series: 'oxetcd_audit_failing{job="etcd", instance="b"}', values: 0+0x40}
@@ -125,6 +127,7 @@ tests:
         eval_time: 40m
         exp_samples:
           - {labels: '{alertname="EtcdPrefixQuotaNearlyFull"}', value: 1}
+          - {labels: '{alertname="EtcdCompactionWaiting"}', value: 1}
           - {labels: '{alertname="EtcdAuditLogFailing"}', value: 1}
           - {labels: '{alertname="EtcdRequestsRefused"}', value: 1}
 

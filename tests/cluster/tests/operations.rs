@@ -15,6 +15,7 @@ mod remedy;
 mod restores;
 mod scaling;
 mod shared_urls;
+mod slow_readers;
 mod usage;
 
 use std::{process::Output, time::Instant};

@@ -566,6 +566,9 @@ pub struct InspectResponse {
     /// What limits have refused recently, newest first.
     #[prost(message, repeated, tag = "54")]
     pub refusals: ::prost::alloc::vec::Vec<Refusals>,
+    /// Absent unless a compaction waits for readers. Only administrators receive this field.
+    #[prost(message, optional, tag = "55")]
+    pub waiting_compaction: ::core::option::Option<WaitingCompaction>,
     /// One for each of the `link_targets` that is a peer of this member.
     #[prost(message, repeated, tag = "72")]
     pub links: ::prost::alloc::vec::Vec<Link>,
@@ -699,6 +702,20 @@ pub struct BusyClient {
     pub slow_requests: u64,
     #[prost(uint64, tag = "4")]
     pub window_ms: u64,
+}
+/// A compaction that frees nothing, because a response or a watcher still needs an older revision.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WaitingCompaction {
+    #[prost(int64, tag = "1")]
+    pub revision: i64,
+    #[prost(uint64, tag = "2")]
+    pub waited_ms: u64,
+    /// A client that needs such a revision, if one is known. Clients choose it, so escape it.
+    #[prost(string, tag = "3")]
+    pub client: ::prost::alloc::string::String,
+    /// The method that this client has called, such as Watch/Watch.
+    #[prost(string, tag = "4")]
+    pub method: ::prost::alloc::string::String,
 }
 /// The refusals of one limit for one client. A member forgets them five minutes after the last one.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -67,7 +67,8 @@ impl Pace {
     }
 }
 
-/// How long a compaction waits for readers when writes are already rejected, or memory is running out.
+/// How long a compaction waits for readers when writes are already rejected, memory is running out,
+/// or a defragmentation is requested.
 pub const SCARCE_WAIT_MS: u64 = 2000;
 /// How long it waits for them if a request needs its rows to be gone.
 const AWAITED_WAIT_MS: u64 = 60_000;
@@ -79,6 +80,9 @@ pub struct Delay {
     /// The growth of the backend since compactions have fallen behind.
     pub grown: u64,
     pub is_scarce: bool,
+    /// Whether a limit other than the backend's size has refused a write that it could make room
+    /// for.
+    pub is_needed: bool,
     pub is_awaited: bool,
 }
 
@@ -88,6 +92,8 @@ impl Delay {
     pub fn must_end(&self, fits: impl Fn(u64) -> bool) -> Option<&'static str> {
         if self.is_scarce {
             (self.waited_ms >= SCARCE_WAIT_MS).then_some("the member is out of space or memory")
+        } else if self.is_needed && self.waited_ms >= SCARCE_WAIT_MS {
+            Some("a prefix quota or the memory refuses writes")
         } else if !fits(3 * self.grown) {
             Some("the backend is filling up")
         } else {
@@ -140,13 +146,21 @@ mod tests {
     #[test]
     fn readers_give_way_only_when_their_space_is_needed() {
         let ends = |waited_ms, grown, is_scarce, is_awaited| {
-            Delay { waited_ms, grown, is_scarce, is_awaited }
+            Delay { waited_ms, grown, is_scarce, is_needed: false, is_awaited }
                 .must_end(|bytes| grown + bytes <= 100)
                 .is_some()
         };
         assert!(!ends(u64::MAX, 25, false, false) && ends(0, 26, false, false));
         assert!(!ends(100, 101, true, true) && ends(2000, 0, true, false));
         assert!(!ends(59_000, 0, false, true) && ends(60_000, 0, false, true));
+    }
+
+    #[test]
+    fn readers_give_way_to_a_refused_write_after_a_short_time() {
+        let delay =
+            Delay { waited_ms: 0, grown: 0, is_scarce: false, is_needed: true, is_awaited: false };
+        assert_eq!(delay.must_end(|_| true), None);
+        assert!(Delay { waited_ms: SCARCE_WAIT_MS, ..delay }.must_end(|_| true).is_some());
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Findings about disks and the backend quota.
+//! Findings about disks, the backend quota and compactions.
 
 use api::{etcdserverpb::AlarmType, status::Condition};
 use go_text::{quote::escape, size::bytes};
@@ -6,7 +6,7 @@ use go_text::{quote::escape, size::bytes};
 use super::{
     finding::{
         Finding,
-        Level::{Critical, Warning},
+        Level::{Critical, Note, Warning},
         seconds,
     },
     remedy::LONG_TIMEOUT,
@@ -19,12 +19,16 @@ const QUOTA_PERCENT: i64 = 80;
 const FREE_BYTES_LOW: u64 = 6 * 64_000_000;
 /// A disk is slow if a sync takes a whole default heartbeat interval on average.
 const SYNC_SLOW_MS: u64 = 100;
+/// A compaction that waits for readers is a note from the first time, and a warning from the
+/// second.
+const WAITING_NOTE_MS: u64 = 1000;
+const WAITING_WARNING_MS: u64 = 60_000;
 
 pub(super) fn findings(visits: &Visits) -> Vec<Finding> {
     let mut findings: Vec<_> = no_space_alarm(visits).into_iter().collect();
     for visit in visits.of_members() {
-        let found =
-            [stall, free_space, quota, syncs].into_iter().filter_map(|it| it(visits, visit));
+        let checks = [stall, free_space, quota, waiting_compaction, syncs];
+        let found = checks.into_iter().filter_map(|it| it(visits, visit));
         findings.extend(found.map(|finding| finding.about(visit.id)));
     }
     findings
@@ -132,6 +136,33 @@ fn quota(visits: &Visits, visit: &Visit) -> Option<Finding> {
         false => reduce_data(visits),
     };
     Some(Warning.of("quota-near", problem, &format!("raise --quota-backend-bytes, or {step}")))
+}
+
+fn waiting_compaction(visits: &Visits, visit: &Visit) -> Option<Finding> {
+    let waiting = visit.inspection.waiting_compaction.as_ref();
+    let waiting = waiting.filter(|waiting| waiting.waited_ms >= WAITING_NOTE_MS)?;
+    let reader = match &*waiting.client {
+        "" => "a client".to_owned(),
+        client => format!(
+            "a {} call of the client {}",
+            escape(waiting.method.as_bytes()),
+            escape(client.as_bytes())
+        ),
+    };
+    let problem = format!(
+        "the compaction at revision {} has freed nothing on {} for {}, because {reader} still needs \
+         older revisions",
+        waiting.revision,
+        visits.name(visit.id),
+        seconds(waiting.waited_ms)
+    );
+    let mut remedy = "find out why that client does not read, or restart it".to_owned();
+    if !visit.status.is_learner {
+        let command = defragmentation(visits, &[visits.address(visit)]);
+        remedy += &format!(", or run {command}, which frees the space and cancels such readers");
+    }
+    let level = if waiting.waited_ms >= WAITING_WARNING_MS { Warning } else { Note };
+    Some(level.of("compaction-waits", problem, &remedy))
 }
 
 fn syncs(visits: &Visits, visit: &Visit) -> Option<Finding> {

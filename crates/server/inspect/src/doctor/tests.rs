@@ -4,7 +4,8 @@
 use api::{
     etcdserverpb::{DowngradeInfo, Member},
     oxetcdpb::{
-        AutopilotSettings, Link, MemberSetup, Replication, SharedSetting, replication::State,
+        AutopilotSettings, Link, MemberSetup, Replication, SharedSetting, WaitingCompaction,
+        replication::State,
     },
 };
 use go_text::quote::shell_word;
@@ -530,4 +531,23 @@ fn the_client_or_prefix_that_causes_trouble_is_named() {
     check("audit-fails", 10, |all| {
         all[2].inspection.audit_error = "No space left on device".into()
     });
+}
+
+#[test]
+fn a_waiting_compaction_becomes_a_note_and_then_a_warning_that_names_its_client() {
+    let after = |waited_ms, codes: &[&str], exit| {
+        check_all(codes, exit, |visits| {
+            visits.responded[1].inspection.waiting_compaction = Some(WaitingCompaction {
+                revision: 7,
+                waited_ms,
+                client: "user:a\n".to_owned(),
+                method: "Watch/Watch".to_owned(),
+            });
+        })
+    };
+    after(999, &["healthy"], 0);
+    after(1000, &["healthy", "compaction-waits"], 0);
+    let text = after(60_000, &["compaction-waits"], 10);
+    assert!(text.contains(r"a Watch/Watch call of the client user:a\n still"), "{text}");
+    assert!(text.contains("`etcdctl defrag --command-timeout=10m --endpoints=m2:2379`"), "{text}");
 }

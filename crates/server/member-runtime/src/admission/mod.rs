@@ -58,7 +58,7 @@ impl Admission {
     ) -> Admission {
         let status = proposer.status.clone();
         Admission {
-            quotas: PrefixQuotas::new(status.clone(), reader.clone()),
+            quotas: PrefixQuotas::new(store.clone(), reader.clone()),
             audit: store.observers.audit.clone(),
             status,
             auth,
@@ -136,6 +136,8 @@ impl Admission {
         demand.check_growth(&self.status).or_else(|refusal| {
             // A user who may not use these keys learns nothing about their size.
             compat::check(shared, who.as_ref().unwrap_or(&anonymous), &write.to_request())?;
+            // The index keeps old revisions in memory until they are compacted.
+            self.store.need_compaction();
             Err(refusal)
         })?;
 

@@ -17,10 +17,11 @@ use api::{
     etcdserverpb::PutRequest,
     kv::RawKeyValue,
     oxetcdpb::QuotaUse,
-    range::KeyRange,
+    range::{KeyRange, prefix_end},
 };
 use auth::Identity;
 use bytes::Bytes;
+use member_core::compaction::SCARCE_WAIT_MS;
 use mvcc::RangeQuery;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
@@ -31,6 +32,7 @@ use super::{
 };
 use crate::{
     common::{Failure, Proposal},
+    disk::StoreHandle,
     reads::Reader,
     status::MemberStatus,
 };
@@ -48,6 +50,8 @@ const REJECTING_MS: u64 = 60_000;
 const CURRENT_MS: u64 = 1000;
 /// The interval at which a write checks whether its prefix has been counted.
 const COUNT_POLL: Duration = Duration::from_millis(10);
+/// How long a write waits for a compaction that slow readers delay, and that may make room for it.
+const COMPACTION_WAIT: Duration = Duration::from_millis(SCARCE_WAIT_MS + 500);
 /// By how much an update that belongs to a deletion may enlarge its object.
 const DELETION_GROWTH_MAX: u64 = 4 << 10;
 /// The smallest reserve for such updates, so that it holds the largest objects.
@@ -66,6 +70,7 @@ type Account = (Bytes, Bytes);
 
 pub(crate) struct PrefixQuotas {
     status: Arc<MemberStatus>,
+    store: StoreHandle,
     reader: Arc<Reader>,
     rules: RwLock<Option<Arc<Rules>>>,
     accounts: Mutex<Accounts>,
@@ -149,9 +154,10 @@ enum Checked<'a, 'c> {
 }
 
 impl PrefixQuotas {
-    pub(super) fn new(status: Arc<MemberStatus>, reader: Arc<Reader>) -> Self {
+    pub(super) fn new(store: StoreHandle, reader: Arc<Reader>) -> Self {
         PrefixQuotas {
-            status,
+            status: store.status.clone(),
+            store,
             reader,
             rules: RwLock::default(),
             accounts: Mutex::default(),
@@ -183,6 +189,7 @@ impl PrefixQuotas {
             Proposal::DeleteRange(_) | Proposal::Other(_) => return Ok(None),
         };
         let mut has_caught_up = false;
+        let mut has_waited = false;
         loop {
             let rules = self.rules();
             let charges = rules.charges(&branches, |put| self.bytes_of(put));
@@ -205,6 +212,10 @@ impl PrefixQuotas {
                 Checked::Exceeds(charge) => {
                     // A user who may not write there learns nothing about the prefix, and causes no warning.
                     self.status.shared.auth().check_write_key(who, charge.key)?;
+                    if !has_waited && self.wait_for_compaction(charge).await {
+                        has_waited = true;
+                        continue;
+                    }
                     self.note_rejection(charge);
                     return Err(Error::NoSpace.into());
                 }
@@ -220,6 +231,25 @@ impl PrefixQuotas {
         self.reader.linearizable().await?;
         self.current_until_ms.fetch_max(began_ms + CURRENT_MS, Relaxed);
         Ok(())
+    }
+
+    /// Waits for a compaction that readers delay, if a full prefix has old revisions that it may
+    /// free. Returns whether it has waited. A prefix that is full of live keys is no reason to
+    /// abort readers.
+    async fn wait_for_compaction(&self, full: &Charge<'_>) -> bool {
+        let store = &self.status.shared.store;
+        if store.pinned_compaction().is_none() {
+            return false;
+        }
+        let versions = store.sizes().of(full.pattern, full.prefix).versions;
+        let range = KeyRange::new(Bytes::copy_from_slice(full.prefix), prefix_end(full.prefix));
+        if versions <= store.keys_in(&range) as u64 {
+            return false;
+        }
+        let Some(revision) = self.store.need_compaction() else { return false };
+        let _in_time =
+            tokio::time::timeout(COMPACTION_WAIT, self.store.wait_compacted(revision)).await;
+        true
     }
 
     async fn wait_for_count(&self) -> Result<(), Failure> {

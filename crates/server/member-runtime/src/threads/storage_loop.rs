@@ -94,6 +94,7 @@ pub(crate) fn run(handle: &Handle, inbox: &Arc<Inbox<StorageEvent>>) {
                 StorageEvent::Restore { at, v2, done } => {
                     let _stopping = done.send(restore(handle, at, v2));
                     schedule = Schedule::default();
+                    waiting.end(handle);
                     step_at = first_step(handle);
                 }
                 StorageEvent::Stop => stop = true,
@@ -109,7 +110,9 @@ pub(crate) fn run(handle: &Handle, inbox: &Arc<Inbox<StorageEvent>>) {
         if is_due(step_at) {
             waiting.check(handle);
             step_at = compaction_step(handle, &mut pace);
-            waiting.0.take_if(|_| step_at.is_none());
+            if step_at.is_none() {
+                waiting.end(handle);
+            }
         }
     }
 }
@@ -121,8 +124,11 @@ struct Waiting(Option<(u64, u64)>);
 impl Waiting {
     /// Overrides the readers' pins if the member cannot afford them any longer.
     fn check(&mut self, handle: &Handle) {
-        let Some(revision) = handle.shared().store.pinned_compaction() else { return };
-        let (now_ms, size) = (handle.status.clock.now_ms(), handle.progress().db_counted());
+        let pinned = handle.shared().store.pinned_compaction();
+        let now_ms = handle.status.clock.now_ms();
+        handle.store.compactions.set_pinned(pinned.is_some(), now_ms);
+        let Some(revision) = pinned else { return };
+        let size = handle.progress().db_counted();
         let (since_ms, least) = self.0.get_or_insert((now_ms, size));
         *least = size.min(*least);
         let fits = |bytes| space::keeper::fits(&handle.store, bytes);
@@ -131,16 +137,17 @@ impl Waiting {
             grown: size - *least,
             is_scarce: !fits(1)
                 || handle.clients.spare_memory() < handle.limits().memory_bytes() / 16,
+            is_needed: handle.store.compactions.is_needed(revision),
             is_awaited: handle.store.compactions.is_awaited(),
         };
         if let Some(reason) = delay.must_end(fits) {
-            tracing::warn!(
-                "compact-revision" = revision,
-                reason,
-                "a compaction no longer waits for slow readers and watchers"
-            );
-            handle.shared().store.override_pins(revision);
+            handle.store.end_wait_for_readers(revision, reason);
         }
+    }
+
+    fn end(&mut self, handle: &Handle) {
+        self.0 = None;
+        handle.store.compactions.set_pinned(false, 0);
     }
 }
 

@@ -25,7 +25,7 @@ use tokio::{
 
 use super::{LANE_PARTS, RETRY, Reservation, lane_bytes};
 use crate::{
-    calls::{Client, Connection, Record},
+    calls::{Client, Clients, Connection, Record},
     common::Failure,
 };
 
@@ -142,5 +142,22 @@ impl LongResponse {
 impl Drop for LongResponse {
     fn drop(&mut self) {
         self.connection.account.responses.lock().all.remove(&self.key);
+    }
+}
+
+impl Clients {
+    /// Returns the client and the method of the response that reads the oldest of these revisions.
+    pub(crate) fn oldest_reader(
+        &self,
+        revisions: std::ops::Range<i64>,
+    ) -> Option<(Arc<Client>, Cow<'static, str>)> {
+        let oldest_of = |connection: Arc<Connection>| {
+            let open = connection.account.responses.lock();
+            let readers = open.all.iter().filter(|(_, (_, at))| revisions.contains(at));
+            let ((method, ..), (client, at)) = readers.min_by_key(|(_, (_, at))| *at)?;
+            Some((*at, client.clone(), method.clone()))
+        };
+        let all = self.connections().into_iter().filter_map(oldest_of);
+        all.min_by_key(|(at, ..)| *at).map(|(_, client, method)| (client, method))
     }
 }

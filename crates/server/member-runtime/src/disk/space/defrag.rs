@@ -32,14 +32,27 @@ const SPARE_BYTES: u64 = 160 << 20;
 /// be rejected.
 const REQUESTED_SPARE_BYTES: u64 = 64 << 20;
 
+/// A defragmentation that a client has requested.
+pub(super) struct Request {
+    /// The compact revision when it arrived.
+    revision: i64,
+    /// Until when slow readers may delay the compactions up to that revision.
+    readers_until: Instant,
+    result: oneshot::Sender<Result<(), Failure>>,
+}
+
 /// Requests a defragmentation and waits for at most `timeout`. After that, it continues in the
 /// background.
 pub async fn request(handle: &StoreHandle, timeout: Duration) -> Result<(), Failure> {
     let (sender, result) = oneshot::channel();
     {
         let mut requests = handle.disks.requests.lock();
-        requests.retain(|(_, waiting)| !waiting.is_closed());
-        requests.push((handle.status.shared.store.compact_revision(), sender));
+        requests.retain(|request| !request.result.is_closed());
+        requests.push(Request {
+            revision: handle.status.shared.store.compact_revision(),
+            readers_until: Instant::now() + Duration::from_millis(SCARCE_WAIT_MS).min(timeout / 2),
+            result: sender,
+        });
     }
     handle.disks.requested.notify_one();
     tokio::select! {
@@ -98,27 +111,38 @@ pub async fn run(handle: Handle, config: Config) {
     }
 }
 
-/// Defragments once, and leaves `spare` bytes of the disk free meanwhile.
-async fn defragment(handle: &Handle, cause: &'static str, spare: u64) {
-    // Revisions that are about to be removed are not copied. The oldest request waits only for the
-    // compactions that came before it.
-    let oldest = handle.store.disks.requests.lock().iter().map(|(revision, _)| *revision).min();
+/// Waits for the compactions that precede a defragmentation, so that their revisions are not
+/// copied. Returns the compact revision up to which it serves requests.
+async fn wait_for_compactions(handle: &Handle) -> i64 {
+    let compactions = &handle.store.compactions;
+    let requests = &handle.store.disks.requests;
+    // The oldest request waits only for the compactions that came before it.
+    let oldest = requests.lock().iter().map(|request| request.revision).min();
     let awaited = oldest.unwrap_or_else(|| handle.shared().store.compact_revision());
     let mut pinned_ms = 0;
-    while handle.store.compactions.finished() < awaited && pinned_ms < 2 * SCARCE_WAIT_MS {
-        // A compaction may wait for slow readers indefinitely, and this is no reason to abort them.
+    while compactions.finished() < awaited {
         if handle.shared().store.pinned_compaction().is_some_and(|pinned| pinned <= awaited) {
+            let readers_until = requests.lock().iter().map(|request| request.readers_until).min();
+            if readers_until.is_some_and(|until| until <= Instant::now()) {
+                handle.store.end_wait_for_readers(awaited, "a defragmentation was requested");
+            } else if readers_until.is_none() && pinned_ms >= 2 * SCARCE_WAIT_MS {
+                // An automatic defragmentation is no reason to abort readers.
+                return compactions.finished();
+            }
             tokio::time::sleep(Duration::from_millis(10)).await;
             pinned_ms += 10;
-        } else if tokio::time::timeout(CHECK_INTERVAL, handle.store.compactions.wait(awaited))
-            .await
-            .is_err()
+        } else if tokio::time::timeout(CHECK_INTERVAL, compactions.wait(awaited)).await.is_err()
             && (handle.store.disks.is_disk_full() || handle.progress().stopping())
         {
             break;
         }
     }
-    let compacted = awaited.max(handle.store.compactions.finished());
+    awaited.max(compactions.finished())
+}
+
+/// Defragments once, and leaves `spare` bytes of the disk free meanwhile.
+async fn defragment(handle: &Handle, cause: &'static str, spare: u64) {
+    let compacted = wait_for_compactions(handle).await;
     keeper::count(&handle.store, || false).await;
     let (allocated, in_use) = handle.progress().db_size();
     tracing::info!(
@@ -147,8 +171,8 @@ async fn defragment(handle: &Handle, cause: &'static str, spare: u64) {
     }
     // A request that arrived after a later compaction stays queued for the next defragmentation.
     let mut requests = handle.store.disks.requests.lock();
-    for (_, waiting) in requests.extract_if(.., |(revision, _)| *revision <= compacted) {
-        let _client_left = waiting.send(outcome.clone());
+    for request in requests.extract_if(.., |request| request.revision <= compacted) {
+        let _client_left = request.result.send(outcome.clone());
     }
 }
 

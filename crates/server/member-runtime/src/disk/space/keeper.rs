@@ -74,8 +74,8 @@ async fn recheck(handle: &StoreHandle, cost: u64) -> Result<(), Failure> {
     let has_alarm = || handle.status.shared.alarms().has(AlarmType::Nospace);
     if !has_alarm() {
         // No slow reader is worth a rejected write.
-        let store = &handle.status.shared.store;
-        store.override_pins(store.compact_revision());
+        let revision = handle.status.shared.store.compact_revision();
+        handle.end_wait_for_readers(revision, "a write does not fit into the backend");
         count(handle, || has_alarm() || space(handle).lacks(cost).is_none()).await;
     }
     match space(handle).lacks(cost) {

@@ -24,9 +24,8 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::Notify;
 
-use crate::common::Failure;
 use stalls::Pulse;
 use volume::Volumes;
 
@@ -54,9 +53,6 @@ const DISK_SHORT_BYTES: u64 = 64 << 20;
 /// A read transaction may always pin this much.
 const PINNED_BYTES_MIN: u64 = 8 << 20;
 
-/// A defragmentation request: the compact revision when it arrived, and the channel for its result.
-type Request = (i64, oneshot::Sender<Result<(), Failure>>);
-
 /// State shared by the writes that check for free space.
 pub struct Disks {
     /// Held while measuring, so that concurrent writes share one measurement.
@@ -81,7 +77,7 @@ pub struct Disks {
     checked_bytes: AtomicU64,
     pub(crate) log_pulse: Pulse,
     pub(crate) store_pulse: Pulse,
-    requests: Mutex<Vec<Request>>,
+    requests: Mutex<Vec<defrag::Request>>,
     requested: Notify,
 }
 

@@ -45,6 +45,8 @@ fn refresh_gauges(handle: &Handle) {
     gauges.keys.set(store.stats().keys as i64);
     gauges.revision.set(store.revision());
     gauges.compact_revision.set(store.compact_revision());
+    let waited_ms = handle.store.waiting_compaction().map_or(0, |(_, waited_ms)| waited_ms);
+    gauges.compaction_waiting.set((waited_ms / 1000) as i64);
     if let Some(watch) = *handle.watch_stats.lock() {
         gauges.watchers.set(watch.watchers as i64);
         gauges.watch_streams.set(watch.streams as i64);

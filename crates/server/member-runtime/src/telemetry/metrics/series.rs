@@ -111,6 +111,9 @@ series! {
             "Size of the pages in use in the backend file, after compression.";
         db_file: IntGauge "oxetcd_store_file_size_bytes"
             "Size of the backend file, including free pages.";
+        compaction_waiting: IntGauge "oxetcd_store_compaction_waiting_seconds"
+            "Time for which a compaction has freed nothing, because a slow reader or watcher needs \
+             an older revision; otherwise 0.";
         db_in_use: IntGauge "etcd_mvcc_db_total_size_in_use_in_bytes"
             "Size of the backend data before compression; equal to \
              etcd_mvcc_db_total_size_in_bytes.";

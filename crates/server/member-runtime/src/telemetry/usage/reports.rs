@@ -11,7 +11,7 @@ use api::{
     ids::LeaseId,
     oxetcdpb::{
         BusyClient, InspectResponse, Load, PrefixSize, QuotasResponse, Sizes, TopResponse,
-        WatcherStatus, WatchersResponse, Writer, WritersResponse,
+        WaitingCompaction, WatcherStatus, WatchersResponse, Writer, WritersResponse,
     },
     prefix,
 };
@@ -25,6 +25,7 @@ use super::{
     tally::shortened_key,
 };
 use crate::{
+    calls::short_method,
     common::clock::unix_ms,
     handle::Handle,
     threads::{Surveyed, WatchCommand},
@@ -150,6 +151,35 @@ pub async fn inspect(handle: &Handle, response: &mut InspectResponse) {
     response.largest_prefix = sizes.prefixes.into_iter().find(|it| !it.others && !sizes.counting);
     response.busy_client = busy_client(handle);
     response.refusals = handle.clients.recent_refusals();
+    response.waiting_compaction = waiting_compaction(handle).await;
+}
+
+/// Describes the compaction that waits for readers, and the client that it waits for.
+async fn waiting_compaction(handle: &Handle) -> Option<WaitingCompaction> {
+    let (revision, waited_ms) = handle.store.waiting_compaction()?;
+    let store = &handle.shared().store;
+    let (client, method) = match handle.clients.oldest_reader(store.oldest_retained()..revision) {
+        Some((client, method)) => (client.name.to_string(), short_method(&method).to_owned()),
+        None if store.oldest_watchable() < revision => {
+            (slowest_watcher(handle).await.unwrap_or_default(), "Watch/Watch".to_owned())
+        }
+        None => Default::default(),
+    };
+    Some(WaitingCompaction { revision, waited_ms, client, method })
+}
+
+/// Returns the client of the watcher that is furthest behind, among those whose history still
+/// exists. One whose large revision waits in the queue of its stream is not behind, but has a
+/// backlog.
+async fn slowest_watcher(handle: &Handle) -> Option<String> {
+    let watchers = survey(handle).await;
+    let store = &handle.shared().store;
+    let history = store.revision().saturating_sub(store.oldest_watchable()) as u64;
+    let lag = |watcher: &Surveyed| (watcher.behind, watcher.backlog_bytes);
+    let slow = watchers.into_iter().filter(|it| it.behind <= history && lag(it) > (0, 0));
+    let stream = slow.max_by_key(lag)?.key.stream;
+    let streams = handle.observers().usage.streams.lock();
+    Some(streams.get(&stream).map_or(INTERNAL, |name| name).to_owned())
 }
 
 fn busy_client(handle: &Handle) -> Option<BusyClient> {
