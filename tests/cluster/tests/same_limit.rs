@@ -4,6 +4,7 @@
 
 mod cases;
 mod loads;
+mod stalls;
 
 use std::{
     ops::Range,

@@ -23,7 +23,7 @@ use tokio::task::JoinSet;
 
 use super::loads::{Burst, Case, Change, Churn, Load, Reader};
 
-const CALL_LIMIT: Duration = READY_LIMIT.saturating_mul(5);
+pub(super) const CALL_LIMIT: Duration = READY_LIMIT.saturating_mul(5);
 const LEASE: i64 = 1;
 /// The size of the checksum that follows a snapshot.
 const CHECKSUM_BYTES: u64 = 32;
@@ -48,7 +48,7 @@ pub(super) struct Target {
 }
 
 impl Target {
-    fn connect(&self) -> Result<Connection> {
+    pub(super) fn connect(&self) -> Result<Connection> {
         Connection::to(&self.server, CALL_LIMIT)
     }
 
@@ -70,6 +70,11 @@ impl Target {
                 join(tasks).await?
             }
             Case::SortedList(target) => self.sorted_list(target).await?,
+            Case::SortedLists(lists) => self.sorted_lists(lists).await?,
+            Case::RangeStreams { streams, keys } => self.range_streams(streams, keys).await?,
+            Case::PrefixQuota { bytes, value_bytes } => {
+                self.prefix_quota(bytes, value_bytes).await?
+            }
             Case::GatewayList => {
                 let (address, all) = (&self.server.address, r#"{"key":"aw==","range_end":"bA=="}"#);
                 let response = http::ask(address, "POST /v3/kv/range", &[], all).await?;
@@ -261,7 +266,7 @@ async fn snapshot(mut connection: Connection, data: Dataset) -> Result<()> {
 }
 
 /// Waits for all tasks, and returns the gravest error.
-async fn join<T: 'static>(tasks: JoinSet<Result<T>>) -> Result<()> {
+pub(super) async fn join<T: 'static>(tasks: JoinSet<Result<T>>) -> Result<()> {
     let all = tasks.len();
     let errors = Vec::from_iter(tasks.join_all().await.into_iter().filter_map(Result::err));
     let summary = format!("{} of {all} calls", errors.len());

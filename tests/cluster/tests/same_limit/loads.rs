@@ -25,6 +25,18 @@ pub(super) enum Case {
     /// This many clients list all keys at once, each in one page as Kubernetes does.
     List(usize),
     SortedList(SortTarget),
+    /// One connection requests this many sorted lists of small keys, and reads them after a pause.
+    SortedLists(usize),
+    /// One connection opens range streams over the first keys, and reads one after another.
+    RangeStreams {
+        streams: usize,
+        keys: usize,
+    },
+    /// A prefix reaches its quota under a watcher that has stalled, and is deleted and compacted.
+    PrefixQuota {
+        bytes: usize,
+        value_bytes: usize,
+    },
     GatewayList,
     ReadOnlyTxn,
     PutAndList,
@@ -138,7 +150,10 @@ pub(super) fn draw(seed: u64) -> Load {
     let mut cases = vec![read(rng, &load), Case::Burst(burst(rng, memory)), watch(rng, memory)];
     cases.retain(|_| rng.random_bool(0.6));
     cases.shuffle(rng);
-    cases.push(Case::Churn(churn(rng, &load)));
+    let churn = churn(rng, &load);
+    let stalls = stalls(rng, &load);
+    cases.extend(stalls.into_iter().filter(|_| rng.random_bool(0.3)));
+    cases.push(Case::Churn(churn));
     load.cases = cases;
     load
 }
@@ -165,6 +180,21 @@ fn read(rng: &mut SmallRng, load: &Load) -> Case {
         3 => Case::PutAndList,
         _ => Case::List(rng.random_range(1..=affordable_readers(load))),
     }
+}
+
+/// Draws the cases in which a client holds memory or history while something else waits for it.
+fn stalls(rng: &mut SmallRng, load: &Load) -> [Case; 3] {
+    let memory_mib = load.memory_mib.min(256);
+    let stream_bytes = spread(rng, 500_000, 5_000_000);
+    let keys = (stream_bytes / (KEY_BYTES + load.value_bytes + 100)).clamp(1, load.keys);
+    [
+        Case::SortedLists(spread(rng, memory_mib / 2, 5 * memory_mib)),
+        Case::RangeStreams { streams: spread(rng, memory_mib / 8, memory_mib), keys },
+        Case::PrefixQuota {
+            bytes: spread(rng, 10 << 20, 30 << 20),
+            value_bytes: spread(rng, 20_000, 1_000_000),
+        },
+    ]
 }
 
 fn burst(rng: &mut SmallRng, memory: usize) -> Burst {
@@ -212,10 +242,11 @@ fn churn(rng: &mut SmallRng, load: &Load) -> Churn {
 fn a_hundred_seeds_draw_every_kind_of_case() {
     let all = String::from_iter((0..100).map(draw).map(|it| format!("{it} {:?}\n", it.cases)));
     print!("{all}");
-    let cases = ["[List(", "SortedList", "GatewayList", "ReadOnlyTxn", "PutAndList", "Watch {"];
+    let cases = ["[List(", "SortedList(", "GatewayList", "ReadOnlyTxn", "PutAndList", "Watch {"];
     let changes = ["Burst(", "Some(Burst", "Overwrite", "Revoke", "prev_kv: true, in_txn: true"];
     let readers = ["(List", "RangeStream", "Snapshot", "prev_kv: true, fragment: true }"];
-    assert!(cases.iter().chain(&changes).all(|kind| all.contains(kind)));
+    let stalls = ["SortedLists", "RangeStreams {", "PrefixQuota"];
+    assert!(cases.iter().chain(&stalls).chain(&changes).all(|kind| all.contains(kind)));
     for pace in ["Prompt", "BytesPerSecond", "Paused"] {
         assert!(readers.iter().all(|reader| all.contains(&format!("{reader}, {pace}"))), "{pace}");
     }
