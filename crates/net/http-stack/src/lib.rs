@@ -27,7 +27,6 @@ mod testing;
 pub use self::h2::{
     call::UnaryCall,
     client::connect,
-    exchange::Applied,
     sending::{LARGE_MESSAGE_BYTES, Outbound, Urgent},
 };
 pub use application::{Application, Held, Signal, Work};

@@ -36,11 +36,6 @@ const UNCHECKED_MAX_BYTES: usize = 16 * 1024;
 /// The HTTP/1 connection headers that HTTP/2 forbids.
 const CONNECTION_HEADERS: [&str; 3] = ["keep-alive", "proxy-connection", "upgrade"];
 
-/// Marks the response to a write that has taken effect. Its stream is never reset as canceled,
-/// because clients repeat such calls.
-#[derive(Clone, Copy)]
-pub struct Applied;
-
 /// The data that a client sends on one stream.
 pub struct Received {
     /// The data that was received before this body was created.
@@ -224,8 +219,6 @@ async fn try_send(
 ) -> Result<(), h2::Error> {
     let (mut head, mut body) = response.into_parts();
     let is_urgent = head.extensions.remove::<Urgent>().is_some();
-    let is_applied = head.extensions.remove::<Applied>().is_some();
-    let late = if is_applied { Reason::INTERNAL_ERROR } else { Reason::CANCEL };
     strip(&mut head.headers);
     if let Some(length) = body.size_hint().exact().filter(|length| *length > 0)
         && !head.headers.contains_key(header::CONTENT_LENGTH)
@@ -278,7 +271,8 @@ async fn try_send(
                         None => sent.await,
                     };
                     if !is_open {
-                        stream.send_reset(late);
+                        // After CANCEL, Go's etcd client would repeat a write that is applied.
+                        stream.send_reset(Reason::INTERNAL_ERROR);
                         return Ok(());
                     }
                 }
@@ -346,29 +340,22 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_unread_response_to_a_write_is_not_reset_as_canceled_at_its_deadline() {
-        for (is_applied, reason) in [(false, Reason::CANCEL), (true, Reason::INTERNAL_ERROR)] {
-            let (near, far) = tokio::io::duplex(1 << 20);
-            tokio::spawn(async move {
-                let mut connection = h2::server::Builder::new().handshake(far).await.unwrap();
-                let (_, respond) = connection.accept().await.unwrap().unwrap();
-                let body = http_body_util::Full::new(Bytes::from(vec![7; 1 << 20]));
-                let mut response = Response::new(Body::new(body));
-                if is_applied {
-                    response.extensions_mut().insert(Applied);
-                }
-                let deadline = Some(Instant::now() + Duration::from_secs(1));
-                tokio::spawn(
-                    async move { send(respond, response, deadline, &Outbound::new()).await },
-                );
-                while connection.accept().await.is_some() {}
-            });
-            let (mut sender, connection) = h2::client::handshake(near).await.unwrap();
-            tokio::spawn(connection);
-            let request = Request::post("http://localhost/").body(()).unwrap();
-            let (_response, mut body) = sender.send_request(request, false).unwrap();
-            assert_eq!(poll_fn(|cx| body.poll_reset(cx)).await.unwrap(), reason);
-        }
+    async fn an_unread_response_is_not_reset_as_canceled_at_its_deadline() {
+        let (near, far) = tokio::io::duplex(1 << 20);
+        tokio::spawn(async move {
+            let mut connection = h2::server::Builder::new().handshake(far).await.unwrap();
+            let (_, respond) = connection.accept().await.unwrap().unwrap();
+            let body = http_body_util::Full::new(Bytes::from(vec![7; 1 << 20]));
+            let response = Response::new(Body::new(body));
+            let deadline = Some(Instant::now() + Duration::from_secs(1));
+            tokio::spawn(async move { send(respond, response, deadline, &Outbound::new()).await });
+            while connection.accept().await.is_some() {}
+        });
+        let (mut sender, connection) = h2::client::handshake(near).await.unwrap();
+        tokio::spawn(connection);
+        let request = Request::post("http://localhost/").body(()).unwrap();
+        let (_response, mut body) = sender.send_request(request, false).unwrap();
+        assert_eq!(poll_fn(|cx| body.poll_reset(cx)).await.unwrap(), Reason::INTERNAL_ERROR);
     }
 
     #[tokio::test(start_paused = true)]

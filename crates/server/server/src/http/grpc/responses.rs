@@ -16,7 +16,7 @@ use flate2::{Compression, write::GzEncoder};
 use futures_util::{Stream, future::BoxFuture, stream};
 use http::{HeaderMap, HeaderValue, Response};
 use http_stack::{
-    Applied, Urgent, framing,
+    Urgent, framing,
     grpc::{self, ENCODING, PREFIX_BYTES},
     payload::{Payload, keeping},
 };
@@ -262,9 +262,6 @@ pub(super) fn respond(
         response.extensions_mut().insert(Urgent);
     }
     let is_write = !call.is_stream() && matches!(record.request(), Some(CallRequest::Proposal(_)));
-    if is_write {
-        response.extensions_mut().insert(Applied);
-    }
     let mut encoder = Encoder { is_gzip, ..Encoder::default() };
     let source = match output {
         Output::Message(message) => {
