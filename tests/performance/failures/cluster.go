@@ -5,18 +5,16 @@ package main
 import (
 	"context"
 	"crypto/tls"
-	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
-	"strings"
 	"syscall"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"oxetcd/tests/launcher"
+	"oxetcd/tests/launcher/step"
 )
 
 type variant struct {
@@ -33,7 +31,7 @@ var variants = []variant{
 }
 
 type member struct {
-	launcher.Member
+	*launcher.Member
 	disk *disk // Nil unless the event delays its syncs.
 	id   uint64
 }
@@ -52,7 +50,7 @@ func (m *member) launch(command *exec.Cmd) error {
 }
 
 func (m *member) awaitExit() {
-	await(m.Name+" to exit", func(context.Context) bool { return !m.Running() })
+	step.Await(m.Name+" to exit", func(context.Context) bool { return !m.Running() })
 }
 
 type cluster struct {
@@ -67,33 +65,19 @@ type cluster struct {
 	members []*member
 }
 
-var portsUsed int
-
-// newPort returns a port below the ephemeral range that no recent round has used.
-func newPort() int {
-	portsUsed++
-	return 10000 + portsUsed%20000
-}
-
 func newCluster(s server, v variant, dir, logPrefix string) *cluster {
 	c := &cluster{variant: v, dir: dir}
 	c.ctx, c.cancel = context.WithTimeout(context.Background(), 5*time.Minute)
-	// Under this name, oxetcd takes etcd's command line.
-	program := filepath.Join(dir, "etcd")
-	check(os.Mkdir(dir, 0o700))
-	check(os.Symlink(must(filepath.Abs(s.binary)), program))
+	members := launcher.NewMembers(s.binary, v.size, v.scheme, dir, logPrefix)
 	if v.scheme == "https" {
-		c.flags, c.tls = certify(dir)
+		c.flags, c.tls = launcher.Certify(dir, "member")
 	}
-	var entries []string
-	for n := range v.size {
-		name := fmt.Sprint("m", n)
-		m := &member{Member: launcher.Member{Program: []string{program}, Name: name, Data: filepath.Join(dir, name),
-			Scheme: v.scheme, ClientPort: newPort(), PeerPort: newPort()}}
-		m.Log, m.Launch = logPrefix+"-"+name+".log", m.launch
-		c.members, entries = append(c.members, m), append(entries, m.Entry())
+	for _, launched := range members {
+		m := &member{Member: launched}
+		m.Launch = m.launch
+		c.members = append(c.members, m)
 	}
-	c.flags = append(c.flags, "--initial-cluster="+strings.Join(entries, ","))
+	c.flags = append(c.flags, launcher.InitialCluster(members))
 	return c
 }
 
@@ -106,13 +90,8 @@ func (c *cluster) start(flags ...string) (*member, []*member) {
 	// The keepalive settings are those of Kubernetes' API server.
 	config := clientv3.Config{TLS: c.tls, DialKeepAliveTime: 30 * time.Second, DialKeepAliveTimeout: 10 * time.Second}
 	for _, m := range c.members {
-		await(m.Name+" to listen", func(context.Context) bool {
-			if !m.Running() {
-				panic(fmt.Sprintf("%s exited: %s", m.Name, must(os.ReadFile(m.Log))))
-			}
-			return m.Connect(config) == nil
-		})
-		await(m.Name+" to serve", func(ctx context.Context) bool {
+		m.AwaitConnection(config)
+		step.Await(m.Name+" to serve", func(ctx context.Context) bool {
 			response, err := m.Client.Put(ctx, "ready", "")
 			if err == nil {
 				m.id = response.Header.MemberId
@@ -126,16 +105,16 @@ func (c *cluster) start(flags ...string) (*member, []*member) {
 
 // startMember begins a new log, so that no check finds a message of an earlier process.
 func (c *cluster) startMember(m *member) {
-	check(os.RemoveAll(m.Log))
-	check(m.Start(c.flags...))
+	step.Check(os.RemoveAll(m.Log))
+	step.Check(m.Start(c.flags...))
 }
 
 func (c *cluster) transferTo(transferee *member) {
-	must(c.members[0].Client.MoveLeader(c.ctx, transferee.id))
+	step.Must(c.members[0].Client.MoveLeader(c.ctx, transferee.id))
 	c.putFirst(transferee.id)
 	// The load must not begin before every member knows the new leader.
 	for _, m := range c.members {
-		must(m.Client.Get(c.ctx, "ready"))
+		step.Must(m.Client.Get(c.ctx, "ready"))
 	}
 }
 
@@ -145,7 +124,7 @@ func (c *cluster) putFirst(id uint64) {
 }
 
 func (c *cluster) leaderID() uint64 {
-	return must(c.members[0].Client.Status(c.ctx, c.members[0].ClientURL())).Leader
+	return step.Must(c.members[0].Client.Status(c.ctx, c.members[0].ClientURL())).Leader
 }
 
 func (c *cluster) close() {
@@ -156,5 +135,5 @@ func (c *cluster) close() {
 			m.Client.Close()
 		}
 	}
-	check(os.RemoveAll(c.dir))
+	step.Check(os.RemoveAll(c.dir))
 }

@@ -10,6 +10,8 @@ import (
 	"slices"
 	"syscall"
 	"time"
+
+	"oxetcd/tests/launcher/step"
 )
 
 type event struct {
@@ -47,13 +49,13 @@ func toLeader(fault func(*member)) func(*cluster) scene {
 }
 
 func freeze(m *member) {
-	check(m.Signal(syscall.SIGSTOP))
+	step.Check(m.Signal(syscall.SIGSTOP))
 	// Its threads do not stop at once.
 	time.Sleep(100 * time.Millisecond)
 }
 
 func terminate(m *member) {
-	check(m.Signal(syscall.SIGTERM))
+	step.Check(m.Signal(syscall.SIGTERM))
 	m.awaitExit()
 }
 
@@ -61,20 +63,20 @@ func terminate(m *member) {
 func cut(c *cluster) scene {
 	table := fmt.Sprint("ip cut", c.members[0].PeerPort)
 	rule := "add rule " + table + " out "
-	run("nft", fmt.Sprintf("add table %s; add chain %[1]s out { type filter hook output priority 0; }", table))
+	step.Run("nft", fmt.Sprintf("add table %s; add chain %[1]s out { type filter hook output priority 0; }", table))
 	for _, m := range c.members {
-		run("nft", rule+fmt.Sprintf("ct state new meta skgid %d ct mark set %[1]d", m.group()))
+		step.Run("nft", rule+fmt.Sprintf("ct state new meta skgid %d ct mark set %[1]d", m.group()))
 	}
 	leader, followers := c.start()
 	drop := fmt.Sprintf("%s ct mark %d drop; %[1]s tcp sport %[3]d drop; %[1]s tcp dport %[3]d drop", rule, leader.group(), leader.PeerPort)
-	return scene{loaded: followers, strike: func() { run("nft", drop) }, finish: func() { run("nft", "delete table "+table) }}
+	return scene{loaded: followers, strike: func() { step.Run("nft", drop) }, finish: func() { step.Run("nft", "delete table "+table) }}
 }
 
 func remove(c *cluster) scene {
 	// The check refuses to remove a member in the first five seconds of a cluster.
 	leader, followers := c.start("--strict-reconfig-check=false")
 	return scene{loaded: followers, strike: func() {
-		must(followers[0].Client.MemberRemove(c.ctx, leader.id))
+		step.Must(followers[0].Client.MemberRemove(c.ctx, leader.id))
 		leader.awaitExit()
 	}}
 }
@@ -111,17 +113,17 @@ func snapshot(c *cluster) scene {
 	value := make([]byte, 1_000_000)
 	for n := range 200 {
 		rand.Read(value)
-		must(leader.Client.Put(c.ctx, fmt.Sprint("large/", n), string(value)))
+		step.Must(leader.Client.Put(c.ctx, fmt.Sprint("large/", n), string(value)))
 	}
 	// These entries push the large ones out of the Raft log.
 	for range 200 {
-		must(leader.Client.Put(c.ctx, "small", ""))
+		step.Must(leader.Client.Put(c.ctx, "small", ""))
 	}
 	return scene{loaded: slices.Concat([]*member{leader}, up[1:]), strike: func() {
 		up[0].Kill()
 		c.startMember(down[0])
 	}, finish: func() {
-		if !bytes.Contains(must(os.ReadFile(down[0].Log)), []byte("received and saved database snapshot")) {
+		if !bytes.Contains(step.Must(os.ReadFile(down[0].Log)), []byte("received and saved database snapshot")) {
 			panic("the follower did not receive a snapshot")
 		}
 	}}

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"oxetcd/tests/launcher/step"
 )
 
 const requestLimit = 10 * time.Second
@@ -38,7 +40,7 @@ type load struct {
 // startLoad starts requests at a fixed rate until `sending` ends, whatever has become of the earlier ones.
 func startLoad(ctx, sending context.Context, m *member, interval time.Duration) *load {
 	l := &load{member: m}
-	lease := must(m.Client.Grant(ctx, 30))
+	lease := step.Must(m.Client.Grant(ctx, 30))
 	go l.watch(ctx)
 	l.pending.Go(func() {
 		tick := time.Tick(interval)
@@ -97,7 +99,7 @@ func (l *load) history() []request {
 
 // awaitWrite waits until a write that began after the given time has succeeded.
 func (l *load) awaitWrite(after time.Time) {
-	await("a write on "+l.member.Name, func(context.Context) bool {
+	step.Await("a write on "+l.member.Name, func(context.Context) bool {
 		return slices.ContainsFunc(l.history(), func(r request) bool { return r.wrote() && r.began.After(after) })
 	})
 }
@@ -105,9 +107,9 @@ func (l *load) awaitWrite(after time.Time) {
 // versions returns how often each write was applied, once the watch has delivered exactly as many events.
 func (l *load) versions() map[string]int64 {
 	versions := map[string]int64{}
-	await("one watch event for each write on "+l.member.Name, func(ctx context.Context) bool {
+	step.Await("one watch event for each write on "+l.member.Name, func(ctx context.Context) bool {
 		var total int64
-		for _, kv := range must(l.member.Client.Get(ctx, l.member.Name+"/", clientv3.WithPrefix())).Kvs {
+		for _, kv := range step.Must(l.member.Client.Get(ctx, l.member.Name+"/", clientv3.WithPrefix())).Kvs {
 			versions[string(kv.Key)] = kv.Version
 			total += kv.Version
 		}

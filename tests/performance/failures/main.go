@@ -16,6 +16,9 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"oxetcd/tests/launcher"
+	"oxetcd/tests/launcher/step"
 )
 
 type server struct{ name, binary string }
@@ -26,8 +29,8 @@ func main() {
 	etcd := flag.String("etcd", "", "the `binary` of etcd 3.6 or later")
 	rounds := flag.Int("rounds", 3, "the `number` of rounds for each event, variant and server")
 	logs := flag.String("logs", "", "a `directory` in which to keep the server logs")
-	chosenEvents := choice("events", events, func(e event) string { return e.name })
-	chosenVariants := choice("variants", variants, func(v variant) string { return v.name })
+	chosenEvents := launcher.Choice("events", events, func(e event) string { return e.name })
+	chosenVariants := launcher.Choice("variants", variants, func(v variant) string { return v.name })
 	flag.Parse()
 	servers := slices.DeleteFunc([]server{{"oxetcd", *oxetcd}, {"etcd", *etcd}}, func(s server) bool { return s.binary == "" })
 	if len(servers) == 0 || *rounds < 1 || flag.NArg() > 0 {
@@ -40,11 +43,11 @@ func main() {
 			log.Fatalf("invalid -%s: %v", s.name, err)
 		}
 	}
-	work, began := isolate(), time.Now()
+	work, began := launcher.Isolate(), time.Now()
 	if *logs == "" {
 		*logs = work
 	}
-	check(os.MkdirAll(*logs, 0o755))
+	step.Check(os.MkdirAll(*logs, 0o755))
 
 	var rows []row
 	var running sync.WaitGroup
@@ -75,25 +78,4 @@ func main() {
 		log.Fatalf("\n%s\nFAIL: %d problems in %d rows", strings.Join(problems, "\n"), len(problems), len(rows))
 	}
 	log.Printf("\nPASS: %d rows in %.0f s", len(rows), time.Since(began).Seconds())
-}
-
-// choice defines a flag that selects items by name. By default, all are selected.
-func choice[T any](flagName string, all []T, nameOf func(T) string) *[]T {
-	var names []string
-	for _, item := range all {
-		names = append(names, nameOf(item))
-	}
-	chosen := all
-	flag.Func(flagName, "a `list` of some of "+strings.Join(names, ","), func(list string) error {
-		chosen = nil
-		for name := range strings.SplitSeq(list, ",") {
-			index := slices.Index(names, name)
-			if index < 0 {
-				return fmt.Errorf("unknown name %q", name)
-			}
-			chosen = append(chosen, all[index])
-		}
-		return nil
-	})
-	return &chosen
 }

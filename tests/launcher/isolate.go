@@ -1,6 +1,6 @@
 // The program's own namespaces, which keep its ports and firewall rules private and end all members with it.
 
-package main
+package launcher
 
 import (
 	"context"
@@ -8,21 +8,24 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
+	"path/filepath"
 	"syscall"
+
+	"oxetcd/tests/launcher/step"
 )
 
-// isolate runs the program again in new namespaces. It returns only there, with a temporary directory.
-func isolate() string {
-	const variable = "FAILURES_WORK"
+// Isolate runs the program again in new namespaces. It returns only there, with a temporary directory.
+func Isolate() string {
+	const variable = "LAUNCHER_WORK"
 	if work := os.Getenv(variable); work != "" && os.Getpid() == 1 {
-		check(syscall.Mount("proc", "/proc", "proc", 0, ""))
-		run("ip", "link", "set", "lo", "up")
+		step.Check(syscall.Mount("proc", "/proc", "proc", 0, ""))
+		step.Run("ip", "link", "set", "lo", "up")
 		return work
 	}
-	work := must(os.MkdirTemp("", "failures"))
+	work := step.Must(os.MkdirTemp("", filepath.Base(os.Args[0])))
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	inner := exec.CommandContext(ctx, must(os.Executable()), os.Args[1:]...)
+	inner := exec.CommandContext(ctx, step.Must(os.Executable()), os.Args[1:]...)
 	// No ETCD_ variable or proxy reaches the clients.
 	inner.Env = []string{variable + "=" + work, "PATH=" + os.Getenv("PATH")}
 	inner.Stdout, inner.Stderr = os.Stdout, os.Stderr
@@ -34,7 +37,7 @@ func isolate() string {
 	if err := inner.Run(); inner.ProcessState == nil {
 		log.Printf("failed to create namespaces, which needs root: %v", err)
 	}
-	check(os.RemoveAll(work))
+	step.Check(os.RemoveAll(work))
 	os.Exit(inner.ProcessState.ExitCode())
 	return ""
 }

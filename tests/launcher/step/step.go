@@ -1,6 +1,6 @@
-// Helpers for steps that must succeed. They panic, which ends the current round as not measured.
-
-package main
+// Package step has helpers for steps that must succeed. They panic, which ends the current round
+// of a test as not measured.
+package step
 
 import (
 	"context"
@@ -12,24 +12,24 @@ import (
 // patience limits every wait for a condition.
 const patience = time.Minute
 
-func check(err error) {
+func Check(err error) {
 	if err != nil {
 		panic(err)
 	}
 }
 
-func must[T any](value T, err error) T {
-	check(err)
+func Must[T any](value T, err error) T {
+	Check(err)
 	return value
 }
 
-func run(program string, arguments ...string) {
+func Run(program string, arguments ...string) {
 	if output, err := exec.Command(program, arguments...).CombinedOutput(); err != nil {
 		panic(fmt.Errorf("%s failed: %w: %s", program, err, output))
 	}
 }
 
-func await(what string, condition func(context.Context) bool) {
+func Await(what string, condition func(context.Context) bool) {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
 	for !condition(ctx) {
