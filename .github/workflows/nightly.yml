@@ -19,7 +19,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [sim, mutants, torture, upgrade, kubeadm, chart, failures, limits, kernels, large, clients, soak, fuzz, release]
+        part: [sim, mutants, torture, upgrade, kubeadm, chart, failures, limits, kernels, large, clients, libraries, soak, fuzz, release]
     # This is the container of ci.yml.
     container:
       image: rust:1.95.0-bookworm@sha256:6258907abe69656e41cd992e0b705cdcfabcbbe3db374f92ed2d47121282d4a1
@@ -31,12 +31,12 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/setup
-      - if: contains(fromJSON('["torture", "failures", "large", "clients"]'), matrix.part)
+      - if: contains(fromJSON('["torture", "failures", "large", "clients", "libraries"]'), matrix.part)
         uses: actions/setup-go@b7ad1dad31e06c5925ef5d2fc7ad053ef454303e # v7.0.0
         with:
           go-version: "1.26"
           cache: false
-      - if: matrix.part == 'clients'
+      - if: matrix.part == 'clients' || matrix.part == 'libraries'
         uses: actions/setup-node@820762786026740c76f36085b0efc47a31fe5020 # v7.0.0
         with:
           node-version: 20

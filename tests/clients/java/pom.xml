@@ -1,4 +1,4 @@
-<!-- The dependencies of Restart.java. -->
+<!-- The dependencies of Restart.java, and of the worker in tests/clients/faults. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>oxetcd</groupId>

@@ -1,0 +1,134 @@
+// Command faults counts the harm that applications suffer through real client libraries while
+// members fail, and prints a Markdown table.
+//
+//	faults -oxetcd PATH [-etcd PATH] [-peers DIR] [-libraries a,b] [-credentials a,b] [-faults a,b] [-logs DIR]
+//
+// Each round starts three members and a worker process for each library. It exits with 1 if oxetcd
+// does worse than etcd, as `verdict.go` defines it, or if a round cannot be measured.
+// It needs root and ip, and for the libraries other than Go's, what `cargo xtask interop` fetches.
+package main
+
+import (
+	"flag"
+	"fmt"
+	"log"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"oxetcd/tests/launcher"
+	"oxetcd/tests/launcher/step"
+)
+
+type server struct{ name, binary string }
+
+// A scenario is what the libraries go through together, on one cluster.
+type scenario struct {
+	credentials credentials
+	fault       fault
+	libraries   []library
+}
+
+func (s scenario) String() string { return s.credentials.name + "-" + s.fault.name }
+
+var (
+	peers = flag.String("peers", "target/peers", "the `directory` with the libraries of other languages")
+	logs  = flag.String("logs", "", "a `directory` in which to keep the logs of members and workers")
+)
+
+func main() {
+	log.SetFlags(0)
+	if slices.Equal(os.Args[1:], []string{goWorkerArgument}) {
+		goWorker()
+		return
+	}
+	oxetcd := flag.String("oxetcd", "", "the oxetcd `binary`")
+	etcd := flag.String("etcd", "", "the `binary` of etcd 3.7")
+	chosenLibraries := launcher.Choice("libraries", libraries, func(l library) string { return l.name })
+	chosenCredentials := launcher.Choice("credentials", allCredentials, func(c credentials) string { return c.name })
+	chosenFaults := launcher.Choice("faults", faults, func(f fault) string { return f.name })
+	flag.Parse()
+	servers := slices.DeleteFunc([]server{{"oxetcd", *oxetcd}, {"etcd", *etcd}}, func(s server) bool { return s.binary == "" })
+	scenarios := combine(*chosenCredentials, *chosenFaults, *chosenLibraries)
+	if len(servers) == 0 || len(scenarios) == 0 || flag.NArg() > 0 {
+		log.Print("expected -oxetcd, -etcd or both, and no other arguments; jwt and certificate need go and restart")
+		flag.Usage()
+		os.Exit(2)
+	}
+	for _, s := range servers {
+		if _, err := os.Stat(s.binary); err != nil {
+			log.Fatalf("invalid -%s: %v", s.name, err)
+		}
+	}
+	work := launcher.Isolate()
+	// A busy disk would add faults of its own.
+	step.Check(syscall.Mount("tmpfs", work, "tmpfs", 0, ""))
+	began := time.Now()
+	if *logs == "" {
+		*logs = work
+	}
+	step.Check(os.MkdirAll(*logs, 0o755))
+	step.Check(os.CopyFS(work, workerSources))
+
+	var rows []row
+	var problems []string
+	for _, s := range scenarios {
+		var latest []row
+		problems = append(problems, judge(func(attempt int) []row {
+			latest = compare(s, servers, work, attempt)
+			return latest
+		})...)
+		rows = append(rows, latest...)
+	}
+	printTable(servers, rows)
+	if len(problems) > 0 {
+		log.Fatalf("\n%s\nFAIL: %d problems in %d rows", strings.Join(problems, "\n"), len(problems), len(rows))
+	}
+	log.Printf("\nPASS: %d rows in %.0f s", len(rows), time.Since(began).Seconds())
+}
+
+func combine(allCredentials []credentials, faults []fault, libraries []library) (scenarios []scenario) {
+	for _, c := range allCredentials {
+		for _, f := range faults {
+			s := scenario{c, f, nil}
+			for _, l := range libraries {
+				if !c.onlyGoRestarts || l.name == "go" && f.name == "restart" {
+					s.libraries = append(s.libraries, l)
+				}
+			}
+			if len(s.libraries) > 0 {
+				scenarios = append(scenarios, s)
+			}
+		}
+	}
+	return scenarios
+}
+
+// compare runs a round on each server at once, so that a busy machine slows both alike. It returns
+// a row for each library.
+func compare(s scenario, servers []server, work string, attempt int) (rows []row) {
+	results := make([]map[string]cell, len(servers))
+	var running sync.WaitGroup
+	for n, server := range servers {
+		running.Go(func() {
+			name := fmt.Sprintf("%s-%s-%d", s, server.name, attempt)
+			began := time.Now()
+			results[n] = round(s, server, work, filepath.Join(work, name), filepath.Join(*logs, name))
+			log.Printf("%s took %.0f s", name, time.Since(began).Seconds())
+		})
+	}
+	running.Wait()
+	for _, l := range s.libraries {
+		r := row{l, s.credentials, s.fault, map[string]cell{}}
+		for n, server := range servers {
+			r.cells[server.name] = results[n][l.name]
+			log.Printf("%s on %s: %v", r, server.name, r.cells[server.name])
+		}
+		rows = append(rows, r)
+	}
+	return rows
+}
