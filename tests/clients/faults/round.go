@@ -30,7 +30,7 @@ const (
 	feedInterval  = time.Second
 	// Clients have this long to recover. It exceeds every TTL and the libraries' pauses between attempts.
 	recoveryLimit = time.Minute
-	// A library that hangs on any server gets less.
+	// Node's get less where a member may have forgotten their token, because they then hang.
 	hangLimit = 25 * time.Second
 )
 
@@ -78,7 +78,7 @@ func round(s scenario, server server, work, dir, logPrefix string) (cells map[st
 		last = max(last, kv.CreateRevision)
 	}
 	workers.allow(recoveryLimit, func(w *worker) bool {
-		hangs := row{library: w.library, credentials: s.credentials, fault: s.fault}.hangs()
+		hangs := w.name == "node" && s.credentials.logsIn && !s.fault.cutsLinks
 		return w.hasRecovered(healed) && w.hasSeen(last) || hangs && time.Since(healed) > hangLimit
 	})
 	stopLoad()

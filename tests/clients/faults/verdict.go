@@ -27,6 +27,8 @@ func (r row) String() string { return r.library.name + "-" + r.credentials.name 
 
 // libraryCauses reports whether the library can cause the harm on a server that does all it can.
 func (r row) libraryCauses(h harm) bool {
+	// A killed member forgets the tokens that it knew.
+	losesTokens := r.credentials.logsIn && r.fault.kills
 	switch name := r.library.name; h {
 	case duplicateWrites:
 		// It repeats a write whose connection broke or that timed out.
@@ -35,18 +37,17 @@ func (r row) libraryCauses(h harm) bool {
 		// They resume from the header of the response that created the watch, which precedes its backlog.
 		return name == "node" || name == "jetcd"
 	case endedWatches:
-		// jetcd gives up a watch if a login fails, or if the socket closes while it writes.
-		return r.hangs() || name == "jetcd" && (r.credentials.logsIn || r.fault.kills)
+		if name == "jetcd" {
+			// It gives up a watch if a login fails, or if the socket closes while it writes.
+			return r.credentials.logsIn || r.fault.kills
+		}
+		// They give up a watch whose token is refused.
+		return losesTokens && (name == "go" || name == "node")
 	case lostLeases:
-		return r.hangs()
+		// It may never complete another call once its token is refused.
+		return losesTokens && name == "node"
 	}
 	return false
-}
-
-// hangs reports whether the library breaks when a restarted member no longer knows its token. Node's
-// then ends one watch, never resumes the others, and may never complete another call.
-func (r row) hangs() bool {
-	return r.library.name == "node" && r.credentials.logsIn && !r.fault.cutsLinks
 }
 
 // clearlyExceeds reports whether the difference is above two standard deviations of that between two
