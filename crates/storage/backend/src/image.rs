@@ -9,6 +9,7 @@
 //!   invalid one fails the import.
 
 mod import;
+mod stream;
 #[cfg(test)]
 pub(crate) mod tests;
 
@@ -20,6 +21,7 @@ use bytes::{Bytes, BytesMut};
 use crate::{Backend, Bucket, Error, Op, ReadTx, mem::MemBackend};
 
 pub use import::{Import, import, import_v2, key_value};
+pub use stream::Stream;
 
 /// The size of every chunk except the last, as in etcd's `Maintenance.Snapshot`.
 pub const CHUNK_BYTES: usize = thresholds::SNAPSHOT_CHUNK_BYTES;

@@ -23,6 +23,8 @@ pub enum Error {
     Corrupt { page: u64, what: &'static str },
     #[error(transparent)]
     Io(#[from] io::Error),
+    #[error("the pages are not in an order in which they can be imported while they arrive")]
+    Layout,
     /// An entry or bucket does not sort after the previous one.
     #[error("keys are not written in ascending order")]
     Order,

@@ -40,11 +40,14 @@ mod writer;
 pub(crate) mod tests;
 
 pub use bucket::Bucket;
+pub(crate) use bucket::Root;
+pub(crate) use cursor::DEPTH_MAX;
 pub use cursor::{Cursor, Entry};
 pub use db::Db;
 pub(crate) use db::PLACEHOLDER_KEY;
 pub use error::Error;
 pub use mark::{Checksum, Mark};
 pub use meta::{META_BYTES, Meta, NO_FREELIST};
+pub(crate) use node::Node;
 pub use source::Source;
 pub use writer::{PAGE_BYTES, Plan, Sink, Writer};

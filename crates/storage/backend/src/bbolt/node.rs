@@ -54,6 +54,22 @@ impl Node {
         Node::check(header, bytes)
     }
 
+    /// Returns the number of overflow pages that follow `page`, if that is a plausible page `id`.
+    pub(crate) fn overflow_of(id: u64, page: &[u8]) -> Option<u64> {
+        let header = Header::decode(page);
+        let overflow = u64::from(header.overflow);
+        (header.id == id && overflow * (page.len() as u64) < NODE_BYTES_MAX).then_some(overflow)
+    }
+
+    /// Takes a page with its overflow pages.
+    pub(crate) fn decode(bytes: Vec<u8>) -> Result<Node, Error> {
+        Node::check(Header::decode(&bytes), bytes)
+    }
+
+    pub(crate) fn into_bytes(self) -> Vec<u8> {
+        self.bytes
+    }
+
     /// Reads the page that is embedded in the value of an inline bucket.
     pub(crate) fn inline(image: &[u8], spare: Node) -> Result<Node, Error> {
         if image.len() < HEADER_BYTES {

@@ -15,6 +15,10 @@ use crate::{
 pub fn import<S: Source>(db: &Db<S>) -> Import<'_, S> {
     let mut left = Bucket::ALL.to_vec();
     left.retain(|bucket| bucket.is_of_etcd());
+    import_buckets(db, left)
+}
+
+pub(super) fn import_buckets<S: Source>(db: &Db<S>, mut left: Vec<Bucket>) -> Import<'_, S> {
     left.reverse();
     Import { db, left, open: None, pending: None, newest: None }
 }
@@ -24,7 +28,7 @@ pub fn import_v2<S: Source>(db: &Db<S>) -> Result<Option<Import<'_, S>>, Error> 
     if db.bucket(Bucket::V2.name().as_bytes())?.is_none() {
         return Ok(None);
     }
-    Ok(Some(Import { db, left: vec![Bucket::V2], open: None, pending: None, newest: None }))
+    Ok(Some(import_buckets(db, vec![Bucket::V2])))
 }
 
 /// The iterator that [`import`] returns. It stops after its first error.
@@ -75,32 +79,36 @@ impl<S: Source> Import<'_, S> {
             let (key, value) =
                 (Bytes::copy_from_slice(entry.key), Bytes::copy_from_slice(entry.value));
             if bucket == Bucket::Key {
-                self.pending = Some(self.record(&key, &value)?);
+                self.pending = Some(revision_row(&mut self.newest, &key, &value)?);
             }
             return Ok(Some(Op::Put { bucket, key, value }));
         }
     }
+}
 
-    /// Validates a row of the `key` bucket, and returns its row for the `revision` bucket.
-    fn record(&mut self, stored: &Bytes, value: &Bytes) -> Result<Op, Error> {
-        let (revision, deleted, kv) = key_value(stored, value)?;
-        // A revision is either a put or a delete, never both.
-        if self.newest.is_some_and(|newest| newest >= revision) {
-            return Err(corrupt("duplicate revision"));
-        }
-        self.newest = Some(revision);
-        let record = if deleted {
-            revision::Record { key: &kv.key, create_revision: 0, version: 0, lease: 0 }
-        } else {
-            revision::Record {
-                key: &kv.key,
-                create_revision: kv.create_revision,
-                version: kv.version,
-                lease: kv.lease,
-            }
-        };
-        Ok(revision::put(stored, &record))
+/// Validates a row of the `key` bucket that follows `newest`, and returns its row for the `revision` bucket.
+pub(super) fn revision_row(
+    newest: &mut Option<Revision>,
+    stored: &Bytes,
+    value: &Bytes,
+) -> Result<Op, Error> {
+    let (revision, deleted, kv) = key_value(stored, value)?;
+    // A revision is either a put or a delete, never both.
+    if newest.is_some_and(|newest| newest >= revision) {
+        return Err(corrupt("duplicate revision"));
     }
+    *newest = Some(revision);
+    let record = if deleted {
+        revision::Record { key: &kv.key, create_revision: 0, version: 0, lease: 0 }
+    } else {
+        revision::Record {
+            key: &kv.key,
+            create_revision: kv.create_revision,
+            version: kv.version,
+            lease: kv.lease,
+        }
+    };
+    Ok(revision::put(stored, &record))
 }
 
 /// Decodes a row of the `key` bucket into its revision, whether it is a tombstone, and the
