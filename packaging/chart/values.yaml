@@ -22,6 +22,7 @@ backup:
 
 # What the cluster starts from if all volumes are empty: a point of the backup ("latest",
 # "2026-01-31T14:02:11Z" or "revision:N"), or the URL or absolute path of an etcd snapshot.
+# For a rehearsal, leave backup.url empty and append @ and the backup's URL, which is only read.
 restoreFrom: ""
 
 # A Secret with the password of the user root. If authentication is off, the members turn it on.

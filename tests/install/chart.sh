@@ -48,6 +48,11 @@ fixed='[.metadata.name, (.spec | .serviceName, .selector[][], .volumeClaimTempla
 same "$(field StatefulSet "$fixed" --set installedMembers=5)" \
   'shop-etcd shop-etcd-peers shop oxetcd 5 at http://shop-etcd-peers.prod.svc.cluster.local'
 
+say "a rehearsal gets the key of the backup that it copies, and no backup of its own"
+variables='[.spec.template.spec.containers[0].env[].name | select(test("BACKUP|RESTORE"))] | join(" ")'
+same "$(field StatefulSet "$variables" -f values --set backup.url=,restoreFrom=latest@s3://backups/prod)" \
+  'ETCD_BACKUP_ENCRYPTION_KEY ETCD_RESTORE_FROM'
+
 say "a user's flag replaces the chart's variable"
 variables='[.spec.template.spec.containers[0].env[].name | select(test("PEER_CERT|AUTH"))] | join(" ")'
 same "$(field StatefulSet "$variables" -f values)" 'ETCD_AUTH_TOKEN ETCD_PEER_CERT_ALLOWED_HOSTNAME'

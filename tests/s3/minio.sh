@@ -120,7 +120,8 @@ an_incomplete_listing_fails_the_restore() {
 }
 a_restored_cluster_continues_the_backup() {
   local -x ETCDCTL_ENDPOINTS=127.0.0.1:2040
-  restore --from "$URL" --data-dir successor.etcd && member successor 2040 --backup-url "$URL" --backup-encryption-key key.pub &&
+  restore --from "$URL" --data-dir successor.etcd --initial-cluster default=http://127.0.0.1:2011 \
+    --initial-advertise-peer-urls http://127.0.0.1:2011 && member successor 2040 --backup-url "$URL" --backup-encryption-key key.pub &&
     put_keys restored && contents >latest.json && within 30 etcdctl backup now && within 30 etcdctl backup status --check &&
     stop successor && restores_to latest.json --from "$URL"
 }

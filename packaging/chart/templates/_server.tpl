@@ -7,9 +7,9 @@ variable and rejects an unknown flag.
 ETCD_AUTO_MEMBERSHIP: "true"
 {{- with .Values.backup.url }}
 ETCD_BACKUP_URL: {{ quote . }}
-{{- if $.Values.backup.encryptionSecret }}
-ETCD_BACKUP_ENCRYPTION_KEY: /etc/etcd/backup/key
 {{- end }}
+{{- if and .Values.backup.encryptionSecret (or .Values.backup.url .Values.restoreFrom) }}
+ETCD_BACKUP_ENCRYPTION_KEY: /etc/etcd/backup/key
 {{- end }}
 {{- with .Values.restoreFrom }}
 ETCD_RESTORE_FROM: {{ quote . }}

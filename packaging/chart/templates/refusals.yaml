@@ -19,7 +19,7 @@
   {{- end }}
 {{- end }}
 {{- if and .Values.restoreFrom (not .Values.backup.url) (not (contains "/" .Values.restoreFrom)) }}
-  {{- fail (printf "restoreFrom=%s needs a backup. Set backup.url, or give a snapshot's URL or absolute path" .Values.restoreFrom) }}
+  {{- fail (printf "restoreFrom=%s needs a backup. Set backup.url, append @ and the URL of a backup to copy, or give a snapshot's URL or absolute path" .Values.restoreFrom) }}
 {{- end }}
 {{- if and (.Values.monitoring).rules (not .Values.monitoring.podMonitor) }}
   {{- fail "monitoring.rules would never fire, because they select the PodMonitor's job. Set monitoring.podMonitor=true" }}

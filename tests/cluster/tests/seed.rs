@@ -151,6 +151,39 @@ async fn a_backup_gives_way_only_to_its_latest_state_or_to_a_new_request() -> Re
 }
 
 #[tokio::test]
+async fn a_rehearsal_does_not_change_what_production_restores() -> Result<()> {
+    let (mut prod, mut staging) = (Installation::new(1)?, Installation::new(1)?);
+    let url = format!("file://{}", prod.shell.file("backup").display());
+    let from = |value: &str| format!("--backup-url={url} --restore-from={value}");
+    prod.restart(&format!("--backup-url={url}"))?;
+    for words in ["put k first", "put k second", "backup now"] {
+        prod.ctl(words).await?;
+    }
+    prod.running.drain(..).for_each(|mut member| member.kill());
+
+    // The second installation first only reads the backup, and then is given it as its own.
+    let list = async || prod.shell.run("find backup", "").await?.success();
+    let before = list().await?.stdout;
+    staging.restart(&from(&format!("latest@{url}")))?;
+    staging.waits_because("for a copy, unset --backup-url").await?;
+    staging.restart(&format!("--restore-from=latest@{url}"))?;
+    assert_eq!(staging.ctl("get k --print-value-only").await?, "second");
+    assert_eq!(list().await?.stdout, before);
+    staging.lose_data_and_restart(&from("revision:3"))?;
+    for words in ["put k rehearsal", "backup now"] {
+        staging.ctl(words).await?;
+    }
+    staging.running.drain(..).for_each(|mut member| member.kill());
+
+    for value in ["revision:3", "latest"] {
+        prod.lose_data_and_restart(&from(value))?;
+        assert_eq!(prod.ctl("get k --print-value-only").await?, "second");
+        prod.ctl("backup now").await?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
 async fn no_cluster_is_founded_while_the_backup_cannot_be_read() -> Result<()> {
     let (mut it, down) = (Installation::new(1)?, test_ports::reserve()?);
     it.restart(&format!(

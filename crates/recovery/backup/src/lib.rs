@@ -13,6 +13,7 @@
 //! - [`catalog`]: the contents of a backup, parsed from a listing.
 //! - [`lineage`]: which timeline continues which.
 //! - [`plan`]: selects the objects that a restore needs.
+//! - [`succession`]: which installation a timeline belongs to, and who may continue it.
 //! - [`replay`]: rebuilds the state from those objects.
 //! - [`revisions`]: the start revision of a restored cluster.
 //! - [`shipper`]: the state machine on each member that decides what to upload.
@@ -40,3 +41,4 @@ pub mod retention;
 pub mod revisions;
 pub mod segment;
 pub mod shipper;
+pub mod succession;

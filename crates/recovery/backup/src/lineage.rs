@@ -15,8 +15,8 @@
 //! nothing supersedes are *heads*. With several heads, "the latest state" is ambiguous, and retention leaves
 //! the heads of other lineages alone.
 //!
-//! A restored cluster supersedes a timeline only if its restore has named it as the successor,
-//! which a drill does not, and only for as long as that timeline shows nothing later.
+//! A restored cluster supersedes a timeline only if its restore has named it as the successor
+//! ([`crate::succession`]), and only for as long as that timeline shows nothing later.
 //!
 //! A predecessor always sorts before its successor, so there are no cycles.
 
@@ -223,16 +223,6 @@ impl Catalog {
         last.map_or(time_ms, |(last_ms, _)| time_ms.max(last_ms.saturating_add(1)))
     }
 
-    /// Returns the marker that lets a cluster continue the backup after it was restored from
-    /// `source`. There is none if several timelines continue `source`.
-    pub fn name_successor(&self, source: Timeline, cluster: ClusterId) -> Option<Marker> {
-        let mut tips = self.tips();
-        tips.retain(|tip| self.lineage(*tip).contains(&source));
-        let [timeline] = tips[..] else { return None };
-        let start_ms = self.timelines.get(&timeline)?.last_ms() + 1;
-        Some(Marker { timeline, fact: Fact::Successor(Timeline { start_ms, cluster }) })
-    }
-
     /// Returns the earliest timeline with which a restored cluster may continue `timeline`, if any.
     pub fn successor(&self, timeline: Timeline, cluster: ClusterId) -> Option<Timeline> {
         let mut named = self.markers_of(timeline).filter_map(|marker| match marker.fact {
@@ -287,6 +277,16 @@ impl Catalog {
         let mut lineage = self.predecessors(vec![timeline], Kind::supersedes);
         lineage.insert(timeline);
         lineage
+    }
+
+    /// Returns the timelines that hold the past of a head, oldest first. An operator's acceptance also
+    /// supersedes clusters that ran beside this one, such as a copy, and those are left out.
+    pub(crate) fn past(&self, head: Timeline) -> Vec<Timeline> {
+        let mut own = self.predecessors(vec![head], |it| it.supersedes() && it != Kind::Accepted);
+        own.insert(head);
+        let is_past =
+            |it: &Timeline| own.contains(it) || own.first().is_some_and(|first| it < first);
+        self.lineage(head).into_iter().filter(is_past).collect()
     }
 
     /// The timelines with a full backup that no other such timeline supersedes, oldest first.

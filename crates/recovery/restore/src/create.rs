@@ -25,6 +25,7 @@ use backend::{
     image::key_value,
     schema::{self, key::RevisionKey, meta},
 };
+use backup::succession::Installation;
 use bytes::Bytes;
 use go_flags::exit::Failure;
 use membership::{InitialCluster, Membership, member_to_json};
@@ -56,6 +57,10 @@ pub fn cluster(
     let members = initial.members(token)?;
     let id = membership::cluster_id(members.iter().map(|member| member.id));
     Ok(Membership::from_members(id, 0, members))
+}
+
+pub fn installation(cluster: &Membership) -> Installation {
+    Installation::at(cluster.members().flat_map(|member| &member.peer_urls))
 }
 
 /// The data of a new cluster, which has been checked but not written yet.

@@ -16,10 +16,11 @@ use aws_lc_rs::digest::{Context, SHA256};
 use backup::{
     catalog::Catalog,
     info::Info,
-    names::{self, Object, Timeline, Verification},
+    names::{self, FullBackup, Object, Timeline, Verification},
     pack::{PART_BYTES_MAX, PackError, Parts},
     plan::{Plan, PlanError, Selection},
     segment::Segment,
+    succession::{Installation, Survey},
 };
 use bytes::Bytes;
 use go_flags::exit::Failure;
@@ -147,16 +148,43 @@ impl Fetch {
         Ok(Catalog::read(self.list(names::ROOT)?))
     }
 
+    /// Lists the backup, and finds out which of its timelines the installation `own` wrote.
+    pub fn survey(&self, own: Installation) -> Result<Survey, Failure> {
+        Survey::read(self.catalog()?, own, |timeline, full_backup| {
+            match self.info_of(timeline, full_backup) {
+                Ok(info) => Ok(Installation::at(info.members.iter().flat_map(|it| &it.peer_urls))),
+                Err(Fault::Fatal(failure)) => Err(failure),
+                Err(Fault::Gone(_) | Fault::Corrupt(_)) => Ok(Installation::default()),
+            }
+        })
+    }
+
     /// Plans the restore of a selection, or fails with the nearest restore points.
     pub fn plan(&self, catalog: &Catalog, selection: &Selection) -> Result<Plan, Failure> {
-        catalog.select(selection).map_err(|error| match error {
+        catalog.select(selection).map_err(|error| self.refusal(selection, &error))
+    }
+
+    /// Works like [`Fetch::plan`] for an installation, and warns if it ignores the timelines of others.
+    pub fn plan_for(&self, survey: &Survey, selection: &Selection) -> Result<Plan, Failure> {
+        let flag = if self.is_for_founder { "@" } else { "--timeline " };
+        for timeline in survey.ignored(selection) {
+            (self.reporter.warn)(&format!(
+                "ignored the timeline of a cluster with other peer URLs; to restore from it \
+                 instead, add {flag}{timeline}"
+            ));
+        }
+        survey.select(selection).map_err(|error| self.refusal(selection, &error))
+    }
+
+    fn refusal(&self, selection: &Selection, error: &PlanError) -> Failure {
+        match error {
             PlanError::Nothing => Failure::error(match selection.timeline {
                 None => format!("{}: {error}", self.bucket),
                 Some(timeline) => format!("{}, timeline {timeline}: {error}", self.bucket),
             }),
-            PlanError::Ambiguous { .. } => Failure::bad_args(self.advise(&error)),
-            PlanError::Unreachable { .. } => Failure::error(self.advise(&error)),
-        })
+            PlanError::Ambiguous { .. } => Failure::bad_args(self.advise(error)),
+            PlanError::Unreachable { .. } => Failure::error(self.advise(error)),
+        }
     }
 
     /// Records in the backup that a test restore, which began at the given time, has succeeded.
@@ -195,7 +223,11 @@ impl Fetch {
 
     /// Reads the metadata of the plan's full backup.
     pub(crate) fn info(&self, plan: &Plan) -> Result<Info, Fault> {
-        let name = Object::Info(plan.timeline, plan.full_backup);
+        self.info_of(plan.timeline, plan.full_backup)
+    }
+
+    fn info_of(&self, timeline: Timeline, full_backup: FullBackup) -> Result<Info, Fault> {
+        let name = Object::Info(timeline, full_backup);
         let info = self.runtime.block_on(self.bucket.get(&name.to_string()));
         let info = info.map_err(|error| Fault::of_bucket(name, &error))?;
         Info::read(&info).map_err(|error| Fault::Corrupt(format!("{name}: {error}")))

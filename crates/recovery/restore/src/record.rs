@@ -9,9 +9,13 @@
 //! keep a later restore above an earlier one whatever the clocks show. Without them, a restore relies on the
 //! clock and on `--start-revision`.
 
-use std::fmt;
+use std::{collections::BTreeSet, fmt};
 
-use backup::{plan::Moment, revisions::Earlier};
+use backup::{
+    plan::Moment,
+    revisions::Earlier,
+    succession::{Installation, Recorded},
+};
 use go_flags::exit::Failure;
 use object_storage::Put;
 use serde_json::{Value, json};
@@ -31,6 +35,8 @@ pub(crate) struct Record {
     pub(crate) state: String,
     /// Its initial cluster and token or, if a server made it, what `--restore-from` selected.
     pub(crate) cluster: String,
+    /// It is unknown in the records of earlier releases.
+    pub(crate) installation: Installation,
     /// The member that wrote the record.
     pub(crate) first: String,
     pub(crate) bump: u64,
@@ -51,9 +57,23 @@ impl Record {
         numbers(&names).max().map(|number| Record::read(fetch, &names, number)).transpose()
     }
 
-    pub(crate) fn all(fetch: &Fetch) -> Result<Vec<Record>, Failure> {
+    /// Returns the newest record that is not known to be that of another installation.
+    pub(crate) fn newest_of(fetch: &Fetch, own: &Installation) -> Result<Option<Record>, Failure> {
         let names = fetch.list(PREFIX)?;
-        numbers(&names).map(|number| Record::read(fetch, &names, number)).collect()
+        let newest_first = BTreeSet::from_iter(numbers(&names)).into_iter().rev();
+        let mut records = newest_first.map(|number| Record::read(fetch, &names, number));
+        records
+            .find(|it| !it.as_ref().is_ok_and(|it| it.installation.is_apart_from(own)))
+            .transpose()
+    }
+
+    pub(crate) fn all(fetch: &Fetch) -> Result<Vec<Recorded>, Failure> {
+        let names = fetch.list(PREFIX)?;
+        let read = |number| {
+            let Record { cluster, installation, start, .. } = Record::read(fetch, &names, number)?;
+            Ok(Recorded { request: cluster, installation, start })
+        };
+        numbers(&names).map(read).collect()
     }
 
     fn read(fetch: &Fetch, names: &[(String, u64)], number: u32) -> Result<Record, Failure> {
@@ -68,11 +88,13 @@ impl Record {
             let mut members = Vec::from_iter((json["is_pending"] != true).then(|| first.clone()));
             members.extend(names.iter().filter_map(|(name, _)| unhex(name.strip_prefix(&joined)?)));
             let start = Earlier { revision, time_ms: json["time_ms"].as_u64()? };
+            let addresses = json["peer_addresses"].as_array().into_iter().flatten();
             Some(Record {
                 number,
                 start,
                 state: text("state")?,
                 cluster: text("cluster")?,
+                installation: Installation::at(addresses.filter_map(Value::as_str)),
                 first,
                 bump: json["bump_revision"].as_u64().unwrap_or(0),
                 members,
@@ -88,6 +110,7 @@ impl Record {
             "time_ms": self.start.time_ms,
             "state": self.state,
             "cluster": self.cluster,
+            "peer_addresses": self.installation.0,
             "member": self.first,
             "bump_revision": self.bump,
             "is_pending": true,

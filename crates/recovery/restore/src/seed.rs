@@ -1,31 +1,36 @@
 //! Restores the first member of a new cluster, when no operator is there to confirm anything.
 //!
-//! Settings outlive the occasion for which they were made. A backup that holds data therefore gives
-//! way only to its own latest state, or to an earlier one that has not been restored before.
+//! A backup that holds data gives way only to one of its own states. [`backup::succession`] decides
+//! which those are.
 
 use std::path::{Path, PathBuf};
 
 use backend::bbolt::Db;
 use backup::{
+    names::Timeline,
     plan::{Moment, Selection, Target},
     revisions,
+    succession::{self, Installation, Survey},
 };
 use go_flags::exit::Failure;
 use membership::Membership;
 
 use crate::{
-    Fetch, NewMember, Reporter, Source, Start, State, create::NewData, fetch::file_error, now_ms,
-    record::Record, snapshot,
+    Fetch, NewMember, Reporter, Source, Start, State,
+    create::{self, NewData},
+    fetch::file_error,
+    now_ms,
+    record::Record,
+    snapshot,
 };
-
-/// How [`Record::cluster`] begins if a founder wrote it.
-pub(crate) const REQUEST: &str = "--restore-from=";
 
 /// The member that founds a cluster.
 pub struct Founder {
     pub name: String,
     /// The new cluster, whose only member it is.
     pub cluster: Membership,
+    /// All listed members.
+    pub installation: Installation,
     /// An empty directory, which also takes the temporary files. The caller discards it and
     /// `wal_dir` after a failure or a crash.
     pub snap_dir: PathBuf,
@@ -40,16 +45,19 @@ impl Founder {
     /// the cluster may start empty.
     pub fn seed(&self, source: Option<&Source>) -> Result<Option<String>, Failure> {
         if !matches!(source, Some(Source::Backup(..))) {
-            self.check_backup_is_empty()?;
+            self.check_backup_is_empty(source)?;
         }
         let Some(source) = source else { return Ok(None) };
         let scratch = tempfile::tempdir_in(&self.snap_dir);
         let scratch = scratch.map_err(|error| file_error("mkdir", &self.snap_dir, &error))?;
+        let select =
+            |target: Target, timeline| Selection { timeline, ..Selection::new(target, now_ms()) };
         let restored = match source {
             Source::Backup(target, timeline) => {
-                let selection =
-                    Selection { timeline: *timeline, ..Selection::new(*target, now_ms()) };
-                self.restore_backup(&selection, scratch.path())
+                self.restore_backup(&select(*target, *timeline), scratch.path())
+            }
+            Source::Copy { url, target, timeline } => {
+                self.copy_backup(url, &select(*target, *timeline), scratch.path())
             }
             Source::File(path) => self.restore_snapshot(path),
             Source::Object { url, name } => {
@@ -61,7 +69,7 @@ impl Founder {
         restored.map(Some)
     }
 
-    fn check_backup_is_empty(&self) -> Result<(), Failure> {
+    fn check_backup_is_empty(&self, source: Option<&Source>) -> Result<(), Failure> {
         let Some(url) = &self.backup_url else { return Ok(()) };
         let unknown = |error: Failure| {
             Failure::error(format!("cannot tell whether the backup holds data: {error}"))
@@ -70,11 +78,15 @@ impl Founder {
         if fetch.catalog().map_err(unknown)?.tips().is_empty() {
             return Ok(());
         }
-        Err(Failure::error(format!(
-            "the backup at {} holds data: to restore it, set --restore-from=latest; to start empty \
-             or from a snapshot, choose another --backup-url",
-            fetch.bucket
-        )))
+        let remedy = match source {
+            // Restoring it instead would turn a rehearsal into the real thing.
+            Some(Source::Copy { .. }) => "for a copy, unset --backup-url or choose another one",
+            _ => {
+                "to restore it, set --restore-from=latest; to start empty or from a snapshot, \
+                 choose another --backup-url"
+            }
+        };
+        Err(Failure::error(format!("the backup at {} holds data: {remedy}", fetch.bucket)))
     }
 
     fn restore_snapshot(&self, path: &Path) -> Result<String, Failure> {
@@ -85,70 +97,83 @@ impl Founder {
         Ok(format!("revision {} of the snapshot", data.revision))
     }
 
+    /// Restores the cluster's own backup, and records that there.
     fn restore_backup(&self, selection: &Selection, scratch: &Path) -> Result<String, Failure> {
         let missing = || Failure::error("this value of --restore-from requires --backup-url");
-        let url = self.backup_url.as_ref().ok_or_else(missing)?;
-        let fetch = Fetch::open(url, self.key_file.as_deref(), self.reporter)?.for_founder();
-        let mut catalog = fetch.catalog()?;
-        let request = request(selection);
-        let is_pinned = selection.target != Target::Latest || selection.timeline.is_some();
-        // A restore whose cluster has not reached the backup may be repeated, as after a crash.
-        let is_spent = |record: &Record| {
-            record.cluster == request && record.start.revision <= revisions::highest(&catalog)
+        let fetch = self.open(self.backup_url.as_ref().ok_or_else(missing)?)?;
+        let mut survey = fetch.survey(self.installation.clone())?;
+        if selection.target != Target::Latest || selection.timeline.is_some() {
+            survey.check_unspent(selection, &Record::all(&fetch)?).map_err(Failure::error)?;
+        }
+        let (timeline, state) = self.load(&fetch, &mut survey, selection, scratch)?;
+        let point = format!("--timeline {timeline} --index {}", state.progress.index);
+        let member = NewMember {
+            name: &self.name,
+            state: &point,
+            cluster: &succession::request(selection),
+            installation: &self.installation,
         };
-        if is_pinned && let Some(record) = Record::all(&fetch)?.into_iter().rfind(is_spent) {
-            return Err(Failure::error(format!(
-                "this value of --restore-from was already restored at {}, and the backup has \
-                 continued since: set --restore-from=latest, or name another time or revision",
-                Moment(record.start.time_ms)
-            )));
-        }
-        let plan = fetch.plan(&catalog, selection).map_err(|error| {
-            Failure::error(format!("{error}\n--restore-from takes {}", Source::FORMS))
-        })?;
-        let state = State::restore(&fetch, &plan, scratch, &mut |_| {})?;
-        for object in &state.corrupt {
-            (self.reporter.warn)(&format!("skipped: {object}"));
-        }
-        let point = format!("--timeline {} --index {}", plan.timeline, state.progress.index);
-        let member = NewMember { name: &self.name, state: &point, cluster: &request };
-        let start = Start::decide(&fetch, &catalog, &member, 0)?;
+        let start = Start::decide(&fetch, &survey.catalog, &member, 0)?;
         if start.record.is_none() {
             return Err(Failure::error(format!(
-                "cannot record the restore in {}: the member must be able to write there",
+                "cannot record the restore in {}: the member must be able to write there. For a \
+                 rehearsal, unset --backup-url, and end --restore-from with @ and that URL",
                 fetch.bucket
             )));
         }
+        let described = self.write(state, start.revision)?;
+        if !start.name_successor(&fetch, &mut survey, timeline, self.cluster.cluster_id) {
+            (self.reporter.warn)(
+                "this cluster does not continue the backup, and will report a conflict. That is \
+                 the case if it has other peer URLs than the one that it was restored from. If it \
+                 replaces that one, run `etcdctl backup now --accept-timeline`. If it is a copy, \
+                 give it another --backup-url",
+            );
+        }
+        start.finish(&fetch, &self.name);
+        Ok(described)
+    }
+
+    /// Restores the backup at `url`, and writes nothing there.
+    fn copy_backup(
+        &self,
+        url: &str,
+        selection: &Selection,
+        scratch: &Path,
+    ) -> Result<String, Failure> {
+        let fetch = self.open(url)?;
+        let mut survey = fetch.survey(self.installation.clone())?;
+        let (_, state) = self.load(&fetch, &mut survey, selection, scratch)?;
+        self.write(state, revisions::start(&survey.catalog, fetch.last_restore()?, now_ms()))
+    }
+
+    fn open(&self, url: &str) -> Result<Fetch, Failure> {
+        Ok(Fetch::open(url, self.key_file.as_deref(), self.reporter)?.for_founder())
+    }
+
+    fn load(
+        &self,
+        fetch: &Fetch,
+        survey: &mut Survey,
+        selection: &Selection,
+        scratch: &Path,
+    ) -> Result<(Timeline, State), Failure> {
+        let plan = fetch.plan_for(survey, selection).map_err(|error| {
+            Failure::error(format!("{error}\n--restore-from takes {}", Source::FORMS))
+        })?;
+        let state = State::restore(fetch, &plan, scratch, &mut |_| {})?;
+        for object in &state.corrupt {
+            (self.reporter.warn)(&format!("skipped: {object}"));
+        }
+        survey.learn(plan.timeline, create::installation(&state.members()?));
+        Ok((plan.timeline, state))
+    }
+
+    fn write(&self, state: State, start: i64) -> Result<String, Failure> {
         let rows = &*state.backend;
         let v2 = v2store::Store::load(&*rows.read()?)?;
-        let data = NewData::check(&rows, &self.cluster, Some(|_: i64| start.revision))?;
+        let data = NewData::check(&rows, &self.cluster, Some(|_: i64| start))?;
         data.write(&self.name, &self.snap_dir, &self.wal_dir, Some(&v2), self.reporter)?;
-        start.name_successor(&fetch, &mut catalog, plan.timeline, self.cluster.cluster_id);
-        start.finish(&fetch, &self.name);
         Ok(format!("revision {} as of {}", state.progress.revision, Moment(state.progress.time_ms)))
-    }
-}
-
-/// Returns the text that identifies a selection in the records of restores. It must never change.
-fn request(selection: &Selection) -> String {
-    let target = match selection.target {
-        Target::Latest => "latest".to_owned(),
-        Target::Time(time_ms) => format!("time:{time_ms}"),
-        Target::Revision(revision) => format!("revision:{revision}"),
-        Target::Index(index) => format!("index:{index}"),
-    };
-    let timeline = selection.timeline.map_or(String::new(), |timeline| format!("@{timeline}"));
-    format!("{REQUEST}{target}{timeline}")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn requests_are_recorded_in_a_fixed_form() {
-        let text = |target| request(&Selection::new(target, 0));
-        assert_eq!(text(Target::Time(5)), "--restore-from=time:5");
-        assert_eq!(text(Target::Revision(5)), "--restore-from=revision:5");
     }
 }

@@ -12,6 +12,8 @@ use crate::time;
 pub enum Source {
     /// A state of the cluster's own continuous backup.
     Backup(Target, Option<Timeline>),
+    /// A state of the backup at a URL, which is only read.
+    Copy { url: String, target: Target, timeline: Option<Timeline> },
     /// A snapshot file.
     File(PathBuf),
     /// A snapshot with the given name under the URL of a bucket.
@@ -20,14 +22,18 @@ pub enum Source {
 
 impl Source {
     pub const FORMS: &str = "latest, a time such as 2026-01-31T14:02:11Z, revision:N or index:N, \
-                             each with an optional @TIMELINE, or the absolute path or the object \
-                             URL of a snapshot";
+                             each with an optional @TIMELINE and then an optional @URL of a backup \
+                             to copy, or the absolute path or the object URL of a snapshot";
 
     pub fn parse(text: &str) -> Option<Source> {
         if text.starts_with('/') {
             return Some(Source::File(text.into()));
         }
         if let Some((scheme, rest)) = text.split_once("://") {
+            if let Some((point, scheme)) = scheme.rsplit_once('@') {
+                let Source::Backup(target, timeline) = Source::parse(point)? else { return None };
+                return Some(Source::Copy { url: format!("{scheme}://{rest}"), target, timeline });
+            }
             let (path, query) = rest.split_at(rest.find('?').unwrap_or(rest.len()));
             let (prefix, name) = path.rsplit_once('/').filter(|(_, name)| !name.is_empty())?;
             let url = format!("{scheme}://{prefix}/{query}");
@@ -59,7 +65,13 @@ mod tests {
     fn only_a_value_with_one_fixed_meaning_is_accepted() {
         let timeline = Timeline { start_ms: 5, cluster: api::ids::ClusterId(6) };
         let object = Source::Object { url: "s3://b/?endpoint=http://h/".into(), name: "a".into() };
+        let copy = |target, timeline| Source::Copy { url: "s3://b/a@c".into(), target, timeline };
         for (text, expected) in [
+            ("latest@s3://b/a@c", copy(Target::Latest, None)),
+            (
+                format!("revision:7@{timeline}@s3://b/a@c").as_str(),
+                copy(Target::Revision(7), Some(timeline)),
+            ),
             ("latest", Source::Backup(Target::Latest, None)),
             ("revision:7", Source::Backup(Target::Revision(7), None)),
             ("2026-01-01T00:00:00Z", Source::Backup(Target::Time(1_767_225_600_000), None)),
@@ -72,9 +84,17 @@ mod tests {
         ] {
             assert_eq!(Source::parse(text), Some(expected));
         }
-        for text in
-            ["", "15m", "1767225600000", "revision:0", "latest@x", "a.db", "s3://b", "s3://b/"]
-        {
+        for text in [
+            "",
+            "15m",
+            "1767225600000",
+            "revision:0",
+            "latest@x",
+            "a.db",
+            "s3://b",
+            "s3://b/",
+            "@s3://b",
+        ] {
             assert_eq!(Source::parse(text), None, "{text}");
         }
     }

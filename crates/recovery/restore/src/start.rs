@@ -11,10 +11,11 @@ use backup::{
     catalog::Catalog,
     names::Timeline,
     revisions::{self, Earlier},
+    succession::{Installation, REQUEST, Survey},
 };
 use go_flags::exit::Failure;
 
-use crate::{Fetch, now_ms, record::Record, seed::REQUEST};
+use crate::{Fetch, now_ms, record::Record};
 
 /// How often a restore reads the records again after a concurrent restore has written one.
 const ATTEMPTS: usize = 3;
@@ -25,6 +26,7 @@ pub struct NewMember<'a> {
     pub state: &'a str,
     /// A text that is the same for all members of its cluster, and for no others.
     pub cluster: &'a str,
+    pub installation: &'a Installation,
 }
 
 /// Where the revisions of a restored member start.
@@ -50,7 +52,7 @@ impl Start {
     /// that is complete.
     pub fn given(fetch: &Fetch, member: &NewMember<'_>, revision: i64) -> Start {
         let start = Start { revision, joined: None, record: None };
-        let Ok(Some(record)) = Record::newest(fetch) else { return start };
+        let Ok(Some(record)) = Record::newest_of(fetch, member.installation) else { return start };
         if revision == record.start.revision && member.is_like(&record) && !record.has(member.name)
         {
             return Start::joining(&record);
@@ -70,21 +72,23 @@ impl Start {
         Start { revision: record.start.revision, joined, record: Some(record.clone()) }
     }
 
-    /// Lets the cluster of a recorded restore continue the backup, and adds the marker that says so
-    /// to `catalog`.
+    /// Lets the cluster of a recorded restore continue the backup of its installation, and adds the
+    /// marker that says so to the survey. Returns whether it did.
     pub fn name_successor(
         &self,
         fetch: &Fetch,
-        catalog: &mut Catalog,
+        survey: &mut Survey,
         source: Timeline,
         cluster: ClusterId,
-    ) {
-        let marker = self.record.as_ref().and_then(|_| catalog.name_successor(source, cluster));
-        let Some(marker) = marker else { return };
-        match fetch.put(&marker.to_string(), Default::default()) {
-            Ok(_) => catalog.markers.extend([marker]),
-            Err(error) => warn_unrecorded(fetch, &error),
+    ) -> bool {
+        let marker = self.record.as_ref().and_then(|_| survey.name_successor(source, cluster));
+        let Some(marker) = marker else { return false };
+        let put = fetch.put(&marker.to_string(), Default::default());
+        match &put {
+            Ok(_) => survey.catalog.markers.extend([marker]),
+            Err(error) => warn_unrecorded(fetch, error),
         }
+        put.is_ok()
     }
 
     /// Records that the member's data dir is complete.
@@ -96,8 +100,8 @@ impl Start {
         }
     }
 
-    /// Joins the newest recorded restore if that has the same state and cluster, and lacks this member.
-    /// Otherwise it begins and records a new one, `bump` revisions above where that would start.
+    /// Joins the last restore of the installation if that has the same state and cluster, and lacks this
+    /// member. Otherwise it begins and records a new one, `bump` revisions above where that would start.
     pub fn decide(
         fetch: &Fetch,
         catalog: &Catalog,
@@ -108,7 +112,13 @@ impl Start {
             let (newest, time_ms) = (Record::newest(fetch), now_ms());
             let earlier = newest.as_ref().ok().and_then(Option::as_ref);
             let next = revisions::start(catalog, earlier.map(|record| record.start), time_ms);
-            if let Some(record) = earlier
+            let own = match earlier {
+                Some(record) if record.installation.is_apart_from(member.installation) => {
+                    Record::newest_of(fetch, member.installation).ok().flatten()
+                }
+                _ => earlier.cloned(),
+            };
+            if let Some(record) = &own
                 && member.is_like(record)
                 && record.awaits(member.name, time_ms)
                 && !is_outdated_attempt(record, catalog, member.name, bump)
@@ -123,6 +133,7 @@ impl Start {
                 start: Earlier { revision, time_ms },
                 state: member.state.to_owned(),
                 cluster: member.cluster.to_owned(),
+                installation: member.installation.clone(),
                 first: member.name.to_owned(),
                 bump,
                 members: Vec::new(),
@@ -192,6 +203,8 @@ fn warn_if_ahead(fetch: &Fetch, start: Earlier) {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::LazyLock;
+
     use super::*;
     use crate::Reporter;
 
@@ -202,7 +215,8 @@ mod tests {
     }
 
     fn member(name: &str) -> NewMember<'_> {
-        NewMember { name, state: "state", cluster: "cluster" }
+        static OWN: LazyLock<Installation> = LazyLock::new(|| Installation::at(["own:2380"]));
+        NewMember { name, state: "state", cluster: "cluster", installation: &OWN }
     }
 
     fn decide(fetch: &Fetch, member: NewMember<'_>) -> Result<i64, Failure> {
@@ -245,8 +259,19 @@ mod tests {
         Start::given(&fetch, &member("b"), first).finish(&fetch, "b");
         let second = decide(&fetch, member("b")).unwrap();
         let third = decide(&fetch, NewMember { state: "other", ..member("a") }).unwrap();
-        let fourth = decide(&fetch, NewMember { name: "c", state: "other", cluster: "other" });
+        let fourth = decide(&fetch, NewMember { state: "other", cluster: "other", ..member("c") });
         assert!(first < second && second < third && third < fourth.unwrap());
+    }
+
+    #[test]
+    fn the_restore_of_another_installation_does_not_separate_the_members_of_one() {
+        let (_directory, fetch) = empty_backup();
+        let first = decide(&fetch, member("a")).unwrap();
+        let installation = &Installation::at(["staging:2380"]);
+        let drill = decide(&fetch, NewMember { cluster: "drill", installation, ..member("a") });
+        assert!(drill.unwrap() > first);
+        assert_eq!(decide(&fetch, member("b")), Ok(first));
+        assert!(Start::given(&fetch, &member("c"), first).joined.is_some());
     }
 
     #[test]

@@ -18,6 +18,7 @@ use backup::{
     segment::SAMPLING_MS,
 };
 use go_flags::exit::Failure;
+use membership::Membership;
 use mvcc::{RangeQuery, Store};
 use tempfile::TempDir;
 
@@ -147,6 +148,11 @@ impl State {
             ));
         }
         Ok(State { progress, corrupt: route.corrupt, backend, _directory: None })
+    }
+
+    /// Returns the members and the cluster version. The cluster ID is not set.
+    pub fn members(&self) -> Result<Membership, Failure> {
+        Ok(Membership::load(&*self.backend.read()?, Default::default(), 0)?)
     }
 
     pub fn keys(&self) -> Result<Keys, Failure> {

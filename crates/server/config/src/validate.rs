@@ -86,7 +86,8 @@ fn check_backup(config: &Config, notices: &mut Vec<Notice>) -> Result<(), String
             "--backup-upload-interval must be between 100ms and 10m (set to {interval})"
         ));
     }
-    if config.backup_url.is_empty() && !config.backup_encryption_key.is_empty() {
+    let is_used = !config.backup_url.is_empty() || !config.restore_from.is_empty();
+    if !is_used && !config.backup_encryption_key.is_empty() {
         let text = "--backup-encryption-key is set without --backup-url, so no backup is made";
         notices.push(Notice::new(Severity::Warn, text));
     }

@@ -3,7 +3,9 @@
 use std::{fs, os::unix::fs::DirBuilderExt, pin::pin, time::Duration};
 
 use anyhow::{Context, Result, anyhow, ensure};
+use backup::succession::Installation;
 use datadir::{DataDir, Note, Staged};
+use membership::InitialCluster;
 use restore::{Founder, Reporter, Source};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, timeout};
@@ -118,14 +120,17 @@ fn founder(settings: &Settings, staged: &Staged) -> Result<Founder> {
     aws_lc_rs::rand::fill(&mut token).expect("the system provides random bytes");
     let cluster =
         restore::create::cluster(name, &urls.join(","), &alone, &go_text::hex::encode(&token));
-    let backup = settings.backup.as_ref();
+    let listed = InitialCluster::parse(settings.config.initial_cluster())?;
+    let listed = listed.iter().flat_map(|(_, urls)| urls);
+    let key_file = settings.config.backup_encryption_key();
     Ok(Founder {
         name: name.clone(),
         cluster: cluster.map_err(anyhow::Error::msg)?,
+        installation: Installation::at(listed.chain(urls)),
         snap_dir: staged.snap(),
         wal_dir: staged.wal(),
-        backup_url: backup.map(|backup| backup.url.clone()),
-        key_file: backup.and_then(|backup| backup.key_file.clone()),
+        backup_url: settings.backup.as_ref().map(|backup| backup.url.clone()),
+        key_file: (!key_file.is_empty()).then(|| key_file.into()),
         reporter: Reporter { warn: |warning| tracing::warn!("{warning}"), ..Reporter::SILENT },
     })
 }

@@ -18,10 +18,10 @@ use backup::{
     catalog::Catalog,
     plan::{Moment, Plan, Selection},
     revisions,
+    succession::Installation,
 };
 use go_flags::{exit::Failure, progress::warn};
-use membership::Membership;
-use restore::{Fetch, NewMember, Start, State, flags::REPORTER};
+use restore::{Fetch, NewMember, Start, State, create::installation, flags::REPORTER};
 
 use crate::snapshot::{self, Creation};
 
@@ -48,13 +48,14 @@ pub(crate) struct FromBackup {
 
 /// Restores a member, and returns the report.
 pub(crate) fn restore(mut config: FromBackup) -> Result<String, Failure> {
-    if config.has_membership {
-        snapshot::cluster(&config.member)?;
-    }
+    let own = match config.has_membership {
+        true => installation(&snapshot::cluster(&config.member)?),
+        false => Installation::default(),
+    };
     Creation::check(&config.member)?;
     let fetch = Fetch::open(&config.url, config.key_file.as_deref().map(Path::new), REPORTER)?;
-    let mut catalog = fetch.catalog()?;
-    let plan = fetch.plan(&catalog, &config.selection)?;
+    let mut survey = fetch.survey(own)?;
+    let plan = fetch.plan_for(&survey, &config.selection)?;
     if config.dry_run {
         return dry_run(&fetch, &plan, config);
     }
@@ -67,21 +68,26 @@ pub(crate) fn restore(mut config: FromBackup) -> Result<String, Failure> {
             state.revision
         )));
     }
-    let view = restored.backend.read()?;
-    let membership = Membership::load(&*view, plan.timeline.cluster, 0)?;
-    let (members, v2) =
-        (Vec::from_iter(membership.members().cloned()), v2store::Store::load(&*view)?);
-    drop(view);
+    let membership = restored.members()?;
+    let members = Vec::from_iter(membership.members().cloned());
+    let v2 = v2store::Store::load(&*restored.backend.read()?)?;
     if !config.has_membership {
         members::adopt(&mut config.member, config.has_name, &members)?;
     }
+    survey.learn(plan.timeline, installation(&membership));
+    survey.own = installation(&snapshot::cluster(&config.member)?);
 
     let point = format!("--timeline {} --index {}", plan.timeline, state.index);
     let cluster = members::cluster(&config.member);
-    let new = NewMember { name: &config.member.name, state: &point, cluster: &cluster };
+    let new = NewMember {
+        name: &config.member.name,
+        state: &point,
+        cluster: &cluster,
+        installation: &survey.own,
+    };
     let start = match config.start_revision {
         Some(revision) => Start::given(&fetch, &new, revision),
-        None => Start::decide(&fetch, &catalog, &new, config.bump_revision)?,
+        None => Start::decide(&fetch, &survey.catalog, &new, config.bump_revision)?,
     };
     let revision = start.revision;
     if revision >= revisions::ROUNDED {
@@ -99,7 +105,7 @@ pub(crate) fn restore(mut config: FromBackup) -> Result<String, Failure> {
     };
     let id = snapshot::cluster(&member)?.cluster_id;
     if config.start_revision.is_none() {
-        start.name_successor(&fetch, &mut catalog, plan.timeline, id);
+        start.name_successor(&fetch, &mut survey, plan.timeline, id);
     }
     creation.write(&member, &&*restored.backend, Some(&v2))?;
     let skipped: String = restored.corrupt.iter().map(|of| format!("skipped: {of}\n")).collect();
@@ -119,7 +125,7 @@ pub(crate) fn restore(mut config: FromBackup) -> Result<String, Failure> {
         member.initial_cluster,
         id,
         start.joined.map_or(String::new(), |restore| format!("this member belongs to {restore}\n")),
-        next_steps(&config, &point, revision, backup_advice(&catalog, id)),
+        next_steps(&config, &point, revision, backup_advice(&survey.catalog, id)),
     ))
 }
 
@@ -175,7 +181,8 @@ fn backup_advice(catalog: &Catalog, cluster: ClusterId) -> &'static str {
         }
         (true, _) => {
             "This cluster does not continue the backup. For a drill, start it without \
-             --backup-url. With the same\nURL, it reports a conflict until you accept its timeline."
+             --backup-url. With the same\nURL, it reports a conflict. If it replaces the old cluster, as \
+             after a move to other peer URLs,\nthen run `etcdctl backup now --accept-timeline`."
         }
     }
 }

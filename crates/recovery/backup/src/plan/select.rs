@@ -90,7 +90,7 @@ impl Catalog {
             return Ok(vec![timeline]);
         }
         let target = selection.target;
-        let lineages = self.heads().into_iter().map(|head| Vec::from_iter(self.lineage(head)));
+        let lineages = self.heads().into_iter().map(|head| self.past(head));
         let mut lineages: Vec<Vec<Timeline>> = lineages.collect();
         let has_begun = |lineage: &Vec<Timeline>| {
             self.spans_of(lineage).iter().any(|span| target.is_at_or_after(&span.first()))
@@ -183,7 +183,12 @@ impl Catalog {
         self.predecessors(vec![timeline], |kind| kind == Kind::Continued)
     }
 
-    fn ambiguous(&self, target: Target, why: &'static str, of: BTreeSet<Timeline>) -> PlanError {
+    pub(crate) fn ambiguous(
+        &self,
+        target: Target,
+        why: &'static str,
+        of: BTreeSet<Timeline>,
+    ) -> PlanError {
         let describe = |timeline: Timeline| {
             let spans = self.spans_of(&[timeline]);
             let (first, last) = (spans.first()?.first(), spans.last()?.plan.end_point());

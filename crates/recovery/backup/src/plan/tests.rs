@@ -194,13 +194,24 @@ fn a_twin_that_has_stopped_does_not_hide_the_later_times_of_the_cluster() {
     link(&mut catalog, 2, Kind::Reset, 1);
     link(&mut catalog, 3, Kind::Continued, 1);
     link(&mut catalog, 3, Kind::Accepted, 2);
+    for time_ms in [25_000, 45_000] {
+        assert_eq!(select(&catalog, Target::Time(time_ms)), "10 11-60", "at {time_ms}");
+    }
+    assert_eq!(select(&catalog, Target::Time(65_000)), "Gap Some(60) Some(70)");
+    assert_eq!(select(&catalog, Target::Time(75_000)), "70 71-80");
+    let selection = Selection::new(Target::Time(25_000), NOW_MS);
+    let named = Selection { timeline: Some(timeline_at(2)), ..selection };
+    assert_eq!(show(catalog.select(&named)), "20 21-30");
+
+    // If the twin is accepted instead, the older cluster may be its past.
+    let mut catalog =
+        self::catalog(&[(1, &[10], &[(11, 60)]), (2, &[20], &[(21, 30)]), (3, &[70], &[(71, 80)])]);
+    link(&mut catalog, 2, Kind::Reset, 1);
+    link(&mut catalog, 3, Kind::Continued, 2);
+    link(&mut catalog, 3, Kind::Accepted, 1);
     for time_ms in [25_000, 45_000, 65_000] {
         assert_eq!(select(&catalog, Target::Time(time_ms)), "2 choices", "at {time_ms}");
     }
-    assert_eq!(select(&catalog, Target::Time(75_000)), "70 71-80");
-    let selection = Selection::new(Target::Time(45_000), NOW_MS);
-    let named = Selection { timeline: Some(timeline_at(1)), ..selection };
-    assert_eq!(show(catalog.select(&named)), "10 11-60");
 }
 
 #[test]

@@ -179,7 +179,8 @@ flags! {
         Same;
         "restore-from" => restore_from: String = String::new(), Text, Extension,
         "Data with which --auto-membership founds a cluster: latest, a time or revision:N of \
-         the backup at --backup-url, or the absolute path or object URL of a snapshot.";
+         the backup at --backup-url, the same followed by @URL to copy another backup, or the \
+         absolute path or object URL of a snapshot.";
         "root-password-file" => root_password_file: String = String::new(), Text, Extension,
         "File with a password for root. If authentication is disabled, the member sets it and \
          enables authentication before it serves clients. Ignored without --auto-membership.";

@@ -176,7 +176,11 @@ fn a_recovered_cluster_continues_the_backup_and_lets_it_expire() {
 
 /// Returns a cluster that was restored from `source`, and has not started yet.
 fn restored(old: &mut Bench, source: Timeline, cluster: u64, settings: Settings) -> Bench {
-    let marker = old.catalog().name_successor(source, ClusterId(cluster)).unwrap();
+    let own = crate::succession::Installation::at(["http://m1:2380"]);
+    let survey = crate::succession::Survey::read(old.catalog(), own.clone(), |_, _| {
+        Ok::<_, ()>(own.clone())
+    });
+    let marker = survey.unwrap().name_successor(source, ClusterId(cluster)).unwrap();
     old.store(marker.to_string(), Bytes::new());
     Bench { shipper: Shipper::new(settings, ClusterId(cluster)), ..stranger(old, 3) }
 }

@@ -5,6 +5,7 @@
 //! The backup has its own random generator, so runs without a backup do not depend on it.
 
 mod faults;
+mod installations;
 mod promises;
 mod twin;
 

@@ -115,6 +115,7 @@ impl World {
         self.check_latest(&backup, &all, Selection::new(Target::Latest, now_ms), timeline)?;
         backup.check_revisions(&all, model.keys.revision, now_ms + LATER_MS)?;
         backup.check_successors(timeline)?;
+        backup.check_installations(now_ms)?;
 
         let mut own = all.clone();
         let lineage = all.lineage(timeline);

@@ -283,7 +283,9 @@ fn expiring(status: &BackupStatusResponse) -> String {
     for timeline in &status.other_timelines {
         text += &format!("  {}, at revision {}\n", timeline.name, timeline.revision);
     }
-    if status.other_timelines.iter().any(|timeline| timeline.revision > revision) {
+    // Names sort by age. A later timeline is that of a copy, whose revisions follow the clock.
+    let is_older = |name: &String| status.history.is_empty() || *name < status.history;
+    if status.other_timelines.iter().any(|it| it.revision > revision && is_older(&it.name)) {
         text += "That is ahead of this cluster. If the cluster has lost its data, restore the backup \
                  instead.\n";
     }
@@ -314,5 +316,22 @@ fn leader(session: &Session) -> Result<Client, Failure> {
     match members.iter().find(|member| member.id == leader && !member.client_urls.is_empty()) {
         Some(member) => session.client_for(member, &members),
         None => Err(Failure::error(format!("the leader {leader:x} has no client URL"))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_older_timeline_suggests_that_the_cluster_has_lost_its_data() {
+        let advises_a_restore = |other: &str| {
+            let mut status = BackupStatusResponse { history: "2".into(), ..Default::default() };
+            status.other_timelines.push(Default::default());
+            status.other_timelines[0].name = other.into();
+            status.other_timelines[0].revision = 1 << 40;
+            expiring(&status).contains("restore the backup")
+        };
+        assert!(advises_a_restore("1") && !advises_a_restore("3"));
     }
 }

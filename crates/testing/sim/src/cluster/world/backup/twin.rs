@@ -16,13 +16,16 @@ use api::{
 use bytes::Bytes;
 use rand::{Rng, rngs::StdRng};
 
-use super::{Backup, EPOCH_MS, Event, Incident, World};
+use super::{
+    Backup, EPOCH_MS, Event, Incident, World,
+    installations::{PRODUCTION, end_ms, survey},
+};
 use crate::{
     cluster::{CLUSTER, bucket::Bucket},
     verdict::{Check, Failure, fail},
 };
 
-const TURN_US: u64 = 200_000;
+pub(super) const TURN_US: u64 = 200_000;
 /// How far the twin's clock is behind.
 const BEHIND_MS: u64 = 600_000;
 
@@ -31,7 +34,8 @@ pub(in crate::cluster) struct Twin {
     shipper: Shipper,
     pub(super) start_us: u64,
     term: Term,
-    last: u64,
+    /// Its last entry, and also its revision.
+    pub(super) last: u64,
     /// The timelines that it has started.
     pub(super) timelines: Vec<Timeline>,
 }
@@ -47,6 +51,11 @@ impl Twin {
         }
     }
 
+    pub(super) fn restored(settings: Settings, cluster: ClusterId) -> Twin {
+        let shipper = Shipper::new(settings, cluster);
+        Twin { shipper, start_us: 0, term: Term(2), last: 1, timelines: Vec::new() }
+    }
+
     /// Runs for a few seconds, ten days before the simulated cluster starts.
     pub(super) fn run_earlier_life(&mut self, bucket: &mut Bucket, rng: &mut StdRng) {
         for turn in 1..rng.random_range(3..30) {
@@ -57,7 +66,7 @@ impl Twin {
 
     /// Commits an entry, and executes the shipper's requests. Returns the names of the deleted
     /// objects.
-    fn act(&mut self, bucket: &mut Bucket, time_ms: u64, now_ms: u64) -> Vec<String> {
+    pub(super) fn act(&mut self, bucket: &mut Bucket, time_ms: u64, now_ms: u64) -> Vec<String> {
         self.last += 1;
         let (term, last, revision) = (self.term, RaftIndex(self.last), self.last as i64);
         let state = LogState {
@@ -118,14 +127,13 @@ impl Backup {
     /// may supersede `own`, and none may delete anything yet, however short its retention is.
     pub(in crate::cluster) fn check_successors(&self, own: Timeline) -> Result<(), Failure> {
         use Restore::{AfterStop, Drill, WhileRunning};
-        let (before, cluster) = (Catalog::read(self.bucket.all()), ClusterId(!CLUSTER.0));
-        let marker = before.name_successor(own, cluster).filter(|_| before.heads().contains(&own));
+        let cluster = ClusterId(!CLUSTER.0);
+        let survey = survey(&self.bucket, PRODUCTION);
+        let before = &survey.catalog;
+        let marker = survey.name_successor(own, cluster).filter(|_| before.heads().contains(&own));
         // A deposed leader may have begun a later timeline.
         let Some(marker) = marker.filter(|it| it.timeline == own) else { return Ok(()) };
-        let ends =
-            before.timelines.iter().map(|(it, contents)| it.start_ms.max(contents.last_ms()));
-        let starts = before.markers.iter().map(|marker| marker.timeline.start_ms);
-        let start_ms = ends.chain(starts).fold(0, u64::max) + 1;
+        let start_ms = end_ms(before) + 1;
         let keep = ::backup::retention::Keep { moments_ms: 0, days: 0 };
         let settings = Settings { keep, audit_ms: 1_000, ..self.settings.clone() };
         for case in [AfterStop, Drill, WhileRunning(1), WhileRunning(10)] {
@@ -134,8 +142,7 @@ impl Backup {
             for name in names.chain((case != Drill).then(|| marker.to_string())) {
                 bucket.put(name, Bytes::new());
             }
-            let shipper = Shipper::new(settings.clone(), cluster);
-            let mut new = Twin { shipper, start_us: 0, term: Term(2), last: 1, timelines: vec![] };
+            let mut new = Twin::restored(settings.clone(), cluster);
             for turn in 1..25 {
                 let now_ms = turn * TURN_US / 1000;
                 if case == WhileRunning(turn) {
