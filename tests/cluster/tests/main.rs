@@ -14,6 +14,7 @@ mod memory;
 mod metrics;
 mod mixed;
 mod network;
+mod old_restores;
 mod operations;
 mod same_limit;
 mod seed;

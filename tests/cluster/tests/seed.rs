@@ -251,3 +251,17 @@ async fn the_root_password_applies_only_while_authentication_is_disabled() -> Re
     assert!(it.ctl("--user=root:two auth status").await?.contains("true"));
     Ok(())
 }
+
+#[tokio::test]
+async fn a_leftover_wal_directory_is_named_as_the_obstacle() -> Result<()> {
+    let mut it = Installation::new(1)?;
+    it.restart("--wal-dir=DIR/wal")?;
+    it.ctl("put k saved").await?;
+    it.ctl("snapshot save snapshot").await?;
+    it.lose_data_and_restart("--wal-dir=DIR/wal --restore-from=DIR/snapshot")?;
+    it.exits_because("wal has the WAL of an earlier member").await?;
+    fs::remove_dir_all(it.shell.file("wal"))?;
+    it.restart("--wal-dir=DIR/wal --restore-from=DIR/snapshot")?;
+    assert_eq!(it.ctl("get k --print-value-only").await?, "saved");
+    Ok(())
+}

@@ -63,6 +63,11 @@ pub(crate) fn check(settings: &Settings) -> Result<()> {
         return record(&dir, &value);
     }
     ensure!(
+        recorded(&dir) == value || dir.snap().exists(),
+        "nothing was restored, because {} has the WAL of an earlier member: move that directory aside",
+        dir.wal().display()
+    );
+    ensure!(
         recorded(&dir) == value,
         "nothing was restored, because {} has data that does not come from this value of \
          --restore-from: to keep that data, unset --restore-from; to replace it, stop all members \

@@ -3,7 +3,7 @@
 //! ```text
 //! DIR/.restoring/db       the snapshot of the full backup
 //! DIR/.restoring/store    the changes to it by the later entries
-//! DIR/member              made from these two
+//! DIR/.restoring/member   made from these two, and then renamed
 //! ```
 //!
 //! The work is done inside the data directory, which may be the only writable volume. The working directory
@@ -104,10 +104,10 @@ pub(crate) fn restore(mut config: FromBackup) -> Result<String, Failure> {
         ..config.member.clone()
     };
     let id = snapshot::cluster(&member)?.cluster_id;
+    creation.write(&member, &&*restored.backend, Some(&v2))?;
     if config.start_revision.is_none() {
         start.name_successor(&fetch, &mut survey, plan.timeline, id);
     }
-    creation.write(&member, &&*restored.backend, Some(&v2))?;
     let skipped: String = restored.corrupt.iter().map(|of| format!("skipped: {of}\n")).collect();
     drop(restored);
     creation.finish(0)?;

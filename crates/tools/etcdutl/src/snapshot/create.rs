@@ -1,10 +1,20 @@
-//! Creates the data dir for the first start of a new cluster, from a snapshot or from a backend. Every restore
-//! command ends in [`Creation::write`].
+//! Creates the data dir for the first start of a new cluster. Both restore commands use [`Creation`].
 //!
-//! Everything is read and checked before anything is written to `member`, and what a failure leaves half-made
-//! is removed again. After an interruption, the next restore removes it.
+//! ```text
+//! 1  create and lock `.restoring`, which keeps a member from starting empty
+//! 2  write and sync `.restoring/member`
+//! 3  rename it to `member`                 the commit point
+//! 4  remove `.restoring`
+//! ```
+//!
+//! A separate WAL directory may be a mount point, so step 2 writes that in place, after a marker
+//! that names it.
+//!
+//! **Invariant:** nothing outside `.restoring` is deleted, except a WAL that the marker names and that
+//! provably has no writes.
 
 use std::{
+    cell::Cell,
     fs,
     path::{Path, PathBuf},
 };
@@ -22,7 +32,10 @@ use super::{
     places::{Places, nearest_existing},
     scratch::Scratch,
 };
-use crate::{defrag::sync_dir, exit::make_dir};
+use crate::{
+    defrag::sync_dir,
+    exit::{io, make_dir},
+};
 
 /// What to restore, and as which member of which cluster.
 #[derive(Clone, Debug, Default)]
@@ -65,6 +78,9 @@ pub(crate) fn cluster(config: &Restore) -> Result<Membership, Failure> {
 pub(crate) struct Creation {
     pub(super) places: Places,
     scratch: Scratch,
+    is_wal_dir_new: bool,
+    /// Whether a separate WAL directory has files of this restore that no `member` belongs to.
+    has_loose_wal: Cell<bool>,
 }
 
 pub(crate) struct Written {
@@ -82,7 +98,12 @@ impl Creation {
     /// Checks the directories, and marks the data dir as unfinished.
     pub(crate) fn begin(config: &Restore) -> Result<Creation, Failure> {
         let places = Places::of(&config.data_dir, config.wal_dir.as_deref())?;
-        Ok(Creation { places, scratch: Scratch::create(&config.data_dir)? })
+        let scratch = Scratch::create(&config.data_dir)?;
+        // Another restore may have finished before this one got the lock.
+        Places::of(&config.data_dir, config.wal_dir.as_deref())?.clear_leftovers()?;
+        scratch.unmark()?;
+        let is_wal_dir_new = !places.wal_dir.exists();
+        Ok(Creation { places, scratch, is_wal_dir_new, has_loose_wal: Cell::new(false) })
     }
 
     /// Returns the directory for temporary files.
@@ -90,7 +111,30 @@ impl Creation {
         &self.scratch.path
     }
 
-    /// Writes `member` and the WAL durably. `v2` has the keys of the v2 API, which a snapshot file lacks.
+    fn staged(&self) -> PathBuf {
+        self.scratch.path.join("member")
+    }
+
+    /// Returns the directories for the member's files: its `snap`, which this creates, and its WAL.
+    pub(crate) fn stage(&self) -> Result<(PathBuf, PathBuf), Failure> {
+        let Places { data_dir, wal_dir, wal_in_member, .. } = &self.places;
+        // The directories may have changed while the data was read.
+        Places::of(data_dir, Some(wal_dir))?;
+        let wal_dir = match wal_in_member {
+            Some(within) => self.staged().join(within),
+            None => {
+                self.scratch.mark(wal_dir)?;
+                self.has_loose_wal.set(true);
+                wal_dir.clone()
+            }
+        };
+        let snap_dir = self.staged().join("snap");
+        make_dir(&snap_dir)?;
+        wal_dir.parent().map_or(Ok(()), make_dir)?;
+        Ok((snap_dir, wal_dir))
+    }
+
+    /// Stages the member's files in etcd's format. `v2` has the keys of the v2 API, which a snapshot file lacks.
     pub(crate) fn write(
         &self,
         config: &Restore,
@@ -103,48 +147,41 @@ impl Creation {
         let data = NewData::check(source, &cluster, (config.bump_revision > 0).then_some(bump))?;
         drop(step);
 
-        // The directories may have changed while the data was read.
-        let places = Places::of(&config.data_dir, config.wal_dir.as_deref())?;
-        if places.is_resumed {
-            places.remove()?;
-        }
-        let is_wal_dir_new = !places.wal_dir.exists();
-        self.scratch.mark(&places.wal_dir)?;
-        let made = make(&config.name, &places, &data, v2);
-        if made.is_err() && places.remove().is_ok() {
-            if is_wal_dir_new {
-                let _ = fs::remove_dir(&places.wal_dir);
-            }
-            let _ = self.scratch.unmark();
-        }
-        made?;
+        let (snap_dir, wal_dir) = self.stage()?;
+        data.write(&config.name, &snap_dir, &wal_dir, v2, REPORTER)?;
         Ok(Written { revision: data.revision, cluster: cluster.clone() })
+    }
+
+    /// Puts the staged files in place. The rename fails rather than replace a `member` that has files.
+    pub(super) fn commit(&self) -> Result<(), Failure> {
+        let (staged, data_dir) = (self.staged(), &self.places.data_dir);
+        self.scratch.clear(Some(&staged))?;
+        for dir in [&staged.join("snap"), &staged, data_dir.parent().unwrap_or(Path::new(""))] {
+            sync_dir(dir)?;
+        }
+        fs::rename(&staged, data_dir.join("member"))
+            .map_err(|error| io("rename", &staged, &error))?;
+        self.has_loose_wal.set(false);
+        sync_dir(data_dir)
     }
 
     /// Lets a member start on the data dir. `user` is the user that it runs as, or 0 if that is unknown.
     pub(crate) fn finish(self, user: u32) -> Result<(), Failure> {
+        self.commit()?;
         self.scratch.finish()?;
         self.places.advise_chown(user);
         Ok(())
     }
 }
 
-fn make(
-    name: &str,
-    places: &Places,
-    data: &NewData<'_>,
-    v2: Option<&v2store::Store>,
-) -> Result<(), Failure> {
-    make_dir(&places.snap_dir)?;
-    if let Some(parent) = places.wal_dir.parent() {
-        make_dir(parent)?;
+impl Drop for Creation {
+    fn drop(&mut self) {
+        // What cannot be removed stays marked, and the next restore tries again.
+        if self.has_loose_wal.get() && self.places.remove_wal().is_ok() {
+            if self.is_wal_dir_new {
+                let _ = fs::remove_dir(&self.places.wal_dir);
+            }
+            let _ = self.scratch.unmark();
+        }
     }
-    data.write(name, &places.snap_dir, &places.wal_dir, v2, REPORTER)?;
-    // Sync every directory on the path, innermost first.
-    let member_dir = places.data_dir.join("member");
-    let parent = places.data_dir.parent().unwrap_or(Path::new(""));
-    for dir in [&places.snap_dir, &member_dir, &places.data_dir, parent] {
-        sync_dir(dir)?;
-    }
-    Ok(())
 }

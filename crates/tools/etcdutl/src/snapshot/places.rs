@@ -7,18 +7,20 @@ use std::{
 };
 
 use api::walpb;
-use datadir::{DataDir, RESTORE_DIR};
-use go_flags::exit::Failure;
+use datadir::{DataDir, RESTORE_DIR, RESTORE_MARKER};
+use go_flags::{exit::Failure, progress::warn};
 use go_text::quote::shell_word;
 use restore::create::TERM;
 use vfs::os::OsFs;
 use wal::{Keep, Wal};
 
-use super::scratch::Scratch;
-use crate::exit::io;
+use super::scratch::{Scratch, WAL_MARKER};
+use crate::{defrag::sync_dir, exit::io};
 
 /// The only segment of a restored WAL.
 const SEGMENT: &str = "0000000000000000-0000000000000000.wal";
+/// The new name of a `member` that an earlier release may have left incomplete.
+const ASIDE: &str = "member.interrupted";
 
 pub(super) fn nearest_existing(path: &Path) -> &Path {
     path.ancestors().find(|dir| dir.exists()).unwrap_or(path)
@@ -39,10 +41,14 @@ fn is_restored_wal_file(name: &str) -> bool {
     [SEGMENT, "0.tmp", "1.tmp"].contains(&name)
 }
 
-/// Returns whether a member has run on this WAL. etcd and earlier releases ignore the marker of a restore.
-fn has_run(wal_dir: &Path) -> bool {
-    let log = Wal::read_keeping(&OsFs, wal_dir, &walpb::Snapshot::default(), Keep::NONE);
-    log.is_ok_and(|log| log.hard_state.term > TERM)
+/// Returns whether there is certainly no write in a WAL directory: it has no WAL, or one that can be
+/// read from its beginning and has seen no election. etcd ignores the markers of a restore, and an
+/// operator may have put an old WAL back.
+fn has_no_writes(wal_dir: &Path) -> bool {
+    let read = || Wal::read_keeping(&OsFs, wal_dir, &walpb::Snapshot::default(), Keep::NONE);
+    !wal_dir.is_dir()
+        || matches!(Wal::exists(&OsFs, wal_dir), Ok(false))
+        || read().is_ok_and(|log| log.hard_state.term.max(log.outline.last().1.0) <= TERM)
 }
 
 /// The directories of a restored member.
@@ -50,8 +56,12 @@ pub(super) struct Places {
     pub(super) data_dir: PathBuf,
     pub(super) snap_dir: PathBuf,
     pub(super) wal_dir: PathBuf,
-    /// Whether `member` and the WAL are what an interrupted restore has left.
-    pub(super) is_resumed: bool,
+    /// The WAL directory's path within `member`, unless it is outside.
+    pub(super) wal_in_member: Option<PathBuf>,
+    /// Whether a separate WAL directory has the files of an interrupted restore.
+    has_left_wal: bool,
+    /// Whether an earlier release was interrupted while it wrote `member`.
+    has_left_member: bool,
     /// The outermost directories that the restore creates or, if they exist, the data dir and the WAL's.
     outermost: [PathBuf; 2],
     /// The owner of the WAL directory or of its nearest parent, before the restore.
@@ -63,17 +73,28 @@ impl Places {
     pub(super) fn of(data_dir: &Path, wal_dir: Option<&Path>) -> Result<Places, Failure> {
         let data_dir = data_dir.to_owned();
         let wal_dir = wal_dir.map_or_else(|| data_dir.join("member/wal"), Path::to_owned);
-        let is_resumed = Scratch::is_marked(&data_dir, &wal_dir) && !has_run(&wal_dir);
         let dir = DataDir::new(&data_dir, Some(wal_dir.as_path()));
+        let wal_in_member =
+            dir.wal().strip_prefix(dir.root().join("member")).ok().map(Path::to_owned);
+        let is_unfinished = data_dir.join(RESTORE_DIR).exists();
+        let is_left =
+            |marker| Scratch::is_marked(&data_dir, marker, &wal_dir) && has_no_writes(&wal_dir);
+        let has_left_member = is_left(RESTORE_MARKER);
+        let has_left_wal = has_left_member || is_left(WAL_MARKER);
         // The WAL may be inside the data dir, and is created under a temporary name.
         let leads_to_wal =
             |name: &str| dir.wal().starts_with(dir.root().join(name.trim_end_matches(".tmp")));
-        let remedy = match data_dir.join(RESTORE_DIR).exists() {
-            true => {
-                "; to repeat the unfinished restore, use the same --wal-dir and move aside what it \
-                 did not create"
-            }
-            false => "",
+        let is_own = |name: &str| match name {
+            "member" => has_left_member,
+            _ => is_unfinished && (leads_to_wal(name) || name.starts_with(ASIDE)),
+        };
+        let remedy = match is_unfinished {
+            true => format!(
+                "; an earlier restore was interrupted here. To repeat it, move that aside, and use \
+                 the same --wal-dir. To keep what is there instead, run `rm -r {}`",
+                shell_word(&dir.root().join(RESTORE_DIR).to_string_lossy())
+            ),
+            false => String::new(),
         };
 
         let invalid = |why: String| {
@@ -89,7 +110,6 @@ impl Places {
                 )));
             }
             Ok(entries) => {
-                let is_own = |name: &str| is_resumed && (name == "member" || leads_to_wal(name));
                 if let Some(name) = first_of(entries, is_own) {
                     return Err(invalid(format!("not empty: it contains {name:?}{remedy}")));
                 }
@@ -98,9 +118,11 @@ impl Places {
         if wal_dir.exists() {
             let dir = wal_dir.display().to_string();
             let entries = fs::read_dir(&wal_dir).map_err(|error| io("read", &wal_dir, &error))?;
-            if let Some(name) = first_of(entries, |name| is_resumed && is_restored_wal_file(name)) {
-                let message =
-                    format!("wal-dir {dir:?} exists and is not empty: it contains {name:?}");
+            if let Some(name) = first_of(entries, |name| has_left_wal && is_restored_wal_file(name))
+            {
+                let message = format!(
+                    "wal-dir {dir:?} exists and is not empty: it contains {name:?}{remedy}"
+                );
                 return Err(Failure::error(message));
             }
         }
@@ -109,7 +131,16 @@ impl Places {
             dir.ancestors().take_while(|dir| !dir.exists()).last().unwrap_or(dir).to_owned()
         });
         let wal_user = owner(nearest_existing(dir.wal()));
-        Ok(Places { data_dir, snap_dir, wal_dir, is_resumed, outermost, wal_user })
+        Ok(Places {
+            data_dir,
+            snap_dir,
+            wal_dir,
+            wal_in_member,
+            has_left_wal,
+            has_left_member,
+            outermost,
+            wal_user,
+        })
     }
 
     /// Prints the command that gives the restored files to the member's user, if they belong to root.
@@ -133,16 +164,33 @@ impl Places {
         }
     }
 
-    /// Removes what a restore writes. A separate WAL directory stays, because it may have existed before.
-    pub(super) fn remove(&self) -> Result<(), Failure> {
+    /// Makes room where a restore was interrupted. Nothing proves that it wrote `member`, so that is kept.
+    pub(super) fn clear_leftovers(&self) -> Result<(), Failure> {
         let member = self.data_dir.join("member");
-        if member.exists() {
-            fs::remove_dir_all(&member).map_err(|error| io("remove", &member, &error))?;
+        if self.has_left_member && member.exists() {
+            let mut names = (1..).map(|number| self.data_dir.join(format!("{ASIDE}.{number}")));
+            let aside = names.find(|name| !name.exists()).expect("some number is free");
+            fs::rename(&member, &aside).map_err(|error| io("rename", &member, &error))?;
+            sync_dir(&self.data_dir)?;
+            warn(&format!(
+                "moved the member directory of the interrupted restore to {}, which you can delete \
+                 unless you had put it there",
+                aside.display()
+            ));
+        }
+        if self.has_left_wal { self.remove_wal() } else { Ok(()) }
+    }
+
+    /// Removes the files that a restore writes into a separate WAL directory.
+    pub(super) fn remove_wal(&self) -> Result<(), Failure> {
+        if !has_no_writes(&self.wal_dir) {
+            return Err(Failure::error(format!("{} is in use", self.wal_dir.display())));
         }
         for entry in fs::read_dir(&self.wal_dir).into_iter().flatten().flatten() {
             if is_restored_wal_file(&entry.file_name().to_string_lossy()) {
                 let path = entry.path();
                 fs::remove_file(&path).map_err(|error| io("remove", &path, &error))?;
+                sync_dir(&self.wal_dir)?;
             }
         }
         Ok(())

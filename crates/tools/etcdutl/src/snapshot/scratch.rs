@@ -16,6 +16,10 @@ use crate::{
     exit::{io, make_dir, remove_if_present},
 };
 
+/// The file that names a WAL directory outside `member`, into which the restore has begun to write.
+pub(super) const WAL_MARKER: &str = "separate-wal";
+const MARKERS: [&str; 2] = [WAL_MARKER, RESTORE_MARKER];
+
 /// The working directory. Dropping it removes it, unless the data dir must stay marked as unfinished.
 pub(crate) struct Scratch {
     pub(crate) path: PathBuf,
@@ -42,21 +46,20 @@ impl Scratch {
         }
         let scratch =
             Scratch { path, data_dir: data_dir.to_owned(), is_data_dir_new, was_left, lock };
-        scratch.clear().map_err(|error| io("clear", &scratch.path, &error))?;
+        scratch.clear(None)?;
         sync_dir(data_dir)?;
         Ok(scratch)
     }
 
-    /// Returns whether an unfinished restore has begun to write `member` and this WAL directory.
-    pub(super) fn is_marked(data_dir: &Path, wal_dir: &Path) -> bool {
-        let marker = fs::read(data_dir.join(RESTORE_DIR).join(RESTORE_MARKER));
+    /// Returns whether an unfinished restore has left this marker for this WAL directory.
+    pub(super) fn is_marked(data_dir: &Path, marker: &str, wal_dir: &Path) -> bool {
+        let marker = fs::read(data_dir.join(RESTORE_DIR).join(marker));
         marker.is_ok_and(|marker| marker == marker_for(data_dir, wal_dir))
     }
 
-    /// Records that `member` and the files in this WAL directory will be those of this restore.
+    /// Records that the files in this WAL directory will be those of this restore.
     pub(super) fn mark(&self, wal_dir: &Path) -> Result<(), Failure> {
-        self.unmark()?;
-        let path = self.path.join(RESTORE_MARKER);
+        let path = self.path.join(WAL_MARKER);
         let written = File::create_new(&path).and_then(|mut file| {
             file.write_all(&marker_for(&self.data_dir, wal_dir))?;
             file.sync_all()
@@ -66,35 +69,35 @@ impl Scratch {
     }
 
     pub(super) fn unmark(&self) -> Result<(), Failure> {
-        remove_if_present(&self.path.join(RESTORE_MARKER))
+        MARKERS.iter().try_for_each(|marker| remove_if_present(&self.path.join(marker)))?;
+        sync_dir(&self.path)
     }
 
-    /// Lets a member start on the data dir.
-    pub(crate) fn finish(self) -> Result<(), Failure> {
-        self.clear().map_err(|error| io("clear", &self.path, &error))?;
+    /// Removes the directory, which has nothing but markers.
+    pub(super) fn finish(&self) -> Result<(), Failure> {
         self.unmark()?;
         fs::remove_dir(&self.path).map_err(|error| io("remove", &self.path, &error))?;
         sync_dir(&self.data_dir)
     }
 
-    /// Removes everything but the marker.
-    fn clear(&self) -> std::io::Result<()> {
-        for entry in fs::read_dir(&self.path)? {
-            let entry = entry?;
-            if entry.file_type()?.is_dir() {
-                fs::remove_dir_all(entry.path())?;
-            } else if entry.file_name() != RESTORE_MARKER {
-                fs::remove_file(entry.path())?;
-            }
-        }
-        Ok(())
+    /// Removes everything but the markers and `kept`.
+    pub(super) fn clear(&self, kept: Option<&Path>) -> Result<(), Failure> {
+        let remove = |entry: fs::DirEntry| match entry.file_type()?.is_dir() {
+            _ if kept == Some(&entry.path()) => Ok(()),
+            true => fs::remove_dir_all(entry.path()),
+            false if MARKERS.iter().any(|marker| entry.file_name() == *marker) => Ok(()),
+            false => fs::remove_file(entry.path()),
+        };
+        let cleared =
+            fs::read_dir(&self.path).and_then(|mut all| all.try_for_each(|it| remove(it?)));
+        cleared.map_err(|error| io("clear", &self.path, &error))
     }
 }
 
 impl Drop for Scratch {
     fn drop(&mut self) {
-        let _ = self.clear();
-        // Neither call removes a directory that still has the marker or a member.
+        let _ = self.clear(None);
+        // Neither call removes a directory that still has a marker or a member.
         if !self.was_left {
             let _ = fs::remove_dir(&self.path);
         }

@@ -1,5 +1,7 @@
 //! Tests that restore and summarize snapshots of real etcd, and that invalid files are rejected.
 
+mod interrupted;
+
 use std::{fs, path::Path, time::Duration};
 
 use api::etcdserverpb::InternalRaftRequest;
@@ -391,11 +393,6 @@ fn a_wal_with_newer_entries_prevents_a_downgrade() {
     assert_eq!(status(&data.join("member/snap/db"), NOW).unwrap().version, "3.6.0");
 }
 
-fn restore_without_finishing(config: &Restore) {
-    let db = backend::bbolt::Db::open(ETCD_3_7).unwrap();
-    Creation::begin(config).unwrap().write(config, &db, None).unwrap();
-}
-
 #[test]
 fn only_the_alarms_of_the_new_members_are_restored() {
     use api::etcdserverpb::AlarmMember;
@@ -406,57 +403,12 @@ fn only_the_alarms_of_the_new_members_are_restored() {
     source.commit(&[alarm::put(&own), alarm::put(&other)]).unwrap();
     let dir = tempfile::tempdir().unwrap();
     let config = config(dir.path());
-    Creation::begin(&config).unwrap().write(&config, &source, None).unwrap();
+    let creation = Creation::begin(&config).unwrap();
+    creation.write(&config, &source, None).unwrap();
+    creation.finish(0).unwrap();
     let db = engine::open_db(&config.data_dir.join("member/snap/db")).unwrap();
     backend::image::restore(source, &db).unwrap();
     assert_eq!(alarm::all(&*source.read().unwrap()).unwrap(), [own]);
-}
-
-#[test]
-fn an_interrupted_restore_blocks_a_start_and_can_be_repeated() {
-    for wal in [None, Some("log"), Some("data/log")] {
-        let dir = given(ETCD_3_7);
-        let good = Restore { wal_dir: wal.map(|wal| dir.path().join(wal)), ..config(dir.path()) };
-        let member = datadir::DataDir::new(&good.data_dir, None);
-        fs::create_dir_all(good.data_dir.join(datadir::RESTORE_DIR)).unwrap();
-        assert!(member.check_restore_finished().is_err());
-        restore(&Restore { snapshot: dir.path().join("missing"), ..good.clone() }).unwrap_err();
-        assert!(member.check_restore_finished().is_err());
-
-        // This restore ends just before its last step.
-        restore_without_finishing(&good);
-        let error = member.check_restore_finished().unwrap_err().to_string();
-        assert!(error.contains("run the same etcdutl command again"), "{error}");
-        let foreign = good.data_dir.join("x");
-        fs::write(&foreign, "").unwrap();
-        restore(&good).unwrap_err();
-        fs::remove_file(&foreign).unwrap();
-
-        restore(&good).unwrap();
-        member.check_restore_finished().unwrap();
-        assert_eq!(sum(&good.data_dir.join("member/snap/db")), (0x30055392, 66, 62));
-        assert!(restore(&good).unwrap_err().to_string().contains("not empty"));
-    }
-}
-
-/// etcd ignores the marker of an unfinished restore, so it may have served from the data dir since.
-#[test]
-fn an_interrupted_restore_is_not_repeated_over_a_member_that_has_run() {
-    let dir = given(ETCD_3_7);
-    let config = config(dir.path());
-    restore_without_finishing(&config);
-    let (files, wal_dir) = (std::sync::Arc::new(vfs::os::OsFs), config.data_dir.join("member/wal"));
-    let options = wal::Options { zero_fill: false, ..wal::Options::default() };
-    let (mut log, found) = wal::Wal::open(files, &wal_dir, &Default::default(), options).unwrap();
-    let elected = api::raftpb::HardState { term: found.hard_state.term + 1, ..found.hard_state };
-    log.save(Some(&elected), &[]).unwrap();
-    log.close().unwrap();
-    let db = config.data_dir.join("member/snap/db");
-    fs::write(&db, "newer writes").unwrap();
-
-    let error = restore(&config).unwrap_err().to_string();
-    assert!(error.contains("not empty"), "{error}");
-    assert_eq!(fs::read(db).unwrap(), b"newer writes");
 }
 
 #[test]
