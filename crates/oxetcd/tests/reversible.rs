@@ -86,6 +86,10 @@ fn offline_commands_do_not_take_the_older_database_for_the_data() {
     member.check(&format!("utl snapshot status {DB}"), 1, "lacks the writes in the WAL");
     let restore = format!("utl snapshot restore {DB} --skip-hash-check --data-dir new");
     member.check(&restore, 0, "all writes up to revision 2");
+    member.restart();
+    member.check("ctl put b later", 0, "OK");
+    member.terminate();
+    member.check(&format!("utl snapshot status {DB} -w json"), 0, r#""revision":3"#);
 }
 
 #[test]

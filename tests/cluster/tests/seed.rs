@@ -198,6 +198,8 @@ async fn a_snapshot_reaches_all_members_once_it_is_complete() -> Result<()> {
     fs::write(it.shell.file("snapshot"), &ETCD_SNAPSHOT[..10_000])?;
     it.restart("--restore-from=DIR/snapshot")?;
     it.waits_because("truncated").await?;
+    fs::write(it.shell.file("snapshot"), &ETCD_SNAPSHOT[..ETCD_SNAPSHOT.len() - 32])?;
+    it.waits_because("use a file of `etcdctl snapshot save`").await?;
     fs::write(it.shell.file("snapshot"), ETCD_SNAPSHOT)?;
     let keys = it.ctl("get '' --prefix --keys-only").await?;
     let revision = it.revision().await?;

@@ -138,6 +138,8 @@ restore_a_snapshot() {
   power_off 2
   follow 0 kubeadm 'Stop all'
   follow 0 kubeadm 'From a snapshot'
+  # The page must start above every revision that controllers have seen, which only this form does.
+  grep -q 'other members with --start-revision' "$WORK/output"
   follow 0 kubeadm 'Start all'
   runs_oxetcd 0
   has 0 by-etcd by-oxetcd after-the-restore

@@ -24,7 +24,7 @@ use crate::Fetch;
 
 const PREFIX: &str = "restores/";
 /// Another member can join a restore for this long.
-const JOIN_MS: u64 = 24 * 3_600_000;
+pub(crate) const JOIN_MS: u64 = 24 * 3_600_000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Record {

@@ -90,7 +90,15 @@ impl Founder {
     }
 
     fn restore_snapshot(&self, path: &Path) -> Result<String, Failure> {
-        let db = Db::open(snapshot::verified(snapshot::open(path)?, path, false, self.reporter)?)?;
+        let file = snapshot::verified(snapshot::open(path)?, path, false, self.reporter);
+        let db = Db::open(file.map_err(|error| match error.message == snapshot::NO_HASH {
+            true => Failure::error(format!(
+                "{} has no hash, so it is a copy of a database or still incomplete: use a file of \
+                 `etcdctl snapshot save`, or restore it with etcdutl snapshot restore --skip-hash-check",
+                path.display()
+            )),
+            false => error,
+        })?)?;
         let bump = |latest: i64| revisions::above(latest, None, now_ms());
         let data = NewData::check(&db, &self.cluster, Some(bump))?;
         data.write(&self.name, &self.snap_dir, &self.wal_dir, None, self.reporter)?;

@@ -9,6 +9,8 @@ use go_flags::exit::Failure;
 
 use crate::{Reporter, fetch::file_error};
 
+pub(crate) const NO_HASH: &str = "snapshot missing hash but --skip-hash-check=false";
+
 const BUFFER_BYTES: usize = 1 << 20;
 
 /// A database is a whole number of sectors, so a remainder of 32 bytes is the hash.
@@ -91,7 +93,7 @@ pub fn verified(
             true => Ok(file),
             // Suggest --skip-hash-check only if the file is a complete database.
             false => Err(match Db::open(file) {
-                Ok(_) => Failure::error("snapshot missing hash but --skip-hash-check=false"),
+                Ok(_) => Failure::error(NO_HASH),
                 Err(error) => Failure::error(format!(
                     "{} is truncated or not a snapshot: {error}",
                     path.display()

@@ -15,10 +15,15 @@ use backup::{
 };
 use go_flags::exit::Failure;
 
-use crate::{Fetch, now_ms, record::Record};
+use crate::{
+    Fetch, Reporter, now_ms,
+    record::{JOIN_MS, Record},
+};
 
 /// How often a restore reads the records again after a concurrent restore has written one.
 const ATTEMPTS: usize = 3;
+/// How far the clock of the machine that chose a start revision may be ahead of this one's.
+const SKEW_MS: u64 = 60_000;
 
 pub struct NewMember<'a> {
     pub name: &'a str,
@@ -50,21 +55,51 @@ impl Start {
     /// Takes the revision that the operator has given. This creates no record. If the revision is that of a
     /// recorded restore, the member will be added to it, so that a later restore does not join a cluster
     /// that is complete.
-    pub fn given(fetch: &Fetch, member: &NewMember<'_>, revision: i64) -> Start {
-        let start = Start { revision, joined: None, record: None };
-        let Ok(Some(record)) = Record::newest_of(fetch, member.installation) else { return start };
-        if revision == record.start.revision && member.is_like(&record) && !record.has(member.name)
-        {
-            return Start::joining(&record);
+    pub fn given(fetch: &Fetch, catalog: &Catalog, member: &NewMember<'_>, revision: i64) -> Start {
+        let record = Record::newest_of(fetch, member.installation).ok().flatten();
+        let joins = |record: &&Record| {
+            revision == record.start.revision && member.is_like(record) && !record.has(member.name)
+        };
+        if let Some(record) = record.as_ref().filter(joins) {
+            return Start::joining(record);
         }
-        if revision <= record.start.revision {
-            (fetch.reporter.warn)(&format!(
-                "{record} already uses this or a higher start revision. If clients have used that \
-                 cluster, revisions will repeat: restore all members again, the first one without \
-                 --start-revision."
+        let used = match record.filter(|record| revision <= record.start.revision) {
+            Some(record) => Some(format!("{record} already uses this or a higher start revision")),
+            None if revision <= revisions::highest(catalog) => {
+                Some("the backup has higher revisions than the start revision".to_owned())
+            }
+            None => None,
+        };
+        let remedy = "restore all members again, the first one without --start-revision";
+        match used {
+            Some(used) => (fetch.reporter.warn)(&format!(
+                "{used}. If clients have used that cluster, revisions will repeat: {remedy}."
+            )),
+            None => Start::compare_with_clock(fetch.reporter, revision, true, remedy),
+        }
+        Start { revision, joined: None, record: None }
+    }
+
+    /// Warns about a start revision that the operator has determined, if revisions may fall because
+    /// other restores follow the clock. `may_be_shared` allows for one that another member's restore chose.
+    pub fn compare_with_clock(
+        reporter: Reporter,
+        revision: i64,
+        may_be_shared: bool,
+        remedy: &str,
+    ) {
+        let time_ms = now_ms();
+        let (before_ms, after_ms) = if may_be_shared { (JOIN_MS, SKEW_MS) } else { (0, 0) };
+        if revision < revisions::of_clock(time_ms.saturating_sub(before_ms)) {
+            (reporter.warn)(&format!(
+                "the restored cluster starts at revision {revision}, and clients that have seen a \
+                 higher one will miss changes. An earlier restore or recovery may have raised the \
+                 revision to as much as {}. To start above that, {remedy}.",
+                revisions::of_clock(time_ms)
             ));
+        } else if revision > revisions::of_clock(time_ms + after_ms) {
+            warn_if_ahead(reporter, Earlier { revision, time_ms });
         }
-        start
     }
 
     fn joining(record: &Record) -> Start {
@@ -143,7 +178,7 @@ impl Start {
                 Ok(false) => continue,
                 Err(error) => {
                     warn_unrecorded(fetch, &error);
-                    warn_if_ahead(fetch, record.start);
+                    warn_if_ahead(fetch.reporter, record.start);
                     None
                 }
             };
@@ -190,12 +225,12 @@ fn warn_unrecorded(fetch: &Fetch, error: &Failure) {
     (fetch.reporter.warn)(&format!("could not record this restore in object storage: {error}"));
 }
 
-fn warn_if_ahead(fetch: &Fetch, start: Earlier) {
+fn warn_if_ahead(reporter: Reporter, start: Earlier) {
     let lead = start.revision - revisions::of_clock(start.time_ms);
     if lead > 0 {
-        (fetch.reporter.warn)(&format!(
+        (reporter.warn)(&format!(
             "the start revision is ahead of this machine's clock. To keep revisions from repeating, \
-             give any later restore --bump-revision {}.",
+             give any later restore from a backup --bump-revision {}.",
             lead.saturating_add(1_000_000_000)
         ));
     }
@@ -206,7 +241,6 @@ mod tests {
     use std::sync::LazyLock;
 
     use super::*;
-    use crate::Reporter;
 
     fn empty_backup() -> (tempfile::TempDir, Fetch) {
         let directory = tempfile::tempdir().unwrap();
@@ -245,7 +279,10 @@ mod tests {
         let record = Record::newest(&fetch).unwrap().unwrap();
         let error = join(&unwritable, &record, first + 1).unwrap_err().to_string();
         assert!(error.contains(&format!("join it with --start-revision {first}.")), "{error}");
-        assert_eq!(Start::given(&unwritable, &member("b"), first).revision, first);
+        assert_eq!(
+            Start::given(&unwritable, &Catalog::default(), &member("b"), first).revision,
+            first
+        );
         assert_eq!(decide(&fetch, member("c")), Ok(first));
         assert!(decide(&fetch, member("c")).unwrap() > first);
     }
@@ -253,10 +290,10 @@ mod tests {
     #[test]
     fn only_a_missing_member_of_the_same_state_and_cluster_joins() {
         let (_directory, fetch) = empty_backup();
-        Start::given(&fetch, &member("a"), 1 << 50).finish(&fetch, "a");
+        Start::given(&fetch, &Catalog::default(), &member("a"), 1 << 50).finish(&fetch, "a");
         assert_eq!(fetch.list(""), Ok(Vec::new()));
         let first = decide(&fetch, member("a")).unwrap();
-        Start::given(&fetch, &member("b"), first).finish(&fetch, "b");
+        Start::given(&fetch, &Catalog::default(), &member("b"), first).finish(&fetch, "b");
         let second = decide(&fetch, member("b")).unwrap();
         let third = decide(&fetch, NewMember { state: "other", ..member("a") }).unwrap();
         let fourth = decide(&fetch, NewMember { state: "other", cluster: "other", ..member("c") });
@@ -271,7 +308,7 @@ mod tests {
         let drill = decide(&fetch, NewMember { cluster: "drill", installation, ..member("a") });
         assert!(drill.unwrap() > first);
         assert_eq!(decide(&fetch, member("b")), Ok(first));
-        assert!(Start::given(&fetch, &member("c"), first).joined.is_some());
+        assert!(Start::given(&fetch, &Catalog::default(), &member("c"), first).joined.is_some());
     }
 
     #[test]

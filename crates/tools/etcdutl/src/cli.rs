@@ -315,6 +315,12 @@ static RESTORE: Command = Command::new(
         Kind::Bool,
         "Ignore snapshot integrity hash value (required if copied from data directory)",
     ),
+    Flag::new(
+        "start-revision",
+        Kind::Text,
+        "Revision after which new revisions start, instead of --bump-revision: now for one above \
+             all earlier ones, or the number that the restore of the first member printed",
+    ),
     WAL_DIR,
 ]);
 
@@ -345,6 +351,15 @@ fn restore_snapshot(invocation: &Invocation) -> Result<String, CommandError> {
         return Err(Failure::bad_args(message).into());
     };
     let flags = &invocation.flags;
+    let start_revision = match flags.text("start-revision") {
+        "" => None,
+        "now" => Some(snapshot::StartRevision::Now),
+        text => {
+            let invalid = format!("invalid --start-revision {text:?}: expected now or a revision");
+            let revision = text.parse().ok().filter(|it| (1..i64::MAX / 2).contains(it));
+            Some(snapshot::StartRevision::At(revision.ok_or(Failure::bad_args(invalid))?))
+        }
+    };
     let _owner = snapshot::act_as_owner(&new_member(invocation));
     snapshot::restore(&snapshot::Restore {
         snapshot: path(snapshot),
@@ -352,6 +367,7 @@ fn restore_snapshot(invocation: &Invocation) -> Result<String, CommandError> {
         initial_mmap_bytes: flags.uint("initial-memory-map-size"),
         bump_revision: flags.uint("bump-revision"),
         mark_compacted: flags.bool("mark-compacted"),
+        start_revision,
         ..new_member(invocation)
     })?;
     Ok(String::new())

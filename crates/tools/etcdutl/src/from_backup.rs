@@ -62,12 +62,7 @@ pub(crate) fn restore(mut config: FromBackup) -> Result<String, Failure> {
     let creation = Creation::begin(&config.member)?;
     let restored = State::restore(&fetch, &plan, creation.scratch(), &mut |_| {})?;
     let state = restored.progress;
-    if let Some(revision) = config.start_revision.filter(|start| *start <= state.revision) {
-        return Err(Failure::bad_args(format!(
-            "invalid --start-revision {revision}: it must be greater than the restored revision, {}",
-            state.revision
-        )));
-    }
+    config.start_revision.map_or(Ok(()), |start| snapshot::check_start(start, state.revision))?;
     let membership = restored.members()?;
     let members = Vec::from_iter(membership.members().cloned());
     let v2 = v2store::Store::load(&*restored.backend.read()?)?;
@@ -86,7 +81,7 @@ pub(crate) fn restore(mut config: FromBackup) -> Result<String, Failure> {
         installation: &survey.own,
     };
     let start = match config.start_revision {
-        Some(revision) => Start::given(&fetch, &new, revision),
+        Some(revision) => Start::given(&fetch, &survey.catalog, &new, revision),
         None => Start::decide(&fetch, &survey.catalog, &new, config.bump_revision)?,
     };
     let revision = start.revision;

@@ -15,7 +15,8 @@ use backend::{
 };
 use datadir::{DataDir, describe_mark};
 use go_flags::{exit::Failure, progress::Step};
-use repair::tail;
+use repair::{log::Log, tail};
+use vfs::os::OsFs;
 
 use crate::exit::io;
 
@@ -73,6 +74,15 @@ pub(crate) fn newer_backend(path: &Path) -> Option<PathBuf> {
         .then(|| dir.snap().join(STORE_NAME))
 }
 
+/// Returns whether `path` is a database in a data dir, and has applied the last entry of its WAL.
+fn has_all_writes(path: &Path) -> bool {
+    let Some(root) = data_dir_of(path) else { return false };
+    let dir = DataDir::locate(&root, None).unwrap_or_else(|_| DataDir::new(&root, None));
+    let applied = read_cluster_buckets(path).and_then(|db| read_consistent(&*db.read()?));
+    let Ok(Some((index, _))) = applied else { return false };
+    Log::read(&OsFs, dir.wal()).is_ok_and(|log| log.last.index == index.0)
+}
+
 /// Returns advice on how to supply a WAL that was not found, or an empty string for any other
 /// error.
 pub(crate) fn missing_wal_advice(dir: &DataDir, error: &tail::Error) -> String {
@@ -109,6 +119,7 @@ pub(crate) fn file(path: &Path) -> Result<DbFile, Failure> {
     let file = restore::snapshot::open(path).and_then(|file| {
         let name = path.display();
         match Db::open(&file).map(|db| db.mark()) {
+            Ok(Some(_)) if has_all_writes(path) => return Ok(file),
             Err(error @ bbolt::Error::Placeholder) => {
                 return Err(Failure::error(format!("{name}: {error}")));
             }

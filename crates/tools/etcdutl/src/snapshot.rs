@@ -9,6 +9,6 @@ mod status;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use create::{Creation, Restore, act_as_owner, cluster};
+pub(crate) use create::{Creation, Restore, StartRevision, act_as_owner, check_start, cluster};
 pub(crate) use restore::restore;
 pub(crate) use status::status;

@@ -160,6 +160,40 @@ fn members_of_one_restore_agree_and_the_next_restore_starts_higher() -> Result<(
 }
 
 #[test]
+fn a_revision_that_may_fall_is_reported() -> Result<()> {
+    const ETCD_3_7: &str = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../../crates/storage/backend/src/bbolt/testdata/etcd-3.7.snap"
+    );
+    let directory = tempfile::tempdir()?;
+    let from = old_backup(directory.path())?;
+    let snapshot = |flags: &str| {
+        let (mut command, data_dir) = (Command::new(oxetcd()?), tempfile::tempdir()?);
+        command.args(["utl", "snapshot", "restore", ETCD_3_7, "--data-dir"]).arg(data_dir.path());
+        anyhow::Ok(printed(&command.args(flags.split_whitespace()).output()?))
+    };
+    for flags in ["", "--bump-revision 1000000000 --mark-compacted", "--start-revision 1000"] {
+        let output = snapshot(flags)?;
+        ensure!(output.contains("restore again with --start-revision now"), "{output}");
+    }
+    let first = snapshot("--start-revision now")?;
+    let start = number(&first, "other members with --start-revision ")?;
+    let both = first + &snapshot(&format!("--start-revision {start}"))?;
+    ensure!(!both.contains("Warning") && !both.contains("Error"), "{both}");
+    let ahead = snapshot(&format!("--bump-revision {} --mark-compacted", 2 * start))?;
+    ensure!(ahead.contains("ahead of this machine's clock"), "{ahead}");
+
+    for (flags, warning) in [
+        ("--revision 3 --start-revision 4 --data-dir low", "the backup has higher revisions"),
+        ("--start-revision 1000 --data-dir behind", "will miss changes"),
+    ] {
+        let output = restore(directory.path(), &format!("{from} {flags}"))?;
+        ensure!(output.contains(warning), "{output}");
+    }
+    Ok(())
+}
+
+#[test]
 fn a_drill_leaves_nothing_in_the_backup() -> Result<()> {
     let directory = tempfile::tempdir()?;
     let from = old_backup(directory.path())?;

@@ -19,6 +19,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use backup::revisions;
 use datadir::DataDir;
 use go_flags::{exit::Failure, progress::Step};
 use membership::Membership;
@@ -61,6 +62,16 @@ pub(crate) struct Restore {
     pub(crate) bump_revision: u64,
     /// Marks all revisions up to the newest as compacted.
     pub(crate) mark_compacted: bool,
+    /// An alternative to `bump_revision` and `mark_compacted`.
+    pub(crate) start_revision: Option<StartRevision>,
+}
+
+/// The revision after which the revisions of a restored cluster start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum StartRevision {
+    /// One above all that can have been served, by the clock.
+    Now,
+    At(i64),
 }
 
 /// Makes root create files as the owner of the data dir or, if that is new, of its nearest existing parent.
@@ -72,6 +83,16 @@ pub(crate) fn act_as_owner(config: &Restore) -> datadir::Acting {
 /// Returns the members of the new cluster, with the checks of a first start.
 pub(crate) fn cluster(config: &Restore) -> Result<Membership, Failure> {
     create::cluster(&config.name, &config.peer_urls, &config.initial_cluster, &config.token)
+}
+
+/// Fails unless a `--start-revision` is above the restored revision.
+pub(crate) fn check_start(start: i64, restored: i64) -> Result<(), Failure> {
+    if start > restored {
+        return Ok(());
+    }
+    Err(Failure::bad_args(format!(
+        "invalid --start-revision {start}: it must be greater than the restored revision, {restored}"
+    )))
 }
 
 /// A data dir that is being created. A member refuses to start on it until [`Creation::finish`].
@@ -86,6 +107,8 @@ pub(crate) struct Creation {
 pub(crate) struct Written {
     /// The revision of the source.
     pub(crate) revision: i64,
+    /// The revision of the restored cluster.
+    pub(crate) start: i64,
     pub(crate) cluster: Membership,
 }
 
@@ -141,15 +164,35 @@ impl Creation {
         source: &dyn Rows,
         v2: Option<&v2store::Store>,
     ) -> Result<Written, Failure> {
-        let cluster = cluster(config)?;
+        let now_ms = restore::now_ms();
+        let given = config.start_revision.map(|start| match start {
+            StartRevision::Now => revisions::above(0, None, now_ms),
+            StartRevision::At(revision) => revision,
+        });
+        // Members with different start revisions get different cluster IDs, and reject each other.
+        let token = given.map_or(config.token.clone(), |start| format!("{}/{start}", config.token));
+        let cluster = cluster(&Restore { token, ..config.clone() })?;
         let step = Step::begin("Checking the data");
-        let bump = |latest: i64| latest.saturating_add_unsigned(config.bump_revision);
-        let data = NewData::check(source, &cluster, (config.bump_revision > 0).then_some(bump))?;
+        let start =
+            |latest: i64| given.unwrap_or(latest.saturating_add_unsigned(config.bump_revision));
+        let is_raised = given.is_some() || config.bump_revision > 0;
+        let data = NewData::check(source, &cluster, is_raised.then_some(start))?;
         drop(step);
+        let above = revisions::above(data.revision, None, now_ms);
+        // The source has overtaken the clock. The IDs determine the file's layout, so it is read again.
+        if config.start_revision == Some(StartRevision::Now) && given != Some(above) {
+            let start_revision = Some(StartRevision::At(above));
+            return self.write(&Restore { start_revision, ..config.clone() }, source, v2);
+        }
+        given.map_or(Ok(()), |start| check_start(start, data.revision))?;
 
         let (snap_dir, wal_dir) = self.stage()?;
         data.write(&config.name, &snap_dir, &wal_dir, v2, REPORTER)?;
-        Ok(Written { revision: data.revision, cluster: cluster.clone() })
+        Ok(Written {
+            revision: data.revision,
+            start: start(data.revision),
+            cluster: cluster.clone(),
+        })
     }
 
     /// Puts the staged files in place. The rename fails rather than replace a `member` that has files.

@@ -96,8 +96,7 @@ pub(super) fn restore(
         }
         Err(Gap { why, loss }) => eprintln!(
             "Warning: {why}. It has {reached}. Any later write is missing, even if it was \
-             acknowledged. {loss}. If clients may have seen later revisions, restore with \
-             --bump-revision and --mark-compacted."
+             acknowledged. {loss}."
         ),
     }
     Ok(())

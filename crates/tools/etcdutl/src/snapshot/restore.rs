@@ -4,11 +4,11 @@ use std::path::Path;
 
 use backend::bbolt::Db;
 use go_flags::exit::Failure;
-use restore::copy::Rows;
+use restore::{Start, copy::Rows, flags::REPORTER};
 use serde_json::Value;
 
 use super::{
-    create::{Creation, Restore, Written, cluster},
+    create::{Creation, Restore, StartRevision, Written, cluster},
     from_backend,
     places::owner,
 };
@@ -17,7 +17,12 @@ use crate::{console, open};
 const PLACE: &str = "snapshot/restore.rs";
 
 pub(crate) fn restore(config: &Restore) -> Result<(), Failure> {
-    if (config.bump_revision > 0) != config.mark_compacted {
+    if config.start_revision.is_some() && config.bump_revision > 0 {
+        return Err(Failure::bad_args(
+            "--start-revision and --bump-revision cannot be used together",
+        ));
+    }
+    if config.start_revision.is_none() && (config.bump_revision > 0) != config.mark_compacted {
         let message = "--mark-compacted required if --revision-bump > 0";
         return Err(Failure::bad_args(message));
     }
@@ -26,8 +31,9 @@ pub(crate) fn restore(config: &Restore) -> Result<(), Failure> {
     log_places(config, &creation, "restoring snapshot");
     let write = |source: &dyn Rows, v2: Option<&v2store::Store>| {
         let written = creation.write(config, source, v2)?;
-        log_changes(config, &written);
+        log_changes(&written);
         log_places(config, &creation, "restored snapshot");
+        report_start(config, written.start);
         Ok(written.revision)
     };
     let backend = from_backend::file_of(&config.snapshot);
@@ -42,6 +48,14 @@ pub(crate) fn restore(config: &Restore) -> Result<(), Failure> {
     creation.finish(if is_of_member { owner(&config.snapshot) } else { 0 })
 }
 
+fn report_start(config: &Restore, start: i64) {
+    let remedy = "restore again with --start-revision now";
+    Start::compare_with_clock(REPORTER, start, config.start_revision.is_some(), remedy);
+    if config.start_revision == Some(StartRevision::Now) {
+        eprintln!("Restore any other members with --start-revision {start}");
+    }
+}
+
 fn log_places(config: &Restore, creation: &Creation, message: &str) {
     let text = |path: &Path| Value::from(path.display().to_string());
     let fields = [
@@ -54,16 +68,15 @@ fn log_places(config: &Restore, creation: &Creation, message: &str) {
     console::info(PLACE, message, &fields);
 }
 
-fn log_changes(config: &Restore, Written { revision, cluster }: &Written) {
-    if config.bump_revision > 0 {
-        let bumped = revision.saturating_add_unsigned(config.bump_revision);
+fn log_changes(Written { revision, start, cluster }: &Written) {
+    if start > revision {
         let fields = [
             ("latest-revision", (*revision).into()),
-            ("bump-amount", config.bump_revision.into()),
-            ("new-latest-revision", bumped.into()),
+            ("bump-amount", (start - revision).into()),
+            ("new-latest-revision", (*start).into()),
         ];
         console::info(PLACE, "bumping latest revision", &fields);
-        console::info(PLACE, "marking revision compacted", &[("revision", bumped.into())]);
+        console::info(PLACE, "marking revision compacted", &[("revision", (*start).into())]);
     }
     console::info(PLACE, "Trimming membership information from the backend...", &[]);
     for member in cluster.members() {

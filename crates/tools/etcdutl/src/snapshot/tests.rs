@@ -109,6 +109,27 @@ fn a_bump_starts_from_the_current_revision_even_if_no_row_has_it() {
 }
 
 #[test]
+fn a_start_revision_is_above_the_source_and_members_agree_only_on_the_same_one() {
+    let restored = |source: &[u8], start| {
+        let dir = given(source);
+        let start_revision = Some(start);
+        restore(&Restore { start_revision, skip_hash_check: true, ..config(dir.path()) })?;
+        let member = dir.path().join("data/member");
+        let owner = wal::Wal::owner(&vfs::os::OsFs, &member.join("wal")).unwrap();
+        let db = member.join("snap/db");
+        Ok::<_, go_flags::exit::Failure>((sum(&db).1, owner.cluster_id, fs::read(db).unwrap()))
+    };
+    let clock = backup::revisions::of_clock(::restore::now_ms());
+    let (start, cluster, _) = restored(ETCD_3_7, StartRevision::Now).unwrap();
+    assert!(start >= clock);
+    assert_eq!(restored(ETCD_3_7, StartRevision::At(start)).unwrap().1, cluster);
+    let (ahead, other, file) = restored(ETCD_3_7, StartRevision::At(2 * start)).unwrap();
+    assert!(ahead == 2 * start && other != cluster);
+    assert!(restored(&file, StartRevision::Now).unwrap().0 > ahead);
+    assert!(restored(ETCD_3_7, StartRevision::At(66)).is_err());
+}
+
+#[test]
 fn the_wal_of_a_restored_member_begins_with_its_membership() {
     let dir = given(ETCD_3_5);
     restore(&config(dir.path())).unwrap();
