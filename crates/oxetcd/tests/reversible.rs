@@ -124,3 +124,26 @@ fn the_steps_of_a_rollback_by_export_also_work_before_finalizing() {
     member.check("utl export --data-dir data --target-version 3.5", 0, "etcd 3.5");
     assert!(member.path("data/member/snap/oxetcd.exported").exists());
 }
+
+#[test]
+fn a_restore_from_a_backup_keeps_a_migration_reversible() {
+    for release in ["3.5", "3.7"] {
+        let storage = tempfile::tempdir().unwrap();
+        let url = format!("file://{}", storage.path().display());
+        let mut member = reversible_to(release);
+        member.restart_with(&["--backup-url", &url]);
+        member.check("ctl backup now", 0, "completed");
+        member.kill();
+        fs::remove_dir_all(member.path("data")).unwrap();
+        member.check(
+            &format!("utl restore --from {url} --data-dir data"),
+            0,
+            "restored revision 2",
+        );
+        // Only data that etcd may have to read is written in its format.
+        assert_eq!(member.path("data/member/snap/oxetcd").exists(), release == "3.7");
+        member.restart_with(&["--reversible-to", release]);
+        await_claim(&member, release, 1);
+        member.check("ctl get a", 0, "kept");
+    }
+}

@@ -1,7 +1,7 @@
 //! Writes the files with which a member of a restored cluster first starts.
 //!
 //! ```text
-//! member/snap/db                  the data, with the members of the new cluster
+//! member/snap/db                  the data, with the members of the new cluster; see also `crate::direct`
 //! member/snap/<term>-<n>.snap     the same members for releases up to 3.6
 //! member/wal/0-0.wal              an entry per member, all committed, and a snapshot at the last
 //! ```
@@ -67,7 +67,6 @@ pub fn installation(cluster: &Membership) -> Installation {
 pub struct NewData<'a> {
     /// The revision of the source.
     pub revision: i64,
-    cluster: &'a Membership,
     copy: Copy<'a>,
     /// The alarms that are dropped.
     alarms: Vec<(Bytes, AlarmMember)>,
@@ -77,7 +76,7 @@ impl<'a> NewData<'a> {
     /// Reads all of `source`. `bump` maps its revision to the higher one at which `cluster` starts.
     pub fn check(
         source: &'a dyn Rows,
-        cluster: &'a Membership,
+        cluster: &Membership,
         bump: Option<impl FnOnce(i64) -> i64>,
     ) -> Result<NewData<'a>, Failure> {
         let mut revision = compacted_revision(source)?;
@@ -90,23 +89,36 @@ impl<'a> NewData<'a> {
             Ok(())
         })?;
         copy.edits = edits(cluster, bump.map(|bump| bump(revision)), &alarms)?;
-        Ok(NewData { revision, cluster, copy, alarms })
+        Ok(NewData { revision, copy, alarms })
     }
 
-    /// Writes and syncs the files of the member `name`. The caller creates and syncs `snap_dir` and
-    /// the parent of `wal_dir`. `v2` has the keys of the v2 API, which a snapshot file lacks.
-    pub fn write(
+    /// Writes and syncs the member's files. `v2` has the keys of the v2 API, which a snapshot file lacks.
+    pub fn write(&self, files: &NewFiles<'_>, v2: Option<&v2store::Store>) -> Result<(), Failure> {
+        self.copy.write(&files.snap_dir.join("db"), files.reporter)?;
+        files.complete(v2, &self.alarms)
+    }
+}
+
+/// The member whose files a restore writes. The caller creates and syncs `snap_dir` and the parent of
+/// `wal_dir`.
+pub struct NewFiles<'a> {
+    pub name: &'a str,
+    pub cluster: &'a Membership,
+    pub snap_dir: &'a Path,
+    pub wal_dir: &'a Path,
+    pub reporter: Reporter,
+}
+
+impl NewFiles<'_> {
+    /// Writes the WAL and the `.snap` file that belong to the data, and reports the dropped alarms.
+    pub(crate) fn complete(
         &self,
-        name: &str,
-        snap_dir: &Path,
-        wal_dir: &Path,
         v2: Option<&v2store::Store>,
-        reporter: Reporter,
+        alarms: &[(Bytes, AlarmMember)],
     ) -> Result<(), Failure> {
-        self.copy.write(&snap_dir.join("db"), reporter)?;
-        write_wal(name, self.cluster, snap_dir, wal_dir, v2)?;
-        for (_, alarm) in &self.alarms {
-            (reporter.warn)(&format!(
+        write_wal(self.name, self.cluster, self.snap_dir, self.wal_dir, v2)?;
+        for (_, alarm) in alarms {
+            (self.reporter.warn)(&format!(
                 "dropped the {} alarm of member {}, which is not in the restored cluster",
                 alarm.alarm().as_str_name(),
                 MemberId(alarm.member_id)
@@ -116,7 +128,23 @@ impl<'a> NewData<'a> {
     }
 }
 
-/// Returns the changes that make the data that of the new cluster, without `alarms`.
+/// Returns the operations that make data without members that of the new cluster, without `alarms`.
+pub(crate) fn changes(
+    cluster: &Membership,
+    start: Option<i64>,
+    alarms: &[(Bytes, AlarmMember)],
+) -> Result<Vec<Op>, Failure> {
+    let delete = |(key, _): &(Bytes, _)| Op::Delete { bucket: Bucket::Alarm, key: key.clone() };
+    let mut ops = Vec::from_iter(alarms.iter().map(delete));
+    ops.extend(cluster.members().map(|m| schema::members::put(m.id, member_to_json(m).into())));
+    ops.extend(meta::put_consistent(RaftIndex(cluster.members().count() as u64), Term(TERM)));
+    if let Some(start) = start {
+        ops.extend(bump(start)?);
+    }
+    Ok(ops)
+}
+
+/// Returns the [`changes`] for a copy, which also drops the old members.
 fn edits(
     cluster: &Membership,
     start: Option<i64>,
@@ -127,14 +155,7 @@ fn edits(
         (bucket.name().into(), Edit { clear, ..Edit::default() })
     };
     let mut edits: BTreeMap<Vec<u8>, Edit> = etcd_buckets().map(edit).collect();
-    let delete = |(key, _): &(Bytes, _)| Op::Delete { bucket: Bucket::Alarm, key: key.clone() };
-    let mut ops = Vec::from_iter(alarms.iter().map(delete));
-    ops.extend(cluster.members().map(|m| schema::members::put(m.id, member_to_json(m).into())));
-    ops.extend(meta::put_consistent(RaftIndex(cluster.members().count() as u64), Term(TERM)));
-    if let Some(start) = start {
-        ops.extend(bump(start)?);
-    }
-    for op in ops {
+    for op in changes(cluster, start, alarms)? {
         let edit = edits.entry(op.bucket().name().into()).or_default();
         match op {
             Op::Put { key, value, .. } => edit.put(key, value),
@@ -146,7 +167,7 @@ fn edits(
 }
 
 /// Returns the alarms that name no member of `cluster`, each with its stored key. They would block writes.
-fn alarms_of_others(
+pub(crate) fn alarms_of_others(
     source: &dyn Rows,
     cluster: &Membership,
 ) -> Result<Vec<(Bytes, AlarmMember)>, Failure> {

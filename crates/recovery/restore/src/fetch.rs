@@ -56,7 +56,7 @@ impl Fault {
         }
     }
 
-    fn of_read(object: Object, error: io::Error) -> Fault {
+    pub(crate) fn of_read(object: Object, error: io::Error) -> Fault {
         match error.downcast() {
             Ok(error) => Fault::of_bucket(object, &error),
             Err(error) => Fault::Fatal(Failure::error(format!("{object}: {error}"))),
@@ -238,13 +238,12 @@ impl Fetch {
         reader.map_err(|error| Fault::of_bucket(name, &error))
     }
 
-    /// Writes the snapshot of the plan's full backup to a file, and returns its metadata.
-    pub(crate) fn snapshot(
+    /// Lets `consume` read the snapshot of the plan's full backup, and then verifies its checksum.
+    pub(crate) fn full_backup<T>(
         &self,
         plan: &Plan,
-        mut file: &File,
-        path: &Path,
-    ) -> Result<Info, Fault> {
+        consume: impl FnOnce(&Info, Object, &mut dyn Read) -> Result<T, Fault>,
+    ) -> Result<(Info, T), Fault> {
         let info = self.info(plan)?;
         let name = Object::Snapshot(plan.timeline, plan.full_backup);
         let _inside = self.runtime.enter();
@@ -252,33 +251,49 @@ impl Fetch {
         let progress = (self.reporter.begin)("downloading the full backup", reader.bytes());
         let mut source =
             Summed { source: Blocking::new(reader), sum: Context::new(&SHA256), progress };
-        let mut opener = Opener::new(&self.keys, &mut source, SNAPSHOT_BYTES_MAX)
+        let opener = Opener::new(&self.keys, &mut source, SNAPSHOT_BYTES_MAX)
             .map_err(|error| Fault::of_bucket(name, &error))?;
-        let emptied = file.set_len(0).and_then(|()| file.rewind());
-        emptied.map_err(|error| file_error("truncate", path, &error))?;
-        let (mut buffer, mut end) = (vec![0; WriteBehind::STEP_BYTES], 0);
-        let mut behind = match self.cancel {
-            Some(_) => WriteBehind::paced(info.bytes),
-            None => WriteBehind::new(info.bytes),
-        };
-        loop {
-            self.check_cancelled()?;
-            let read = opener.read(&mut buffer).map_err(|error| Fault::of_read(name, error))?;
-            if read == 0 {
-                break;
-            }
-            end += read as u64;
-            let written = file.write_all(&buffer[..read]).and_then(|()| behind.wrote(file, end));
-            written.map_err(|error| file_error("write", path, &error))?;
-        }
-        drop(opener);
+        let mut opened = io::BufReader::with_capacity(WriteBehind::STEP_BYTES, opener);
+        let consumed = consume(&info, name, &mut opened)?;
+        io::copy(&mut opened, &mut io::sink()).map_err(|error| Fault::of_read(name, error))?;
+        drop(opened);
         let sum = go_text::hex::encode(source.sum.finish().as_ref());
         match sum == info.sha256 {
-            true => Ok(info),
+            true => Ok((info, consumed)),
             false => Err(Fault::Corrupt(format!(
                 "{name}: the stored object does not match its checksum"
             ))),
         }
+    }
+
+    /// Writes the snapshot of the plan's full backup to a file, and returns its metadata.
+    pub(crate) fn snapshot(
+        &self,
+        plan: &Plan,
+        mut file: &File,
+        path: &Path,
+    ) -> Result<Info, Fault> {
+        let save = |info: &Info, name: Object, reader: &mut dyn Read| -> Result<(), Fault> {
+            let emptied = file.set_len(0).and_then(|()| file.rewind());
+            emptied.map_err(|error| file_error("truncate", path, &error))?;
+            let (mut buffer, mut end) = (vec![0; WriteBehind::STEP_BYTES], 0);
+            let mut behind = match self.cancel {
+                Some(_) => WriteBehind::paced(info.bytes),
+                None => WriteBehind::new(info.bytes),
+            };
+            loop {
+                self.check_cancelled()?;
+                let read = reader.read(&mut buffer).map_err(|error| Fault::of_read(name, error))?;
+                if read == 0 {
+                    return Ok(());
+                }
+                end += read as u64;
+                let written =
+                    file.write_all(&buffer[..read]).and_then(|()| behind.wrote(file, end));
+                written.map_err(|error| file_error("write", path, &error))?;
+            }
+        };
+        self.full_backup(plan, save).map(|(info, ())| info)
     }
 
     /// Starts to download a small object.

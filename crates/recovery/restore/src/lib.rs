@@ -8,6 +8,8 @@
 
 pub mod copy;
 pub mod create;
+mod digested;
+pub mod direct;
 mod fetch;
 pub mod flags;
 mod layered;

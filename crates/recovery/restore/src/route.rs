@@ -22,7 +22,7 @@ const DOWNLOAD_BYTES_MAX: u64 = 8 << 20;
 
 /// A plan that is revised as objects turn out to be missing or corrupt.
 pub(crate) struct Route<'a> {
-    fetch: &'a Fetch,
+    pub(crate) fetch: &'a Fetch,
     pub(crate) plan: Plan,
     /// The entry that the original plan led to. No revised plan may end before it.
     end: RaftIndex,
@@ -51,13 +51,13 @@ impl<'a> Route<'a> {
     }
 
     /// Reads the plan's full backup, or else the newest older one that leads to the same state.
-    fn read_full_backup(
+    pub(crate) fn read_full_backup<T>(
         &mut self,
-        read: impl Fn(&Fetch, &Plan) -> Result<Info, Fault>,
-    ) -> Result<Info, Failure> {
+        read: impl Fn(&Fetch, &Plan) -> Result<T, Fault>,
+    ) -> Result<T, Failure> {
         loop {
             let (why, contents) = match read(self.fetch, &self.plan) {
-                Ok(info) => return Ok(info),
+                Ok(read) => return Ok(read),
                 Err(fault) => self.list_again(fault)?,
             };
             match contents.full_backups.range(..self.plan.full_backup).next_back() {

@@ -16,8 +16,9 @@ use go_flags::exit::Failure;
 use membership::Membership;
 
 use crate::{
-    Fetch, NewMember, Reporter, Source, Start, State,
-    create::{self, NewData},
+    Fetch, NewMember, Reporter, Source, Start,
+    create::{self, NewFiles},
+    direct::{self, Loaded},
     fetch::file_error,
     now_ms,
     record::Record,
@@ -59,11 +60,11 @@ impl Founder {
             Source::Copy { url, target, timeline } => {
                 self.copy_backup(url, &select(*target, *timeline), scratch.path())
             }
-            Source::File(path) => self.restore_snapshot(path),
+            Source::File(path) => self.restore_snapshot(path, scratch.path()),
             Source::Object { url, name } => {
                 let path = scratch.path().join("download");
                 Fetch::open(url, None, self.reporter)?.save(name, &path)?;
-                self.restore_snapshot(&path)
+                self.restore_snapshot(&path, scratch.path())
             }
         };
         restored.map(Some)
@@ -89,7 +90,7 @@ impl Founder {
         Err(Failure::error(format!("the backup at {} holds data: {remedy}", fetch.bucket)))
     }
 
-    fn restore_snapshot(&self, path: &Path) -> Result<String, Failure> {
+    fn restore_snapshot(&self, path: &Path, scratch: &Path) -> Result<String, Failure> {
         let file = snapshot::verified(snapshot::open(path)?, path, false, self.reporter);
         let db = Db::open(file.map_err(|error| match error.message == snapshot::NO_HASH {
             true => Failure::error(format!(
@@ -100,9 +101,8 @@ impl Founder {
             false => error,
         })?)?;
         let bump = |latest: i64| revisions::above(latest, None, now_ms());
-        let data = NewData::check(&db, &self.cluster, Some(bump))?;
-        data.write(&self.name, &self.snap_dir, &self.wal_dir, None, self.reporter)?;
-        Ok(format!("revision {} of the snapshot", data.revision))
+        let revision = direct::write_snapshot(&db, scratch, &self.files(), bump)?;
+        Ok(format!("revision {revision} of the snapshot"))
     }
 
     /// Restores the cluster's own backup, and records that there.
@@ -113,8 +113,8 @@ impl Founder {
         if selection.target != Target::Latest || selection.timeline.is_some() {
             survey.check_unspent(selection, &Record::all(&fetch)?).map_err(Failure::error)?;
         }
-        let (timeline, state) = self.load(&fetch, &mut survey, selection, scratch)?;
-        let point = format!("--timeline {timeline} --index {}", state.progress.index);
+        let (timeline, loaded) = self.load(&fetch, &mut survey, selection, scratch)?;
+        let point = format!("--timeline {timeline} --index {}", loaded.state.progress.index);
         let member = NewMember {
             name: &self.name,
             state: &point,
@@ -129,7 +129,7 @@ impl Founder {
                 fetch.bucket
             )));
         }
-        let described = self.write(state, start.revision)?;
+        let described = self.write(loaded, start.revision)?;
         if !start.name_successor(&fetch, &mut survey, timeline, self.cluster.cluster_id) {
             (self.reporter.warn)(
                 "this cluster does not continue the backup, and will report a conflict. That is \
@@ -151,8 +151,8 @@ impl Founder {
     ) -> Result<String, Failure> {
         let fetch = self.open(url)?;
         let mut survey = fetch.survey(self.installation.clone())?;
-        let (_, state) = self.load(&fetch, &mut survey, selection, scratch)?;
-        self.write(state, revisions::start(&survey.catalog, fetch.last_restore()?, now_ms()))
+        let (_, loaded) = self.load(&fetch, &mut survey, selection, scratch)?;
+        self.write(loaded, revisions::start(&survey.catalog, fetch.last_restore()?, now_ms()))
     }
 
     fn open(&self, url: &str) -> Result<Fetch, Failure> {
@@ -165,23 +165,26 @@ impl Founder {
         survey: &mut Survey,
         selection: &Selection,
         scratch: &Path,
-    ) -> Result<(Timeline, State), Failure> {
+    ) -> Result<(Timeline, Loaded), Failure> {
         let plan = fetch.plan_for(survey, selection).map_err(|error| {
             Failure::error(format!("{error}\n--restore-from takes {}", Source::FORMS))
         })?;
-        let state = State::restore(fetch, &plan, scratch, &mut |_| {})?;
-        for object in &state.corrupt {
+        let loaded = Loaded::restore(fetch, &plan, scratch)?;
+        for object in &loaded.state.corrupt {
             (self.reporter.warn)(&format!("skipped: {object}"));
         }
-        survey.learn(plan.timeline, create::installation(&state.members()?));
-        Ok((plan.timeline, state))
+        survey.learn(plan.timeline, create::installation(&loaded.state.members()?));
+        Ok((plan.timeline, loaded))
     }
 
-    fn write(&self, state: State, start: i64) -> Result<String, Failure> {
-        let rows = &*state.backend;
-        let v2 = v2store::Store::load(&*rows.read()?)?;
-        let data = NewData::check(&rows, &self.cluster, Some(|_: i64| start))?;
-        data.write(&self.name, &self.snap_dir, &self.wal_dir, Some(&v2), self.reporter)?;
-        Ok(format!("revision {} as of {}", state.progress.revision, Moment(state.progress.time_ms)))
+    fn write(&self, loaded: Loaded, start: i64) -> Result<String, Failure> {
+        let progress = loaded.state.progress;
+        loaded.write(&self.files(), start)?;
+        Ok(format!("revision {} as of {}", progress.revision, Moment(progress.time_ms)))
+    }
+
+    fn files(&self) -> NewFiles<'_> {
+        let Founder { name, cluster, snap_dir, wal_dir, reporter, .. } = self;
+        NewFiles { name, cluster, snap_dir, wal_dir, reporter: *reporter }
     }
 }

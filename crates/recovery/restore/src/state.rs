@@ -13,6 +13,7 @@ use backend::{
     engine::{DbFile, LmdbBackend, LmdbOptions},
 };
 use backup::{
+    info::Info,
     plan::{Plan, Selection},
     replay::{self, Change, Replay, ReplayError},
     segment::SAMPLING_MS,
@@ -119,7 +120,18 @@ impl State {
                 error => error.is_corruption(),
             });
         })??);
+        drop(loading);
+        State::replay(route, &info, backend, observe)
+    }
 
+    /// Verifies the full backup in `backend`, and applies the rest of the plan to it.
+    pub(crate) fn replay(
+        mut route: Route<'_>,
+        info: &Info,
+        backend: Arc<dyn Backend>,
+        observe: &mut dyn FnMut(&Change<'_>),
+    ) -> Result<State, Failure> {
+        let fetch = route.fetch;
         let failed = |error: ReplayError| {
             fetch.note_corruption(error.is_corruption());
             match error {
@@ -136,7 +148,6 @@ impl State {
             let message = format!("the full backup has hash {found:08x}, expected {expected:08x}");
             return Err(Failure::error(message));
         }
-        drop(loading);
         route.apply(&mut replay, observe)?;
         let progress = replay.finish().map_err(failed)?;
         if let Some(before) = progress.coarse_after {

@@ -53,6 +53,7 @@ impl Member {
         let initialized = wal::Wal::exists(&*settings.fs, &settings.wal_dir);
         startup_log::announce(&settings.config, settings.limits.cpus, initialized.unwrap_or(false));
         let is_corrupt = self_heal::prepare(settings, &client, peer, clients).await?;
+        crate::seed::prepare_reversible(settings)?;
         let takeover = bootstrap::prepare(settings).inspect_err(log_bootstrap_failure)?;
         let started = Member::open(settings, dial, client, is_corrupt).await;
         match (&started, takeover) {

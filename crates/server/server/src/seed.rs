@@ -6,7 +6,8 @@ use anyhow::{Context, Result, anyhow, ensure};
 use backup::succession::Installation;
 use datadir::{DataDir, Note, Staged};
 use membership::InitialCluster;
-use restore::{Founder, Reporter, Source};
+use repair::log::Log;
+use restore::{Founder, Reporter, Source, create::TERM};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, timeout};
 use wal::Wal;
@@ -76,6 +77,22 @@ pub(crate) fn check(settings: &Settings) -> Result<()> {
     );
     tracing::warn!("--restore-from has no effect now that the member has data, and can be unset");
     Ok(())
+}
+
+/// Honours `--reversible-to` at the first start on a backend that a restore has written.
+pub(crate) fn prepare_reversible(settings: &Settings) -> Result<()> {
+    let dir = settings.dir();
+    let is_unused = |log: Log<'_>| log.term == TERM && log.first > 0 && log.first == log.last.index;
+    let is_due = !settings.config.reversible_to().is_empty()
+        && !dir.is_reversible()
+        && dir.has_current_backend()
+        && dir.roster().is_empty()
+        && Log::read(&*settings.fs, dir.wal()).is_ok_and(is_unused);
+    if !is_due {
+        return Ok(());
+    }
+    let converted = restore::direct::convert_for_etcd(&dir.snap()).map_err(anyhow::Error::msg);
+    converted.context("failed to write the restored data in etcd's format for --reversible-to")
 }
 
 /// Removes the restored database once the member has started on its import. An earlier process may

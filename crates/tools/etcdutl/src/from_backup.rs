@@ -1,11 +1,5 @@
 //! `etcdutl restore`: creates a data directory from a continuous backup, with the state at a point in time.
 //!
-//! ```text
-//! DIR/.restoring/db       the snapshot of the full backup
-//! DIR/.restoring/store    the changes to it by the later entries
-//! DIR/.restoring/member   made from these two, and then renamed
-//! ```
-//!
 //! The work is done inside the data directory, which may be the only writable volume. The working directory
 //! is removed at the end, also after a failure. A member refuses to start while it marks an unfinished restore.
 
@@ -21,9 +15,12 @@ use backup::{
     succession::Installation,
 };
 use go_flags::{exit::Failure, progress::warn};
-use restore::{Fetch, NewMember, Start, State, create::installation, flags::REPORTER};
+use restore::{Fetch, NewMember, Start, create::installation, direct::Loaded, flags::REPORTER};
 
 use crate::snapshot::{self, Creation};
+
+const KEEP_REVERSIBLE: &str = "To keep a migration from etcd 3.7 reversible, start the members with \
+                               ETCD_REVERSIBLE_TO=3.7.\n";
 
 /// What to restore, and as which member.
 #[derive(Clone, Debug)]
@@ -38,7 +35,7 @@ pub(crate) struct FromBackup {
     pub(crate) bump_revision: u64,
     /// Whether only to describe the restore.
     pub(crate) dry_run: bool,
-    /// The member to create. Its revision settings are filled in here.
+    /// The member to create.
     pub(crate) member: snapshot::Restore,
     /// Whether `--name` was given.
     pub(crate) has_name: bool,
@@ -60,12 +57,11 @@ pub(crate) fn restore(mut config: FromBackup) -> Result<String, Failure> {
         return dry_run(&fetch, &plan, config);
     }
     let creation = Creation::begin(&config.member)?;
-    let restored = State::restore(&fetch, &plan, creation.scratch(), &mut |_| {})?;
-    let state = restored.progress;
+    let restored = Loaded::restore(&fetch, &plan, creation.scratch())?;
+    let state = restored.state.progress;
     config.start_revision.map_or(Ok(()), |start| snapshot::check_start(start, state.revision))?;
-    let membership = restored.members()?;
+    let membership = restored.state.members()?;
     let members = Vec::from_iter(membership.members().cloned());
-    let v2 = v2store::Store::load(&*restored.backend.read()?)?;
     if !config.has_membership {
         members::adopt(&mut config.member, config.has_name, &members)?;
     }
@@ -92,25 +88,25 @@ pub(crate) fn restore(mut config: FromBackup) -> Result<String, Failure> {
         );
     }
     let member = snapshot::Restore {
-        bump_revision: u64::try_from(revision.saturating_sub(state.revision)).unwrap_or(0),
-        mark_compacted: true,
         // Members that differ in state or start revision get different cluster IDs, and reject each other.
         token: format!("{}/{}/{}/{revision}", config.member.token, plan.timeline, state.index),
         ..config.member.clone()
     };
-    let id = snapshot::cluster(&member)?.cluster_id;
-    creation.write(&member, &&*restored.backend, Some(&v2))?;
+    let cluster = snapshot::cluster(&member)?;
+    let id = cluster.cluster_id;
+    let skipped: String =
+        restored.state.corrupt.iter().map(|of| format!("skipped: {of}\n")).collect();
+    let is_for_etcd =
+        creation.stage(&member.name, &cluster, |files| restored.write(files, revision))?;
     if config.start_revision.is_none() {
         start.name_successor(&fetch, &mut survey, plan.timeline, id);
     }
-    let skipped: String = restored.corrupt.iter().map(|of| format!("skipped: {of}\n")).collect();
-    drop(restored);
     creation.finish(0)?;
     start.finish(&fetch, &member.name);
     Ok(format!(
         "{}{skipped}restored revision {} as of {}; entries replayed after the full backup: \
          {}; hashes verified: {}\nrestored member {} of {}\nnew cluster ID {}\n\
-         new revisions start after {revision}\n{}{}",
+         new revisions start after {revision}\n{}{}{}",
         describe(&plan, &members::names(&members)),
         state.revision,
         Moment(state.time_ms),
@@ -121,6 +117,7 @@ pub(crate) fn restore(mut config: FromBackup) -> Result<String, Failure> {
         id,
         start.joined.map_or(String::new(), |restore| format!("this member belongs to {restore}\n")),
         next_steps(&config, &point, revision, backup_advice(&survey.catalog, id)),
+        if is_for_etcd { "" } else { KEEP_REVERSIBLE },
     ))
 }
 

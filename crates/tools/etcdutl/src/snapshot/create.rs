@@ -25,7 +25,7 @@ use go_flags::{exit::Failure, progress::Step};
 use membership::Membership;
 use restore::{
     copy::Rows,
-    create::{self, NewData},
+    create::{self, NewData, NewFiles},
     flags::REPORTER,
 };
 
@@ -138,8 +138,13 @@ impl Creation {
         self.scratch.path.join("member")
     }
 
-    /// Returns the directories for the member's files: its `snap`, which this creates, and its WAL.
-    pub(crate) fn stage(&self) -> Result<(PathBuf, PathBuf), Failure> {
+    /// Prepares the directories for the member's files, and lets `write` fill them.
+    pub(crate) fn stage<T>(
+        &self,
+        name: &str,
+        cluster: &Membership,
+        write: impl FnOnce(&NewFiles<'_>) -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
         let Places { data_dir, wal_dir, wal_in_member, .. } = &self.places;
         // The directories may have changed while the data was read.
         Places::of(data_dir, Some(wal_dir))?;
@@ -154,7 +159,13 @@ impl Creation {
         let snap_dir = self.staged().join("snap");
         make_dir(&snap_dir)?;
         wal_dir.parent().map_or(Ok(()), make_dir)?;
-        Ok((snap_dir, wal_dir))
+        write(&NewFiles {
+            name,
+            cluster,
+            snap_dir: &snap_dir,
+            wal_dir: &wal_dir,
+            reporter: REPORTER,
+        })
     }
 
     /// Stages the member's files in etcd's format. `v2` has the keys of the v2 API, which a snapshot file lacks.
@@ -186,13 +197,8 @@ impl Creation {
         }
         given.map_or(Ok(()), |start| check_start(start, data.revision))?;
 
-        let (snap_dir, wal_dir) = self.stage()?;
-        data.write(&config.name, &snap_dir, &wal_dir, v2, REPORTER)?;
-        Ok(Written {
-            revision: data.revision,
-            start: start(data.revision),
-            cluster: cluster.clone(),
-        })
+        self.stage(&config.name, &cluster, |files| data.write(files, v2))?;
+        Ok(Written { revision: data.revision, start: start(data.revision), cluster })
     }
 
     /// Puts the staged files in place. The rename fails rather than replace a `member` that has files.

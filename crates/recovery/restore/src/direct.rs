@@ -1,0 +1,234 @@
+//! Restores straight into a member's backend: a full backup is imported while it is downloaded, the
+//! later entries are applied there, and the directory is renamed. Each value is written once.
+//!
+//! Data whose cluster version is below 3.7 is written in etcd's format instead, because it is that of
+//! a reversible migration.
+
+use std::{
+    collections::BTreeMap,
+    fs::{self, File},
+    ops::ControlFlow,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use backend::{
+    Backend, Bucket, Error, Op,
+    bbolt::{self, Db},
+    engine::{DB_NAME, DbFile, EXPORTED_NAME, LmdbBackend, LmdbOptions, STORE_NAME},
+    image::{self, Stream},
+    placeholder,
+    schema::revision,
+};
+use backup::{info::Info, plan::Plan};
+use bytes::Bytes;
+use go_flags::exit::Failure;
+use membership::Membership;
+use repair::export::{NEWEST, release_of};
+use vfs::os::OsFs;
+
+use crate::{
+    Fetch, Reporter, State,
+    copy::Copy,
+    create::{self, NewData, NewFiles},
+    digested::{self, Digested, Digests},
+    fetch::{Fault, file_error},
+    route::Route,
+};
+
+/// A restored state in a backend that can become a member's.
+pub struct Loaded {
+    pub state: State,
+    store: PathBuf,
+}
+
+impl Loaded {
+    /// Follows a plan in `directory`, which must be on the member's file system. Fails if a hash
+    /// differs from the one that the members recorded.
+    pub fn restore(fetch: &Fetch, plan: &Plan, directory: &Path) -> Result<Loaded, Failure> {
+        let path = directory.join(STORE_NAME);
+        let store = LmdbBackend::open(&path, LmdbOptions::default())?;
+        let mut route = Route::new(fetch, plan);
+        let (info, digests) =
+            route.read_full_backup(|fetch, plan| import(fetch, plan, &store, directory))?;
+        let state =
+            State::replay(route, &info, Arc::new(Digested { store, digests }), &mut |_| {})?;
+        Ok(Loaded { state, store: path })
+    }
+
+    /// Writes the files of a member whose revisions start after `start`. Returns whether they are in
+    /// etcd's format.
+    pub fn write(self, files: &NewFiles<'_>, start: i64) -> Result<bool, Failure> {
+        let backend = &*self.state.backend;
+        let is_for_etcd = is_reversible(backend)?;
+        if is_for_etcd {
+            let v2 = v2store::Store::load(&*backend.read()?)?;
+            NewData::check(&backend, files.cluster, Some(|_: i64| start))?
+                .write(files, Some(&v2))?;
+        } else {
+            install(backend, &self.store, files, start)?;
+        }
+        Ok(is_for_etcd)
+    }
+}
+
+/// Writes the files of a member from a snapshot, and returns the snapshot's revision. `start` maps
+/// that to the member's.
+pub(crate) fn write_snapshot(
+    db: &Db<DbFile>,
+    directory: &Path,
+    files: &NewFiles<'_>,
+    start: impl FnOnce(i64) -> i64,
+) -> Result<i64, Failure> {
+    if is_reversible(&image::cluster_buckets(db)?)? {
+        let data = NewData::check(db, files.cluster, Some(start))?;
+        data.write(files, None)?;
+        return Ok(data.revision);
+    }
+    let path = directory.join(STORE_NAME);
+    let store = LmdbBackend::open(&path, LmdbOptions::default())?;
+    backup::replay::fill(&store, db)?;
+    backend::schema::meta::check_storage_version(&*store.read()?)?;
+    let revision = mvcc::revision_of(&*store.read()?, 0)?;
+    install(&store, &path, files, start(revision))?;
+    Ok(revision)
+}
+
+/// Replaces the backend of a restored member that has never run with etcd's database, which its start
+/// then takes over. After a crash, either of them is complete.
+pub fn convert_for_etcd(snap_dir: &Path) -> Result<(), Failure> {
+    let (store, unfinished) = (snap_dir.join(STORE_NAME), snap_dir.join("tmp-restored-db"));
+    let backend = LmdbBackend::open(&store, LmdbOptions::default())?;
+    // If a leftover cannot be removed, creating the file reports it.
+    let _ = fs::remove_file(&unfinished);
+    let rows: &dyn Backend = &backend;
+    Copy::plan(Some(&rows), BTreeMap::new())?.write(&unfinished, Reporter::SILENT)?;
+    drop(backend);
+    rename(&unfinished, snap_dir, DB_NAME)?;
+    rename(&store, snap_dir, EXPORTED_NAME)
+}
+
+fn is_reversible(backend: &dyn Backend) -> Result<bool, Failure> {
+    let members = Membership::load(&*backend.read()?, Default::default(), 0)?;
+    Ok(members.cluster_version().is_some() && release_of(&members) < NEWEST)
+}
+
+/// Fills `store` with the plan's full backup. One that cannot be imported as it arrives is downloaded
+/// again, into a file.
+fn import(
+    fetch: &Fetch,
+    plan: &Plan,
+    store: &LmdbBackend,
+    directory: &Path,
+) -> Result<(Info, Digests), Fault> {
+    let streamed = fetch.full_backup(plan, |_, object, reader| {
+        match digested::fill(store, Stream::new(reader)) {
+            Ok(digests) => Ok(Some(digests)),
+            Err(Error::Image(bbolt::Error::Io(error))) => Err(Fault::of_read(object, error)),
+            Err(Error::Image(_)) => Ok(None),
+            Err(error) => Err(Fault::Fatal(error.into())),
+        }
+    })?;
+    if let (info, Some(digests)) = streamed {
+        return Ok((info, digests));
+    }
+    let failed = |error| file_error("create a file in", directory, &error);
+    let file = tempfile::tempfile_in(directory).map_err(failed)?;
+    let info = fetch.snapshot(plan, &file, directory)?;
+    let fill = || -> Result<Digests, Error> {
+        let db = Db::open(DbFile::of(file, directory)?)?;
+        let v2 = image::import_v2(&db)?.into_iter().flatten();
+        digested::fill(store, image::import(&db).chain(v2))
+    };
+    Ok((info, fill().map_err(Failure::from)?))
+}
+
+/// Makes the backend in the directory `store` that of the new member, and closes it.
+fn install(
+    backend: &dyn Backend,
+    store: &Path,
+    files: &NewFiles<'_>,
+    start: i64,
+) -> Result<(), Failure> {
+    let alarms = create::alarms_of_others(&backend, files.cluster)?;
+    let view = backend.read()?;
+    let v2 = v2store::Store::load(&*view)?;
+    let mut ops = Vec::new();
+    for bucket in [Bucket::Members, Bucket::MembersRemoved, Bucket::Checkpoint] {
+        view.scan(bucket, b"", &mut |key, _| {
+            ops.push(Op::Delete { bucket, key: Bytes::copy_from_slice(key) });
+            ControlFlow::Continue(())
+        })?;
+    }
+    drop(view);
+    for op in create::changes(files.cluster, Some(start), &alarms)? {
+        if let Op::Put { bucket: Bucket::Key, key, .. } = &op {
+            let empty = revision::Record { key: b"", create_revision: 0, version: 0, lease: 0 };
+            ops.push(revision::put(key, &empty));
+        }
+        ops.push(op);
+    }
+    backend.commit(&ops)?;
+    backend.close();
+    sync(store)?;
+    rename(store, files.snap_dir, STORE_NAME)?;
+    placeholder::ensure(&OsFs, files.snap_dir)
+        .map_err(|error| file_error("create db in", files.snap_dir, &error))?;
+    files.complete(Some(&v2), &alarms)
+}
+
+/// Moves a file into `dir` durably.
+fn rename(from: &Path, dir: &Path, name: &str) -> Result<(), Failure> {
+    fs::rename(from, dir.join(name)).map_err(|error| file_error("rename", from, &error))?;
+    sync(dir)
+}
+
+fn sync(dir: &Path) -> Result<(), Failure> {
+    File::open(dir).and_then(|it| it.sync_all()).map_err(|error| file_error("sync", dir, &error))
+}
+
+#[cfg(test)]
+mod tests {
+    use backend::{engine::open_db, hash_all, mem::MemBackend};
+    use backup::plan::{Selection, Target};
+
+    use super::*;
+
+    #[test]
+    fn a_member_gets_the_rows_that_an_import_of_etcds_format_would_give_it() {
+        let root = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(3).unwrap();
+        let backup = root.join("tests/conformance/testdata/backup-60551bf");
+        let url = format!("file://{}/backup", backup.display());
+        let fetch = Fetch::open(&url, Some(&backup.join("key.txt")), Reporter::SILENT).unwrap();
+        let plan = fetch.plan(&fetch.catalog().unwrap(), &Selection::new(Target::Latest, 1 << 42));
+        let plan = plan.unwrap();
+        let cluster = create::cluster("m", "http://m:1", "m=http://m:1", "token").unwrap();
+        let [direct, usual, scratch] = [(); 3].map(|()| tempfile::tempdir().unwrap());
+        let wal_dirs = [&direct, &usual].map(|dir| dir.path().join("wal"));
+        let files = |snap_dir, wal_dir| NewFiles {
+            name: "m",
+            cluster: &cluster,
+            snap_dir,
+            wal_dir,
+            reporter: Reporter::SILENT,
+        };
+        let loaded = Loaded::restore(&fetch, &plan, scratch.path()).unwrap();
+        assert_eq!(loaded.write(&files(direct.path(), &wal_dirs[0]), 1000), Ok(false));
+        let state = State::temporary(&fetch, &plan).unwrap();
+        let rows = &*state.backend;
+        let data = NewData::check(&rows, &cluster, Some(|_: i64| 1000)).unwrap();
+        data.write(&files(usual.path(), &wal_dirs[1]), None).unwrap();
+
+        let summary = |backend: &dyn Backend| {
+            let view = backend.read().unwrap();
+            (hash_all(&*view).unwrap(), view.count_revisions().unwrap())
+        };
+        let imported = MemBackend::new();
+        image::restore(&imported, &open_db(&usual.path().join(DB_NAME)).unwrap()).unwrap();
+        let store = LmdbBackend::open(&direct.path().join(STORE_NAME), LmdbOptions::default());
+        assert_eq!(summary(&store.unwrap()), summary(&imported));
+        convert_for_etcd(direct.path()).unwrap();
+        let [converted, written] = [&direct, &usual].map(|it| fs::read(it.path().join(DB_NAME)));
+        assert!(converted.unwrap() == written.unwrap());
+    }
+}
