@@ -127,3 +127,19 @@ async fn a_history_that_ends_at_a_gap_or_a_corrupt_segment_fails() -> Result<()>
     ensure!(!history.contains("--index") && history.ends_with("exit 1\n"), "{history}");
     Ok(())
 }
+
+#[tokio::test]
+async fn keys_are_restored_from_the_own_timeline_although_another_installation_has_one()
+-> Result<()> {
+    let shipped = Shipped::start().await?;
+    let other = concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/backup-60551bf/v1");
+    shipped.run(&["put", "key", "early"])?;
+    shipped.run(&["put", "key", "late"])?;
+    shipped.shipped().await?;
+    let directory = shipped.url.strip_prefix("file://").context("a directory")?;
+    ensure!(Command::new("cp").args(["-r", other, directory]).status()?.success());
+    ensure!(shipped.from(&["backup", "verify"]).is_err());
+    shipped.from(&["backup", "restore-keys", "key", "--revision", "2", "--yes"])?;
+    assert_eq!(shipped.run(&["get", "key", "--print-value-only"])?, "early\n");
+    Ok(())
+}
