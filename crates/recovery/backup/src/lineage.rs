@@ -279,8 +279,8 @@ impl Catalog {
         lineage
     }
 
-    /// Returns the timelines that hold the past of a head, oldest first. An operator's acceptance also
-    /// supersedes clusters that ran beside this one, such as a copy, and those are left out.
+    /// Returns the timelines that hold the past of a head, oldest first. An operator's acceptance
+    /// also supersedes clusters that ran beside this one, such as a copy, and those are left out.
     pub(crate) fn past(&self, head: Timeline) -> Vec<Timeline> {
         let mut own = self.predecessors(vec![head], |it| it.supersedes() && it != Kind::Accepted);
         own.insert(head);

@@ -2,7 +2,8 @@
 //! installations have written under one prefix.
 //!
 //! An *installation* is a set of machines that run one cluster after another. A total loss leaves
-//! nothing of it but flags, so its peer URLs identify it. The metadata of each full backup has them.
+//! nothing of it but flags, so its peer URLs identify it. The metadata of each full backup has
+//! them.
 //!
 //! **Invariants**
 //! - A restore names its cluster the successor only of a timeline of its own installation.
@@ -130,7 +131,8 @@ impl Survey {
         self.writers.entry(timeline).or_default().0.extend(members.0);
     }
 
-    /// A timeline without a readable full backup belongs to the writer of the one that it continues.
+    /// A timeline without a readable full backup belongs to the writer of the one that it
+    /// continues.
     fn writer(&self, timeline: Timeline) -> Option<&Installation> {
         self.catalog.lineage(timeline).iter().rev().find_map(|it| self.writers.get(it))
     }
@@ -220,7 +222,8 @@ impl Survey {
     }
 
     /// Returns the marker that lets a cluster continue the backup after it was restored from
-    /// `source`. There is none unless exactly one timeline of the own installation continues `source`.
+    /// `source`. There is none unless exactly one timeline of the own installation continues
+    /// `source`.
     pub fn name_successor(&self, source: Timeline, cluster: ClusterId) -> Option<Marker> {
         let mut tips = self.catalog.tips();
         tips.retain(|tip| self.is_own(*tip) || is_on(Mutant::ForeignFounderSucceeds));

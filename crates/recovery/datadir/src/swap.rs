@@ -241,14 +241,16 @@ impl Drop for Staged {
 
 /// The directory inside a data dir that exists from the beginning of a restore to its end.
 pub const RESTORE_DIR: &str = ".restoring";
-/// The file in [`RESTORE_DIR`] with which earlier releases marked that they were writing `member` in place.
+/// The file in [`RESTORE_DIR`] with which earlier releases marked that they were writing `member`
+/// in place.
 pub const RESTORE_MARKER: &str = "writing";
 
 impl DataDir {
     /// Fails if a member would start without data, or with a part of it, because a restore has not finished.
     pub fn check_restore_finished(&self) -> Result<()> {
         let scratch = self.root().join(RESTORE_DIR);
-        // Without the marker, `member` is complete: it was renamed into place, or has been put back.
+        // Without the marker, `member` is complete: it was renamed into place, or has been put
+        // back.
         let is_marked = scratch.join(RESTORE_MARKER).try_exists().unwrap_or(true);
         let doubt = match is_marked && self.member().exists() {
             true => ". Its member directory may be incomplete, unless you have put that there",

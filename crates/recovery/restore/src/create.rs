@@ -1,7 +1,7 @@
 //! Writes the files with which a member of a restored cluster first starts.
 //!
 //! ```text
-//! member/snap/db                  the data, with the members of the new cluster; see also `crate::direct`
+//! member/snap/db                  the data with the new members, unless `crate::direct` writes it
 //! member/snap/<term>-<n>.snap     the same members for releases up to 3.6
 //! member/wal/0-0.wal              an entry per member, all committed, and a snapshot at the last
 //! ```
@@ -92,15 +92,16 @@ impl<'a> NewData<'a> {
         Ok(NewData { revision, copy, alarms })
     }
 
-    /// Writes and syncs the member's files. `v2` has the keys of the v2 API, which a snapshot file lacks.
+    /// Writes and syncs the member's files. `v2` has the keys of the v2 API, which a snapshot file
+    /// lacks.
     pub fn write(&self, files: &NewFiles<'_>, v2: Option<&v2store::Store>) -> Result<(), Failure> {
         self.copy.write(&files.snap_dir.join("db"), files.reporter)?;
         files.complete(v2, &self.alarms)
     }
 }
 
-/// The member whose files a restore writes. The caller creates and syncs `snap_dir` and the parent of
-/// `wal_dir`.
+/// The member whose files a restore writes. The caller creates and syncs `snap_dir` and the parent
+/// of `wal_dir`.
 pub struct NewFiles<'a> {
     pub name: &'a str,
     pub cluster: &'a Membership,

@@ -1,7 +1,8 @@
 //! The backend of a restored member while the backup is replayed into it.
 //!
 //! A restore verifies a hash of all values after the full backup, and each one that the segments
-//! record. The digests of the imported values are kept in memory, so that none is read from the disk.
+//! record. The digests of the imported values are kept in memory, so that none is read from the
+//! disk.
 
 use std::{borrow::Cow, ops::ControlFlow, sync::mpsc};
 
@@ -103,7 +104,8 @@ impl ReadTx for DigestedRead<'_> {
         let first = self.digests.partition_point(|(key, _)| &key[..] < from);
         let mut digests = self.digests[first..].iter();
         let mut visit_row = |key: &[u8]| {
-            // Compactions have deleted the rows that this skips, and replayed rows follow all others.
+            // Compactions have deleted the rows that this skips, and replayed rows follow all
+            // others.
             if let Some((_, digest)) = digests.find(|(known, _)| &known[..] == key) {
                 return Ok(visit(key, Outline::Digest(*digest)));
             }

@@ -1,8 +1,8 @@
 //! Restores straight into a member's backend: a full backup is imported while it is downloaded, the
 //! later entries are applied there, and the directory is renamed. Each value is written once.
 //!
-//! Data whose cluster version is below 3.7 is written in etcd's format instead, because it is that of
-//! a reversible migration.
+//! Data whose cluster version is below 3.7 is written in etcd's format instead, because it is that
+//! of a reversible migration.
 
 use std::{
     collections::BTreeMap,
@@ -56,8 +56,8 @@ impl Loaded {
         Ok(Loaded { state, store: path })
     }
 
-    /// Writes the files of a member whose revisions start after `start`. Returns whether they are in
-    /// etcd's format.
+    /// Writes the files of a member whose revisions start after `start`. Returns whether they are
+    /// in etcd's format.
     pub fn write(self, files: &NewFiles<'_>, start: i64) -> Result<bool, Failure> {
         let backend = &*self.state.backend;
         let is_for_etcd = is_reversible(backend)?;
@@ -94,8 +94,8 @@ pub(crate) fn write_snapshot(
     Ok(revision)
 }
 
-/// Replaces the backend of a restored member that has never run with etcd's database, which its start
-/// then takes over. After a crash, either of them is complete.
+/// Replaces the backend of a restored member that has never run with etcd's database, which its
+/// start then takes over. After a crash, either of them is complete.
 pub fn convert_for_etcd(snap_dir: &Path) -> Result<(), Failure> {
     let (store, unfinished) = (snap_dir.join(STORE_NAME), snap_dir.join("tmp-restored-db"));
     let backend = LmdbBackend::open(&store, LmdbOptions::default())?;
@@ -113,8 +113,8 @@ fn is_reversible(backend: &dyn Backend) -> Result<bool, Failure> {
     Ok(members.cluster_version().is_some() && release_of(&members) < NEWEST)
 }
 
-/// Fills `store` with the plan's full backup. One that cannot be imported as it arrives is downloaded
-/// again, into a file.
+/// Fills `store` with the plan's full backup. One that cannot be imported as it arrives is
+/// downloaded again, into a file.
 fn import(
     fetch: &Fetch,
     plan: &Plan,

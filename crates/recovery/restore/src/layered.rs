@@ -1,4 +1,5 @@
-//! The backend of a state that is only read, which leaves the values of the full backup in the downloaded snapshot.
+//! The backend of a state that is only read, which leaves the values of the full backup in the
+//! downloaded snapshot.
 //!
 //! Nearly all data is in the `key` bucket, whose rows are only ever added and deleted. An LMDB backend holds
 //! the other buckets, the replayed rows, and a placeholder for each row of the snapshot that still exists.

@@ -81,7 +81,8 @@ impl Start {
     }
 
     /// Warns about a start revision that the operator has determined, if revisions may fall because
-    /// other restores follow the clock. `may_be_shared` allows for one that another member's restore chose.
+    /// other restores follow the clock. `may_be_shared` allows for one that another member's
+    /// restore chose.
     pub fn compare_with_clock(
         reporter: Reporter,
         revision: i64,
@@ -135,8 +136,9 @@ impl Start {
         }
     }
 
-    /// Joins the last restore of the installation if that has the same state and cluster, and lacks this
-    /// member. Otherwise it begins and records a new one, `bump` revisions above where that would start.
+    /// Joins the last restore of the installation if that has the same state and cluster, and lacks
+    /// this member. Otherwise it begins and records a new one, `bump` revisions above where that
+    /// would start.
     pub fn decide(
         fetch: &Fetch,
         catalog: &Catalog,

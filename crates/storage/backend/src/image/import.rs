@@ -86,7 +86,8 @@ impl<S: Source> Import<'_, S> {
     }
 }
 
-/// Validates a row of the `key` bucket that follows `newest`, and returns its row for the `revision` bucket.
+/// Validates a row of the `key` bucket that follows `newest`, and returns its row for the
+/// `revision` bucket.
 pub(super) fn revision_row(
     newest: &mut Option<Revision>,
     stored: &Bytes,

@@ -25,8 +25,9 @@ const PAGE: u64 = PAGE_BYTES as u64;
 /// The most bytes of pages that are kept in memory.
 const KEPT_BYTES_MAX: u64 = 1 << 30;
 
-/// The operations of [`super::import`] and [`super::import_v2`], in another order. They end after the
-/// first error, which is [`bbolt::Error::Layout`] if the file must be imported in the usual way.
+/// The operations of [`super::import`] and [`super::import_v2`], in another order. They end after
+/// the first error, which is [`bbolt::Error::Layout`] if the file must be imported in the usual
+/// way.
 pub struct Stream<R> {
     reader: R,
     kept: Kept,
@@ -156,7 +157,8 @@ impl<R: Read> Stream<R> {
     }
 }
 
-/// Removes the leaves below page `id` from the start of `leaves`. Returns `None` if they are others.
+/// Removes the leaves below page `id` from the start of `leaves`. Returns `None` if they are
+/// others.
 fn pass_leaves(db: &Db<Kept>, id: u64, depth: usize, leaves: &mut &[u64]) -> Option<()> {
     if let Some(rest) = leaves.strip_prefix(&[id]) {
         *leaves = rest;

@@ -1,4 +1,5 @@
-//! Creates the data dir for the first start of a new cluster. Both restore commands use [`Creation`].
+//! Creates the data dir for the first start of a new cluster. Both restore commands use
+//! [`Creation`].
 //!
 //! ```text
 //! 1  create and lock `.restoring`, which keeps a member from starting empty
@@ -10,8 +11,8 @@
 //! A separate WAL directory may be a mount point, so step 2 writes that in place, after a marker
 //! that names it.
 //!
-//! **Invariant:** nothing outside `.restoring` is deleted, except a WAL that the marker names and that
-//! provably has no writes.
+//! **Invariant:** nothing outside `.restoring` is deleted, except a WAL that the marker names and
+//! that provably has no writes.
 
 use std::{
     cell::Cell,
@@ -168,7 +169,8 @@ impl Creation {
         })
     }
 
-    /// Stages the member's files in etcd's format. `v2` has the keys of the v2 API, which a snapshot file lacks.
+    /// Stages the member's files in etcd's format. `v2` has the keys of the v2 API, which a
+    /// snapshot file lacks.
     pub(crate) fn write(
         &self,
         config: &Restore,
@@ -190,7 +192,8 @@ impl Creation {
         let data = NewData::check(source, &cluster, is_raised.then_some(start))?;
         drop(step);
         let above = revisions::above(data.revision, None, now_ms);
-        // The source has overtaken the clock. The IDs determine the file's layout, so it is read again.
+        // The source has overtaken the clock. The IDs determine the file's layout, so it is read
+        // again.
         if config.start_revision == Some(StartRevision::Now) && given != Some(above) {
             let start_revision = Some(StartRevision::At(above));
             return self.write(&Restore { start_revision, ..config.clone() }, source, v2);
@@ -201,7 +204,8 @@ impl Creation {
         Ok(Written { revision: data.revision, start: start(data.revision), cluster })
     }
 
-    /// Puts the staged files in place. The rename fails rather than replace a `member` that has files.
+    /// Puts the staged files in place. The rename fails rather than replace a `member` that has
+    /// files.
     pub(super) fn commit(&self) -> Result<(), Failure> {
         let (staged, data_dir) = (self.staged(), &self.places.data_dir);
         self.scratch.clear(Some(&staged))?;

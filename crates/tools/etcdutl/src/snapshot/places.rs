@@ -41,9 +41,9 @@ fn is_restored_wal_file(name: &str) -> bool {
     [SEGMENT, "0.tmp", "1.tmp"].contains(&name)
 }
 
-/// Returns whether there is certainly no write in a WAL directory: it has no WAL, or one that can be
-/// read from its beginning and has seen no election. etcd ignores the markers of a restore, and an
-/// operator may have put an old WAL back.
+/// Returns whether there is certainly no write in a WAL directory: it has no WAL, or one that can
+/// be read from its beginning and has seen no election. etcd ignores the markers of a restore, and
+/// an operator may have put an old WAL back.
 fn has_no_writes(wal_dir: &Path) -> bool {
     let read = || Wal::read_keeping(&OsFs, wal_dir, &walpb::Snapshot::default(), Keep::NONE);
     !wal_dir.is_dir()
@@ -164,7 +164,8 @@ impl Places {
         }
     }
 
-    /// Makes room where a restore was interrupted. Nothing proves that it wrote `member`, so that is kept.
+    /// Makes room where a restore was interrupted. Nothing proves that it wrote `member`, so that
+    /// is kept.
     pub(super) fn clear_leftovers(&self) -> Result<(), Failure> {
         let member = self.data_dir.join("member");
         if self.has_left_member && member.exists() {

@@ -71,8 +71,8 @@ impl<'a> Source<'a> {
     }
 }
 
-/// Restores the selected state of the cluster's installation. A backup that ends at the cluster's current
-/// revision is up to date, however old its last timestamp is.
+/// Restores the selected state of the cluster's installation. A backup that ends at the cluster's
+/// current revision is up to date, however old its last timestamp is.
 pub(super) fn restored(
     session: &Session,
     fetch: &Fetch,

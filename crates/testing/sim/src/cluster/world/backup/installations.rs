@@ -1,6 +1,6 @@
-//! A second installation on the same bucket. After the run, a careless operator rehearses the restore
-//! there with production's backup URL, and production must still restore what it would have before.
-//! Production is then lost repeatedly, with a value of `--restore-from` left set.
+//! A second installation on the same bucket. After the run, a careless operator rehearses the
+//! restore there with production's backup URL, and production must still restore what it would have
+//! before. Production is then lost repeatedly, with a value of `--restore-from` left set.
 
 use std::convert::Infallible;
 
