@@ -212,11 +212,18 @@ impl Node {
         }
     }
 
-    /// Starts an election if this member is the only voter and does not lead yet.
+    /// Starts an election if this member is the only voter and nobody leads yet.
     pub fn campaign_if_alone(&mut self) {
-        if self.raw.raft.state != StateRole::Leader && self.is_alone() {
+        if self.campaigns_at_once() {
             self.raft_tick();
         }
+    }
+
+    /// A sole voter that hears a leader has an outdated membership, and waits like any follower.
+    fn campaigns_at_once(&self) -> bool {
+        let raft = &self.raw.raft;
+        let follows = raft.leader_id != 0 && raft.leader_id != self.last_removed;
+        self.is_alone() && raft.state != StateRole::Leader && !follows
     }
 
     fn tick(&mut self, now_ms: u64, out: &mut Vec<Output>) {
@@ -235,7 +242,7 @@ impl Node {
         if self.must_not_campaign() {
             return;
         }
-        if self.is_alone() && self.raw.raft.state != StateRole::Leader {
+        if self.campaigns_at_once() {
             // No other member can lead or vote, so there is no timeout to wait for. Raft ignores the
             // campaign while membership changes are unapplied, and the next tick retries.
             self.raw.campaign().expect("a campaign of its own is never an error");

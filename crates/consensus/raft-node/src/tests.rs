@@ -11,6 +11,7 @@ mod pace;
 mod reads;
 mod single;
 mod snapshot;
+mod sole_voter;
 
 use api::{
     ids::RaftIndex,
