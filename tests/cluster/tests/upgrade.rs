@@ -5,7 +5,10 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use api::etcdserverpb as pb;
-use cluster::cluster::{Cluster, Options, READY_LIMIT};
+use cluster::{
+    cluster::{Cluster, Options, READY_LIMIT},
+    recovery::wait_for_voters,
+};
 
 #[test]
 fn a_cluster_of_an_earlier_release_starts_with_all_its_data() -> Result<()> {
@@ -39,4 +42,32 @@ fn a_cluster_of_an_earlier_release_starts_with_all_its_data() -> Result<()> {
         cluster.wait_equal(READY_LIMIT).await?;
         Ok(())
     })
+}
+
+#[test]
+fn founding_joining_and_healing_continue_where_an_earlier_release_was_killed() -> Result<()> {
+    for (case, flag, value) in [
+        ("founding-decided", "--auto-membership", None),
+        ("founding-swapped", "--auto-membership", None),
+        ("joining", "--auto-membership", None),
+        ("healing", "--self-heal", Some("kept")),
+    ] {
+        let mut options = Options::under_test(3)?.flag(flag);
+        let kept = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/c96b7021");
+        options.kept = Some(kept.join(case));
+        let continued = Cluster::with(options, async |cluster| {
+            wait_for_voters(cluster, 0, 3).await?;
+            for slot in 0..3 {
+                ensure!(cluster.get_patiently(slot, "key").await?.as_deref() == value);
+                let dir = cluster.member(slot).data_dir();
+                let is_done = ["oxetcd.swap", "member.staged", "member.abandoned"]
+                    .iter()
+                    .all(|name| !dir.join(name).exists());
+                ensure!(is_done, "member {slot} has not continued with its data");
+            }
+            Ok(())
+        });
+        continued.context(case)?;
+    }
+    Ok(())
 }
