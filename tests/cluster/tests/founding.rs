@@ -11,12 +11,12 @@ use cluster::{
 
 const ALL: [usize; 3] = [0, 1, 2];
 
-fn automatic(members: usize) -> Result<Options> {
+pub(crate) fn automatic(members: usize) -> Result<Options> {
     Ok(Options::under_test(members)?.spare(3 - members).flag("--auto-membership"))
 }
 
 /// Starts a member with the first `listed` slots in its list. Returns its metrics address.
-fn start(cluster: &mut Cluster, slot: usize, listed: usize) -> Result<String> {
+pub(crate) fn start(cluster: &mut Cluster, slot: usize, listed: usize) -> Result<String> {
     let (list, metrics) = (cluster.initial_cluster(&ALL[..listed]), test_ports::reserve()?);
     let member = cluster.member(slot);
     member.kill();
@@ -27,7 +27,7 @@ fn start(cluster: &mut Cluster, slot: usize, listed: usize) -> Result<String> {
 }
 
 /// Waits until a member is alive, and is not ready for this reason.
-async fn waits(metrics: &str, reason: &str) -> Result<()> {
+pub(crate) async fn waits(metrics: &str, reason: &str) -> Result<()> {
     patiently(async || {
         let ready = ask(metrics, "GET /readyz", &[], "").await?;
         ensure!(ready.status == 503 && ready.body.contains(reason), "{ready:?}");
@@ -37,7 +37,7 @@ async fn waits(metrics: &str, reason: &str) -> Result<()> {
     .await
 }
 
-async fn all_have(cluster: &Cluster, value: &str) -> Result<()> {
+pub(crate) async fn all_have(cluster: &Cluster, value: &str) -> Result<()> {
     for slot in ALL {
         let found = cluster.get_patiently(slot, "key").await?;
         ensure!(found.as_deref() == Some(value), "slot {slot} has {found:?}");

@@ -16,6 +16,7 @@ mod mixed;
 mod network;
 mod old_restores;
 mod operations;
+mod returning;
 mod same_limit;
 mod seed;
 mod tls;

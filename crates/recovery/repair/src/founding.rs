@@ -6,6 +6,9 @@
 //! 3. Its IDs are random and all others join as new learners, so no two histories share an ID.
 //! 4. Nobody serves until every listed member votes and has sealed its data to this one cluster.
 //! 5. Sealed data is never abandoned, so a late or duplicate founder never gets to serve.
+//!
+//! A list may be outdated, and then leaves out members with data. Those keep calling the address of
+//! each of their members, so a founder also listens, and waits if it has a [`Caller`].
 
 use api::ids::ClusterId;
 use mutants::{Mutant, is_on};
@@ -14,7 +17,11 @@ use serde::{Deserialize, Serialize};
 use crate::{
     fence::{Fence, yields_to},
     member_report::{MemberReport, Peer, State},
+    rivals::{self, are_related, overlap, rivalry},
 };
+
+/// How long a member listens for callers. Members repeat a failed call after 100 ms.
+pub const LISTEN_MS: u64 = 1_000;
 
 /// How far a member knows its cluster to have formed. It is stored before it is reported.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -56,11 +63,36 @@ pub enum Hold {
     Abandoned,
     /// The member was removed. It keeps the data until its cluster admits it again.
     Removed,
-    /// The listed member with this name has served an unrelated cluster.
+    /// The member with this name has served an unrelated cluster. A [`Caller`] is named by its
+    /// URLs.
     Rival(String),
 }
 
-/// Another listed member, and the report that it has just sent.
+/// The sender of a Raft request that the receiver does not know as a member.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Caller {
+    pub cluster: u64,
+    pub urls: Vec<String>,
+}
+
+impl Caller {
+    /// Returns it as a peer whose name is its URLs.
+    pub fn peer(&self) -> Peer {
+        Peer { name: self.urls.join(","), urls: self.urls.clone(), ..Peer::default() }
+    }
+
+    /// Returns the peer with this name, if that is the name of a caller.
+    pub fn named(name: &str) -> Option<Peer> {
+        let urls = name.split(',').map(str::to_owned).collect();
+        name.contains("://").then(|| Caller { cluster: 0, urls }.peer())
+    }
+
+    pub fn is_in(&self, list: &[Peer]) -> bool {
+        list.iter().any(|peer| peer.is_at(&self.urls))
+    }
+}
+
+/// Another member, and the report that it has just sent.
 #[derive(Clone, Debug)]
 pub struct Seen {
     pub peer: Peer,
@@ -68,12 +100,12 @@ pub struct Seen {
 }
 
 impl Seen {
-    fn with_data(&self) -> Option<&MemberReport> {
+    pub(crate) fn with_data(&self) -> Option<&MemberReport> {
         self.report.as_ref().filter(|report| report.cluster != 0)
     }
 
     /// An outdated DNS record can lead to a stranger, so the member must have the listed URL.
-    fn running(&self) -> Option<&MemberReport> {
+    pub(crate) fn running(&self) -> Option<&MemberReport> {
         self.with_data().filter(|report| {
             report.state != State::Stopped
                 && report.own().is_some_and(|own| own.is_at(&self.peer.urls))
@@ -83,16 +115,6 @@ impl Seen {
     fn confirmation(&self) -> Option<&Confirmation> {
         self.report.as_ref()?.empty.as_ref().filter(|it| it.name == self.peer.name)
     }
-}
-
-/// Returns whether two members belong to one cluster, or to clusters that recoveries connect.
-fn are_related(one: &MemberReport, other: &MemberReport) -> bool {
-    let lineage = |of: &MemberReport| -> Vec<u64> {
-        of.recoveries.iter().map(|recovery| recovery.from).chain([of.cluster]).collect()
-    };
-    lineage(one).iter().any(|id| lineage(other).contains(id))
-        || one.supersedes(other.cluster)
-        || other.supersedes(one.cluster)
 }
 
 /// The next action of an empty or removed member.
@@ -115,8 +137,12 @@ pub fn start_empty<'a>(
     others: &'a [Seen],
     confirmed: &[u64],
 ) -> Start<'a> {
-    if let Some(start) = join(urls, others) {
-        return start;
+    match join(urls, others) {
+        Some(Start::Join(other, stage)) => {
+            return uninvited(other, urls, others).map_or(Start::Join(other, stage), Start::Wait);
+        }
+        Some(start) => return start,
+        None => {}
     }
     let nonce = |seen: &Seen| match (seen.confirmation(), seen.with_data()) {
         (_, Some(other)) => Err(format!(
@@ -150,6 +176,21 @@ pub fn start_empty<'a>(
     }
 }
 
+/// Returns why a member that has listened for [`LISTEN_MS`] must not found a cluster.
+pub fn called_by(own: &Confirmation, callers: &[Caller]) -> Option<String> {
+    let caller = callers.iter().find(|caller| !caller.is_in(&own.list))?;
+    (!is_on(Mutant::CallersIgnored)).then(|| {
+        format!(
+            "cluster {} has a member at this address, and calls it from {}, which \
+             --initial-cluster lacks: to join that cluster, restart this member with all of its \
+             members in --initial-cluster; to found another one, first remove this address from it \
+             with `etcdctl member remove`, or stop it",
+            ClusterId(caller.cluster),
+            caller.urls.join(",")
+        )
+    })
+}
+
 /// Decides for the member at `urls` that has [`Hold::Removed`]. It never founds a cluster.
 pub fn start_removed<'a>(own: &MemberReport, urls: &[String], others: &'a [Seen]) -> Start<'a> {
     match join(urls, others) {
@@ -168,13 +209,13 @@ pub fn start_removed<'a>(own: &MemberReport, urls: &[String], others: &'a [Seen]
 fn join<'a>(urls: &[String], others: &'a [Seen]) -> Option<Start<'a>> {
     let running = || others.iter().filter_map(Seen::running);
     let current = running().filter(|one| !running().any(|other| yields_to(one, other)));
-    let best = current.max_by_key(|one| (one.stage, one.service, one.applied))?;
+    let rank = |one: &MemberReport| (one.stage, one.service, invites(one, urls));
+    let best = current.max_by_key(|one| (rank(one), one.applied))?;
     let is_rival = |other: &&MemberReport| {
         // This member's cluster may lack a leader while a stranger serves at a reused address.
         let is_home =
             other.stage == Stage::Formed && has_voter_at(other, urls) && !overlap(other, best);
-        !are_related(best, other)
-            && (is_home || (other.stage, other.service) == (best.stage, best.service))
+        !are_related(best, other) && (is_home || rank(other) == rank(best))
     };
     if let Some(rival) = running().find(is_rival) {
         return Some(Start::Wait(format!(
@@ -188,28 +229,31 @@ fn join<'a>(urls: &[String], others: &'a [Seen]) -> Option<Start<'a>> {
     Some(Start::Join(best, best.stage.max(least)))
 }
 
+/// Returns whether a cluster has this address in its membership or in one of its lists.
+fn invites(other: &MemberReport, urls: &[String]) -> bool {
+    other.members.iter().chain(&other.list).any(|peer| peer.is_at(urls))
+        || other.admits.iter().any(|url| urls.contains(url))
+}
+
+/// Returns why an empty member must not join the cluster of `other`. One that does not know its
+/// address may be a stranger at a reused one, so no other listed member may have a better claim.
+fn uninvited(other: &MemberReport, urls: &[String], others: &[Seen]) -> Option<String> {
+    let may_be_home = |seen: &&Seen| match &seen.report {
+        Some(it) => it.cluster != 0 && it.stage != Stage::Forming && !are_related(it, other),
+        None => !other.members.iter().any(|peer| peer.is_at(&seen.peer.urls)),
+    };
+    let home = others.iter().find(may_be_home).filter(|_| !invites(other, urls))?;
+    Some(format!(
+        "cluster {} does not list this member, and {1} may belong to another cluster: start {1} if \
+         it is down, or run `etcdutl resize` with the new list to have that cluster admit this \
+         member",
+        ClusterId(other.cluster),
+        home.peer.name
+    ))
+}
+
 fn has_voter_at(report: &MemberReport, urls: &[String]) -> bool {
-    report.members.iter().any(|peer| !peer.is_learner && peer.is_at(urls))
-}
-
-fn rivalry(own: &MemberReport, rival: &str) -> String {
-    format!(
-        "this member has data of cluster {}, but {rival} belongs to an unrelated cluster; decide \
-         which one to keep, and start the members of the other on empty data dirs or volumes, or \
-         restart this member without {rival} in --initial-cluster",
-        ClusterId(own.cluster)
-    )
-}
-
-/// Returns why a member with [`Hold::Rival`] must still wait. A rival that is down may return.
-pub fn held_by(own: &MemberReport, rival: &str, others: &[Seen]) -> Option<String> {
-    let seen = others.iter().find(|seen| seen.peer.name == rival)?;
-    let mut running = others.iter().filter_map(Seen::running);
-    let prevails = running.any(|it| it.cluster == own.cluster && it.service == Service::Serving);
-    let is_over =
-        |other: &MemberReport| are_related(own, other) || prevails && other.state == State::Stopped;
-    let is_free = seen.confirmation().is_some() || seen.with_data().is_some_and(is_over);
-    (!is_free).then(|| rivalry(own, rival))
+    report.voters().any(|peer| peer.is_at(urls))
 }
 
 /// The next action of a running member.
@@ -227,13 +271,23 @@ pub enum Review {
 }
 
 /// Decides for the running member `name`, before it serves and periodically. `roster` lists the
-/// members as of its admission. At [`Stage::Formed`], `others` may omit the connected members.
-pub fn review(own: &MemberReport, name: &str, roster: &[Peer], others: &[Seen]) -> Review {
+/// members as of its admission. At [`Stage::Formed`], `others` may omit the connected members if
+/// the member has served, or if nobody else is left. `callers` are unlisted, and of other clusters.
+pub fn review(
+    own: &MemberReport,
+    name: &str,
+    roster: &[Peer],
+    others: &[Seen],
+    callers: &[Seen],
+) -> Review {
     let ours = || others.iter().filter_map(Seen::running).filter(|it| it.cluster == own.cluster);
     if let Some(stage) = ours().map(|other| other.stage).max().filter(|it| *it > own.stage) {
         return Review::Advance(stage);
     }
-    if ours().any(|other| other.removed.contains(&own.member)) {
+    // A sole voter takes part in its own removal, so this one is outdated, and may have other
+    // writes.
+    let is_alone = own.stage == Stage::Formed && own.voters().map(|it| it.id).eq([own.member]);
+    if !is_alone && ours().any(|other| other.removed.contains(&own.member)) {
         return Review::Leave(removal(own.stage));
     }
     // After scaling, neither cluster may have the other's addresses in its membership.
@@ -244,14 +298,8 @@ pub fn review(own: &MemberReport, name: &str, roster: &[Peer], others: &[Seen]) 
     if is_stranded(own, name, roster, others) && !is_on(Mutant::StrandedStays) {
         return Review::Leave(Hold::Abandoned);
     }
-    let is_rival = |other: &MemberReport| {
-        !are_related(own, other)
-            && other.service >= own.service.max(Service::Imminent)
-            && overlap(own, other)
-            && !is_on(Mutant::RivalsIgnored)
-    };
-    if let Some(rival) = others.iter().find(|seen| seen.running().is_some_and(is_rival)) {
-        return Review::Leave(Hold::Rival(rival.peer.name.clone()));
+    if let Some(review) = rivals::judge(own, others, callers) {
+        return review;
     }
     let listed = others.iter().map(|seen| &seen.peer);
     let mut awaited: Vec<String> =
@@ -273,17 +321,6 @@ pub fn review(own: &MemberReport, name: &str, roster: &[Peer], others: &[Seen]) 
         true => Review::Advance(next),
         false => Review::Wait(format!("the new cluster is waiting for {}", awaited.join(", "))),
     }
-}
-
-/// Returns whether clients may take the clusters of `own` and of a listed member for one. Otherwise
-/// the list is outdated, and another cluster has reused the address of a former member.
-fn overlap(own: &MemberReport, other: &MemberReport) -> bool {
-    let has = |peers: &[Peer], member: &MemberReport| {
-        member.own().is_some_and(|member| peers.iter().any(|peer| peer.is_at(&member.urls)))
-    };
-    // A member keeps its shorter list while the installation grows.
-    let has_grown = !other.list.is_empty() && own.list.starts_with(&other.list);
-    has(&own.members, other) || has(&other.members, own) || has(&other.list, own) || has_grown
 }
 
 /// Returns whether a leader may promote a learner, given their stages. The cluster may have formed

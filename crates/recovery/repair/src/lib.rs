@@ -8,6 +8,7 @@
 //! - A recovery loses no acknowledged write that its plan has not reported as lost or at risk.
 //! - A decision depends only on the facts, not on who collected them or in which order.
 //! - Of two clusters with a common origin that reach each other, exactly one continues.
+//! - A cluster that has served stops only for a recovery, or for a serving one that is no smaller.
 //! - A member that holds writes that the recovered cluster lacks never rejoins automatically.
 //! - A corrupt member is removed only while intact voters form a quorum without it, and one at a time.
 
@@ -21,11 +22,13 @@ pub mod healing;
 pub mod log;
 pub mod loss;
 pub mod member_report;
+pub mod outdated;
 pub mod plan;
 pub mod record;
 pub mod recreate;
 pub mod rejoin;
 pub mod resize;
+pub mod rivals;
 pub mod salvage;
 pub mod tail;
 

@@ -199,6 +199,12 @@ pub struct MemberReport {
     /// The `--initial-cluster` of a running member, ordered by name.
     #[serde(default)]
     pub list: Vec<Peer>,
+    /// The peer URLs in the last list that it has received from `etcdutl resize`.
+    #[serde(default)]
+    pub admits: Vec<String>,
+    /// Whether its process has let clients in. Unlike `service`, this outlasts an election.
+    #[serde(default)]
+    pub has_served: bool,
 }
 
 fn is_earlier_release() -> bool {
@@ -326,6 +332,10 @@ impl MemberReport {
     /// Returns the member's own entry in `members`. A removed member has none.
     pub fn own(&self) -> Option<&Peer> {
         self.members.iter().find(|peer| peer.id == self.member)
+    }
+
+    pub fn voters(&self) -> impl Iterator<Item = &Peer> {
+        self.members.iter().filter(|peer| !peer.is_learner)
     }
 
     /// Returns whether its cluster has replaced `cluster`, by one recovery or several.

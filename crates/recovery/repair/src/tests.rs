@@ -2,6 +2,7 @@
 //! backends.
 
 mod forming;
+mod meeting;
 mod rejoining;
 mod salvaging;
 mod scaling;

@@ -79,6 +79,7 @@ impl Member {
             "applied-index" = parts.recovered.applied.0,
             "starting etcd server"
         );
+        self_heal::check_before_raft(settings, &client, &parts).await;
         self_heal::introduce(settings, &mut parts);
         crate::record::write(settings);
         let options = options(settings, dial);

@@ -107,6 +107,9 @@ async fn route(server: &PeerServer, sender: &Sender, request: Request<Incoming>)
     let Some(transport) = handle.status.network.transport() else {
         return text(StatusCode::SERVICE_UNAVAILABLE, "server stopped\n");
     };
+    if let Some(refusal) = self_heal::screen(handle, local, sender, &request) {
+        return refusal.map(boxed);
+    }
     let request = match transport.serve(request).await {
         Served::Response(response) => return response.map(boxed),
         Served::NotMine(request) => request,

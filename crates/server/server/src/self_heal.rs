@@ -4,12 +4,14 @@
 //! Directories are replaced only before the member opens them, in [`prepare`]. A running member that needs a
 //! repair executes its program again in the same process, so no supervisor is needed.
 
+mod callers;
 mod fenced;
 mod gate;
 mod lead;
 mod listed;
 mod local;
 mod monitor;
+mod outdated;
 mod peers;
 mod replace;
 mod restart;
@@ -18,10 +20,12 @@ mod standby;
 mod start;
 mod wanted;
 
+pub(crate) use callers::screen;
 pub(crate) use gate::Gate;
 pub(crate) use lead::{check_promotion, keeps_data};
 pub(crate) use local::Local;
 pub(crate) use monitor::Monitor;
+pub(crate) use outdated::check_before_raft;
 pub(crate) use restart::has_restarted;
 pub(crate) use routes::{member_urls, route};
 pub(crate) use start::{introduce, prepare};

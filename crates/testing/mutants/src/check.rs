@@ -61,6 +61,7 @@ checks! {
     RejoinQuorum = "recovery: rejoining preserves quorum";
     Founding = "auto-membership: only empty members found";
     OneCluster = "auto-membership: one cluster serves";
+    QuorumServes = "auto-membership: an empty, old or foreign member stops no quorum";
     OneHistory = "auto-membership: members share one history";
     WritesKept = "auto-membership: acknowledged writes are safe";
     Scaling = "auto-membership: scaling preserves quorum";

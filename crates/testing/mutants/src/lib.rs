@@ -268,6 +268,12 @@ mutants! {
         "a member that a resize has removed joins again before its pod is deleted";
     ResizeCostsQuorum = "resize-costs-quorum", "oxetcd", "repair::resize", Scaling, Rare,
         "a resize removes voters although those that stay are no healthy quorum";
+    CallersIgnored = "callers-ignored", "oxetcd", "repair::founding", Founding, Rare,
+        "an empty member with an old list founds a cluster although its own cluster calls it";
+    QuorumYields = "quorum-yields", "oxetcd", "repair::rivals", QuorumServes, Rare,
+        "a serving cluster stops for any unrelated one that serves, even a single member";
+    OldCopyServes = "old-copy-serves", "oxetcd", "repair::outdated", OneHistory, Rare,
+        "a member on a copy of its volume from when it was alone serves beside its cluster";
 }
 
 #[cfg(feature = "switch")]

@@ -41,6 +41,7 @@ impl Part {
         match check {
             Check::Founding
             | Check::OneCluster
+            | Check::QuorumServes
             | Check::OneHistory
             | Check::WritesKept
             | Check::Scaling

@@ -3,17 +3,21 @@
 use super::peer;
 use crate::{
     founding::{
-        Confirmation, Hold, Review, Seen, Service, Stage, Start, held_by, may_vote, review,
+        self, Caller, Confirmation, Hold, Review, Seen, Service, Stage, Start, called_by, may_vote,
         start_empty, start_removed,
     },
-    member_report::{MemberReport, State},
+    member_report::{MemberReport, Peer, State},
 };
+
+fn review(own: &MemberReport, name: &str, roster: &[Peer], others: &[Seen]) -> Review {
+    founding::review(own, name, roster, others, &[])
+}
 
 fn confirmation(id: u64, nonce: u64) -> Confirmation {
     Confirmation { nonce, name: peer(id).name, list: (1..=3).map(peer).collect() }
 }
 
-fn seen(id: u64, report: MemberReport) -> Seen {
+pub(super) fn seen(id: u64, report: MemberReport) -> Seen {
     Seen { peer: peer(id), report: Some(report) }
 }
 
@@ -21,16 +25,16 @@ fn confirming(id: u64, empty: Confirmation) -> Seen {
     seen(id, MemberReport { empty: Some(empty), ..MemberReport::default() })
 }
 
-fn empty(id: u64) -> Seen {
+pub(super) fn empty(id: u64) -> Seen {
     confirming(id, confirmation(id, id))
 }
 
-fn silent(id: u64) -> Seen {
+pub(super) fn silent(id: u64) -> Seen {
     Seen { peer: peer(id), report: None }
 }
 
 /// A running member of cluster 7, in which the first `voters` members vote.
-fn running(member: u64, voters: u64, stage: Stage) -> MemberReport {
+pub(super) fn running(member: u64, voters: u64, stage: Stage) -> MemberReport {
     let (members, state) = ((1..=voters).map(peer).collect(), State::Running);
     MemberReport { cluster: 7, member, members, state, stage, ..MemberReport::default() }
 }
@@ -114,45 +118,11 @@ fn a_learner_that_the_others_did_not_wait_for_seals_its_data_before_it_votes() {
 }
 
 #[test]
-fn a_newcomer_yields_to_an_unrelated_cluster_until_that_is_gone() {
-    let own = |service| MemberReport { service, ..running(1, 3, Stage::Formed) };
-    let decide = |ours, theirs| review(&own(ours), "m1", &[], &[stranger(2, theirs)]);
-    let yields = Review::Leave(Hold::Rival("m2".to_owned()));
-    assert_eq!(decide(Service::Imminent, Service::Imminent), yields);
-    assert_eq!(decide(Service::Serving, Service::Serving), yields);
-    assert_eq!(decide(Service::Serving, Service::Imminent), Review::Serve);
-    assert_eq!(decide(Service::None, Service::None), Review::Serve);
-
-    let own = own(Service::None);
-    assert!(held_by(&own, "m2", &[silent(2)]).is_some());
-    assert_eq!((held_by(&own, "m2", &[empty(2)]), held_by(&own, "m2", &[])), (None, None));
-}
-
-#[test]
 fn a_listed_member_that_serves_a_recovery_fences_the_old_cluster() {
     let (own, third) = (running(1, 2, Stage::Formed), running(3, 3, Stage::Formed));
     let new = MemberReport { cluster: 8, removed: vec![7], service: Service::Serving, ..third };
     let decided = review(&own, "m1", &[], &[seen(3, new)]);
     assert!(matches!(decided, Review::Fence(mark) if mark.by == 8));
-}
-
-#[test]
-fn a_cluster_that_has_only_reused_a_listed_address_is_no_rival() {
-    let serving = |id, members: &[u64], list: &[u64]| MemberReport {
-        cluster: id,
-        members: members.iter().copied().map(peer).collect(),
-        list: list.iter().copied().map(peer).collect(),
-        service: Service::Serving,
-        ..running(id, 0, Stage::Formed)
-    };
-    let serves = |id, members: &[u64], list: &[u64]| {
-        let others = [seen(id, serving(id, members, list))];
-        review(&serving(2, &[2, 3], &[1, 2, 3, 4]), "m2", &[], &others) == Review::Serve
-    };
-    assert!(serves(4, &[4], &[4]) && serves(1, &[1, 9], &[1, 9]));
-    assert!(!serves(3, &[3], &[3]), "it has a member's address");
-    assert!(!serves(4, &[2, 4], &[4]) && !serves(4, &[4], &[2, 4]), "it claims this member");
-    assert!(!serves(1, &[1], &[1]), "it was founded from a shorter list");
 }
 
 #[test]
@@ -181,4 +151,23 @@ fn a_removed_member_joins_only_its_own_cluster() {
     for first in [stranger(1, Service::Serving), empty(1)] {
         assert!(matches!(start_removed(&own, &urls, &[first]), Start::Wait(_)));
     }
+}
+
+#[test]
+fn an_unlisted_caller_prevents_founding() {
+    let called = |id| called_by(&confirmation(1, 1), &[Caller { cluster: 7, urls: peer(id).urls }]);
+    assert!(called(4).is_some_and(|why| why.contains("calls it from http://m4:1")));
+    assert_eq!(called(2), None, "a listed member has since confirmed that it is empty");
+}
+
+#[test]
+fn a_cluster_that_does_not_know_an_empty_member_gets_it_only_if_no_other_may() {
+    let first = MemberReport { list: vec![peer(1)], ..running(1, 1, Stage::Formed) };
+    let joins = |first: &MemberReport, second| {
+        matches!(start(3, &[seen(1, first.clone()), second], &[]), Start::Join(..))
+    };
+    assert!(joins(&first, empty(2)) && !joins(&first, silent(2)));
+    let stopped = MemberReport { cluster: 8, ..MemberReport::default() };
+    assert!(!joins(&first, seen(2, stopped)));
+    assert!(joins(&MemberReport { admits: peer(3).urls, ..first }, silent(2)));
 }

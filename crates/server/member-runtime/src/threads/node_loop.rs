@@ -287,12 +287,14 @@ impl JobRunner for Workers {
                 let failure = api::error::Error::TimeoutDueToLeaderFail.into();
                 handle.proposer.waiters.deliver([(ticket, Err(failure))]);
             }
+            Job::Refused(_, Refusal::LogLost) if handle.limits().auto_membership => {
+                handle.monitoring.note(|findings| findings.has_lost_log = true);
+            }
             Job::Refused(_, Refusal::LogLost) => fatal(
                 "the data directory of this member was lost or replaced",
                 &"this member acknowledged entries that are no longer in its Raft log; \
                      remove the member (etcdctl member remove), add it again (etcdctl member \
-                     add), and start it with an empty data directory; with --auto-membership, \
-                     emptying the directory is enough",
+                     add), and start it with an empty data directory",
             ),
             Job::Refused(from, refusal) => {
                 tracing::warn!("remote-peer-id" = %from, error = %refusal, "rejected a Raft message");

@@ -14,15 +14,17 @@ use api::ids::MemberId;
 use datadir::Note;
 use member_runtime::{common::fatal, handle::Handle};
 use repair::{
-    founding::{self, Hold, Review, Service, Stage},
+    founding::{self, Caller, Hold, Review, Service, Stage},
     member_report::Peer,
+    outdated::is_sole_voter,
 };
 use tokio::time::sleep;
 
 use super::{
     fenced,
-    listed::{Standing, survey},
+    listed::{Standing, is_connected, survey},
     local::Local,
+    outdated,
     replace::PAUSE,
     restart::restart,
     routes::report,
@@ -71,6 +73,7 @@ impl Gate {
             if !is_published {
                 return;
             }
+            self.listen_if_alone().await;
             self.local.standing.lock().1 = Service::Imminent;
             while self.local.auto && !self.review().await {
                 sleep(PAUSE).await;
@@ -97,6 +100,16 @@ impl Gate {
         self.local.standing.lock().0
     }
 
+    /// A sole voter has needed nobody to get this far, and its list may lack the rest of its
+    /// cluster.
+    async fn listen_if_alone(&self) {
+        let Gate { handle, local, .. } = self;
+        if local.auto && is_sole_voter(&handle.shared().membership(), handle.member()) {
+            local.callers.listen().await;
+            outdated::check(handle, local).await;
+        }
+    }
+
     async fn watch(&self) -> Infallible {
         if !self.local.auto {
             return std::future::pending().await;
@@ -107,14 +120,8 @@ impl Gate {
         }
     }
 
-    fn is_connected(&self, listed: &Peer) -> bool {
-        let members: Vec<Peer> =
-            self.handle.shared().membership().members().map(Peer::from).collect();
-        let member = members.iter().find(|member| member.is_at(&listed.urls));
-        member.is_some_and(|it| self.handle.status.active_since(MemberId(it.id)).is_some())
-    }
-
-    /// Asks the listed members, and acts on their reports. Returns whether the member may serve.
+    /// Asks the listed members and the callers, and acts on their reports. Returns whether the
+    /// member may serve.
     async fn review(&self) -> bool {
         let Gate { handle, local, has_voted } = self;
         let votes = handle.shared().membership().voters().any(|it| it.id == handle.member());
@@ -123,14 +130,19 @@ impl Gate {
         if is_formed {
             self.explain_short_list();
         }
-        peers.retain(|peer| !(is_formed && self.is_connected(peer)));
-        if is_formed && peers.is_empty() {
+        let mut callers = local.callers.recent();
+        callers.retain(|it| it.cluster != handle.cluster().0 && !it.is_in(&local.list));
+        if is_formed && callers.is_empty() && peers.iter().all(|it| is_connected(handle, it)) {
             return true;
         }
+        // Until it serves, it must learn from the connected members whether its cluster does.
+        peers.retain(|peer| !(handle.progress().is_ready() && is_connected(handle, peer)));
         let Ok(own) = report(handle, local).await else { return false };
-        let (others, _) = survey(&handle.peers, peers).await;
+        let callers = callers.iter().map(Caller::peer).collect();
+        let ((others, _), (callers, _)) =
+            tokio::join!(survey(&handle.peers, peers), survey(&handle.peers, callers));
         let roster = if own.own().is_none() { local.dir.roster() } else { Vec::new() };
-        match founding::review(&own, &local.name, &roster, &others) {
+        match founding::review(&own, &local.name, &roster, &others, &callers) {
             Review::Serve => return own.service != Service::None,
             Review::Wait(why) => self.wait_for(why),
             Review::Advance(stage) => {
@@ -162,7 +174,7 @@ impl Gate {
         absent.retain(|voter| {
             voter.id != handle.member().0
                 && !local.list.iter().any(|listed| listed.is_at(&voter.urls))
-                && !self.is_connected(voter)
+                && !is_connected(handle, voter)
         });
         if !absent.is_empty() {
             self.wait_for(format!(

@@ -1,9 +1,13 @@
 //! What `--auto-membership` decides from: the reports of the listed members, and a stored note.
 
+use api::ids::MemberId;
 use datadir::Note;
 use futures_util::future::join_all;
 use http::{Method, StatusCode};
-use member_runtime::peers::client::{PeerClient, PeerRequest};
+use member_runtime::{
+    handle::Handle,
+    peers::client::{PeerClient, PeerRequest},
+};
 use repair::{
     founding::{Hold, Seen, Stage},
     member_report::{self, MemberReport, Peer},
@@ -29,6 +33,13 @@ impl Standing {
     pub(super) fn at(stage: Stage) -> Standing {
         Standing { stage, ..Standing::default() }
     }
+}
+
+/// Returns whether a member at the address of `listed` is connected to this one.
+pub(super) fn is_connected(handle: &Handle, listed: &Peer) -> bool {
+    let members: Vec<Peer> = handle.shared().membership().members().map(Peer::from).collect();
+    let member = members.iter().find(|member| member.is_at(&listed.urls));
+    member.is_some_and(|it| handle.status.active_since(MemberId(it.id)).is_some())
 }
 
 /// Asks these members at once. Also returns the error of each one that has sent no report.

@@ -13,7 +13,7 @@ use repair::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::wanted::Wanted;
+use super::{callers::Callers, wanted::Wanted};
 use crate::{peer_trust::Trust, settings::Settings};
 
 /// The recoveries that led to the cluster that a member is joining. Its backend has them only after the
@@ -35,6 +35,8 @@ pub(crate) struct Local {
     pub(super) urls: Vec<String>,
     /// `--auto-membership`.
     pub(super) auto: bool,
+    /// `--force-new-cluster`.
+    pub(super) is_forced: bool,
     /// `--restore-from`, redacted.
     pub(super) restore_from: String,
     /// The value that the cluster was restored from, even if the flag is no longer set.
@@ -46,6 +48,7 @@ pub(crate) struct Local {
     pub(super) wanted: Arc<tokio::sync::Mutex<Wanted>>,
     /// How far the running member's gate has come.
     pub(super) standing: Arc<Mutex<(Stage, Service)>>,
+    pub(super) callers: Callers,
     /// How members are recognized on the peer port.
     pub(crate) trust: Trust,
 }
@@ -66,12 +69,14 @@ impl Local {
             heals: settings.config.heals(),
             urls: settings.peer_urls.clone(),
             auto: settings.config.auto_membership(),
+            is_forced: settings.config.force_new_cluster(),
             restore_from: logging::redact::value("restore-from", settings.config.restore_from()),
             restored_from: crate::seed::recorded(&settings.dir()),
             name: settings.config.name().clone(),
             list,
             wanted: Arc::new(tokio::sync::Mutex::new(wanted)),
             standing: Arc::default(),
+            callers: Callers::new(),
             trust: Trust::new(&settings.config),
         }
     }

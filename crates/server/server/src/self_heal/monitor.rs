@@ -1,5 +1,5 @@
-//! Watches, in a running member, for a recovery request, for a cluster that has replaced its own, and for
-//! its turn to heal or be promoted.
+//! Watches, in a running member, for a recovery request, for a cluster that has replaced its own,
+//! for signs that its data is outdated, and for its turn to heal or be promoted.
 
 use std::time::Duration;
 
@@ -19,6 +19,7 @@ use tokio::time::{Instant, sleep};
 use super::{
     fenced,
     local::Local,
+    outdated,
     peers::{self, HEAL_PATH, LeaderResponse, NO_LEADER, Reply},
     replace::PAUSE,
     restart::restart,
@@ -53,8 +54,18 @@ impl Monitor {
                 self.stop_if_fenced().await;
             }
         };
+        let check_history = async {
+            loop {
+                tokio::select! {
+                    () = executor::next_tick(INTERVAL) => {}
+                    () = self.local.callers.arrival() => {}
+                }
+                outdated::check(&self.handle, &self.local).await;
+            }
+        };
         tokio::select! {
             () = check_peers => {}
+            () = check_history => {}
             () = self.check_files() => {}
             () = self.drop_outdated_list(), if self.local.auto => {}
             () = self.seek_healing(), if self.local.heals => {}

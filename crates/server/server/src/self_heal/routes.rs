@@ -85,6 +85,13 @@ pub(super) async fn report(handle: &Handle, local: &Local) -> Result<MemberRepor
         ..MemberReport::default()
     };
     (own.stage, own.service) = super::gate::standing(handle, local);
+    own.has_served = local.auto && handle.progress().is_ready();
+    // A leader holds the lock during a membership change, and an applicant simply asks again.
+    if let Ok(wanted) = local.wanted.try_lock()
+        && let Some(list) = wanted.admitted()
+    {
+        own.admits = list.iter().flat_map(|(_, urls)| urls.to_vec()).collect();
+    }
     let (backend, shared, local) =
         (handle.store.backend.clone(), handle.shared().clone(), local.clone());
     let read = move || {

@@ -19,6 +19,7 @@ use tls::Acceptor;
 use tokio::{task::JoinSet, time::timeout};
 use tonic::body::Body;
 
+use super::callers::Callers;
 use crate::{
     listen::{Bound, Listener, Surface},
     peer_trust::{self, Sender, Trust},
@@ -42,11 +43,12 @@ enum Port {
 pub(super) struct Standby {
     report: Arc<Mutex<MemberReport>>,
     trust: Trust,
+    callers: Callers,
 }
 
 impl Standby {
-    pub(super) fn new(report: MemberReport, trust: Trust) -> Standby {
-        Standby { report: Arc::new(Mutex::new(report)), trust }
+    pub(super) fn new(report: MemberReport, trust: Trust, callers: Callers) -> Standby {
+        Standby { report: Arc::new(Mutex::new(report)), trust, callers }
     }
 
     /// Replaces the report.
@@ -113,6 +115,7 @@ impl Standby {
         };
         let sender = Sender { trust: self.trust.clone(), certificate };
         let respond = |request: http::Request<_>| {
+            self.callers.note(&sender, &request);
             std::future::ready(self.respond(&sender, request.uri().path()))
         };
         let _closed =

@@ -24,6 +24,7 @@ use super::{
     fenced,
     listed::Standing,
     local::Local,
+    outdated::Outdated,
     peers::{self, HEAL_PATH, NO_LEADER, REJOIN_PATH},
     replace::{Applicant, Aside, Outcome, PAUSE, Version},
     standby::Standby,
@@ -65,12 +66,18 @@ pub(crate) async fn prepare(
         local.dir.remove::<Standing>()?;
     }
     let clients = if local.auto { clients } else { &[] };
-    if !(local.heals || local.dir.is_in_repair() || local.dir.path_of::<Superseded>().exists()) {
+    if local.is_forced && local.dir.path_of::<Outdated>().exists() {
+        local.dir.remove::<Outdated>()?;
+    }
+    let is_marked =
+        local.dir.path_of::<Superseded>().exists() || local.dir.path_of::<Outdated>().exists();
+    if !(local.heals || local.dir.is_in_repair() || is_marked) {
         return Ok(false);
     }
     let standby = Standby::new(
         MemberReport { self_heal: local.heals, ..outline(settings, &local.dir) },
         local.trust.clone(),
+        local.callers.clone(),
     );
     let starter = Starter { settings, client, local, standby };
     let steps = async {
@@ -108,11 +115,16 @@ impl Starter<'_> {
         if dir.is_in_repair() && self.run_requested_recovery().await? {
             return Ok(START);
         }
+        let version = Version::of(dir);
+        if let Some(note) = dir.read::<Outdated>()? {
+            let advice = note.advice(&self.local);
+            ensure!(*auto, advice);
+            return self.await_operator(&advice, version, || false).await;
+        }
         let is_fenced = dir.path_of::<Superseded>().exists();
         if !is_fenced && !heals {
             return Ok(START);
         }
-        let version = Version::of(dir);
         // An operator may restore into the data dir of a member that waits.
         if *auto && let Err(error) = dir.check_restore_finished() {
             self.standby.wait_for(&error.to_string());
@@ -130,6 +142,9 @@ impl Starter<'_> {
                     true => self.enter(None, version).await,
                     false => self.start_empty().await,
                 };
+            }
+            Ok(false) if *auto && !is_fenced && !dir.has_database() => {
+                return self.await_wal(version).await;
             }
             Ok(false) | Err(_) if !is_fenced => return Ok(START),
             // Healing would discard an intact WAL. The start checks whether it matches the backend.

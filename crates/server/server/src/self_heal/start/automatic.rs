@@ -1,5 +1,5 @@
-//! Starts a member with `--auto-membership` that is empty, was removed, or has met an unrelated
-//! cluster. The rules are in `repair::founding`.
+//! Starts a member with `--auto-membership` that is empty, was removed, has met an unrelated
+//! cluster, or has data that it cannot start on. The rules are in `repair::founding`.
 
 use std::time::Duration;
 
@@ -9,12 +9,14 @@ use datadir::{Repair, Roster, Staged, Superseded};
 use membership::Member;
 use repair::{
     admission::{JOIN_PATH, RETURN_PATH},
-    founding::{self, Confirmation, Hold, Seen, Service, Stage, Start},
+    founding::{self, Caller, Confirmation, Hold, Seen, Service, Stage, Start},
     member_report::{Activity, MemberReport},
+    rivals,
 };
 use tokio::time::sleep;
+use wal::Wal;
 
-use super::{Next, START, Starter};
+use super::{Next, START, Starter, outline};
 use crate::self_heal::{
     has_restarted,
     listed::{Standing, survey},
@@ -149,12 +151,42 @@ impl Starter<'_> {
         version: Version,
     ) -> Result<Next> {
         self.standby.report(own, Activity::Waiting);
+        let own = &MemberReport { list: self.local.list.clone(), ..own.clone() };
+        let mut peers = self.local.other_listed();
+        peers.extend(Caller::named(rival).filter(|_| has_restarted()));
         while Version::of(&self.local.dir) == version {
-            let Some(why) = founding::held_by(own, rival, &self.survey().await.0) else {
+            let (others, _) = survey(self.client, peers.clone()).await;
+            let Some(why) = rivals::held_by(own, rival, &others) else {
                 self.local.dir.write(&Standing::at(own.stage))?;
                 break;
             };
             self.standby.wait_for(&why);
+            sleep(PAUSE_MAX).await;
+        }
+        Ok(Next::Examine)
+    }
+
+    /// Waits until a backend without a WAL has got it back, or is gone too.
+    pub(super) async fn await_wal(&self, version: Version) -> Result<Next> {
+        let dir = &self.local.dir;
+        let advice = dir.without_wal(
+            "the backend has data, but the WAL is missing: check --wal-dir and its volume; if the \
+             WAL is lost and the cluster runs, empty the data dir, and this member joins by itself",
+        );
+        let is_back = || Wal::exists(&*self.settings.fs, dir.wal()).unwrap_or(true);
+        self.await_operator(&advice, version, is_back).await
+    }
+
+    /// Reports `advice` until the data dir changes, or `is_resolved`.
+    pub(super) async fn await_operator(
+        &self,
+        advice: &str,
+        version: Version,
+        is_resolved: impl Fn() -> bool,
+    ) -> Result<Next> {
+        self.standby.report(&outline(self.settings, &self.local.dir), Activity::Waiting);
+        self.standby.wait_for(advice);
+        while Version::of(&self.local.dir) == version && !is_resolved() {
             sleep(PAUSE_MAX).await;
         }
         Ok(Next::Examine)
@@ -173,6 +205,10 @@ impl Starter<'_> {
     /// Stages a cluster of one, which takes long if it is restored, and then puts it in place if
     /// the others confirm twice that they are still empty.
     async fn found(&self, own: &Confirmation, version: Version) -> Result<Outcome> {
+        self.local.callers.listen().await;
+        if let Some(why) = founding::called_by(own, &self.local.callers.recent()) {
+            return Ok(Outcome::Wait(why));
+        }
         let prepared = match stage(&self.local.dir, version, Repair::Recover).await? {
             Ok(prepared) => prepared,
             Err(outcome) => return Ok(outcome),

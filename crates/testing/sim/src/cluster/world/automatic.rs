@@ -1,15 +1,18 @@
 //! Simulates a StatefulSet of members with `--auto-membership`, from its first installation.
 //!
 //! An operator scales it, reinstalls it with other sizes on the volumes that remain, and runs
-//! recoveries, while volumes are lost, pods crash, the network splits and reports arrive late. Pods
-//! decide by the rules of the `repair` crate, in the order in which the server applies them. Time
-//! passes in rounds of one Raft tick.
+//! recoveries, while volumes are lost, pods crash, the network splits and reports arrive late. The
+//! operator also makes the mistakes in `careless`. Pods decide by the rules of the `repair` crate,
+//! in the order in which the server applies them. Time passes in rounds of one Raft tick.
 
+mod careless;
 mod checks;
 mod leader;
+mod list;
 mod operator;
 mod pod;
 mod rules;
+mod strangers;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,10 +27,12 @@ use raft_node::Input;
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 
 use self::{
+    careless::OldCopy,
     checks::Cluster,
     leader::Call,
+    list::List,
     operator::Resize,
-    pod::{Pod, Task},
+    pod::{Copied, Pod, Task},
 };
 use super::Report;
 use crate::{
@@ -58,7 +63,11 @@ struct Installation {
     lateness: f64,
     /// The number of replicas, and of the members in the list that a new process gets.
     size: usize,
+    /// How often each pod has moved to a new address.
+    moves: [u32; PODS],
     pods: [Pod; PODS + 1],
+    /// The operator's copy of each pod's volume.
+    copies: [Option<OldCopy>; PODS],
     /// Raft messages in transit, each with its sender and the sender's cluster.
     packets: Vec<(usize, u64, Packet)>,
     calls: Vec<Call>,
@@ -66,8 +75,8 @@ struct Installation {
     /// The members whose removal `etcdutl resize` has asked for.
     dismissed: BTreeSet<u64>,
     clusters: BTreeMap<u64, Cluster>,
-    /// Whether a cluster was founded from a list that left out a volume with data.
-    has_hidden_data: bool,
+    /// The rounds since the last fault for which two clusters that know of each other have served.
+    rival_rounds: u64,
     last_id: u64,
     /// The events so far, for the message of a failure.
     journal: Vec<String>,
@@ -85,26 +94,34 @@ pub fn run(seed: u64) -> Result<Report, Failure> {
         faulty_rounds: rng.random_range(30..700),
         lateness: [0.0, 0.1, 0.4][rng.random_range(0..3_usize)],
         size: operator::draw_size(&mut rng),
+        moves: [0; PODS],
         pods: Default::default(),
+        copies: Default::default(),
         packets: Vec::new(),
         calls: Vec::new(),
         resize: None,
         dismissed: BTreeSet::new(),
         clusters: BTreeMap::new(),
-        has_hidden_data: false,
+        rival_rounds: 0,
         last_id: 0,
         journal: Vec::new(),
         report: Report::default(),
         rng,
     };
-    all.run().map_err(|it| Failure::new(it.check, format!("{}\n{}", it.what, all.describe())))?;
+    let is_careless = seed.is_multiple_of(careless::EVERY);
+    all.run(is_careless)
+        .map_err(|it| Failure::new(it.check, format!("{}\n{}", it.what, all.describe())))?;
     let digest = crc32c::crc32c(all.describe().as_bytes()).into();
     Ok(Report { simulated_us: all.now_ms() * 1000, digest, ..all.report })
 }
 
 impl Installation {
-    fn run(&mut self) -> Result<(), Failure> {
-        let faults = operator::draw_faults(&mut self.rng);
+    fn run(&mut self, is_careless: bool) -> Result<(), Failure> {
+        let mut faults = operator::draw_faults(&mut self.rng);
+        if is_careless {
+            self.grow_from_one()?;
+            faults.extend(careless::FAULTS);
+        }
         let chance = [0.01, 0.03, 0.08][self.rng.random_range(0..3_usize)];
         while self.is_faulty() {
             if self.rng.random_bool(chance)
@@ -131,6 +148,7 @@ impl Installation {
     fn step(&mut self) -> Result<(), Failure> {
         self.round += 1;
         self.continue_resize()?;
+        self.copy_volumes();
         for pod in 0..self.pods.len() {
             self.observe_emptiness();
             self.act(pod)?;
@@ -139,7 +157,14 @@ impl Installation {
             self.handle_calls()?;
             self.deliver()?;
         }
-        self.check_one_serves()
+        self.check_one_serves()?;
+        self.check_rivals_part()?;
+        self.check_forks_stop()
+    }
+
+    /// Returns the list of the first `size` pods at their present addresses.
+    fn list(&self, size: usize) -> List {
+        List::new(size, self.moves)
     }
 
     fn now_ms(&self) -> u64 {
@@ -183,9 +208,14 @@ impl Installation {
     }
 
     /// Returns the pod within reach that runs Raft as this member of this cluster.
-    fn connected(&self, from: usize, ids: (u64, u64)) -> Option<usize> {
+    fn running(&self, from: usize, ids: (u64, u64)) -> Option<usize> {
         let runs = |pod: &Pod| pod.live().is_some() && pod.ids() == ids;
         self.pods.iter().position(runs).filter(|to| self.reaches(from, *to))
+    }
+
+    /// Like [`Installation::running`], but without a fork, which opens no stream to anybody.
+    fn connected(&self, from: usize, ids: (u64, u64)) -> Option<usize> {
+        self.running(from, ids).filter(|to| !self.pods[*to].is_fork())
     }
 
     fn propose(&mut self, pod: usize, request: InternalRaftRequest) -> Result<(), Failure> {
@@ -210,15 +240,22 @@ impl Installation {
     ) -> Result<(), Failure> {
         let (now_ms, cluster) = (self.now_ms(), self.pods[pod].ids().0);
         let Some(live) = &mut self.pods[pod].process.live else { return Ok(()) };
-        action(live, now_ms)?;
-        let mut exits = false;
-        for output in live.work(now_ms)? {
+        let outputs = action(live, now_ms).and_then(|()| live.work(now_ms));
+        let has_forgotten = self.pods[pod].volume().copied == Some(Copied::Member);
+        if has_forgotten && outputs.as_ref().is_err_and(|it| it.check == Check::DurableEntries) {
+            return self.mark_outdated(pod, "its log is shorter than the leader knows");
+        }
+        let (mut exits, mut reads) = (false, Vec::new());
+        for output in outputs? {
             match output {
                 Output::Send(packets) => {
                     self.packets.extend(packets.into_iter().map(|packet| (pod, cluster, packet)));
                 }
                 Output::Applied(entry, _) => self.applied(pod, entry)?,
-                Output::ReadReady { id, .. } => self.confirm_call(id),
+                Output::ReadReady { id, index } => {
+                    self.confirm_call(id);
+                    reads.push((id, index));
+                }
                 Output::Dropped(id) if id == self.pods[pod].process.change => {
                     self.pods[pod].process.locked_until = 0;
                 }
@@ -230,7 +267,7 @@ impl Installation {
             let hold = founding::removal(self.pods[pod].volume().stage);
             self.leave(pod, hold)?;
         }
-        Ok(())
+        reads.into_iter().try_for_each(|(id, index)| self.judge_suspicion(pod, id, index))
     }
 
     fn applied(&mut self, pod: usize, entry: Entry) -> Result<(), Failure> {
@@ -263,8 +300,9 @@ impl Installation {
             }
             let (sender, member) = (packet.message.from, packet.message.to);
             let is_snapshot = packet.database.is_some();
-            let to = self.connected(from, (cluster, member));
+            let to = self.running(from, (cluster, member));
             let to = to.filter(|to| !self.pods[*to].knows_removed(sender));
+            let to = to.filter(|to| !self.ignores(*to, sender));
             if let Some(to) = to {
                 self.report.messages += 1;
                 self.pods[to].process.heard.insert(sender, self.round);

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ::repair::{founding::Service, plan::Plan};
+use ::repair::{founding::Service, member_report::MemberReport, plan::Plan};
 use api::{
     kv::KeyValue,
     raftpb::{ConfChange, ConfChangeType, Entry},
@@ -12,7 +12,7 @@ use bytes::Bytes;
 use mvcc::RangeQuery;
 
 use super::{
-    Installation, ZOMBIE,
+    Installation, PODS, ZOMBIE,
     pod::{Pod, Volume},
 };
 use crate::{
@@ -20,11 +20,16 @@ use crate::{
     verdict::{Check, Failure, fail},
 };
 
+/// The rounds within which one of two histories stops serving once they reach each other.
+const PARTING_ROUNDS: u64 = 50;
+
 /// Everything that has happened under one cluster ID.
 #[derive(Default)]
 pub(super) struct Cluster {
     /// The founded cluster from which recoveries have led to this one.
     root: u64,
+    /// The roots of the volumes that its founder neither listed nor was called from.
+    unseen: BTreeSet<u64>,
     log: BTreeMap<u64, Entry>,
     voters: Vec<u64>,
     most_voters: usize,
@@ -62,14 +67,14 @@ impl Installation {
 
     pub(super) fn observe_emptiness(&mut self) {
         for founder in [0, ZOMBIE] {
-            let mut others = self.pods[..self.pods[founder].process.size].iter().skip(1);
+            let mut others = self.pods[..self.pods[founder].process.list.size].iter().skip(1);
             let are_empty = others.all(|pod| pod.volume.is_none());
             self.pods[founder].process.were_all_empty |= are_empty;
         }
     }
 
     pub(super) fn observe_start(&mut self, pod: usize) {
-        let (size, cluster) = (self.pods[pod].process.size, self.cluster(pod));
+        let (size, cluster) = (self.pods[pod].process.list.size, self.cluster(pod));
         cluster.shortest_list = cluster.shortest_list.min(size);
     }
 
@@ -84,34 +89,125 @@ impl Installation {
         if !process.were_all_empty {
             return fail(Check::Founding, "a cluster is founded although a listed member has data");
         }
-        let shortest_list = process.size;
-        let is_hidden = |(at, it): (usize, &Pod)| {
-            it.volume.is_some() && (at != ZOMBIE || it.process.service == Service::Serving)
-        };
-        self.has_hidden_data |= self.pods.iter().enumerate().skip(shortest_list).any(is_hidden);
-        self.clusters.insert(root, Cluster { root, shortest_list, ..Cluster::default() });
+        let list = process.list;
+        let is_unlisted = |other: &usize| !list.has(&self.peer(*other).urls);
+        if (0..PODS).filter(is_unlisted).any(|other| self.calls_address(other, pod)) {
+            return fail(Check::Founding, "a cluster is founded at an address that another calls");
+        }
+        let may_serve = |at: &usize| *at != ZOMBIE || self.pods[*at].report().has_served;
+        let kept = (0..=ZOMBIE).filter(may_serve).map(|at| self.pods[at].ids().0);
+        let copied = self.copies.iter().flatten().map(|copy| copy.volume.cluster);
+        let clusters = kept.chain(copied).filter_map(|id| self.clusters.get(&id));
+        let unseen: BTreeSet<u64> = clusters.map(|cluster| cluster.root).collect();
+        let shortest_list = list.size;
+        self.clusters.insert(root, Cluster { root, unseen, shortest_list, ..Cluster::default() });
         Ok(())
     }
 
-    /// Unrelated clusters never serve at once, unless the founder of one could not know the other.
+    pub(super) fn has_unseen_data(&self) -> bool {
+        self.clusters.values().any(|cluster| !cluster.unseen.is_empty())
+    }
+
+    /// Returns each pair of serving pods of different clusters, in both orders.
+    fn serving_pairs(&self) -> impl Iterator<Item = (&Pod, &Pod)> {
+        let pairs = self.serving().flat_map(|one| self.serving().map(move |other| (one, other)));
+        pairs.filter(|(one, other)| one.ids().0 != other.ids().0)
+    }
+
+    /// A founder starts no second cluster beside one that it lists or that calls it.
     pub(super) fn check_one_serves(&self) -> Result<(), Failure> {
-        let roots: BTreeSet<u64> = self.serving().filter_map(|pod| self.root(pod)).collect();
-        if roots.len() > 1 && !self.has_hidden_data {
-            return fail(Check::OneCluster, format!("the unrelated clusters {roots:x?} serve"));
+        for (one, other) in self.serving_pairs() {
+            let [one, other] = [one, other].map(|pod| self.root(pod).expect("it has data"));
+            let missed = |root, unseen| self.clusters[&root].unseen.contains(&unseen);
+            if one != other && !missed(one, other) && !missed(other, one) {
+                let what = format!("the unrelated clusters {one:x} and {other:x} serve");
+                return fail(Check::OneCluster, what);
+            }
         }
         Ok(())
     }
 
-    /// However two clusters came about, at most one serves once they have reached each other.
+    /// Two clusters do not both keep serving if they list each other, or if the larger one has a
+    /// member at the address of the other.
+    pub(super) fn check_rivals_part(&mut self) -> Result<(), Failure> {
+        let are_rivals = |(one, other): (&Pod, &Pod)| {
+            let are_unrelated = self.root(one) != self.root(other);
+            let (one, other) = (one.report(), other.report());
+            let (Some(ours), Some(theirs)) = (one.own(), other.own()) else { return false };
+            let list_each_other = one.list.iter().any(|it| it.is_at(&theirs.urls))
+                && other.list.iter().any(|it| it.is_at(&ours.urls));
+            let has_address = one.voters().any(|it| it.is_at(&theirs.urls) && !it.name.is_empty());
+            let is_larger = one.voters().count() > other.voters().count();
+            are_unrelated && (list_each_other || has_address && is_larger)
+        };
+        let have_met = !self.is_faulty() && self.serving_pairs().any(are_rivals);
+        self.rival_rounds = if have_met { self.rival_rounds + 1 } else { 0 };
+        if self.rival_rounds > PARTING_ROUNDS {
+            return fail(
+                Check::OneCluster,
+                "two unrelated clusters keep serving after they have met",
+            );
+        }
+        Ok(())
+    }
+
+    /// Of the clusters that recoveries have made from one, at most one serves once they have met.
     pub(super) fn check_one_remains(&self) -> Result<(), Failure> {
-        let clusters: BTreeSet<u64> = self.serving().map(|pod| pod.ids().0).collect();
-        if clusters.len() > 1 {
-            return fail(Check::OneCluster, format!("the clusters {clusters:x?} keep serving"));
+        let are_related = |(one, other): &(&Pod, &Pod)| {
+            self.root(one) == self.root(other) && !one.is_fork() && !other.is_fork()
+        };
+        if let Some((one, other)) = self.serving_pairs().find(are_related) {
+            let what =
+                format!("the clusters {:x} and {:x} keep serving", one.ids().0, other.ids().0);
+            return fail(Check::OneCluster, what);
+        }
+        Ok(())
+    }
+
+    /// A member that has served stops only for a cluster that has had as many voters as its own.
+    pub(super) fn check_yield(&self, own: &MemberReport, to: &MemberReport) -> Result<(), Failure> {
+        let (ours, theirs) = (own.voters().count(), self.clusters[&to.cluster].most_voters);
+        if own.has_served && theirs < ours {
+            let what = format!("a serving cluster of {ours} voters stops for one of {theirs}");
+            return fail(Check::QuorumServes, what);
+        }
+        Ok(())
+    }
+
+    pub(super) fn check_outdated(&mut self, pod: usize) -> Result<(), Failure> {
+        if self.pods[pod].volume().copied.is_none() {
+            return fail(Check::QuorumServes, format!("pod {pod} stops, but its data is current"));
+        }
+        Ok(())
+    }
+
+    /// An old copy does not keep serving beside a leader of its cluster that it lists or is called
+    /// by.
+    pub(super) fn check_forks_stop(&mut self) -> Result<(), Failure> {
+        for at in 0..PODS {
+            let fork = &self.pods[at];
+            let meets = |leader: usize| {
+                let is_listed = fork.process.list.has(&self.peer(leader).urls);
+                self.leads(leader, fork.ids().0)
+                    && self.pods[leader].service() == Service::Serving
+                    && (is_listed && self.reaches(at, leader) || self.calls_address(leader, at))
+            };
+            let has_met =
+                fork.is_fork() && fork.service() == Service::Serving && (0..PODS).any(meets);
+            let rounds = &mut self.pods[at].process.forked_rounds;
+            *rounds = if has_met { *rounds + 1 } else { 0 };
+            if *rounds > PARTING_ROUNDS {
+                let what = format!("pod {at} keeps serving an old copy beside its cluster");
+                return fail(Check::OneHistory, what);
+            }
         }
         Ok(())
     }
 
     pub(super) fn check_entry(&mut self, pod: usize, entry: &Entry) -> Result<(), Failure> {
+        if self.pods[pod].is_fork() {
+            return Ok(());
+        }
         let (voters, cluster) = (voters(&self.pods[pod]), self.cluster(pod));
         match cluster.log.insert(entry.index, entry.clone()) {
             Some(known) if known.term != entry.term || known.data != entry.data => {
@@ -128,6 +224,9 @@ impl Installation {
     }
 
     pub(super) fn acknowledge(&mut self, pod: usize, key: Bytes) -> Result<(), Failure> {
+        if self.pods[pod].is_fork() {
+            return Ok(());
+        }
         let cluster = self.cluster(pod);
         cluster.acknowledged.insert(key);
         if cluster.most_voters < cluster.shortest_list {
@@ -198,6 +297,7 @@ impl Installation {
         self.resize.is_none()
             && self.pods[..self.size].iter().all(|pod| {
                 pod.process.written > self.faulty_rounds
+                    && !pod.is_fork()
                     && place(pod) == place(&self.pods[0])
                     && pod.members().len() == self.size
                     && voters(pod).contains(&pod.ids().1)

@@ -9,10 +9,7 @@ use ::repair::{
 use api::{ids::MemberId, raftpb::ConfChange};
 use raft_node::Input;
 
-use super::{
-    Installation, PODS, ROUND_MS,
-    pod::{Task, list, listed, ordinal},
-};
+use super::{Installation, PODS, ROUND_MS, pod::Task};
 use crate::verdict::Failure;
 
 /// The rounds for which either side waits for a request to finish.
@@ -48,15 +45,17 @@ impl Installation {
         member: u64,
     ) -> Option<u64> {
         let to = (0..PODS).find(|to| self.leads(*to, cluster) && self.reaches(from, *to))?;
-        let request = Request { cluster, member, urls: listed(from).urls, dry_run: false };
+        let request = Request { cluster, member, urls: self.peer(from).urls, dry_run: false };
         let (id, arrives) = (self.id(), self.soon());
         let (is_reading, is_confirmed) = (false, false);
         self.calls.push(Call { id, from, to, route, request, arrives, is_reading, is_confirmed });
         Some(id)
     }
 
+    /// A fork takes no requests, because the checks cannot follow a second history that grows.
     pub(super) fn leads(&self, pod: usize, cluster: u64) -> bool {
-        self.pods[pod].leads() && self.pods[pod].ids().0 == cluster
+        let pod = &self.pods[pod];
+        pod.leads() && pod.ids().0 == cluster && !pod.is_fork()
     }
 
     pub(super) fn confirm_call(&mut self, id: u64) {
@@ -107,7 +106,7 @@ impl Installation {
             intact: intact.map(|peer| (peer.id, peer.matched.0)).collect(),
             is_running: false,
         };
-        let wanted = process.wanted.map(list);
+        let wanted = process.wanted.map(|list| list.parsed());
         let step = match call.route {
             Route::Join { was_removed } => {
                 let is_silent = |id: &MemberId| {
@@ -115,7 +114,7 @@ impl Installation {
                     (self.round - heard) * ROUND_MS >= admission::SILENT_MS
                 };
                 let silent: Vec<_> = members.members().map(|it| it.id).filter(is_silent).collect();
-                let found = self.ask(pod, ordinal(&request.urls));
+                let found = self.ask_at(pod, &request.urls);
                 admission::join(
                     &view,
                     request,
@@ -132,9 +131,9 @@ impl Installation {
                 admission::promote(&view, id, wanted.as_ref())
             }
             Route::Resize { size, dry_run } => {
-                let step = resize::next_step(&view, &list(size));
+                let step = resize::next_step(&view, &self.list(size).parsed());
                 if !dry_run {
-                    self.pods[pod].process.wanted = Some(size);
+                    self.pods[pod].process.wanted = Some(self.list(size));
                 }
                 return self.take_resize_step(pod, step).map(|()| None);
             }

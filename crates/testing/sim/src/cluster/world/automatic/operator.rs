@@ -1,7 +1,7 @@
 //! The faults, and the actions of the operator and of the chart's hook.
 
 use ::repair::{
-    founding::{Hold, Service, Stage},
+    founding::{Caller, Hold, Service, Stage},
     healing,
     member_report::{MemberReport, Peer},
     plan::{self, PlanOptions},
@@ -14,7 +14,8 @@ use rand::{Rng, rngs::StdRng};
 use super::{
     Installation, PODS, ZOMBIE,
     leader::Route,
-    pod::{Pod, Volume, list, ordinal},
+    list::ordinal,
+    pod::{Pod, Volume},
 };
 use crate::{
     cluster::{member::Live, world::recovery::refound_copy},
@@ -33,6 +34,9 @@ pub(super) enum Fault {
     Reinstall,
     Recover,
     Zombie,
+    OldList,
+    OldCopy,
+    NewAddress,
 }
 
 /// A run of `etcdutl resize`, and the change of the StatefulSet that follows it.
@@ -57,15 +61,17 @@ pub(super) fn draw_size(rng: &mut StdRng) -> usize {
 
 /// Draws the faults of a run. A kind is left out, or repeated to make it more frequent.
 pub(super) fn draw_faults(rng: &mut StdRng) -> Vec<Fault> {
-    use Fault::{Crash, LostVolume, Partition, Recover, Reinstall, Scale, Zombie};
     let most = [
-        (Crash, 3),
-        (LostVolume, 3),
-        (Partition, 3),
-        (Scale, 4),
-        (Reinstall, 2),
-        (Recover, 1),
-        (Zombie, 1),
+        (Fault::Crash, 3),
+        (Fault::LostVolume, 3),
+        (Fault::Partition, 3),
+        (Fault::Scale, 4),
+        (Fault::Reinstall, 2),
+        (Fault::Recover, 1),
+        (Fault::Zombie, 1),
+        (Fault::OldList, 2),
+        (Fault::OldCopy, 2),
+        (Fault::NewAddress, 1),
     ];
     most.into_iter().flat_map(|(fault, most)| vec![fault; rng.random_range(0..=most)]).collect()
 }
@@ -95,11 +101,14 @@ impl Installation {
             }
             Fault::Recover => self.recover(pod)?,
             // A list of one has nobody to ask, so nothing can protect it from a duplicate.
-            Fault::Zombie if self.size.min(self.pods[0].process.size) > 1 => {
+            Fault::Zombie if self.size.min(self.pods[0].process.list.size) > 1 => {
                 self.note("pods are deleted by force", 0);
                 self.pods[ZOMBIE] = std::mem::take(&mut self.pods[0]);
             }
             Fault::Zombie => {}
+            Fault::OldList => self.forget_new_lists(pod),
+            Fault::OldCopy => self.put_copy_back(pod),
+            Fault::NewAddress => self.move_away(pod),
         }
         Ok(())
     }
@@ -109,22 +118,23 @@ impl Installation {
         self.pods[ZOMBIE] = Pod::default();
         for pod in &mut self.pods {
             (pod.side, pod.process.due) = (0, 0);
+            pod.keeps_first_list = false;
         }
     }
 
-    fn stop(&mut self, pod: usize) {
+    pub(super) fn stop(&mut self, pod: usize) {
         self.pods[pod].stop(Some(self.rng.random()));
         let most = if self.is_faulty() && self.rng.random_bool(0.15) { 250 } else { 15 };
         self.pods[pod].process.due = self.round + self.rng.random_range(0..most);
     }
 
-    fn wipe(&mut self, pod: usize, event: &'static str) {
+    pub(super) fn wipe(&mut self, pod: usize, event: &'static str) {
         self.note(event, pod);
         self.stop(pod);
         self.pods[pod].volume = None;
     }
 
-    fn begin_resize(&mut self, beside: usize, size: usize) {
+    pub(super) fn begin_resize(&mut self, beside: usize, size: usize) {
         if self.resize.is_some() {
             return;
         }
@@ -133,7 +143,7 @@ impl Installation {
         let best = reports.iter().max_by_key(|it| it.service);
         let cluster = best.map_or(0, |best| best.cluster);
         reports.retain(|it| it.cluster == cluster);
-        let dry_run = !resize::surplus(&list(size), &reports).is_empty();
+        let dry_run = !resize::surplus(&self.list(size).parsed(), &reports).is_empty();
         self.note("pods are to be resized", size);
         self.resize = Some(Resize {
             size,
@@ -159,7 +169,7 @@ impl Installation {
         }
         for to in 0..PODS {
             if !dry_run && self.connected(beside, (cluster, self.pods[to].ids().1)) == Some(to) {
-                self.pods[to].process.wanted = Some(size);
+                self.pods[to].process.wanted = Some(self.list(size));
             }
         }
         let call = self.call(beside, Route::Resize { size, dry_run }, cluster, 0);
@@ -214,7 +224,8 @@ impl Installation {
     fn recover(&mut self, pod: usize) -> Result<(), Failure> {
         let near = || (0..PODS).filter(|to| self.reaches(pod, *to)).map(|to| &self.pods[to]);
         let cluster = self.pods[pod].ids().0;
-        let ours = near().filter(|it| it.live().is_some() && it.ids().0 == cluster);
+        let ours =
+            near().filter(|it| it.live().is_some() && it.ids().0 == cluster && !it.is_fork());
         let found: Vec<MemberReport> = ours.map(Pod::report).collect();
         if near().any(Pod::leads) {
             return Ok(());
@@ -233,12 +244,18 @@ impl Installation {
     }
 
     pub(super) fn is_unlisted(&self, peer: &Peer) -> bool {
-        ordinal(&peer.urls) >= self.size
+        !self.list(self.size).has(&peer.urls)
     }
 
     /// Resolves the situations that need an operator, and no others.
     pub(super) fn visit(&mut self) -> Result<(), Failure> {
         let (size, events) = (self.size, self.journal.len());
+        let list = self.list(size);
+        for pod in 0..size {
+            if self.pods[pod].is_fork() || self.pods[pod].volume.iter().any(|it| it.is_outdated) {
+                self.wipe(pod, "pods with an old copy are wiped");
+            }
+        }
         let is_kept = |pod: &Pod| pod.volume.as_ref().is_some_and(|it| it.stage != Stage::Forming);
         let kept = self.pods[..size].iter().filter(|pod| is_kept(pod));
         let chosen = kept.max_by_key(|pod| pod.service()).and_then(|pod| self.root(pod));
@@ -256,11 +273,16 @@ impl Installation {
             let mark = own.volume.as_ref().and_then(|it| it.fence.as_ref());
             let is_gone = |cluster| self.pods[..size].iter().all(|it| it.ids().0 != cluster);
             let is_orphan = mark.is_some_and(|mark| is_gone(mark.by));
-            if own.process.size != size && own.process.service != Service::Serving {
+            let hold = own.volume.as_ref().and_then(|it| it.hold.as_ref());
+            let has_caller = matches!(hold, Some(Hold::Rival(it)) if Caller::named(it).is_some());
+            if own.process.list != list && own.process.service != Service::Serving {
                 self.note("pods are restarted for a new list", pod);
                 self.stop(pod);
-            } else if self.has_hidden_data && is_kept(own) && self.root(own) != chosen {
+            } else if self.has_unseen_data() && is_kept(own) && self.root(own) != chosen {
                 self.wipe(pod, "pods of an unrelated cluster are wiped");
+            } else if has_caller {
+                self.note("pods are restarted after a caller has stopped them", pod);
+                self.stop(pod);
             } else if own.process.has_refused {
                 self.wipe(pod, "pods with writes that a recovery lost are wiped");
             } else if is_orphan || (!has_members && is_leftover) {
@@ -269,9 +291,10 @@ impl Installation {
                 self.recover(pod)?;
             }
         }
+        self.remove_moved()?;
         // A resize has failed or missed a member, or a reinstallation has bypassed it.
         let needs_resize = |pod: &Pod| {
-            pod.process.wanted.is_some_and(|wanted| wanted != size)
+            pod.process.wanted.is_some_and(|wanted| wanted != list)
                 || (pod.process.had_served && self.dismissed.contains(&pod.ids().1))
                 || (pod.leads() && pod.members().iter().any(|peer| self.is_unlisted(peer)))
         };

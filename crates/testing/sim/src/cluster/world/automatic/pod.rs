@@ -10,9 +10,8 @@ use ::repair::{
     record::Recovery,
 };
 use api::ids::MemberId;
-use membership::InitialCluster;
 
-use super::PODS;
+use super::list::{List, ordinal};
 use crate::cluster::{disk::Disk, member::Live};
 
 #[derive(Default)]
@@ -21,6 +20,10 @@ pub(super) struct Pod {
     pub(super) process: Process,
     /// Pods reach each other if they are on the same side.
     pub(super) side: u8,
+    /// The first list that it had at its address.
+    pub(super) first_list: Option<List>,
+    /// Whether it starts with that list instead of the current one.
+    pub(super) keeps_first_list: bool,
 }
 
 /// A data directory, and the notes that the server keeps in it.
@@ -36,12 +39,32 @@ pub(super) struct Volume {
     pub(super) fence: Option<Fence>,
     pub(super) roster: Vec<Peer>,
     pub(super) origin: Vec<Recovery>,
+    pub(super) is_outdated: bool,
+    /// Set if the operator has put an old copy in place, which the member cannot know.
+    pub(super) copied: Option<Copied>,
+}
+
+/// What a member was when its volume was copied.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Copied {
+    /// It was the only member, so it begins another history if it runs.
+    Alone,
+    /// It was one of the present members, and has forgotten entries.
+    Member,
 }
 
 #[derive(Default)]
 pub(super) struct Process {
-    /// The length of its list, or 0 while the pod is down.
-    pub(super) size: usize,
+    /// Its list, which is empty while the pod is down.
+    pub(super) list: List,
+    /// Whether the process has started its program again, as opposed to being new.
+    pub(super) has_restarted: bool,
+    /// The round since which it has listened for callers.
+    pub(super) began: u64,
+    /// The ID of a read, and the reports that show it to be outdated unless that read refutes them.
+    pub(super) suspicion: Option<(u64, Vec<MemberReport>)>,
+    /// The rounds for which it has served another history within reach of its cluster's leader.
+    pub(super) forked_rounds: u64,
     pub(super) live: Option<Box<Live>>,
     /// Its report while it does not run Raft.
     pub(super) standby: MemberReport,
@@ -53,8 +76,8 @@ pub(super) struct Process {
     pub(super) service: Service,
     pub(super) had_served: bool,
     pub(super) was_voter: bool,
-    /// The length of the list of the last `etcdutl resize`.
-    pub(super) wanted: Option<usize>,
+    /// The list of the last `etcdutl resize`.
+    pub(super) wanted: Option<List>,
     /// The voters when it last checked whether that list is outdated.
     pub(super) voters: Vec<u64>,
     /// A leader takes no other step until then, unless its membership change is applied.
@@ -92,24 +115,14 @@ pub(super) enum Task {
     },
 }
 
-/// Returns the entry of a pod in `--initial-cluster`.
-pub(super) fn listed(pod: usize) -> Peer {
-    let name = format!("p{}", pod % PODS);
-    Peer { urls: vec![format!("http://{name}:2380")], name, ..Peer::default() }
-}
-
-pub(super) fn list(size: usize) -> InitialCluster {
-    let pairs = (0..size).map(listed).map(|peer| format!("{}={}", peer.name, peer.urls[0]));
-    InitialCluster::parse(&pairs.collect::<Vec<_>>().join(",")).expect("the list is valid")
-}
-
-pub(super) fn ordinal(urls: &[String]) -> usize {
-    (0..PODS).find(|pod| listed(*pod).is_at(urls)).expect("every URL is that of a pod")
-}
-
 impl Pod {
     pub(super) fn is_up(&self) -> bool {
-        self.process.size > 0
+        self.process.list.size > 0
+    }
+
+    /// Returns whether it has an old copy of a cluster of one, whose writes no check protects.
+    pub(super) fn is_fork(&self) -> bool {
+        self.volume.as_ref().is_some_and(|it| it.copied == Some(Copied::Alone))
     }
 
     pub(super) fn live(&self) -> Option<&Live> {
@@ -148,7 +161,10 @@ impl Pod {
     pub(super) fn report(&self) -> MemberReport {
         let mut own = self.live().map_or_else(|| self.process.standby.clone(), Live::report);
         if let Some(volume) = &self.volume {
-            own.list = (0..self.process.size).map(listed).collect();
+            own.list = self.process.list.peers();
+            let admitted = self.process.wanted.iter().flat_map(List::peers);
+            own.admits = admitted.flat_map(|peer| peer.urls).collect();
+            own.has_served = self.process.service == Service::Serving;
             (own.cluster, own.member) = self.ids();
             (own.stage, own.service) = (volume.stage, self.service());
             if own.members.is_empty() {
@@ -167,19 +183,23 @@ impl Pod {
 
     /// Starts the process again in place, with the same list.
     pub(super) fn restart(&mut self) {
-        let size = self.process.size;
+        let list = self.process.list;
         self.stop(None);
-        self.process.size = size;
+        self.process.list = list;
+        self.process.has_restarted = true;
     }
 }
 
 impl fmt::Display for Pod {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (own, Process { size, wanted, waiting_for, .. }) = (self.report(), &self.process);
-        write!(f, "lists {size}, admits {wanted:?}, {:?}", own.activity)?;
+        let (own, Process { list, wanted, waiting_for, .. }) = (self.report(), &self.process);
+        write!(f, "has {list:?}, admits {wanted:?}, {:?}", own.activity)?;
         if let Some(Volume { cluster, member, stage, hold, .. }) = &self.volume {
             write!(f, ", {member:x} of {cluster:x}, {stage:?}, {hold:?}, {:?}", own.service)?;
             write!(f, ", applied {} of {:?},", own.applied, own.last.map(|last| last.index))?;
+        }
+        if let Some(volume) = self.volume.as_ref().filter(|it| it.copied.is_some()) {
+            write!(f, " old copy, marked as outdated: {},", volume.is_outdated)?;
         }
         for peer in &own.members {
             let role = if peer.is_learner { "(learner)" } else { "" };

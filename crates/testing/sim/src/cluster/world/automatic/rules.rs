@@ -3,10 +3,11 @@
 
 use ::repair::{
     fence::{self, Fence},
-    founding::{self, Confirmation, Hold, Review, Seen, Service, Stage, Start},
+    founding::{self, Caller, Confirmation, Hold, Review, Seen, Service, Stage, Start},
     healing::Decision,
     loss::{self, Summary},
-    member_report::{Activity, MemberReport},
+    member_report::{Activity, MemberReport, Peer},
+    rivals,
 };
 use api::{
     etcdserverpb::{InternalRaftRequest, PutRequest},
@@ -20,7 +21,8 @@ use rand::Rng;
 use super::{
     Installation, PODS,
     leader::{CALL_ROUNDS, Route},
-    pod::{Task, Volume, listed, ordinal},
+    list::{self, ordinal},
+    pod::{Pod, Task, Volume},
 };
 use crate::{
     cluster::{
@@ -44,13 +46,15 @@ impl Installation {
             self.serve(pod)?;
         }
         let (due, is_up) = (self.soon(), self.pods[pod].is_up());
-        let process = &mut self.pods[pod].process;
+        let current = self.list(self.size);
+        let Pod { process, first_list, keeps_first_list, .. } = &mut self.pods[pod];
         if process.due > self.round || (!is_up && pod >= self.size) {
             return Ok(());
         }
         process.due = due;
         if !is_up {
-            process.size = self.size;
+            let first = *first_list.get_or_insert(current);
+            process.list = if *keeps_first_list { first } else { current };
             return Ok(());
         }
         match std::mem::replace(&mut process.task, Task::Idle) {
@@ -63,7 +67,7 @@ impl Installation {
             Task::Survey { own, mut pending, mut seen } => {
                 let replying: Vec<usize> = pending.extract_if(.., |_| !self.is_late()).collect();
                 for to in replying {
-                    seen.push(Seen { peer: listed(to), report: self.ask(pod, to) });
+                    seen.push(self.see(pod, self.pods[pod].process.list.peer(to)));
                 }
                 self.pods[pod].process.task = Task::Survey { own, pending, seen };
             }
@@ -78,28 +82,43 @@ impl Installation {
         self.reaches(from, to).then(|| self.pods[to].report())
     }
 
+    /// Asks at an address, which its pod may have left.
+    pub(super) fn ask_at(&self, from: usize, urls: &[String]) -> Option<MemberReport> {
+        self.ask(from, ordinal(urls)).filter(|_| self.list(PODS).has(urls))
+    }
+
+    /// Returns the name and the address of a pod.
+    pub(super) fn peer(&self, pod: usize) -> Peer {
+        match pod < PODS {
+            true => list::peer(pod, self.moves[pod]),
+            false => self.pods[pod].process.list.peer(pod),
+        }
+    }
+
     /// Starts Raft on the volume, or begins to wait.
     fn examine(&mut self, pod: usize) -> Result<(), Failure> {
         let nonce = self.id();
+        let peer = self.peer(pod);
         let own = &mut self.pods[pod];
         let process = &mut own.process;
         (process.nonce, process.were_all_empty) = (nonce, false);
+        process.began = self.round;
         let Some(volume) = &mut own.volume else {
-            let list = (0..process.size).map(listed).collect();
-            let empty = Some(Confirmation { nonce, name: listed(pod).name, list });
+            let empty = Some(Confirmation { nonce, name: peer.name, list: process.list.peers() });
             process.standby =
                 MemberReport { empty, activity: Activity::Waiting, ..MemberReport::default() };
             return Ok(());
         };
         let disk = volume.disk.take().expect("Raft does not run");
-        if volume.hold.is_some() || volume.fence.is_some() {
-            let activity = if volume.hold.is_some() { Activity::Waiting } else { Activity::Fenced };
+        let waits = volume.hold.is_some() || volume.is_outdated;
+        if waits || volume.fence.is_some() {
+            let activity = if waits { Activity::Waiting } else { Activity::Fenced };
             process.standby = MemberReport { activity, ..read_report(&disk)? };
             volume.disk = Some(disk);
             return Ok(());
         }
         let id = MemberId(volume.member);
-        let context = membership::member_to_json(&Member { id, ..Member::from(&listed(pod)) });
+        let context = membership::member_to_json(&Member { id, ..Member::from(&peer) });
         let identity = Identity {
             member: id,
             cluster: ClusterId(volume.cluster),
@@ -109,19 +128,22 @@ impl Installation {
         };
         process.live = Some(Box::new(Live::start(identity, disk, self.rng.random())?));
         self.observe_start(pod);
+        self.check_before_raft(pod)?;
         self.drive(pod, Live::settle)?;
-        self.monitor(pod);
-        Ok(())
+        self.monitor(pod)
     }
 
     fn begin_survey(&mut self, pod: usize) {
         let own = self.pods[pod].report();
-        let mut pending: Vec<usize> =
-            (0..self.pods[pod].process.size).filter(|to| *to != pod % PODS).collect();
+        let list = self.pods[pod].process.list;
+        let mut pending: Vec<usize> = (0..list.size).filter(|to| *to != pod % PODS).collect();
         if self.pods[pod].live().is_some() && own.stage == Stage::Formed {
+            let mut absent = pending.clone();
             for peer in own.members.iter().filter(|peer| self.is_active(pod, peer.id)) {
-                let connected = ordinal(&peer.urls);
-                pending.retain(|to| *to != connected);
+                absent.retain(|to| !list.peer(*to).is_at(&peer.urls));
+            }
+            if own.has_served || absent.is_empty() && self.ask_callers(pod).is_empty() {
+                pending = absent;
             }
         }
         self.pods[pod].process.task =
@@ -138,13 +160,25 @@ impl Installation {
         if self.pods[pod].live().is_some() {
             return self.review(pod, own, seen);
         }
+        if self.pods[pod].volume.iter().any(|volume| volume.is_outdated) {
+            return Ok(());
+        }
         let confirmed = std::mem::take(&mut self.pods[pod].process.confirmed);
         let hold = self.pods[pod].volume.as_ref().and_then(|volume| volume.hold.clone());
-        let urls = listed(pod).urls;
+        let urls = self.peer(pod).urls;
         let start = match (&own.empty, hold) {
-            (Some(empty), _) => founding::start_empty(empty, &urls, seen, &confirmed),
+            (Some(empty), _) => match founding::start_empty(empty, &urls, seen, &confirmed) {
+                Start::Found if !self.has_listened(pod) => return Ok(()),
+                Start::Found => {
+                    founding::called_by(empty, &self.callers(pod)).map_or(Start::Found, Start::Wait)
+                }
+                start => start,
+            },
             (_, Some(Hold::Rival(name))) => {
-                let Some(why) = founding::held_by(own, &name, seen) else {
+                let caller = Caller::named(&name).filter(|_| self.pods[pod].process.has_restarted);
+                let mut seen = seen.to_vec();
+                seen.extend(caller.map(|caller| self.see(pod, caller)));
+                let Some(why) = rivals::held_by(own, &name, &seen) else {
                     self.pods[pod].volume().hold = None;
                     self.pods[pod].restart();
                     return Ok(());
@@ -236,12 +270,17 @@ impl Installation {
     }
 
     fn review(&mut self, pod: usize, own: &MemberReport, seen: &[Seen]) -> Result<(), Failure> {
-        let review =
-            founding::review(own, &listed(pod).name, &self.pods[pod].volume().roster, seen);
+        let (name, callers) = (self.peer(pod).name, self.ask_callers(pod));
+        let review = founding::review(own, &name, &self.pods[pod].volume().roster, seen, &callers);
+        if let Review::Leave(Hold::Rival(rival)) = &review {
+            let rival = seen.iter().chain(&callers).find(|it| it.peer.name == *rival);
+            self.check_yield(own, rival.and_then(|it| it.report.as_ref()).expect("it responded"))?;
+        }
         let last = self.pods[pod].report().last;
+        let must_listen = self.is_sole_voter(pod) && !self.has_listened(pod);
         let process = &mut self.pods[pod].process;
         match review {
-            Review::Serve if own.service == Service::None => {}
+            Review::Serve if own.service == Service::None || must_listen => {}
             Review::Serve => {
                 (process.service, process.due) = (Service::Serving, self.round + INTERVAL);
                 process.waiting_for.clear();
@@ -280,10 +319,10 @@ impl Installation {
     fn serve(&mut self, pod: usize) -> Result<(), Failure> {
         let mut request = InternalRaftRequest::default();
         match ((self.round + pod as u64) % INTERVAL, self.pods[pod].process.service) {
-            (0, _) => self.monitor(pod),
+            (0, _) => self.monitor(pod)?,
             (1 | 6, _) => self.mind_membership(pod),
             (2 | 7, Service::None) => {
-                let own = listed(pod);
+                let own = self.peer(pod);
                 request.cluster_member_attr_set = Some(ClusterMemberAttrSetRequest {
                     member_id: self.pods[pod].ids().1,
                     member_attributes: Some(Attributes { name: own.name, client_urls: own.urls }),
@@ -318,7 +357,7 @@ impl Installation {
         process.was_voter |= !own.is_learner;
         let voters = members.iter().filter(|peer| !peer.is_learner);
         let mut new = voters.clone().filter(|voter| !process.voters.contains(&voter.id));
-        process.wanted.take_if(|size| new.any(|voter| ordinal(&voter.urls) >= *size));
+        process.wanted.take_if(|list| new.any(|voter| !list.has(&voter.urls)));
         process.voters = voters.map(|voter| voter.id).collect();
         if own.is_learner {
             self.call(pod, Route::Promote, cluster, id);
@@ -326,12 +365,24 @@ impl Installation {
         self.pods[pod].volume().roster = members;
     }
 
+    /// Looks for a cluster or a history that has replaced this member's, while it runs.
+    fn monitor(&mut self, pod: usize) -> Result<(), Failure> {
+        if self.pods[pod].live().is_some() {
+            self.stop_if_fenced(pod);
+        }
+        match self.pods[pod].live() {
+            Some(_) => self.look_for_other_history(pod),
+            None => Ok(()),
+        }
+    }
+
     /// Asks the absent members which cluster they belong to, and fences this member or them.
-    fn monitor(&mut self, pod: usize) {
+    fn stop_if_fenced(&mut self, pod: usize) {
         let (own, roster) = (self.pods[pod].report(), self.pods[pod].volume().roster.clone());
         for url in fence::absent(&own, &roster, |id| self.is_active(pod, id)) {
-            let to = ordinal(&[url]);
-            let Some(other) = self.ask(pod, to) else { continue };
+            let urls = [url];
+            let Some(other) = self.ask_at(pod, &urls) else { continue };
+            let to = ordinal(&urls);
             if fence::yields_to(&own, &other) {
                 return self.fence(pod, Fence::of(&other));
             }

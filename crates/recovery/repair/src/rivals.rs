@@ -1,0 +1,124 @@
+//! Decides, with `--auto-membership`, which of two unrelated clusters continues when they meet
+//! (`docs/reference/membership.md`).
+//!
+//! 1. A cluster that has not served yet waits for any rival that serves, or is about to.
+//! 2. A cluster that has served stops only for one that serves too, that names the member's
+//!    address, and that has more voters, or as many and a higher ID.
+//!
+//! The loser always asks the winner for its report: it either lists the winner, or is called by it.
+//! It keeps its data.
+
+use api::ids::ClusterId;
+use mutants::{Mutant, is_on};
+
+use crate::{
+    founding::{Caller, Hold, Review, Seen, Service},
+    member_report::{MemberReport, Peer},
+};
+
+/// Returns whether two members belong to one cluster, or to clusters that recoveries connect.
+pub(crate) fn are_related(one: &MemberReport, other: &MemberReport) -> bool {
+    let lineage = |of: &MemberReport| -> Vec<u64> {
+        of.recoveries.iter().map(|recovery| recovery.from).chain([of.cluster]).collect()
+    };
+    lineage(one).iter().any(|id| lineage(other).contains(id))
+        || one.supersedes(other.cluster)
+        || other.supersedes(one.cluster)
+}
+
+fn has(peers: &[Peer], member: &MemberReport) -> bool {
+    member.own().is_some_and(|member| peers.iter().any(|peer| peer.is_at(&member.urls)))
+}
+
+/// Returns whether a member of the cluster of `other` has run at the address of `own`. One that was
+/// added with a mistyped address has never started, and so has no name.
+fn claims(other: &MemberReport, own: &MemberReport) -> bool {
+    let mut started = other.members.iter().filter(|peer| !peer.name.is_empty());
+    own.own().is_some_and(|own| started.any(|peer| peer.is_at(&own.urls)))
+}
+
+/// Returns whether clients may take the clusters of `own` and of `other` for one. Otherwise the
+/// list is outdated, and another cluster has reused the address of a former member.
+pub(crate) fn overlap(own: &MemberReport, other: &MemberReport) -> bool {
+    // A member keeps its shorter list while the installation grows.
+    let has_grown = !other.list.is_empty() && own.list.starts_with(&other.list);
+    has(&own.members, other) || claims(other, own) || has(&other.list, own) || has_grown
+}
+
+/// Returns the running members of the cluster of `own` that have sent a report.
+fn colleagues<'a>(
+    own: &'a MemberReport,
+    others: &'a [Seen],
+) -> impl Iterator<Item = &'a MemberReport> {
+    others.iter().filter_map(Seen::running).filter(move |it| it.cluster == own.cluster)
+}
+
+fn rank(report: &MemberReport) -> (usize, u64) {
+    (report.voters().count(), report.cluster)
+}
+
+/// Returns whether `own` must stop although its cluster has served.
+fn is_displaced(own: &MemberReport, others: &[Seen], by: &MemberReport) -> bool {
+    if is_on(Mutant::QuorumYields) {
+        return by.service == Service::Serving && overlap(own, by);
+    }
+    let is_named = claims(by, own) || has(&by.list, own) && has(&own.list, by);
+    // A member that has just started may not know all voters yet.
+    let own_rank = colleagues(own, others).map(rank).fold(rank(own), Ord::max);
+    by.service == Service::Serving && is_named && rank(by) > own_rank
+}
+
+/// Returns what a running member does about its rivals, if it has any that matter.
+pub(crate) fn judge(own: &MemberReport, others: &[Seen], callers: &[Seen]) -> Option<Review> {
+    // Earlier releases report only their service.
+    let has_served = |it: &MemberReport| it.has_served || it.service == Service::Serving;
+    let is_established = has_served(own) || colleagues(own, others).any(has_served);
+    let mut waits = None;
+    for seen in others.iter().chain(callers).filter(|_| !is_on(Mutant::RivalsIgnored)) {
+        let Some(other) = seen.running().filter(|it| !are_related(own, it)) else { continue };
+        let is_rival = match is_established {
+            true => is_displaced(own, others, other),
+            false => other.service != Service::None && overlap(own, other),
+        };
+        if !is_rival {
+            continue;
+        }
+        let name = &seen.peer.name;
+        if is_established || (other.service, rank(other)) > (own.service, rank(own)) {
+            return Some(Review::Leave(Hold::Rival(name.clone())));
+        }
+        // Both are about to serve. The rival may have asked too early to see this member.
+        waits = Some(Review::Wait(format!("{name} is about to serve an unrelated cluster")));
+    }
+    waits
+}
+
+pub(crate) fn rivalry(own: &MemberReport, rival: &str) -> String {
+    let apart = match Caller::named(rival) {
+        Some(_) => "remove this member's address from that cluster and restart this member".into(),
+        None => format!("restart this member without {rival} in --initial-cluster"),
+    };
+    format!(
+        "this member has data of cluster {}, but {rival} belongs to an unrelated cluster; decide \
+         which one to keep, and start the members of the other on empty data dirs or volumes, or \
+         {apart}",
+        ClusterId(own.cluster)
+    )
+}
+
+/// Returns why a member with [`Hold::Rival`] must still wait. A rival that is down may return.
+///
+/// `others` are the listed members. They include a rival that is a [`Caller`] until the operator
+/// restarts the member, because no list could release the member from it.
+pub fn held_by(own: &MemberReport, rival: &str, others: &[Seen]) -> Option<String> {
+    let seen = others.iter().find(|seen| seen.peer.name == rival)?;
+    let prevails = colleagues(own, others).any(|it| it.service == Service::Serving);
+    let is_over = |other: &MemberReport| {
+        are_related(own, other) || prevails && !is_displaced(own, others, other)
+    };
+    let is_empty = seen.report.as_ref().and_then(|it| it.empty.as_ref()).is_some_and(|empty| {
+        empty.list.iter().any(|peer| peer.name == empty.name && peer.is_at(&seen.peer.urls))
+    });
+    let is_free = is_empty || seen.with_data().is_some_and(is_over);
+    (!is_free).then(|| rivalry(own, rival))
+}

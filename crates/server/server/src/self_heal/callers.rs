@@ -1,0 +1,108 @@
+//! Remembers who sends Raft requests to this member without being one of its peers. A member whose
+//! list or data is outdated has no other way to learn of its cluster.
+
+use std::{sync::Arc, time::Duration};
+
+use api::ids::MemberId;
+use http::{HeaderName, Method, Request, Response, StatusCode};
+use http_stack::reply::go_error;
+use member_runtime::handle::Handle;
+use parking_lot::Mutex;
+use rafthttp::headers;
+use repair::{
+    founding::{Caller, LISTEN_MS},
+    outdated,
+};
+use tokio::{
+    sync::Notify,
+    time::{Instant, sleep_until},
+};
+use tonic::body::Body;
+
+use super::local::Local;
+use crate::peer_trust::Sender;
+
+/// How long a caller is remembered after its last request.
+const MEMORY: Duration = Duration::from_secs(5);
+/// The number of callers that are remembered at a time.
+const CALLERS_MAX: usize = 16;
+
+#[derive(Clone)]
+pub(super) struct Callers {
+    began: Instant,
+    /// Each caller, with the time of its last request.
+    calls: Arc<Mutex<Vec<(Caller, Instant)>>>,
+    arrived: Arc<Notify>,
+}
+
+impl Callers {
+    /// Must be called when the peer port begins to respond.
+    pub(super) fn new() -> Callers {
+        Callers { began: Instant::now(), calls: Arc::default(), arrived: Arc::default() }
+    }
+
+    /// Remembers the sender of a Raft request, unless its certificate contradicts its peer URLs.
+    pub(super) fn note<B>(&self, sender: &Sender, request: &Request<B>) {
+        let Some(caller) = caller(request).filter(|it| sender.may_be_at(&it.urls)) else { return };
+        let mut calls = self.calls.lock();
+        calls.retain(|(_, at)| at.elapsed() < MEMORY);
+        if let Some((_, at)) = calls.iter_mut().find(|(known, _)| *known == caller) {
+            *at = Instant::now();
+        } else if calls.len() < CALLERS_MAX {
+            calls.push((caller, Instant::now()));
+            self.arrived.notify_one();
+        }
+    }
+
+    pub(super) fn recent(&self) -> Vec<Caller> {
+        let calls = self.calls.lock();
+        calls.iter().filter(|(_, at)| at.elapsed() < MEMORY).map(|(it, _)| it.clone()).collect()
+    }
+
+    /// Waits until every running member that has this address has had the time to call.
+    pub(super) async fn listen(&self) {
+        sleep_until(self.began + Duration::from_millis(LISTEN_MS)).await;
+    }
+
+    /// Waits for a new caller. Only one task may do so.
+    pub(super) async fn arrival(&self) {
+        self.arrived.notified().await;
+    }
+}
+
+fn header<B>(request: &Request<B>, name: HeaderName) -> Option<&str> {
+    request.headers().get(name)?.to_str().ok()
+}
+
+fn id<B>(request: &Request<B>, name: HeaderName) -> Option<u64> {
+    u64::from_str_radix(header(request, name)?, 16).ok()
+}
+
+fn caller<B>(request: &Request<B>) -> Option<Caller> {
+    let urls = header(request, headers::PEER_URLS)?;
+    let is_raft = request.uri().path().starts_with("/raft");
+    let urls = membership::urls::parse(urls.split(',')).ok().filter(|_| is_raft)?;
+    Some(Caller { cluster: id(request, headers::CLUSTER_ID)?, urls })
+}
+
+/// Notes a Raft request that a running member gets from a stranger, and refuses it if it could
+/// continue the member's log with another history.
+pub(crate) fn screen<B>(
+    handle: &Handle,
+    local: &Local,
+    sender: &Sender,
+    request: &Request<B>,
+) -> Option<Response<Body>> {
+    let is_ours = caller(request)?.cluster == handle.cluster().0;
+    let from = MemberId(id(request, headers::SERVER_FROM)?);
+    let leads = handle.status.leads();
+    let members = handle.shared().membership();
+    if is_ours && outdated::knows(&members, from) {
+        return None;
+    }
+    local.callers.note(sender, request);
+    // The transport opens no stream to a stranger, so its messages arrive only in this way.
+    let is_message = is_ours && request.method() == Method::POST;
+    (is_message && outdated::ignores(&members, handle.member(), leads, from))
+        .then(|| go_error(StatusCode::SERVICE_UNAVAILABLE, "the sender is not a known member"))
+}

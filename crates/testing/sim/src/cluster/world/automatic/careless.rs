@@ -1,0 +1,169 @@
+//! The operator's mistakes: lists that were never updated, old copies of volumes, and machines that
+//! are replaced at a new address.
+//!
+//! No rule can make up for a voter that forgets an entry which a quorum depended on. A copy is
+//! therefore put back only if it had no other members, or if the others have everything.
+
+use ::repair::{
+    founding::{Service, Stage},
+    healing,
+    member_report::{MemberReport, Peer},
+};
+use api::ids::MemberId;
+use rand::Rng;
+
+use super::{
+    Installation, PODS,
+    list::ordinal,
+    operator::Fault,
+    pod::{Copied, Pod, Volume},
+};
+use crate::verdict::Failure;
+
+/// One seed in this many begins with [`Installation::grow_from_one`], and has more of [`FAULTS`].
+pub(super) const EVERY: u64 = 10;
+pub(super) const FAULTS: [Fault; 6] = [
+    Fault::OldList,
+    Fault::OldList,
+    Fault::OldCopy,
+    Fault::OldCopy,
+    Fault::Partition,
+    Fault::Partition,
+];
+/// The rounds that a cluster gets to be founded, and then to grow.
+const GROWTH_ROUNDS: u64 = 60;
+/// The chance that the operator looks for a volume to copy in a round.
+const COPY_CHANCE: f64 = 0.1;
+
+pub(super) struct OldCopy {
+    pub(super) volume: Volume,
+    /// The member's report at that time.
+    report: MemberReport,
+}
+
+fn has_applied_all(report: &MemberReport) -> bool {
+    report.last.is_some_and(|last| last.index == report.applied)
+}
+
+impl Installation {
+    /// Begins with one member and adds others, which makes its first list and its copy dangerous.
+    pub(super) fn grow_from_one(&mut self) -> Result<(), Failure> {
+        self.size = 1;
+        self.faulty_rounds = self.faulty_rounds / 2 + 3 * GROWTH_ROUNDS;
+        (0..GROWTH_ROUNDS).try_for_each(|_| self.step())?;
+        let size = self.rng.random_range(2..=PODS);
+        self.begin_resize(0, size);
+        (0..2 * GROWTH_ROUNDS).try_for_each(|_| self.step())
+    }
+
+    /// Sometimes leaves a pod alone until the next partition, so that nobody can warn it.
+    fn perhaps_cut_off(&mut self, pod: usize) {
+        if self.rng.random_bool(0.4) {
+            self.note("pods are cut off", pod);
+            self.pods[pod].side = 2;
+        }
+    }
+
+    /// Copies the volume of a serving pod, unless there is a copy already.
+    pub(super) fn copy_volumes(&mut self) {
+        if !self.is_faulty() || !self.rng.random_bool(COPY_CHANCE) {
+            return;
+        }
+        for at in 0..PODS {
+            let pod = &self.pods[at];
+            let (Some(volume), Some(live)) = (&pod.volume, pod.live()) else { continue };
+            let is_wanted = self.copies[at].is_none() && volume.copied.is_none();
+            if !is_wanted || pod.service() != Service::Serving {
+                continue;
+            }
+            let report = pod.report();
+            let copied = match (report.members.len(), report.voters().count()) {
+                _ if !has_applied_all(&report) || report.own().is_none() => continue,
+                (1, _) => Copied::Alone,
+                (_, 1) => continue,
+                _ => Copied::Member,
+            };
+            let volume = Volume {
+                cluster: volume.cluster,
+                member: volume.member,
+                is_founder: volume.is_founder,
+                disk: Some(live.workers.env.disk.fork(self.rng.random())),
+                stage: Stage::Formed,
+                roster: volume.roster.clone(),
+                origin: volume.origin.clone(),
+                copied: Some(copied),
+                ..Volume::default()
+            };
+            self.copies[at] = Some(OldCopy { volume, report });
+        }
+    }
+
+    /// Replaces the volume of this pod, or of the first one, with its copy.
+    pub(super) fn put_copy_back(&mut self, pod: usize) {
+        let pod = if self.rng.random_bool(0.5) { 0 } else { pod };
+        let Some(copy) = self.copies[pod].take() else { return };
+        let event = match copy.volume.copied {
+            Some(Copied::Alone) => "pods return on a copy from when they were alone",
+            _ if self.may_forget(pod, &copy.report) => "pods return on a copy of a shorter log",
+            _ => return,
+        };
+        self.wipe(pod, event);
+        self.pods[pod].volume = Some(copy.volume);
+        self.perhaps_cut_off(pod);
+    }
+
+    /// Returns whether the membership is still that of the copy, and all members have the same log.
+    fn may_forget(&self, pod: usize, then: &MemberReport) -> bool {
+        let (own, now) = (&self.pods[pod], self.pods[pod].report());
+        let state = |pod: &Pod| pod.live().map(|live| (live.term(), live.applied()));
+        let has_all = |peer: &Peer| {
+            let other = &self.pods[ordinal(&peer.urls)];
+            other.ids() == (now.cluster, peer.id)
+                && other.service() == Service::Serving
+                && state(other) == state(own)
+                && has_applied_all(&other.report())
+        };
+        own.ids() == (then.cluster, then.member)
+            && (&now.members, &now.removed) == (&then.members, &then.removed)
+            && now.members.iter().all(has_all)
+    }
+
+    /// Has this pod, or the first one, start with its first list from now on, perhaps without data.
+    pub(super) fn forget_new_lists(&mut self, pod: usize) {
+        let pod = if self.rng.random_bool(0.7) { 0 } else { pod };
+        self.pods[pod].keeps_first_list = true;
+        if self.rng.random_bool(0.6) {
+            self.wipe(pod, "pods lose their volume and have an old list");
+        } else {
+            self.note("pods restart with an old list", pod);
+            self.stop(pod);
+        }
+        self.perhaps_cut_off(pod);
+    }
+
+    /// Replaces a pod with an empty one of the same name at a new address.
+    pub(super) fn move_away(&mut self, pod: usize) {
+        if self.resize.is_none() {
+            self.wipe(pod, "pods are replaced at a new address");
+            self.moves[pod] += 1;
+            self.copies[pod] = None;
+            self.pods[pod].first_list = None;
+        }
+    }
+
+    /// Runs `etcdctl member remove` for a member at a former address, as `etcdutl resize` advises.
+    pub(super) fn remove_moved(&mut self) -> Result<(), Failure> {
+        for leader in 0..self.size {
+            let pod = &self.pods[leader];
+            if !self.leads(leader, pod.ids().0) || pod.process.locked_until > self.round {
+                continue;
+            }
+            let has_moved = |it: &Peer| ordinal(&it.urls) < self.size && self.is_unlisted(it);
+            if let Some(moved) = pod.members().into_iter().find(has_moved) {
+                self.note("pods at a former address are removed", ordinal(&moved.urls));
+                self.change(leader, healing::removal(MemberId(moved.id)))?;
+            }
+        }
+        Ok(())
+    }
+}

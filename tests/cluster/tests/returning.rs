@@ -1,0 +1,128 @@
+//! Members that return to a running cluster with an old list, or on an old copy of their data.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Result, ensure};
+use cluster::{
+    cluster::{Cluster, Options, READY_LIMIT, patiently},
+    process::{command, stdout_of},
+};
+
+use crate::founding::{all_have, automatic, start, waits};
+
+/// Stops a member, copies its data dir, and starts it again.
+async fn copy_data(cluster: &mut Cluster, slot: usize) -> Result<PathBuf> {
+    let copy = cluster.directory.join("copy");
+    cluster.member(slot).terminate().await?;
+    stdout_of(command("cp").arg("-a").arg(cluster.member(slot).data_dir()).arg(&copy))?;
+    cluster.start(slot).await?;
+    Ok(copy)
+}
+
+fn put_back(cluster: &mut Cluster, slot: usize, copy: &Path) -> Result<()> {
+    cluster.member(slot).wipe()?;
+    Ok(std::fs::rename(copy, cluster.member(slot).data_dir())?)
+}
+
+/// Grows an automatic cluster of one to three. The first member keeps its list.
+async fn grow(cluster: &mut Cluster) -> Result<()> {
+    cluster.put_patiently(0, "key", "kept").await?;
+    start(cluster, 1, 3)?;
+    start(cluster, 2, 3)?;
+    all_have(cluster, "kept").await
+}
+
+/// Checks that the cluster serves without this member, and admits it once it is empty.
+async fn rejoins_empty(cluster: &mut Cluster, slot: usize) -> Result<()> {
+    cluster.put_patiently((slot + 1) % 3, "key", "later").await?;
+    cluster.member(slot).wipe()?;
+    start(cluster, slot, 3)?;
+    all_have(cluster, "later").await
+}
+
+#[test]
+fn empty_members_found_nothing_while_an_unlisted_member_calls_them() -> Result<()> {
+    Cluster::with(automatic(1)?, async |cluster| {
+        let list = cluster.initial_cluster(&[0, 2]);
+        cluster.member(2).join_as(&list, "new");
+        cluster.start(2).await?;
+        cluster.member(0).wipe()?;
+        let metrics = start(cluster, 0, 2)?;
+        waits(&metrics, "m2-0 cannot be reached").await?;
+        start(cluster, 1, 2)?;
+        waits(&metrics, &format!("calls it from {}", cluster.member(2).peer_url())).await
+    })
+}
+
+#[test]
+fn a_member_that_has_founded_alone_stops_when_it_meets_its_quorum() -> Result<()> {
+    Cluster::with(automatic(1)?, async |cluster| {
+        grow(cluster).await?;
+        cluster.member(0).wipe()?;
+        [1, 2].into_iter().try_for_each(|slot| cluster.member(slot).pause())?;
+        let metrics = start(cluster, 0, 1)?;
+        cluster.put_patiently(0, "key", "alone").await?;
+        [1, 2].into_iter().try_for_each(|slot| cluster.member(slot).resume())?;
+        waits(&metrics, "belongs to an unrelated cluster").await?;
+        rejoins_empty(cluster, 0).await
+    })
+}
+
+#[test]
+fn a_copy_from_before_the_growth_waits_also_when_it_reaches_nobody_later() -> Result<()> {
+    Cluster::with(automatic(1)?, async |cluster| {
+        let copy = copy_data(cluster, 0).await?;
+        grow(cluster).await?;
+        put_back(cluster, 0, &copy)?;
+        waits(&start(cluster, 0, 3)?, "data is outdated").await?;
+        [1, 2].into_iter().for_each(|slot| cluster.member(slot).kill());
+        waits(&start(cluster, 0, 1)?, "data is outdated").await?;
+        [1, 2].into_iter().try_for_each(|slot| cluster.member(slot).start())?;
+        rejoins_empty(cluster, 0).await
+    })
+}
+
+#[test]
+fn a_plain_member_on_such_a_copy_exits_with_either_list_unless_it_is_forced() -> Result<()> {
+    Cluster::with(Options::under_test(1)?.spare(2), async |cluster| {
+        cluster.put_patiently(0, "key", "old").await?;
+        let copy = copy_data(cluster, 0).await?;
+        for slot in [1, 2] {
+            patiently(async || cluster.add(slot, true).await).await?;
+            cluster.start(slot).await?;
+            cluster.promote(slot, READY_LIMIT).await?;
+        }
+        put_back(cluster, 0, &copy)?;
+        let marker = cluster.member(0).data_dir().join("member/oxetcd.outdated");
+        for listed in [3, 1] {
+            cluster.put_patiently(1, "key", &format!("listed {listed}")).await?;
+            start(cluster, 0, listed)?;
+            ensure!(cluster.member(0).wait_exit(READY_LIMIT).await? == Some(1));
+            let log = cluster.member(0).log_tail(5);
+            ensure!(log.contains(&format!("delete {}", marker.display())), "{log}");
+            if listed == 3 {
+                std::fs::remove_file(&marker)?;
+            }
+        }
+        cluster.member(0).once.push("--force-new-cluster".to_owned());
+        start(cluster, 0, 3)?;
+        ensure!(cluster.get_patiently(0, "key").await?.as_deref() == Some("old"));
+        ensure!(cluster.get_patiently(1, "key").await?.as_deref() == Some("listed 1"));
+        Ok(())
+    })
+}
+
+#[test]
+fn a_follower_on_an_older_copy_or_without_its_wal_waits_and_says_why() -> Result<()> {
+    Cluster::with(automatic(3)?.steady(), async |cluster| {
+        cluster.make_leader(0, READY_LIMIT).await?;
+        let copy = copy_data(cluster, 2).await?;
+        cluster.put_patiently(2, "key", "acknowledged").await?;
+        cluster.member(2).terminate().await?;
+        std::fs::remove_dir_all(cluster.member(2).data_dir().join("member/wal"))?;
+        waits(&start(cluster, 2, 3)?, "the WAL is missing").await?;
+        put_back(cluster, 2, &copy)?;
+        waits(&start(cluster, 2, 3)?, "entries that its Raft log no longer has").await?;
+        rejoins_empty(cluster, 2).await
+    })
+}
