@@ -57,10 +57,12 @@ pub fn check_address(list: &InitialCluster, unlisted: &Peer) -> Result<(), Strin
     listed.map_or(Ok(()), |listed| {
         Err(format!(
             "the list has {} at {}, but the cluster has it at {}; keep the scheme, host and port, \
-             or first change them with `etcdctl member update`",
+             or first change them with `etcdctl member update`; if a new machine has replaced that \
+             member, first run `etcdctl member remove {}`",
             unlisted.name,
             listed.join(","),
-            unlisted.urls.join(",")
+            unlisted.urls.join(","),
+            MemberId(unlisted.id)
         ))
     })
 }

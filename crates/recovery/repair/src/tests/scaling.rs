@@ -154,7 +154,8 @@ fn every_resize_is_refused_at_once_or_keeps_a_quorum_to_its_end() {
 fn a_changed_address_removes_nobody() {
     let moved = InitialCluster::parse("m1=http://m1:1,m2=http://m2:1,m3=https://m3:1").unwrap();
     let step = resize::next_step(&view(&cluster(3, 1), &[1, 2, 3]), &moved);
-    assert!(matches!(step, resize::Step::Wait(why) if why.contains("has it at http://m3:1")));
+    let resize::Step::Wait(why) = step else { panic!("{step:?}") };
+    assert!(why.contains("has it at http://m3:1") && why.contains("member remove 3`"), "{why}");
 }
 
 #[test]

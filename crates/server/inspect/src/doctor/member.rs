@@ -153,16 +153,29 @@ fn lag(name: &str, seen: &Replication) -> String {
 
 /// Returns the remedy for an absent member, if `--auto-membership` manages it. `etcdutl resize`
 /// does not remove permanent learners.
-fn automatic_remedy(visits: &Visits, member: &Member) -> Option<&'static str> {
+fn automatic_remedy(visits: &Visits, member: &Member) -> Option<String> {
     let inspection = &visits.leader().or(visits.responded.first())?.inspection;
     let mut settings = inspection.shared_settings.iter();
     let is_automatic = settings.any(|it| it.flag == "auto-membership" && it.value == "true");
     let mut names = inspection.autopilot.iter().flat_map(|it| it.permanent_learners().split(','));
     let is_permanent =
         member.is_learner && names.any(|it| !it.is_empty() && it.trim() == member.name);
-    (is_automatic && !is_permanent).then_some(
-        "start it with --auto-membership, and it joins by itself even if its data is lost; to do \
-         without it, shrink the cluster with etcdutl resize or the Helm chart",
+    if !is_automatic || is_permanent {
+        return None;
+    }
+    // `etcdutl resize` refuses a list that has a member's name at another address.
+    let is_namesake = |it: &Member| it.id != member.id && it.name == member.name;
+    if !member.name.is_empty() && visits.members().iter().any(is_namesake) {
+        return Some(format!(
+            "another member has its name: if that has replaced it, run {}",
+            visits.removal(member.id)
+        ));
+    }
+    Some(
+        "start it with --auto-membership: it joins by itself if its data is current or gone, and \
+         otherwise logs why it waits; to do without it, shrink the cluster with etcdutl resize or \
+         the Helm chart"
+            .to_owned(),
     )
 }
 
@@ -188,7 +201,7 @@ fn unstarted(visits: &Visits, member: &Member) -> Finding {
     };
     let problem = format!("member {name} was added with peer URLs {peers} but has never started");
     let remedy = format!("start it with --initial-cluster-state=existing, or {removal}");
-    Warning.of("unstarted", problem, automatic_remedy(visits, member).unwrap_or(&remedy))
+    Warning.of("unstarted", problem, &automatic_remedy(visits, member).unwrap_or(remedy))
 }
 
 fn down(visits: &Visits, member: &Member, why: &str) -> Finding {
@@ -199,8 +212,8 @@ fn down(visits: &Visits, member: &Member, why: &str) -> Finding {
         visits.removal(member.id)
     );
     if member.is_learner {
-        let remedy = automatic.unwrap_or(&removal);
-        return Warning.of("down", format!("learner {name} is down ({why})"), remedy);
+        let remedy = automatic.unwrap_or(removal);
+        return Warning.of("down", format!("learner {name} is down ({why})"), &remedy);
     }
     // An etcd leader does not report which followers keep up, so those that respond are assumed to.
     let is_assumed = |id| visits.unreported.contains(&id) && visits.replication(id).is_none();
@@ -234,7 +247,7 @@ fn down(visits: &Visits, member: &Member, why: &str) -> Finding {
             "start it, or add a learner, which the autopilot promotes in its place after {time}"
         )
     });
-    Warning.of("down", format!("{name} is down ({why}) {margin}"), automatic.unwrap_or(&remedy))
+    Warning.of("down", format!("{name} is down ({why}) {margin}"), &automatic.unwrap_or(remedy))
 }
 
 fn learner(visits: &Visits, member: &Member) -> Option<Finding> {

@@ -349,6 +349,19 @@ fn with_automatic_membership_only_a_permanent_learner_is_to_be_removed() {
 }
 
 #[test]
+fn a_member_that_was_replaced_at_a_new_address_is_to_be_removed() {
+    let mut visits = healthy();
+    visits.responded.pop();
+    for Visit { inspection, .. } in &mut visits.responded {
+        inspection.members[2].name = inspection.members[1].name.clone();
+        inspection.replication[2].set_state(State::Silent);
+        inspection.shared_settings.push(setting("auto-membership", "true"));
+    }
+    let text: String = diagnose(&visits).iter().map(Finding::line).collect();
+    assert!(text.contains("member remove 3") && !text.contains("resize"), "{text}");
+}
+
+#[test]
 fn no_row_is_given_up_while_a_peer_may_have_it() {
     let text = check_all(&["damaged", "no-quorum", "unchecked"], 20, |visits| {
         visits.responded.truncate(1);
