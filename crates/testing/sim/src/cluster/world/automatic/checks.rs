@@ -2,7 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ::repair::{founding::Service, member_report::MemberReport, plan::Plan};
+use ::repair::{
+    founding::{Service, Stage},
+    member_report::MemberReport,
+    plan::Plan,
+};
 use api::{
     kv::KeyValue,
     raftpb::{ConfChange, ConfChangeType, Entry},
@@ -94,7 +98,9 @@ impl Installation {
         if (0..PODS).filter(is_unlisted).any(|other| self.calls_address(other, pod)) {
             return fail(Check::Founding, "a cluster is founded at an address that another calls");
         }
-        let may_serve = |at: &usize| *at != ZOMBIE || self.pods[*at].report().has_served;
+        // Nobody can ask the zombie, but unless its cluster has formed, it needs the listed pods.
+        let may_serve =
+            |at: &usize| *at != ZOMBIE || self.pods[*at].report().stage == Stage::Formed;
         let kept = (0..=ZOMBIE).filter(may_serve).map(|at| self.pods[at].ids().0);
         let copied = self.copies.iter().flatten().map(|copy| copy.volume.cluster);
         let clusters = kept.chain(copied).filter_map(|id| self.clusters.get(&id));
