@@ -21,7 +21,7 @@ use tokio::time::Instant;
 use tonic::body::Body;
 
 use super::{
-    sending::{Outbound, Urgent},
+    sending::{LARGE_MESSAGE_BYTES, Outbound, Urgent},
     unread::Counted,
 };
 use crate::{framing, grpc::PREFIX_BYTES, payload::Payload};
@@ -259,7 +259,7 @@ async fn try_send(
                     }
                     unchecked = 0;
                     let sent = async {
-                        match is_urgent {
+                        match is_urgent && data.len() <= LARGE_MESSAGE_BYTES {
                             true => outbound.send_urgent(&mut stream, data.into()).await,
                             false => outbound.send(&mut stream, data.into()).await,
                         }

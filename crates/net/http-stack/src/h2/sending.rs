@@ -8,12 +8,21 @@
 //!   all streams together. A stream whose client does not read takes nothing of that amount.
 //! - While an urgent message waits for the window, large responses withdraw their claims to it.
 
-use std::{future::poll_fn, pin::pin, sync::Arc, task::ready, time::Duration};
+use std::{
+    future::poll_fn,
+    pin::pin,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    task::ready,
+    time::Duration,
+};
 
 use bytes::Buf as _;
 use futures_util::future::{Either, select};
 use h2::SendStream;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
 use crate::payload::Payload;
 
@@ -27,6 +36,9 @@ const SLICE_BYTES: usize = QUEUED_BYTES / 2;
 /// How long large responses stand aside for one urgent message, whose own stream may be the one
 /// that the client does not read.
 const ASIDE_MAX: Duration = Duration::from_secs(1);
+/// How long a stream waits for a place while no stream gets one. A client that lowers its window
+/// can leave all places with streams that it does not read.
+const STANDSTILL_MAX: Duration = Duration::from_secs(1);
 
 /// Marks a response whose messages overtake large ones.
 #[derive(Clone, Copy)]
@@ -35,6 +47,8 @@ pub struct Urgent;
 /// The sending side of one connection.
 pub struct Outbound {
     queued: Arc<Semaphore>,
+    /// The number of slices that have got a place in `queued`.
+    placed: AtomicU64,
     /// The number of urgent messages that wait for the window. Its receivers are the other senders.
     starved: watch::Sender<usize>,
 }
@@ -51,7 +65,7 @@ impl Drop for Starved<'_> {
 impl Outbound {
     pub(super) fn new() -> Arc<Outbound> {
         let queued = Arc::new(Semaphore::new(QUEUED_BYTES));
-        Arc::new(Outbound { queued, starved: watch::Sender::new(0) })
+        Arc::new(Outbound { queued, placed: AtomicU64::new(0), starved: watch::Sender::new(0) })
     }
 
     /// Sends a part of a response as fast as its client accepts it. Returns `false` if the stream
@@ -69,7 +83,16 @@ impl Outbound {
                 return stream.send_data(data, false).is_ok();
             }
             let bytes = stream.capacity().min(wanted);
-            let place = self.queued.clone().acquire_many_owned(bytes as u32).await;
+            let place = match select(pin!(self.place(bytes)), pin!(until(&mut starved, true))).await
+            {
+                Either::Left((place, _)) => place,
+                Either::Right(_) => continue,
+            };
+            // The client may have lowered its window meanwhile.
+            let bytes = stream.capacity().min(bytes);
+            if bytes == 0 {
+                continue;
+            }
             let mut slice = data.split_to(bytes);
             slice.keep(place);
             if stream.send_data(slice, false).is_err() {
@@ -77,6 +100,21 @@ impl Outbound {
             }
         }
         true
+    }
+
+    /// Waits until the library may hold `bytes` more, or returns `None` after a standstill.
+    async fn place(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
+        let mut acquire = pin!(self.queued.clone().acquire_many_owned(bytes as u32));
+        loop {
+            let placed = self.placed.load(Relaxed);
+            if let Ok(place) = tokio::time::timeout(STANDSTILL_MAX, acquire.as_mut()).await {
+                self.placed.fetch_add(1, Relaxed);
+                return place.ok();
+            }
+            if self.placed.load(Relaxed) == placed {
+                return None;
+            }
+        }
     }
 
     /// Returns whether any response is in [`Outbound::send`].
@@ -108,19 +146,23 @@ async fn claim_window(
     bytes: usize,
     starved: &mut watch::Receiver<usize>,
 ) -> bool {
-    async fn until(starved: &mut watch::Receiver<usize>, is_any: bool) {
-        let _is_open = starved.wait_for(|count| (*count > 0) == is_any).await.is_ok();
-    }
     loop {
-        until(starved, false).await;
+        if *starved.borrow() > 0 {
+            stream.reserve_capacity(0);
+            until(starved, false).await;
+        }
         stream.reserve_capacity(bytes);
         if let Either::Left((is_open, _)) =
             select(pin!(wait_for_capacity(stream, 1)), pin!(until(starved, true))).await
         {
             return is_open;
         }
-        stream.reserve_capacity(0);
     }
+}
+
+/// Waits until urgent messages are starved, or until none is.
+async fn until(starved: &mut watch::Receiver<usize>, is_any: bool) {
+    let _is_open = starved.wait_for(|count| (*count > 0) == is_any).await.is_ok();
 }
 
 /// Waits until a stream has `bytes` of what it has claimed. Returns `false` if it has closed.

@@ -137,7 +137,9 @@ impl Admission {
             // A user who may not use these keys learns nothing about their size.
             compat::check(shared, who.as_ref().unwrap_or(&anonymous), &write.to_request())?;
             // The index keeps old revisions in memory until they are compacted.
-            self.store.need_compaction();
+            if !refusal.is_overload() {
+                self.store.need_compaction();
+            }
             Err(refusal)
         })?;
 

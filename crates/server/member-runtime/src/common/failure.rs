@@ -33,6 +33,11 @@ impl Failure {
         self.known == Some(error)
     }
 
+    /// Returns whether this is etcd's `too many requests`, with or without a reason after it.
+    pub(crate) fn is_overload(&self) -> bool {
+        self.message.starts_with(Error::TooManyRequests.message())
+    }
+
     /// Creates a failure that is not in etcd's error table. [`Failure::is`] never matches it.
     pub const fn new(code: Code, message: Cow<'static, str>) -> Failure {
         Failure { code, message, known: None, refusal: None }
@@ -69,8 +74,7 @@ impl Failure {
     /// it reopens a stream, and ends all its watches if that fails with any error of etcd's table.
     /// `no leader` stays as it is, because only a client that wants this to happen gets it.
     pub fn of_login(self) -> Failure {
-        let is_overloaded = self.message.starts_with(Error::TooManyRequests.message());
-        let is_temporary = self.code == Code::Unavailable || is_overloaded;
+        let is_temporary = self.code == Code::Unavailable || self.is_overload();
         if !is_temporary || self.is(Error::NoLeader) {
             return self;
         }

@@ -53,6 +53,7 @@ pub(super) async fn read(
         let sorting = match &mut paid {
             // Sorts that take all the memory would leave none for sending their results.
             Some(Paid { response, .. }) if must_reserve => {
+                response.leave_lane();
                 Some(response.reserve(sorting_bytes + 2 * PAGE_BYTES).await?)
             }
             _ => None,

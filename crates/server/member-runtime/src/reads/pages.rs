@@ -53,7 +53,8 @@ pub trait Source: Send + 'static {
 
 type Item<T> = Result<(T, Option<Reservation>), Failure>;
 
-/// The pages of a [`Source`]. Dropping this drops the source.
+/// The pages of a [`Source`]. Dropping this drops the source, and lets the next response take memory
+/// beyond the budget, so it must be kept until the last page has been sent.
 pub struct Pages<T> {
     pages: mpsc::Receiver<Item<T>>,
     /// The number of pages that have been asked for, and that have been returned.
@@ -99,7 +100,12 @@ impl RangeReaders {
                 read = pager.read_all(source, &sender) => read,
                 () = sender.closed() => Ok(()),
             };
-            let Err(failure) = read else { return };
+            let Err(failure) = read else {
+                // The response keeps its place in the lane until its last page has been sent.
+                drop(sender);
+                while pager.demand.changed().await.is_ok() {}
+                return;
+            };
             let failure = pager.report::<S>(failure);
             let _gone = sender.send(Err(failure)).await;
         });

@@ -111,6 +111,33 @@ async fn range_streams_that_together_exceed_the_budget_can_be_read_one_after_ano
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn unsent_responses_of_one_page_take_no_more_than_the_budget_and_its_lane() {
+    let (rig, client) = member().await;
+    rig.put(1, "large", &"v".repeat(1 << 20)).await;
+    let socket = tokio::net::TcpStream::connect(("127.0.0.1", rig.client_ports[0])).await.unwrap();
+    let mut settings = h2::client::Builder::new();
+    settings.initial_connection_window_size(1 << 30);
+    let (mut sender, connection) = settings.handshake(socket).await.unwrap();
+    tokio::spawn(connection);
+    let get = api::etcdserverpb::RangeRequest { key: "large".into(), ..Default::default() };
+    let mut unread = Vec::new();
+    for _ in 0..100 {
+        let request = http::Request::post("http://localhost/etcdserverpb.KV/Range");
+        let request = request.header("content-type", "application/grpc").body(()).unwrap();
+        let (response, mut body) = sender.send_request(request, false).unwrap();
+        body.send_data(framed(&get), true).unwrap();
+        unread.push(response);
+    }
+    for _ in 0..20 {
+        sleep(Duration::from_millis(50)).await;
+        let held = metric(&rig, "oxetcd_client_memory_bytes");
+        assert!(held <= BUDGET + (8 << 20), "{held} bytes are held");
+    }
+    drop((unread, sender, client));
+    rig.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_responses_to_renewals_are_urgent_and_those_to_watchers_are_not() {
     let rig = Rig::serving(1).launch().await;
     rig.leader().await;

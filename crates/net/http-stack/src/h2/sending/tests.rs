@@ -80,7 +80,7 @@ async fn read_until(client: &mut DuplexStream, stream: u32, bytes: usize, grants
 
 #[tokio::test(start_paused = true)]
 async fn an_urgent_message_overtakes_large_responses_that_wait_for_the_socket_or_the_window() {
-    for connection_window in [WINDOW_MAX, 1 << 16] {
+    for connection_window in [WINDOW_MAX, 4 << 20, 1 << 16] {
         let mut client = busy(WINDOW_MAX, connection_window).await;
         let urgent = 2 * STREAMS + 1;
         client.write_all(&request(urgent, true)).await.unwrap();
@@ -96,4 +96,14 @@ async fn streams_that_are_not_read_delay_no_other_for_good() {
     tokio::time::sleep(Duration::from_millis(1)).await;
     client.write_all(&grant(STREAMS + 1, RESPONSE_BYTES as u32)).await.unwrap();
     assert_eq!(read_until(&mut client, STREAMS + 1, RESPONSE_BYTES, false).await, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stream_is_served_after_the_client_has_lowered_the_window_of_the_others() {
+    let mut client = busy(WINDOW_MAX, WINDOW_MAX).await;
+    let last = 2 * STREAMS - 1;
+    let mut bytes = frame(4, 0, 0, &[0, 4, 0, 0, 0, 0]);
+    bytes.extend(grant(last, RESPONSE_BYTES as u32));
+    client.write_all(&bytes).await.unwrap();
+    read_until(&mut client, last, RESPONSE_BYTES, false).await;
 }

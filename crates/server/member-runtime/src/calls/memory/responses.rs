@@ -62,7 +62,8 @@ impl Origin {
 pub(crate) struct LongResponse {
     connection: Arc<Connection>,
     key: Key,
-    /// Its place in the lane. It lasts to the end, because the memory that was taken may too.
+    /// Its place in the lane. It lasts until the budget has room again, because the memory that was
+    /// taken may too.
     lane: Option<OwnedSemaphorePermit>,
 }
 
@@ -77,15 +78,25 @@ impl LongResponse {
     }
 
     /// Reserves memory that the client does not wait for yet, if there is plenty.
-    pub(crate) fn try_reserve_ahead(&self, bytes: usize) -> Option<Reservation> {
-        self.connection.try_reserve(bytes, Need::Ahead).inspect(|_| self.note_move())
+    pub(crate) fn try_reserve_ahead(&mut self, bytes: usize) -> Option<Reservation> {
+        self.reserve_in_budget(bytes, Need::Ahead).inspect(|_| self.note_move())
+    }
+
+    /// Gives up its place in the lane, which two responses could otherwise keep from each other.
+    /// The response must have freed the memory that it took there.
+    pub(crate) fn leave_lane(&mut self) {
+        self.lane = None;
+    }
+
+    fn reserve_in_budget(&mut self, bytes: usize, need: Need) -> Option<Reservation> {
+        self.connection.try_reserve(bytes, need).inspect(|_| self.leave_lane())
     }
 
     /// Waits for memory without which the response cannot continue.
     pub(crate) async fn reserve(&mut self, bytes: usize) -> Result<Reservation, Failure> {
         let mut last_move = (self.moves(), Instant::now());
         loop {
-            let memory = self.connection.try_reserve(bytes, Need::Ordinary);
+            let memory = self.reserve_in_budget(bytes, Need::Ordinary);
             if let Some(memory) = memory.or_else(|| self.reserve_in_lane(bytes)) {
                 self.note_move();
                 return Ok(memory);

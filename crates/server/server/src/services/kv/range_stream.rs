@@ -34,19 +34,19 @@ pub(crate) async fn range_stream(
     let who = member.auth.permitted(caller, |permit| permit.range(&request)).await?;
     let (store, target) = (&member.shared().store, member.limits().request_bytes_max);
     let chunks = member.lists.chunks(store, RangeQuery::from(&request), target)?;
-    let state = (Some(chunks), (member.clone(), who, span));
-    let responses = stream::try_unfold(state, |(chunks, call)| async move {
+    let state = (chunks, false, (member.clone(), who, span));
+    let responses = stream::try_unfold(state, |(mut chunks, is_done, call)| async move {
         let (member, who, _) = &call;
         // As in etcd, the stream fails at its end if users or roles have changed in the meantime.
-        let Some(mut chunks) = chunks else {
+        if is_done {
             return member.auth.still_permitted(who).map(|()| None);
-        };
+        }
         let (chunk, is_last) = chunks.next().await?;
         let range_response = Some(match is_last {
             true => super::range_response(member, chunk),
             false => RangeResponse { kvs: chunk.kvs, ..RangeResponse::default() },
         });
-        Ok(Some((RangeStreamResponse { range_response }, ((!is_last).then_some(chunks), call))))
+        Ok(Some((RangeStreamResponse { range_response }, (chunks, is_last, call))))
     });
     Ok(responses.boxed())
 }

@@ -48,10 +48,12 @@ impl Sending {
     fn pages(&self) -> Messages<(Vec<Event>, bool)> {
         let pages =
             self.member.lists.events(&self.member.status, Some(self.payer.clone()), &self.large);
-        let pages = stream::try_unfold(Some(pages), |pages| async {
-            let Some(mut pages) = pages else { return Ok(None) };
+        let pages = stream::try_unfold((pages, false), |(mut pages, is_done)| async move {
+            if is_done {
+                return Ok(None);
+            }
             let (events, is_last) = pages.next().await?;
-            Ok(Some(((events, is_last), (!is_last).then_some(pages))))
+            Ok(Some(((events, is_last), (pages, is_last))))
         });
         pages.boxed()
     }
