@@ -250,7 +250,8 @@ async fn try_send(
                     unchecked += data.len();
                     let must_check = data.len() > SHORT_BYTES || unchecked > UNCHECKED_MAX_BYTES;
                     let is_last = body.is_end_stream();
-                    if !must_check && !(is_urgent && outbound.is_busy()) {
+                    let must_overtake = is_urgent && outbound.is_busy();
+                    if !must_check && !must_overtake {
                         stream.send_data(data.into(), is_last)?;
                         if is_last {
                             return Ok(());
