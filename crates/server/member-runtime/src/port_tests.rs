@@ -20,7 +20,7 @@ use tempfile::TempDir;
 
 use crate::{
     auth::Caller,
-    common::{Failure, NodeEvent},
+    common::NodeEvent,
     disk::space::keeper,
     handle::{Handle, HandleParts},
     limits::Limits,
