@@ -279,13 +279,20 @@ impl Catalog {
         lineage
     }
 
-    /// Returns the timelines that hold the past of a head, oldest first. An operator's acceptance
-    /// also supersedes clusters that ran beside this one, such as a copy, and those are left out.
+    /// Returns a timeline and all whose data it carries forward. That is its lineage without what
+    /// an operator's acceptance has added.
+    pub(crate) fn ancestry(&self, timeline: Timeline) -> BTreeSet<Timeline> {
+        let carries_data = |kind: Kind| kind.supersedes() && kind != Kind::Accepted;
+        let mut ancestry = self.predecessors(vec![timeline], carries_data);
+        ancestry.insert(timeline);
+        ancestry
+    }
+
+    /// Returns the timelines that may hold the past of a head, oldest first. An operator's
+    /// acceptance also supersedes clusters that began later, such as a copy, and those are left out.
     pub(crate) fn past(&self, head: Timeline) -> Vec<Timeline> {
-        let mut own = self.predecessors(vec![head], |it| it.supersedes() && it != Kind::Accepted);
-        own.insert(head);
-        let is_past =
-            |it: &Timeline| own.contains(it) || own.first().is_some_and(|first| it < first);
+        let own = self.ancestry(head);
+        let is_past = |it: &Timeline| own.contains(it) || self.ancestry(*it).first() < own.first();
         self.lineage(head).into_iter().filter(is_past).collect()
     }
 

@@ -7,7 +7,8 @@
 //!
 //! **Invariants**
 //! - A restore names its cluster the successor only of a timeline of its own installation.
-//! - If an installation has a head of its own, those of others are chosen only by name.
+//! - If an installation has a head of its own, those that others began later are chosen only by
+//!   name.
 //! - Only an installation's own restores spend a value of `--restore-from`.
 //! - A refusal advises only values that are accepted.
 
@@ -134,7 +135,7 @@ impl Survey {
     /// A timeline without a readable full backup belongs to the writer of the one that it
     /// continues.
     fn writer(&self, timeline: Timeline) -> Option<&Installation> {
-        self.catalog.lineage(timeline).iter().rev().find_map(|it| self.writers.get(it))
+        self.catalog.ancestry(timeline).iter().rev().find_map(|it| self.writers.get(it))
     }
 
     fn is_own(&self, timeline: Timeline) -> bool {
@@ -145,11 +146,15 @@ impl Survey {
         self.writer(timeline).is_some_and(|writer| writer.is_apart_from(&self.own))
     }
 
-    /// Returns the heads of other installations that a selection ignores.
+    /// Returns the heads of other installations that a selection ignores. A lineage that began
+    /// before the own one is not among them, because it may be this installation's past at other
+    /// addresses.
     pub fn ignored(&self, selection: &Selection) -> Vec<Timeline> {
         let mut heads = self.catalog.heads();
-        let has_own = heads.iter().any(|head| self.is_own(*head));
-        heads.retain(|head| selection.timeline.is_none() && has_own && self.is_foreign(*head));
+        let first_of = |head: &Timeline| self.catalog.lineage(*head).first().copied();
+        let own = heads.iter().filter(|head| self.is_own(**head)).filter_map(first_of).min();
+        let is_later = |head: &Timeline| own.is_some() && first_of(head) > own;
+        heads.retain(|it| selection.timeline.is_none() && self.is_foreign(*it) && is_later(it));
         heads
     }
 

@@ -150,13 +150,22 @@ impl Fetch {
 
     /// Lists the backup, and finds out which of its timelines the installation `own` wrote.
     pub fn survey(&self, own: Installation) -> Result<Survey, Failure> {
-        Survey::read(self.catalog()?, own, |timeline, full_backup| {
-            match self.info_of(timeline, full_backup) {
-                Ok(info) => Ok(Installation::at(info.members.iter().flat_map(|it| &it.peer_urls))),
-                Err(Fault::Fatal(failure)) => Err(failure),
-                Err(Fault::Gone(_) | Fault::Corrupt(_)) => Ok(Installation::default()),
+        Survey::read(self.catalog()?, own, |timeline, it| Ok(self.writer_of(timeline, it)))
+    }
+
+    /// Returns who took a full backup. Unreadable metadata leaves that unknown, because the restore
+    /// may not need this full backup.
+    fn writer_of(&self, timeline: Timeline, full_backup: FullBackup) -> Installation {
+        match self.info_of(timeline, full_backup) {
+            Ok(info) => Installation::at(info.members.iter().flat_map(|it| &it.peer_urls)),
+            Err(Fault::Gone(_) | Fault::Corrupt(_)) => Installation::default(),
+            Err(Fault::Fatal(failure)) => {
+                (self.reporter.warn)(&format!(
+                    "cannot tell which cluster took a full backup of timeline {timeline}: {failure}"
+                ));
+                Installation::default()
             }
-        })
+        }
     }
 
     /// Plans the restore of a selection, or fails with the nearest restore points.
@@ -388,4 +397,31 @@ impl<R: Read> Read for Summed<R> {
 /// Describes a failed file operation in Go's format.
 pub(crate) fn file_error(action: &str, path: &Path, error: &io::Error) -> Failure {
     Failure::error(go_text::error::file(action, path, error))
+}
+
+#[cfg(test)]
+mod tests {
+    use api::ids::{ClusterId, Term};
+
+    use super::*;
+
+    #[test]
+    fn unreadable_metadata_causes_a_warning_and_leaves_the_writer_unknown() {
+        static HAS_WARNED: AtomicBool = AtomicBool::new(false);
+        let timeline = Timeline { start_ms: 1, cluster: ClusterId(7) };
+        let full_backup =
+            FullBackup { index: RaftIndex(7), term: Term(2), revision: 3, time_ms: 1 };
+        let directory = tempfile::tempdir().unwrap();
+        // Not even root can read a link to itself.
+        let info = directory.path().join(Object::Info(timeline, full_backup).to_string());
+        std::fs::create_dir_all(info.parent().unwrap()).unwrap();
+        std::os::unix::fs::symlink(&info, &info).unwrap();
+
+        let reporter =
+            Reporter { warn: |_| HAS_WARNED.store(true, Ordering::Relaxed), ..Reporter::SILENT };
+        let url = format!("file://{}", directory.path().display());
+        let fetch = Fetch::open(&url, None, reporter).unwrap();
+        assert_eq!(fetch.writer_of(timeline, full_backup), Installation::default());
+        assert!(HAS_WARNED.load(Ordering::Relaxed));
+    }
 }

@@ -103,7 +103,7 @@ impl Run<'_> {
     pub(super) async fn test_restore(&mut self, point: &Point, is_targeted: bool) -> Result<()> {
         let slot = self.scenario.scratch();
         let target = if is_targeted { self.draw_target(point) } else { Target::Latest };
-        let restored = self.restore_first(&[slot], point, target, None).await?;
+        let restored = self.restore_first(&[slot], point, target, false).await?;
         let member = self.cluster.member(slot);
         member.join_as(&member.initial_entry(), "new");
         member.start()?;
@@ -122,13 +122,14 @@ impl Run<'_> {
     }
 
     /// Restores the first of `slots`. A refused target is replaced by the latest state, which must not be
-    /// refused. It may need the `timeline` if there is a second one.
+    /// refused. It may need the timeline of `point` if that has a rival, or if the cluster has
+    /// returned to earlier peer URLs.
     async fn restore_first(
         &mut self,
         slots: &[usize],
         point: &Point,
         mut target: Target,
-        mut timeline: Option<&str>,
+        has_rival: bool,
     ) -> Result<Restored> {
         let mut selection = Vec::new();
         let output = loop {
@@ -139,11 +140,12 @@ impl Run<'_> {
                 Target::At(moment) => flags.push(format!("--at={}", self.wall_time(moment))),
             }
             let output = self.restore(slots[0], slots, flags).await?;
+            let has_moved = output.transcript.contains("with other peer URLs was restored");
             if output.succeeded {
                 break output;
-            } else if let Some(timeline) = timeline.take() {
+            } else if selection.is_empty() && (has_rival || has_moved) {
                 self.tally.note("a restore was refused without --timeline");
-                selection.push(format!("--timeline={timeline}"));
+                selection.push(format!("--timeline={}", point.timeline));
             } else if target != Target::Latest {
                 if !output.transcript.contains("cannot restore ") {
                     return Err(anyhow!(output.transcript).context(Claim::Restore));
@@ -231,8 +233,7 @@ impl Run<'_> {
         } else {
             self.draw_target(&point)
         };
-        let timeline = starts_empty.then_some(&point.timeline[..]);
-        let restored = self.restore_first(&slots, &point, target, timeline).await?;
+        let restored = self.restore_first(&slots, &point, target, starts_empty).await?;
         for &slot in &slots[1..] {
             // These are the flags of the command that the first restore printed for the others.
             let flag =
@@ -247,6 +248,9 @@ impl Run<'_> {
         } else {
             // The timeline of the empty cluster is still there.
             self.may_conflict |= starts_empty;
+            // The restored state may be from before the cluster moved to its peer URLs.
+            self.may_conflict |=
+                restored.output.transcript.contains("does not continue the backup");
         }
         slots.iter().try_for_each(|&slot| self.cluster.member(slot).start())?;
         for &slot in &slots {

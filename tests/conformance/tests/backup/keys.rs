@@ -129,17 +129,26 @@ async fn a_history_that_ends_at_a_gap_or_a_corrupt_segment_fails() -> Result<()>
 }
 
 #[tokio::test]
-async fn keys_are_restored_from_the_own_timeline_although_another_installation_has_one()
+async fn keys_are_restored_from_the_own_timeline_unless_another_installation_began_earlier()
 -> Result<()> {
     let shipped = Shipped::start().await?;
-    let other = concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/backup-60551bf/v1");
+    let other = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/testdata/backup-60551bf/v1/01a2b0cb211b-3b4724535c52f6bb"
+    );
     shipped.run(&["put", "key", "early"])?;
     shipped.run(&["put", "key", "late"])?;
     shipped.shipped().await?;
     let directory = shipped.url.strip_prefix("file://").context("a directory")?;
-    ensure!(Command::new("cp").args(["-r", other, directory]).status()?.success());
+    let starting_at = |start_ms: u64| format!("{directory}/v1/{start_ms:012x}-3b4724535c52f6bb");
+    ensure!(Command::new("cp").args(["-r", other, &starting_at(1)]).status()?.success());
+    let restore = ["backup", "restore-keys", "key", "--revision", "2", "--yes"];
+    let refusal = shipped.from(&restore).err().context("a refusal")?;
+    ensure!(format!("{refusal:#}").contains("it is ambiguous"), "{refusal:#}");
+
+    std::fs::rename(starting_at(1), starting_at(1 << 44))?;
     ensure!(shipped.from(&["backup", "verify"]).is_err());
-    shipped.from(&["backup", "restore-keys", "key", "--revision", "2", "--yes"])?;
+    shipped.from(&restore)?;
     assert_eq!(shipped.run(&["get", "key", "--print-value-only"])?, "early\n");
     Ok(())
 }

@@ -126,7 +126,7 @@ impl fmt::Display for PlanError {
             }
             PlanError::Ambiguous { target, why, choices } => {
                 let (advice, prefix) = match f.alternate() {
-                    true => ("End --restore-from", "@"),
+                    true => ("End the target in --restore-from, before any @URL,", "@"),
                     false => ("Select a timeline", "--timeline "),
                 };
                 write!(f, "cannot restore {target}: it is ambiguous, because {why}. ")?;

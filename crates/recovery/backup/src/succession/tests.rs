@@ -80,13 +80,13 @@ fn only_a_cluster_that_shares_an_address_succeeds_a_timeline() {
 }
 
 #[test]
-fn each_installation_restores_its_own_latest_state_and_a_third_is_asked() {
+fn the_first_installation_restores_its_own_latest_state_and_others_are_asked() {
     let mut bucket = Bucket::default();
     let prod = bucket.add("prod", 10, &[]);
     assert_eq!(bucket.latest_of("staging"), Ok(prod));
     let staging = bucket.add("staging", 20, &[(Kind::Unrelated, prod)]);
     assert_eq!(bucket.latest_of("prod"), Ok(prod));
-    assert_eq!(bucket.latest_of("staging"), Ok(staging));
+    assert!(matches!(bucket.latest_of("staging"), Err(PlanError::Ambiguous { .. })));
     assert!(matches!(bucket.latest_of("third"), Err(PlanError::Ambiguous { .. })));
     let named = bucket.seen_by(at("prod")).select(&latest(Some(staging)));
     assert_eq!(named.unwrap().timeline, staging);
@@ -94,6 +94,46 @@ fn each_installation_restores_its_own_latest_state_and_a_third_is_asked() {
     // A head whose writer is unknown may be the installation's own.
     bucket.add("corrupt", 30, &[(Kind::Unrelated, prod)]);
     assert!(matches!(bucket.latest_of("prod"), Err(PlanError::Ambiguous { .. })));
+}
+
+#[test]
+fn an_empty_start_at_new_addresses_does_not_hide_the_lost_cluster() {
+    let mut bucket = Bucket::default();
+    let lost = bucket.add("prod", 10, &[]);
+    let empty = bucket.add("moved", 20, &[(Kind::Unrelated, lost)]);
+    let refusal = bucket.latest_of("moved").unwrap_err();
+    assert!(refusal.to_string().contains(&format!("--timeline {lost}")), "{refusal}");
+    assert!(format!("{refusal:#}").contains(&format!("@{lost}")), "{refusal:#}");
+    let (survey, advised) = (bucket.seen_by(at("moved")), latest(Some(lost)));
+    assert_eq!(survey.select(&advised).unwrap().timeline, lost);
+    assert_eq!(survey.check_unspent(&advised, &[]), Ok(()));
+
+    let restored = bucket.add("moved", 30, &[(Kind::Accepted, lost), (Kind::Accepted, empty)]);
+    assert_eq!(bucket.latest_of("moved"), Ok(restored));
+}
+
+#[test]
+fn a_timeline_does_not_inherit_the_writer_of_one_that_it_has_overruled() {
+    let mut bucket = Bucket::default();
+    let older = bucket.add("old", 5, &[]);
+    let first = bucket.add("prod", 10, &[(Kind::Unrelated, older)]);
+    let staging = bucket.add("staging", 20, &[(Kind::Unrelated, first)]);
+    let continued = bucket.add("old", 25, &[(Kind::Continued, older)]);
+    let origins =
+        [(Kind::Continued, first), (Kind::Accepted, staging), (Kind::Accepted, continued)];
+    let second = bucket.add("corrupt", 30, &origins);
+    assert_eq!(bucket.seen_by(at("prod")).writer(second), Some(&at("prod")));
+}
+
+#[test]
+fn an_older_cluster_stays_a_possible_past_with_all_its_timelines() {
+    let mut bucket = Bucket::default();
+    let old = bucket.add("old", 10, &[]);
+    let new = bucket.add("prod", 20, &[(Kind::Unrelated, old)]);
+    let continued = bucket.add("old", 30, &[(Kind::Continued, old)]);
+    let head = bucket.add("prod", 40, &[(Kind::Continued, new), (Kind::Accepted, continued)]);
+    let catalog = bucket.seen_by(Installation::default()).catalog;
+    assert_eq!(catalog.timelines(&latest(None)), Ok(vec![old, new, continued, head]));
 }
 
 #[test]
