@@ -4,8 +4,10 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Result, ensure};
 use cluster::{
+    binary::Binary,
     cluster::{Cluster, Options, READY_LIMIT, patiently},
     process::{command, stdout_of},
+    recovery::etcdutl,
 };
 
 use crate::founding::{all_have, automatic, start, waits};
@@ -124,5 +126,82 @@ fn a_follower_on_an_older_copy_or_without_its_wal_waits_and_says_why() -> Result
         put_back(cluster, 2, &copy)?;
         waits(&start(cluster, 2, 3)?, "entries that its Raft log no longer has").await?;
         rejoins_empty(cluster, 2).await
+    })
+}
+
+#[test]
+fn a_witness_without_a_quorum_holds_a_sole_voter_only_until_it_stops_or_gains_one() -> Result<()> {
+    Cluster::with(automatic(1)?, async |cluster| {
+        cluster.put_patiently(0, "key", "old").await?;
+        let copy = copy_data(cluster, 0).await?;
+        grow(cluster).await?;
+        cluster.member(2).kill();
+        put_back(cluster, 0, &copy)?;
+        waits(&start(cluster, 0, 3)?, "stop that member").await?;
+        cluster.member(1).kill();
+        ensure!(cluster.get_patiently(0, "key").await?.as_deref() == Some("old"));
+
+        cluster.member(0).kill();
+        waits(&start(cluster, 1, 3)?, "has not reached a quorum").await?;
+        let metrics = start(cluster, 0, 1)?;
+        waits(&metrics, "stop that member").await?;
+        start(cluster, 2, 3)?;
+        waits(&metrics, "data is outdated").await?;
+        rejoins_empty(cluster, 0).await
+    })
+}
+
+#[test]
+fn a_marked_follower_does_not_count_as_intact_in_a_recovery() -> Result<()> {
+    Cluster::with(Options { wal_dirs: true, ..automatic(3)?.steady() }, async |cluster| {
+        cluster.put_patiently(2, "key", "kept").await?;
+        cluster.member(2).terminate().await?;
+        let marker = cluster.member(2).data_dir().join("member/oxetcd.outdated");
+        std::fs::write(marker, r#"{"evidence":"it has lost entries"}"#)?;
+        let metrics = start(cluster, 2, 3)?;
+        waits(&metrics, "run `etcdutl recover` on another member").await?;
+        waits(&metrics, "empty its data dir and its --wal-dir").await?;
+        cluster.member(1).kill();
+        let (is_done, printed) = etcdutl(cluster, "recover --yes", &[0], "")?;
+        ensure!(is_done, "{printed}");
+        for slot in [2, 1] {
+            cluster.member(slot).wipe()?;
+            start(cluster, slot, 3)?;
+        }
+        all_have(cluster, "kept").await
+    })
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn a_leader_that_runs_etcd_stops_a_sole_voter_on_an_old_copy() -> Result<()> {
+    let etcd = Binary::reference()?;
+    let binaries = vec![Binary::under_test()?, etcd.clone(), etcd];
+    let options = Options { binaries, ..Options::under_test(1)?.steady().spare(2) };
+    Cluster::with(options, async |cluster| {
+        let copy = copy_data(cluster, 0).await?;
+        for slot in [1, 2] {
+            patiently(async || cluster.add(slot, true).await).await?;
+            cluster.start(slot).await?;
+            cluster.promote(slot, READY_LIMIT).await?;
+        }
+        // Each start of the copy begins a term, and must stay below the leader's.
+        for slot in [1, 2, 1, 2] {
+            cluster.make_leader(slot, READY_LIMIT).await?;
+        }
+        for _ in 0..10 {
+            cluster.put_patiently(0, "key", "acknowledged").await?;
+        }
+        put_back(cluster, 0, &copy)?;
+        start(cluster, 0, 1)?;
+        ensure!(cluster.member(0).wait_exit(READY_LIMIT).await? == Some(1));
+        let log = cluster.member(0).log_tail(5);
+        ensure!(log.contains("was lost or replaced"), "{log}");
+
+        cluster
+            .member(0)
+            .once
+            .extend(["--auto-membership", "--force-new-cluster"].map(String::from));
+        waits(&start(cluster, 0, 1)?, "entries that its Raft log no longer has").await
     })
 }

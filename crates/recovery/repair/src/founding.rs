@@ -229,9 +229,10 @@ fn join<'a>(urls: &[String], others: &'a [Seen]) -> Option<Start<'a>> {
     Some(Start::Join(best, best.stage.max(least)))
 }
 
-/// Returns whether a cluster has this address in its membership or in one of its lists.
+/// Returns whether a cluster has this address in its membership or in one of its lists, or expects
+/// it back after a recovery.
 fn invites(other: &MemberReport, urls: &[String]) -> bool {
-    other.members.iter().chain(&other.list).any(|peer| peer.is_at(urls))
+    other.members.iter().chain(&other.list).chain(&other.expected).any(|peer| peer.is_at(urls))
         || other.admits.iter().any(|url| urls.contains(url))
 }
 

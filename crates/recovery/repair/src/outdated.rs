@@ -12,8 +12,55 @@ use api::{
 };
 use membership::Membership;
 use mutants::{Mutant, is_on};
+use serde::{Deserialize, Serialize};
 
-use crate::member_report::{MemberReport, State};
+use crate::member_report::{Fault, MemberReport, Peer, State};
+
+/// The marker of an outdated member, relative to its data dir.
+pub const MARKER: &str = "member/oxetcd.outdated";
+
+/// Evidence from a member without a quorum, which may itself be left over from an earlier cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Doubt {
+    pub witness: Peer,
+    pub evidence: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// A member with a quorum has given this evidence. The data is marked.
+    Outdated(String),
+    /// A sole voter that has not served yet waits while [`upholds_doubt`]. Any other continues.
+    Doubtful(Doubt),
+}
+
+/// Returns the fault of a member that is or may be outdated, so that no recovery counts on it.
+/// Earlier releases reject a report with a new kind of fault.
+pub fn fault() -> Fault {
+    Fault::Files("its data is an old copy".to_owned())
+}
+
+/// Returns whether a witness still runs without a quorum, given its response to a quorum query.
+pub fn upholds_doubt(cluster: ClusterId, witness: &MemberReport) -> bool {
+    witness.cluster == cluster.0 && witness.state == State::Running
+}
+
+/// Weighs the [`evidence`] in the responses to a quorum query.
+pub fn judge(
+    cluster: ClusterId,
+    own: MemberId,
+    members: &Membership,
+    others: &[MemberReport],
+) -> Option<Verdict> {
+    let found = others.iter().filter_map(|other| {
+        Some((other, evidence(cluster, own, members, std::slice::from_ref(other))?))
+    });
+    let (other, evidence) = found.min_by_key(|(other, _)| other.state != State::Serving)?;
+    Some(match other.state {
+        State::Serving => Verdict::Outdated(evidence),
+        _ => Verdict::Doubtful(Doubt { witness: other.own()?.clone(), evidence }),
+    })
+}
 
 pub fn is_sole_voter(members: &Membership, own: MemberId) -> bool {
     members.voters().map(|voter| voter.id).eq([own])
@@ -46,8 +93,7 @@ pub fn at_end_of_log(members: &Membership, applied: u64, entries: &[Entry]) -> M
 /// Returns how one of `others` shows that the member `own` is outdated, if one does.
 ///
 /// `members` must have every change that the member's own history had committed when `others`
-/// responded. A member that has served counts only reports with [`State::Serving`], so that a
-/// leftover of an earlier cluster with the same ID cannot stop it.
+/// responded.
 pub fn evidence(
     cluster: ClusterId,
     own: MemberId,

@@ -4,6 +4,7 @@
 //! 1. A cluster that has not served yet waits for any rival that serves, or is about to.
 //! 2. A cluster that has served stops only for one that serves too, that names the member's
 //!    address, and that has more voters, or as many and a higher ID.
+//! 3. A cluster that the member does not list must name the addresses of all voters.
 //!
 //! The loser always asks the winner for its report: it either lists the winner, or is called by it.
 //! It keeps its data.
@@ -33,8 +34,17 @@ fn has(peers: &[Peer], member: &MemberReport) -> bool {
 /// Returns whether a member of the cluster of `other` has run at the address of `own`. One that was
 /// added with a mistyped address has never started, and so has no name.
 fn claims(other: &MemberReport, own: &MemberReport) -> bool {
-    let mut started = other.members.iter().filter(|peer| !peer.name.is_empty());
-    own.own().is_some_and(|own| started.any(|peer| peer.is_at(&own.urls)))
+    own.own().is_some_and(|own| has_started_at(other, own))
+}
+
+fn has_started_at(other: &MemberReport, at: &Peer) -> bool {
+    other.members.iter().any(|peer| !peer.name.is_empty() && peer.is_at(&at.urls))
+}
+
+/// Returns whether the whole cluster of `own` runs at addresses of the cluster of `other`.
+/// Otherwise it may be an independent one that has reused the address of a dead member.
+fn claims_all(other: &MemberReport, own: &MemberReport) -> bool {
+    claims(other, own) && own.voters().all(|voter| has_started_at(other, voter))
 }
 
 /// Returns whether clients may take the clusters of `own` and of `other` for one. Otherwise the
@@ -73,6 +83,8 @@ pub(crate) fn judge(own: &MemberReport, others: &[Seen], callers: &[Seen]) -> Op
     // Earlier releases report only their service.
     let has_served = |it: &MemberReport| it.has_served || it.service == Service::Serving;
     let is_established = has_served(own) || colleagues(own, others).any(has_served);
+    let callers =
+        callers.iter().filter(|seen| seen.running().is_some_and(|it| claims_all(it, own)));
     let mut waits = None;
     for seen in others.iter().chain(callers).filter(|_| !is_on(Mutant::RivalsIgnored)) {
         let Some(other) = seen.running().filter(|it| !are_related(own, it)) else { continue };

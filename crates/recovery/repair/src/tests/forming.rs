@@ -169,5 +169,6 @@ fn a_cluster_that_does_not_know_an_empty_member_gets_it_only_if_no_other_may() {
     assert!(joins(&first, empty(2)) && !joins(&first, silent(2)));
     let stopped = MemberReport { cluster: 8, ..MemberReport::default() };
     assert!(!joins(&first, seen(2, stopped)));
+    assert!(joins(&MemberReport { expected: vec![peer(3)], ..first.clone() }, silent(2)));
     assert!(joins(&MemberReport { admits: peer(3).urls, ..first }, silent(2)));
 }

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     founding::{Caller, Hold, Review, Seen, Service, Stage, review},
-    outdated,
+    outdated::{self, Verdict},
     rivals::held_by,
 };
 
@@ -138,4 +138,29 @@ fn only_a_follower_with_other_voters_takes_messages_from_a_stranger() {
     };
     assert!(ignores(&[1, 6], false, 3) && ignores(&[1, 2], true, 3));
     assert!(!ignores(&[1, 6], true, 6) && !ignores(&[1, 2], false, 3) && !ignores(&[], false, 3));
+}
+
+#[test]
+fn a_caller_with_a_dead_member_at_one_address_stops_no_independent_cluster() {
+    let other = serving(4, 9, &[1, 4, 5, 7, 8], &[1, 4, 5, 7, 8]);
+    let caller = Caller { cluster: 9, urls: peer(4).urls }.peer();
+    let callers = [Seen { peer: caller, report: Some(other) }];
+    let own = serving(1, 7, &[1, 2, 3], &[1, 2, 3]);
+    for own in [own.clone(), starting(own, Service::Imminent)] {
+        assert_eq!(review(&own, "m1", &[], &[], &callers), Review::Serve);
+    }
+    let within = serving(1, 7, &[1, 5], &[1, 5]);
+    assert_eq!(review(&within, "m1", &[], &[], &callers), yields_to(&callers[0].peer.name));
+}
+
+#[test]
+fn only_a_witness_with_a_quorum_proves_that_a_member_is_outdated() {
+    let judge = |all: &[_]| outdated::judge(ClusterId(7), MemberId(1), &membership(&[1]), all);
+    let leftover = serving(2, 7, &[1, 2, 3], &[]);
+    let confirmed = MemberReport { state: State::Serving, ..serving(3, 7, &[1, 2, 3], &[]) };
+    assert!(outdated::upholds_doubt(ClusterId(7), &leftover));
+    assert!(!outdated::upholds_doubt(ClusterId(7), &confirmed));
+    let both = [leftover, confirmed];
+    assert!(matches!(judge(&both[..1]), Some(Verdict::Doubtful(it)) if it.witness == peer(2)));
+    assert!(matches!(judge(&both), Some(Verdict::Outdated(_))));
 }

@@ -19,7 +19,7 @@ use tokio::{
 };
 use tonic::body::Body;
 
-use super::local::Local;
+use super::{local::Local, peers::Reply};
 use crate::peer_trust::Sender;
 
 /// How long a caller is remembered after its last request.
@@ -27,11 +27,18 @@ const MEMORY: Duration = Duration::from_secs(5);
 /// The number of callers that are remembered at a time.
 const CALLERS_MAX: usize = 16;
 
+struct Call {
+    caller: Caller,
+    /// The time of its last request.
+    at: Instant,
+    /// Whether it was asked for its report and has sent none, as a member that runs etcd does.
+    is_mute: bool,
+}
+
 #[derive(Clone)]
 pub(super) struct Callers {
     began: Instant,
-    /// Each caller, with the time of its last request.
-    calls: Arc<Mutex<Vec<(Caller, Instant)>>>,
+    calls: Arc<Mutex<Vec<Call>>>,
     arrived: Arc<Notify>,
 }
 
@@ -42,21 +49,38 @@ impl Callers {
     }
 
     /// Remembers the sender of a Raft request, unless its certificate contradicts its peer URLs.
-    pub(super) fn note<B>(&self, sender: &Sender, request: &Request<B>) {
-        let Some(caller) = caller(request).filter(|it| sender.may_be_at(&it.urls)) else { return };
+    /// Returns whether its report can be expected to show whose data is outdated.
+    pub(super) fn note<B>(&self, sender: &Sender, request: &Request<B>) -> bool {
+        let Some(caller) = caller(request).filter(|it| sender.may_be_at(&it.urls)) else {
+            return false;
+        };
         let mut calls = self.calls.lock();
-        calls.retain(|(_, at)| at.elapsed() < MEMORY);
-        if let Some((_, at)) = calls.iter_mut().find(|(known, _)| *known == caller) {
-            *at = Instant::now();
-        } else if calls.len() < CALLERS_MAX {
-            calls.push((caller, Instant::now()));
+        calls.retain(|call| call.at.elapsed() < MEMORY);
+        if let Some(call) = calls.iter_mut().find(|call| call.caller == caller) {
+            call.at = Instant::now();
+            return !call.is_mute;
+        }
+        let has_room = calls.len() < CALLERS_MAX;
+        if has_room {
+            calls.push(Call { caller, at: Instant::now(), is_mute: false });
             self.arrived.notify_one();
+        }
+        has_room
+    }
+
+    /// Remembers which callers have sent a report. `replies` are in the order of `urls`.
+    pub(super) fn note_replies(&self, urls: &[String], replies: &[Reply]) {
+        for call in self.calls.lock().iter_mut() {
+            let own = || urls.iter().zip(replies).filter(|(url, _)| call.caller.urls.contains(url));
+            if own().next().is_some() {
+                call.is_mute = !own().any(|(_, reply)| matches!(reply, Reply::Report(_)));
+            }
         }
     }
 
     pub(super) fn recent(&self) -> Vec<Caller> {
         let calls = self.calls.lock();
-        calls.iter().filter(|(_, at)| at.elapsed() < MEMORY).map(|(it, _)| it.clone()).collect()
+        calls.iter().filter(|it| it.at.elapsed() < MEMORY).map(|it| it.caller.clone()).collect()
     }
 
     /// Waits until every running member that has this address has had the time to call.
@@ -86,7 +110,8 @@ fn caller<B>(request: &Request<B>) -> Option<Caller> {
 }
 
 /// Notes a Raft request that a running member gets from a stranger, and refuses it if it could
-/// continue the member's log with another history.
+/// continue the member's log with another history. A sender without a report is left to Raft,
+/// because only its heartbeat can show that this member has lost entries.
 pub(crate) fn screen<B>(
     handle: &Handle,
     local: &Local,
@@ -100,9 +125,9 @@ pub(crate) fn screen<B>(
     if is_ours && outdated::knows(&members, from) {
         return None;
     }
-    local.callers.note(sender, request);
+    let may_report = local.callers.note(sender, request);
     // The transport opens no stream to a stranger, so its messages arrive only in this way.
     let is_message = is_ours && request.method() == Method::POST;
-    (is_message && outdated::ignores(&members, handle.member(), leads, from))
+    (is_message && may_report && outdated::ignores(&members, handle.member(), leads, from))
         .then(|| go_error(StatusCode::SERVICE_UNAVAILABLE, "the sender is not a known member"))
 }

@@ -32,6 +32,15 @@ pub(super) enum Reply {
     Silent,
 }
 
+impl Reply {
+    pub(super) fn into_report(self) -> Option<MemberReport> {
+        match self {
+            Reply::Report(report) => Some(*report),
+            Reply::Unsupported | Reply::Silent => None,
+        }
+    }
+}
+
 async fn send(client: &PeerClient, request: PeerRequest<'_>) -> Option<PeerResponse> {
     client
         .send(PeerRequest { response_bytes_max: member_report::RESPONSE_BYTES_MAX, ..request })
@@ -80,11 +89,7 @@ pub(super) async fn reports(
     urls: &[String],
     quorum: Option<Duration>,
 ) -> Vec<MemberReport> {
-    let report = |reply| match reply {
-        Reply::Report(report) => Some(*report),
-        Reply::Unsupported | Reply::Silent => None,
-    };
-    ask(client, urls, quorum).await.into_iter().filter_map(report).collect()
+    ask(client, urls, quorum).await.into_iter().filter_map(Reply::into_report).collect()
 }
 
 /// Returns the cluster of the etcd member at `url`, if that cluster was recovered from `own`.

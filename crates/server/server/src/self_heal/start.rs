@@ -1,6 +1,7 @@
 //! The repairs that precede a start: an interrupted swap, a requested recovery, healing and rejoining.
 
 mod automatic;
+mod doubt;
 mod empty;
 mod recover;
 
@@ -21,10 +22,10 @@ use tokio::time::sleep;
 use wal::Wal;
 
 use super::{
-    fenced,
+    fenced, has_restarted,
     listed::Standing,
     local::Local,
-    outdated::Outdated,
+    outdated::{Doubted, Outdated},
     peers::{self, HEAL_PATH, NO_LEADER, REJOIN_PATH},
     replace::{Applicant, Aside, Outcome, PAUSE, Version},
     standby::Standby,
@@ -66,11 +67,12 @@ pub(crate) async fn prepare(
         local.dir.remove::<Standing>()?;
     }
     let clients = if local.auto { clients } else { &[] };
-    if local.is_forced && local.dir.path_of::<Outdated>().exists() {
+    if local.is_forced && !has_restarted() && local.dir.path_of::<Outdated>().exists() {
         local.dir.remove::<Outdated>()?;
     }
-    let is_marked =
-        local.dir.path_of::<Superseded>().exists() || local.dir.path_of::<Outdated>().exists();
+    let is_marked = local.dir.path_of::<Superseded>().exists()
+        || local.dir.path_of::<Outdated>().exists()
+        || local.dir.path_of::<Doubted>().exists();
     if !(local.heals || local.dir.is_in_repair() || is_marked) {
         return Ok(false);
     }
@@ -104,6 +106,7 @@ fn outline(settings: &Settings, dir: &DataDir) -> MemberReport {
         cluster: ids.cluster_id,
         member: ids.node_id,
         members: dir.roster(),
+        fault: dir.path_of::<Outdated>().exists().then(repair::outdated::fault),
         stage: dir.read::<Standing>().ok().flatten().unwrap_or_default().stage,
         ..MemberReport::default()
     }
@@ -114,6 +117,13 @@ impl Starter<'_> {
         let Local { dir, heals, auto, .. } = &self.local;
         if dir.is_in_repair() && self.run_requested_recovery().await? {
             return Ok(START);
+        }
+        if let Some(note) = dir.read::<Doubted>()? {
+            dir.remove::<Doubted>()?;
+            if has_restarted() {
+                self.await_witness(&note).await;
+            }
+            return Ok(Next::Examine);
         }
         let version = Version::of(dir);
         if let Some(note) = dir.read::<Outdated>()? {

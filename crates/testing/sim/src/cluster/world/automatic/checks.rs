@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ::repair::{
     founding::{Service, Stage},
-    member_report::MemberReport,
+    member_report::{MemberReport, Peer},
     plan::Plan,
 };
 use api::{
@@ -134,15 +134,17 @@ impl Installation {
     }
 
     /// Two clusters do not both keep serving if they list each other, or if the larger one has a
-    /// member at the address of the other.
+    /// member at the address of the other, and is listed by it or has the addresses of all its
+    /// voters.
     pub(super) fn check_rivals_part(&mut self) -> Result<(), Failure> {
         let are_rivals = |(one, other): (&Pod, &Pod)| {
             let are_unrelated = self.root(one) != self.root(other);
             let (one, other) = (one.report(), other.report());
             let (Some(ours), Some(theirs)) = (one.own(), other.own()) else { return false };
-            let list_each_other = one.list.iter().any(|it| it.is_at(&theirs.urls))
-                && other.list.iter().any(|it| it.is_at(&ours.urls));
-            let has_address = one.voters().any(|it| it.is_at(&theirs.urls) && !it.name.is_empty());
+            let is_listed = other.list.iter().any(|it| it.is_at(&ours.urls));
+            let list_each_other = is_listed && one.list.iter().any(|it| it.is_at(&theirs.urls));
+            let has = |at: &Peer| one.voters().any(|it| it.is_at(&at.urls) && !it.name.is_empty());
+            let has_address = has(theirs) && (is_listed || other.voters().all(has));
             let is_larger = one.voters().count() > other.voters().count();
             are_unrelated && (list_each_other || has_address && is_larger)
         };

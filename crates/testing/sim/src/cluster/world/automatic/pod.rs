@@ -63,6 +63,8 @@ pub(super) struct Process {
     pub(super) began: u64,
     /// The ID of a read, and the reports that show it to be outdated unless that read refutes them.
     pub(super) suspicion: Option<(u64, Vec<MemberReport>)>,
+    /// The member without a quorum whose evidence keeps it from starting Raft.
+    pub(super) witness: Option<Peer>,
     /// The rounds for which it has served another history within reach of its cluster's leader.
     pub(super) forked_rounds: u64,
     pub(super) live: Option<Box<Live>>,

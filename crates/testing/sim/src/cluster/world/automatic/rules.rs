@@ -7,7 +7,7 @@ use ::repair::{
     healing::Decision,
     loss::{self, Summary},
     member_report::{Activity, MemberReport, Peer},
-    rivals,
+    outdated, rivals,
 };
 use api::{
     etcdserverpb::{InternalRaftRequest, PutRequest},
@@ -110,10 +110,14 @@ impl Installation {
             return Ok(());
         };
         let disk = volume.disk.take().expect("Raft does not run");
-        let waits = volume.hold.is_some() || volume.is_outdated;
+        let is_suspect = volume.is_outdated || process.witness.is_some();
+        let waits = volume.hold.is_some() || is_suspect;
         if waits || volume.fence.is_some() {
             let activity = if waits { Activity::Waiting } else { Activity::Fenced };
             process.standby = MemberReport { activity, ..read_report(&disk)? };
+            if is_suspect {
+                process.standby.note(outdated::fault());
+            }
             volume.disk = Some(disk);
             return Ok(());
         }
@@ -161,6 +165,10 @@ impl Installation {
             return self.review(pod, own, seen);
         }
         if self.pods[pod].volume.iter().any(|volume| volume.is_outdated) {
+            return Ok(());
+        }
+        if let Some(witness) = self.pods[pod].process.witness.clone() {
+            self.await_witness(pod, &witness);
             return Ok(());
         }
         let confirmed = std::mem::take(&mut self.pods[pod].process.confirmed);

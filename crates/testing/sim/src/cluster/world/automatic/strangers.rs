@@ -4,8 +4,8 @@
 use ::repair::{
     founding::{Caller, LISTEN_MS, Seen},
     log::Log,
-    member_report::{MemberReport, Peer},
-    outdated,
+    member_report::{MemberReport, Peer, State},
+    outdated::{self, Verdict},
 };
 use api::{
     ids::{ClusterId, MemberId, RaftIndex},
@@ -63,6 +63,7 @@ impl Installation {
         callers.iter().map(|caller| self.see(pod, caller.peer())).collect()
     }
 
+    /// Every sender runs oxetcd, and has a report for as long as it calls.
     pub(super) fn ignores(&self, pod: usize, sender: u64) -> bool {
         let pod = &self.pods[pod];
         let shared = pod.live().expect("it runs").shared();
@@ -87,17 +88,57 @@ impl Installation {
     fn ask_listed(&self, pod: usize) -> Vec<MemberReport> {
         let others = self.pods[pod].process.list.peers().into_iter();
         let others = others.filter(|peer| !peer.is_at(&self.peer(pod).urls));
-        others.filter_map(|peer| self.ask_at(pod, &peer.urls)).collect()
+        let reports = others.filter_map(|peer| self.ask_at(pod, &peer.urls));
+        reports.map(|it| self.with_quorum(pod, it)).collect()
     }
 
-    fn evidence(
+    /// Turns a report that this pod has received into the response to a quorum query.
+    fn with_quorum(&self, pod: usize, mut report: MemberReport) -> MemberReport {
+        let leads = |it| it != pod && self.leads(it, report.cluster) && self.reaches(pod, it);
+        if report.state == State::Running && (0..PODS).any(leads) {
+            report.state = State::Serving;
+        }
+        report
+    }
+
+    fn verdict(
         &self,
         pod: usize,
         members: &Membership,
         others: &[MemberReport],
-    ) -> Option<String> {
+    ) -> Option<Verdict> {
         let (cluster, own) = self.pods[pod].ids();
-        outdated::evidence(ClusterId(cluster), MemberId(own), members, others)
+        outdated::judge(ClusterId(cluster), MemberId(own), members, others)
+    }
+
+    /// Returns what stops a pod that runs Raft.
+    fn running_verdict(&self, pod: usize, others: &[MemberReport]) -> Option<Verdict> {
+        let verdict = self.verdict(pod, &self.members_of(pod), others)?;
+        let may_wait = self.is_sole_voter(pod) && !self.pods[pod].report().has_served;
+        (may_wait || matches!(verdict, Verdict::Outdated(_))).then_some(verdict)
+    }
+
+    fn obey(&mut self, pod: usize, verdict: Option<Verdict>) -> Result<(), Failure> {
+        match verdict {
+            Some(Verdict::Outdated(evidence)) => self.mark_outdated(pod, &evidence)?,
+            Some(Verdict::Doubtful(doubt)) => {
+                self.note("pods wait for a witness", format!("{pod}: {}", doubt.evidence));
+                self.check_outdated(pod)?;
+                self.pods[pod].restart();
+                self.pods[pod].process.witness = Some(doubt.witness);
+            }
+            None => {}
+        }
+        Ok(())
+    }
+
+    /// Starts a waiting pod again once its witness has a quorum or is gone.
+    pub(super) fn await_witness(&mut self, pod: usize, witness: &Peer) {
+        let cluster = ClusterId(self.pods[pod].ids().0);
+        let report = self.ask_at(pod, &witness.urls).map(|it| self.with_quorum(pod, it));
+        if !report.is_some_and(|it| outdated::upholds_doubt(cluster, &it)) {
+            self.pods[pod].restart();
+        }
     }
 
     /// Has a sole voter that has opened its data ask the listed members before it campaigns.
@@ -111,10 +152,7 @@ impl Installation {
         if !outdated::is_sole_voter(&members, MemberId(self.pods[pod].ids().1)) {
             return Ok(());
         }
-        match self.evidence(pod, &members, &self.ask_listed(pod)) {
-            Some(evidence) => self.mark_outdated(pod, &evidence),
-            None => Ok(()),
-        }
+        self.obey(pod, self.verdict(pod, &members, &self.ask_listed(pod)))
     }
 
     /// Asks the members that may run another history, and confirms a read if one of them seems to.
@@ -125,14 +163,12 @@ impl Installation {
         }
         let cluster = own.ids().0;
         let callers = self.callers(pod).into_iter().filter(|it| it.cluster == cluster);
-        let mut others: Vec<_> = callers.filter_map(|it| self.ask_at(pod, &it.urls)).collect();
+        let reports = callers.filter_map(|it| self.ask_at(pod, &it.urls));
+        let mut others: Vec<_> = reports.map(|it| self.with_quorum(pod, it)).collect();
         if is_alone {
             others.extend(self.ask_listed(pod));
         }
-        let has_quorum =
-            (0..PODS).any(|it| it != pod && self.leads(it, cluster) && self.reaches(pod, it));
-        let may_stop = has_quorum || !own.report().has_served;
-        if !may_stop || self.evidence(pod, &self.members_of(pod), &others).is_none() {
+        if self.running_verdict(pod, &others).is_none() {
             return Ok(());
         }
         let id = self.id();
@@ -151,10 +187,7 @@ impl Installation {
         let is_applied = own.live().is_some_and(|live| live.applied() >= index);
         let suspicion = own.process.suspicion.take_if(|(read, _)| *read == id && is_applied);
         let Some((_, others)) = suspicion else { return Ok(()) };
-        match self.evidence(pod, &self.members_of(pod), &others) {
-            Some(evidence) => self.mark_outdated(pod, &evidence),
-            None => Ok(()),
-        }
+        self.obey(pod, self.running_verdict(pod, &others))
     }
 
     pub(super) fn mark_outdated(&mut self, pod: usize, evidence: &str) -> Result<(), Failure> {
