@@ -108,6 +108,10 @@ impl Found {
     /// Reads a stopped member. Returns `None` if it is running.
     fn examine(&mut self, member: &MemberDir) -> Result<Option<MemberReport>> {
         let Some(mut own) = member.examine()? else { return Ok(None) };
+        // An outdated member has intact files, but will never vote again.
+        if member.dir.root().join(repair::outdated::MARKER).exists() {
+            return Ok(Some(MemberReport { fault: Some(repair::outdated::fault()), ..own }));
+        }
         if own.last.is_none() || !matches!(own.fault, Some(Fault::Rows(_) | Fault::Files(_))) {
             return Ok(Some(own));
         }
