@@ -1,6 +1,6 @@
 //! Tests of the files that a restore leaves if it is killed after any of its steps.
 
-use std::{process::Command, sync::Arc};
+use std::sync::Arc;
 
 use api::{
     raftpb::{HardState, Snapshot, SnapshotMetadata},
@@ -15,6 +15,18 @@ const WAL_DIRS: [Option<&str>; 4] = [None, Some("log"), Some("data/log"), Some("
 /// The number of steps up to and including the commit.
 const COMMITTED: usize = 3;
 
+/// This starts no process, which would hold the file locks of other tests for a moment.
+fn copy_tree(from: &Path, to: &Path) {
+    if !from.is_dir() {
+        fs::copy(from, to).unwrap();
+        return;
+    }
+    fs::create_dir_all(to).unwrap();
+    for entry in fs::read_dir(from).unwrap().map(Result::unwrap) {
+        copy_tree(&entry.path(), &to.join(entry.file_name()));
+    }
+}
+
 /// Leaves the files as they are after some steps, by undoing the cleanup that a kill would skip.
 fn killed_after(steps: usize, wal: Option<&str>) -> (TempDir, Restore) {
     let dir = given(ETCD_3_7);
@@ -27,8 +39,7 @@ fn killed_after(steps: usize, wal: Option<&str>) -> (TempDir, Restore) {
         creation.commit().unwrap();
     }
     let copy = tempfile::tempdir().unwrap();
-    let copied = Command::new("cp").arg("-aT").args([dir.path(), copy.path()]).status();
-    assert!(copied.unwrap().success());
+    copy_tree(dir.path(), copy.path());
     drop(creation);
     fs::remove_dir_all(dir.path()).unwrap();
     fs::rename(copy.path(), dir.path()).unwrap();
