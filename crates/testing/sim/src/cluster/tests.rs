@@ -97,12 +97,19 @@ fn no_client_notices_a_single_fault() {
 
 #[test]
 fn automatic_members_found_join_leave_and_return() {
-    let seeds = Seeds { from: 0, count: 40, every: 1 };
-    let sums = run_many(seeds, &[Part::AutoMembership], 1, |what| println!("{what}"));
-    assert!(sums.failures.is_empty(), "{}", sums.summary());
-    for event in ["pods abandon their data", "pods join after their removal", "pods recover"] {
-        assert!(sums.total.faults.contains_key(event), "{}", sums.summary());
+    let mut unseen =
+        vec!["pods abandon their data", "pods join after their removal", "pods recover"];
+    // Any change of the simulator moves the seeds in which a rare event happens.
+    for from in (0..400).step_by(10) {
+        let seeds = Seeds { from, count: 10, every: 1 };
+        let sums = run_many(seeds, &[Part::AutoMembership], 1, |what| println!("{what}"));
+        assert!(sums.failures.is_empty(), "{}", sums.summary());
+        unseen.retain(|event| !sums.total.faults.contains_key(event));
+        if unseen.is_empty() && from >= 30 {
+            break;
+        }
     }
+    assert!(unseen.is_empty(), "{unseen:?}");
     assert_eq!(run_automatic(0).unwrap().digest, run_automatic(0).unwrap().digest);
 }
 
