@@ -16,7 +16,7 @@ use super::{
     tally::Claim,
 };
 use crate::{
-    binary::Kind,
+    binary::{Binary, Kind},
     cluster::{READY_LIMIT, until},
     connection::Connection,
     http,
@@ -41,9 +41,28 @@ struct State {
 impl Run<'_> {
     /// Returns whether a member claims that etcd can start on its data directory now.
     pub(super) async fn claims(&self, slot: usize) -> Result<bool> {
+        Ok(self.claimed_release(slot).await?.is_some())
+    }
+
+    async fn claimed_release(&self, slot: usize) -> Result<Option<String>> {
         let mut operations = self.cluster.connection(slot).operations;
         let state = operations.inspect(InspectRequest::default()).await?.into_inner();
-        Ok(state.reversibility.is_some_and(|it| it.obstacle.is_empty()))
+        Ok(state.reversibility.filter(|it| it.obstacle.is_empty()).map(|it| it.release))
+    }
+
+    /// Returns the etcd that a member's claim is about. If not all members are reversible, a
+    /// recovery from one of the others raises the cluster version above that of the `reference`.
+    async fn claimed_etcd(&self, slot: usize, reference: Binary) -> Result<Binary> {
+        let (major, minor) = reference.release();
+        let release = until(async || self.claimed_release(slot).await, PATIENCE).await?;
+        let is_other = |release: &String| *release != format!("{major}.{minor}");
+        let Some(release) = release.filter(|it| is_other(it) && !self.is_reversible) else {
+            return Ok(reference);
+        };
+        let peers = reference.path.ancestors().nth(3).unwrap_or(Path::new("target/peers"));
+        let path = peers.join(&release).join("bin/etcd");
+        Binary::reference_at(&path)
+            .with_context(|| format!("this seed also needs etcd {release} at {}", path.display()))
     }
 
     /// Waits until every member that runs oxetcd makes that claim.
@@ -79,6 +98,7 @@ impl Run<'_> {
         let Some((revision, expected)) = taken.with_context(|| format!("copy slot {slot}"))? else {
             return Ok(());
         };
+        let etcd = self.claimed_etcd(slot, etcd).await?;
         let compared = tokio::task::spawn_blocking(move || {
             Network::wired(0, 0)?.run(|| compare(&etcd.path, &copy, revision, &expected))
         });
