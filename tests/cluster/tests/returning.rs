@@ -176,9 +176,14 @@ fn a_marked_follower_does_not_count_as_intact_in_a_recovery() -> Result<()> {
 #[ignore = "needs etcd"]
 fn a_leader_that_runs_etcd_stops_a_sole_voter_on_an_old_copy() -> Result<()> {
     let etcd = Binary::reference()?;
+    // The first member keeps a cluster version at which this etcd can join.
+    let release = format!("3.{}", etcd.release().1);
+    let prepare = |cluster: &mut Cluster| {
+        cluster.member(0).environment.push(("ETCD_REVERSIBLE_TO", release));
+    };
     let binaries = vec![Binary::under_test()?, etcd.clone(), etcd];
     let options = Options { binaries, ..Options::under_test(1)?.steady().spare(2) };
-    Cluster::with(options, async |cluster| {
+    Cluster::with_prepared(options, prepare, async |cluster| {
         let copy = copy_data(cluster, 0).await?;
         for slot in [1, 2] {
             patiently(async || cluster.add(slot, true).await).await?;
