@@ -4,7 +4,7 @@
 //! Invariants:
 //! - No task waits for memory while it holds a turn.
 //! - Requests (`memory/requests.rs`) and responses (`memory/responses.rs`) hold some memory while
-//!   they wait for more. Each kind therefore has a lane beside the budget, through which a few
+//!   they wait for more. Each kind therefore has a lane outside the budget, through which a few
 //!   proceed when the waiting ones fill the budget, and a wait fails once nothing has moved for a
 //!   while.
 //! - A watch stream that lacks memory for its next events holds none, and falls behind instead.

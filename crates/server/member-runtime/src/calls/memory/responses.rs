@@ -4,8 +4,8 @@
 //! client may read nothing else until it has arrived. Waiting alone may therefore never free any
 //! memory. There are two ways out:
 //!
-//! - On each connection, the oldest response of each method takes its memory from a lane beside the
-//!   budget. That serves a client that reads its responses all at once, or in the order of its
+//! - On each connection, the oldest response of each method takes its memory from a lane outside
+//!   the budget. That serves a client that reads its responses all at once, or in the order of its
 //!   calls.
 //! - The waiting responses of a connection fail once none of its responses has moved for
 //!   [`STUCK`].
