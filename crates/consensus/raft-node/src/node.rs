@@ -282,6 +282,7 @@ impl Node {
         self.count_heartbeat(&message);
         self.learn_commit(&mut message);
         self.read_fences(&message);
+        self.help_candidate(&message);
         if !self.admit(&mut message) || !self.follow_contest(&message) {
             return;
         }

@@ -11,6 +11,9 @@
 //!   snapshot or a conf change.
 //! - A follower that has lost its log would panic at the leader's next heartbeat. The heartbeat is
 //!   rejected with an error instead.
+//! - A request for a vote from an earlier term would be ignored. Without pre-votes, the only
+//!   candidate that can win may then never catch up with the term of a rival that does not know it
+//!   as a voter. A member without a leader therefore rejects the request with its own term.
 //! - Entries beyond one message's size would be sent only after the next acknowledgement. They are
 //!   sent immediately instead.
 
@@ -69,6 +72,29 @@ impl Node {
             MessageType::MsgTimeoutNow => !self.must_not_campaign(),
             MessageType::MsgAppendResponse => self.admit_rejection(message),
             _ => true,
+        }
+    }
+
+    /// Lets a candidate catch up with the term of this member, if that has no leader.
+    pub(super) fn help_candidate(&mut self, request: &Message) {
+        let raft = &mut self.raw.raft;
+        if request.msg_type != MessageType::MsgRequestVote || raft.leader_id != 0 {
+            return;
+        }
+        let own_log = (raft.raft_log.last_term(), raft.raft_log.last_index());
+        if !self.config.pre_vote && (request.log_term, request.index) > own_log {
+            // Otherwise this member, whose timer has started first, tends to stay ahead.
+            raft.election_elapsed = 0;
+        }
+        if request.term < raft.term {
+            raft.msgs.push(Message {
+                msg_type: MessageType::MsgRequestVoteResponse,
+                from: raft.id,
+                to: request.from,
+                term: raft.term,
+                reject: true,
+                ..Message::default()
+            });
         }
     }
 

@@ -2,8 +2,11 @@
 
 use api::{ids::MemberId, raftpb::MessageType};
 
-use super::network::Network;
-use crate::{Input, Role};
+use super::{
+    harness::{Disk, Machine, Member, config},
+    network::Network,
+};
+use crate::{Config, Input, Role, bootstrap_entries};
 
 #[test]
 fn founding_members_agree_on_a_leader() {
@@ -135,4 +138,23 @@ fn ticks_can_be_advanced_at_start_up() {
         network.leader().is_some()
     });
     assert!(ticks.expect("endless") <= 11);
+}
+
+#[test]
+fn without_pre_votes_a_candidate_learns_the_term_of_a_rival_that_does_not_know_it() {
+    for seed in 0..20 {
+        let mut network = Network::default();
+        // Member 1 asks only member 2, which is gone. Member 3 has the longer log, and needs member 1.
+        for (id, voters, term) in [(1, &[1, 2][..], 1000), (3, &[1, 2, 3], 1)] {
+            let voters: Vec<_> =
+                voters.iter().map(|id| (MemberId(*id), Default::default())).collect();
+            let (mut hard_state, entries) = bootstrap_entries(&voters);
+            hard_state.term = term;
+            let disk = Disk { hard_state, entries, ..Disk::default() };
+            let config = Config { pre_vote: false, ..config(id, seed) };
+            network.members.insert(id, Member::start(config, disk, Machine::default()));
+        }
+        network.ticks(300);
+        assert_eq!(network.leader(), Some(3), "seed {seed}");
+    }
 }
