@@ -9,14 +9,13 @@
 //! A watcher stands for an application with its client library. It may lose its connection between
 //! any two responses, and resumes after its last event or after its last header.
 
-use std::{collections::BTreeSet, ops::Range};
+mod check;
+#[cfg(test)]
+mod tests;
 
-use api::{
-    etcdserverpb::{WatchCreateRequest, watch_create_request::FilterType},
-    kv::KeyValue,
-    mvccpb::{self, event::EventType},
-    range::KeyRange,
-};
+use std::ops::Range;
+
+use api::{etcdserverpb::WatchCreateRequest, mvccpb, range::KeyRange};
 use bytes::Bytes;
 use rand::Rng;
 use watch::{
@@ -27,7 +26,7 @@ use watch::{
 use super::{Task, World};
 use crate::{
     cluster::workers::Environment,
-    model::{Keyspace, Watched, expected_events},
+    model::Watched,
     requests,
     verdict::{Check, Failure, fail},
 };
@@ -300,222 +299,5 @@ impl World {
     pub(super) fn plan_watch_turn(&mut self, member: u64) {
         let pause = self.rng.random_range(TURN_US / 2..TURN_US * 2);
         self.schedule(pause, member, Task::Watch);
-    }
-
-    /// Checks that every watcher has received exactly the expected events, and returns their
-    /// number.
-    pub(super) fn check_watchers(&self, keys: &Keyspace) -> Result<u64, Failure> {
-        let mut checked = 0;
-        for (at, watcher) in self.watchers.iter().enumerate() {
-            for (number, segment) in watcher.segments.iter().enumerate() {
-                let is_last = number + 1 == watcher.segments.len();
-                let last = match is_last {
-                    true => keys.revision,
-                    false => segment.events.last().map_or(0, revision_of),
-                };
-                let mut expected = expected_events(keys, &watcher.request, segment.first, last);
-                if expected.len() > segment.events.len() {
-                    // The change that superseded another may be one that the watcher filters out.
-                    let all = WatchCreateRequest { filters: Vec::new(), ..watcher.request.clone() };
-                    expected = expected_events(keys, &all, segment.first, last);
-                    let unwanted = &watcher.request.filters;
-                    without_superseded(&mut expected, &self.compactions, unwanted, &segment.events);
-                }
-                let mut pairs = expected.iter().zip(&segment.events);
-                let wrong = pairs.position(|(expected, event)| !is_expected(event, expected));
-                let counts = (expected.len(), segment.events.len());
-                let short = (counts.0 != counts.1).then(|| counts.0.min(counts.1));
-                if let Some(wrong) = wrong.or(short) {
-                    return fail(
-                        segment.check_for(expected.get(wrong)),
-                        format!(
-                            "watcher {at} {:?} segment {number} of {} next {} from {} to {last}: \
-                         {counts:?} events, {wrong} is wrong: expected {:?}, got {:?}",
-                            watcher.request,
-                            watcher.segments.len(),
-                            watcher.next,
-                            segment.first,
-                            expected.get(wrong),
-                            segment.events.get(wrong)
-                        ),
-                    );
-                }
-                for ((event, compacted), expected) in
-                    segment.events.iter().zip(&segment.compacted).zip(&expected)
-                {
-                    check_previous(event, expected, *compacted)?;
-                }
-                checked += segment.events.len() as u64;
-            }
-        }
-        Ok(checked)
-    }
-}
-
-fn is_expected(event: &mvccpb::Event, expected: &Watched) -> bool {
-    let deleted = event.r#type == EventType::Delete as i32;
-    deleted == expected.change.deleted && event.kv == Some(expected.change.kv.to_raw())
-}
-
-/// Checks the previous value of an event that arrived when `compacted` was the highest compaction. As in etcd,
-/// it is read at the revision before the event, so only a compaction at or above the event excuses its absence.
-fn check_previous(
-    event: &mvccpb::Event,
-    expected: &Watched,
-    compacted: i64,
-) -> Result<(), Failure> {
-    let is_excused = event.prev_kv.is_none() && expected.change.kv.mod_revision <= compacted;
-    if is_excused || event.prev_kv == expected.previous.as_ref().map(|kv| kv.to_raw()) {
-        return Ok(());
-    }
-    fail(
-        Check::PreviousValues,
-        format!("with revision {compacted} compacted: expected {expected:?}, got {event:?}"),
-    )
-}
-
-/// Removes from `expected` the events that the filters in `unwanted` exclude, and the unsent events
-/// that their own transaction superseded at a compacted revision.
-///
-/// A compaction keeps only the last change of each key at its revision, such as the delete after a
-/// put. It removes the others in batches, so a watcher may have received some of them.
-fn without_superseded(
-    expected: &mut Vec<Watched>,
-    compactions: &BTreeSet<i64>,
-    unwanted: &[i32],
-    sent: &[mvccpb::Event],
-) {
-    let mut keys = BTreeSet::new();
-    let mut last_of_key = |kv: &KeyValue| keys.insert((kv.mod_revision, kv.key.clone()));
-    let mut superseded: Vec<bool> = expected
-        .iter()
-        .rev()
-        .map(|watched| &watched.change.kv)
-        .map(|kv| compactions.contains(&kv.mod_revision) && !last_of_key(kv))
-        .collect();
-    let mut sent = sent.iter().peekable();
-    expected.retain(|watched| {
-        let superseded = superseded.pop().expect("there is one for each");
-        let filter = if watched.change.deleted { FilterType::Nodelete } else { FilterType::Noput };
-        if unwanted.contains(&(filter as i32)) {
-            return false;
-        }
-        let stays = !superseded || sent.peek().is_some_and(|event| is_expected(event, watched));
-        if stays {
-            sent.next();
-        }
-        stays
-    });
-}
-
-#[cfg(test)]
-mod tests {
-    use crate::model::Change;
-    use bytes::Bytes;
-
-    use super::*;
-
-    fn change(key: &'static [u8], main: i64, deleted: bool) -> Watched {
-        let key = Bytes::from_static(key);
-        let kv = KeyValue { key, mod_revision: main, ..KeyValue::default() };
-        Watched { change: Change { kv, deleted }, previous: None }
-    }
-
-    fn event(watched: &Watched) -> mvccpb::Event {
-        let deleted = watched.change.deleted;
-        let kind = if deleted { EventType::Delete } else { EventType::Put };
-        let kv = Some(watched.change.kv.to_raw());
-        mvccpb::Event { r#type: kind as i32, kv, prev_kv: None }
-    }
-
-    #[test]
-    fn only_a_compaction_at_or_above_an_event_excuses_a_missing_previous_value() {
-        let kv = |main| change(b"a", main, false).change.kv;
-        let expected = Watched { previous: Some(kv(3)), ..change(b"a", 5, false) };
-        let passes = |previous: Option<i64>, compacted| {
-            let prev_kv = previous.map(|main| kv(main).to_raw());
-            check_previous(&mvccpb::Event { prev_kv, ..event(&expected) }, &expected, compacted)
-                .is_ok()
-        };
-        assert!(!passes(None, 0) && !passes(None, 4));
-        assert!(passes(None, 5) && passes(None, 6));
-        assert!(passes(Some(3), 0) && passes(Some(3), 5));
-        assert!(!passes(Some(2), 5), "a wrong value is never excused");
-    }
-
-    fn watcher(resumption: Resumption) -> Watcher {
-        Watcher { resumption, next: 1, segments: vec![Segment::default()], ..Watcher::default() }
-    }
-
-    fn response(revision: i64, header_revision: i64) -> Delivery {
-        let events = [event(&change(b"a", revision, false))].into();
-        Delivery::Events { watch_id: 0, header_revision, events, fragment: false }
-    }
-
-    #[test]
-    fn a_compaction_counts_only_for_the_events_that_arrive_after_it() {
-        let mut watcher = watcher(Resumption::AfterEvent);
-        for (revision, compacted) in [(2, 0), (3, 3)] {
-            watcher.receive(response(revision, 3), compacted).unwrap();
-        }
-        assert_eq!(watcher.segments[0].compacted, [0, 3]);
-    }
-
-    #[test]
-    fn an_event_that_a_header_made_a_watcher_skip_is_blamed_on_the_resumption() {
-        let rules = [
-            (Resumption::AfterEvent, 3, Check::WatchEvents),
-            (Resumption::AfterHeader, 10, Check::WatchResumption),
-        ];
-        for (resumption, next, check) in rules {
-            let mut watcher = watcher(resumption);
-            watcher.receive(response(2, 9), 0).unwrap();
-            watcher.disconnect();
-            assert_eq!(watcher.next, next);
-            let missing = |main| watcher.segments[0].check_for(Some(&change(b"a", main, false)));
-            assert_eq!([missing(9), missing(10)], [check, Check::WatchEvents]);
-        }
-    }
-
-    #[test]
-    fn a_watcher_that_follows_headers_needs_them_to_rise() {
-        let mut watcher = watcher(Resumption::AfterHeader);
-        watcher.receive(response(2, 9), 0).unwrap();
-        assert!(watcher.receive(response(3, 9), 0).is_err());
-    }
-
-    #[test]
-    fn only_changes_superseded_within_their_transaction_may_be_missing() {
-        // At a compacted revision, "a" is deleted and put, and "b" is put and deleted. Later, "a"
-        // is deleted and put again.
-        let all = [
-            change(b"a", 3, true),
-            change(b"b", 3, false),
-            change(b"a", 3, false),
-            change(b"b", 3, true),
-            change(b"a", 4, true),
-            change(b"a", 4, false),
-        ];
-        let may_be = |unwanted: &[i32], kept: &[usize]| {
-            let sent: Vec<_> = kept.iter().map(|at| event(&all[*at])).collect();
-            let mut expected = all.to_vec();
-            without_superseded(&mut expected, &BTreeSet::from([2, 3]), unwanted, &sent);
-            let same =
-                expected.iter().zip(&sent).all(|(expected, event)| is_expected(event, expected));
-            same && expected.len() == sent.len()
-        };
-        assert!(may_be(&[], &[0, 1, 2, 3, 4, 5]));
-        assert!(may_be(&[], &[2, 3, 4, 5]), "the last change of each key");
-        assert!(may_be(&[], &[1, 2, 3, 4, 5]), "half way through the removal");
-        assert!(!may_be(&[], &[0, 3, 4, 5]), "the put after the delete of a key is what it was");
-        assert!(!may_be(&[], &[1, 2, 4, 5]), "the delete after a put is what became of it");
-        assert!(!may_be(&[], &[2, 3, 5]), "no compaction was at a later revision");
-        assert!(!may_be(&[], &[2, 3, 4]));
-        let (no_put, no_delete) = ([FilterType::Noput as i32], [FilterType::Nodelete as i32]);
-        assert!(may_be(&no_delete, &[2, 5]), "the put of b is gone for a delete that is not sent");
-        assert!(may_be(&no_delete, &[1, 2, 5]));
-        assert!(!may_be(&no_delete, &[1, 5]));
-        assert!(may_be(&no_put, &[3, 4]), "the delete of a is gone for a put that is not sent");
-        assert!(!may_be(&no_put, &[0, 4]));
     }
 }
