@@ -319,3 +319,20 @@ fn one_message(message: &[u8]) -> Response<Body> {
     let body = http_body_util::Full::new(bytes::Bytes::from(framed));
     grpc::response(Body::new(body.with_trailers(async move { Some(Ok(trailers)) })))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_write_at_its_deadline_gets_a_status_that_no_client_repeats() {
+        let writes = ["KV/Put", "KV/DeleteRange", "KV/Txn", "KV/Compact", "Lease/LeaseGrant"];
+        for method in writes {
+            let status = late(&format!("/etcdserverpb.{method}"), false);
+            assert_eq!(status.code(), Code::Unavailable, "{method}");
+            assert_eq!(status.message(), "etcdserver: request timed out");
+        }
+        assert_eq!(late("/etcdserverpb.KV/Range", false).code(), Code::DeadlineExceeded);
+        assert_eq!(late("/etcdserverpb.Watch/Watch", true).code(), Code::DeadlineExceeded);
+    }
+}
