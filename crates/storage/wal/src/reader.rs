@@ -45,6 +45,13 @@ pub(crate) struct Position {
     crc: u32,
 }
 
+impl Position {
+    /// Returns the start of a segment that follows the checksum `crc`, or any checksum if that is 0.
+    pub(crate) fn start_of(segment: segment::Name, crc: u32) -> Position {
+        Position { segment, offset: 0, crc }
+    }
+}
+
 /// A length word with one flipped bit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct FlippedBit {

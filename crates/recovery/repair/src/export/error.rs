@@ -42,6 +42,8 @@ pub enum Error {
     Tail(tail::Error),
     #[error("failed to access the WAL: {0}")]
     Log(#[from] wal::Error),
+    #[error("the WAL segment {0} is corrupt, and still in use")]
+    Segment(wal::CorruptSegment),
     #[error(transparent)]
     Store(#[from] backend::Error),
     #[error(transparent)]

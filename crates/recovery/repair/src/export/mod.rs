@@ -4,7 +4,8 @@
 //! The WAL is already in etcd's format and is kept, so the member keeps its ID, its vote and every
 //! entry that it has acknowledged. Each step is durable before the next begins:
 //!
-//! 0. Apply the committed tail of the WAL to the backend, as a start would.
+//! 0. Apply the committed tail of the WAL to the backend, as a start would, and remove obsolete
+//!    segments that are corrupt.
 //! 1. Write the backend as etcd's database, under a temporary name.
 //! 2. Write a `.snap` file and record it in the WAL. etcd then skips the earlier entries, some of
 //!    which it may not support, such as a higher cluster version.
@@ -45,7 +46,7 @@ use backend::{
 };
 use membership::Version;
 use vfs::{Fs, OpenMode};
-use wal::{Keep, Wal};
+use wal::{CorruptSegment, Keep, Wal};
 
 use error::failed;
 use plan::Plan;
@@ -107,6 +108,7 @@ pub fn export(
     };
     let view = backend.read()?;
     let plan = Plan::make(&*view, &log, &read, target)?;
+    remove_corrupt_segments(files)?;
 
     if has_backend {
         fs.remove_dir_all(&aside).map_err(failed("remove", &aside))?;
@@ -139,6 +141,16 @@ pub fn export(
         fs.sync_dir(&files.snap_dir).map_err(failed("sync", &files.snap_dir))?;
     }
     Ok(Exported { release: plan.release, tail, bytes })
+}
+
+/// Removes the obsolete segments of an open WAL up to the last corrupt one, which it returns. etcd
+/// would refuse to start with that.
+fn remove_corrupt_segments(files: &Files) -> Result<Option<CorruptSegment>, Error> {
+    let Files { fs, wal_dir, .. } = files;
+    match Wal::last_corrupt_segment(&**fs, wal_dir)? {
+        Some(segment) if !segment.remove(&**fs, wal_dir)? => Err(Error::Segment(segment)),
+        found => Ok(found),
+    }
 }
 
 /// Writes a `.snap` file atomically, because the WAL may refer to an existing file of that name.

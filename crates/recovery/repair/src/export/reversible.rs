@@ -14,6 +14,7 @@
 //! - While the backend is corrupt, `db` and the WAL stay, because they may be the only intact copy.
 
 mod activity;
+mod segments;
 mod status;
 #[cfg(test)]
 mod tests;
@@ -54,6 +55,7 @@ use crate::{
 };
 
 pub use activity::Activity;
+use segments::Segments;
 pub use status::{Database, Facts, Limits, Status};
 use verification::Verification;
 
@@ -97,6 +99,8 @@ pub enum Step {
     Failed(Error),
     /// The file was removed, for the reason in [`Status::database`].
     Removed,
+    /// This obsolete WAL segment was corrupt, and was removed with all earlier ones.
+    SegmentRemoved(wal::CorruptSegment),
 }
 
 /// The length and the first bytes of `db`. Every commit of bbolt and every renewal changes them.
@@ -113,6 +117,7 @@ pub struct Mirror {
     pub status: Status,
     head: Option<Head>,
     verification: Verification,
+    segments: Segments,
     /// Whether snapshot records are being withheld.
     is_holding: bool,
     /// Whether the last attempt to read the whole backend has failed.
@@ -159,10 +164,11 @@ impl Mirror {
                 activity.add_change();
             }
         }
-        let status = Status {
+        let mut status = Status {
             limits,
             activity,
             database: found.map(|it| it.database).ok_or_else(|| NOT_WRITTEN.to_owned()),
+            wal_error: None,
             failure: None,
             renewals: 0,
             seen,
@@ -172,11 +178,13 @@ impl Mirror {
             had_logins_ms: written_ms,
         };
         let head = head_of(&files, DB_NAME).ok();
+        let segments = Segments::open(&files, &mut status);
         Ok(Mirror {
             files,
             status,
             head,
             verification: Verification::default(),
+            segments,
             is_holding: true,
             is_unreadable: false,
             retry_at_ms: 0,
@@ -225,6 +233,10 @@ impl Mirror {
         backend: &dyn Backend,
         member: &mut dyn Member,
     ) -> Option<Step> {
+        self.segments.step(&self.files, &mut self.status, facts.now_ms);
+        if let Some(segment) = self.segments.removed.take() {
+            return Some(Step::SegmentRemoved(segment));
+        }
         let is_waiting = facts.now_ms < self.retry_at_ms;
         let has_file = self.status.database.is_ok();
         let obstacle = match &self.status.failure {

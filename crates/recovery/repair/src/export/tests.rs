@@ -271,3 +271,24 @@ fn a_tail_is_applied_up_to_an_index_even_if_none_of_it_is_known_to_be_committed(
     let log = Log::read(&disk, Path::new("/wal")).unwrap();
     assert_eq!(tail::commit(&store, &log, Until::Index(5)).unwrap().applied, 5);
 }
+
+#[test]
+fn a_corrupt_segment_before_the_snapshot_does_not_keep_etcd_from_starting() {
+    let member = Stopped::new(3, &[]);
+    let Files { fs, wal_dir, wal_options, .. } = files(member.disk.clone());
+    let (mut wal, _) = Wal::open(fs.clone(), &wal_dir, &Default::default(), wal_options).unwrap();
+    // The last two entries are written again, with a segment boundary between them.
+    let state = HardState { term: 2, vote: 1, commit: APPLIED };
+    for (index, bytes) in [(APPLIED - 1, 5000), (APPLIED, 0)] {
+        let data = vec![1; bytes].into();
+        let entry = Entry { term: 2, index, data, ..Entry::default() };
+        wal.save(Some(&state), &[entry]).unwrap();
+    }
+    let conf_state = Some(Default::default());
+    wal.save_snapshot(&walpb::Snapshot { index: APPLIED, term: 2, conf_state }).unwrap();
+    wal.close().unwrap();
+    let first = wal_dir.join("0000000000000000-0000000000000000.wal");
+    fs.open(&first, OpenMode::Write).unwrap().write_at(&[0], 2000).unwrap();
+    member.export(ALL_TO_OLDEST).unwrap();
+    member.open_as_oldest(APPLIED);
+}

@@ -117,6 +117,10 @@ pub fn close(handle: &Handle) {
 fn log(step: &Step, mirror: &Mirror, began: Instant) {
     match (step, &mirror.status.database) {
         (Step::Failed(error), _) => tracing::warn!(%error, "failed to renew the etcd database"),
+        (Step::SegmentRemoved(segment), _) => tracing::warn!(
+            %segment,
+            "removed an obsolete WAL segment that is corrupt, and all earlier ones; check the disk"
+        ),
         (_, Ok(database)) => tracing::info!(
             index = database.index.0,
             bytes = database.bytes,

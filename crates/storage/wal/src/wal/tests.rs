@@ -7,6 +7,7 @@ mod faults;
 mod follow;
 mod golden;
 mod log;
+mod scrub;
 mod torn;
 
 use api::raftpb::ConfState;

@@ -140,7 +140,7 @@ impl Disk {
     }
 
     /// Flips one bit in the WAL. Returns `false` if the WAL is empty.
-    pub(super) fn corrupt_wal(&self, dir: &Path, seed: u64) -> bool {
+    pub(super) fn corrupt_wal(&mut self, dir: &Path, seed: u64) -> bool {
         let mut rng = StdRng::seed_from_u64(seed);
         let Ok(names) = self.fs.list(dir) else { return false };
         // The end is preferred, because a restart reads and applies it.
@@ -160,6 +160,8 @@ impl Disk {
         let file = self.fs.open(&path, OpenMode::Write).expect("it was just read");
         file.write_at(&[flipped], at as u64).expect("memory can be written");
         file.sync_data().expect("memory can be synced");
+        // The member made its claim about an intact WAL. It makes a new one when it starts.
+        self.is_swappable = false;
         true
     }
 

@@ -20,7 +20,7 @@ use super::{
     member::{Identity, Live, Output, snap_dir, wal_dir},
     workers::{Environment, Feedback},
 };
-use crate::verdict::Failure;
+use crate::verdict::{Check, Failure};
 
 /// Opens the mirror of a starting member, if the run has reversible members.
 pub(super) fn open(
@@ -82,6 +82,16 @@ pub(super) fn check_swap(identity: &Identity, disk: &Disk, own: &StateMachine) -
 }
 
 impl Live {
+    /// Checks that etcd can read the WAL of a member that has just started and reports no error in it.
+    pub(super) fn check_wal_for_etcd(&self) -> Result<(), Failure> {
+        let env = &self.workers.env;
+        if env.mirror.as_ref().is_some_and(|mirror| mirror.status.wal_error.is_none()) {
+            Wal::valid_snapshots(&env.disk.fs, &wal_dir())
+                .map_err(|error| Failure::new(Check::Rollback, error))?;
+        }
+        Ok(())
+    }
+
     /// Takes a step of the mirror. The disk is full for one second in every 13.
     pub(super) fn run_mirror(&mut self, now_ms: u64) -> Result<(), Failure> {
         let applied = self.applied();
@@ -108,7 +118,7 @@ impl Live {
         if let Some(Step::Renewed) = step {
             env.outputs.push(Output::Counted("renewals of etcd's database"));
         }
-        env.disk.is_swappable = mirror.status.database.is_ok();
+        env.disk.is_swappable = mirror.status.database.is_ok() && mirror.status.wal_error.is_none();
         env.mirror = Some(mirror);
         self.settle(now_ms)
     }

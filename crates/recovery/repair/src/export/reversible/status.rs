@@ -86,6 +86,8 @@ pub struct Status {
     pub activity: Arc<Activity>,
     /// The file, or the reason why there is none.
     pub database: Result<Database, String>,
+    /// Why etcd could not read the WAL.
+    pub wal_error: Option<String>,
     /// The error of the last renewal, if it has failed.
     pub(super) failure: Option<String>,
     pub(super) renewals: u64,
@@ -120,6 +122,8 @@ impl Status {
             format!(
                 "replaying the WAL may need {needed} MiB of disk space, but {free} MiB are free"
             )
+        } else if let Some(error) = &self.wal_error {
+            error.clone()
         } else if self.activity.is_disputed(release) {
             DISPUTED.to_owned()
         } else if self.has_old_logins(facts, |ttl_ms| ttl_ms) {

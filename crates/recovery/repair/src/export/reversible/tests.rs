@@ -368,3 +368,25 @@ fn a_shutdown_leaves_a_file_alone_on_which_etcd_has_started() {
     assert!(matches!(case.close(), Some(Step::Failed(_))));
     assert_eq!(case.fs.list("/".as_ref()).unwrap(), [DB_NAME]);
 }
+
+#[test]
+fn a_corrupt_wal_segment_prevents_a_swap_until_it_is_obsolete_and_removed() {
+    let mut case = Case::new();
+    let large = |index| Entry { term: 2, index, data: vec![1; 3000].into(), ..Entry::default() };
+    case.log(&(1..=5).map(large).collect::<Vec<_>>());
+    let Files { fs, wal_dir, wal_options, .. } = &case.mirror.files;
+    let start = walpb::Snapshot::default();
+    let (mut wal, _) = Wal::open(fs.clone(), wal_dir, &start, wal_options.clone()).unwrap();
+    let first = "/wal/0000000000000000-0000000000000000.wal".as_ref();
+    case.fs.open(first, OpenMode::Write).unwrap().write_at(&[0], 2000).unwrap();
+    assert!(case.renews_after(0) && case.write(0).is_none());
+    assert!(case.report().obstacle.ends_with("0000000000000000.wal is corrupt"));
+
+    wal.raise_commit(5).unwrap();
+    let conf_state = Some(Default::default());
+    wal.save_snapshot(&walpb::Snapshot { index: 5, term: 2, conf_state }).unwrap();
+    wal.release_to(RaftIndex(5));
+    assert!(matches!(case.write(0), Some(Step::SegmentRemoved(_))));
+    assert!((0..5).all(|_| case.write(0).is_none()) && case.can_swap());
+    Wal::valid_snapshots(&case.fs, "/wal".as_ref()).unwrap();
+}

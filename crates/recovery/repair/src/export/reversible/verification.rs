@@ -6,9 +6,9 @@ use backend::bbolt::Checksum;
 use vfs::File;
 
 /// The bytes that one step reads.
-const STEP_BYTES: u64 = 2 << 20;
+pub(super) const STEP_BYTES: u64 = 2 << 20;
 /// The pause between two passes.
-const PAUSE_MS: u64 = 600_000;
+pub(super) const PAUSE_MS: u64 = 600_000;
 
 #[derive(Default)]
 pub(super) struct Verification {

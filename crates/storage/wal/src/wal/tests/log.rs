@@ -108,7 +108,7 @@ fn saving_an_entry_after_a_gap_panics() {
 }
 
 /// Writes a WAL of many segments, with a snapshot at index 60.
-fn long_log(fs: &MemFs) -> Wal {
+pub(super) fn long_log(fs: &MemFs) -> Wal {
     let mut wal = create(fs, 4096);
     for index in 1..=100 {
         // Every third segment is prepared ahead.

@@ -139,7 +139,7 @@ impl World {
         let (kind, seed) = (self.rng.random_range(0..5), self.rng.random());
         let real = self.swarm.tuning.lmdb;
         let slot = self.slot(victim);
-        let Some(disk) = &slot.disk else { return Ok(()) };
+        let Some(disk) = &mut slot.disk else { return Ok(()) };
         let (kind, done) = match kind {
             0 => ("wiped disks", true),
             1 | 2 if real => ("bits turned over in stores", disk.corrupt_backend(seed)),

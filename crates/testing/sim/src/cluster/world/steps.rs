@@ -153,7 +153,12 @@ impl World {
                     ),
                 );
             }
-            Ok(live) => slot.live = Some(live),
+            Ok(live) => {
+                if slot.is_corrupt {
+                    live.check_wal_for_etcd()?;
+                }
+                slot.live = Some(live);
+            }
             Err(failure) => return self.found_corruption(member, failure.at("cannot start")),
         }
         self.check_vote_is_kept(member)?;
