@@ -1,22 +1,24 @@
-//! The steps by which a leader admits a member with `--auto-membership`
-//! (`docs/reference/membership.md`).
+//! How a leader admits a member (`docs/reference/membership.md`, `docs/reference/recovery.md`).
 //!
-//! 1. The member that had the applicant's peer URLs, if any, is removed.
-//! 2. The applicant is added as a learner.
-//! 3. The learner asks for its promotion until it has caught up.
-//!
-//! The applicant draws its own ID, so no ID ever starts on an empty WAL twice. The membership alone
-//! shows how far an applicant has come, so any leader can continue. A step must be proposed on the
-//! condition that the membership has not changed since before the members were queried.
+//! Every admission retires the member that has the applicant's peer URLs, if there is one, adds a
+//! learner, and promotes it once it has caught up. A [`Route`] only chooses the learner's ID and
+//! the order of these changes, and [`decide`] guards each kind of change in the same way for all.
+//! The membership alone shows how far an applicant has come, so any leader can continue.
 
-use api::ids::MemberId;
+use api::{
+    ids::MemberId,
+    raftpb::{ConfChange, ConfChangeType},
+};
 use member_core::autopilot;
-use membership::{InitialCluster, Member};
+use membership::Member;
 use mutants::{Mutant, is_on};
 
 use crate::{
-    healing::{self, Decision, Request, Step, View},
-    member_report::{MemberReport, Peer, State},
+    founding::may_vote,
+    healing::{self, Decision, Request, Step},
+    leader::View,
+    member_report::{Peer, State},
+    rejoin,
     resize::is_listed,
 };
 
@@ -26,127 +28,175 @@ pub const JOIN_PATH: &str = "/oxetcd/join";
 pub const RETURN_PATH: &str = "/oxetcd/return";
 /// The path on the peer port that takes a learner's [`Request`] for its promotion.
 pub const PROMOTE_PATH: &str = "/oxetcd/promote";
-/// A learner that has not responded for this long gives up its place to an applicant.
-pub const SILENT_MS: u64 = 15_000;
 
-/// Decides the next step for an applicant.
-///
-/// `wanted` is the list of the last `etcdutl resize`, and `found` is the report that the leader has
-/// just received from the applicant's URLs. `silent` are the members that have not responded for
-/// [`SILENT_MS`].
-pub fn join(
-    view: &View,
-    request: &Request,
-    wanted: Option<&InitialCluster>,
-    found: Option<&MemberReport>,
-    was_removed: bool,
-    silent: &[MemberId],
-) -> Step {
-    let (members, id) = (view.members, MemberId(request.member));
-    if let Some(refusal) = unwanted(wanted, &request.urls) {
-        return refusal;
+/// What a [`Request`] asks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Route {
+    /// The replacement of a corrupt member, or the promotion of any replacement member.
+    Heal,
+    /// A place in a recovered cluster, for one of its former members.
+    Rejoin,
+    /// A place under an ID that the applicant has drawn, so that no ID starts empty twice.
+    Join,
+    /// The same for a process that was removed while it served.
+    Return,
+    /// The promotion of a learner that has joined.
+    Promote,
+}
+
+/// What a route asks for next.
+pub(crate) enum Next {
+    Retire(MemberId),
+    Add(Member),
+    /// Gives a learner these peer URLs.
+    Move(Member),
+    /// Lets a learner start with an empty WAL. No quorum depends on its votes or entries.
+    Start(MemberId),
+    Promote(MemberId),
+    Gone,
+}
+
+impl Next {
+    pub(crate) fn add_learner(id: MemberId, peer_urls: Vec<String>) -> Next {
+        Next::Add(Member { id, peer_urls, is_learner: true, ..Member::default() })
     }
-    let former = members.members().find(|member| Peer::from(*member).is_at(&request.urls));
+}
+
+/// Decides the leader's next step for a request.
+pub fn decide(view: &View, route: Route, request: &Request) -> Step {
+    let next = match route {
+        Route::Heal => healing::next(view, request),
+        Route::Rejoin => rejoin::next(view, &request.urls),
+        Route::Join => join(view, request, false),
+        Route::Return => join(view, request, true),
+        Route::Promote => promote(view, MemberId(request.member)),
+    };
+    let step = next.and_then(|next| guard(view, next));
+    step.unwrap_or_else(|why| Step::Respond(Decision::Wait(why)))
+}
+
+/// Returns the step for `next`, or why it must wait.
+fn guard(view: &View, next: Next) -> Result<Step, String> {
+    Ok(match next {
+        Next::Retire(id) => {
+            view.can_do_without(id)?;
+            Step::Propose(healing::removal(id))
+        }
+        Next::Add(new) => {
+            view.check_leader()?;
+            check_place(view)?;
+            Step::Propose(view.members.addition(&new))
+        }
+        Next::Move(moved) => Step::Propose(ConfChange {
+            r#type: ConfChangeType::ConfChangeUpdateNode as i32,
+            node_id: moved.id.0,
+            context: membership::member_to_json(&moved).into(),
+            id: 0,
+        }),
+        Next::Start(id) => {
+            let members = view.members.members().map(Peer::from).collect();
+            Step::Respond(Decision::Join { new_id: id.0, members })
+        }
+        Next::Promote(id) => {
+            check_promotion(view, id)?;
+            Step::Propose(autopilot::Step::Promote(id).change())
+        }
+        Next::Gone => Step::Respond(Decision::Gone),
+    })
+}
+
+fn check_place(view: &View) -> Result<(), String> {
+    match view.members.learners().next() {
+        _ if view.free_places() > 0 => Ok(()),
+        Some(other) => Err(format!(
+            "the learner at {} must be promoted first, or --max-learners must allow another",
+            other.peer_urls.join(",")
+        )),
+        None => Err("--max-learners allows no learner".to_owned()),
+    }
+}
+
+/// The leader may be corrupt, because it can only heal once the learner votes.
+fn check_promotion(view: &View, id: MemberId) -> Result<(), String> {
+    let stages = view.health(view.leader).zip(view.health(id));
+    let keeps_data = stages.is_some_and(|(own, learner)| may_vote(own.stage, learner.stage));
+    if !keeps_data || !view.is_healthy(id) {
+        return Err("it has not caught up with the leader".to_owned());
+    }
+    let voters = view.members.voters().count() + 1;
+    let healthy = view.healthy_voters().count() + 1;
+    match healthy > voters / 2 {
+        true => Ok(()),
+        false => Err(format!(
+            "with this member, only {healthy} of {voters} voters would be intact and up to date, \
+             which is not a quorum"
+        )),
+    }
+}
+
+/// Fails if the last `etcdutl resize` has left out the member at `urls`.
+pub(crate) fn check_wanted(view: &View, urls: &[String]) -> Result<(), String> {
+    match &view.wanted {
+        Some(list) if !is_listed(list, urls) && !is_on(Mutant::SurplusReturns) => {
+            Err("the last `etcdutl resize` did not list this member; stop the member, or run that \
+             command with a list that has it"
+                .to_owned())
+        }
+        _ => Ok(()),
+    }
+}
+
+fn join(view: &View, request: &Request, was_removed: bool) -> Result<Next, String> {
+    let (members, id) = (&view.members, MemberId(request.member));
+    // A stored list may be outdated, so it does not decide about a removed process.
+    let has_list = view.wanted.is_some() && !(was_removed && view.is_wanted_stored);
+    if has_list {
+        check_wanted(view, &request.urls)?;
+    }
+    let holder = members.members().find(|member| Peer::from(*member).is_at(&request.urls));
     let is_new = |own: &Member| own.id == id && own.is_learner && !own.is_started();
-    if let Some(own) = former.filter(|own| is_new(own) || is_on(Mutant::EmptyKeepsId)) {
-        let members = members.members().map(Peer::from).collect();
-        return Step::Respond(Decision::Join { new_id: own.id.0, members });
+    if let Some(own) = holder.filter(|own| is_new(own) || is_on(Mutant::EmptyKeepsId)) {
+        return Ok(Next::Start(own.id));
     }
     if id.0 == 0 || members.is_removed(id) || members.member(id).is_some() {
-        return Step::Respond(Decision::Gone);
+        return Ok(Next::Gone);
     }
-    if was_removed && (wanted.is_none() || former.is_some()) {
-        return wait(
-            "this member was removed from the cluster; to add it again, restart it or list it in \
-             `etcdutl resize`",
-        );
+    if was_removed && (!has_list || holder.is_some()) {
+        let why = "this member was removed from the cluster; to add it again, restart it or list \
+                   it in `etcdutl resize`";
+        return Err(why.to_owned());
     }
-    // The request may be a late one, or come from a process that is not at these URLs.
+    check_applicant(view, request)?;
+    // The holder goes first, which needs no place for a learner and never lowers the failure
+    // tolerance.
+    let lost = || view.lost_learner().filter(|_| view.free_places() == 0);
+    Ok(match holder.map(|it| it.id).or_else(lost) {
+        Some(old) => Next::Retire(old),
+        None => Next::add_learner(id, request.urls.clone()),
+    })
+}
+
+/// Fails if the request is a late one, or comes from a process that is not at its URLs.
+fn check_applicant(view: &View, request: &Request) -> Result<(), String> {
     let urls = request.urls.join(",");
-    let Some(found) = found else {
-        return wait(format!(
+    let Some(found) = &view.applicant else {
+        return Err(format!(
             "the leader cannot reach this member at {urls}; check DNS, the firewall and the names \
              in the peer certificates"
         ));
     };
-    if found.state != State::Stopped || members.member(MemberId(found.member)).is_some() {
-        return wait(format!("member {} is running at {urls}", MemberId(found.member)));
+    if found.state != State::Stopped || view.members.member(MemberId(found.member)).is_some() {
+        return Err(format!("member {} is running at {urls}", MemberId(found.member)));
     }
-    if found.empty.as_ref().is_some_and(|empty| empty.nonce != id.0) {
-        return wait(format!("another process is running at {urls}"));
+    if found.empty.as_ref().is_some_and(|empty| empty.nonce != request.member) {
+        return Err(format!("another process is running at {urls}"));
     }
-    // The removal needs no place for a learner, and never lowers the failure tolerance.
-    if let Some(former) = former {
-        return match healing::can_do_without(view, former.id) {
-            Ok(()) => Step::Propose(healing::removal(former.id)),
-            Err(why) => wait(why),
-        };
-    }
-    if !view.is_healthy(view.leader) {
-        return wait(healing::CORRUPT_LEADER);
-    }
-    if members.learners().count() < members.learner_limit() {
-        let peer_urls = request.urls.clone();
-        let new = Member { id, peer_urls, is_learner: true, ..Member::default() };
-        return Step::Propose(members.addition(&new));
-    }
-    let is_lost = |learner: &&Member| {
-        silent.contains(&learner.id) && view.intact.iter().all(|(id, _)| *id != learner.id)
-    };
-    match (members.learners().find(is_lost), members.learners().next()) {
-        (Some(lost), _) => Step::Propose(healing::removal(lost.id)),
-        (None, Some(other)) => wait(format!(
-            "the learner at {} must be promoted first, because --max-learners allows no other",
-            other.peer_urls.join(",")
-        )),
-        (None, None) => wait("--max-learners allows no learner"),
-    }
+    Ok(())
 }
 
-/// Decides the next step for a corrupt member. A learner that leaves no place for its replacement
-/// would block all applicants, so it is removed, and then applies like them.
-pub fn heal(view: &View, request: &Request) -> Step {
-    let (members, id) = (view.members, MemberId(request.member));
-    let is_in_the_way = members.learners().any(|learner| learner.id == id)
-        && members.learners().count() >= members.learner_limit()
-        && healing::replacement(members, id).is_none();
-    if !is_in_the_way || view.is_running && !request.dry_run {
-        return healing::next_step(view, request);
+fn promote(view: &View, id: MemberId) -> Result<Next, String> {
+    match view.members.member(id).filter(|member| member.is_learner) {
+        Some(learner) => check_wanted(view, &learner.peer_urls).map(|()| Next::Promote(id)),
+        None => Ok(Next::Gone),
     }
-    match healing::can_do_without(view, id) {
-        Ok(()) => Step::Propose(healing::removal(id)),
-        Err(why) => wait(why),
-    }
-}
-
-/// Decides whether the learner `id` becomes a voter now.
-pub fn promote(view: &View, id: MemberId, wanted: Option<&InitialCluster>) -> Step {
-    let Some(learner) = view.members.member(id).filter(|member| member.is_learner) else {
-        return Step::Respond(Decision::Gone);
-    };
-    if let Some(refusal) = unwanted(wanted, &learner.peer_urls) {
-        return refusal;
-    }
-    if !view.is_healthy(id) {
-        return wait("it has not caught up with the leader");
-    }
-    // A quorum of the present voters and the learner are a quorum afterwards.
-    match healing::can_do_without(view, id) {
-        Ok(()) => Step::Propose(autopilot::Step::Promote(id).change()),
-        Err(why) => wait(why),
-    }
-}
-
-/// Returns the response to a member at `urls`, if the last `etcdutl resize` has left it out.
-pub fn unwanted(wanted: Option<&InitialCluster>, urls: &[String]) -> Option<Step> {
-    wanted.filter(|list| !is_listed(list, urls) && !is_on(Mutant::SurplusReturns)).map(|_| {
-        wait(
-            "the last `etcdutl resize` did not list this member; stop the member, or run that \
-             command with a list that has it",
-        )
-    })
-}
-
-fn wait(why: impl Into<String>) -> Step {
-    Step::Respond(Decision::Wait(why.into()))
 }

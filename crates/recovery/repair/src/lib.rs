@@ -19,6 +19,7 @@ pub mod export;
 pub mod fence;
 pub mod founding;
 pub mod healing;
+pub mod leader;
 pub mod log;
 pub mod loss;
 pub mod member_report;

@@ -9,7 +9,9 @@ use membership::{Member, Membership};
 use mutants::{Mutant, is_on};
 
 use crate::{
-    healing::{self, Decision, Step},
+    admission::{Next, check_wanted},
+    healing,
+    leader::View,
     member_report::{Activity, MemberReport, Peer, State},
     record::{Expected, Recovery},
 };
@@ -47,43 +49,33 @@ pub(crate) fn reserve(
     all
 }
 
-/// Decides, on the leader, the next step for the fenced or empty member at `urls`.
-pub fn next_step(recoveries: &[Recovery], members: &Membership, urls: &[String]) -> Step {
+/// Chooses the next change for the fenced or empty member at `urls`.
+pub(crate) fn next(view: &View, urls: &[String]) -> Result<Next, String> {
+    check_wanted(view, urls)?;
+    let members = &view.members;
     let pending: Vec<&Expected> =
-        recoveries.last().iter().flat_map(|last| last.pending(members)).collect();
-    let Some(own) = pending.iter().find(|one| one.peer.is_at(urls)) else {
-        return Step::Respond(Decision::Gone);
-    };
+        view.recoveries.last().iter().flat_map(|last| last.pending(members)).collect();
+    let Some(own) = pending.iter().find(|one| one.peer.is_at(urls)) else { return Ok(Next::Gone) };
     let id = MemberId(own.successor);
     match members.member(id) {
         // It has acknowledged entries under this ID, and must not begin again with an empty WAL.
-        Some(new) if new.is_started() => return Step::Respond(Decision::Gone),
-        Some(_) => {
-            let members = members.members().map(Peer::from).collect();
-            return Step::Respond(Decision::Join { new_id: id.0, members });
-        }
+        Some(new) if new.is_started() => return Ok(Next::Gone),
+        Some(_) => return Ok(Next::Start(id)),
         None => {}
     }
-    let wait = |why: String| Step::Respond(Decision::Wait(why));
     if let Some(other) =
         pending.iter().find(|one| members.member(MemberId(one.successor)).is_some())
     {
         let (name, id) = (other.peer.label(), MemberId(other.successor));
-        return wait(format!("{name} must finish rejoining first, as member {id}"));
+        return Err(format!("{name} must finish rejoining first, as member {id}"));
     }
-    let free = members.learner_limit().saturating_sub(members.learners().count());
-    if free == 0 {
-        return wait("the --max-learners limit does not allow another learner".to_owned());
-    }
-    if own.peer.is_learner && free == 1 && pending.iter().any(|one| !one.peer.is_learner) {
-        return wait(
-            "the voters rejoin first, because --max-learners allows only one more learner"
-                .to_owned(),
-        );
+    let awaits_voter = pending.iter().any(|one| !one.peer.is_learner);
+    if own.peer.is_learner && view.free_places() == 1 && awaits_voter {
+        let why = "the voters rejoin first, because --max-learners allows only one more learner";
+        return Err(why.to_owned());
     }
     let is_learner = !is_on(Mutant::RejoinsAsVoter);
-    let new = Member { id, peer_urls: own.peer.urls.clone(), is_learner, ..Member::default() };
-    Step::Propose(members.addition(&new))
+    Ok(Next::Add(Member { id, peer_urls: own.peer.urls.clone(), is_learner, ..Member::default() }))
 }
 
 /// The action of a member that starts with `--self-heal` and no data.

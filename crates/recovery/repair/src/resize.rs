@@ -10,7 +10,8 @@ use mutants::{Mutant, is_on};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    healing::{self, View},
+    healing,
+    leader::View,
     member_report::{MemberReport, Peer, State},
 };
 
@@ -85,9 +86,11 @@ pub fn surplus(list: &InitialCluster, reports: &[MemberReport]) -> Vec<Peer> {
 }
 
 pub fn next_step(view: &View, list: &InitialCluster) -> Step {
-    let members = view.members;
+    let members = &view.members;
+    // Permanent learners stay without being listed.
+    let others = members.members().filter(|member| !view.is_permanent(member));
     let (staying, mut surplus): (Vec<&Member>, Vec<&Member>) =
-        members.members().partition(|member| is_listed(list, &member.peer_urls));
+        others.partition(|member| is_listed(list, &member.peer_urls));
     // The replacement of a corrupt member has no address yet.
     surplus.retain(|member| {
         let mut replacements = staying.iter().filter_map(|it| healing::replacement(members, it.id));

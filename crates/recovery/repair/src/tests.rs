@@ -11,7 +11,10 @@ use api::ids::{ClusterId, MemberId};
 use membership::{Change, Member, Membership};
 
 use crate::{
-    healing::{self, Decision, Request, Step, View},
+    admission::{self, Route},
+    founding::Stage,
+    healing::{self, Decision, Request, Step},
+    leader::{Contact, Health, View},
     member_report::{Activity, Fault, MemberReport, Peer, Position, State},
     plan::{Outdated, PlanOptions, Refusal, plan, recheck},
 };
@@ -86,19 +89,39 @@ fn cluster(size: u64, learners_max: usize) -> Membership {
     Membership::from_members(ClusterId(9), learners_max, members)
 }
 
-/// Runs healing steps for `member`, with member 1 as the leader, until the leader responds.
-fn heal(members: &mut Membership, member: u64, intact: &[u64]) -> Decision {
-    let request = Request { cluster: 9, member, urls: peer(member).urls, dry_run: false };
+/// Returns the view of member 1, to which only the `intact` members respond.
+fn view(members: &Membership, intact: &[u64]) -> View {
+    let contact = |member: &Member| {
+        let health = intact.contains(&member.id.0).then(Health::default);
+        Contact { id: member.id, matched: 7, silent_ms: 0, health }
+    };
+    let contacts = members.members().map(contact).collect();
+    View { leader: MemberId(1), members: members.clone(), commit: 7, contacts, ..View::default() }
+}
+
+/// Returns a request about `member` from a process at the URL of member `place`.
+fn request(place: u64, member: u64) -> Request {
+    Request { cluster: 9, member, urls: peer(place).urls, dry_run: false }
+}
+
+/// Applies the leader's steps until it responds.
+fn run(members: &mut Membership, intact: &[u64], step: impl Fn(View) -> Step) -> Decision {
     loop {
-        let intact = intact.iter().map(|id| (MemberId(*id), 7)).collect();
-        let view = View { leader: MemberId(1), members, commit: 7, intact, is_running: false };
-        match healing::next_step(&view, &request) {
-            Step::Respond(response) => return response,
+        match step(view(members, intact)) {
+            Step::Respond(decision) => return decision,
             Step::Propose(change) => {
                 members.apply(&members.validate(&change).unwrap(), &mut vec![])
             }
         }
     }
+}
+
+/// Asks for the replacement of `member`. The `intact` members have started.
+fn heal(members: &mut Membership, member: u64, intact: &[u64]) -> Decision {
+    for id in intact {
+        members.set_attributes(MemberId(*id), &peer(*id).name, &[], &mut Vec::new());
+    }
+    run(members, intact, |view| admission::decide(&view, Route::Heal, &request(member, member)))
 }
 
 fn waits(response: Decision, why: &str) -> bool {
@@ -122,22 +145,39 @@ fn two_corrupt_members_heal_one_after_the_other() {
 #[test]
 fn a_member_is_not_removed_while_the_quorum_needs_it_or_no_learner_can_be_added() {
     assert!(waits(heal(&mut cluster(2, 1), 2, &[1]), "not a quorum"));
-    assert!(waits(heal(&mut cluster(3, 1), 3, &[1, 3]), "not a quorum"));
+    assert!(waits(heal(&mut cluster(3, 1), 3, &[1]), "not a quorum"));
     assert!(waits(heal(&mut cluster(5, 1), 5, &[2, 3, 4]), "the leader"));
     assert!(waits(heal(&mut cluster(6, 1), 5, &[1, 2, 3, 4]), "--max-learners"));
 }
 
 #[test]
 fn a_corrupt_copy_cannot_have_its_running_member_removed() {
-    let (members, intact) = (&cluster(3, 1), vec![(MemberId(1), 7), (MemberId(2), 7)]);
-    let view = View { leader: MemberId(1), members, commit: 7, intact, is_running: true };
-    let step = |dry_run| {
-        healing::next_step(&view, &Request { cluster: 9, member: 3, urls: peer(3).urls, dry_run })
-    };
+    let view = view(&cluster(3, 1), &[1, 2, 3]);
+    let step =
+        |dry_run| admission::decide(&view, Route::Heal, &Request { dry_run, ..request(3, 3) });
     assert!(
         matches!(step(false), Step::Respond(Decision::Wait(why)) if why.contains("is still running"))
     );
     assert!(matches!(step(true), Step::Propose(_)), "a running member may ask whether it can stop");
+}
+
+#[test]
+fn a_replacement_votes_once_it_has_started_and_keeps_its_data_even_under_a_corrupt_leader() {
+    let mut members = cluster(3, 1);
+    let Decision::Join { new_id, .. } = heal(&mut members, 3, &[1, 2]) else { panic!("it waits") };
+    let is_promoted = |members: &Membership, stage| {
+        let mut view = view(members, &[1, 2, new_id]);
+        view.contacts[0].health = Some(Health { is_corrupt: true, stage: Stage::Formed });
+        view.contacts[2].health = Some(Health { is_corrupt: false, stage });
+        let promotes = |route, member| {
+            matches!(admission::decide(&view, route, &request(3, member)), Step::Propose(_))
+        };
+        [promotes(Route::Heal, 3), promotes(Route::Promote, new_id)]
+    };
+    assert!(!is_promoted(&members, Stage::Formed)[0]);
+    members.set_attributes(MemberId(new_id), "m3", &[], &mut Vec::new());
+    assert_eq!(is_promoted(&members, Stage::Forming), [false; 2]);
+    assert_eq!(is_promoted(&members, Stage::Sealed), [true; 2]);
 }
 
 #[test]

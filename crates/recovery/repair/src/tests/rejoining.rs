@@ -8,10 +8,12 @@ use api::{
 use membership::{Change, Member, Membership};
 use prost::Message;
 
-use super::{at, cluster, peer, waits};
+use super::{at, cluster, peer, request, run, waits};
 use crate::{
+    admission::{self, Route},
     fence::{Claim, are_twins, claim, yields_to},
-    healing::{self, Decision, Step},
+    healing::{self, Decision},
+    leader::View,
     loss::{Loss, Summary, assess},
     member_report::{Activity, MemberReport, Position, State},
     plan::{PlanOptions, plan},
@@ -133,15 +135,21 @@ fn recover(mut members: Membership) -> (Vec<Recovery>, Membership) {
     (vec![Recovery { expected, removed, ..Recovery::default() }], members)
 }
 
+fn ask_with(record: &[Recovery], members: &mut Membership, old: u64, intact: &[u64]) -> Decision {
+    run(members, intact, |view| {
+        let view = View { leader: MemberId(100), recoveries: record.to_vec(), ..view };
+        admission::decide(&view, Route::Rejoin, &request(old, 0))
+    })
+}
+
 fn ask(record: &[Recovery], members: &mut Membership, old: u64) -> Decision {
-    loop {
-        match rejoin::next_step(record, members, &peer(old).urls) {
-            Step::Respond(answer) => return answer,
-            Step::Propose(change) => {
-                members.apply(&members.validate(&change).unwrap(), &mut vec![])
-            }
-        }
-    }
+    ask_with(record, members, old, &[100])
+}
+
+#[test]
+fn nobody_rejoins_while_the_leader_is_corrupt() {
+    let (record, mut members) = recover(cluster(3, 1));
+    assert!(waits(ask_with(&record, &mut members, 2, &[]), "has corrupt data"));
 }
 
 fn join(record: &[Recovery], members: &mut Membership, old: u64) -> MemberId {

@@ -1,43 +1,28 @@
 //! Tests of admission and resizing. Member 1 leads.
 
+use member_core::autopilot::Policy;
 use membership::InitialCluster;
 
 use super::*;
-use crate::{admission, founding::Confirmation, resize};
-
-fn view<'a>(members: &'a Membership, intact: &[u64]) -> View<'a> {
-    let intact = intact.iter().map(|id| (MemberId(*id), 7)).collect();
-    View { leader: MemberId(1), members, commit: 7, intact, is_running: false }
-}
+use crate::{founding::Confirmation, leader::SILENT_MS, resize};
 
 fn list(ids: &[u64]) -> InitialCluster {
     let entries: Vec<_> = ids.iter().map(|id| format!("m{id}=http://m{id}:1")).collect();
     InitialCluster::parse(&entries.join(",")).unwrap()
 }
 
-/// Returns the request of a process at the URL of member `place` that has drawn the ID `member`.
-fn request(place: u64, member: u64) -> Request {
-    Request { cluster: 9, member, urls: peer(place).urls, dry_run: false }
-}
-
-fn run(members: &mut Membership, intact: &[u64], step: impl Fn(&View) -> Step) -> Decision {
-    loop {
-        match step(&view(members, intact)) {
-            Step::Respond(decision) => return decision,
-            Step::Propose(change) => {
-                members.apply(&members.validate(&change).unwrap(), &mut vec![])
-            }
-        }
-    }
+/// Decides with `--auto-membership`, for a process that has no data.
+fn decide(view: View, route: Route, request: &Request) -> Step {
+    let view = View { auto: true, applicant: Some(MemberReport::default()), ..view };
+    admission::decide(&view, route, request)
 }
 
 fn join(members: &mut Membership, place: u64, id: u64, intact: &[u64]) -> Decision {
-    let (request, empty) = (request(place, id), MemberReport::default());
-    run(members, intact, |view| admission::join(view, &request, None, Some(&empty), false, &[]))
+    run(members, intact, |view| decide(view, Route::Join, &request(place, id)))
 }
 
 fn promote(members: &mut Membership, id: u64, intact: &[u64]) -> Decision {
-    run(members, intact, |view| admission::promote(view, MemberId(id), None))
+    run(members, intact, |view| decide(view, Route::Promote, &request(id, id)))
 }
 
 #[test]
@@ -70,19 +55,37 @@ fn a_member_is_replaced_only_if_the_process_at_its_url_lacks_its_data() {
         (Some(foreign), "is running"),
         (Some(later), "another process"),
     ] {
-        let step =
-            |view: &View| admission::join(view, &request(3, 30), None, found.as_ref(), false, &[]);
+        let step = |view| {
+            let view = View { applicant: found.clone(), ..view };
+            admission::decide(&view, Route::Join, &request(3, 30))
+        };
         assert!(waits(run(members, &[1, 2], step), why));
     }
     assert_eq!(members.conf_state().voters, [1, 2, 3]);
 }
 
+fn silenced(mut view: View) -> View {
+    view.contacts.iter_mut().for_each(|contact| contact.silent_ms = SILENT_MS);
+    view
+}
+
+#[test]
+fn a_permanent_learner_stays_although_it_is_silent_corrupt_or_unlisted() {
+    let permanent_learners = "m6".to_owned();
+    let policy =
+        Policy { enabled: false, dead_after_ms: 0, start_within_ms: 0, permanent_learners };
+    let view = View { policy: Some(policy), ..silenced(view(&cluster(6, 1), &[1, 2, 3])) };
+    for (route, request) in [(Route::Join, request(7, 70)), (Route::Heal, request(6, 6))] {
+        let step = decide(view.clone(), route, &request);
+        assert!(matches!(step, Step::Respond(Decision::Wait(_))), "{step:?}");
+    }
+    assert_eq!(resize::next_step(&view, &list(&[1, 2, 3, 4, 5])), resize::Step::Done);
+}
+
 #[test]
 fn a_silent_learner_gives_up_its_place() {
-    let (members, empty) = (&mut cluster(6, 1), MemberReport::default());
-    let silent = [MemberId(5), MemberId(6)];
-    let step =
-        |view: &View| admission::join(view, &request(7, 70), None, Some(&empty), false, &silent);
+    let members = &mut cluster(6, 1);
+    let step = |view| decide(silenced(view), Route::Join, &request(7, 70));
     assert!(waits(run(members, &[1, 2, 3, 6], step), "must be promoted first"));
     run(members, &[1, 2, 3], step);
     assert_eq!((members.voters().count(), members.conf_state().learners), (5, vec![70]));
@@ -91,10 +94,11 @@ fn a_silent_learner_gives_up_its_place() {
 #[test]
 fn a_corrupt_learner_gives_up_its_place_once_it_has_stopped() {
     let members = &mut cluster(6, 1);
-    let running = View { is_running: true, ..view(members, &[1, 2, 3]) };
-    assert!(matches!(admission::heal(&running, &request(6, 6)), Step::Respond(_)));
-    let mut heal =
-        |id, intact: &[u64]| run(members, intact, |view| admission::heal(view, &request(id, id)));
+    let running = view(members, &[1, 2, 3, 6]);
+    assert!(matches!(decide(running, Route::Heal, &request(6, 6)), Step::Respond(_)));
+    let mut heal = |id, intact: &[u64]| {
+        run(members, intact, |view| decide(view, Route::Heal, &request(id, id)))
+    };
     assert!(waits(heal(5, &[1, 2, 3]), "--max-learners"));
     assert!(waits(heal(6, &[1, 2]), "not a quorum"));
     assert_eq!(heal(6, &[1, 2, 3]), Decision::Gone);
@@ -103,18 +107,19 @@ fn a_corrupt_learner_gives_up_its_place_once_it_has_stopped() {
 
 #[test]
 fn only_the_last_list_is_admitted_and_only_a_list_brings_back_a_removed_process() {
-    let (members, empty) = (cluster(6, 2), MemberReport::default());
-    let (view, short, long) = (view(&members, &[1, 2, 3, 6]), list(&[1]), list(&[1, 5, 7]));
-    let admits = |place, wanted: Option<&InitialCluster>, was_removed| {
-        let request = request(place, 70);
-        let step = admission::join(&view, &request, wanted, Some(&empty), was_removed, &[]);
-        matches!(step, Step::Propose(_))
+    let knows = |wanted: Option<&[u64]>| View {
+        wanted: wanted.map(list),
+        ..view(&cluster(6, 2), &[1, 2, 3, 6])
     };
-    let lists = [None, Some(&short), Some(&long)];
-    assert_eq!(lists.map(|wanted| admits(7, wanted, false)), [true, false, true]);
-    assert_eq!(lists.map(|wanted| admits(7, wanted, true)), [false, false, true]);
-    assert!(!admits(5, Some(&long), true), "it would evict its replacement");
-    assert!(matches!(admission::promote(&view, MemberId(6), Some(&long)), Step::Respond(_)));
+    let admits =
+        |view, route, place| matches!(decide(view, route, &request(place, 70)), Step::Propose(_));
+    let lists: [Option<&[u64]>; 3] = [None, Some(&[1]), Some(&[1, 5, 7])];
+    assert_eq!(lists.map(|it| admits(knows(it), Route::Join, 7)), [true, false, true]);
+    assert_eq!(lists.map(|it| admits(knows(it), Route::Return, 7)), [false, false, true]);
+    let long = || knows(lists[2]);
+    assert!(!admits(View { is_wanted_stored: true, ..long() }, Route::Return, 7));
+    assert!(!admits(long(), Route::Return, 5), "it would evict its replacement");
+    assert!(matches!(decide(long(), Route::Promote, &request(6, 6)), Step::Respond(_)));
 }
 
 #[test]

@@ -9,7 +9,7 @@ use hyper::body::Incoming;
 use member_runtime::{common::Failure, handle::Handle};
 use membership::InitialCluster;
 use repair::{
-    admission::{JOIN_PATH, PROMOTE_PATH, RETURN_PATH},
+    admission::{JOIN_PATH, PROMOTE_PATH, RETURN_PATH, Route},
     fence,
     healing::{Decision, Request},
     member_report::{self, Fault, MemberReport, Position, State},
@@ -40,6 +40,7 @@ pub(crate) async fn route(
     sender: &Sender,
     request: http::Request<Incoming>,
 ) -> Response<Body> {
+    let admit = |route, request| admit(handle, local, sender, route, request);
     let response = match (request.uri().path(), request.method()) {
         (member_report::PATH, &Method::GET) => {
             respond_with_report(
@@ -51,12 +52,11 @@ pub(crate) async fn route(
         }
         (member_report::PATH, _) => return method_not_allowed("GET"),
         (FENCE_PATH, &Method::POST) => accept_fence(handle, local, sender, request).await,
-        (HEAL_PATH | REJOIN_PATH, &Method::POST) if local.heals => {
-            replace(handle, local, sender, request).await
-        }
-        (JOIN_PATH | RETURN_PATH | PROMOTE_PATH, &Method::POST) if local.auto => {
-            replace(handle, local, sender, request).await
-        }
+        (HEAL_PATH, &Method::POST) if local.heals => admit(Route::Heal, request).await,
+        (REJOIN_PATH, &Method::POST) if local.heals => admit(Route::Rejoin, request).await,
+        (JOIN_PATH, &Method::POST) if local.auto => admit(Route::Join, request).await,
+        (RETURN_PATH, &Method::POST) if local.auto => admit(Route::Return, request).await,
+        (PROMOTE_PATH, &Method::POST) if local.auto => admit(Route::Promote, request).await,
         (resize::PATH, &Method::POST) if local.auto => {
             accept_list(handle, local, sender, request).await
         }
@@ -151,13 +151,13 @@ async fn accept_fence(
     Ok(json(StatusCode::OK, &is_marked))
 }
 
-async fn replace(
+async fn admit(
     handle: &Handle,
     local: &Local,
     sender: &Sender,
+    route: Route,
     request: http::Request<Incoming>,
 ) -> Result<Response<Body>, Failure> {
-    let path = request.uri().path().to_owned();
     let body = peer_http::read(request).await.unwrap_or_default();
     let Ok(request) = serde_json::from_slice::<Request>(&body) else {
         return Ok(go_error(StatusCode::BAD_REQUEST, "error unmarshalling request"));
@@ -173,21 +173,15 @@ async fn replace(
     if request.cluster != handle.cluster().0 {
         return Ok(go_error(StatusCode::PRECONDITION_FAILED, "cluster ID mismatch"));
     }
-    let decided = match path.as_str() {
-        _ if !handle.status.leads() => Err(Error::NotLeader.into()),
-        HEAL_PATH => lead::heal(handle, local, &request).await,
-        REJOIN_PATH => {
-            let recoveries = report(handle, local).await?.recoveries;
-            lead::readmit(handle, local, &request, &recoveries).await
-        }
-        PROMOTE_PATH => lead::promote(handle, local, &request).await,
-        _ => lead::admit(handle, local, &request, path == RETURN_PATH).await,
+    let decided = match handle.status.leads() {
+        true => lead::admit(handle, local, route, &request).await,
+        false => Err(Error::NotLeader.into()),
     };
     let is_removed = handle.shared().membership().is_removed(MemberId(request.member));
     match decided {
         Ok(decision) => Ok(json(StatusCode::OK, &decision)),
         // Any member can tell a removed one that it cannot return to its old ID.
-        Err(_) if path == HEAL_PATH && is_removed => {
+        Err(_) if route == Route::Heal && is_removed => {
             Ok(json(StatusCode::ACCEPTED, &Decision::Proceed))
         }
         Err(failure) => Err(failure),

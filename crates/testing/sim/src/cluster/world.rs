@@ -8,6 +8,7 @@ mod backup;
 mod clients;
 mod faults;
 mod healing;
+mod leader_view;
 mod lockers;
 mod network;
 mod operator;

@@ -1,6 +1,10 @@
 //! Self-healing: each corrupt member asks the current leader for the next step, while the faults continue.
 
-use ::repair::healing::{self, Decision, Request, Step, View};
+use ::repair::{
+    admission::{self, Route},
+    healing::{self, Decision, Request, Step},
+    leader::Health,
+};
 use api::ids::MemberId;
 use rand::Rng;
 
@@ -74,14 +78,12 @@ impl World {
         let live = self.live(leader)?;
         let responds = |id| self.are_connected(leader, id);
         let (node, members) = (live.consensus.node(), live.shared().membership().clone());
-        let intact = node.peers().into_iter().filter(|peer| responds(peer.id.0));
-        let view = View {
-            leader: MemberId(leader),
-            members: &members,
-            commit: node.status().positions.committed.0,
-            intact: intact.map(|peer| (peer.id, peer.matched.0)).collect(),
-            is_running: responds(member),
-        };
+        let health = |id: MemberId| responds(id.0).then(Health::default);
+        let mut view = super::leader_view::leader_view(node, &members, health);
+        // The members of this part do not publish their names.
+        if let Some((new, _)) = healing::replacement(&members, MemberId(member)) {
+            view.members.set_attributes(new.id, "replacement", &[], &mut Vec::new());
+        }
         let urls = member_of(member, false).peer_urls;
         let request = Request { cluster: CLUSTER.0, member, urls, dry_run: false };
         // The server does a linearizable read first, so a leader that has not applied the member's
@@ -90,6 +92,6 @@ impl World {
             members.member(MemberId(member)).is_some() || members.is_removed(MemberId(member));
         let voters = members.conf_state().voters;
         (is_known && responds(leader))
-            .then(|| (leader, healing::next_step(&view, &request), voters))
+            .then(|| (leader, admission::decide(&view, Route::Heal, &request), voters))
     }
 }

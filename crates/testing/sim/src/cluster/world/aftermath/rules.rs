@@ -2,8 +2,10 @@
 //! of the server's self-healing.
 
 use ::repair::{
+    admission::{self, Route},
     fence::{self, Claim, Fence},
-    healing::{self, Decision, Request, Step, View},
+    healing::{self, Decision, Request, Step},
+    leader::Health,
     log::Log,
     loss::{self, Summary},
     member_report::{Activity, MemberReport},
@@ -280,17 +282,12 @@ impl Aftermath {
         let live = self.hosts[leader].live().expect("it leads");
         let (node, members) = (live.consensus.node(), live.shared().membership().clone());
         let (status, urls) = (node.status(), self.hosts[host].urls.clone());
-        let step = match replaces {
-            None => rejoin::next_step(&self.hosts[leader].report().recoveries, &members, &urls),
-            Some(old) => {
-                let intact = node.peers().iter().map(|peer| (peer.id, peer.matched.0)).collect();
-                let (leader, commit) =
-                    (self.hosts[leader].identity.member, status.positions.committed.0);
-                let view = View { leader, members: &members, commit, intact, is_running: false };
-                healing::next_step(&view, &Request { cluster, member: old.0, urls, dry_run: false })
-            }
-        };
-        match step {
+        let mut view =
+            super::super::leader_view::leader_view(node, &members, |_| Some(Health::default()));
+        view.recoveries = self.hosts[leader].report().recoveries;
+        let route = if replaces.is_some() { Route::Heal } else { Route::Rejoin };
+        let member = replaces.unwrap_or_default().0;
+        match admission::decide(&view, route, &Request { cluster, member, urls, dry_run: false }) {
             Step::Respond(response) => Ok(Some(response)),
             Step::Propose(mut change) => {
                 self.requests += 1;

@@ -2,15 +2,16 @@
 //! one after a quorum has confirmed a read.
 
 use ::repair::{
-    admission, founding,
-    healing::{Decision, Request, Step, View},
+    admission,
+    healing::{Decision, Request, Step},
+    leader::{Health, View},
     resize,
 };
-use api::{ids::MemberId, raftpb::ConfChange};
+use api::raftpb::ConfChange;
 use raft_node::Input;
 
 use super::{Installation, PODS, ROUND_MS, pod::Task};
-use crate::verdict::Failure;
+use crate::{cluster::world::leader_view::leader_view, verdict::Failure};
 
 /// The rounds for which either side waits for a request to finish.
 pub(super) const CALL_ROUNDS: u64 = 30;
@@ -95,41 +96,24 @@ impl Installation {
     fn lead(&mut self, call: &Call) -> Result<Option<Decision>, Failure> {
         let (pod, request) = (call.to, &call.request);
         let (process, live) = (&self.pods[pod].process, self.pods[pod].live().expect("it leads"));
-        let (node, members) = (live.consensus.node(), live.shared().membership().clone());
-        let responds = |id| self.connected(pod, (request.cluster, id)).is_some_and(|to| to < PODS);
-        let intact = node.peers().into_iter().filter(|peer| responds(peer.id.0));
-        let status = node.status();
-        let mut view = View {
-            leader: status.id,
-            members: &members,
-            commit: status.positions.committed.0,
-            intact: intact.map(|peer| (peer.id, peer.matched.0)).collect(),
-            is_running: false,
+        let mut view = leader_view(live.consensus.node(), &live.shared().membership(), |id| {
+            let to = self.connected(pod, (request.cluster, id.0)).filter(|to| *to < PODS)?;
+            Health::of(id, &self.pods[to].report())
+        });
+        for contact in &mut view.contacts {
+            let heard = process.heard.get(&contact.id.0).copied().unwrap_or_default();
+            contact.silent_ms = (self.round - heard) * ROUND_MS;
+        }
+        let view = View {
+            auto: true,
+            wanted: process.wanted.map(|list| list.parsed()),
+            applicant: self.ask_at(pod, &request.urls),
+            ..view
         };
-        let wanted = process.wanted.map(|list| list.parsed());
-        let step = match call.route {
-            Route::Join { was_removed } => {
-                let is_silent = |id: &MemberId| {
-                    let heard = process.heard.get(&id.0).copied().unwrap_or_default();
-                    (self.round - heard) * ROUND_MS >= admission::SILENT_MS
-                };
-                let silent: Vec<_> = members.members().map(|it| it.id).filter(is_silent).collect();
-                let found = self.ask_at(pod, &request.urls);
-                admission::join(
-                    &view,
-                    request,
-                    wanted.as_ref(),
-                    found.as_ref(),
-                    was_removed,
-                    &silent,
-                )
-            }
-            Route::Promote => {
-                let [leader, learner] = [pod, call.from].map(|at| self.pods[at].report().stage);
-                let id = MemberId(request.member);
-                view.intact.retain(|(it, _)| *it != id || founding::may_vote(leader, learner));
-                admission::promote(&view, id, wanted.as_ref())
-            }
+        let route = match call.route {
+            Route::Join { was_removed: false } => admission::Route::Join,
+            Route::Join { was_removed: true } => admission::Route::Return,
+            Route::Promote => admission::Route::Promote,
             Route::Resize { size, dry_run } => {
                 let step = resize::next_step(&view, &self.list(size).parsed());
                 if !dry_run {
@@ -138,7 +122,7 @@ impl Installation {
                 return self.take_resize_step(pod, step).map(|()| None);
             }
         };
-        match step {
+        match admission::decide(&view, route, request) {
             Step::Respond(decision) => Ok(Some(decision)),
             Step::Propose(change) => self.change(pod, change).map(|()| Some(Decision::Proceed)),
         }
