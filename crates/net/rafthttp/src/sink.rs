@@ -64,10 +64,11 @@ pub trait Sink: Send + Sync + 'static {
 
 /// Advice for a member that was started as part of a new cluster while its peers already form one.
 pub const JOIN_ADVICE: &str = "to join a running cluster, add this member to it with `etcdctl \
-    member add`, remove its data directory, and start it with --initial-cluster-state=existing; \
-    to create a new cluster, start all members with the same --initial-cluster and \
-    --initial-cluster-token; after `etcdutl restore`, restore this member again with the \
-    command that the first member's restore printed";
+    member add`, move its data directory aside, and start it with \
+    --initial-cluster-state=existing; to create a new cluster, start all members with the same \
+    --initial-cluster and --initial-cluster-token; after a restore, all members need the source \
+    and the --start-revision of the first one, so restore the others again with what its restore \
+    printed";
 
 /// Returns the advice to log with a cluster ID mismatch, if any applies.
 pub(crate) fn advice_on_mismatch(sink: &dyn Sink) -> Option<&'static str> {

@@ -14,6 +14,10 @@ use super::{
 
 /// The largest acceptable difference between clocks. etcd warns at the same threshold.
 const CLOCKS_MS: i64 = 1_000;
+/// The advice about a voter that has never joined, whose client URLs the doctor cannot know.
+pub(super) const IF_RUNNING: &str = "if one that has never joined is running, add its client URL \
+    to --endpoints, because members that were restored with different flags or start revisions \
+    reject each other";
 
 /// Returns a finding if no endpoint returned a member list.
 pub(super) fn unknown(visits: &Visits) -> Option<Finding> {
@@ -39,35 +43,6 @@ pub(super) fn unknown(visits: &Visits) -> Option<Finding> {
                   --endpoints, --cacert, --cert and --key are correct (password authentication \
                   also fails without quorum)";
     Some(Unknown.of("unreachable", problem, remedy))
-}
-
-/// Returns a finding if the endpoints belong to several clusters. Nothing else can be judged then.
-pub(super) fn several(visits: &Visits) -> Option<Finding> {
-    let all = &visits.responded;
-    let mut pairs =
-        all.iter().enumerate().flat_map(|(at, a)| all[..at].iter().map(move |b| (b, a)));
-    // Clusters that were restored with the same flags have the same IDs.
-    let (one, other) = pairs.find(|(a, b)| a.cluster != b.cluster || a.id == b.id)?;
-    let (a, b) = (&one.endpoint, &other.endpoint);
-    let facts = match one.cluster == other.cluster {
-        true => format!(
-            "{a} and {b} are separate servers that both run as member {:x} of cluster {:x}",
-            one.id, one.cluster
-        ),
-        false => format!(
-            "{a} belongs to cluster {:x} but {b} belongs to cluster {:x}",
-            one.cluster, other.cluster
-        ),
-    };
-    let remedy = format!(
-        "correct the endpoint list, or if they were meant to be one cluster, stop all writes, run \
-         {} and {}, and restore all members from the snapshot that you want to keep, with the \
-         same --initial-cluster",
-        visits.save(one, "first.db"),
-        visits.save(other, "second.db")
-    );
-    let problem = format!("{facts}, so clients that use both see different data");
-    Some(Critical.of("two-clusters", problem, &remedy))
 }
 
 pub(super) fn findings(visits: &Visits) -> Vec<Finding> {
@@ -98,10 +73,12 @@ fn quorum(visits: &Visits) -> Option<Finding> {
         let name = visits.name(survivor.id);
         Some(format!("run {command} on the host of {name}, which first shows what would be lost"))
     });
+    let has_never_joined = down.iter().any(|voter| voter.client_urls.is_empty());
     let remedy = format!(
-        "bring back at least {} of {}, or if they are permanently lost, {}",
+        "bring back at least {} of {}{}, or if they are permanently lost, {}",
         visits.quorum() - up.len(),
         visits.names(down.iter().map(|voter| voter.id)),
+        if has_never_joined { format!(" ({IF_RUNNING})") } else { String::new() },
         recover.as_deref().unwrap_or("use etcdutl recover on a survivor's data directory")
     );
     Some(Critical.of("no-quorum", problem, &remedy))
@@ -117,25 +94,29 @@ fn twins(visits: &Visits) -> Option<Finding> {
     Some(Warning.of("twin-cluster", problem, remedy).about(visit.id))
 }
 
-/// Finds members that `--initial-cluster` lists but that have never belonged to the cluster.
+/// Finds members that `--initial-cluster` lists but that the member's data has never had. That data
+/// may be an old copy, and the real data may be theirs.
 fn absent(visits: &Visits) -> Option<Finding> {
     let mut serving = visits.of_members().filter(|visit| visit.serves);
     let (visit, absent) = serving.find_map(|visit| {
         let absent = &visit.inspection.setup.as_ref()?.absent;
         (!absent.is_empty()).then_some((visit, absent))
     })?;
+    let own = visits.name(visit.id);
     let problem = format!(
-        "--initial-cluster of {} lists {}, which never belonged to this cluster and may be \
-         running separately, as after a restore without the cluster flags",
-        visits.name(visit.id),
+        "--initial-cluster of {own} lists {}, which its data has never had as members, so either \
+         they run separately, as after a restore without the cluster flags, or {own} runs on an \
+         old copy of its data from before they joined",
         list(absent.iter().map(|member| member.name.clone()))
     );
     let Member { name, peer_urls, .. } = &absent[0];
     let (word, urls) = (shell_word(name), shell_word(&peer_urls.join(",")));
     let remedy = format!(
-        "correct the flag, or to have {name} join this cluster, stop it, move its data directory \
-         away, run {}, and start it with the settings that the command prints; keep that \
-         directory, because this cluster lacks any writes that {name} has accepted",
+        "correct the flag if they are not meant to be members. If they have ever served together \
+         with {own} and nobody has restored it since, they have the real data: stop {own}, keep \
+         its data directory, and run the doctor on their endpoints. Only if {own} has the data \
+         that you want to keep, have {name} join it: stop {name}, move its data directory aside \
+         and keep it, run {}, and start it with the settings that the command prints",
         visits.etcdctl(&format!("member add {word} --learner --peer-urls={urls}"))
     );
     Some(Warning.of("missing-members", problem, &remedy).about(visit.id))
@@ -195,7 +176,8 @@ fn clocks(visits: &Visits) -> Option<Finding> {
 /// Finds endpoints that failed although every member responded at another.
 fn strays(visits: &Visits) -> Option<Finding> {
     let is_complete = visits.members().iter().all(|member| visits.of(member.id).is_some())
-        && not_rejoined(visits).is_empty();
+        && not_rejoined(visits).is_empty()
+        && absent(visits).is_none();
     let given = visits.failed.iter().find(|it| visits.commands.endpoints.contains(&it.endpoint));
     let failure = given.filter(|_| is_complete)?;
     let (endpoint, why) = (&failure.endpoint, cause(&failure.error));

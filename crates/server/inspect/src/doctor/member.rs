@@ -9,6 +9,7 @@ use api::{
 use go_text::quote::shell_word;
 
 use super::{
+    cluster::IF_RUNNING,
     finding::{
         Finding,
         Level::{Note, Warning},
@@ -236,10 +237,12 @@ fn down(visits: &Visits, member: &Member, why: &str) -> Finding {
     // A founding member has a name from the beginning, but client URLs only once it has joined.
     if member.client_urls.is_empty() {
         let problem = format!("{name} has never joined this cluster, {margin}");
-        let remedy = "start it if its data directory is empty. Otherwise it may hold the only copy \
-                      of an earlier cluster's data, which the other members lack, so do not \
-                      remove it, but stop the clients and compare the keys";
-        return Warning.of("down", problem, remedy);
+        let remedy = format!(
+            "start it if its data directory is empty ({IF_RUNNING}). Otherwise it may hold the only \
+             copy of an earlier cluster's data, which the other members lack, so do not remove it, \
+             but stop the clients and compare the keys"
+        );
+        return Warning.of("down", problem, &remedy);
     }
     let remedy = autopilot(visits).map_or(removal, |on| {
         let time = seconds(on.dead_after_ms());

@@ -16,6 +16,7 @@ mod migration;
 mod query;
 mod remedy;
 mod settings;
+mod split;
 mod storage;
 mod usage;
 mod verdict;
@@ -35,7 +36,7 @@ pub use visits::{Comparison, FailedVisit, Skipped, Visit, Visits, cause};
 pub fn examine(access: Access, commands: Commands, hashes: bool) -> Result<Visits, Failure> {
     let mut querier = Querier { access, clients: Default::default() };
     let mut visits = querier.visit_all(commands)?;
-    if cluster::several(&visits).is_none() {
+    if split::finding(&visits).is_none() {
         querier.check_links(&mut visits)?;
         visits.comparison = compare::run(&querier, &visits, hashes)?;
     }
@@ -51,7 +52,7 @@ pub fn examine(access: Access, commands: Commands, hashes: bool) -> Result<Visit
 
 /// Returns the findings, most severe first. There is always at least one.
 pub fn diagnose(visits: &Visits) -> Vec<Finding> {
-    if let Some(only) = cluster::unknown(visits).or_else(|| cluster::several(visits)) {
+    if let Some(only) = cluster::unknown(visits).or_else(|| split::finding(visits)) {
         return vec![only];
     }
     let mut findings = data::findings(visits);
