@@ -106,6 +106,8 @@ fn a_plain_member_on_such_a_copy_exits_with_either_list_unless_it_is_forced() ->
                 std::fs::remove_file(&marker)?;
             }
         }
+        let (is_done, printed) = etcdutl(cluster, "lost-writes", &[0], "")?;
+        ensure!(is_done && printed.contains("put \"key\" = \"old\""), "{printed}");
         cluster.member(0).once.push("--force-new-cluster".to_owned());
         start(cluster, 0, 3)?;
         ensure!(cluster.get_patiently(0, "key").await?.as_deref() == Some("old"));

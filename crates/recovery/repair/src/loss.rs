@@ -16,6 +16,7 @@ use crate::{
     fence::fork,
     log::Log,
     member_report::{MemberReport, Position},
+    outdated,
     record::Recovery,
 };
 
@@ -113,12 +114,15 @@ enum Shared<'a> {
         /// The number of revisions before `start` that are lost too, unless nothing before it is lost.
         inherited: Option<u64>,
     },
-    /// There is no record that relates the two.
+    /// No record relates the two, or the member [is an old copy](is_old_copy).
     Unknown,
 }
 
 impl<'a> Shared<'a> {
     fn of(own: &MemberReport, log: Option<&Summary>, winner: &'a [Recovery]) -> Shared<'a> {
+        if is_old_copy(own, log, winner) {
+            return Shared::Unknown;
+        }
         if let Some(recovery) = winner.iter().find(|recovery| recovery.from == own.cluster) {
             return match recovery.had_published && never_saw_start(own, log, recovery.survivor) {
                 true => Shared::Nothing { start: 0, inherited: None },
@@ -151,11 +155,28 @@ impl<'a> Shared<'a> {
 /// Returns whether `survivor` is a member that has never started in the history of `own`. Members that lost
 /// their data and were started with their original flags form such a history under the old cluster ID.
 fn never_saw_start(own: &MemberReport, log: Option<&Summary>, survivor: u64) -> bool {
-    let Some(log) = log.filter(|_| !own.client_urls.contains_key(&survivor)) else { return false };
+    log.is_some()
+        && !own.client_urls.contains_key(&survivor)
+        && last_members(own, log)
+            .member(MemberId(survivor))
+            .is_some_and(|it| it.client_urls.is_empty())
+}
+
+/// Returns the membership at the end of the member's Raft log.
+fn last_members(own: &MemberReport, log: Option<&Summary>) -> Membership {
     let known = own.members.iter().map(Member::from);
     let mut members = Membership::from_members(ClusterId(own.cluster), usize::MAX, known);
-    log.about_members.iter().for_each(|entry| members.replay(entry, |_| true));
-    members.member(MemberId(survivor)).is_some_and(|member| member.client_urls.is_empty())
+    log.iter().flat_map(|log| &log.about_members).for_each(|it| members.replay(it, |_| true));
+    members
+}
+
+/// Returns whether the member is a sole voter that never knew the survivor of its cluster. It may
+/// have committed other entries than the survivor under the same indexes and terms.
+pub fn is_old_copy(own: &MemberReport, log: Option<&Summary>, winner: &[Recovery]) -> bool {
+    let members = last_members(own, log);
+    let is_stranger = |id| !own.removed.contains(&id) && !outdated::knows(&members, MemberId(id));
+    outdated::is_sole_voter(&members, MemberId(own.member))
+        && winner.iter().any(|it| it.from == own.cluster && is_stranger(it.survivor))
 }
 
 /// Compares a fenced member with the cluster that the recoveries `winner` led to. `log` is `None` if the

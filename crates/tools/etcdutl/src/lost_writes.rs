@@ -1,4 +1,5 @@
-//! `etcdutl lost-writes`: lists the writes that a fenced member has and the recovered cluster lacks.
+//! `etcdutl lost-writes`: lists the writes that a fenced member has and the recovered cluster
+//! lacks, or those that an outdated member may have alone.
 
 use std::ops::ControlFlow;
 
@@ -22,6 +23,7 @@ use repair::{
     log::Log,
     loss::{self, Loss, Summary},
     member_report::{Fault, MemberReport},
+    outdated,
 };
 use serde_json::{Value, json};
 use vfs::os::OsFs;
@@ -51,6 +53,8 @@ pub(crate) fn has_replaced(other: &MemberReport, own: &MemberReport) -> bool {
 struct Write {
     /// The Raft index of a write in the WAL, or 0.
     index: u64,
+    /// The Raft term of a write in the WAL, or 0.
+    term: u64,
     /// The revision of a write in the backend, or 0.
     revision: i64,
     is_committed: bool,
@@ -74,6 +78,9 @@ pub(crate) fn list(
     let member = MemberDir::hold(dir, timeout)?;
     member.ids()?;
     let own = member.examine()?.context("the member is running: stop it first")?;
+    if dir.root().join(outdated::MARKER).exists() {
+        return list_all(dir, &own, as_json);
+    }
     let mark = dir.read::<Superseded>()?;
     let ask = || {
         let known = dir.roster().into_iter().chain(own.members.clone());
@@ -87,34 +94,27 @@ pub(crate) fn list(
     let fence = mark.clone().filter(|mark| !mark.recoveries.is_empty()).or_else(ask).or(mark);
     let fence = fence.context(
         "this member is not known to have been replaced by a recovery: its data directory is not \
-         marked as superseded, and no member of a recovered cluster responded",
+         marked as superseded or outdated, and no member of a recovered cluster responded",
     )?;
     let log = Summary::read(&OsFs, dir.wal()).ok();
+    if loss::is_old_copy(&own, log.as_ref(), &fence.recoveries) {
+        return list_all(dir, &own, as_json);
+    }
     let loss = loss::assess(&own, log.as_ref(), &fence.recoveries);
 
     let mut writes = Vec::new();
-    let is_readable = matches!(own.fault, None | Some(Fault::Alarm | Fault::NoBackend));
-    if let Some(after) = shared_revision(&own, &fence).filter(|_| loss.is_partial && is_readable) {
+    if let Some(after) =
+        shared_revision(&own, &fence).filter(|_| loss.is_partial && is_readable(&own))
+    {
         history(dir, after, &mut writes)?;
     }
     let lost = log.map_or(Vec::new(), |log| loss::lost_writes(&own, &log, &fence.recoveries));
     if let Some(first) = lost.first() {
-        for entry in Log::read(&OsFs, dir.wal())?.entries(first - 1) {
-            let entry = entry?;
-            let (index, is_committed) = (entry.index, entry.index <= own.commit);
-            if lost.binary_search(&index).is_ok() {
-                let decoded = decode(&entry).into_iter();
-                writes.extend(decoded.map(|write| Write { index, is_committed, ..write }));
-            }
-        }
+        let is_lost = |entry: &Entry| lost.binary_search(&entry.index).is_ok();
+        logged(&Log::read(&OsFs, dir.wal())?, first - 1, &own, is_lost, &mut writes)?;
     }
     if as_json {
-        let writes: Vec<Value> = writes.iter().map(Write::json).collect();
-        let report = json!({
-            "committed": loss.writes, "unconfirmed": loss.unconfirmed,
-            "partial": loss.is_partial, "writes": writes,
-        });
-        return Ok(format!("{report}\n"));
+        return Ok(json_report(loss, &writes));
     }
     let mut text = format!("Member {} {loss}.\n", MemberId(own.member));
     if loss.is_partial {
@@ -124,6 +124,69 @@ pub(crate) fn list(
     }
     text.extend(writes.iter().map(Write::line));
     Ok(text)
+}
+
+/// Lists every write of an outdated member, because nothing records where its history has left
+/// that of its cluster.
+fn list_all(dir: &DataDir, own: &MemberReport, as_json: bool) -> Result<String> {
+    let log = Log::read(&OsFs, dir.wal()).ok();
+    let mut writes = Vec::new();
+    if log.as_ref().is_none_or(|log| log.first > 0) && is_readable(own) {
+        history(dir, 0, &mut writes)?;
+    }
+    if let Some(log) = &log {
+        logged(log, log.first, own, loss::is_write, &mut writes)?;
+    }
+    if as_json {
+        return Ok(json_report(Loss { is_partial: true, ..Loss::default() }, &writes));
+    }
+    let mut text = format!(
+        "Member {} has an old copy of its data, and nothing records when that copy was made. These \
+         are all the writes that it still has, oldest first, so the cluster lacks only the last \
+         ones, if any. A sole voter begins a new term at every start. Lines that begin with \
+         \"revision\" come from the backend's history, and may repeat WAL entries.\n",
+        MemberId(own.member)
+    );
+    for of_term in writes.chunk_by(|one, next| one.term == next.term) {
+        if of_term[0].term > 0 {
+            text += &format!("Term {}:\n", of_term[0].term);
+        }
+        text.extend(of_term.iter().map(Write::line));
+    }
+    Ok(text)
+}
+
+fn is_readable(own: &MemberReport) -> bool {
+    matches!(own.fault, None | Some(Fault::Alarm | Fault::NoBackend))
+}
+
+fn json_report(loss: Loss, writes: &[Write]) -> String {
+    let writes: Vec<Value> = writes.iter().map(Write::json).collect();
+    let report = json!({
+        "committed": loss.writes, "unconfirmed": loss.unconfirmed,
+        "partial": loss.is_partial, "writes": writes,
+    });
+    format!("{report}\n")
+}
+
+/// Adds the operations of the entries after an index that `is_wanted` accepts.
+fn logged(
+    log: &Log,
+    after: u64,
+    own: &MemberReport,
+    is_wanted: impl Fn(&Entry) -> bool,
+    writes: &mut Vec<Write>,
+) -> Result<()> {
+    for entry in log.entries(after) {
+        let entry = entry?;
+        if is_wanted(&entry) {
+            let Entry { index, term, .. } = entry;
+            let is_committed = index <= own.commit;
+            let decoded = decode(&entry).into_iter();
+            writes.extend(decoded.map(|write| Write { index, term, is_committed, ..write }));
+        }
+    }
+    Ok(())
 }
 
 /// Returns the last revision that the member and the recovered cluster have in common.
@@ -260,7 +323,7 @@ impl Write {
             "index": self.index, "revision": self.revision, "committed": self.is_committed,
             "operation": self.operation, "branch": self.branch, "key": STANDARD.encode(&self.key),
             "range_end": STANDARD.encode(&self.range_end), "value": STANDARD.encode(&self.value),
-            "lease": self.lease,
+            "lease": self.lease, "term": self.term,
         })
     }
 }

@@ -123,6 +123,19 @@ fn writes_after_or_diverging_from_the_recovery_point_are_counted() {
     assert_eq!(lost(longer(&[]), 4, published), (4, 0, false));
 }
 
+#[test]
+fn an_old_copy_of_a_sole_voter_may_hold_writes_below_the_recovery_point() {
+    let point = Position { term: 2, index: 40 };
+    let winner = [Recovery { from: 9, survivor: 2, point, committed: 40, ..Recovery::default() }];
+    let is_lossless = |members: &[u64], removed: &[u64]| {
+        let members = members.iter().copied().map(peer).collect();
+        let own = MemberReport { members, removed: removed.to_vec(), ..at(1, 2, 2) };
+        assess(&own, Some(&log(0, &[(1, true), (2, true)])), &winner).is_none()
+    };
+    assert!(!is_lossless(&[1], &[]));
+    assert!(is_lossless(&[1], &[2]) && is_lossless(&[1, 2], &[]) && is_lossless(&[1, 3], &[]));
+}
+
 /// Recovers a cluster from member 1, which becomes member 100.
 fn recover(mut members: Membership) -> (Vec<Recovery>, Membership) {
     let expected = rejoin::reserve(&members, &peer(1), &[]);

@@ -239,7 +239,7 @@ fn rebuild(invocation: &Invocation) -> Result<String, CommandError> {
 
 pub(super) static LOST_WRITES: Command = Command::new(
     "lost-writes --data-dir {data dir}",
-    "Lists the writes that a stopped member has and the cluster that was recovered without it lacks",
+    "Lists the writes that a stopped member has and its recovered cluster lacks, or all of an outdated one",
     |invocation| {
         require(invocation, &["data-dir"])?;
         let (dir, certificates) = (data_dir(invocation)?, certificates(invocation)?);
