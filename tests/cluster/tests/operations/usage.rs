@@ -78,6 +78,8 @@ fn a_full_prefix_rejects_only_its_own_puts_until_it_is_compacted() -> Result<()>
         ensure!(deleted.succeeded && fill(&c, "/t/a/k").await? == 0, "history still counts");
         let revision = c.put("/other", "").await?;
         c.kv.compact(CompactionRequest { revision, physical: true }).await?;
+        let findings = String::from_utf8(ctl.run("doctor", &[]).await?.stdout)?;
+        ensure!(findings.contains("refused") && !findings.contains("under /t/a/"), "{findings}");
         ensure!([fill(&c, "/t/a/k").await?, fill(&c, "/t/b/k").await?] == [4, 3]);
 
         let mut flood = tokio::task::JoinSet::new();

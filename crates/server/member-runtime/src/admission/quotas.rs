@@ -76,7 +76,7 @@ pub(crate) struct PrefixQuotas {
     accounts: Mutex<Accounts>,
     /// Until when the sizes count as current.
     current_until_ms: AtomicU64,
-    /// When a write under each prefix was last rejected, and the limit that it exceeded.
+    /// When a write under each prefix was last rejected, and the bytes that it would add.
     rejected: Mutex<HashMap<Bytes, (u64, u64)>>,
     rejections: AtomicU64,
     /// Wakes the task that counts sizes.
@@ -323,7 +323,7 @@ impl PrefixQuotas {
         self.rejections.fetch_add(1, Relaxed);
         let (mut rejected, prefix) = (self.rejected.lock(), shortened(charge.prefix));
         if rejected.len() < PREFIXES_MAX || rejected.contains_key(&prefix) {
-            rejected.insert(prefix, (self.status.clock.now_ms(), charge.limit));
+            rejected.insert(prefix, (self.status.clock.now_ms(), charge.bytes));
         }
     }
 
@@ -369,11 +369,11 @@ impl PrefixQuotas {
         let (mut rejected, now_ms) = (self.rejected.lock(), self.status.clock.now_ms());
         rejected.retain(|_, (at_ms, _)| now_ms < *at_ms + REJECTING_MS);
         for used in &mut uses {
-            // A rejection is obsolete once its limit has been raised or lifted.
+            // A rejection is obsolete once its write would fit.
             let limit = used.quota.as_ref().map_or(0, |quota| quota.limit);
             let rejection = rejected.get(&shortened(&used.prefix));
             used.rejecting =
-                rejection.is_some_and(|(_, exceeded)| (1..=*exceeded).contains(&limit));
+                rejection.is_some_and(|(_, bytes)| limit > 0 && used.bytes + bytes > limit);
         }
         uses
     }
