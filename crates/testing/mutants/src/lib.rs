@@ -172,7 +172,7 @@ mutants! {
         "two clusters that were recovered from the same one both continue after they meet";
     RejoinsAsVoter = "rejoins-as-voter", "oxetcd", "repair::rejoin", RejoinQuorum, Rare,
         "a former member is added to the recovered cluster as a voter before it has any data";
-    HealingCostsQuorum = "healing-costs-quorum", "oxetcd", "repair::healing", Healing, Rare,
+    HealingCostsQuorum = "healing-costs-quorum", "oxetcd", "repair::leader", Healing, Rare,
         "a corrupt member is removed while the other members have no quorum";
     PromotedUnready = "promoted-unready", "oxetcd", "member_core::autopilot", Autopilot, Rare,
         "a learner is promoted even if it has not caught up";
