@@ -9,7 +9,7 @@ use logging::{Severity, Value};
 use tokio::sync::watch;
 
 use crate::{
-    bootstrap,
+    life_cycle::bootstrap,
     member::{Listeners, Member},
     settings::Settings,
     startup_log,

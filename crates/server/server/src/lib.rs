@@ -6,11 +6,11 @@
 #![deny(unsafe_code)]
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "a test has one runtime"))]
 
-mod bootstrap;
 mod console;
 mod discovery;
 pub mod embedded;
 mod http;
+mod life_cycle;
 mod listen;
 mod member;
 mod peer_http;
@@ -18,10 +18,7 @@ mod peer_listener;
 mod peer_trust;
 mod periodic;
 mod publish;
-mod record;
 mod root_password;
-mod seed;
-mod self_heal;
 mod services;
 mod settings;
 mod startup_log;
@@ -39,6 +36,7 @@ use config::Config;
 use member_runtime::limits::Limits;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
+use life_cycle::bootstrap;
 use member::{Listeners, Member};
 use settings::Settings;
 

@@ -13,12 +13,12 @@ use member_runtime::{
 };
 
 use crate::{
-    bootstrap,
     http::{self, access::Access},
+    life_cycle::{self, bootstrap, record, seed},
     listen::{self, Bound, Listener},
     peer_listener::{self, PeerServer},
     periodic::{self, cluster_version::export, corruption},
-    publish, self_heal,
+    publish,
     settings::Settings,
     startup_log, systemd,
 };
@@ -47,13 +47,13 @@ impl Member {
         peer: &[(Listener, tls::Acceptor)],
         clients: &[Bound],
     ) -> Result<Member> {
-        crate::seed::check(settings)?;
+        seed::check(settings)?;
         let dial = Arc::new(dialer(settings));
         let client = PeerClient::new(dial.clone(), tokio::runtime::Handle::current());
         let initialized = wal::Wal::exists(&*settings.fs, &settings.wal_dir);
         startup_log::announce(&settings.config, settings.limits.cpus, initialized.unwrap_or(false));
-        let is_corrupt = self_heal::prepare(settings, &client, peer, clients).await?;
-        crate::seed::prepare_reversible(settings)?;
+        let is_corrupt = life_cycle::prepare(settings, &client, peer, clients).await?;
+        seed::prepare_reversible(settings)?;
         let takeover = bootstrap::prepare(settings).inspect_err(log_bootstrap_failure)?;
         let started = Member::open(settings, dial, client, is_corrupt).await;
         match (&started, takeover) {
@@ -61,7 +61,7 @@ impl Member {
             (Ok(_), Some(takeover)) => takeover.finish(),
             (_, None) => {}
         }
-        started.inspect(|_| crate::seed::remove_database(settings))
+        started.inspect(|_| seed::remove_database(settings))
     }
 
     async fn open(
@@ -79,9 +79,9 @@ impl Member {
             "applied-index" = parts.recovered.applied.0,
             "starting etcd server"
         );
-        self_heal::check_before_raft(settings, &client, &parts).await;
-        self_heal::introduce(settings, &mut parts);
-        crate::record::write(settings);
+        life_cycle::check_before_raft(settings, &client, &parts).await;
+        life_cycle::introduce(settings, &mut parts);
+        record::write(settings);
         let options = options(settings, dial);
         let handle = running::handle(&options, &mut parts, client)?;
         let release = Release(handle.clone());
@@ -104,8 +104,8 @@ impl Member {
     ) {
         let handle = self.handle.clone();
         startup_log::serving(&settings.config, &handle.status);
-        let local = self_heal::Local::new(settings);
-        let gate = self_heal::Gate::new(&handle, &local);
+        let local = life_cycle::Local::new(settings);
+        let gate = life_cycle::Gate::new(&handle, &local);
         let reporter = crate::console::reporter(&handle, &settings.config);
         let mut peer_tasks = tokio::task::JoinSet::new();
         let server = PeerServer {
@@ -139,7 +139,7 @@ impl Member {
         tasks.spawn(auth::sweep(handle.status.clone()));
         tasks.spawn(systemd::run(handle.clone()));
         periodic::spawn(&handle, settings, &mut tasks);
-        let repairs = self_heal::Monitor::new(&handle, &local);
+        let repairs = life_cycle::Monitor::new(&handle, &local);
         tasks.spawn(repairs.clone().run());
         let publish = publish::run(
             handle.proposer.clone(),

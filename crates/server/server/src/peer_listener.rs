@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use crate::{console::Reporter, self_heal};
+use crate::{console::Reporter, life_cycle};
 use bytes::Bytes;
 use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full, combinators::UnsyncBoxBody};
@@ -13,9 +13,9 @@ use tls::Acceptor;
 use tokio::task::JoinSet;
 
 use crate::{
+    life_cycle::Local,
     listen::Listener,
     peer_trust::{self, Sender},
-    self_heal::Local,
 };
 
 /// How long connections may finish their requests once the member stops.
@@ -107,7 +107,7 @@ async fn route(server: &PeerServer, sender: &Sender, request: Request<Incoming>)
     let Some(transport) = handle.status.network.transport() else {
         return text(StatusCode::SERVICE_UNAVAILABLE, "server stopped\n");
     };
-    if let Some(refusal) = self_heal::screen(handle, local, sender, &request) {
+    if let Some(refusal) = life_cycle::screen(handle, local, sender, &request) {
         return refusal.map(boxed);
     }
     let request = match transport.serve(request).await {
@@ -122,10 +122,10 @@ async fn route(server: &PeerServer, sender: &Sender, request: Request<Incoming>)
             peer_trust::refusal().map(boxed)
         }
         crate::console::PEER_PATH => {
-            let is_member = sender.is_at(&self_heal::member_urls(handle));
+            let is_member = sender.is_at(&life_cycle::member_urls(handle));
             Box::pin(reporter.respond(is_member, request)).await.map(boxed)
         }
-        _ => self_heal::route(handle, local, sender, request).await.map(boxed),
+        _ => life_cycle::route(handle, local, sender, request).await.map(boxed),
     }
 }
 

@@ -15,7 +15,7 @@ use http::Method;
 use super::*;
 use member_runtime::{common::Failure, operations::members};
 
-use crate::{bootstrap, periodic::cluster_version::storage};
+use crate::{life_cycle::bootstrap, periodic::cluster_version::storage};
 
 #[track_caller]
 fn refused<T: std::fmt::Debug>(response: Result<T, ClientError>, expected: Error) {

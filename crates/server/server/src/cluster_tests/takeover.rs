@@ -23,7 +23,7 @@ use member_runtime::{
 };
 
 use super::*;
-use crate::bootstrap;
+use crate::life_cycle::bootstrap;
 
 const CASES: [&str; 7] = [
     "restored-3.4",

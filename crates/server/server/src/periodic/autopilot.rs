@@ -50,7 +50,7 @@ pub(crate) async fn run(handle: Handle, auto_membership: bool) {
             let (handle, seen) = (handle.clone(), seen.status);
             let must_ask = auto_membership && matches!(step, Step::Promote(_));
             running_step.spawn(async move {
-                if !must_ask || crate::self_heal::keeps_data(&handle, step.member()).await {
+                if !must_ask || crate::life_cycle::keeps_data(&handle, step.member()).await {
                     take(handle, step, status, seen).await;
                 }
             });

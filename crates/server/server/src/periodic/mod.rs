@@ -13,7 +13,7 @@ use membership::Member;
 use tokio::task::JoinSet;
 
 use self::{cluster_version::monitor, compactor::Compactor};
-use crate::{bootstrap::contradictions, settings::Settings};
+use crate::{life_cycle::bootstrap::contradictions, settings::Settings};
 
 /// Returns all members except this one.
 fn others(handle: &Handle) -> Vec<Member> {

@@ -102,7 +102,7 @@ pub(crate) async fn promote(
     request: MemberPromoteRequest,
     metadata: &MetadataMap,
 ) -> Result<MemberPromoteResponse> {
-    crate::self_heal::check_promotion(member, MemberId(request.id)).await?;
+    crate::life_cycle::check_promotion(member, MemberId(request.id)).await?;
     let token = token(metadata);
     let members = members::promote(member, MemberId(request.id), token.as_ref()).await?;
     let header = Some(member.status.header_without_revision());

@@ -13,7 +13,7 @@ use repair::{
 use tokio::time::{Instant, sleep};
 
 use super::{Starter, outline};
-use crate::self_heal::{peers, replace::PAUSE};
+use crate::life_cycle::{peers, replace::PAUSE};
 
 /// The time for another survivor with a recovery request to withdraw it.
 const CLAIM_LIMIT: Duration = Duration::from_secs(10);

@@ -71,7 +71,7 @@ impl Local {
             auto: settings.config.auto_membership(),
             is_forced: settings.config.force_new_cluster(),
             restore_from: logging::redact::value("restore-from", settings.config.restore_from()),
-            restored_from: crate::seed::recorded(&settings.dir()),
+            restored_from: crate::life_cycle::seed::recorded(&settings.dir()),
             name: settings.config.name().clone(),
             list,
             wanted: Arc::new(tokio::sync::Mutex::new(wanted)),

@@ -8,7 +8,7 @@ use repair::{
 use tokio::time::sleep;
 
 use super::{Starter, outline};
-use crate::self_heal::{
+use crate::life_cycle::{
     outdated::Doubted,
     peers,
     replace::{PAUSE, Version},

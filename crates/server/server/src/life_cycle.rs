@@ -4,6 +4,7 @@
 //! Directories are replaced only before the member opens them, in [`prepare`]. A running member that needs a
 //! repair executes its program again in the same process, so no supervisor is needed.
 
+pub(crate) mod bootstrap;
 mod callers;
 mod fenced;
 mod gate;
@@ -13,9 +14,11 @@ mod local;
 mod monitor;
 mod outdated;
 mod peers;
+pub(crate) mod record;
 mod replace;
 mod restart;
 mod routes;
+pub(crate) mod seed;
 mod standby;
 mod start;
 mod wanted;

@@ -16,7 +16,7 @@ use tokio::time::sleep;
 
 use super::{Next, START, Starter};
 use crate::{
-    self_heal::{
+    life_cycle::{
         peers::{self, REJOIN_PATH},
         replace::{Outcome, PAUSE, Version},
     },

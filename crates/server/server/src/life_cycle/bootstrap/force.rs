@@ -10,7 +10,7 @@ use membership::{Member, Membership};
 use prost::Message;
 use wal::Wal;
 
-use crate::self_heal;
+use crate::life_cycle;
 
 /// The peer URL that etcd gives a member that is not in its own member list.
 const PEER_URL: &str = "http://localhost:2380";
@@ -19,7 +19,7 @@ const PEER_URL: &str = "http://localhost:2380";
 /// operator started the process on, so it does not apply to an empty WAL or after a restart in place:
 /// a member that self-healing has just replaced would split off as an empty cluster.
 pub(super) fn applies(last: u64) -> bool {
-    let applies = last > 0 && !self_heal::has_restarted();
+    let applies = last > 0 && !life_cycle::has_restarted();
     if !applies {
         tracing::warn!(
             "ignoring --force-new-cluster because the member has no data or has restarted itself"

@@ -13,7 +13,7 @@ use membership::{Membership, Version};
 use wal::{Keep, Outline, Wal};
 
 use crate::{
-    bootstrap::{recover, reversible},
+    life_cycle::bootstrap::{recover, reversible},
     settings::Settings,
 };
 

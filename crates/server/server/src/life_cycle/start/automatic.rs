@@ -17,7 +17,7 @@ use tokio::time::sleep;
 use wal::Wal;
 
 use super::{Next, START, Starter, outline};
-use crate::self_heal::{
+use crate::life_cycle::{
     has_restarted,
     listed::{Standing, survey},
     replace::{Aside, Outcome, PAUSE, Version, stage},
@@ -86,7 +86,7 @@ impl Starter<'_> {
             };
             match &outcome {
                 Outcome::Replaced => {
-                    crate::seed::record(&local.dir, &restored_from)?;
+                    crate::life_cycle::seed::record(&local.dir, &restored_from)?;
                     return Ok(START);
                 }
                 Outcome::Wait(why) => self.standby.wait_for(why),
@@ -214,10 +214,11 @@ impl Starter<'_> {
             Err(outcome) => return Ok(outcome),
         };
         let waiting = |why: &str| self.standby.wait_for(why);
-        let is_restored = match crate::seed::seed(self.settings, &prepared.0, waiting).await {
-            Ok(is_restored) => is_restored,
-            Err(error) => return Ok(Outcome::Unable(error)),
-        };
+        let is_restored =
+            match crate::life_cycle::seed::seed(self.settings, &prepared.0, waiting).await {
+                Ok(is_restored) => is_restored,
+                Err(error) => return Ok(Outcome::Unable(error)),
+            };
         let mut confirmed = Vec::new();
         loop {
             let (others, _) = self.survey().await;

@@ -15,7 +15,7 @@ use wal::{Keep, Wal};
 
 use super::source::{Stored, Timeline, log_correction, members_at};
 use crate::{
-    bootstrap::{NO_WAL, check_learners, reversible},
+    life_cycle::bootstrap::{NO_WAL, check_learners, reversible},
     settings::Settings,
 };
 
