@@ -4,11 +4,15 @@
 //! same cluster independently; the one that was recovered first continues, because clients may have been
 //! using it for a long time. Both sides decide from records that never change, so they agree even if their
 //! clocks do not.
+//!
+//! A recovery that another cluster has done without may be a **leftover**, which nobody has used
+//! since. It stops that cluster only while it has a quorum.
 
 use mutants::{Mutant, is_on};
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    founding::Service,
     member_report::{Activity, MemberReport, Peer},
     plan::Order,
     record::Recovery,
@@ -89,6 +93,28 @@ pub fn yields_to(own: &MemberReport, other: &MemberReport) -> bool {
     }
 }
 
+/// Returns whether the cluster of `loser` has done without a recovery that it yields to: it was
+/// recovered again, or has removed the survivor.
+pub fn may_be_leftover(winner: &MemberReport, loser: &MemberReport) -> bool {
+    let is_dropped =
+        |it: &Recovery| it.from == loser.cluster && loser.removed.contains(&it.survivor);
+    (are_twins(winner, loser) || winner.recoveries.iter().any(is_dropped))
+        && yields_to(loser, winner)
+        && !is_on(Mutant::LeftoverFences)
+}
+
+/// Returns whether a possible leftover has no leader, while the cluster that yields to it serves.
+pub(crate) fn is_idle_beside(winner: &MemberReport, loser: &MemberReport) -> bool {
+    winner.service == Service::None
+        && loser.service == Service::Serving
+        && may_be_leftover(winner, loser)
+}
+
+/// Returns whether a third member prefers the cluster of `one` to that of `other`.
+pub(crate) fn outranks(one: &MemberReport, other: &MemberReport) -> bool {
+    yields_to(other, one) && !is_idle_beside(one, other) || is_idle_beside(other, one)
+}
+
 /// Returns the peer URLs that a running member polls for reports: those of current and former
 /// members that are not connected. `roster` lists the members until the first snapshot has arrived.
 pub fn absent(
@@ -116,7 +142,7 @@ pub fn former_urls(recoveries: &[Recovery]) -> impl Iterator<Item = &String> {
 /// Brings a fenced member's marker up to date: its cluster may have other members now, or have been replaced.
 pub fn refreshed(own: &MemberReport, mark: Fence, others: &[MemberReport]) -> Fence {
     let winners = || others.iter().filter(|other| yields_to(own, other));
-    let best = winners().find(|one| winners().all(|other| !yields_to(one, other)));
+    let best = winners().find(|one| winners().all(|other| !outranks(other, one)));
     best.map_or(mark, Fence::of)
 }
 

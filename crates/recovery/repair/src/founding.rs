@@ -15,7 +15,8 @@ use mutants::{Mutant, is_on};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    fence::{Fence, yields_to},
+    advice::{Advice, Remedy},
+    fence::{Fence, outranks, yields_to},
     member_report::{MemberReport, Peer, State},
     rivals::{self, are_related, overlap, rivalry},
 };
@@ -126,7 +127,7 @@ pub enum Start<'a> {
     Confirm(Vec<u64>),
     /// It asks the leader of this member's cluster to add it, and begins at this stage.
     Join(&'a MemberReport, Stage),
-    Wait(String),
+    Wait(Advice),
 }
 
 /// Decides for the empty member at `urls`. `confirmed` comes from a [`Start::Confirm`] that was
@@ -167,27 +168,26 @@ pub fn start_empty<'a>(
         return Start::Wait(format!(
             "a cluster is founded only if every listed member confirms that it is empty, but {}",
             doubts.join("; ")
-        ));
+        ).into());
     }
     match others.iter().map(|seen| &seen.peer.name).min().filter(|least| **least < own.name) {
-        Some(founder) => Start::Wait(format!("{founder} has not founded the cluster yet")),
+        Some(founder) => Start::Wait(format!("{founder} has not founded the cluster yet").into()),
         None if nonces == confirmed => Start::Found,
         None => Start::Confirm(nonces),
     }
 }
 
 /// Returns why a member that has listened for [`LISTEN_MS`] must not found a cluster.
-pub fn called_by(own: &Confirmation, callers: &[Caller]) -> Option<String> {
+pub fn called_by(own: &Confirmation, callers: &[Caller]) -> Option<Advice> {
     let caller = callers.iter().find(|caller| !caller.is_in(&own.list))?;
     (!is_on(Mutant::CallersIgnored)).then(|| {
-        format!(
+        let reason = format!(
             "cluster {} has a member at this address, and calls it from {}, which \
-             --initial-cluster lacks: to join that cluster, restart this member with all of its \
-             members in --initial-cluster; to found another one, first remove this address from it \
-             with `etcdctl member remove`, or stop it",
+             --initial-cluster lacks",
             ClusterId(caller.cluster),
             caller.urls.join(",")
-        )
+        );
+        Advice::new(reason, Remedy::ListCallers)
     })
 }
 
@@ -198,17 +198,20 @@ pub fn start_removed<'a>(own: &MemberReport, urls: &[String], others: &'a [Seen]
             Start::Wait(rivalry(own, &other.own().map(Peer::label).unwrap_or_default()))
         }
         Some(start) => start,
-        None => Start::Wait(format!(
-            "this member was removed from cluster {}, which no listed member runs now",
-            ClusterId(own.cluster)
-        )),
+        None => Start::Wait(
+            format!(
+                "this member was removed from cluster {}, which no listed member runs now",
+                ClusterId(own.cluster)
+            )
+            .into(),
+        ),
     }
 }
 
 /// Chooses the cluster to join, if any is running.
 fn join<'a>(urls: &[String], others: &'a [Seen]) -> Option<Start<'a>> {
     let running = || others.iter().filter_map(Seen::running);
-    let current = running().filter(|one| !running().any(|other| yields_to(one, other)));
+    let current = running().filter(|one| !running().any(|other| outranks(other, one)));
     let rank = |one: &MemberReport| (one.stage, one.service, invites(one, urls));
     let best = current.max_by_key(|one| (rank(one), one.applied))?;
     let is_rival = |other: &&MemberReport| {
@@ -218,11 +221,12 @@ fn join<'a>(urls: &[String], others: &'a [Seen]) -> Option<Start<'a>> {
         !are_related(best, other) && (is_home || rank(other) == rank(best))
     };
     if let Some(rival) = running().find(is_rival) {
-        return Some(Start::Wait(format!(
+        let reason = format!(
             "the listed members belong to two unrelated clusters, {} and {}",
             ClusterId(best.cluster.min(rival.cluster)),
             ClusterId(best.cluster.max(rival.cluster))
-        )));
+        );
+        return Some(Start::Wait(Advice::new(reason, Remedy::ChooseCluster(None))));
     }
     // Its former self may have been counted as sealed.
     let least = if has_voter_at(best, urls) { Stage::Sealed } else { Stage::Forming };
@@ -238,19 +242,18 @@ fn invites(other: &MemberReport, urls: &[String]) -> bool {
 
 /// Returns why an empty member must not join the cluster of `other`. One that does not know its
 /// address may be a stranger at a reused one, so no other listed member may have a better claim.
-fn uninvited(other: &MemberReport, urls: &[String], others: &[Seen]) -> Option<String> {
+fn uninvited(other: &MemberReport, urls: &[String], others: &[Seen]) -> Option<Advice> {
     let may_be_home = |seen: &&Seen| match &seen.report {
         Some(it) => it.cluster != 0 && it.stage != Stage::Forming && !are_related(it, other),
         None => !other.members.iter().any(|peer| peer.is_at(&seen.peer.urls)),
     };
     let home = others.iter().find(may_be_home).filter(|_| !invites(other, urls))?;
-    Some(format!(
-        "cluster {} does not list this member, and {1} may belong to another cluster: start {1} if \
-         it is down, or run `etcdutl resize` with the new list to have that cluster admit this \
-         member",
+    let reason = format!(
+        "cluster {} does not list this member, and {} may belong to another cluster",
         ClusterId(other.cluster),
         home.peer.name
-    ))
+    );
+    Some(Advice::new(reason, Remedy::StartOrResize(home.peer.name.clone())))
 }
 
 fn has_voter_at(report: &MemberReport, urls: &[String]) -> bool {

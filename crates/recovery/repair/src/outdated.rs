@@ -14,7 +14,10 @@ use membership::Membership;
 use mutants::{Mutant, is_on};
 use serde::{Deserialize, Serialize};
 
-use crate::member_report::{Fault, MemberReport, Peer, State};
+use crate::{
+    fence::may_be_leftover,
+    member_report::{Fault, MemberReport, Peer, State},
+};
 
 /// The marker of an outdated member, relative to its data dir.
 pub const MARKER: &str = "member/oxetcd.outdated";
@@ -60,6 +63,23 @@ pub fn judge(
         State::Serving => Verdict::Outdated(evidence),
         _ => Verdict::Doubtful(Doubt { witness: other.own()?.clone(), evidence }),
     })
+}
+
+/// Returns whether a cluster of several voters has done without the recovery of the sole voter
+/// `own`, which would fence it.
+pub(crate) fn has_done_without(other: &MemberReport, own: &MemberReport) -> bool {
+    other.voters().count() > 1 && may_be_leftover(own, other)
+}
+
+/// Judges a sole voter that has not started Raft yet by the responses to a quorum query. It serves
+/// nobody, so it gives way to a larger cluster that serves and [`has_done_without`] it.
+pub(crate) fn judge_recovery(own: &MemberReport, others: &[MemberReport]) -> Option<Verdict> {
+    let other = others.iter().find(|it| it.state == State::Serving && has_done_without(it, own))?;
+    Some(Verdict::Outdated(format!(
+        "it comes from a recovery that cluster {} has done without, and {} serves that cluster",
+        ClusterId(other.cluster),
+        other.own()?.label()
+    )))
 }
 
 pub fn is_sole_voter(members: &Membership, own: MemberId) -> bool {

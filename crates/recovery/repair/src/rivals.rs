@@ -13,7 +13,8 @@ use api::ids::ClusterId;
 use mutants::{Mutant, is_on};
 
 use crate::{
-    founding::{Caller, Hold, Review, Seen, Service},
+    advice::{Advice, Remedy},
+    founding::{Hold, Review, Seen, Service},
     member_report::{MemberReport, Peer},
 };
 
@@ -105,24 +106,19 @@ pub(crate) fn judge(own: &MemberReport, others: &[Seen], callers: &[Seen]) -> Op
     waits
 }
 
-pub(crate) fn rivalry(own: &MemberReport, rival: &str) -> String {
-    let apart = match Caller::named(rival) {
-        Some(_) => "remove this member's address from that cluster and restart this member".into(),
-        None => format!("restart this member without {rival} in --initial-cluster"),
-    };
-    format!(
-        "this member has data of cluster {}, but {rival} belongs to an unrelated cluster; decide \
-         which one to keep, and start the members of the other on empty data dirs or volumes, or \
-         {apart}",
+pub(crate) fn rivalry(own: &MemberReport, rival: &str) -> Advice {
+    let reason = format!(
+        "this member has data of cluster {}, but {rival} belongs to an unrelated cluster",
         ClusterId(own.cluster)
-    )
+    );
+    Advice::new(reason, Remedy::ChooseCluster(Some(rival.to_owned())))
 }
 
 /// Returns why a member with [`Hold::Rival`] must still wait. A rival that is down may return.
 ///
-/// `others` are the listed members. They include a rival that is a [`Caller`] until the operator
+/// `others` are the listed members. They include a rival that is a caller until the operator
 /// restarts the member, because no list could release the member from it.
-pub fn held_by(own: &MemberReport, rival: &str, others: &[Seen]) -> Option<String> {
+pub fn held_by(own: &MemberReport, rival: &str, others: &[Seen]) -> Option<Advice> {
     let seen = others.iter().find(|seen| seen.peer.name == rival)?;
     let prevails = colleagues(own, others).any(|it| it.service == Service::Serving);
     let is_over = |other: &MemberReport| {

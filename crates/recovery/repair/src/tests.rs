@@ -2,6 +2,7 @@
 //! backends.
 
 mod forming;
+mod leftovers;
 mod meeting;
 mod rejoining;
 mod salvaging;

@@ -1,34 +1,28 @@
-//! A member's part in recovery, rejoining and self-healing (`docs/operate/self-healing.md`). The rules are in
-//! the `repair` crate.
+//! Drives a member's life cycle: how it starts, founds, joins, heals, rejoins and waits.
 //!
-//! Directories are replaced only before the member opens them, in [`prepare`]. A running member that needs a
-//! repair executes its program again in the same process, so no supervisor is needed.
+//! The state machine in `repair::life` decides, and [`driver`] carries out its actions. Directories
+//! are replaced only before the member opens them, in [`prepare`]. [`bootstrap`] then opens them. A
+//! running member that needs a repair executes its program again in the same process, so no
+//! supervisor is needed.
 
+mod advice;
 pub(crate) mod bootstrap;
 mod callers;
-mod fenced;
-mod gate;
+mod driver;
 mod lead;
-mod listed;
 mod local;
-mod monitor;
-mod outdated;
+mod notes;
 mod peers;
 pub(crate) mod record;
-mod replace;
 mod restart;
 mod routes;
 pub(crate) mod seed;
 mod standby;
-mod start;
 mod wanted;
 
 pub(crate) use callers::screen;
-pub(crate) use gate::Gate;
+pub(crate) use driver::{Life, before_raft, prepare};
 pub(crate) use lead::{check_promotion, keeps_data};
 pub(crate) use local::Local;
-pub(crate) use monitor::Monitor;
-pub(crate) use outdated::check_before_raft;
 pub(crate) use restart::has_restarted;
 pub(crate) use routes::{member_urls, route};
-pub(crate) use start::{introduce, prepare};

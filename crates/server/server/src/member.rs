@@ -1,4 +1,4 @@
-//! The life cycle of a member: it opens its data directory, serves its listeners, and shuts down.
+//! One run of a member: it opens its data directory, serves its listeners, and shuts down.
 
 use std::sync::Arc;
 
@@ -79,8 +79,7 @@ impl Member {
             "applied-index" = parts.recovered.applied.0,
             "starting etcd server"
         );
-        life_cycle::check_before_raft(settings, &client, &parts).await;
-        life_cycle::introduce(settings, &mut parts);
+        life_cycle::before_raft(settings, &client, &mut parts).await;
         record::write(settings);
         let options = options(settings, dial);
         let handle = running::handle(&options, &mut parts, client)?;
@@ -105,7 +104,7 @@ impl Member {
         let handle = self.handle.clone();
         startup_log::serving(&settings.config, &handle.status);
         let local = life_cycle::Local::new(settings);
-        let gate = life_cycle::Gate::new(&handle, &local);
+        let life = life_cycle::Life::new(&handle, &local);
         let reporter = crate::console::reporter(&handle, &settings.config);
         let mut peer_tasks = tokio::task::JoinSet::new();
         let server = PeerServer {
@@ -139,24 +138,21 @@ impl Member {
         tasks.spawn(auth::sweep(handle.status.clone()));
         tasks.spawn(systemd::run(handle.clone()));
         periodic::spawn(&handle, settings, &mut tasks);
-        let repairs = life_cycle::Monitor::new(&handle, &local);
-        tasks.spawn(repairs.clone().run());
+        tasks.spawn(life.clone().monitor());
         let publish = publish::run(
             handle.proposer.clone(),
             settings.config.name().clone(),
             settings.client_urls.clone(),
         );
-        let (monitor, proposer) = (repairs.clone(), handle.proposer.clone());
+        let proposer = handle.proposer.clone();
         let root = settings.root_password.clone();
         let prepare = async move {
-            // Old members that return together have a quorum among themselves.
-            monitor.stop_if_fenced().await;
             match root {
                 Some(root) => publish.await && root.enable_auth(&proposer).await,
                 None => publish.await,
             }
         };
-        handle.tasks().spawn(executor::guard_task(gate.clone().run(prepare)));
+        handle.tasks().spawn(executor::guard_task(life.clone().admit_clients(prepare)));
         let lowered = handle.tasks().spawn(export::follow(handle.clone()));
         tokio::select! {
             () = stop => {
@@ -166,8 +162,7 @@ impl Member {
             }
             panic = first_panic(&mut tasks) => std::panic::resume_unwind(panic),
             () = handle.progress().wait_removed() => {
-                repairs.removed();
-                gate.removed();
+                life.removed().await;
                 let error = "the member has been permanently removed from the cluster";
                 tracing::warn!(error, "server error");
                 tracing::warn!("data-dir used by this member must be removed");

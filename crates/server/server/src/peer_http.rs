@@ -3,8 +3,6 @@
 //!
 //! Texts and statuses match etcd's, because members that run other releases parse them.
 
-use std::time::Duration;
-
 use api::{
     error::Error,
     etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse},
@@ -15,7 +13,6 @@ use bytes::Bytes;
 use http::{
     Extensions, HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, header,
 };
-use http_body_util::{BodyExt, LengthLimitError, Limited};
 use http_stack::reply::{go_error, method_not_allowed, reply};
 use hyper::body::Incoming;
 use prost::Message;
@@ -37,17 +34,28 @@ use member_runtime::{
     },
 };
 
-use crate::{http::plain::peer_version_json, periodic::corruption};
+use crate::{
+    http::{
+        body::{ReadError, read},
+        plain::peer_version_json,
+    },
+    life_cycle::{self, Local},
+    peer_trust::Sender,
+    periodic::corruption,
+};
 
 const JSON: &str = "application/json";
 const PROTOBUF: &str = "application/protobuf";
 const PROMOTE: &str = "/members/promote/";
 const READS: [&str; 4] = ["/members", "/members/hashkv", "/downgrade/enabled", "/version"];
-/// The limit on request bodies, which contain only IDs and flags.
-const REQUEST_MAX: usize = 64 * 1024;
 
 /// Responds to a request that is not one of Raft's.
-pub(crate) async fn route(handle: &Handle, request: Request<Incoming>) -> Response<Body> {
+pub(crate) async fn route(
+    handle: &Handle,
+    local: &Local,
+    sender: &Sender,
+    request: Request<Incoming>,
+) -> Response<Body> {
     let path = request.uri().path();
     let is_read = READS.contains(&path) || path.starts_with(IN_SYNC);
     if is_read && request.method() != Method::GET {
@@ -66,7 +74,7 @@ pub(crate) async fn route(handle: &Handle, request: Request<Incoming>) -> Respon
         _ => match path.strip_prefix(PROMOTE) {
             Some(_) if request.method() != Method::POST => method_not_allowed("POST"),
             Some(id) => promote(handle, id, request.headers()).await,
-            None => go_error(StatusCode::NOT_FOUND, "404 page not found"),
+            None => life_cycle::route(handle, local, sender, request).await,
         },
     }
 }
@@ -262,20 +270,4 @@ async fn downgrade_enabled(handle: &Handle) -> Response<Body> {
         }
     };
     with_cluster(handle, response)
-}
-
-pub(crate) enum ReadError {
-    TooLarge,
-    Broken,
-}
-
-/// Reads a request body, with limits on its size and on the time.
-pub(crate) async fn read(request: Request<Incoming>) -> Result<Bytes, ReadError> {
-    const TIMEOUT: Duration = Duration::from_secs(10);
-    let body = Limited::new(request.into_body(), REQUEST_MAX).collect();
-    match tokio::time::timeout(TIMEOUT, body).await {
-        Ok(Ok(collected)) => Ok(collected.to_bytes()),
-        Ok(Err(error)) if error.is::<LengthLimitError>() => Err(ReadError::TooLarge),
-        Ok(Err(_)) | Err(_) => Err(ReadError::Broken),
-    }
 }

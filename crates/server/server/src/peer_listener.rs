@@ -125,7 +125,7 @@ async fn route(server: &PeerServer, sender: &Sender, request: Request<Incoming>)
             let is_member = sender.is_at(&life_cycle::member_urls(handle));
             Box::pin(reporter.respond(is_member, request)).await.map(boxed)
         }
-        _ => life_cycle::route(handle, local, sender, request).await.map(boxed),
+        _ => crate::peer_http::route(handle, local, sender, request).await.map(boxed),
     }
 }
 

@@ -66,6 +66,7 @@ checks! {
     WritesKept = "auto-membership: acknowledged writes are safe";
     Scaling = "auto-membership: scaling preserves quorum";
     Converges = "auto-membership: all listed members come to serve";
+    Advice = "auto-membership: following the advice ends in a serving cluster";
     WalRetained = "backup: WAL retained until uploaded";
     Restorable = "backup: healthy means restorable";
     LastCopy = "backup: the last good copy is kept";

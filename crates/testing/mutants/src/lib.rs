@@ -276,6 +276,10 @@ mutants! {
         "a serving cluster stops for any unrelated one that serves, even a single member";
     OldCopyServes = "old-copy-serves", "oxetcd", "repair::outdated", OneHistory, Rare,
         "a member on a copy of its volume from when it was alone serves beside its cluster";
+    LeftoverFences = "leftover-fences", "oxetcd", "repair::fence", QuorumServes, Rare,
+        "a member that is left over from an earlier recovery fences a serving cluster";
+    AdviceCircles = "advice-circles", "oxetcd", "repair::life", Advice, Rare,
+        "an outdated member advises a recovery, which is refused because its cluster has a quorum";
 }
 
 #[cfg(feature = "switch")]

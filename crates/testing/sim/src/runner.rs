@@ -45,6 +45,7 @@ impl Part {
             | Check::OneHistory
             | Check::WritesKept
             | Check::Scaling
+            | Check::Advice
             | Check::Converges => Part::AutoMembership,
             _ => Part::Cluster,
         }

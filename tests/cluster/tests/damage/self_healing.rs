@@ -146,6 +146,27 @@ fn of_two_recovered_clusters_the_later_one_stops_and_can_overrule_the_other() ->
 }
 
 #[test]
+fn the_lone_survivor_of_an_earlier_recovery_stops_no_larger_cluster() -> Result<()> {
+    Cluster::with(healing()?, async |cluster| {
+        spread(cluster, "key", VALUE).await?;
+        for slot in 0..3 {
+            cluster.member(slot).terminate().await?;
+        }
+        for slot in [0, 1] {
+            expect(etcdutl(cluster, "recover --yes", &[slot], "")?, true, &["Recovered"])?;
+        }
+        cluster.restart(1).await?;
+        cluster.member(2).wipe()?;
+        cluster.member(2).start()?;
+        wait_for_voters(cluster, 1, 2).await?;
+        cluster.member(0).start()?;
+        exits(cluster, 0, &["is outdated", "has done without"]).await?;
+        cluster.put_patiently(1, "after", "the return").await?;
+        has(cluster, 2, "after", "the return").await
+    })
+}
+
+#[test]
 fn a_fence_request_that_no_known_peer_confirms_is_ignored() -> Result<()> {
     Cluster::with(healing()?, async |cluster| {
         spread(cluster, "key", VALUE).await?;

@@ -69,7 +69,7 @@ fn any_doubt_about_a_listed_member_prevents_founding() {
     ] {
         let others = [empty(2), third];
         let decided = start(1, &others, &[2, 3]);
-        assert!(matches!(&decided, Start::Wait(why) if why.contains("m3")), "{decided:?}");
+        assert!(matches!(&decided, Start::Wait(why) if why.reason.contains("m3")), "{decided:?}");
     }
 }
 
@@ -156,7 +156,7 @@ fn a_removed_member_joins_only_its_own_cluster() {
 #[test]
 fn an_unlisted_caller_prevents_founding() {
     let called = |id| called_by(&confirmation(1, 1), &[Caller { cluster: 7, urls: peer(id).urls }]);
-    assert!(called(4).is_some_and(|why| why.contains("calls it from http://m4:1")));
+    assert!(called(4).is_some_and(|why| why.reason.contains("calls it from http://m4:1")));
     assert_eq!(called(2), None, "a listed member has since confirmed that it is empty");
 }
 

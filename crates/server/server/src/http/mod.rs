@@ -2,6 +2,7 @@
 //! HTTP by the content type (`docs/internals/spec/http.md`, section 1).
 
 pub(crate) mod access;
+pub(crate) mod body;
 mod clean;
 pub(crate) mod connection;
 mod debug;

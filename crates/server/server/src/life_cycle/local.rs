@@ -1,49 +1,26 @@
 //! The information about a member and its peers that is available locally.
 
-use std::sync::Arc;
+use std::{ops::Deref, sync::Arc};
 
-use datadir::{DataDir, Note};
+use datadir::DataDir;
 use membership::InitialCluster;
 use parking_lot::Mutex;
 use repair::{
-    fence::former_urls,
     founding::{Service, Stage},
+    life::Flags,
     member_report::{MemberReport, Peer},
-    record::Recovery,
 };
-use serde::{Deserialize, Serialize};
 
-use super::{callers::Callers, wanted::Wanted};
+use super::{callers::Callers, has_restarted, notes::Origin, seed, wanted::Wanted};
 use crate::{peer_trust::Trust, settings::Settings};
 
-/// The recoveries that led to the cluster that a member is joining. Its backend has them only after the
-/// first snapshot, and until then it must still recognize a cluster that fences its own.
-#[derive(Serialize, Deserialize)]
-pub(super) struct Origin(pub(super) Vec<Recovery>);
-
-impl Note for Origin {
-    const PATH: &str = "member/oxetcd.origin";
-}
-
-/// The member's directories and flags.
+/// The member's flags, with its directories and the state that its tasks share.
 #[derive(Clone)]
 pub(crate) struct Local {
+    flags: Arc<Flags>,
     pub(super) dir: DataDir,
-    /// `--self-heal`.
-    pub(super) heals: bool,
-    /// `--initial-advertise-peer-urls`.
-    pub(super) urls: Vec<String>,
-    /// `--auto-membership`.
-    pub(super) auto: bool,
-    /// `--force-new-cluster`.
-    pub(super) is_forced: bool,
-    /// `--restore-from`, redacted.
-    pub(super) restore_from: String,
-    /// The value that the cluster was restored from, even if the flag is no longer set.
+    /// The value of `--restore-from` that the cluster was restored from, even if it is now unset.
     pub(super) restored_from: String,
-    pub(super) name: String,
-    /// The members in `--initial-cluster`, ordered by name.
-    pub(super) list: Vec<Peer>,
     /// The list of the last `etcdutl resize`.
     pub(super) wanted: Arc<tokio::sync::Mutex<Wanted>>,
     /// How far the running member's gate has come.
@@ -53,36 +30,49 @@ pub(crate) struct Local {
     pub(crate) trust: Trust,
 }
 
+impl Deref for Local {
+    type Target = Flags;
+
+    fn deref(&self) -> &Flags {
+        &self.flags
+    }
+}
+
+fn flags(settings: &Settings) -> Flags {
+    let config = &settings.config;
+    let initial = InitialCluster::parse(config.initial_cluster()).ok();
+    let initial = initial.and_then(|it| it.members(config.initial_cluster_token()).ok());
+    let founds = initial.as_ref().filter(|_| config.is_new_cluster());
+    let founds = founds.map(|members| membership::cluster_id(members.iter().map(|it| it.id)).0);
+    let listed = initial.iter().flatten();
+    let mut list: Vec<Peer> = listed.map(|it| Peer { id: 0, ..Peer::from(it) }).collect();
+    list.sort_by(|one, other| one.name.cmp(&other.name));
+    Flags {
+        name: config.name().clone(),
+        urls: settings.peer_urls.clone(),
+        list,
+        founds,
+        heals: config.heals(),
+        auto: config.auto_membership(),
+        is_forced: config.force_new_cluster(),
+        restore_from: logging::redact::value("restore-from", config.restore_from()),
+        has_restarted: has_restarted(),
+    }
+}
+
 impl Local {
     pub(crate) fn new(settings: &Settings) -> Local {
-        let initial = InitialCluster::parse(settings.config.initial_cluster()).ok();
-        let initial = initial.and_then(|initial| initial.members("").ok()).unwrap_or_default();
-        let mut list: Vec<Peer> =
-            initial.iter().map(|it| Peer { id: 0, ..Peer::from(it) }).collect();
-        list.sort_by(|one, other| one.name.cmp(&other.name));
-        let wanted = match settings.config.auto_membership() {
-            true => Wanted::load(&settings.dir(), &list),
-            false => Wanted::None,
-        };
+        let (flags, dir) = (flags(settings), settings.dir());
+        let wanted = if flags.auto { Wanted::load(&dir, &flags.list) } else { Wanted::None };
         Local {
-            dir: settings.dir(),
-            heals: settings.config.heals(),
-            urls: settings.peer_urls.clone(),
-            auto: settings.config.auto_membership(),
-            is_forced: settings.config.force_new_cluster(),
-            restore_from: logging::redact::value("restore-from", settings.config.restore_from()),
-            restored_from: crate::life_cycle::seed::recorded(&settings.dir()),
-            name: settings.config.name().clone(),
-            list,
+            flags: Arc::new(flags),
+            restored_from: seed::recorded(&dir),
+            dir,
             wanted: Arc::new(tokio::sync::Mutex::new(wanted)),
             standing: Arc::default(),
             callers: Callers::new(),
             trust: Trust::new(&settings.config),
         }
-    }
-
-    pub(super) fn other_listed(&self) -> Vec<Peer> {
-        self.list.iter().filter(|peer| peer.name != self.name).cloned().collect()
     }
 
     /// Adds the recoveries to the report of a member that has not received its first snapshot.
@@ -95,21 +85,12 @@ impl Local {
         }
     }
 
-    /// Returns the peer URLs of this member and those of all others, from every source that is still readable.
+    /// Returns the peer URLs of this member, and those of all others.
     pub(super) fn addresses(
         &self,
         own: &MemberReport,
         more: &[String],
     ) -> (Vec<String>, Vec<String>) {
-        let known = [self.dir.roster(), own.members.clone()].concat();
-        let listed = known.iter().find(|peer| peer.id == own.member);
-        let urls = listed.map_or(&self.urls, |peer| &peer.urls).clone();
-        let mut others: Vec<String> = known.into_iter().flat_map(|peer| peer.urls).collect();
-        let initial = self.list.iter().flat_map(|peer| &peer.urls);
-        others.extend(former_urls(&own.recoveries).chain(initial).chain(more).cloned());
-        others.retain(|url| !urls.contains(url) && !self.urls.contains(url));
-        others.sort_unstable();
-        others.dedup();
-        (urls, others)
+        self.flags.addresses(&self.dir.roster(), own, more)
     }
 }

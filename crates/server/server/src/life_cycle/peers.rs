@@ -8,10 +8,15 @@ use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use member_runtime::peers::client::{PeerClient, PeerRequest, PeerResponse};
 use rafthttp::headers;
 use repair::{
-    healing::{Decision, Request},
-    member_report::{self, MemberReport},
+    admission::{JOIN_PATH, PROMOTE_PATH, RETURN_PATH, Route},
+    founding::Seen,
+    healing::Request,
+    life::LeaderResponse,
+    member_report::{self, MemberReport, Peer},
 };
 use serde::Serialize;
+
+pub(super) use repair::life::Reply;
 
 /// The path on the peer port that takes a corrupt member's [`Request`].
 pub(super) const HEAL_PATH: &str = "/oxetcd/heal";
@@ -23,23 +28,6 @@ pub(super) const FENCE_PATH: &str = "/oxetcd/fence";
 pub(super) const REPORT_LIMIT: Duration = Duration::from_secs(1);
 /// The time for a leader to query all members and commit a change.
 const STEP_LIMIT: Duration = Duration::from_secs(10);
-
-/// The result of asking a member for its report.
-pub(super) enum Reply {
-    Report(Box<MemberReport>),
-    /// It runs etcd, or an earlier release.
-    Unsupported,
-    Silent,
-}
-
-impl Reply {
-    pub(super) fn into_report(self) -> Option<MemberReport> {
-        match self {
-            Reply::Report(report) => Some(*report),
-            Reply::Unsupported | Reply::Silent => None,
-        }
-    }
-}
 
 async fn send(client: &PeerClient, request: PeerRequest<'_>) -> Option<PeerResponse> {
     client
@@ -56,6 +44,15 @@ fn post<'a>(
 ) -> PeerRequest<'a> {
     let body = serde_json::to_vec(value).expect("numbers and strings are valid JSON").into();
     PeerRequest { body, ..PeerRequest::new(Method::POST, url, path, limit) }
+}
+
+/// Returns the reports of those members at these URLs that send one.
+pub(super) async fn reports(
+    client: &PeerClient,
+    urls: &[String],
+    quorum: Option<Duration>,
+) -> Vec<MemberReport> {
+    ask(client, urls, quorum).await.into_iter().filter_map(Reply::into_report).collect()
 }
 
 /// Asks all of these URLs at once. With `quorum`, each member has that long to find out whether it has quorum.
@@ -83,20 +80,39 @@ pub(super) async fn ask(
     join_all(pending).await.into_iter().map(read).collect()
 }
 
-/// Returns the reports of those members at these URLs that send one.
-pub(super) async fn reports(
-    client: &PeerClient,
-    urls: &[String],
-    quorum: Option<Duration>,
-) -> Vec<MemberReport> {
-    ask(client, urls, quorum).await.into_iter().filter_map(Reply::into_report).collect()
+/// Asks these members at once. Also returns the error of each one that has sent no report.
+pub(super) async fn survey(client: &PeerClient, peers: Vec<Peer>) -> (Vec<Seen>, Vec<String>) {
+    let pending: Vec<_> = peers.iter().map(|peer| ask_member(client, peer)).collect();
+    let replies = join_all(pending).await;
+    let errors = replies.iter().filter_map(|reply| reply.as_ref().err().cloned()).collect();
+    let seen = peers.into_iter().zip(replies).map(|(peer, it)| Seen { peer, report: it.ok() });
+    (seen.collect(), errors)
+}
+
+async fn ask_member(client: &PeerClient, peer: &Peer) -> Result<MemberReport, String> {
+    let mut failure = String::new();
+    for url in &peer.urls {
+        let request = PeerRequest {
+            response_bytes_max: member_report::RESPONSE_BYTES_MAX,
+            ..PeerRequest::new(Method::GET, url, member_report::PATH, REPORT_LIMIT)
+        };
+        failure = match client.send(request).await {
+            Ok(response) if response.status != StatusCode::OK => response.status.to_string(),
+            Ok(response) => match serde_json::from_slice(&response.body) {
+                Ok(report) => return Ok(report),
+                Err(error) => error.to_string(),
+            },
+            Err(error) => error.to_string(),
+        };
+    }
+    Err(format!("{}: {failure}", peer.name))
 }
 
 /// Returns the cluster of the etcd member at `url`, if that cluster was recovered from `own`.
 ///
 /// A recovery lists the old cluster's ID among the removed members, and etcd responds with 410 to a removed
 /// member that opens a stream. A different cluster ID alone proves nothing, because addresses are reused.
-pub(super) async fn etcd_successor(
+pub(super) async fn recovered_etcd(
     client: &PeerClient,
     url: &str,
     own: ClusterId,
@@ -124,28 +140,20 @@ pub(super) async fn fence(client: &PeerClient, url: &str, own: &MemberReport) {
     send(client, post(url, FENCE_PATH, own, REPORT_LIMIT)).await;
 }
 
-/// The result of a request that only a leader can decide.
-pub(super) enum LeaderResponse {
-    Leader(Decision),
-    /// No leader has responded. `is_removed` is set if another member knows that this one was
-    /// removed.
-    NoLeader {
-        is_removed: bool,
-    },
-}
-
-/// The reason that is reported for [`LeaderResponse::NoLeader`].
-pub(super) const NO_LEADER: &str = "no leader that runs with --self-heal has responded";
-/// The same for the requests of `repair::admission`.
-pub(super) const NO_AUTO_LEADER: &str = "no leader that runs with --auto-membership has responded";
-
 /// Sends a request to all of these URLs, and returns the leader's decision.
 pub(super) async fn request(
     client: &PeerClient,
     urls: &[String],
-    path: &str,
+    route: Route,
     request: &Request,
 ) -> LeaderResponse {
+    let path = match route {
+        Route::Heal => HEAL_PATH,
+        Route::Rejoin => REJOIN_PATH,
+        Route::Join => JOIN_PATH,
+        Route::Return => RETURN_PATH,
+        Route::Promote => PROMOTE_PATH,
+    };
     let mut pending = FuturesUnordered::new();
     for url in urls {
         pending.push(send(client, post(url, path, request, STEP_LIMIT)));

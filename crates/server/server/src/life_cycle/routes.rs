@@ -19,12 +19,13 @@ use tokio::time::timeout;
 use tonic::body::Body;
 
 use super::{
-    fenced, lead,
+    driver::Driver,
+    lead,
     local::Local,
     peers::{self, FENCE_PATH, HEAL_PATH, REJOIN_PATH},
 };
 use crate::{
-    peer_http,
+    http::body,
     peer_trust::{self, Sender},
 };
 
@@ -33,7 +34,7 @@ pub(crate) fn member_urls(handle: &Handle) -> Vec<String> {
     handle.shared().membership().members().flat_map(|member| member.peer_urls.clone()).collect()
 }
 
-/// Responds to a request that is not one of Raft's.
+/// Responds to a request that is neither one of Raft's nor one of etcd's.
 pub(crate) async fn route(
     handle: &Handle,
     local: &Local,
@@ -60,7 +61,7 @@ pub(crate) async fn route(
         (resize::PATH, &Method::POST) if local.auto => {
             accept_list(handle, local, sender, request).await
         }
-        _ => return peer_http::route(handle, request).await,
+        _ => return go_error(StatusCode::NOT_FOUND, "404 page not found"),
     };
     response.unwrap_or_else(|failure| go_error(StatusCode::SERVICE_UNAVAILABLE, failure.message()))
 }
@@ -84,7 +85,7 @@ pub(super) async fn report(handle: &Handle, local: &Local) -> Result<MemberRepor
         restored_from: local.restored_from.clone(),
         ..MemberReport::default()
     };
-    (own.stage, own.service) = super::gate::standing(handle, local);
+    (own.stage, own.service) = super::driver::standing(handle, local);
     own.has_served = local.auto && handle.progress().is_ready();
     // A leader holds the lock during a membership change, and an applicant simply asks again.
     if let Ok(wanted) = local.wanted.try_lock()
@@ -143,7 +144,7 @@ async fn accept_fence(
         let (_, mut urls) = local.addresses(&own, &[]);
         urls.retain(|url| claimed.peer_urls.contains(url));
         let replies = peers::ask(&handle.peers, &urls, None).await;
-        fenced::find(&handle.peers, &own, &urls, &replies).await
+        repair::life::find_winner(&Driver::running(handle, local), &own, &urls, &replies).await
     };
     let Some(mark) = mark else { return Ok(json(StatusCode::OK, &false)) };
     let dir = local.dir.clone();
@@ -158,7 +159,7 @@ async fn admit(
     route: Route,
     request: http::Request<Incoming>,
 ) -> Result<Response<Body>, Failure> {
-    let body = peer_http::read(request).await.unwrap_or_default();
+    let body = body::read(request).await.unwrap_or_default();
     let Ok(request) = serde_json::from_slice::<Request>(&body) else {
         return Ok(go_error(StatusCode::BAD_REQUEST, "error unmarshalling request"));
     };
@@ -197,7 +198,7 @@ async fn accept_list(
     if !sender.may_be_at(&member_urls(handle)) {
         return Ok(peer_trust::refusal());
     }
-    let body = peer_http::read(request).await.unwrap_or_default();
+    let body = body::read(request).await.unwrap_or_default();
     let Ok(request) = serde_json::from_slice::<resize::Request>(&body) else {
         return Ok(go_error(StatusCode::BAD_REQUEST, "error unmarshalling request"));
     };

@@ -6,6 +6,7 @@ pub(super) mod automatic;
 mod autopilot;
 mod backup;
 mod clients;
+mod driver;
 mod faults;
 mod healing;
 mod leader_view;
@@ -21,6 +22,7 @@ mod retries;
 pub(super) mod run;
 #[cfg(test)]
 mod scenarios;
+mod server;
 pub(super) mod single_fault;
 mod steps;
 mod stragglers;
@@ -195,6 +197,8 @@ pub(crate) struct World {
     sequence: u64,
     events: BTreeMap<(u64, u64), Event>,
     slots: BTreeMap<u64, Slot>,
+    /// The servers of the corrupt members that heal.
+    corrupt: BTreeMap<u64, server::Server>,
     /// Cut links, sender first.
     cut: BTreeSet<(u64, u64)>,
     clients: Vec<Client>,

@@ -3,21 +3,25 @@
 //!
 //! Copies of a run's disks are put into hosts, some of which are down or return empty. Operators
 //! run recoveries without coordination while the network splits, hosts lose power and clients
-//! write. Hosts decide by the rules of the `repair` crate, in the order in which the server applies
-//! them. Time passes in rounds of one Raft tick.
+//! write. Each host runs the server's state machine with `--self-heal`. Time passes in rounds of
+//! one Raft tick.
 //!
 //! **Invariants**
-//! - Two clusters that reach each other never both keep accepting writes.
+//! - Two clusters that reach each other never both keep accepting writes, unless only a
+//!   minority of a possible leftover is within reach.
 //! - A host discards its data only if the cluster that it joins has all of its acknowledged writes.
 //! - A recovered cluster has no voter that has never had its data.
 //! - After the faults, one cluster remains, and every host is its member or has refused to rejoin.
 
-mod host;
-mod rules;
+mod site;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ::repair::{member_report::MemberReport, plan};
+use ::repair::{
+    fence,
+    member_report::{MemberReport, Peer},
+    plan::{self, PlanOptions},
+};
 use api::{
     etcdserverpb::{InternalRaftRequest, PutRequest, RequestHeader},
     ids::MemberId,
@@ -28,8 +32,12 @@ use prost::Message;
 use raft_node::Input;
 use rand::{Rng, rngs::StdRng};
 
-use self::host::{Host, Process};
-use super::World;
+use self::site::Host;
+use super::{
+    World,
+    driver::{self, Site},
+    server::{Server, Volume},
+};
 use crate::{
     cluster::{
         CLUSTER,
@@ -39,14 +47,16 @@ use crate::{
     verdict::{Check, Failure, fail},
 };
 
+const ROUND_MS: u64 = 100;
 /// The rounds in which faults occur and operators act.
 const FAULTY_ROUNDS: u64 = 80;
 /// The round by which everything must have settled.
 const ROUNDS_MAX: u64 = 500;
 /// The rounds between two checks of a host's monitor.
 const MONITOR_ROUNDS: u64 = 10;
-/// The rounds for which members of two clusters may be in contact.
-const CONTACT_ROUNDS_MAX: u64 = 2 * MONITOR_ROUNDS;
+/// The rounds for which members of two clusters may be in contact. The winner may need one
+/// check to find the loser, and the loser another to find its marker.
+const CONTACT_ROUNDS_MAX: u64 = 3 * MONITOR_ROUNDS;
 /// The number of times that messages are exchanged in one round.
 const HOPS: usize = 3;
 
@@ -89,11 +99,23 @@ impl World {
                 && current.iter().any(|peer| Some(peer) == one.own())
         });
         let hosts = left.into_iter().map(|(report, disk)| {
-            let mut host = Host::new(self.slots[&report.member].identity.clone(), report, disk);
+            let identity = self.slots[&report.member].identity.clone();
+            let name = format!("m{}", report.member);
+            let peer = Peer { name, ..report.own().expect("it is a member").clone() };
+            let volume = Volume {
+                cluster: report.cluster,
+                member: report.member,
+                founders: identity.founders.clone(),
+                disk: Some(disk),
+                roster: report.members,
+                ..Volume::default()
+            };
+            let server = Server { volume: Some(volume), ..Server::default() };
+            let mut host = Host { peer, identity, server, side: 0, down_until: 0, starts: 0 };
             if rng.random_bool(0.5) {
                 host.down_until = rng.random_range(20..FAULTY_ROUNDS);
                 if rng.random_bool(0.3) {
-                    host.wipe();
+                    host.server.volume = None;
                 }
             }
             host
@@ -134,7 +156,6 @@ impl Aftermath {
             for host in 0..self.hosts.len() {
                 if self.hosts[host].down_until <= round {
                     self.act(host)?;
-                    self.feed(host, Input::Tick)?;
                 }
             }
             for _ in 0..HOPS {
@@ -161,9 +182,9 @@ impl Aftermath {
                 continue;
             }
             if is_playbook || self.rng.random_bool(0.005) {
-                self.run_recover(host)?;
+                self.run_recover(host);
             } else if self.rng.random_bool(0.01) {
-                self.hosts[host].lose_power(self.rng.random());
+                self.hosts[host].server.stop(Some(self.rng.random()));
                 self.hosts[host].down_until = self.round + self.rng.random_range(1..10);
             }
         }
@@ -175,29 +196,56 @@ impl Aftermath {
         from.side == to.side && from.down_until.max(to.down_until) <= self.round
     }
 
-    fn propose(&mut self, host: usize, request: InternalRaftRequest) -> Result<(), Failure> {
-        self.requests += 1;
-        let header = Some(RequestHeader { id: self.requests, ..RequestHeader::default() });
-        let data = InternalRaftRequest { header, ..request }.encode_to_vec().into();
-        self.feed(host, Input::Propose { ticket: self.requests, data })
+    /// An operator runs `etcdutl recover` on a host. Some insist on that host, and their clocks
+    /// differ.
+    fn run_recover(&mut self, host: usize) {
+        if self.server(host).live().is_none() {
+            return;
+        }
+        let own = self.report(host);
+        let others = self.reachable(host).into_iter().filter(|other| *other != host);
+        let mut found: Vec<MemberReport> = others.map(|other| self.report(other)).collect();
+        // Two commands that run at once may each miss the other's member while it restarts.
+        found.retain(|other| other.cluster == own.cluster && self.rng.random_bool(0.7));
+        found.push(own.clone());
+        let from = self.rng.random_bool(0.3).then_some(own.member);
+        let now_ms = self.now_ms() + self.rng.random_range(0..2_000);
+        let wishes = PlanOptions { from, now_ms, ..PlanOptions::default() };
+        if let Ok(plan) = plan::plan(&found, wishes, self.rng.random())
+            && plan.order.survivor.id == own.member
+        {
+            self.hosts[host].server.order_recovery(plan.order, self.round * ROUND_MS);
+        }
+    }
+
+    /// Lets one round pass for a host.
+    fn act(&mut self, host: usize) -> Result<(), Failure> {
+        if !self.server(host).is_up() && self.hosts[host].starts <= self.round {
+            self.boot(host);
+        }
+        let chance = if self.round < FAULTY_ROUNDS { 0.03 } else { 0.3 };
+        if self.server(host).leads() && self.rng.random_bool(chance) {
+            self.write(host)?;
+        }
+        driver::act(self, host)?;
+        self.feed(host, Input::Tick)
     }
 
     fn write(&mut self, host: usize) -> Result<(), Failure> {
-        let put = Some(PutRequest { key: "aftermath".into(), ..PutRequest::default() });
-        self.propose(host, InternalRaftRequest { put, ..InternalRaftRequest::default() })
-    }
-
-    /// Gives a running member an input, and lets it do all the work that follows.
-    fn feed(&mut self, host: usize, input: Input) -> Result<(), Failure> {
-        let now_ms = self.round * 100;
-        let Process::Running(live) = &mut self.hosts[host].process else { return Ok(()) };
-        live.handle(input, now_ms)?;
-        self.drain(host)
+        let ticket = self.id();
+        let request = InternalRaftRequest {
+            header: Some(RequestHeader { id: ticket, ..RequestHeader::default() }),
+            put: Some(PutRequest { key: "aftermath".into(), ..PutRequest::default() }),
+            ..InternalRaftRequest::default()
+        };
+        self.feed(host, Input::Propose { ticket, data: request.encode_to_vec().into() })
     }
 
     fn drain(&mut self, host: usize) -> Result<(), Failure> {
-        let (cluster, member) = self.hosts[host].ids();
-        for output in self.hosts[host].work(self.round * 100)? {
+        let (cluster, member) = self.server(host).ids();
+        let Some(live) = &mut self.hosts[host].server.process.live else { return Ok(()) };
+        for output in live.work(self.round * ROUND_MS)? {
+            self.hosts[host].server.notice(&output);
             match output {
                 Output::Send(packets) => {
                     self.packets.extend(packets.into_iter().map(|packet| (host, cluster, packet)))
@@ -233,18 +281,17 @@ impl Aftermath {
     fn deliver(&mut self) -> Result<(), Failure> {
         for (from, cluster, packet) in std::mem::take(&mut self.packets) {
             let (member, is_snapshot) = (packet.message.to, packet.database.is_some());
-            let to = self
-                .hosts
-                .iter()
-                .position(|host| host.live().is_some() && host.ids() == (cluster, member));
+            let to = self.hosts.iter().position(|host| {
+                host.server.live().is_some() && host.server.ids() == (cluster, member)
+            });
             let to = to.filter(|to| self.reaches(from, *to));
             if let Some(to) = to
-                && let Process::Running(live) = &mut self.hosts[to].process
+                && let Some(live) = &mut self.hosts[to].server.process.live
             {
-                live.receive(packet, self.round * 100)?;
+                live.receive(packet, self.round * ROUND_MS)?;
                 self.drain(to)?;
             }
-            if is_snapshot && self.hosts[from].ids().0 == cluster {
+            if is_snapshot && self.server(from).ids().0 == cluster {
                 self.feed(
                     from,
                     Input::SnapshotStatus { to: MemberId(member), delivered: to.is_some() },
@@ -258,11 +305,22 @@ impl Aftermath {
         for one in 0..self.hosts.len() {
             for other in 0..one {
                 let [a, b] = [one, other]
-                    .map(|host| self.hosts[host].live().map(|_| self.hosts[host].ids().0));
+                    .map(|host| self.server(host).live().map(|_| self.server(host).ids().0));
                 let (Some(a), Some(b), true) = (a, b, a != b && self.reaches(one, other)) else {
                     self.contacts.remove(&(one, other));
                     continue;
                 };
+                let (ours, theirs) = (self.report(one), self.report(other));
+                let is_idle = |at, winner, loser| {
+                    fence::may_be_leftover(winner, loser) && !driver::has_quorum(self, at)
+                };
+                if is_idle(one, &ours, &theirs) || is_idle(other, &theirs, &ours) {
+                    self.contacts.remove(&(one, other));
+                    continue;
+                }
+                if fence::are_twins(&ours, &theirs) && !self.contacts.contains_key(&(one, other)) {
+                    self.counts.push("twins meet");
+                }
                 let limit =
                     *self.contacts.entry((one, other)).or_insert(self.round) + CONTACT_ROUNDS_MAX;
                 if [a, b]
@@ -282,11 +340,11 @@ impl Aftermath {
     }
 
     fn check_voters(&self) -> Result<(), Failure> {
-        for host in self.hosts.iter().filter(|host| host.ids().0 != CLUSTER.0) {
-            let Some(live) = host.live() else { continue };
+        for host in self.hosts.iter().filter(|host| host.server.ids().0 != CLUSTER.0) {
+            let Some(live) = host.server.live() else { continue };
             let voters = live.shared().membership().conf_state().voters;
             if let Some(voter) =
-                voters.iter().find(|id| !self.had_data.contains(&(host.ids().0, **id)))
+                voters.iter().find(|id| !self.had_data.contains(&(host.server.ids().0, **id)))
             {
                 return fail(
                     Check::RejoinQuorum,
@@ -305,11 +363,13 @@ impl Aftermath {
         if hosts().any(|host| host.down_until > self.round || host.is_busy()) {
             return Some("a host is still starting or recovering".to_owned());
         }
-        let running: BTreeSet<u64> =
-            hosts().filter(|host| host.live().is_some()).map(|host| host.ids().0).collect();
+        let running: BTreeSet<u64> = hosts()
+            .filter(|host| host.server.live().is_some())
+            .map(|host| host.server.ids().0)
+            .collect();
         let cluster = match running.into_iter().collect::<Vec<_>>()[..] {
             [] | [_] if self.logs.len() == 1 => return None,
-            [cluster] if cluster != CLUSTER.0 => cluster,
+            [cluster] if cluster != CLUSTER.0 || hosts().any(Host::is_outdated) => cluster,
             ref running => {
                 return Some(format!("these clusters run after a recovery: {running:x?}"));
             }
@@ -317,11 +377,13 @@ impl Aftermath {
         if self.last_commit.get(&cluster).is_none_or(|at| *at < FAULTY_ROUNDS) {
             return Some(format!("cluster {cluster:x} accepts no writes"));
         }
-        let leader = hosts().find(|host| host.live().is_some_and(|live| live.leads()));
-        let Some(leader) = leader.map(Host::report) else {
+        let leader = hosts().find(|host| host.server.live().is_some_and(|live| live.leads()));
+        let Some(leader) = leader.map(|host| host.server.report()) else {
             return Some("there is no leader".to_owned());
         };
-        let refuses = |urls: &[String]| hosts().all(|host| host.urls != urls || host.has_refused);
+        let refuses = |urls: &[String]| {
+            hosts().all(|host| host.peer.urls != urls || host.server.refusal.is_some())
+        };
         // The others wait for a learner whose host has refused, until the operator removes it.
         let is_blocked = leader.members.iter().any(|peer| peer.is_learner && refuses(&peer.urls));
         let waiting = leader

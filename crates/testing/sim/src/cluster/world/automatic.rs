@@ -2,8 +2,8 @@
 //!
 //! An operator scales it, reinstalls it with other sizes on the volumes that remain, and runs
 //! recoveries, while volumes are lost, pods crash, the network splits and reports arrive late. The
-//! operator also makes the mistakes in `careless`. Pods decide by the rules of the `repair` crate,
-//! in the order in which the server applies them. Time passes in rounds of one Raft tick.
+//! operator also makes the mistakes in `careless`. Each pod runs the server's state machine. Time
+//! passes in rounds of one Raft tick.
 
 mod careless;
 mod checks;
@@ -11,12 +11,11 @@ mod leader;
 mod list;
 mod operator;
 mod pod;
-mod rules;
-mod strangers;
+mod site;
+mod visits;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use ::repair::founding::{self, Service};
 use api::{
     etcdserverpb::{InternalRaftRequest, RequestHeader},
     ids::MemberId,
@@ -27,20 +26,15 @@ use raft_node::Input;
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 
 use self::{
-    careless::OldCopy,
-    checks::Cluster,
-    leader::Call,
-    list::List,
-    operator::Resize,
-    pod::{Copied, Pod, Task},
+    careless::OldCopy, checks::Cluster, leader::Call, list::List, operator::Resize, pod::Pod,
 };
-use super::Report;
+use super::{Report, server::Copied};
 use crate::{
     cluster::{
         Tuning,
         member::{Live, Output, Packet},
     },
-    verdict::{Check, Failure, fail},
+    verdict::{Check, Failure},
 };
 
 const PODS: usize = 5;
@@ -72,8 +66,6 @@ struct Installation {
     packets: Vec<(usize, u64, Packet)>,
     calls: Vec<Call>,
     resize: Option<Resize>,
-    /// The members whose removal `etcdutl resize` has asked for.
-    dismissed: BTreeSet<u64>,
     clusters: BTreeMap<u64, Cluster>,
     /// The rounds since the last fault for which two clusters that know of each other have served.
     rival_rounds: u64,
@@ -100,7 +92,6 @@ pub fn run(seed: u64) -> Result<Report, Failure> {
         packets: Vec::new(),
         calls: Vec::new(),
         resize: None,
-        dismissed: BTreeSet::new(),
         clusters: BTreeMap::new(),
         rival_rounds: 0,
         last_id: 0,
@@ -108,17 +99,18 @@ pub fn run(seed: u64) -> Result<Report, Failure> {
         report: Report::default(),
         rng,
     };
-    let is_careless = seed.is_multiple_of(careless::EVERY);
-    all.run(is_careless)
+    all.run(seed)
         .map_err(|it| Failure::new(it.check, format!("{}\n{}", it.what, all.describe())))?;
     let digest = crc32c::crc32c(all.describe().as_bytes()).into();
     Ok(Report { simulated_us: all.now_ms() * 1000, digest, ..all.report })
 }
 
 impl Installation {
-    fn run(&mut self, is_careless: bool) -> Result<(), Failure> {
+    fn run(&mut self, seed: u64) -> Result<(), Failure> {
         let mut faults = operator::draw_faults(&mut self.rng);
-        if is_careless {
+        if seed % careless::LEFTOVER_EVERY == 1 {
+            self.leave_recovery_behind()?;
+        } else if seed.is_multiple_of(careless::EVERY) {
             self.grow_from_one()?;
             faults.extend(careless::FAULTS);
         }
@@ -142,7 +134,7 @@ impl Installation {
                 self.visit()?;
             }
         }
-        fail(Check::Converges, "the listed members do not become the voters of one cluster")
+        self.fail_unsettled()
     }
 
     fn step(&mut self) -> Result<(), Failure> {
@@ -204,7 +196,7 @@ impl Installation {
     }
 
     fn reaches(&self, from: usize, to: usize) -> bool {
-        self.pods[from].side == self.pods[to].side && self.pods[to].is_up()
+        self.pods[from].side == self.pods[to].side && self.pods[to].server.is_up()
     }
 
     /// Returns the pod within reach that runs Raft as this member of this cluster.
@@ -239,57 +231,50 @@ impl Installation {
         action: impl FnOnce(&mut Live, u64) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
         let (now_ms, cluster) = (self.now_ms(), self.pods[pod].ids().0);
-        let Some(live) = &mut self.pods[pod].process.live else { return Ok(()) };
+        let server = &mut self.pods[pod].server;
+        // Its Raft member has failed, and the monitor is about to notice that.
+        let has_failed = server.process.has_lost_log;
+        let Some(live) = server.process.live.as_mut().filter(|_| !has_failed) else {
+            return Ok(());
+        };
         let outputs = action(live, now_ms).and_then(|()| live.work(now_ms));
-        let has_forgotten = self.pods[pod].volume().copied == Some(Copied::Member);
+        let has_forgotten = server.volume().copied == Some(Copied::Member);
         if has_forgotten && outputs.as_ref().is_err_and(|it| it.check == Check::DurableEntries) {
-            return self.mark_outdated(pod, "its log is shorter than the leader knows");
+            server.process.has_lost_log = true;
+            return Ok(());
         }
-        let (mut exits, mut reads) = (false, Vec::new());
         for output in outputs? {
+            self.pods[pod].server.notice(&output);
             match output {
                 Output::Send(packets) => {
                     self.packets.extend(packets.into_iter().map(|packet| (pod, cluster, packet)));
                 }
                 Output::Applied(entry, _) => self.applied(pod, entry)?,
-                Output::ReadReady { id, index } => {
-                    self.confirm_call(id);
-                    reads.push((id, index));
-                }
+                Output::ReadReady { id, .. } => self.confirm_call(id),
                 Output::Dropped(id) if id == self.pods[pod].process.change => {
                     self.pods[pod].process.locked_until = 0;
                 }
-                Output::Exit => exits = true,
                 _ => {}
             }
         }
-        if exits {
-            let hold = founding::removal(self.pods[pod].volume().stage);
-            self.leave(pod, hold)?;
-        }
-        reads.into_iter().try_for_each(|(id, index)| self.judge_suspicion(pod, id, index))
+        Ok(())
     }
 
     fn applied(&mut self, pod: usize, entry: Entry) -> Result<(), Failure> {
         self.check_entry(pod, &entry)?;
-        let process = &mut self.pods[pod].process;
+        let Pod { server, process, .. } = &mut self.pods[pod];
         if entry.r#type != EntryType::EntryNormal as i32 {
             process.locked_until = 0;
             return Ok(());
         }
         let request = InternalRaftRequest::decode(entry.data).unwrap_or_default();
-        let waiting = &mut process.live.as_mut().expect("it runs").workers.env.waiting;
+        let waiting = &mut server.process.live.as_mut().expect("it runs").workers.env.waiting;
         if !request.header.is_some_and(|header| waiting.remove(&header.id)) {
             return Ok(());
         }
-        if let Some(put) = request.put {
-            process.written = self.round;
-            return self.acknowledge(pod, put.key);
-        }
-        if process.service == Service::None {
-            (process.service, process.task, process.due) = (Service::Imminent, Task::Idle, 0);
-        }
-        Ok(())
+        let Some(put) = request.put else { return Ok(()) };
+        process.written = self.round;
+        self.acknowledge(pod, put.key)
     }
 
     fn deliver(&mut self) -> Result<(), Failure> {
@@ -301,7 +286,7 @@ impl Installation {
             let (sender, member) = (packet.message.from, packet.message.to);
             let is_snapshot = packet.database.is_some();
             let to = self.running(from, (cluster, member));
-            let to = to.filter(|to| !self.pods[*to].knows_removed(sender));
+            let to = to.filter(|to| !self.pods[*to].server.knows_removed(sender));
             let to = to.filter(|to| !self.ignores(*to, sender));
             if let Some(to) = to {
                 self.report.messages += 1;

@@ -72,7 +72,7 @@ impl Pilots {
             Step::Promote(_) if caught_up(&id) => return Ok(()),
             Step::Promote(_) => "has not caught up",
             _ if self.heard_us.get(&(id, leader)).is_some_and(lately) => "answered lately",
-            Step::RemoveDead(_) if !learners.iter().any(caught_up) => "has no successor",
+            Step::RemoveDead(_) if !learners.iter().any(caught_up) => "has no replacement member",
             _ => return Ok(()),
         };
         fail(

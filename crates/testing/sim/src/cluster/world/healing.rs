@@ -1,28 +1,42 @@
-//! Self-healing: each corrupt member asks the current leader for the next step, while the faults continue.
+//! Self-healing: each corrupt member starts with `--self-heal`, while the faults continue.
+//!
+//! Its replacement member runs like any other member of the run. It asks for its promotion with the
+//! corrupt member's request, so the corrupt one simply keeps starting until the leader has no more
+//! to do.
 
 use ::repair::{
     admission::{self, Route},
+    advice::Remedy,
     healing::{self, Decision, Request, Step},
     leader::Health,
+    life::Flags,
+    member_report::{Fault, Peer},
 };
 use api::ids::MemberId;
+use raft_node::Input;
 use rand::Rng;
 
-use super::{Event, World, member_of};
+use super::{
+    Event, World,
+    driver::{self, Change, Program, Site},
+    leader_view::leader_view,
+    member_of,
+    server::{Server, Volume},
+};
 use crate::{
-    cluster::CLUSTER,
+    cluster::{CLUSTER, member::Identity},
     verdict::{Check, Failure, fail},
 };
 
-/// The pause between two requests.
+/// The pause between two steps.
 const ASK_US: u64 = 400_000;
-/// The chance that a voter crashes just before a request. Healing is short, so other faults rarely
+/// The chance that a voter crashes just before a step. Healing is short, so other faults rarely
 /// coincide with it.
 const CRASH_CHANCE: f64 = 0.15;
 
 impl World {
-    /// Takes the next step for a corrupt member. Returns false where an operator has to remove it: in the
-    /// runs without healing, and when it still cannot heal after the faults have ended.
+    /// Takes the next step for a corrupt member. Returns false where an operator has to remove it:
+    /// in the runs without healing, and when it still cannot heal after the faults have ended.
     pub(super) fn heal(&mut self, member: u64) -> Result<bool, Failure> {
         // This is derived from another parameter, so that it does not change the random draws of a
         // seed.
@@ -35,34 +49,30 @@ impl World {
             let victim = voters[self.rng.random_range(0..voters.len())];
             self.crash(victim, false)?;
         }
-        match self.ask_leader(member) {
-            Some((leader, Step::Propose(change), voters)) => {
-                let runs = |id: &&u64| self.live(**id).is_some();
-                let is_quorum = voters.iter().filter(runs).count() > voters.len() / 2;
-                if voters.contains(&member) && !is_quorum {
-                    return fail(
-                        Check::Healing,
-                        format!("member {member} heals at the cost of the quorum of {voters:?}"),
-                    );
-                }
-                self.propose_change(leader, change)?;
-            }
-            Some((_, Step::Respond(Decision::Join { new_id, .. }), _))
-                if !self.slots.contains_key(&new_id) =>
-            {
-                self.count("damaged members healed");
-                self.add_slot(new_id, Vec::new());
-            }
-            Some((_, Step::Respond(Decision::Gone), _)) => return Ok(false),
-            Some((_, Step::Respond(Decision::Wait(_)), _))
-                if !self.faulty && !self.has_replacement(member) =>
-            {
-                return Ok(false);
-            }
-            _ => {}
+        if !self.corrupt.get(&member).is_some_and(Server::is_up) {
+            self.start_corrupt(member);
+        }
+        driver::act(self, member as usize)?;
+        let server = &self.corrupt[&member];
+        let is_refused = server.process.advice.iter().any(|it| it.remedy == Remedy::AsLeaderSays);
+        if server.refusal.is_some() || is_refused && !self.faulty && !self.has_replacement(member) {
+            return Ok(false);
         }
         self.after(ASK_US, Event::Replace { member });
         Ok(true)
+    }
+
+    fn start_corrupt(&mut self, member: u64) {
+        let roster = self.slots.keys().map(|id| Peer::from(&member_of(*id, false))).collect();
+        let fault = Some(Fault::Files("its disk was corrupted".to_owned()));
+        let volume = Volume { cluster: CLUSTER.0, member, fault, roster, ..Volume::default() };
+        let mut server = Server { volume: Some(volume), ..Server::default() };
+        server.boot(
+            Flags { heals: true, ..Flags::default() },
+            Program::start_only,
+            Site::now_ms(self),
+        );
+        self.corrupt.insert(member, server);
     }
 
     fn has_replacement(&self, member: u64) -> bool {
@@ -72,26 +82,81 @@ impl World {
         })
     }
 
-    /// Returns the leader, its decision, and the voters that it knows.
-    fn ask_leader(&self, member: u64) -> Option<(u64, Step, Vec<u64>)> {
-        let leader = self.leader()?;
-        let live = self.live(leader)?;
-        let responds = |id| self.are_connected(leader, id);
-        let (node, members) = (live.consensus.node(), live.shared().membership().clone());
-        let health = |id: MemberId| responds(id.0).then(Health::default);
-        let mut view = super::leader_view::leader_view(node, &members, health);
-        // The members of this part do not publish their names.
-        if let Some((new, _)) = healing::replacement(&members, MemberId(member)) {
-            view.members.set_attributes(new.id, "replacement", &[], &mut Vec::new());
+    fn check_healing(&self, member: u64, voters: &[u64]) -> Result<(), Failure> {
+        let running = voters.iter().filter(|id| self.live(**id).is_some()).count();
+        if voters.contains(&member) && running <= voters.len() / 2 {
+            let what = format!("member {member} heals at the cost of the quorum of {voters:?}");
+            return fail(Check::Healing, what);
         }
-        let urls = member_of(member, false).peer_urls;
-        let request = Request { cluster: CLUSTER.0, member, urls, dry_run: false };
+        Ok(())
+    }
+}
+
+/// The number of a corrupt member's server is the member's ID.
+impl Site for World {
+    fn now_ms(&self) -> u64 {
+        self.now_us / 1_000
+    }
+
+    fn id(&mut self) -> u64 {
+        World::id(self)
+    }
+
+    fn server(&self, at: usize) -> &Server {
+        &self.corrupt[&(at as u64)]
+    }
+
+    fn server_mut(&mut self, at: usize) -> &mut Server {
+        self.corrupt.get_mut(&(at as u64)).expect("it has started")
+    }
+
+    fn identity(&self, at: usize) -> Identity {
+        self.slots[&(at as u64)].identity.clone()
+    }
+
+    fn send(&mut self, at: usize, route: Route, request: Request) -> Result<Option<u64>, Failure> {
+        let Some(leader) = self.leader() else { return Ok(None) };
+        let live = self.live(leader).expect("it leads");
+        let members = live.shared().membership().clone();
         // The server does a linearizable read first, so a leader that has not applied the member's
         // addition does not respond.
-        let is_known =
-            members.member(MemberId(member)).is_some() || members.is_removed(MemberId(member));
-        let voters = members.conf_state().voters;
-        (is_known && responds(leader))
-            .then(|| (leader, admission::decide(&view, Route::Heal, &request), voters))
+        let old = MemberId(request.member);
+        let is_known = members.member(old).is_some() || members.is_removed(old);
+        if !is_known || !self.are_connected(leader, leader) {
+            return Ok(None);
+        }
+        let health = |id: MemberId| self.are_connected(leader, id.0).then(Health::default);
+        let mut view = leader_view(live.consensus.node(), &members, health);
+        // The members of this part do not publish their names.
+        if let Some((new, _)) = healing::replacement(&members, old) {
+            view.members.set_attributes(new.id, "replacement", &[], &mut Vec::new());
+        }
+        let (decision, takes_ms) = match admission::decide(&view, route, &request) {
+            Step::Respond(decision) => (decision, 0),
+            Step::Propose(_) if request.dry_run => (Decision::Proceed, 0),
+            Step::Propose(change) => {
+                self.check_healing(old.0, &members.conf_state().voters)?;
+                self.propose_change(leader, change)?;
+                (Decision::Proceed, 1)
+            }
+        };
+        // It makes one call at a time, so all of them can have the same ID.
+        let arrives_ms = Site::now_ms(self) + takes_ms;
+        self.server_mut(at).respond(0, Some(decision), arrives_ms);
+        Ok(Some(0))
+    }
+
+    fn feed(&mut self, _: usize, _: Input) -> Result<(), Failure> {
+        unreachable!("a corrupt member does not run Raft")
+    }
+
+    fn observe(&mut self, _: usize, change: Change) -> Result<(), Failure> {
+        if let Change::Joins(new) = change
+            && !self.slots.contains_key(&new.member)
+        {
+            self.count("damaged members healed");
+            self.add_slot(new.member, Vec::new());
+        }
+        Ok(())
     }
 }

@@ -90,6 +90,7 @@ impl World {
             sequence: 0,
             events: BTreeMap::new(),
             slots: BTreeMap::new(),
+            corrupt: BTreeMap::new(),
             cut: BTreeSet::new(),
             clients: Vec::new(),
             watchers: Vec::new(),

@@ -1,27 +1,27 @@
-//! The operator's mistakes: lists that were never updated, old copies of volumes, and machines that
-//! are replaced at a new address.
+//! The operator's mistakes: lists that were never updated, old copies of volumes, leftovers of a
+//! recovery, and machines that are replaced at a new address.
 //!
 //! No rule can make up for a voter that forgets an entry which a quorum depended on. A copy is
 //! therefore put back only if it had no other members, or if the others have everything.
 
 use ::repair::{
-    founding::{Service, Stage},
+    founding::Service,
     healing,
     member_report::{MemberReport, Peer},
 };
 use api::ids::MemberId;
 use rand::Rng;
 
-use super::{
-    Installation, PODS,
-    list::ordinal,
-    operator::Fault,
-    pod::{Copied, Pod, Volume},
+use super::{Installation, PODS, list::ordinal, operator::Fault, pod::Pod};
+use crate::{
+    cluster::world::server::{Copied, Volume},
+    verdict::{Check, Failure, fail},
 };
-use crate::verdict::Failure;
 
 /// One seed in this many begins with [`Installation::grow_from_one`], and has more of [`FAULTS`].
 pub(super) const EVERY: u64 = 10;
+/// One seed in this many begins with [`Installation::leave_recovery_behind`].
+pub(super) const LEFTOVER_EVERY: u64 = 20;
 pub(super) const FAULTS: [Fault; 6] = [
     Fault::OldList,
     Fault::OldList,
@@ -50,10 +50,48 @@ impl Installation {
     pub(super) fn grow_from_one(&mut self) -> Result<(), Failure> {
         self.size = 1;
         self.faulty_rounds = self.faulty_rounds / 2 + 3 * GROWTH_ROUNDS;
-        (0..GROWTH_ROUNDS).try_for_each(|_| self.step())?;
+        self.wait(GROWTH_ROUNDS)?;
         let size = self.rng.random_range(2..=PODS);
         self.begin_resize(0, size);
-        (0..2 * GROWTH_ROUNDS).try_for_each(|_| self.step())
+        self.wait(2 * GROWTH_ROUNDS)
+    }
+
+    /// Recovers a cluster twice, and starts a member of the first recovery beside the second one.
+    /// That member is either alone in its cluster, or lacks the other voter.
+    pub(super) fn leave_recovery_behind(&mut self) -> Result<(), Failure> {
+        let lateness = std::mem::replace(&mut self.lateness, 0.0);
+        self.size = PODS;
+        self.faulty_rounds = self.faulty_rounds / 2 + 6 * GROWTH_ROUNDS;
+        self.wait(2 * GROWTH_ROUNDS)?;
+        let sides = [0, 0, 2, 3, self.rng.random_range(3..=4)];
+        self.pods.iter_mut().zip(sides).for_each(|(pod, side)| pod.side = side);
+        self.wait(GROWTH_ROUNDS)?;
+        self.recover(3);
+        self.wait(1)?;
+        self.recover(0);
+        self.wait(GROWTH_ROUNDS)?;
+        let (first, second) = (self.pods[3].report(), self.pods[0].report());
+        let is_leftover = !first.recoveries.is_empty()
+            && first.voters().count() == first.members.len()
+            && second.service == Service::Serving
+            && second.voters().count() > 1;
+        self.stop(3);
+        self.pods[3].side = 0;
+        self.pods[3].starts = 0;
+        self.wait(2 * GROWTH_ROUNDS)?;
+        self.lateness = lateness;
+        if !is_leftover {
+            return Ok(());
+        }
+        self.note("pods return from an earlier recovery", 3);
+        if self.pods[0].ids().0 != second.cluster || self.pods[0].service() != Service::Serving {
+            return fail(Check::QuorumServes, "the leftover of a recovery stops a serving cluster");
+        }
+        Ok(())
+    }
+
+    fn wait(&mut self, rounds: u64) -> Result<(), Failure> {
+        (0..rounds).try_for_each(|_| self.step())
     }
 
     /// Sometimes leaves a pod alone until the next partition, so that nobody can warn it.
@@ -71,7 +109,7 @@ impl Installation {
         }
         for at in 0..PODS {
             let pod = &self.pods[at];
-            let (Some(volume), Some(live)) = (&pod.volume, pod.live()) else { continue };
+            let (Some(volume), Some(live)) = (pod.server.data(), pod.live()) else { continue };
             let is_wanted = self.copies[at].is_none() && volume.copied.is_none();
             if !is_wanted || pod.service() != Service::Serving {
                 continue;
@@ -86,9 +124,8 @@ impl Installation {
             let volume = Volume {
                 cluster: volume.cluster,
                 member: volume.member,
-                is_founder: volume.is_founder,
+                founders: volume.founders.clone(),
                 disk: Some(live.workers.env.disk.fork(self.rng.random())),
-                stage: Stage::Formed,
                 roster: volume.roster.clone(),
                 origin: volume.origin.clone(),
                 copied: Some(copied),
@@ -108,7 +145,7 @@ impl Installation {
             _ => return,
         };
         self.wipe(pod, event);
-        self.pods[pod].volume = Some(copy.volume);
+        self.pods[pod].server.volume = Some(copy.volume);
         self.perhaps_cut_off(pod);
     }
 

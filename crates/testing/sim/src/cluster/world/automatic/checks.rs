@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ::repair::{
-    founding::{Service, Stage},
-    member_report::{MemberReport, Peer},
-    plan::Plan,
+    founding::{LISTEN_MS, Service, Stage},
+    member_report::Peer,
+    plan::Order,
 };
 use api::{
     kv::KeyValue,
@@ -15,12 +15,9 @@ use api::{
 use bytes::Bytes;
 use mvcc::RangeQuery;
 
-use super::{
-    Installation, PODS, ZOMBIE,
-    pod::{Pod, Volume},
-};
+use super::{Installation, PODS, ZOMBIE, pod::Pod};
 use crate::{
-    cluster::member::Live,
+    cluster::{member::Live, world::server::Volume},
     verdict::{Check, Failure, fail},
 };
 
@@ -34,6 +31,10 @@ pub(super) struct Cluster {
     root: u64,
     /// The roots of the volumes that its founder neither listed nor was called from.
     unseen: BTreeSet<u64>,
+    /// The round of the recovery that has created it, if one has.
+    recovered: Option<u64>,
+    /// The round in which it last committed an entry.
+    last_commit: u64,
     log: BTreeMap<u64, Entry>,
     voters: Vec<u64>,
     most_voters: usize,
@@ -72,8 +73,16 @@ impl Installation {
     pub(super) fn observe_emptiness(&mut self) {
         for founder in [0, ZOMBIE] {
             let mut others = self.pods[..self.pods[founder].process.list.size].iter().skip(1);
-            let are_empty = others.all(|pod| pod.volume.is_none());
-            self.pods[founder].process.were_all_empty |= are_empty;
+            let are_empty = others.all(|pod| pod.server.data().is_none());
+            let Pod { server, process, .. } = &self.pods[founder];
+            let is_unlisted = |other: &usize| !process.list.has(&self.peer(*other).urls);
+            let is_uncalled = server.live().is_none()
+                && !process.was_uncalled
+                && self.now_ms() >= server.process.began_ms + LISTEN_MS
+                && !(0..PODS).filter(is_unlisted).any(|other| self.calls_address(other, founder));
+            let process = &mut self.pods[founder].process;
+            process.were_all_empty |= are_empty;
+            process.was_uncalled |= is_uncalled;
         }
     }
 
@@ -82,10 +91,10 @@ impl Installation {
         cluster.shortest_list = cluster.shortest_list.min(size);
     }
 
-    pub(super) fn observe_recovery(&mut self, plan: &Plan) {
-        let old = &self.clusters[&plan.order.cluster];
-        let new = Cluster { root: old.root, ..Cluster::default() };
-        self.clusters.insert(plan.order.new_cluster, new);
+    pub(super) fn observe_recovery(&mut self, order: &Order) {
+        let root = self.clusters[&order.cluster].root;
+        let new = Cluster { root, recovered: Some(self.round), ..Cluster::default() };
+        self.clusters.insert(order.new_cluster, new);
     }
 
     pub(super) fn check_founding(&mut self, pod: usize, root: u64) -> Result<(), Failure> {
@@ -94,8 +103,7 @@ impl Installation {
             return fail(Check::Founding, "a cluster is founded although a listed member has data");
         }
         let list = process.list;
-        let is_unlisted = |other: &usize| !list.has(&self.peer(*other).urls);
-        if (0..PODS).filter(is_unlisted).any(|other| self.calls_address(other, pod)) {
+        if !process.was_uncalled {
             return fail(Check::Founding, "a cluster is founded at an address that another calls");
         }
         // Nobody can ask the zombie, but unless its cluster has formed, it needs the listed pods.
@@ -108,10 +116,6 @@ impl Installation {
         let shortest_list = list.size;
         self.clusters.insert(root, Cluster { root, unseen, shortest_list, ..Cluster::default() });
         Ok(())
-    }
-
-    pub(super) fn has_unseen_data(&self) -> bool {
-        self.clusters.values().any(|cluster| !cluster.unseen.is_empty())
     }
 
     /// Returns each pair of serving pods of different clusters, in both orders.
@@ -173,7 +177,10 @@ impl Installation {
     }
 
     /// A member that has served stops only for a cluster that has had as many voters as its own.
-    pub(super) fn check_yield(&self, own: &MemberReport, to: &MemberReport) -> Result<(), Failure> {
+    pub(super) fn check_yield(&self, pod: usize, rival: &str) -> Result<(), Failure> {
+        let (own, seen) = self.pods[pod].server.process.survey.as_ref().expect("it has asked");
+        let rival = seen.iter().find(|it| it.peer.name == rival);
+        let to = rival.and_then(|it| it.report.as_ref()).expect("the rival has responded");
         let (ours, theirs) = (own.voters().count(), self.clusters[&to.cluster].most_voters);
         if own.has_served && theirs < ours {
             let what = format!("a serving cluster of {ours} voters stops for one of {theirs}");
@@ -182,8 +189,19 @@ impl Installation {
         Ok(())
     }
 
-    pub(super) fn check_outdated(&mut self, pod: usize) -> Result<(), Failure> {
-        if self.pods[pod].volume().copied.is_none() {
+    /// Only an old copy stops as outdated, or a lone survivor that has not started Raft and whose
+    /// relatives have continued without it.
+    pub(super) fn check_outdated(&self, pod: usize) -> Result<(), Failure> {
+        let (server, id) = (&self.pods[pod].server, self.pods[pod].ids().0);
+        let own = &self.clusters[&id];
+        let has_continued = |(other_id, other): (&u64, &Cluster)| {
+            let is_later = own.recovered.is_some_and(|round| round <= other.last_commit);
+            *other_id != id && other.root == own.root && other.most_voters > 1 && is_later
+        };
+        let is_leftover = server.live().is_none()
+            && own.voters.len() <= 1
+            && self.clusters.iter().any(has_continued);
+        if !is_leftover && server.data().is_some_and(|it| it.copied.is_none()) {
             return fail(Check::QuorumServes, format!("pod {pod} stops, but its data is current"));
         }
         Ok(())
@@ -202,8 +220,9 @@ impl Installation {
             };
             let has_met =
                 fork.is_fork() && fork.service() == Service::Serving && (0..PODS).any(meets);
+            let is_prompt = fork.process.late_until < self.round;
             let rounds = &mut self.pods[at].process.forked_rounds;
-            *rounds = if has_met { *rounds + 1 } else { 0 };
+            *rounds = if has_met { *rounds + u64::from(is_prompt) } else { 0 };
             if *rounds > PARTING_ROUNDS {
                 let what = format!("pod {at} keeps serving an old copy beside its cluster");
                 return fail(Check::OneHistory, what);
@@ -216,6 +235,7 @@ impl Installation {
         if self.pods[pod].is_fork() {
             return Ok(());
         }
+        let round = self.round;
         let (voters, cluster) = (voters(&self.pods[pod]), self.cluster(pod));
         match cluster.log.insert(entry.index, entry.clone()) {
             Some(known) if known.term != entry.term || known.data != entry.data => {
@@ -225,6 +245,7 @@ impl Installation {
             None => {
                 cluster.most_voters = cluster.most_voters.max(voters.len());
                 cluster.voters = voters;
+                cluster.last_commit = round;
                 self.report.entries += 1;
             }
         }

@@ -10,7 +10,7 @@ use ::repair::{
 use api::raftpb::ConfChange;
 use raft_node::Input;
 
-use super::{Installation, PODS, ROUND_MS, pod::Task};
+use super::{Installation, PODS, ROUND_MS};
 use crate::{cluster::world::leader_view::leader_view, verdict::Failure};
 
 /// The rounds for which either side waits for a request to finish.
@@ -20,8 +20,7 @@ const CHANGE_ROUNDS: u64 = 70;
 
 #[derive(Clone, Copy)]
 pub(super) enum Route {
-    Join { was_removed: bool },
-    Promote,
+    Admit(admission::Route),
     Resize { size: usize, dry_run: bool },
 }
 
@@ -84,12 +83,8 @@ impl Installation {
 
     fn respond(&mut self, to: &Call, decision: Option<Decision>) {
         let (due, arrives) = (self.soon(), self.reaches(to.to, to.from));
-        let process = &mut self.pods[to.from].process;
-        if let Task::Apply { call, response, .. } = &mut process.task
-            && *call == to.id
-            && arrives
-        {
-            (*response, process.due) = (decision, due);
+        if arrives {
+            self.pods[to.from].server.respond(to.id, decision, due * ROUND_MS);
         }
     }
 
@@ -111,9 +106,7 @@ impl Installation {
             ..view
         };
         let route = match call.route {
-            Route::Join { was_removed: false } => admission::Route::Join,
-            Route::Join { was_removed: true } => admission::Route::Return,
-            Route::Promote => admission::Route::Promote,
+            Route::Admit(route) => route,
             Route::Resize { size, dry_run } => {
                 let step = resize::next_step(&view, &self.list(size).parsed());
                 if !dry_run {

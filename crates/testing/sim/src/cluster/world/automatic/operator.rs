@@ -1,10 +1,9 @@
 //! The faults, and the actions of the operator and of the chart's hook.
 
 use ::repair::{
-    founding::{Caller, Hold, Service, Stage},
     healing,
     member_report::{MemberReport, Peer},
-    plan::{self, PlanOptions},
+    plan::{self, Order, PlanOptions},
     resize::{self, Step},
 };
 use api::ids::Term;
@@ -15,12 +14,9 @@ use super::{
     Installation, PODS, ZOMBIE,
     leader::Route,
     list::ordinal,
-    pod::{Pod, Volume},
+    pod::{Pod, Process},
 };
-use crate::{
-    cluster::{member::Live, world::recovery::refound_copy},
-    verdict::Failure,
-};
+use crate::{cluster::member::Live, verdict::Failure};
 
 /// The rounds after which `etcdutl resize` fails.
 const RESIZE_ROUNDS: u64 = 70;
@@ -99,7 +95,7 @@ impl Installation {
                 self.end_resize();
                 self.size = size;
             }
-            Fault::Recover => self.recover(pod)?,
+            Fault::Recover => self.recover(pod),
             // A list of one has nobody to ask, so nothing can protect it from a duplicate.
             Fault::Zombie if self.size.min(self.pods[0].process.list.size) > 1 => {
                 self.note("pods are deleted by force", 0);
@@ -117,21 +113,23 @@ impl Installation {
         self.journal.push(format!("{}: the faults end", self.round));
         self.pods[ZOMBIE] = Pod::default();
         for pod in &mut self.pods {
-            (pod.side, pod.process.due) = (0, 0);
+            pod.side = 0;
+            pod.starts = 0;
             pod.keeps_first_list = false;
         }
     }
 
     pub(super) fn stop(&mut self, pod: usize) {
-        self.pods[pod].stop(Some(self.rng.random()));
+        self.pods[pod].server.stop(Some(self.rng.random()));
+        self.pods[pod].process = Process::default();
         let most = if self.is_faulty() && self.rng.random_bool(0.15) { 250 } else { 15 };
-        self.pods[pod].process.due = self.round + self.rng.random_range(0..most);
+        self.pods[pod].starts = self.round + self.rng.random_range(0..most);
     }
 
     pub(super) fn wipe(&mut self, pod: usize, event: &'static str) {
         self.note(event, pod);
         self.stop(pod);
-        self.pods[pod].volume = None;
+        self.pods[pod].server.volume = None;
     }
 
     pub(super) fn begin_resize(&mut self, beside: usize, size: usize) {
@@ -183,7 +181,7 @@ impl Installation {
         let resize = self.resize.as_mut().expect("its requests end with it");
         resize.needs_leader = true;
         match step {
-            Step::Wait(why) => self.pods[leader].process.waiting_for = why,
+            Step::Wait(_) => {}
             _ if resize.dry_run => resize.dry_run = false,
             Step::Done => {
                 resize.done_by = self.pods[leader].live().map(|live| (leader, live.term()));
@@ -191,10 +189,7 @@ impl Installation {
                     (true, self.round + self.rng.random_range(0..50));
             }
             Step::Transfer(to) => self.feed(leader, Input::TransferLeader(to))?,
-            Step::Remove(id) => {
-                self.dismissed.insert(id.0);
-                self.change(leader, healing::removal(id))?;
-            }
+            Step::Remove(id) => self.change(leader, healing::removal(id))?,
         }
         Ok(())
     }
@@ -221,86 +216,29 @@ impl Installation {
     }
 
     /// Runs `etcdutl recover` for the cluster of this pod, if no leader is within reach.
-    fn recover(&mut self, pod: usize) -> Result<(), Failure> {
+    pub(super) fn recover(&mut self, pod: usize) {
         let near = || (0..PODS).filter(|to| self.reaches(pod, *to)).map(|to| &self.pods[to]);
         let cluster = self.pods[pod].ids().0;
         let ours =
             near().filter(|it| it.live().is_some() && it.ids().0 == cluster && !it.is_fork());
         let found: Vec<MemberReport> = ours.map(Pod::report).collect();
         if near().any(Pod::leads) {
-            return Ok(());
+            return;
         }
         let options = PlanOptions { now_ms: self.now_ms(), ..PlanOptions::default() };
-        let Ok(plan) = plan::plan(&found, options, self.rng.random()) else { return Ok(()) };
-        let (pod, order) = (ordinal(&plan.order.survivor.urls), &plan.order);
-        let (cluster, member) = (order.new_cluster, order.new_member);
-        self.note("pods recover", format!("{pod} as {cluster:x}"));
-        self.observe_recovery(&plan);
+        if let Ok(plan) = plan::plan(&found, options, self.rng.random()) {
+            self.order_recovery(ordinal(&plan.order.survivor.urls), plan.order);
+        }
+    }
+
+    pub(super) fn order_recovery(&mut self, pod: usize, order: Order) {
+        self.note("pods are told to recover", pod);
+        let now_ms = self.now_ms();
+        self.pods[pod].server.order_recovery(order, now_ms);
         self.pods[pod].restart();
-        let old = self.pods[pod].volume().disk.take().expect("it has stopped");
-        let disk = Some(refound_copy(order, &old, &self.tuning)?.1);
-        self.pods[pod].volume = Some(Volume { cluster, member, disk, ..Volume::default() });
-        Ok(())
     }
 
     pub(super) fn is_unlisted(&self, peer: &Peer) -> bool {
         !self.list(self.size).has(&peer.urls)
-    }
-
-    /// Resolves the situations that need an operator, and no others.
-    pub(super) fn visit(&mut self) -> Result<(), Failure> {
-        let (size, events) = (self.size, self.journal.len());
-        let list = self.list(size);
-        for pod in 0..size {
-            if self.pods[pod].is_fork() || self.pods[pod].volume.iter().any(|it| it.is_outdated) {
-                self.wipe(pod, "pods with an old copy are wiped");
-            }
-        }
-        let is_kept = |pod: &Pod| pod.volume.as_ref().is_some_and(|it| it.stage != Stage::Forming);
-        let kept = self.pods[..size].iter().filter(|pod| is_kept(pod));
-        let chosen = kept.max_by_key(|pod| pod.service()).and_then(|pod| self.root(pod));
-        let is_member = |pod: &Pod| pod.members().iter().any(|peer| peer.id == pod.ids().1);
-        let has_members = self.pods.iter().any(is_member);
-        for pod in 0..size {
-            let own = &self.pods[pod];
-            let was_member = own.volume.as_ref().is_some_and(|it| {
-                it.hold == Some(Hold::Removed) || it.fence.is_some() || own.knows_removed(it.member)
-            });
-            let mut known = own.volume.iter().flat_map(|it| &it.roster);
-            let needs_unlisted = known.any(|peer| !peer.is_learner && self.is_unlisted(peer));
-            let has_entries = own.report().last.is_some_and(|last| last.index > 0);
-            let is_leftover = was_member || needs_unlisted || (is_kept(own) && has_entries);
-            let mark = own.volume.as_ref().and_then(|it| it.fence.as_ref());
-            let is_gone = |cluster| self.pods[..size].iter().all(|it| it.ids().0 != cluster);
-            let is_orphan = mark.is_some_and(|mark| is_gone(mark.by));
-            let hold = own.volume.as_ref().and_then(|it| it.hold.as_ref());
-            let has_caller = matches!(hold, Some(Hold::Rival(it)) if Caller::named(it).is_some());
-            if own.process.list != list && own.process.service != Service::Serving {
-                self.note("pods are restarted for a new list", pod);
-                self.stop(pod);
-            } else if self.has_unseen_data() && is_kept(own) && self.root(own) != chosen {
-                self.wipe(pod, "pods of an unrelated cluster are wiped");
-            } else if has_caller {
-                self.note("pods are restarted after a caller has stopped them", pod);
-                self.stop(pod);
-            } else if own.process.has_refused {
-                self.wipe(pod, "pods with writes that a recovery lost are wiped");
-            } else if is_orphan || (!has_members && is_leftover) {
-                self.wipe(pod, "pods whose cluster has no member left are wiped");
-            } else if self.journal.len() == events && (is_kept(own) || needs_unlisted) {
-                self.recover(pod)?;
-            }
-        }
-        self.remove_moved()?;
-        // A resize has failed or missed a member, or a reinstallation has bypassed it.
-        let needs_resize = |pod: &Pod| {
-            pod.process.wanted.is_some_and(|wanted| wanted != list)
-                || (pod.process.had_served && self.dismissed.contains(&pod.ids().1))
-                || (pod.leads() && pod.members().iter().any(|peer| self.is_unlisted(peer)))
-        };
-        if self.pods.iter().any(needs_resize) {
-            self.begin_resize(0, size);
-        }
-        Ok(())
     }
 }

@@ -1,0 +1,125 @@
+//! Finds a cluster that has replaced the member's, or that the member's has replaced. The rules are
+//! in [`crate::fence`].
+
+use api::ids::ClusterId;
+
+use super::{Host, Query, Reply, Running, Stop, View, reports};
+use crate::{
+    advice::{Advice, Remedy},
+    fence::{Fence, absent, are_twins, may_be_leftover, yields_to},
+    loss::Loss,
+    member_report::{Activity, MemberReport, Peer, State},
+};
+
+/// Returns the cluster that `own` must yield to, if one of the members that replied from `urls`
+/// belongs to it. A recovery that may be a leftover must show that it has a quorum.
+pub async fn find_winner(
+    host: &impl Host,
+    own: &MemberReport,
+    urls: &[String],
+    replies: &[Reply],
+) -> Option<Fence> {
+    for at in 0..urls.len() {
+        match &replies[at] {
+            Reply::Report(other) if yields_to(own, other) => {
+                if !may_be_leftover(other, own) || has_quorum(host, &urls[at..=at], other).await {
+                    return Some(Fence::of(other));
+                }
+            }
+            Reply::Unsupported => {
+                if let Some(by) = host.probe_etcd(&urls[at], ClusterId(own.cluster)).await {
+                    return Some(Fence { by: by.0, ..Fence::default() });
+                }
+            }
+            Reply::Report(_) | Reply::Silent => {}
+        }
+    }
+    None
+}
+
+async fn has_quorum(host: &impl Host, urls: &[String], other: &MemberReport) -> bool {
+    let found = reports(host, urls, Query::Quorum).await;
+    found.iter().any(|it| it.cluster == other.cluster && it.state == State::Serving)
+}
+
+/// Asks the absent members which cluster they belong to. Stops this member, or them.
+pub(super) async fn check(host: &impl Running) -> Result<(), Stop> {
+    if is_complete(&host.view().await) {
+        return Ok(());
+    }
+    let Some(own) = host.report().await else { return Ok(()) };
+    let roster = if own.members.is_empty() { host.roster().await } else { Vec::new() };
+    let view = host.view().await;
+    let urls = absent(&own, &roster, |id| view.is_present(id));
+    let replies = host.ask(&urls, Query::Plain).await;
+    if let Some(mark) = find_winner(host, &own, &urls, &replies).await {
+        return Err(stop(&own, mark));
+    }
+    let mut found = Vec::new();
+    for (at, reply) in replies.into_iter().enumerate() {
+        let Reply::Report(other) = reply else { continue };
+        let loses = yields_to(&other, &own)
+            && (!may_be_leftover(&own, &other) || host.confirm_read().await);
+        if loses && other.state != State::Stopped {
+            host.fence(&urls[at], &own).await;
+        }
+        if are_twins(&own, &other) && (loses || other.activity == Activity::Fenced) {
+            found.push(twins(other.cluster, own.cluster));
+        }
+    }
+    let expected = own.expected.iter().map(Peer::label).collect();
+    host.show_recovery(expected, found).await;
+    Ok(())
+}
+
+/// Returns whether the cluster was never recovered and all of its members are connected.
+fn is_complete(view: &View) -> bool {
+    view.members.member(view.member).is_some()
+        && view.members.removed().next().is_none()
+        && view.members.members().all(|member| view.is_present(member.id.0))
+}
+
+pub(super) fn stop(own: &MemberReport, mark: Fence) -> Stop {
+    Stop::Fenced { cause: cause(own, &mark), mark }
+}
+
+/// Describes two clusters that were recovered from the same one, of which `winner` continues.
+fn twins(loser: u64, winner: u64) -> String {
+    format!(
+        "split brain: clusters {0} and {1} were recovered from the same cluster independently; {0} \
+         stops and keeps its data, and {1} continues; restart the clients of {0}, which may have \
+         seen higher revisions",
+        ClusterId(loser),
+        ClusterId(winner)
+    )
+}
+
+/// Describes what has happened to a fenced member's cluster.
+pub(super) fn cause(own: &MemberReport, mark: &Fence) -> String {
+    let winner = MemberReport {
+        cluster: mark.by,
+        recoveries: mark.recoveries.clone(),
+        removed: mark.recoveries.iter().map(|recovery| recovery.from).collect(),
+        ..MemberReport::default()
+    };
+    match are_twins(own, &winner) {
+        true => twins(own.cluster, mark.by),
+        false => format!(
+            "this member's cluster was recovered without it and now has the ID {}",
+            ClusterId(mark.by)
+        ),
+    }
+}
+
+/// Explains why a fenced member does not start.
+pub(super) fn refusal(own: &MemberReport, mark: &Fence, loss: Loss) -> Advice {
+    let cause = cause(own, mark);
+    let endpoints = mark.client_urls.clone();
+    match loss.is_none() {
+        true => Advice::new(cause, Remedy::Rejoin(endpoints)),
+        false => Advice::new(
+            format!("{cause}; this member {loss}, so it does not rejoin automatically"),
+            Remedy::ChooseWrites { by: mark.by, endpoints },
+        ),
+    }
+}

@@ -1,0 +1,76 @@
+//! Carries out the recovery that `etcdutl recover` has requested of a running member.
+
+use api::ids::MemberId;
+
+use super::{Marker, PAUSE_MS, Query, Starting, other_urls, reports};
+use crate::{
+    fence::{self, Claim},
+    member_report::{Activity, MemberReport},
+    plan::{self, Order},
+};
+
+/// The time for another survivor with a recovery order to withdraw it.
+const CLAIM_LIMIT_MS: u64 = 10_000;
+
+/// Completes an interrupted swap, and carries out any order. Returns whether it has recovered the
+/// cluster. After a failure, the member is unchanged.
+pub(super) async fn obey_order<H: Starting>(host: &H) -> Result<bool, String> {
+    let lock = host.lock().await?;
+    let Some(order) = host.order().await else { return Ok(false) };
+    // An order that crashes the process, or that returns with the old data, must not run again.
+    host.erase(Marker::Order).await?;
+    let old = host.outline().await;
+    let recovered = match order {
+        Ok(order) => recover(host, &lock, &old, &order).await,
+        Err(error) => Err(error),
+    };
+    match recovered {
+        Ok(new) => {
+            host.show(&new, Activity::None).await;
+            Ok(true)
+        }
+        Err(error) if host.is_in_repair().await => Err(error),
+        Err(error) => {
+            host.show(&old, Activity::None).await;
+            host.decline(error).await;
+            Ok(false)
+        }
+    }
+}
+
+async fn recover<H: Starting>(
+    host: &H,
+    lock: &H::Lock,
+    old: &MemberReport,
+    order: &Order,
+) -> Result<MemberReport, String> {
+    let others = other_urls(host, old, &[]).await;
+    host.show(old, Activity::Claiming).await;
+    claim(host, order, &others).await?;
+    host.show(old, Activity::Recovering).await;
+    let recovered = host.recover(lock, order).await?;
+    // The cluster may no longer need the recovery.
+    let found = reports(host, &others, Query::Quorum).await;
+    plan::recheck(order, &found).map_err(|outdated| outdated.to_string())?;
+    host.commit(recovered).await
+}
+
+/// Makes sure that no member within reach is recovering the same cluster.
+async fn claim(host: &impl Starting, order: &Order, others: &[String]) -> Result<(), String> {
+    let deadline_ms = host.now_ms().await + CLAIM_LIMIT_MS;
+    loop {
+        match fence::claim(order, &reports(host, others, Query::Plain).await) {
+            Claim::Granted => return Ok(()),
+            Claim::LostTo(other) => {
+                return Err(format!(
+                    "member {} is recovering the cluster, or has already recovered it",
+                    MemberId(other)
+                ));
+            }
+            Claim::Undecided if host.now_ms().await < deadline_ms => host.sleep(PAUSE_MS).await,
+            Claim::Undecided => {
+                return Err("another member was also asked to recover the cluster".to_owned());
+            }
+        }
+    }
+}

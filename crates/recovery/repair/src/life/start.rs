@@ -1,0 +1,263 @@
+//! The states of a member before it opens its data, and the tables that choose among them.
+//!
+//! The member reads its notes, then looks at its files, and only then reads all of its data. Each
+//! of these observations has a table. A state that waits ends when the data dir changes, because an
+//! operator may run `etcdutl` on it meanwhile.
+
+use mutants::{Mutant, is_on};
+
+use super::{
+    Event, Files, Flags, INTERVAL_MS, Marker, Notes, Outdated, Standing, Starting, Verified, enter,
+    history, recover, replace,
+};
+use crate::{
+    advice::{Advice, Remedy},
+    fence::Fence,
+    founding::Hold,
+    loss::Summary,
+    member_report::{Activity, Fault, MemberReport},
+    outdated::Doubt,
+};
+
+/// The end of a start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Opening {
+    /// Whether the member starts with corrupt rows, because it cannot heal yet.
+    pub is_corrupt: bool,
+}
+
+#[derive(Debug)]
+pub(super) enum State {
+    /// It completes a swap or carries out a recovery order, and reads its notes.
+    Examining,
+    /// It looks at which files it has.
+    Inspecting(Notes),
+    /// It reads all of its data.
+    Verifying(Notes),
+    /// It is a sole voter, and a member without a quorum has said that its data is outdated.
+    Doubting(Doubt),
+    /// It waits for an operator to change its data dir. Without a report, it shows its outline.
+    Held(Option<MemberReport>, Advice),
+    /// It has no data, and lacks `--auto-membership`.
+    Empty,
+    /// It has no data, and founds or joins a cluster.
+    Entering,
+    /// It was removed, and joins its cluster again.
+    Returning(MemberReport, Standing),
+    /// It waits until the member with this name no longer belongs to an unrelated cluster.
+    Outwaiting(MemberReport, String),
+    /// It is corrupt, and asks to be replaced.
+    Healing(MemberReport, Fault),
+    /// It is fenced, and asks the recovered cluster to add it.
+    Rejoining(MemberReport, Box<Fence>, Option<Summary>),
+    Opening(Opening),
+}
+
+pub(super) const OPEN: State = State::Opening(Opening { is_corrupt: false });
+
+/// Performs any repair that must precede opening the data dir.
+pub async fn start(host: &impl Starting) -> Result<Opening, Advice> {
+    let flags = host.flags();
+    if !flags.auto {
+        // The member is about to serve whatever the note says, so it must never abandon its data.
+        host.erase(Marker::Standing).await?;
+    }
+    if flags.is_forced && !flags.has_restarted {
+        host.erase(Marker::Outdated).await?;
+    }
+    if !flags.heals && !host.is_marked().await {
+        return Ok(Opening { is_corrupt: false });
+    }
+    host.show(&host.outline().await, Activity::None).await;
+    let mut state = State::Examining;
+    loop {
+        state = match state {
+            State::Examining => examine(host).await?,
+            State::Inspecting(notes) => inspect(host, notes).await,
+            State::Verifying(notes) => verify(host, notes).await?,
+            State::Doubting(doubt) => history::await_witness(host, &doubt).await?,
+            State::Held(own, advice) => hold(host, own, &advice).await,
+            State::Empty => replace::start_empty(host).await?,
+            State::Entering => enter::enter(host).await?,
+            State::Returning(own, standing) => enter::come_back(host, &own, &standing).await?,
+            State::Outwaiting(own, rival) => enter::outwait(host, own, &rival).await?,
+            State::Healing(own, fault) => replace::heal(host, &own, &fault).await?,
+            State::Rejoining(own, mark, log) => replace::rejoin(host, &own, *mark, log).await?,
+            State::Opening(opening) => return Ok(opening),
+        };
+        if flags.auto && matches!(state, State::Examining) {
+            // This withdraws the confirmation that the member is empty.
+            host.show(&host.outline().await, Activity::None).await;
+        }
+    }
+}
+
+async fn examine(host: &impl Starting) -> Result<State, Advice> {
+    if host.is_in_repair().await && recover::obey_order(host).await? {
+        return Ok(OPEN);
+    }
+    host.watch_dir().await;
+    by_notes(host.flags(), host.notes().await?)
+}
+
+fn by_notes(flags: &Flags, notes: Notes) -> Result<State, Advice> {
+    match (&notes.doubt, &notes.outdated) {
+        (Some(doubt), _) => Ok(State::Doubting(doubt.clone())),
+        (_, Some(note)) if flags.auto => Ok(State::Held(None, drop_outdated(note))),
+        (_, Some(note)) => Err(drop_outdated(note)),
+        _ if notes.is_fenced || flags.heals => Ok(State::Inspecting(notes)),
+        _ => Ok(OPEN),
+    }
+}
+
+fn drop_outdated(note: &Outdated) -> Advice {
+    let remedy = match is_on(Mutant::AdviceCircles) {
+        true => Remedy::Recover,
+        false => Remedy::DropOutdated { is_sole_voter: note.is_sole_voter },
+    };
+    Advice::new(format!("this member's data is outdated: {}", note.evidence), remedy)
+}
+
+async fn inspect(host: &impl Starting, notes: Notes) -> State {
+    // An operator may restore into the data dir of a member that waits.
+    if host.flags().auto
+        && let Err(unfinished) = host.check_restore().await
+    {
+        host.wait_for(&unfinished.into()).await;
+        host.sleep(INTERVAL_MS).await;
+        return State::Examining;
+    }
+    by_files(host.flags(), notes, host.files().await)
+}
+
+fn by_files(flags: &Flags, notes: Notes, files: Files) -> State {
+    match (&notes.standing.hold, files) {
+        (Some(Hold::Abandoned), _) => State::Entering,
+        _ if notes.is_fenced => State::Verifying(notes),
+        (_, Files::None) if flags.auto => State::Entering,
+        (_, Files::None) => State::Empty,
+        (_, Files::BackendOnly) if flags.auto => {
+            let reason = "the backend has data, but the WAL is missing";
+            State::Held(None, Advice::new(reason, Remedy::FindWal))
+        }
+        // Opening the data reports these with etcd's errors.
+        (_, Files::BackendOnly | Files::Other) => OPEN,
+        // Healing would discard an intact WAL. Opening checks whether it matches the backend.
+        (None, Files::ForeignWal) => OPEN,
+        (_, Files::ForeignWal | Files::Wal) => State::Verifying(notes),
+    }
+}
+
+async fn verify(host: &impl Starting, notes: Notes) -> Result<State, String> {
+    match host.verify().await {
+        Ok(verified) => Ok(by_data(host.flags(), notes.standing, verified)),
+        Err(error) if notes.is_fenced => Err(format!(
+            "this member's cluster was recovered without it, and its data dir cannot be examined: \
+             {error}"
+        )),
+        Err(error) if notes.standing.hold.is_some() => {
+            Err(format!("failed to examine the data dir: {error}"))
+        }
+        Err(error) => {
+            host.log(Event::Unexamined(&error));
+            Ok(OPEN)
+        }
+    }
+}
+
+fn by_data(flags: &Flags, standing: Standing, verified: Verified) -> State {
+    let own = MemberReport { stage: standing.stage, ..verified.own };
+    // Two processes must not vote under one ID.
+    if let Some(owner) = other_owner(flags, &own) {
+        let reason = format!("has the data of {owner}");
+        return State::Held(Some(own), Advice::new(reason, Remedy::ReturnData(owner)));
+    }
+    match (&standing.hold, verified.mark, own.fault.clone()) {
+        (Some(Hold::Removed), ..) => State::Returning(own, standing),
+        (Some(Hold::Rival(name)), ..) => State::Outwaiting(own, name.clone()),
+        (_, Some(mark), _) => State::Rejoining(own, Box::new(mark), verified.log),
+        (.., Some(fault @ (Fault::Rows(_) | Fault::Files(_)))) => State::Healing(own, fault),
+        _ => OPEN,
+    }
+}
+
+/// Returns the name of the other listed member that this data belongs to, if there is one.
+fn other_owner(flags: &Flags, own: &MemberReport) -> Option<String> {
+    let owner = own.own().filter(|it| flags.auto && !it.is_at(&flags.urls))?;
+    let mut others = flags.other_listed().into_iter();
+    others.find(|it| it.name == owner.name && it.is_at(&owner.urls)).map(|it| it.name)
+}
+
+async fn hold(host: &impl Starting, own: Option<MemberReport>, advice: &Advice) -> State {
+    let own = match own {
+        Some(own) => own,
+        None => host.outline().await,
+    };
+    host.show(&own, Activity::Waiting).await;
+    host.wait_for(advice).await;
+    while !host.has_changed().await {
+        host.sleep(INTERVAL_MS).await;
+    }
+    State::Examining
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::member_report::Peer;
+
+    fn flags(heals: bool, auto: bool) -> Flags {
+        Flags { heals, auto, ..Flags::default() }
+    }
+
+    fn held(hold: Hold) -> Notes {
+        Notes { standing: Standing { hold: Some(hold), ..Standing::default() }, ..Notes::default() }
+    }
+
+    #[test]
+    fn an_outdated_member_waits_with_automatic_membership_and_otherwise_exits() {
+        let outdated = Some(Outdated { evidence: String::new(), is_sole_voter: true });
+        let notes = Notes { outdated, ..Notes::default() };
+        assert!(matches!(by_notes(&flags(true, true), notes.clone()), Ok(State::Held(..))));
+        let refusal = by_notes(&flags(true, false), notes).unwrap_err();
+        assert_eq!(refusal.remedy, Remedy::DropOutdated { is_sole_voter: true });
+    }
+
+    #[test]
+    fn a_fenced_member_is_never_opened_or_taken_for_empty() {
+        let (plain, fenced) = (flags(false, false), Notes { is_fenced: true, ..Notes::default() });
+        assert!(matches!(by_notes(&plain, fenced.clone()), Ok(State::Inspecting(_))));
+        for files in [Files::None, Files::BackendOnly, Files::ForeignWal, Files::Wal, Files::Other]
+        {
+            assert!(matches!(by_files(&plain, fenced.clone(), files), State::Verifying(_)));
+        }
+    }
+
+    #[test]
+    fn only_missing_or_abandoned_data_lets_a_member_found() {
+        let decide = |notes, files| by_files(&flags(true, true), notes, files);
+        assert!(matches!(decide(Notes::default(), Files::None), State::Entering));
+        assert!(matches!(decide(held(Hold::Abandoned), Files::Wal), State::Entering));
+        assert!(matches!(decide(Notes::default(), Files::BackendOnly), State::Held(..)));
+        assert!(matches!(decide(Notes::default(), Files::Other), State::Opening(_)));
+        assert!(matches!(decide(Notes::default(), Files::ForeignWal), State::Opening(_)));
+        assert!(matches!(decide(held(Hold::Removed), Files::ForeignWal), State::Verifying(_)));
+    }
+
+    #[test]
+    fn the_data_of_another_listed_member_is_not_healed() {
+        let owner = Peer { id: 2, name: "b".into(), urls: vec!["b".into()], is_learner: false };
+        let own = MemberReport {
+            member: 2,
+            members: vec![owner.clone()],
+            fault: Some(Fault::Rows(String::new())),
+            ..MemberReport::default()
+        };
+        let decide = |list| {
+            let verified = Verified { own: own.clone(), mark: None, log: None };
+            by_data(&Flags { list, ..flags(true, true) }, Standing::default(), verified)
+        };
+        assert!(matches!(decide(vec![owner]), State::Held(Some(_), _)));
+        assert!(matches!(decide(Vec::new()), State::Healing(..)));
+    }
+}

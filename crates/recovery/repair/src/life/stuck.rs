@@ -1,0 +1,79 @@
+//! Finds the advice for a running member that cannot serve without an operator.
+
+use api::ids::ClusterId;
+
+use super::{Flags, View};
+use crate::{
+    advice::{Advice, Remedy},
+    fence,
+    founding::{Seen, Service},
+    member_report::{MemberReport, Peer},
+    rivals,
+};
+
+/// `others` are the listed members that the gate has just asked.
+pub(super) fn way_out(
+    flags: &Flags,
+    view: &View,
+    own: &MemberReport,
+    others: &[Seen],
+) -> Option<Advice> {
+    leftover(view, own, others)
+        .or_else(|| short_list(flags, view))
+        .or_else(|| stranger(view, own, others))
+}
+
+/// Returns whether the member is connected to no quorum, and has no leader.
+fn is_cut_off(view: &View) -> bool {
+    let present = view.members.voters().filter(|it| view.is_present(it.id.0)).count();
+    // A learner holds no elections, so it never finds out that its leader is gone.
+    present <= view.members.voters().count() / 2 && !(view.has_leader && view.is_voter())
+}
+
+/// Returns whether the member has not served yet, and has no leader.
+fn is_stuck(view: &View) -> bool {
+    view.service != Service::Serving && (!view.has_leader || is_cut_off(view))
+}
+
+/// Names the unrelated cluster that serves in the place of the member's, which has lost its quorum.
+fn stranger(view: &View, own: &MemberReport, others: &[Seen]) -> Option<Advice> {
+    let is_rival = |it: &MemberReport| {
+        it.service == Service::Serving && !rivals::are_related(own, it) && rivals::overlap(own, it)
+    };
+    let rival = others.iter().find(|seen| seen.running().is_some_and(is_rival))?;
+    is_cut_off(view).then(|| rivals::rivalry(own, &rival.peer.name))
+}
+
+/// Names the unlisted voters that the member lacks for a quorum.
+pub(super) fn short_list(flags: &Flags, view: &View) -> Option<Advice> {
+    let mut absent: Vec<Peer> = view.members.voters().map(Peer::from).collect();
+    absent.retain(|voter| {
+        !view.is_present(voter.id) && !flags.list.iter().any(|listed| listed.is_at(&voter.urls))
+    });
+    let reason = format!(
+        "the member has no quorum, and its cluster has voters that --initial-cluster lacks ({})",
+        Vec::from_iter(absent.iter().map(Peer::label)).join(", ")
+    );
+    (is_stuck(view) && !absent.is_empty()).then(|| Advice::new(reason, Remedy::StartUnlisted))
+}
+
+/// Explains why the member's data is of no use unless the rest of its cluster returns.
+fn leftover(view: &View, own: &MemberReport, others: &[Seen]) -> Option<Advice> {
+    let running = || others.iter().filter_map(Seen::running);
+    let is_orphan = own.own().is_none()
+        && view.connected.is_empty()
+        && running().all(|it| it.cluster != own.cluster);
+    let reason = match running().find(|it| fence::is_idle_beside(own, it)) {
+        _ if is_orphan && view.service != Service::Serving => format!(
+            "the member has not finished joining cluster {}, which no listed member runs now",
+            view.cluster
+        ),
+        Some(other) if is_cut_off(view) => format!(
+            "the member has no quorum, and its data comes from a recovery that the serving cluster \
+             {} has done without",
+            ClusterId(other.cluster)
+        ),
+        _ => return None,
+    };
+    Some(Advice::new(reason, Remedy::DropLeftover))
+}

@@ -1,0 +1,65 @@
+//! Tests of recoveries that a serving cluster has done without.
+
+use super::{forming::seen, peer};
+use crate::{
+    fence::{Fence, may_be_leftover, refreshed},
+    founding::{Confirmation, Service, Start, start_empty},
+    member_report::{MemberReport, State},
+    outdated::{Verdict, judge_recovery},
+    record::Recovery,
+};
+
+/// Returns a running member of the cluster that `voters[0]` has recovered from cluster 9.
+fn recovered(cluster: u64, decided_ms: u64, voters: &[u64]) -> MemberReport {
+    let recovery =
+        Recovery { from: 9, to: cluster, survivor: voters[0], decided_ms, ..Recovery::default() };
+    MemberReport {
+        cluster,
+        member: voters[0],
+        state: State::Running,
+        members: voters.iter().copied().map(peer).collect(),
+        removed: vec![9],
+        recoveries: vec![recovery],
+        ..MemberReport::default()
+    }
+}
+
+fn serving(report: MemberReport) -> MemberReport {
+    MemberReport { state: State::Serving, service: Service::Serving, ..report }
+}
+
+#[test]
+fn only_a_twin_or_a_recovery_from_a_removed_member_may_be_a_leftover() {
+    let (first, second) = (recovered(20, 1, &[1]), recovered(30, 2, &[2, 3]));
+    assert!(may_be_leftover(&first, &second) && !may_be_leftover(&second, &first));
+    let old = MemberReport { cluster: 9, ..MemberReport::default() };
+    assert!(!may_be_leftover(&first, &old));
+    assert!(may_be_leftover(&first, &MemberReport { removed: vec![1], ..old }));
+    let overruling = MemberReport { removed: vec![9, 30], ..first };
+    assert!(!may_be_leftover(&overruling, &second));
+}
+
+#[test]
+fn a_starting_survivor_gives_way_only_to_a_larger_twin_with_a_quorum() {
+    let judge = |other| judge_recovery(&recovered(20, 1, &[1]), &[other]);
+    assert!(matches!(judge(serving(recovered(30, 2, &[2, 3]))), Some(Verdict::Outdated(_))));
+    assert_eq!(judge(recovered(30, 2, &[2, 3])), None);
+    assert_eq!(judge(serving(recovered(30, 2, &[2]))), None);
+}
+
+#[test]
+fn others_prefer_a_serving_cluster_to_an_earlier_twin_without_a_leader() {
+    let chosen = |first: MemberReport| {
+        let second = serving(recovered(30, 2, &[2, 3]));
+        let old = MemberReport { cluster: 9, ..MemberReport::default() };
+        let mark = refreshed(&old, Fence::default(), &[first.clone(), second.clone()]);
+        let own = Confirmation { nonce: 1, name: peer(3).name, list: Vec::new() };
+        let others = [seen(1, first), seen(2, second)];
+        match start_empty(&own, &peer(3).urls, &others, &[]) {
+            Start::Join(other, _) => [other.cluster, mark.by],
+            start => panic!("{start:?}"),
+        }
+    };
+    assert_eq!(chosen(recovered(20, 1, &[1, 3])), [30, 30]);
+    assert_eq!(chosen(serving(recovered(20, 1, &[1, 3]))), [20, 20]);
+}

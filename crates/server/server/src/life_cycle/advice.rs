@@ -1,0 +1,167 @@
+//! Puts each remedy into words, with this member's paths and commands.
+
+use api::ids::ClusterId;
+use datadir::{DataDir, shell_word};
+use repair::{
+    advice::{Advice, Remedy},
+    founding::Caller,
+};
+
+use super::{local::Local, notes::OutdatedNote};
+
+const FIND_WAL: &str = "check --wal-dir and its volume; if the WAL is lost and the cluster runs, \
+                        empty the data dir, and this member joins by itself";
+const RECOVER: &str = "if the cluster has lost its quorum for good, run `etcdutl recover` on a \
+                       member that has data";
+const RESTORE_QUORUM: &str = "restore the quorum, or run `etcdutl recover` on a surviving member";
+const START_UNLISTED: &str = "start them with the former list, and shrink with `etcdutl resize`; \
+                              if their data is lost, run `etcdutl recover`";
+const LIST_CALLERS: &str = "to join that cluster, restart this member with all of its members in \
+                            --initial-cluster; to found another one, first remove this address \
+                            from it with `etcdctl member remove`, or stop it";
+const UNSET_RESTORE: &str =
+    "to join it, unset --restore-from; to replace it, stop all members and delete their data";
+const ADD_AGAIN: &str = "if its volume is not mounted, mount it; otherwise remove it from the \
+                         cluster (etcdctl member remove), add it again (etcdctl member add \
+                         --learner), and start it with the flags that this prints";
+
+/// Returns the reason, followed by the remedy and by the errors.
+pub(super) fn text(advice: &Advice, local: &Local) -> String {
+    let (reason, dir) = (&advice.reason, &local.dir);
+    let text = match &advice.remedy {
+        Remedy::None | Remedy::AsLeaderSays => reason.clone(),
+        Remedy::Recover => format!("{reason}; {RECOVER}"),
+        Remedy::RestoreQuorum => format!("{reason}; {RESTORE_QUORUM}"),
+        Remedy::StartUnlisted => format!("{reason}: {START_UNLISTED}"),
+        Remedy::StartOver { has_data } => format!("{reason}; {}", start_over(dir, *has_data)),
+        Remedy::ListCallers => format!("{reason}: {LIST_CALLERS}"),
+        Remedy::StartOrResize(name) => format!(
+            "{reason}: start {name} if it is down, or run `etcdutl resize` with the new list to \
+             have that cluster admit this member"
+        ),
+        Remedy::ChooseCluster(rival) => format!("{reason}; {}", choose_cluster(rival.as_deref())),
+        Remedy::DropLeftover => format!(
+            "{reason}: if the other members of this one's cluster are gone for good, {}",
+            how_to_rejoin(local)
+        ),
+        Remedy::DropOutdated { is_sole_voter } => format!(
+            "{reason}. To rejoin, {}. {}",
+            how_to_rejoin(local),
+            keep_outdated(dir, *is_sole_voter)
+        ),
+        Remedy::JudgeWitness(witness) => format!("{reason}. {}", judge_witness(local, witness)),
+        Remedy::ReturnData(owner) => format!(
+            "{} {reason}: if it is a copy, empty it, and this member joins by itself; otherwise \
+             give it back to {owner}",
+            dir.root().display()
+        ),
+        Remedy::FindWal => dir.without_wal(format_args!("{reason}: {FIND_WAL}")),
+        Remedy::Restore { has_wal: true } => dir.without_backend(reason, None),
+        Remedy::Restore { has_wal: false } => dir.without_wal(reason),
+        Remedy::UnsetRestore => format!("{reason}: {UNSET_RESTORE}"),
+        Remedy::AddAgain => format!("{reason}: {ADD_AGAIN}"),
+        Remedy::Rejoin(endpoints) => {
+            format!("{reason}; to rejoin, {}", rebuild(dir, "", endpoints))
+        }
+        Remedy::ChooseWrites { by, endpoints } => {
+            format!("{reason}. {}", choose_writes(dir, ClusterId(*by), endpoints))
+        }
+        Remedy::Overrule(by) => format!(
+            "{reason}; if the recovered cluster {} is gone for good, run `{}` to continue with \
+             this member's data",
+            ClusterId(*by),
+            overrule(dir, ClusterId(*by))
+        ),
+    };
+    if advice.errors.is_empty() { text } else { format!("{text} ({})", advice.errors.join("; ")) }
+}
+
+fn start_over(dir: &DataDir, has_data: bool) -> String {
+    let keep = match has_data.then(|| dir.restore_advice()).flatten() {
+        Some(restore) => format!(
+            "to continue from this member's data, which lacks all writes since its removal, run \
+             {restore}; the others join once their data dirs are empty"
+        ),
+        None => "to continue from another member's data, see its log".to_owned(),
+    };
+    format!(
+        "if the cluster's last members have lost their data for good, start all members on empty \
+         data dirs, with --restore-from if there is a backup or a snapshot; or, {keep}"
+    )
+}
+
+fn choose_cluster(rival: Option<&str>) -> String {
+    let apart = match rival {
+        None => String::new(),
+        Some(rival) if Caller::named(rival).is_some() => {
+            ", or remove this member's address from that cluster and restart this member".to_owned()
+        }
+        Some(rival) => format!(", or restart this member without {rival} in --initial-cluster"),
+    };
+    format!(
+        "decide which one to keep, and start the members of the other on empty data dirs or \
+         volumes{apart}"
+    )
+}
+
+fn how_to_rejoin(local: &Local) -> String {
+    let dirs = match local.dir.wal().starts_with(local.dir.root()) {
+        true => "its data dir".to_owned(),
+        false => format!("its data dir and its --wal-dir {}", local.dir.wal().display()),
+    };
+    let steps = match local.auto {
+        true => format!("empty {dirs}, and it joins by itself if --initial-cluster is current"),
+        false => format!(
+            "remove it from the cluster (etcdctl member remove), add it again (etcdctl member add \
+             --learner), empty {dirs}, and start it with the flags that this prints"
+        ),
+    };
+    format!("keep a copy of any writes that only this member has, then {steps}")
+}
+
+fn keep_outdated(dir: &DataDir, is_sole_voter: bool) -> String {
+    let marker = dir.path_of::<OutdatedNote>();
+    let marker = marker.display();
+    match is_sole_voter {
+        true => {
+            format!("To start on this data instead, stop all other members and delete {marker}")
+        }
+        false => format!(
+            "If the cluster has lost its quorum for good, first run `etcdutl recover` on another \
+             member that has data. If none has, delete {marker} and run it on this one"
+        ),
+    }
+}
+
+fn judge_witness(local: &Local, witness: &str) -> String {
+    format!(
+        "If it is left over from before a restore or --force-new-cluster, stop that member, and \
+         this one starts by itself. Otherwise this member's data is an old copy: {}. If {witness} \
+         cannot regain its quorum, stop this member and run `etcdutl recover` on {witness} before \
+         that",
+        how_to_rejoin(local)
+    )
+}
+
+fn rebuild(dir: &DataDir, flags: &str, endpoints: &[String]) -> String {
+    let endpoints = match endpoints {
+        [] => String::new(),
+        urls => format!(" --endpoints {}", shell_word(&urls.join(","))),
+    };
+    let command = dir.command(&format!("rebuild --replace{flags}"));
+    format!("run `{command}{endpoints}`, which keeps a copy of the old data")
+}
+
+fn overrule(dir: &DataDir, by: ClusterId) -> String {
+    dir.command(&format!("recover --overrule {by}"))
+}
+
+fn choose_writes(dir: &DataDir, by: ClusterId, endpoints: &[String]) -> String {
+    format!(
+        "To list them, run `{}`. To rejoin without them, {}. To continue with this member's data \
+         instead and stop cluster {by}, run `{}`",
+        dir.command("lost-writes"),
+        rebuild(dir, " --discard-writes", endpoints),
+        overrule(dir, by),
+    )
+}

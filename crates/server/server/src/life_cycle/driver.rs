@@ -1,0 +1,195 @@
+//! Carries out the actions of `repair::life`, and writes its log lines. It decides nothing.
+
+mod running;
+mod staging;
+mod starting;
+
+use std::time::Duration;
+
+use api::ids::ClusterId;
+use member_runtime::{common::fatal, peers::client::PeerClient, running::Parts};
+use membership::Member;
+use repair::{
+    admission::Route,
+    founding::{Caller, Hold, Seen},
+    healing::Request,
+    life::{self, Event, Flags, Host, LeaderResponse, Query, Reply, Standing, Stop},
+    member_report::{MemberReport, Peer},
+    outdated,
+};
+use tokio::time::{Instant, sleep};
+
+pub(super) use self::running::standing;
+pub(crate) use self::{running::Life, starting::prepare};
+use super::{
+    local::Local,
+    notes::{DoubtNote, OutdatedNote, StandingNote},
+    peers,
+    restart::restart,
+};
+use crate::settings::Settings;
+
+/// The driver of a member in one [`Phase`].
+pub(super) struct Driver<P> {
+    phase: P,
+    local: Local,
+    /// The time for a member to find out whether it has a quorum.
+    quorum_limit: Duration,
+    began: Instant,
+}
+
+/// What the actions need in one part of a member's life.
+pub(super) trait Phase {
+    fn client(&self) -> &PeerClient;
+}
+
+impl Phase for &PeerClient {
+    fn client(&self) -> &PeerClient {
+        self
+    }
+}
+
+impl<P> Driver<P> {
+    fn new(phase: P, local: Local, election_timeout: Duration) -> Driver<P> {
+        Driver { phase, local, quorum_limit: 3 * election_timeout, began: Instant::now() }
+    }
+
+    /// Stores the note of a stop, and starts the member again.
+    fn stop(&self, stop: Stop) -> ! {
+        const FENCED: &str = "because the member has been fenced";
+        let dir = &self.local.dir;
+        let why = match &stop {
+            Stop::Fatal { what, why } => fatal(what, why),
+            Stop::Leave(standing) => leaving(standing),
+            Stop::Fenced { cause, .. } => {
+                tracing::error!("{cause}");
+                FENCED.to_owned()
+            }
+            Stop::Marked => FENCED.to_owned(),
+            Stop::Outdated(note) => {
+                format!("because the member's data is outdated: {}", note.evidence)
+            }
+            Stop::Doubted(doubt) => format!("to wait, because {}", doubt.evidence),
+            Stop::Ordered => "to recover the cluster, as requested by `etcdutl recover`".to_owned(),
+            Stop::Corrupt => "to replace the corrupt member".to_owned(),
+        };
+        let unmarked = |error| ("failed to mark the data dir", format!("{why}: {error:#}"));
+        let stored = match stop {
+            Stop::Leave(standing) => dir
+                .write(&StandingNote(standing))
+                .map_err(|error| ("failed to write to the data dir", describe(error))),
+            Stop::Fenced { mark, cause } => dir.write(&mark).map_err(|error| {
+                ("failed to mark the data dir as superseded", format!("{cause}: {error:#}"))
+            }),
+            Stop::Outdated(note) => dir.write(&OutdatedNote(note)).map_err(unmarked),
+            Stop::Doubted(doubt) => dir.write(&DoubtNote(doubt)).map_err(unmarked),
+            Stop::Marked | Stop::Ordered | Stop::Corrupt | Stop::Fatal { .. } => Ok(()),
+        };
+        match stored {
+            Ok(()) => restart(&why),
+            Err((what, error)) => fatal(what, &error),
+        }
+    }
+}
+
+fn leaving(standing: &Standing) -> String {
+    match standing.hold.as_ref().expect("a member leaves for a reason") {
+        Hold::Abandoned => "as an empty member, because its cluster cannot continue".to_owned(),
+        Hold::Removed => "because the member has been removed from the cluster".to_owned(),
+        Hold::Rival(name) => format!("because {name} serves an unrelated cluster"),
+    }
+}
+
+/// Returns an error with all of its causes.
+fn describe(error: anyhow::Error) -> String {
+    format!("{error:#}")
+}
+
+/// Runs file operations on a thread that may block.
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> anyhow::Result<T> + Send + 'static,
+) -> Result<T, String> {
+    executor::blocking(work).await.unwrap_or_else(|error| Err(error.into())).map_err(describe)
+}
+
+impl<P: Phase> Host for Driver<P> {
+    fn flags(&self) -> &Flags {
+        &self.local
+    }
+
+    fn log(&self, event: Event) {
+        match event {
+            Event::Corrupt(fault) => tracing::warn!(
+                damage = %fault,
+                "the member's data is corrupt; asking the leader to replace the member"
+            ),
+            Event::Unexamined(error) => tracing::warn!(%error, "failed to examine the data dir"),
+            Event::Rejoining(why) => tracing::warn!("{why}, so it rejoins automatically"),
+            Event::Staged => {
+                tracing::info!("staged a new data dir; asking the leader to change the membership");
+            }
+        }
+    }
+
+    async fn now_ms(&self) -> u64 {
+        self.began.elapsed().as_millis() as u64
+    }
+
+    async fn sleep(&self, ms: u64) {
+        sleep(Duration::from_millis(ms)).await;
+    }
+
+    async fn ask(&self, urls: &[String], query: Query) -> Vec<Reply> {
+        let limit = (query == Query::Quorum).then_some(self.quorum_limit);
+        peers::ask(self.phase.client(), urls, limit).await
+    }
+
+    async fn survey(&self, peers: Vec<Peer>) -> (Vec<Seen>, Vec<String>) {
+        peers::survey(self.phase.client(), peers).await
+    }
+
+    async fn probe_etcd(&self, url: &str, own: ClusterId) -> Option<ClusterId> {
+        peers::recovered_etcd(self.phase.client(), url, own).await
+    }
+
+    async fn request(&self, urls: &[String], route: Route, request: &Request) -> LeaderResponse {
+        peers::request(self.phase.client(), urls, route, request).await
+    }
+
+    async fn listen(&self) {
+        self.local.callers.listen().await;
+    }
+
+    async fn callers(&self) -> Vec<Caller> {
+        self.local.callers.recent()
+    }
+
+    async fn roster(&self) -> Vec<Peer> {
+        self.local.dir.roster()
+    }
+
+    async fn store(&self, standing: &Standing) -> Result<(), String> {
+        self.local.dir.write(&StandingNote(standing.clone())).map_err(describe)
+    }
+}
+
+/// Takes the steps between opening the data and starting Raft. A sole voter may stop here.
+pub(crate) async fn before_raft(settings: &Settings, client: &PeerClient, parts: &mut Parts) {
+    let driver = Driver::new(client, Local::new(settings), settings.limits.election_timeout);
+    let applied = parts.machine.shared().membership().clone();
+    let log = &parts.recovered;
+    let members = outdated::at_end_of_log(&applied, log.applied.0, &log.entries);
+    let (cluster, member) = (parts.cluster.0, parts.member.0);
+    // A corrupt row is reported by the scrub, and leaves the record empty.
+    let recoveries = parts.backend.read().and_then(|tx| repair::record::load(&*tx, cluster));
+    let recoveries = recoveries.unwrap_or_default();
+    let own = MemberReport { cluster, member, recoveries, ..MemberReport::default() };
+    if let Err(stop) = life::check_before_raft(&driver, own, &members).await {
+        driver.stop(stop);
+    }
+    // A new member needs the addresses of the others until it has applied its own addition.
+    if driver.local.heals && parts.had_data && applied.member(parts.member).is_none() {
+        parts.remotes = driver.local.dir.roster().iter().map(Member::from).collect();
+        parts.members = parts.members.max(parts.remotes.len());
+    }
+}

@@ -1,0 +1,234 @@
+//! The actions of a member that takes part in Raft, and the tasks that run its machine.
+
+use std::{sync::Arc, time::Duration};
+
+use anyhow::Context;
+use api::ids::MemberId;
+use datadir::{Repair, Roster, Superseded};
+use member_runtime::{common::fatal, handle::Handle, peers::client::PeerClient};
+use repair::{
+    advice::Advice,
+    founding::{Service, Stage},
+    life::{self, Gate, INTERVAL_MS, NO_QUORUM_YET, Reply, Running, Stop, View},
+    member_report::{MemberReport, Peer},
+};
+use tokio::time::timeout;
+
+use super::{Driver, Phase, blocking, describe};
+use crate::life_cycle::{advice, local::Local, notes::StandingNote, peers, routes};
+
+impl Phase for Handle {
+    fn client(&self) -> &PeerClient {
+        &self.peers
+    }
+}
+
+/// Returns the stage and the service that a running member reports.
+pub(in crate::life_cycle) fn standing(handle: &Handle, local: &Local) -> (Stage, Service) {
+    let (stage, service) = *local.standing.lock();
+    let has_leader = handle.progress().leader() != MemberId(0);
+    (stage, life::reported_service(local, stage, service, has_leader))
+}
+
+/// The state machine of a running member.
+pub(crate) struct Life {
+    driver: Driver<Handle>,
+    gate: Gate,
+}
+
+impl Life {
+    /// Must be called before the member responds to peers or probes.
+    pub(crate) fn new(handle: &Handle, local: &Local) -> Arc<Life> {
+        if local.auto {
+            match local.dir.read::<StandingNote>() {
+                Ok(note) => local.standing.lock().0 = note.unwrap_or_default().0.stage,
+                Err(error) => fatal("failed to read the data dir", &describe(error)),
+            }
+            handle.monitoring.note(|findings| findings.unready = Some(NO_QUORUM_YET.to_owned()));
+        }
+        Arc::new(Life { driver: Driver::running(handle, local), gate: Gate::default() })
+    }
+
+    /// Runs the gate until the member stops. Clients are served only after `publish` has returned
+    /// true.
+    pub(crate) async fn admit_clients(self: Arc<Life>, publish: impl Future<Output = bool>) {
+        tokio::select! {
+            stop = Box::pin(self.gate.run(&self.driver, publish)) => self.obey(stop),
+            () = self.driver.phase.progress().wait_stopping() => {}
+        }
+    }
+
+    /// Runs the monitor until the member stops.
+    pub(crate) async fn monitor(self: Arc<Life>) {
+        let driver = &self.driver;
+        tokio::select! {
+            stop = life::monitor(driver) => driver.stop(stop),
+            () = driver.drop_outdated_list(), if driver.local.auto => {}
+            () = driver.phase.progress().wait_stopping() => {}
+        }
+    }
+
+    /// Returns only if the removed member is to shut down.
+    pub(crate) async fn removed(&self) {
+        self.obey(self.gate.removed(&self.driver).await);
+    }
+
+    fn obey(&self, stop: Option<Stop>) {
+        if let Some(stop) = stop {
+            self.driver.stop(stop);
+        }
+    }
+}
+
+impl Driver<Handle> {
+    pub(in crate::life_cycle) fn running(handle: &Handle, local: &Local) -> Driver<Handle> {
+        Driver::new(handle.clone(), local.clone(), handle.limits().election_timeout)
+    }
+
+    /// Forgets the list of `etcdutl resize` once it is outdated, or its grace period has ended.
+    async fn drop_outdated_list(&self) {
+        let mut known = Vec::new();
+        loop {
+            let mut wanted = self.local.wanted.lock().await;
+            let voters: Vec<Peer> =
+                self.phase.shared().membership().voters().map(Peer::from).collect();
+            let is_outdated =
+                wanted.received().is_some_and(|list| life::outdates_list(list, &known, &voters));
+            if is_outdated || wanted.has_expired(self.began.elapsed()) {
+                wanted.forget(&self.local.dir).await;
+            }
+            drop(wanted);
+            known = voters;
+            self.tick().await;
+        }
+    }
+}
+
+impl Running for Driver<Handle> {
+    async fn tick(&self) {
+        executor::next_tick(Duration::from_millis(INTERVAL_MS)).await;
+    }
+
+    async fn view(&self) -> View {
+        let handle = &self.phase;
+        let members = handle.shared().membership().clone();
+        let mut connected: Vec<u64> = members.members().map(|member| member.id.0).collect();
+        if connected.is_empty() {
+            connected.extend(self.local.dir.roster().iter().map(|peer| peer.id));
+        }
+        connected.retain(|id| handle.status.active_since(MemberId(*id)).is_some());
+        let (stage, service) = *self.local.standing.lock();
+        let mut has_lost_log = false;
+        handle.monitoring.note(|findings| has_lost_log = findings.has_lost_log);
+        View {
+            cluster: handle.cluster(),
+            member: handle.member(),
+            policy: handle.monitoring.policy(&members),
+            members,
+            connected,
+            leads: handle.status.leads(),
+            has_leader: handle.progress().leader() != MemberId(0),
+            stage,
+            service,
+            is_corrupt: handle.store.corrupt_rows.reason().is_some(),
+            has_lost_log,
+        }
+    }
+
+    async fn report(&self) -> Option<MemberReport> {
+        routes::report(&self.phase, &self.local).await.ok()
+    }
+
+    async fn confirm_read(&self) -> bool {
+        timeout(self.quorum_limit, self.phase.reader.linearizable()).await == Ok(Ok(()))
+    }
+
+    async fn hand_over_leadership(&self) {
+        self.phase.proposer.hand_over_leadership().await;
+    }
+
+    async fn show_stage(&self, stage: Stage) {
+        self.local.standing.lock().0 = stage;
+    }
+
+    async fn show_service(&self, service: Service) {
+        self.local.standing.lock().1 = service;
+        if service == Service::Serving {
+            self.phase.monitoring.note(|findings| findings.unready = None);
+            self.phase.progress().set_ready();
+        }
+    }
+
+    async fn wait_for(&self, advice: &Advice) {
+        let reason = advice::text(advice, &self.local);
+        self.phase.monitoring.note(|findings| {
+            if findings.unready.as_ref().is_some_and(|earlier| *earlier != reason) {
+                tracing::info!(reason, "the member serves no clients yet");
+            }
+            findings.unready = Some(reason);
+        });
+    }
+
+    async fn show_repair(&self, state: Option<String>) {
+        self.phase.monitoring.note(|findings| {
+            if let Some(state) = state.as_ref().filter(|_| findings.repair != state) {
+                tracing::warn!("{state}");
+            }
+            findings.repair = state;
+        });
+    }
+
+    async fn show_recovery(&self, expected: Vec<String>, twins: Vec<String>) {
+        self.phase.monitoring.note(|findings| {
+            findings.expected = expected;
+            for twin in twins {
+                if !findings.twins.contains(&twin) {
+                    tracing::error!("{twin}");
+                    findings.twins.push(twin);
+                }
+            }
+        });
+    }
+
+    async fn new_caller(&self) {
+        self.local.callers.arrival().await;
+    }
+
+    async fn note_replies(&self, urls: &[String], replies: &[Reply]) {
+        self.local.callers.note_replies(urls, replies);
+    }
+
+    async fn fence(&self, url: &str, own: &MemberReport) {
+        peers::fence(&self.phase.peers, url, own).await;
+    }
+
+    async fn resized(&self) -> Option<Vec<String>> {
+        let wanted = self.local.wanted.lock().await;
+        wanted.received().map(|list| list.iter().flat_map(|(_, urls)| urls.to_vec()).collect())
+    }
+
+    /// The WAL and the backend report a failing disk.
+    async fn store_roster(&self, members: Vec<Peer>) -> bool {
+        let dir = self.local.dir.clone();
+        let write = move || dir.roster() == members || dir.write(&Roster(members)).is_ok();
+        executor::blocking(write).await.unwrap_or(false)
+    }
+
+    async fn mail(&self) -> Option<Stop> {
+        let dir = self.local.dir.clone();
+        let look = move || match dir.is_in_repair() {
+            true => Some(Stop::Ordered),
+            false => dir.path_of::<Superseded>().exists().then_some(Stop::Marked),
+        };
+        executor::blocking(look).await.ok().flatten()
+    }
+
+    async fn rehearse(&self) -> Result<(), String> {
+        let dir = self.local.dir.clone();
+        blocking(move || {
+            let held = dir.try_hold()?.context("another process has locked the data dir")?;
+            held.prepare(Repair::Heal).map(drop)
+        })
+        .await
+    }
+}

@@ -1,0 +1,302 @@
+//! The actions of a member that has not opened its data.
+
+use std::{os::unix::fs::MetadataExt, path::Path, sync::Arc};
+
+use anyhow::{Context, Result, anyhow, ensure};
+use api::ids::{ClusterId, MemberId};
+use backend::{
+    Backend,
+    engine::{LmdbBackend, LmdbOptions, STORE_NAME, has_data},
+};
+use datadir::{DataDir, Failure, Held, Note, Recovered, Staged, Superseded};
+use member_runtime::peers::client::PeerClient;
+use parking_lot::Mutex;
+use repair::{
+    advice::Advice,
+    life::{self, Files, Marker, Notes, Replacement, Starting, Verified},
+    loss::Summary,
+    member_report::{Activity, MemberReport},
+    plan::{ORDER_VALID, Order},
+};
+use tls::Acceptor;
+use vfs::os::OsFs;
+use wal::Wal;
+
+use super::{Driver, Phase, blocking, describe, staging};
+use crate::{
+    life_cycle::{
+        advice,
+        local::Local,
+        notes::{DoubtNote, OutdatedNote, StandingNote},
+        seed,
+        standby::Standby,
+    },
+    listen::{Bound, Listener},
+    settings::Settings,
+};
+
+struct Stopped<'a> {
+    settings: &'a Settings,
+    client: &'a PeerClient,
+    standby: Standby,
+    /// The state of the data dir that the machine's decisions are based on.
+    version: Mutex<Version>,
+}
+
+impl Phase for Stopped<'_> {
+    fn client(&self) -> &PeerClient {
+        self.client
+    }
+}
+
+/// Identifies the state of a data dir well enough to notice that an operator has changed it.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Version {
+    dirs: [Option<(u64, i64, i64)>; 2],
+    has_wal: Option<bool>,
+}
+
+impl Version {
+    pub(super) fn of(dir: &DataDir) -> Version {
+        let dirs = [dir.root().join("member"), dir.snap()].map(|path| {
+            path.metadata().ok().map(|file| (file.ino(), file.mtime(), file.mtime_nsec()))
+        });
+        Version { dirs, has_wal: Wal::exists(&OsFs, dir.wal()).ok() }
+    }
+}
+
+/// Performs any repair that must precede opening the data directory, and responds on the peer
+/// `listeners` meanwhile, and with `--auto-membership` to probes on the metrics listeners among
+/// `clients`. Returns whether the member starts with corrupt rows, because it cannot heal yet.
+pub(crate) async fn prepare(
+    settings: &Settings,
+    client: &PeerClient,
+    listeners: &[(Listener, Acceptor)],
+    clients: &[Bound],
+) -> Result<bool> {
+    let local = Local::new(settings);
+    let clients = if local.auto { clients } else { &[] };
+    let report = MemberReport { self_heal: local.heals, ..MemberReport::default() };
+    let standby = Standby::new(report, local.trust.clone(), local.callers.clone());
+    let phase = Stopped { settings, client, standby, version: Mutex::default() };
+    let driver = Driver::new(phase, local, settings.limits.election_timeout);
+    let started = tokio::select! {
+        // The machine shows its first report, or ends, before a connection is accepted.
+        biased;
+        started = Box::pin(life::start(&driver)) => started,
+        never = driver.phase.standby.serve(listeners, clients) => match never {},
+    };
+    let opening = started.map_err(|refusal| anyhow!(advice::text(&refusal, &driver.local)))?;
+    Ok(opening.is_corrupt)
+}
+
+impl Driver<Stopped<'_>> {
+    fn has<N: Note>(&self) -> bool {
+        self.local.dir.path_of::<N>().exists()
+    }
+
+    fn remove<N: Note>(&self) -> Result<(), String> {
+        if self.has::<N>() { self.local.dir.remove::<N>().map_err(describe) } else { Ok(()) }
+    }
+}
+
+impl Starting for Driver<Stopped<'_>> {
+    /// The directories come first, so that they are removed while the lock is still held.
+    type Staged = (Staged, Held);
+    type Lock = Arc<Held>;
+    type Recovered = Recovered;
+
+    async fn random_id(&self) -> u64 {
+        staging::random_id()
+    }
+
+    async fn show(&self, own: &MemberReport, activity: Activity) {
+        self.phase.standby.report(own, activity);
+    }
+
+    async fn wait_for(&self, advice: &Advice) {
+        self.phase.standby.wait_for(&advice::text(advice, &self.local));
+    }
+
+    async fn is_marked(&self) -> bool {
+        self.local.dir.is_in_repair()
+            || self.has::<Superseded>()
+            || self.has::<OutdatedNote>()
+            || self.has::<DoubtNote>()
+    }
+
+    async fn is_in_repair(&self) -> bool {
+        self.local.dir.is_in_repair()
+    }
+
+    async fn watch_dir(&self) {
+        *self.phase.version.lock() = Version::of(&self.local.dir);
+    }
+
+    async fn has_changed(&self) -> bool {
+        *self.phase.version.lock() != Version::of(&self.local.dir)
+    }
+
+    async fn notes(&self) -> Result<Notes, String> {
+        let dir = &self.local.dir;
+        Ok(Notes {
+            doubt: dir.read::<DoubtNote>().map_err(describe)?.map(|note| note.0),
+            outdated: dir.read::<OutdatedNote>().map_err(describe)?.map(|note| note.0),
+            standing: dir.read::<StandingNote>().map_err(describe)?.unwrap_or_default().0,
+            is_fenced: self.has::<Superseded>(),
+        })
+    }
+
+    async fn erase(&self, marker: Marker) -> Result<(), String> {
+        match marker {
+            Marker::Standing => self.remove::<StandingNote>(),
+            Marker::Outdated => self.remove::<OutdatedNote>(),
+            Marker::Doubt => self.remove::<DoubtNote>(),
+            Marker::Order => self.local.dir.remove::<Order>().map_err(describe),
+        }
+    }
+
+    async fn mark_fenced(&self, mark: &Superseded) -> Result<(), String> {
+        self.local.dir.write(mark).map_err(describe)
+    }
+
+    async fn outline(&self) -> MemberReport {
+        let dir = &self.local.dir;
+        let ids = Wal::owner(&*self.phase.settings.fs, dir.wal()).unwrap_or_default();
+        MemberReport {
+            cluster: ids.cluster_id,
+            member: ids.node_id,
+            members: dir.roster(),
+            fault: self.has::<OutdatedNote>().then(repair::outdated::fault),
+            stage: dir.read::<StandingNote>().ok().flatten().unwrap_or_default().0.stage,
+            ..MemberReport::default()
+        }
+    }
+
+    async fn check_restore(&self) -> Result<(), String> {
+        self.local.dir.check_restore_finished().map_err(|error| error.to_string())
+    }
+
+    async fn files(&self) -> Files {
+        let dir = &self.local.dir;
+        match Wal::exists(&*self.phase.settings.fs, dir.wal()) {
+            Ok(true) if dir.may_have_foreign_wal() => Files::ForeignWal,
+            Ok(true) => Files::Wal,
+            Ok(false) if dir.has_database() => Files::Other,
+            Ok(false) if has_applied(dir) => Files::BackendOnly,
+            Ok(false) => Files::None,
+            Err(_) => Files::Other,
+        }
+    }
+
+    async fn verify(&self) -> Result<Verified, String> {
+        let (local, fs) = (self.local.clone(), self.phase.settings.fs.clone());
+        let (verified, version) = blocking(move || {
+            let held = local.dir.hold()?;
+            let mut own = held.examine()?.context("another process has locked the backend")?;
+            let mark = local.dir.read::<Superseded>()?;
+            let log = mark.as_ref().and_then(|_| Summary::read(&*fs, local.dir.wal()).ok());
+            local.add_origin(&mut own);
+            Ok((Verified { own, mark, log }, Version::of(&local.dir)))
+        })
+        .await?;
+        *self.phase.version.lock() = version;
+        Ok(verified)
+    }
+
+    async fn stage(&self, is_founder: bool) -> Result<Option<(Staged, Held)>, String> {
+        let (dir, version) = (self.local.dir.clone(), *self.phase.version.lock());
+        blocking(move || staging::stage(&dir, version, is_founder)).await
+    }
+
+    async fn replace(&self, staged: (Staged, Held), new: Replacement) -> Result<(), String> {
+        let id = MemberId(new.member);
+        let aside = blocking(move || staging::replace(staged, new)).await?;
+        tracing::warn!(
+            "local-member-id" = %id,
+            "old-data" = aside,
+            "replaced the data dir; joining as a new member"
+        );
+        Ok(())
+    }
+
+    async fn seed(&self, staged: &(Staged, Held)) -> Result<bool, String> {
+        let waiting = |why: &str| self.phase.standby.wait_for(why);
+        seed::seed(self.phase.settings, &staged.0, waiting).await.map_err(describe)
+    }
+
+    async fn found(&self, staged: (Staged, Held), is_restored: bool) -> Result<(), String> {
+        let local = self.local.clone();
+        blocking(move || staging::found(staged, &local, is_restored)).await?;
+        tracing::info!(restored = is_restored, "every listed member is empty; founded a cluster");
+        Ok(())
+    }
+
+    async fn record_source(&self, value: &str) -> Result<(), String> {
+        seed::record(&self.local.dir, value).map_err(describe)
+    }
+
+    async fn lock(&self) -> Result<Arc<Held>, String> {
+        let dir = self.local.dir.clone();
+        blocking(move || dir.hold()).await.map(Arc::new)
+    }
+
+    async fn order(&self) -> Option<Result<Order, String>> {
+        let order = self.local.dir.read::<Order>().transpose()?;
+        Some(check_age(&self.local.dir.path_of::<Order>()).and(order).map_err(describe))
+    }
+
+    async fn recover(&self, lock: &Arc<Held>, order: &Order) -> Result<Recovered, String> {
+        let (held, order) = (lock.clone(), order.clone());
+        blocking(move || held.recover(&order)).await
+    }
+
+    async fn commit(&self, recovered: Recovered) -> Result<MemberReport, String> {
+        let (new, aside) = blocking(move || recovered.commit()).await?;
+        tracing::warn!(
+            "cluster-id" = %ClusterId(new.cluster),
+            "local-member-id" = %MemberId(new.member),
+            revision = new.revision,
+            "old-data" = aside,
+            "recovered as a new cluster of one member"
+        );
+        Ok(new)
+    }
+
+    async fn decline(&self, error: String) {
+        tracing::error!(error, "failed to recover the cluster; the member is unchanged");
+        // If the disk is full, the server log is the only report.
+        let _ = self.local.dir.write(&Failure(error));
+    }
+}
+
+/// Returns whether a backend may have data. A refused start leaves an empty one.
+fn has_applied(dir: &DataDir) -> bool {
+    let store = dir.snap().join(STORE_NAME);
+    let applied = || {
+        let backend = LmdbBackend::open(&store, LmdbOptions::default())?;
+        backend::schema::meta::read_consistent(&*backend.read()?)
+    };
+    has_data(&store) && !matches!(applied(), Ok(None))
+}
+
+/// Refuses an order that `etcdutl` no longer waits for, because the old cluster may have continued
+/// since.
+fn check_age(order: &Path) -> Result<()> {
+    let age = order.metadata()?.modified()?.elapsed().unwrap_or_else(|ahead| ahead.duration());
+    ensure!(age < ORDER_VALID, "the recovery request has expired: run `etcdutl recover` again");
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_expired_recovery_request_is_refused() {
+        let order = tempfile::NamedTempFile::new().unwrap();
+        check_age(order.path()).unwrap();
+        order.as_file().set_modified(std::time::SystemTime::now() - 2 * ORDER_VALID).unwrap();
+        assert!(check_age(order.path()).unwrap_err().to_string().contains("has expired"));
+    }
+}

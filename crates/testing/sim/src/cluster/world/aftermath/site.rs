@@ -1,0 +1,209 @@
+//! The hosts of the aftermath, and what surrounds their members.
+
+use std::collections::BTreeSet;
+
+use ::repair::{
+    admission::{self, Route},
+    advice::Remedy,
+    healing::{Decision, Request, Step},
+    leader::{Health, View},
+    life::{Flags, Stop},
+    log::Log,
+    member_report::Peer,
+    plan::Order,
+};
+use api::{etcdserverpb::InternalRaftRequest, ids::MemberId};
+use bytes::Bytes;
+use prost::Message;
+use raft_node::Input;
+use rand::Rng;
+
+use super::{Aftermath, ROUND_MS};
+use crate::{
+    cluster::{
+        CLUSTER,
+        member::{Identity, wal_dir},
+        world::{
+            driver::{Change, Program, Site},
+            leader_view::leader_view,
+            recovery::{entries_of, failed},
+            server::{Server, Volume},
+        },
+    },
+    verdict::{Check, Failure, fail},
+};
+
+/// The rounds after which a supervisor starts a process that has exited.
+const RESTART_ROUNDS: u64 = 10;
+
+/// A machine with one peer address.
+pub(super) struct Host {
+    pub(super) peer: Peer,
+    pub(super) identity: Identity,
+    pub(super) server: Server,
+    /// Hosts reach each other if they are on the same side.
+    pub(super) side: u8,
+    pub(super) down_until: u64,
+    /// The round from which its supervisor starts a process, if none runs.
+    pub(super) starts: u64,
+}
+
+impl Host {
+    pub(super) fn is_outdated(&self) -> bool {
+        self.server.volume.iter().any(|it| it.notes.outdated.is_some())
+    }
+
+    /// Returns whether it has data that nothing keeps it from serving, and is not running Raft.
+    pub(super) fn is_busy(&self) -> bool {
+        let is_usable = self.server.volume.iter().any(|it| it.fence.is_none());
+        is_usable && !self.is_outdated() && self.server.live().is_none()
+    }
+}
+
+impl Aftermath {
+    /// Starts a host with `--self-heal` and the flags of the first installation.
+    pub(super) fn boot(&mut self, at: usize) {
+        let list = self.hosts.iter().map(|host| host.peer.clone()).collect();
+        let Peer { name, urls, .. } = self.hosts[at].peer.clone();
+        let founds = Some(CLUSTER.0);
+        let flags = Flags { name, urls, list, founds, heals: true, ..Flags::default() };
+        self.hosts[at].server.boot(flags, Program::member, self.round * ROUND_MS);
+    }
+
+    /// Returns the payloads of all entries that a stopped host's state and Raft log contain.
+    fn held(&self, at: usize) -> Result<Vec<Bytes>, Failure> {
+        let Some(Volume { cluster, disk: Some(disk), .. }) = &self.hosts[at].server.volume else {
+            return Ok(Vec::new());
+        };
+        let log = Log::read(&disk.fs, &wal_dir()).map_err(failed)?;
+        let before = self.logs[cluster].iter().take(log.first as usize).cloned();
+        Ok(before.chain(entries_of(&log)?.into_iter().map(|entry| entry.data)).collect())
+    }
+
+    fn check_rejoin(&self, at: usize, cluster: u64) -> Result<(), Failure> {
+        let is_put = |data: &Bytes| {
+            InternalRaftRequest::decode(data.clone())
+                .is_ok_and(|request| request.put.is_some() || request.txn.is_some())
+        };
+        let kept: BTreeSet<&Bytes> = self.logs[&cluster].iter().collect();
+        let is_lost =
+            |it: &Bytes| !kept.contains(it) && self.acknowledged.contains(it) && is_put(it);
+        if self.held(at)?.iter().any(is_lost) {
+            let own = self.hosts[at].server.report();
+            let what = format!("{own:?} discards an acknowledged write to join {cluster:x}");
+            return fail(Check::RecoveryLoss, what);
+        }
+        Ok(())
+    }
+
+    fn note_recovery(&mut self, at: usize, order: &Order) -> Result<(), Failure> {
+        let mut kept = self.held(at)?;
+        kept.push(Bytes::new());
+        self.logs.insert(order.new_cluster, kept);
+        self.had_data.insert((order.new_cluster, order.new_member));
+        Ok(())
+    }
+}
+
+impl Site for Aftermath {
+    fn now_ms(&self) -> u64 {
+        self.round * ROUND_MS
+    }
+
+    fn id(&mut self) -> u64 {
+        self.requests += 1;
+        self.requests
+    }
+
+    fn server(&self, at: usize) -> &Server {
+        &self.hosts[at].server
+    }
+
+    fn server_mut(&mut self, at: usize) -> &mut Server {
+        &mut self.hosts[at].server
+    }
+
+    fn identity(&self, at: usize) -> Identity {
+        self.hosts[at].identity.clone()
+    }
+
+    fn send(&mut self, at: usize, route: Route, request: Request) -> Result<Option<u64>, Failure> {
+        let leads =
+            |to: &usize| self.server(*to).leads() && self.server(*to).ids().0 == request.cluster;
+        let Some(leader) = self.reachable(at).into_iter().find(leads) else { return Ok(None) };
+        let live = self.server(leader).live().expect("it leads");
+        let status = live.consensus.node().status();
+        let health = |id: MemberId| {
+            (id == status.id || self.is_connected(leader, id.0)).then(Health::default)
+        };
+        let view = leader_view(live.consensus.node(), &live.shared().membership(), health);
+        let recoveries = self.server(leader).report().recoveries;
+        let step = admission::decide(&View { recoveries, ..view }, route, &request);
+        let call = self.id();
+        let (decision, rounds) = match step {
+            Step::Respond(decision) => (decision, 0),
+            Step::Propose(_) if request.dry_run => (Decision::Proceed, 0),
+            Step::Propose(mut change) => {
+                change.id = call;
+                let (term, members_at) = (status.term, status.members_at);
+                self.feed(leader, Input::ChangeAsLeader { change, term, members_at })?;
+                (Decision::Proceed, 1)
+            }
+        };
+        self.hosts[at].server.respond(call, Some(decision), (self.round + rounds) * ROUND_MS);
+        Ok(Some(call))
+    }
+
+    fn feed(&mut self, at: usize, input: Input) -> Result<(), Failure> {
+        let now_ms = self.now_ms();
+        let Some(live) = &mut self.hosts[at].server.process.live else { return Ok(()) };
+        live.handle(input, now_ms)?;
+        self.drain(at)
+    }
+
+    fn observe(&mut self, at: usize, change: Change) -> Result<(), Failure> {
+        match change {
+            Change::Joins(new) => {
+                self.check_rejoin(at, new.cluster)?;
+                let is_empty = self.server(at).volume.is_none();
+                self.counts.push(if is_empty {
+                    "empty members rejoin"
+                } else {
+                    "fenced members rejoin"
+                });
+            }
+            Change::Recovers(order) => self.note_recovery(at, order)?,
+            Change::Declines => self.counts.push("recoveries withdrawn"),
+            Change::Stops(Stop::Outdated(note)) if self.server(at).ids().0 == CLUSTER.0 => {
+                return fail(Check::Recovery, format!("an old member stops: {}", note.evidence));
+            }
+            Change::Stops(Stop::Outdated(_)) => self.counts.push("leftovers of a recovery stop"),
+            Change::Exits(refusal) => {
+                let is_new = self.server(at).refusal.is_none();
+                if is_new
+                    && refusal.is_some_and(|it| matches!(it.remedy, Remedy::ChooseWrites { .. }))
+                {
+                    self.counts.push("fenced members keep their newer data");
+                }
+                self.hosts[at].starts = self.round + RESTART_ROUNDS;
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn due_ms(&mut self, _: usize, is_remote: bool) -> u64 {
+        let is_late = self.rng.random_bool(if is_remote { 0.2 } else { 0.02 });
+        self.now_ms() + u64::from(is_late)
+    }
+
+    fn reachable(&self, from: usize) -> Vec<usize> {
+        (0..self.hosts.len()).filter(|to| self.reaches(from, *to)).collect()
+    }
+
+    fn is_connected(&self, at: usize, member: u64) -> bool {
+        let ids = (self.server(at).ids().0, member);
+        let runs = |to: usize| self.server(to).live().is_some() && self.server(to).ids() == ids;
+        (0..self.hosts.len()).any(|to| runs(to) && self.reaches(at, to))
+    }
+}

@@ -1,0 +1,184 @@
+//! What the operator does after the last fault. It completes its own change of the list, and
+//! otherwise only follows the remedies that waiting members print.
+
+use ::repair::{
+    advice::{Advice, Remedy},
+    founding::Service,
+    plan::{self, PlanOptions},
+};
+use rand::Rng;
+
+use super::{Installation, list::ordinal, pod::Pod};
+use crate::verdict::{Check, Failure, fail};
+
+fn advice(pod: &Pod) -> Option<&Advice> {
+    pod.server.process.advice.as_ref().filter(|it| it.remedy != Remedy::None)
+}
+
+impl Installation {
+    /// Takes the first of these steps that changes anything, so that it acts on current advice.
+    pub(super) fn visit(&mut self) -> Result<(), Failure> {
+        let events = self.journal.len();
+        self.drop_forks();
+        self.roll_out_list(false);
+        if self.journal.len() == events {
+            self.follow_all(false)?;
+        }
+        if self.journal.len() == events {
+            self.follow_all(true)?;
+        }
+        if self.journal.len() == events {
+            self.roll_out_list(true);
+        }
+        self.complete_resize()
+    }
+
+    /// Fails a run that has not settled. It is the advice's fault if a pod still gives some.
+    pub(super) fn fail_unsettled(&self) -> Result<(), Failure> {
+        match self.pods[..self.size].iter().find_map(advice) {
+            Some(advice) => fail(Check::Advice, format!("following {advice:?} leads nowhere")),
+            None => fail(Check::Converges, "the listed members do not become one cluster's voters"),
+        }
+    }
+
+    /// Takes back the old copies that no member has exposed, because the checks cannot follow a
+    /// second history that grows.
+    fn drop_forks(&mut self) {
+        for pod in 0..self.size {
+            let own = &self.pods[pod];
+            let is_marked = own.server.data().is_some_and(|it| it.notes.outdated.is_some());
+            let doubts = advice(own).is_some_and(|it| matches!(it.remedy, Remedy::JudgeWitness(_)));
+            if own.is_fork() && !is_marked && !doubts {
+                self.wipe(pod, "pods with an unnoticed old copy are wiped");
+            }
+        }
+    }
+
+    /// Restarts the pods that have an earlier list, of those that serve or of those that do not.
+    fn roll_out_list(&mut self, serving: bool) {
+        for pod in 0..self.size {
+            let own = &self.pods[pod];
+            let serves = own.server.process.service == Service::Serving;
+            if own.process.list != self.list(self.size) && serves == serving {
+                self.note("pods are restarted for a new list", pod);
+                self.stop(pod);
+            }
+        }
+    }
+
+    /// Repeats a resize that has failed or missed a member, or that a reinstallation has bypassed.
+    fn complete_resize(&mut self) -> Result<(), Failure> {
+        self.remove_moved()?;
+        let is_behind = |pod: &Pod| {
+            pod.process.wanted.is_some_and(|wanted| wanted != self.list(self.size))
+                || (pod.leads() && pod.members().iter().any(|peer| self.is_unlisted(peer)))
+        };
+        if self.pods.iter().any(is_behind) {
+            self.begin_resize(0, self.size);
+        }
+        Ok(())
+    }
+
+    /// Follows the remedies of single members, or the first one that affects a whole cluster.
+    fn follow_all(&mut self, is_drastic: bool) -> Result<(), Failure> {
+        let events = self.journal.len();
+        for pod in 0..self.size {
+            match advice(&self.pods[pod]).cloned() {
+                Some(advice) if !is_drastic => self.follow(pod, &advice)?,
+                Some(advice) if self.journal.len() == events => self.follow_drastic(&advice, pod),
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn follow(&mut self, pod: usize, advice: &Advice) -> Result<(), Failure> {
+        let says = |words| advice.reason.contains(words);
+        match &advice.remedy {
+            Remedy::AsLeaderSays if says("restart it") && self.rng.random_bool(0.5) => {
+                self.restart_as_advised(pod);
+            }
+            Remedy::AsLeaderSays if says("`etcdutl resize`") => self.begin_resize(pod, self.size),
+            Remedy::StartOrResize(_) => self.begin_resize(pod, self.size),
+            Remedy::ListCallers => self.restart_as_advised(pod),
+            Remedy::DropOutdated { .. } | Remedy::JudgeWitness(_) | Remedy::DropLeftover => {
+                self.wipe(pod, "pods with old data are wiped");
+            }
+            Remedy::ChooseWrites { by, .. } if self.runs(*by) => {
+                self.wipe(pod, "pods with writes that a recovery lost are wiped");
+            }
+            Remedy::RestoreQuorum
+            | Remedy::ReturnData(_)
+            | Remedy::FindWal
+            | Remedy::Restore { .. }
+            | Remedy::UnsetRestore
+            | Remedy::AddAgain
+            | Remedy::Rejoin(_) => {
+                return fail(Check::Advice, format!("pod {pod} has no cause for {advice:?}"));
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn follow_drastic(&mut self, advice: &Advice, pod: usize) {
+        match &advice.remedy {
+            // The volumes of unlisted pods count as lost.
+            Remedy::StartUnlisted => self.recover(pod),
+            Remedy::Recover => {
+                let events = self.journal.len();
+                for survivor in 0..self.size {
+                    if self.journal.len() == events {
+                        self.recover(survivor);
+                    }
+                }
+            }
+            Remedy::ChooseWrites { by, .. } | Remedy::Overrule(by) if !self.runs(*by) => {
+                self.overrule(pod, *by);
+            }
+            Remedy::StartOver { .. } => self.keep_only(None, "pods start over"),
+            Remedy::ChooseCluster(_) => {
+                let best = self.pods[..self.size].iter().filter(|pod| pod.server.data().is_some());
+                let best = best.max_by_key(|pod| (pod.service(), pod.live().is_some()));
+                let chosen = best.and_then(|pod| self.root(pod));
+                self.keep_only(chosen, "pods of an unrelated cluster are wiped");
+            }
+            _ => {}
+        }
+    }
+
+    fn restart_as_advised(&mut self, pod: usize) {
+        self.note("pods are restarted as they advise", pod);
+        self.stop(pod);
+    }
+
+    fn runs(&self, cluster: u64) -> bool {
+        self.pods.iter().any(|pod| pod.live().is_some() && pod.ids().0 == cluster)
+    }
+
+    /// Wipes the pods whose data does not stem from the founded cluster `root`.
+    fn keep_only(&mut self, root: Option<u64>, event: &'static str) {
+        for pod in 0..self.size {
+            if self.root(&self.pods[pod]).is_some_and(|own| Some(own) != root) {
+                self.wipe(pod, event);
+            }
+        }
+    }
+
+    /// Runs `etcdutl recover --overrule` for the cluster of a fenced pod.
+    fn overrule(&mut self, pod: usize, by: u64) {
+        let cluster = self.pods[pod].ids().0;
+        let ours =
+            self.pods[..self.size].iter().filter(|it| it.ids().0 == cluster && !it.is_fork());
+        let found: Vec<_> = ours.map(Pod::report).collect();
+        let options = PlanOptions {
+            now_ms: self.now_ms(),
+            overrule: Some(by),
+            force: true,
+            ..PlanOptions::default()
+        };
+        if let Ok(plan) = plan::plan(&found, options, self.rng.random()) {
+            self.order_recovery(ordinal(&plan.order.survivor.urls), plan.order);
+        }
+    }
+}
