@@ -5,6 +5,7 @@
 
 use std::{io::ErrorKind, path::Path, slice};
 
+use api::ids::RaftIndex;
 use vfs::{Fs, OpenMode};
 
 use crate::{
@@ -69,6 +70,13 @@ impl Scrub {
                     return Ok(Scrubbed::Corrupt(CorruptSegment(names[at - 1])));
                 }
                 (_, None) => return Ok(Scrubbed::Intact),
+                // On SMB, the WAL's own locks deny reading its last segments.
+                (Err(Error::Io { source, .. }), _)
+                    if source.kind() == ErrorKind::PermissionDenied =>
+                {
+                    return Ok(Scrubbed::Intact);
+                }
+                (Err(error @ Error::Io { .. }), _) => return Err(error),
                 (Ok(Some(_)), _) if !is_flipped => {}
                 (Ok(None), Some(following)) => {
                     self.next = Some(Position::start_of(*following, reader.crc));
@@ -85,8 +93,20 @@ impl Scrub {
 }
 
 impl CorruptSegment {
-    /// Removes this segment and all earlier ones. Returns `false` if the WAL still needs it.
-    pub fn remove(self, fs: &dyn Fs, dir: &Path) -> Result<bool, Error> {
+    /// Removes this segment and all earlier ones. Returns `false` if the WAL still needs it, or if
+    /// it may have the entry `held_from` or a later one.
+    pub fn remove(
+        self,
+        fs: &dyn Fs,
+        dir: &Path,
+        held_from: Option<RaftIndex>,
+    ) -> Result<bool, Error> {
+        if let Some(held) = held_from {
+            let is_later = |name: &Name| *name > self.0 && name.first_index <= held.0;
+            if !segment::list(fs, dir)?.iter().any(is_later) {
+                return Ok(false);
+            }
+        }
         // An open WAL locks what it needs until a later snapshot record is durable.
         match segment::open_locked(fs, &dir.join(self.0.to_string()), OpenMode::Write) {
             Err(Error::Locked(_)) => return Ok(false),

@@ -129,12 +129,13 @@ pub(crate) fn list(
 /// Lists every write of an outdated member, because nothing records where its history has left
 /// that of its cluster.
 fn list_all(dir: &DataDir, own: &MemberReport, as_json: bool) -> Result<String> {
-    let log = Log::read(&OsFs, dir.wal()).ok();
+    let log = Log::read(&OsFs, dir.wal());
     let mut writes = Vec::new();
-    if log.as_ref().is_none_or(|log| log.first > 0) && is_readable(own) {
+    let needs_backend = !log.as_ref().is_ok_and(|log| log.first == 0);
+    if needs_backend && is_readable(own) {
         history(dir, 0, &mut writes)?;
     }
-    if let Some(log) = &log {
+    if let Ok(log) = &log {
         logged(log, log.first, own, loss::is_write, &mut writes)?;
     }
     if as_json {
@@ -142,11 +143,17 @@ fn list_all(dir: &DataDir, own: &MemberReport, as_json: bool) -> Result<String> 
     }
     let mut text = format!(
         "Member {} has an old copy of its data, and nothing records when that copy was made. These \
-         are all the writes that it still has, oldest first, so the cluster lacks only the last \
+         are the writes that it still has, oldest first, so the cluster lacks only the last \
          ones, if any. A sole voter begins a new term at every start. Lines that begin with \
          \"revision\" come from the backend's history, and may repeat WAL entries.\n",
         MemberId(own.member)
     );
+    if let Err(error) = &log {
+        text += &format!("The list is incomplete, because the WAL cannot be read: {error}\n");
+    }
+    if let Some(fault) = own.fault.as_ref().filter(|_| needs_backend && !is_readable(own)) {
+        text += &format!("The list lacks the backend's history, because {fault}.\n");
+    }
     for of_term in writes.chunk_by(|one, next| one.term == next.term) {
         if of_term[0].term > 0 {
             text += &format!("Term {}:\n", of_term[0].term);

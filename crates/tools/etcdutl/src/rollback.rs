@@ -125,6 +125,12 @@ fn write(dir: &DataDir, backend: Arc<dyn Backend>, target: Target) -> Result<Str
         progress.get_or_insert_with(|| Progress::new("writing the database", total)).add(bytes);
     });
     let done = done.map_err(|error| explain(dir, error))?;
+    if let Some(segment) = done.removed_segment {
+        warning += &format!(
+            "Warning: the obsolete WAL segment {segment} was corrupt, and was removed with all \
+             earlier ones. Check the disk.\n"
+        );
+    }
     if done.tail.has_committed {
         warning += &format!(
             "Warning: the committed entries after Raft index {} stay in the WAL. etcd applies them \

@@ -81,6 +81,8 @@ pub struct Exported {
     /// The last entry in the database, and the writes that are only in the WAL.
     pub tail: Tail,
     pub bytes: u64,
+    /// An obsolete segment that would have kept etcd from starting. Earlier ones were removed too.
+    pub removed_segment: Option<CorruptSegment>,
 }
 
 /// Exports a stopped member's backend, together with the committed entries that it lacks.
@@ -108,7 +110,12 @@ pub fn export(
     };
     let view = backend.read()?;
     let plan = Plan::make(&*view, &log, &read, target)?;
-    remove_corrupt_segments(files)?;
+    let removed_segment = Wal::last_corrupt_segment(fs, &files.wal_dir)?;
+    if let Some(segment) = removed_segment
+        && !segment.remove(fs, &files.wal_dir, None)?
+    {
+        return Err(Error::Segment(segment));
+    }
 
     if has_backend {
         fs.remove_dir_all(&aside).map_err(failed("remove", &aside))?;
@@ -140,17 +147,7 @@ pub fn export(
         }
         fs.sync_dir(&files.snap_dir).map_err(failed("sync", &files.snap_dir))?;
     }
-    Ok(Exported { release: plan.release, tail, bytes })
-}
-
-/// Removes the obsolete segments of an open WAL up to the last corrupt one, which it returns. etcd
-/// would refuse to start with that.
-fn remove_corrupt_segments(files: &Files) -> Result<Option<CorruptSegment>, Error> {
-    let Files { fs, wal_dir, .. } = files;
-    match Wal::last_corrupt_segment(&**fs, wal_dir)? {
-        Some(segment) if !segment.remove(&**fs, wal_dir)? => Err(Error::Segment(segment)),
-        found => Ok(found),
-    }
+    Ok(Exported { release: plan.release, tail, bytes, removed_segment })
 }
 
 /// Writes a `.snap` file atomically, because the WAL may refer to an existing file of that name.

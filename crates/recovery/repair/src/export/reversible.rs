@@ -233,8 +233,7 @@ impl Mirror {
         backend: &dyn Backend,
         member: &mut dyn Member,
     ) -> Option<Step> {
-        self.segments.step(&self.files, &mut self.status, facts.now_ms);
-        if let Some(segment) = self.segments.removed.take() {
+        if let Some(segment) = self.segments.step(&self.files, &mut self.status, facts) {
             return Some(Step::SegmentRemoved(segment));
         }
         let is_waiting = facts.now_ms < self.retry_at_ms;
@@ -388,7 +387,8 @@ impl Mirror {
 
         // etcd drops entries that a later leader has overwritten only if it reads a newer entry
         // after the snapshot. The record waits for one, unless it is needed and there are none.
-        let is_urgent = activity.is_disputed(release) && activity.overwritten.get() <= index.0;
+        let is_needed = activity.is_disputed(release) || self.status.wal_error.is_some();
+        let is_urgent = is_needed && activity.overwritten.get() <= index.0;
         let due = if is_lowered || is_urgent { index } else { index.next() };
         Ok((index.0 > activity.recorded.get()).then_some((snapshot, due)))
     }

@@ -157,6 +157,7 @@ fn facts(handle: &Handle) -> Facts {
         free_bytes: free_disk_space(&handle.snap_dir).unwrap_or(u64::MAX),
         is_disk_low: handle.store.disks.is_wal_disk_low(),
         is_disk_full: keeper::trouble(&handle.store).is_some(),
+        log_held_from: handle.progress().log_held_from(),
         now_ms: handle.status.clock.now_ms(),
         unix_ms: clock::unix_ms(),
     }

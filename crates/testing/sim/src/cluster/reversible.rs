@@ -107,6 +107,7 @@ impl Live {
             free_bytes: u64::MAX,
             is_disk_low: false,
             is_disk_full: now_ms / 1_000 % 13 == 7,
+            log_held_from: None,
             now_ms,
             unix_ms: now_ms,
         };

@@ -63,6 +63,8 @@ pub struct Facts {
     pub is_disk_low: bool,
     /// Whether writes are rejected for lack of space.
     pub is_disk_full: bool,
+    /// The first entry that the backup has yet to read from the WAL.
+    pub log_held_from: Option<RaftIndex>,
     pub now_ms: u64,
     /// The wall clock, in which ages are measured because they span restarts.
     pub unix_ms: u64,

@@ -80,6 +80,7 @@ impl Case {
             free_bytes: u64::MAX,
             is_disk_low: false,
             is_disk_full: false,
+            log_held_from: None,
             now_ms: 0,
             unix_ms: 0,
         };

@@ -1,5 +1,7 @@
 //! Tests finding and removing corrupt segments that a start does not read.
 
+use vfs::fault::{Fault, FaultFs, Operation};
+
 use super::{log::long_log, *};
 use crate::{Scrub, Scrubbed};
 
@@ -38,7 +40,7 @@ fn obsolete_segments_are_removed_up_to_the_last_corrupt_one() {
         corrupt(&fs, &before[1]);
         corrupt(&fs, &before[3]);
         let last = Wal::last_corrupt_segment(&fs, dir()).unwrap().unwrap();
-        assert!(last.remove(&fs, dir()).unwrap());
+        assert!(last.remove(&fs, dir(), None).unwrap());
         assert_eq!(segments(&fs), before[4..]);
         assert_eq!(pass(&fs), Scrubbed::Intact);
         assert_eq!(Wal::valid_snapshots(&fs, dir()).unwrap(), [snapshot(60, 1)]);
@@ -55,13 +57,23 @@ fn a_corrupt_segment_stays_until_a_snapshot_has_made_it_obsolete() {
     flip(&fs, name, 700);
     let Scrubbed::Corrupt(found) = pass(&fs) else { panic!("the corruption was not found") };
     assert_eq!(&found.to_string(), name);
-    assert!(!found.remove(&fs, dir()).unwrap());
+    assert!(!found.remove(&fs, dir(), None).unwrap());
     // A stopped member holds no locks.
-    assert!(!found.remove(&fs.crash_clone(0), dir()).unwrap_or(false));
+    assert!(!found.remove(&fs.crash_clone(0), dir(), None).unwrap_or(false));
     wal.save_snapshot(&snapshot(100, 1)).unwrap();
-    assert!(!found.remove(&fs, dir()).unwrap());
+    assert!(!found.remove(&fs, dir(), None).unwrap());
     assert_eq!(segments(&fs), before);
     wal.release_to(RaftIndex(100));
-    assert!(found.remove(&fs, dir()).unwrap());
+    assert!(!found.remove(&fs, dir(), Some(RaftIndex(50))).unwrap(), "a backup needs it");
+    assert!(found.remove(&fs, dir(), None).unwrap());
     assert_eq!(segments(&fs), before[before.len() - 1..]);
+}
+
+#[test]
+fn a_failed_read_does_not_make_a_segment_corrupt() {
+    let fs = disk();
+    drop(long_log(&fs));
+    let faulty = FaultFs::new(Arc::new(fs.clone()));
+    faulty.fail(Operation::Read, 1, Fault::Error(libc::EIO));
+    assert!(Scrub::default().step(&faulty, dir(), 1000).is_err());
 }
