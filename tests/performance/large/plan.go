@@ -33,20 +33,30 @@ type bench struct {
 
 func takesOver() bool { return *etcd != "" && chosen("oxetcd", "takeover", "renewal") }
 
+// earlySteps run on the store with its history.
+var earlySteps = []string{"restart", "gets", "list", "compaction"}
+
+func needsHistory() bool {
+	return *full || chosen("oxetcd", "snapshot", "defrag") || chosen("oxetcd", earlySteps...) || chosen("etcd", earlySteps...)
+}
+
 // spaceNeeded estimates the peak for the chosen steps in GB.
 func spaceNeeded() float64 {
-	late, peak := 0.5, 1.5*backendShare
+	late, peak := 0.5, 0.75*backendShare
 	if *full {
 		late = 1
+	}
+	if needsHistory() {
+		peak *= 2
 	}
 	need := func(applies bool, store, files float64) {
 		if applies {
 			peak = max(peak, store*(backendShare+files))
 		}
 	}
-	need(chosen("oxetcd", "snapshot") || chosen("etcd", "restart", "gets", "list", "compaction"), 1, snapshotShare)
+	need(chosen("oxetcd", "snapshot") || chosen("etcd", earlySteps...), 1, snapshotShare)
 	need(chosen("oxetcd", "join"), late, snapshotShare+backendShare)
-	need(chosen("oxetcd", "restore"), late, backupShare+2*snapshotShare)
+	need(chosen("oxetcd", "restore"), late, backupShare+backendShare)
 	need(chosen("etcd", "snapshot", "join", "defrag"), late, 2*snapshotShare)
 	need(takesOver(), late, 2*snapshotShare+backendShare)
 	return *size*peak + 2 // The WALs, and the puts beside the steps.
@@ -86,10 +96,8 @@ func (b *bench) member(server, data string) *member {
 }
 
 func (b *bench) sequence() {
-	early := []string{"restart", "gets", "list", "compaction"}
 	late := []string{"snapshot", "join", "defrag"}
-	needsHistory := *full || chosen("oxetcd", append(early, "snapshot", "defrag")...) || chosen("etcd", early...)
-	check(b.prepare("fill", time.Hour, func(ctx context.Context) { b.fill(ctx, needsHistory) }))
+	check(b.prepare("fill", time.Hour, b.fill))
 	b.measure(b.ox, "restart", "gets", "list", "snapshot")
 	if *full {
 		b.measureEtcd("restart", "gets", "list", "snapshot", "join", "compaction", "defrag")
@@ -99,7 +107,7 @@ func (b *bench) sequence() {
 		b.measure(b.ox, "compaction", "defrag")
 		return
 	}
-	b.measureEtcd(early...)
+	b.measureEtcd(earlySteps...)
 	b.etcd.discard()
 	b.measure(b.ox, "compaction", "defrag")
 	// Reads that etcd could not do at the full size get another chance.
@@ -168,7 +176,7 @@ func (b *bench) limitMemory(on bool) {
 }
 
 // fill writes what the store lacks, so a kept store gets its history back after a compaction.
-func (b *bench) fill(ctx context.Context, needsHistory bool) {
+func (b *bench) fill(ctx context.Context) {
 	marker := b.disk.path + "/size"
 	if exists(marker) {
 		require(read(marker) == fmt.Sprint(*size), "the kept store needs -size %s", read(marker))
@@ -182,9 +190,8 @@ func (b *bench) fill(ctx context.Context, needsHistory bool) {
 	if !exists(marker) {
 		b.putAll(ctx, rand.Perm(b.keys))
 		write(marker, *size)
-		needsHistory = true
 	}
-	if needsHistory {
+	if needsHistory() {
 		keys := make([]int, max(0, int((*size*1e9-b.ox.dbSize(ctx))/meanPod)))
 		for n := range keys {
 			keys[n] = rand.IntN(b.keys)

@@ -245,14 +245,11 @@ func (t trial) restore() {
 	t.m = t.member("oxetcd", "tmp-restore/restored")
 	defer remove(t.disk.path + "/tmp-restore")
 	defer t.m.kill()
-	var trimming time.Duration
 	t.offline(func() {
-		t.tool(t.ctx, append([]string{"utl", "restore", "--from=file://" + t.backupDir()}, t.m.Identity()...)...)
 		began := time.Now()
-		t.disk.trim() // The host needs the space of the temporary files for the backend.
-		trimming = time.Since(began)
+		t.tool(t.ctx, append([]string{"utl", "restore", "--from=file://" + t.backupDir()}, t.m.Identity()...)...)
+		log.Printf("etcdutl took %.1f s", time.Since(began).Seconds())
 	})
-	t.took -= trimming
 	t.needed = t.backupSize() + t.m.inUse(t.ctx)
 	t.verify(t.ctx, t.m)
 }

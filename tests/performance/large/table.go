@@ -9,10 +9,7 @@ import (
 	"time"
 )
 
-const (
-	maxRatio = 2
-	maxP99   = 25 * time.Millisecond
-)
+const maxP99 = 25 * time.Millisecond
 
 var titles = map[string]string{
 	"restart": "Restart after kill -9", "gets": "Random cold gets", "list": "Paged list", "snapshot": "Snapshot",
@@ -40,6 +37,14 @@ func (r *row) ratio() float64 {
 	return max(r.took.Seconds(), diskSeconds(r.moved.total())) / diskSeconds(r.needed)
 }
 
+// maxRatio is the step's target. A restore decompresses and compresses far more bytes than it reads and writes.
+func (r *row) maxRatio() float64 {
+	if r.step == "restore" {
+		return 3
+	}
+	return 2
+}
+
 func (r *row) p99() time.Duration { return r.puts[(len(r.puts)*99-1)/100] }
 
 // problem is empty if the step succeeded and, for oxetcd, met its targets.
@@ -47,7 +52,7 @@ func (r *row) problem() string {
 	if r.failure != "" || r.server != "oxetcd" {
 		return strings.NewReplacer("\n", " ", "|", `\|`).Replace(r.failure)
 	}
-	return list(when(*targets && r.needed > 0 && !r.paced && r.ratio() > maxRatio, "too slow"),
+	return list(when(*targets && r.needed > 0 && !r.paced && r.ratio() > r.maxRatio(), "too slow"),
 		when(*targets && len(r.puts) > 0 && r.p99() >= maxP99, "put p99 too high"), when(r.errors > 0, "puts failed"))
 }
 

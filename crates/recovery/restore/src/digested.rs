@@ -12,46 +12,62 @@ use backend::{
     schema::key::{self, RevisionKey},
 };
 
-/// Operations are passed to the writing thread in batches of this many bytes.
-const BATCH_BYTES: usize = 1 << 20;
-/// The number of batches that may wait while it syncs.
-const BATCHES_AHEAD: usize = 32;
+/// A transaction is committed once it has this many bytes, or [`BATCH_OPS`] operations. Each commit
+/// waits for two syncs, and two batches are in memory at a time.
+const BATCH_BYTES: usize = 32 << 20;
+const BATCH_OPS: usize = 100_000;
 
 const MISSING: Error = Error::Corrupt { bucket: "key", what: "a revision has no value" };
 
 /// The digests of rows of the `key` bucket, in their order.
 pub(crate) type Digests = Vec<(RevisionKey, Digest)>;
 
-/// Replaces the contents of `store`. Another thread writes, while this one produces `ops`.
+/// Replaces the contents of `store`, which is left partly filled after an error. Another thread
+/// writes, while this one produces `ops`.
+///
+/// [`Backend::replace`] would sync after each megabyte, because a running member shares its disk
+/// with the WAL.
 pub(crate) fn fill(
     store: &LmdbBackend,
-    ops: impl Iterator<Item = Result<Op, Error>>,
+    mut ops: impl Iterator<Item = Result<Op, Error>>,
 ) -> Result<Digests, Error> {
+    store.replace(&mut std::iter::empty())?;
     std::thread::scope(|scope| {
-        let (sender, batches) = mpsc::sync_channel::<Vec<_>>(BATCHES_AHEAD);
-        let writer = scope.spawn(move || store.replace(&mut batches.into_iter().flatten()));
-        let (mut digests, mut batch, mut bytes) = (Digests::new(), Vec::new(), 0);
-        for op in ops {
-            if let Ok(Op::Put { bucket: Bucket::Key, key, value }) = &op
-                && let Some((revision, is_tombstone)) = key::decode(key)
-            {
-                digests.push((RevisionKey::new(revision, is_tombstone), Digest::of(value)));
-            }
-            bytes += op.as_ref().map_or(0, Op::bytes);
-            batch.push(op);
-            if bytes >= BATCH_BYTES {
-                bytes = 0;
-                if sender.send(std::mem::take(&mut batch)).is_err() {
-                    break;
-                }
+        let (sender, batches) = mpsc::sync_channel::<Vec<Op>>(0);
+        let writer = scope.spawn(move || batches.iter().try_for_each(|batch| store.commit(&batch)));
+        let mut digests = Digests::new();
+        loop {
+            let batch = next_batch(&mut ops)?;
+            digests.extend(batch.iter().filter_map(digest_of));
+            // If the writer has stopped, it reports why.
+            if batch.is_empty() || sender.send(batch).is_err() {
+                break;
             }
         }
-        // The writer reports why it has stopped.
-        let _ = sender.send(batch);
         drop(sender);
         let written = writer.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
         written.map(|()| digests)
     })
+}
+
+/// Returns the operations of the next transaction, which are none at the end.
+fn next_batch(ops: &mut impl Iterator<Item = Result<Op, Error>>) -> Result<Vec<Op>, Error> {
+    let mut batch = Vec::new();
+    let mut bytes = 0;
+    while bytes < BATCH_BYTES
+        && batch.len() < BATCH_OPS
+        && let Some(op) = ops.next().transpose()?
+    {
+        bytes += op.bytes();
+        batch.push(op);
+    }
+    Ok(batch)
+}
+
+fn digest_of(op: &Op) -> Option<(RevisionKey, Digest)> {
+    let Op::Put { bucket: Bucket::Key, key, value } = op else { return None };
+    let (revision, is_tombstone) = key::decode(key)?;
+    Some((RevisionKey::new(revision, is_tombstone), Digest::of(value)))
 }
 
 pub(crate) struct Digested {
@@ -137,5 +153,40 @@ impl ReadTx for DigestedRead<'_> {
 
     fn forget(&self) {
         self.view.forget();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use api::ids::Revision;
+    use backend::engine::LmdbOptions;
+
+    use super::*;
+
+    fn rows(revisions: std::ops::Range<i64>) -> impl Iterator<Item = Result<Op, Error>> {
+        revisions.map(|main| {
+            let key = RevisionKey::new(Revision { main, sub: 0 }, false).to_bytes();
+            Ok(Op::Put { bucket: Bucket::Key, key, value: vec![7; BATCH_BYTES / 16].into() })
+        })
+    }
+
+    fn count(store: &LmdbBackend) -> usize {
+        let mut count = 0;
+        let mut visit = |_: &[u8], _: &[u8]| {
+            count += 1;
+            ControlFlow::Continue(())
+        };
+        store.read().unwrap().scan(Bucket::Key, b"", &mut visit).unwrap();
+        count
+    }
+
+    #[test]
+    fn a_second_attempt_keeps_nothing_of_one_that_failed_after_a_commit() {
+        let directory = tempfile::tempdir().unwrap();
+        let store = LmdbBackend::open(directory.path(), LmdbOptions::default()).unwrap();
+        assert!(fill(&store, rows(100..120).chain([Err(MISSING)])).is_err());
+        assert_eq!(count(&store), 16);
+        assert_eq!(fill(&store, rows(1..19)).unwrap().len(), 18);
+        assert_eq!(count(&store), 18);
     }
 }

@@ -87,7 +87,7 @@ pub(crate) fn write_snapshot(
     }
     let path = directory.join(STORE_NAME);
     let store = LmdbBackend::open(&path, LmdbOptions::default())?;
-    backup::replay::fill(&store, db)?;
+    import_file(db, &store)?;
     backend::schema::meta::check_storage_version(&*store.read()?)?;
     let revision = mvcc::revision_of(&*store.read()?, 0)?;
     install(&store, &path, files, start(revision))?;
@@ -135,12 +135,13 @@ fn import(
     let failed = |error| file_error("create a file in", directory, &error);
     let file = tempfile::tempfile_in(directory).map_err(failed)?;
     let info = fetch.snapshot(plan, &file, directory)?;
-    let fill = || -> Result<Digests, Error> {
-        let db = Db::open(DbFile::of(file, directory)?)?;
-        let v2 = image::import_v2(&db)?.into_iter().flatten();
-        digested::fill(store, image::import(&db).chain(v2))
-    };
+    let fill = || import_file(&Db::open(DbFile::of(file, directory)?)?, store);
     Ok((info, fill().map_err(Failure::from)?))
+}
+
+fn import_file(db: &Db<DbFile>, store: &LmdbBackend) -> Result<Digests, Error> {
+    let v2 = image::import_v2(db)?.into_iter().flatten();
+    digested::fill(store, image::import(db).chain(v2))
 }
 
 /// Makes the backend in the directory `store` that of the new member, and closes it.
