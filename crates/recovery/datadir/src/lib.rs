@@ -15,6 +15,7 @@ mod place;
 mod preflight;
 mod record;
 mod recover;
+mod restoring;
 mod reversible;
 mod swap;
 
@@ -28,5 +29,6 @@ pub use preflight::Repair;
 pub use record::{BackupLocation, Record, TlsFiles};
 pub use recover::{DroppedRows, Recovered};
 pub use repair::record::load as load_recoveries;
+pub use restoring::{RESTORE_DIR, RESTORE_MARKER};
 pub use reversible::{Reversible, describe_mark};
-pub use swap::{RESTORE_DIR, RESTORE_MARKER, Staged};
+pub use swap::Staged;

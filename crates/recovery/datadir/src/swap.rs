@@ -20,7 +20,7 @@ use wal::Wal;
 
 use crate::{
     notes::{Note, write_json},
-    place::{At, DataDir, Held, flock, quoted, rename, staged, sync, with_suffix},
+    place::{At, DataDir, Held, flock, rename, staged, sync, with_suffix},
     preflight::Repair,
     record::inode,
     reversible::{Reversible, write_empty_database},
@@ -236,35 +236,6 @@ impl Drop for Staged {
             // The earlier failure matters more than one during cleanup.
             let _ = self.0.clear_staged();
         }
-    }
-}
-
-/// The directory inside a data dir that exists from the beginning of a restore to its end.
-pub const RESTORE_DIR: &str = ".restoring";
-/// The file in [`RESTORE_DIR`] with which earlier releases marked that they were writing `member`
-/// in place.
-pub const RESTORE_MARKER: &str = "writing";
-
-impl DataDir {
-    /// Fails if a member would start without data, or with a part of it, because a restore has not finished.
-    pub fn check_restore_finished(&self) -> Result<()> {
-        let scratch = self.root().join(RESTORE_DIR);
-        // Without the marker, `member` is complete: it was renamed into place, or has been put
-        // back.
-        let is_marked = scratch.join(RESTORE_MARKER).try_exists().unwrap_or(true);
-        let doubt = match is_marked && self.member().exists() {
-            true => ". Its member directory may be incomplete, unless you have put that there",
-            false => "",
-        };
-        ensure!(
-            !scratch.exists() || (self.snap().exists() && !is_marked),
-            "a restore into {} began and has not finished{doubt}. If it is no longer running, run the \
-             same etcdutl command again. To abandon it instead, put the old member directory and any \
-             separate WAL directory back, and run `rm -r {}`",
-            self.root().display(),
-            quoted(&scratch)
-        );
-        Ok(())
     }
 }
 
