@@ -9,8 +9,8 @@
 //!   replaced, is still below the clock then. This needs no trace. Bursts may be faster.
 //! - A cluster that has overtaken the clock shows that in its backup or on a surviving member, and
 //!   the next one starts at least a billion above what is seen there.
-//! - A start ahead of the clock is recorded, and later starts keep its lead. If it cannot be
-//!   recorded, the restore prints what to add.
+//! - A start ahead of the clock is recorded, and later starts keep its lead. For those that
+//!   cannot find the record, the restore prints what to add ([`Warning`]).
 //!
 //! **Why this rate.** Revisions must also stay below [`ROUNDED`]. A rule that needs no trace must
 //! advance as fast as the cluster that it allows for, so the rate trades writes against years.
@@ -22,8 +22,11 @@
 //! shows such a start, no rule can be both above it and below [`ROUNDED`], and the operator must
 //! bump the revision.
 
+mod warning;
+
 use mutants::{Mutant, is_on};
 
+pub use self::warning::{Choice, SHARED_MS, Warning};
 use crate::catalog::Catalog;
 
 /// Lua writes numbers with 14 significant digits, so its clients round revisions from this one on.

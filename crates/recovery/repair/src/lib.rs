@@ -35,6 +35,7 @@ pub mod resize;
 pub mod rivals;
 pub mod salvage;
 pub mod tail;
+pub mod unused;
 
 #[cfg(test)]
 mod tests;

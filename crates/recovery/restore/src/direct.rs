@@ -20,7 +20,7 @@ use backend::{
     placeholder,
     schema::revision,
 };
-use backup::{info::Info, plan::Plan};
+use backup::{info::Info, names::Timeline, plan::Plan, succession::Survey};
 use bytes::Bytes;
 use go_flags::exit::Failure;
 use membership::Membership;
@@ -39,6 +39,7 @@ use crate::{
 /// A restored state in a backend that can become a member's.
 pub struct Loaded {
     pub state: State,
+    pub timeline: Timeline,
     store: PathBuf,
 }
 
@@ -53,7 +54,19 @@ impl Loaded {
             route.read_full_backup(|fetch, plan| import(fetch, plan, &store, directory))?;
         let state =
             State::replay(route, &info, Arc::new(Digested { store, digests }), &mut |_| {})?;
-        Ok(Loaded { state, store: path })
+        Ok(Loaded { state, timeline: plan.timeline, store: path })
+    }
+
+    /// Tells the survey which installation wrote the timeline, and returns the restored members.
+    pub fn identify(&self, survey: &mut Survey) -> Result<Membership, Failure> {
+        let members = self.state.members()?;
+        survey.learn(self.timeline, create::installation(&members));
+        Ok(members)
+    }
+
+    /// Returns the flags that select exactly this state.
+    pub fn point(&self) -> String {
+        format!("--timeline {} --index {}", self.timeline, self.state.progress.index)
     }
 
     /// Writes the files of a member whose revisions start after `start`. Returns whether they are

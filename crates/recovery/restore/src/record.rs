@@ -13,7 +13,7 @@ use std::{collections::BTreeSet, fmt};
 
 use backup::{
     plan::Moment,
-    revisions::Earlier,
+    revisions::{Earlier, SHARED_MS},
     succession::{Installation, Recorded},
 };
 use go_flags::exit::Failure;
@@ -23,8 +23,6 @@ use serde_json::{Value, json};
 use crate::Fetch;
 
 const PREFIX: &str = "restores/";
-/// Another member can join a restore for this long.
-pub(crate) const JOIN_MS: u64 = 24 * 3_600_000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Record {
@@ -128,7 +126,7 @@ impl Record {
 
     /// Returns whether a member can still join this restore.
     pub(crate) fn awaits(&self, member: &str, now_ms: u64) -> bool {
-        !self.has(member) && self.start.time_ms.abs_diff(now_ms) < JOIN_MS
+        !self.has(member) && self.start.time_ms.abs_diff(now_ms) < SHARED_MS
     }
 
     pub(crate) fn has(&self, member: &str) -> bool {

@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 
 use backend::bbolt::Db;
 use backup::{
-    names::Timeline,
     plan::{Moment, Selection, Target},
     revisions,
     succession::{self, Installation, Survey},
@@ -17,12 +16,13 @@ use membership::Membership;
 
 use crate::{
     Fetch, NewMember, Reporter, Source, Start,
-    create::{self, NewFiles},
+    create::NewFiles,
     direct::{self, Loaded},
     fetch::file_error,
     now_ms,
     record::Record,
     snapshot,
+    start::warn_if_ahead,
 };
 
 /// The member that founds a cluster.
@@ -100,7 +100,11 @@ impl Founder {
             )),
             false => error,
         })?)?;
-        let bump = |latest: i64| revisions::above(latest, None, now_ms());
+        let bump = |latest: i64| {
+            let start = revisions::above(latest, None, now_ms());
+            warn_if_ahead(self.reporter, start, "a backup");
+            start
+        };
         let revision = direct::write_snapshot(&db, scratch, &self.files(), bump)?;
         Ok(format!("revision {revision} of the snapshot"))
     }
@@ -113,11 +117,11 @@ impl Founder {
         if selection.target != Target::Latest || selection.timeline.is_some() {
             survey.check_unspent(selection, &Record::all(&fetch)?).map_err(Failure::error)?;
         }
-        let (timeline, loaded) = self.load(&fetch, &mut survey, selection, scratch)?;
-        let point = format!("--timeline {timeline} --index {}", loaded.state.progress.index);
+        let loaded = self.load(&fetch, &mut survey, selection, scratch)?;
+        let timeline = loaded.timeline;
         let member = NewMember {
             name: &self.name,
-            state: &point,
+            state: &loaded.point(),
             cluster: &succession::request(selection),
             installation: &self.installation,
         };
@@ -151,8 +155,10 @@ impl Founder {
     ) -> Result<String, Failure> {
         let fetch = self.open(url)?;
         let mut survey = fetch.survey(self.installation.clone())?;
-        let (_, loaded) = self.load(&fetch, &mut survey, selection, scratch)?;
-        self.write(loaded, revisions::start(&survey.catalog, fetch.last_restore()?, now_ms()))
+        let loaded = self.load(&fetch, &mut survey, selection, scratch)?;
+        let start = revisions::start(&survey.catalog, fetch.last_restore()?, now_ms());
+        warn_if_ahead(self.reporter, start, "a backup");
+        self.write(loaded, start)
     }
 
     fn open(&self, url: &str) -> Result<Fetch, Failure> {
@@ -165,7 +171,7 @@ impl Founder {
         survey: &mut Survey,
         selection: &Selection,
         scratch: &Path,
-    ) -> Result<(Timeline, Loaded), Failure> {
+    ) -> Result<Loaded, Failure> {
         let plan = fetch.plan_for(survey, selection).map_err(|error| {
             Failure::error(format!("{error}\n--restore-from takes {}", Source::FORMS))
         })?;
@@ -173,8 +179,8 @@ impl Founder {
         for object in &loaded.state.corrupt {
             (self.reporter.warn)(&format!("skipped: {object}"));
         }
-        survey.learn(plan.timeline, create::installation(&loaded.state.members()?));
-        Ok((plan.timeline, loaded))
+        loaded.identify(survey)?;
+        Ok(loaded)
     }
 
     fn write(&self, loaded: Loaded, start: i64) -> Result<String, Failure> {

@@ -10,20 +10,15 @@ use api::ids::ClusterId;
 use backup::{
     catalog::Catalog,
     names::Timeline,
-    revisions::{self, Earlier},
+    revisions::{self, Choice, Earlier, Warning},
     succession::{Installation, REQUEST, Survey},
 };
 use go_flags::exit::Failure;
 
-use crate::{
-    Fetch, Reporter, now_ms,
-    record::{JOIN_MS, Record},
-};
+use crate::{Fetch, Reporter, now_ms, record::Record};
 
 /// How often a restore reads the records again after a concurrent restore has written one.
 const ATTEMPTS: usize = 3;
-/// How far the clock of the machine that chose a start revision may be ahead of this one's.
-const SKEW_MS: u64 = 60_000;
 
 pub struct NewMember<'a> {
     pub name: &'a str,
@@ -75,32 +70,28 @@ impl Start {
             Some(used) => (fetch.reporter.warn)(&format!(
                 "{used}. If clients have used that cluster, revisions will repeat: {remedy}."
             )),
-            None => Start::compare_with_clock(fetch.reporter, revision, true, remedy),
+            None => Start::compare_with_clock(fetch.reporter, revision, Choice::Given, remedy),
         }
         Start { revision, joined: None, record: None }
     }
 
-    /// Warns about a start revision that the operator has determined, if revisions may fall because
-    /// other restores follow the clock. `may_be_shared` allows for one that another member's
-    /// restore chose.
-    pub fn compare_with_clock(
-        reporter: Reporter,
-        revision: i64,
-        may_be_shared: bool,
-        remedy: &str,
-    ) {
-        let time_ms = now_ms();
-        let (before_ms, after_ms) = if may_be_shared { (JOIN_MS, SKEW_MS) } else { (0, 0) };
-        if revision < revisions::of_clock(time_ms.saturating_sub(before_ms)) {
-            (reporter.warn)(&format!(
+    /// Warns if revisions may fall with an unrecorded start, now or in a later restore. `remedy`
+    /// says how to start at the clock instead.
+    pub fn compare_with_clock(reporter: Reporter, revision: i64, choice: Choice, remedy: &str) {
+        let Some(warning) = Warning::about(revision, choice, now_ms()) else { return };
+        (reporter.warn)(&match warning {
+            Warning::Behind { clock } => format!(
                 "the restored cluster starts at revision {revision}, and clients that have seen a \
                  higher one will miss changes. An earlier restore or recovery may have raised the \
-                 revision to as much as {}. To start above that, {remedy}.",
-                revisions::of_clock(time_ms)
-            ));
-        } else if revision > revisions::of_clock(time_ms + after_ms) {
-            warn_if_ahead(reporter, Earlier { revision, time_ms });
-        }
+                 revision to as much as {clock}. To start above that, {remedy}."
+            ),
+            Warning::Shared => format!(
+                "start revision {revision} is right for the other members of the restore that \
+                 printed it. If you are instead replacing a cluster that clients have used since \
+                 then, they will miss changes: {remedy}."
+            ),
+            Warning::Ahead { bump } => describe_lead(bump, "a backup"),
+        });
     }
 
     fn joining(record: &Record) -> Start {
@@ -180,10 +171,11 @@ impl Start {
                 Ok(false) => continue,
                 Err(error) => {
                     warn_unrecorded(fetch, &error);
-                    warn_if_ahead(fetch.reporter, record.start);
                     None
                 }
             };
+            let source = if record.is_some() { "another backup" } else { "a backup" };
+            warn_if_ahead(fetch.reporter, revision, source);
             return Ok(Start { revision, joined: None, record });
         }
         Err(Failure::error(
@@ -227,15 +219,19 @@ fn warn_unrecorded(fetch: &Fetch, error: &Failure) {
     (fetch.reporter.warn)(&format!("could not record this restore in object storage: {error}"));
 }
 
-fn warn_if_ahead(reporter: Reporter, start: Earlier) {
-    let lead = start.revision - revisions::of_clock(start.time_ms);
-    if lead > 0 {
-        (reporter.warn)(&format!(
-            "the start revision is ahead of this machine's clock. To keep revisions from repeating, \
-             give any later restore from a backup --bump-revision {}.",
-            lead.saturating_add(1_000_000_000)
-        ));
+/// `source` names the backups that have no record of this start.
+pub(crate) fn warn_if_ahead(reporter: Reporter, revision: i64, source: &str) {
+    if let Some(Warning::Ahead { bump }) = Warning::about(revision, Choice::Clock, now_ms()) {
+        (reporter.warn)(&describe_lead(bump, source));
     }
+}
+
+fn describe_lead(bump: i64, source: &str) -> String {
+    format!(
+        "the start revision is ahead of this machine's clock. To keep revisions from repeating, \
+         give any later restore from {source} --bump-revision {bump}, and any from a snapshot a \
+         --start-revision above the last revision of this cluster."
+    )
 }
 
 #[cfg(test)]

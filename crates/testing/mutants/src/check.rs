@@ -72,6 +72,8 @@ checks! {
     LastCopy = "backup: the last good copy is kept";
     Restore = "backup: point-in-time restore";
     Revisions = "backup: revisions never repeat";
+    SilentFall = "restore: a revision never falls in silence";
+    MemberKept = "restore: no member's data is deleted";
     Installations = "backup: one installation never changes what another restores";
     BackupLiveness = "backup: complete and healthy after faults stop";
     Availability = "single fault: no request on the quorum fails";

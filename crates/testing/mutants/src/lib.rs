@@ -198,6 +198,12 @@ mutants! {
         "a point-in-time restore includes writes without checking when they were sent";
     RestoreRepeatsRevisions = "restore-repeats-revisions", "oxetcd", "backup::revisions", Revisions, Common,
         "a restore starts above the revisions in the backup, but not above those of an earlier restore";
+    BumpFallsSilently = "bump-falls-silently", "oxetcd", "backup::revisions", SilentFall, Common,
+        "a snapshot restore does not warn although its exact bump ends below the clock";
+    ReusedStartSilent = "reused-start-silent", "oxetcd", "backup::revisions", SilentFall, Common,
+        "a recent start revision is taken for that of a further member, although its cluster may have served";
+    UnreadableWalUnused = "unreadable-wal-unused", "oxetcd", "repair::unused", MemberKept, Common,
+        "a repeated restore takes a WAL that cannot be read from index 0 for one that never ran";
     PiecesOfLongerKeys = "pieces-of-longer-keys", "oxetcd", "backend::engine", Storage, Rare,
         "the pieces of a large row include those of every row whose key starts with its key";
     ReadAfterRemoval = "read-after-removal", "oxetcd", "raft_node::Node", RealTime, Rare,

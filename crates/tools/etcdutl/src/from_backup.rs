@@ -60,15 +60,13 @@ pub(crate) fn restore(mut config: FromBackup) -> Result<String, Failure> {
     let restored = Loaded::restore(&fetch, &plan, creation.scratch())?;
     let state = restored.state.progress;
     config.start_revision.map_or(Ok(()), |start| snapshot::check_start(start, state.revision))?;
-    let membership = restored.state.members()?;
-    let members = Vec::from_iter(membership.members().cloned());
+    let members = Vec::from_iter(restored.identify(&mut survey)?.members().cloned());
     if !config.has_membership {
         members::adopt(&mut config.member, config.has_name, &members)?;
     }
-    survey.learn(plan.timeline, installation(&membership));
     survey.own = installation(&snapshot::cluster(&config.member)?);
 
-    let point = format!("--timeline {} --index {}", plan.timeline, state.index);
+    let point = restored.point();
     let cluster = members::cluster(&config.member);
     let new = NewMember {
         name: &config.member.name,

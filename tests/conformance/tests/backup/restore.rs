@@ -144,7 +144,9 @@ fn members_of_one_restore_agree_and_the_next_restore_starts_higher() -> Result<(
     ensure!(identity(&second)?.0 > identity(&first)?.0, "{second}");
     let differs = member("b", "--revision 4 --data-dir differs")?;
     // The earlier restore of another state may have been a drill.
-    ensure!(!differs.contains("Warning") && !differs.contains("\tinfo\t"), "{differs}");
+    ensure!(!differs.contains("will repeat") && !differs.contains("\tinfo\t"), "{differs}");
+    // The record keeps the lead of the bump, which a snapshot does not show.
+    ensure!(differs.contains("any from a snapshot a --start-revision above"), "{differs}");
     assert_eq!(number(&differs, "restored revision ")?, 4);
     ensure!(identity(&differs)?.0 > identity(&second)?.0, "{differs}");
 
@@ -178,8 +180,13 @@ fn a_revision_that_may_fall_is_reported() -> Result<()> {
     }
     let first = snapshot("--start-revision now")?;
     let start = number(&first, "other members with --start-revision ")?;
-    let both = first + &snapshot(&format!("--start-revision {start}"))?;
-    ensure!(!both.contains("Warning") && !both.contains("Error"), "{both}");
+    ensure!(!first.contains("Warning") && !first.contains("Error"), "{first}");
+    // The same command restores a further member, or replaces a cluster that has served.
+    let again = snapshot(&format!("--start-revision {start}"))?;
+    ensure!(
+        again.contains("is right for the other members") && !again.contains("Error"),
+        "{again}"
+    );
     let ahead = snapshot(&format!("--bump-revision {} --mark-compacted", 2 * start))?;
     ensure!(ahead.contains("ahead of this machine's clock"), "{ahead}");
 

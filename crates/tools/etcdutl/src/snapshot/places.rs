@@ -6,13 +6,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use api::walpb;
 use datadir::{DataDir, RESTORE_DIR, RESTORE_MARKER};
 use go_flags::{exit::Failure, progress::warn};
 use go_text::quote::shell_word;
-use restore::create::TERM;
 use vfs::os::OsFs;
-use wal::{Keep, Wal};
 
 use super::scratch::{Scratch, WAL_MARKER};
 use crate::{defrag::sync_dir, exit::io};
@@ -41,14 +38,8 @@ fn is_restored_wal_file(name: &str) -> bool {
     [SEGMENT, "0.tmp", "1.tmp"].contains(&name)
 }
 
-/// Returns whether there is certainly no write in a WAL directory: it has no WAL, or one that can
-/// be read from its beginning and has seen no election. etcd ignores the markers of a restore, and
-/// an operator may have put an old WAL back.
 fn has_no_writes(wal_dir: &Path) -> bool {
-    let read = || Wal::read_keeping(&OsFs, wal_dir, &walpb::Snapshot::default(), Keep::NONE);
-    !wal_dir.is_dir()
-        || matches!(Wal::exists(&OsFs, wal_dir), Ok(false))
-        || read().is_ok_and(|log| log.hard_state.term.max(log.outline.last().1.0) <= TERM)
+    !wal_dir.is_dir() || repair::unused::has_no_writes(&OsFs, wal_dir)
 }
 
 /// The directories of a restored member.

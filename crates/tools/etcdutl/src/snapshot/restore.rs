@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use backend::bbolt::Db;
+use backup::revisions::Choice;
 use go_flags::exit::Failure;
 use restore::{Start, copy::Rows, flags::REPORTER};
 use serde_json::Value;
@@ -50,7 +51,12 @@ pub(crate) fn restore(config: &Restore) -> Result<(), Failure> {
 
 fn report_start(config: &Restore, start: i64) {
     let remedy = "restore again with --start-revision now";
-    Start::compare_with_clock(REPORTER, start, config.start_revision.is_some(), remedy);
+    let choice = match config.start_revision {
+        None => Choice::Bumped,
+        Some(StartRevision::Now) => Choice::Clock,
+        Some(StartRevision::At(_)) => Choice::Given,
+    };
+    Start::compare_with_clock(REPORTER, start, choice, remedy);
     if config.start_revision == Some(StartRevision::Now) {
         eprintln!("Restore any other members with --start-revision {start}");
     }

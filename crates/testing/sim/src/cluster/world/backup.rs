@@ -7,6 +7,7 @@
 mod faults;
 mod installations;
 mod promises;
+mod series;
 mod twin;
 
 use std::collections::BTreeMap;

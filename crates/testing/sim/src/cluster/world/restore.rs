@@ -3,7 +3,7 @@
 //! - A restore returns the state that was asked for, or fails. It may fail only for a reason that the run
 //!   provides, and the nearest restore points that it names can be restored.
 //! - Every span that a listing shows can be restored by its first and its last time.
-//! - Each of a series of restores starts above all revisions that were served before it.
+//! - No restore would remove the WAL of a member that has run.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -11,16 +11,15 @@ use crate::model::Model;
 use ::backup::{
     appends::Appends,
     catalog::Catalog,
-    names::{FullBackup, Idle, Object, Timeline},
+    names::{Idle, Object, Timeline},
     pack::Parts,
     plan::{Nearest, Plan, PlanError, Reason, Selection, Target},
     replay::{self, Progress, Replay, ReplayError, Rules},
-    revisions::{self, Earlier},
     segment::{Segment, TOLERANCE_MS},
     shipper::{Doing, Event as ShipperEvent, LogState},
 };
 use api::{
-    ids::{LeaseId, RaftIndex, Term},
+    ids::{LeaseId, RaftIndex},
     raftpb::Entry,
     range::KeyRange,
 };
@@ -35,17 +34,18 @@ use super::{
     backup::{Backup, EPOCH_MS},
 };
 use crate::{
-    cluster::{CLUSTER, member::view},
+    cluster::{
+        CLUSTER,
+        member::{view, wal_dir},
+    },
     verdict::{Check, Failure, fail},
 };
 
 /// Once faults have stopped, the backup is complete within this time. It allows for a request that stalls,
 /// the longest backoff and some listings.
 const CATCH_UP_US: u64 = 60_000_000;
-/// The number of times and of revisions that are restored, and the length of a series of restores.
+/// The number of times and of revisions that are restored.
 const TRIES: usize = 4;
-/// A series of restores begins this long after the run, whose date precedes the revisions' clock.
-const LATER_MS: u64 = 20 * 365 * 86_400_000;
 
 fn failed(what: impl std::fmt::Display) -> Failure {
     Failure::new(Check::Restore, what)
@@ -107,13 +107,14 @@ impl World {
         model: &Model,
         positions: &BTreeMap<usize, u64>,
     ) -> Result<(), Failure> {
+        self.check_wals_are_kept()?;
         let timeline = self.backup_status().and_then(|status| status.timeline);
         let Some(mut backup) = self.backup.take() else { return Ok(()) };
         let timeline = timeline.ok_or_else(|| failed("the leader has no timeline"))?;
         let now_ms = EPOCH_MS + self.now_us / 1000;
         let all = Catalog::read(backup.bucket.all());
         self.check_latest(&backup, &all, Selection::new(Target::Latest, now_ms), timeline)?;
-        backup.check_revisions(&all, model.keys.revision, now_ms + LATER_MS)?;
+        backup.check_revisions(&all, model.keys.revision, now_ms)?;
         backup.check_successors(timeline)?;
         backup.check_installations(now_ms)?;
 
@@ -145,6 +146,22 @@ impl World {
                     .and_then(|()| same_keys(model, progress.revision, store).map_err(failed))
                     .map_err(|failure| failure.at(format!("restored {target} ({progress:?})")))?;
                 self.report.restores += 1;
+            }
+        }
+        Ok(())
+    }
+
+    /// A careless operator puts each member's WAL back where a restore was interrupted, and repeats
+    /// the command.
+    fn check_wals_are_kept(&self) -> Result<(), Failure> {
+        for (id, slot) in self.slots.iter().filter(|(_, slot)| !slot.is_corrupt) {
+            let Some(env) = slot.live.as_ref().map(|live| &live.workers.env) else { continue };
+            let (last, _) = env.durable;
+            // The first entries only list the members.
+            let has_run = last.0 > self.swarm.members;
+            if has_run && repair::unused::has_no_writes(&env.disk.fs, &wal_dir()) {
+                let what = format!("a restore would remove the WAL of member {id}");
+                return fail(Check::MemberKept, format!("{what}, which ends at {last}"));
             }
         }
         Ok(())
@@ -271,47 +288,6 @@ impl Backup {
             let selection = Selection { timeline: Some(point.timeline), ..selection };
             let restored = self.restore(catalog, &selection)?;
             restored.map_err(|error| failed(error).at(format!("{point} is listed")))?;
-        }
-        Ok(())
-    }
-
-    /// Restores repeatedly while each restored cluster serves writes under another prefix. Each restore reads
-    /// the original backup or the last cluster's, and either has the record of the previous restore or a clock
-    /// that is right.
-    fn check_revisions(
-        &mut self,
-        original: &Catalog,
-        mut served: i64,
-        mut now_ms: u64,
-    ) -> Result<(), Failure> {
-        let (mut source, mut earlier) = (original.clone(), None);
-        let mut is_ahead = false;
-        for _ in 0..TRIES {
-            let is_read_only = !is_ahead && self.rng.random_bool(0.5);
-            let record = earlier.filter(|_| !is_read_only);
-            let behind_ms =
-                if record.is_some() && self.rng.random_bool(0.3) { 86_400_000 } else { 0 };
-            let time_ms = now_ms - behind_ms;
-            let start = revisions::start(&source, record, time_ms);
-            if start <= served || start >= revisions::ROUNDED {
-                return fail(
-                    Check::Revisions,
-                    format!("a restore starts at revision {start} after {served} was served"),
-                );
-            }
-            is_ahead = start > revisions::of_clock(now_ms);
-            earlier = Some(Earlier { revision: start, time_ms });
-            let elapsed_ms = self.rng.random_range(2_000..3_600_000);
-            served = start + self.rng.random_range(0..elapsed_ms * 100) as i64;
-            now_ms += elapsed_ms;
-            source = original.clone();
-            if self.rng.random_bool(0.5) {
-                let revision = self.rng.random_range(start..=served);
-                let base =
-                    FullBackup { index: RaftIndex(1), term: Term(1), revision, time_ms: now_ms };
-                let timeline = Timeline { start_ms: now_ms, cluster: CLUSTER };
-                source.timelines.entry(timeline).or_default().full_backups.insert(base, 0);
-            }
         }
         Ok(())
     }
