@@ -19,9 +19,9 @@ pub(crate) fn run(options: &[String]) -> Result<()> {
     };
     let from = earlier(commit).with_context(|| format!("build {commit}"))?;
     let to = oxetcd_under_test()?;
-    // Faults are injected while the releases are mixed, which they never are in a single member.
-    let has_faults = options.iter().any(|option| option == "--faults");
-    let sizes: &[&str] = if has_faults { &["3"] } else { &["3", "1"] };
+    // These options act while the releases are mixed, which they never are in a single member.
+    let is_mixed = options.iter().any(|it| it == "--faults" || it.starts_with("--heal"));
+    let sizes: &[&str] = if is_mixed { &["3"] } else { &["3", "1"] };
     for &members in sizes {
         let mut upgrade = test_program("upgrade")?;
         upgrade.arg("--from").arg(&from).arg("--to").arg(&to);

@@ -37,6 +37,7 @@ pub mod cgroup;
 pub mod chaos;
 pub mod cluster;
 pub mod connection;
+mod corruption;
 pub mod dataset;
 pub mod disk;
 pub mod history;

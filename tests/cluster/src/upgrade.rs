@@ -13,6 +13,7 @@
 //! member is restored from a snapshot.
 
 mod faults;
+mod healing;
 
 use std::{
     fmt,
@@ -23,6 +24,7 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 
+pub use self::healing::Healing;
 use crate::{
     binary::Binary,
     chaos::{self, nemesis::Nemesis},
@@ -56,6 +58,8 @@ pub struct Plan {
     pub rounds: usize,
     /// Injects faults while the releases are mixed. Both must have the same backend format.
     pub faults: bool,
+    /// Makes members heal in this way while the releases are mixed.
+    pub healing: Option<Healing>,
     pub load: load::Plan,
     pub flags: Vec<String>,
     /// The directory for logs, data and, after a violation, the history.
@@ -96,10 +100,12 @@ impl fmt::Display for Summary {
 /// Runs the rounds, prints each step, and checks the history.
 pub fn run(plan: &Plan) -> Result<Summary> {
     ensure!(!plan.faults || plan.members > 2, "faults need at least three members");
+    ensure!(plan.healing.is_none() || plan.members > 2, "healing needs at least three members");
     let mut options = Options::of(plan.from.clone(), plan.members);
     (options.wired, options.volatile, options.seed) = (plan.faults, plan.faults, plan.load.seed);
     options.flags = plan.from.short_log_flags(SNAPSHOT.0, SNAPSHOT.1);
     options.flags.extend_from_slice(&plan.flags);
+    options.flags.extend(plan.healing.map(|healing| healing.flag().to_owned()));
     options.directory.clone_from(&plan.directory);
     let of = plan.clone();
     let (mut summary, evidence) = Cluster::with(options, async move |cluster| {
@@ -118,6 +124,8 @@ pub fn run(plan: &Plan) -> Result<Summary> {
             println!("round {}: {} to {}", round + 1, from.path.display(), to.path.display());
             if of.faults {
                 run.round_with(&mut nemesis, to).await?;
+            } else if let Some(healing) = of.healing {
+                run.round_with_healing(healing, from, to).await?;
             } else {
                 run.round(round, from, to).await?;
             }

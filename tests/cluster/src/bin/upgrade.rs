@@ -10,7 +10,7 @@
 use std::{path::PathBuf, process::ExitCode};
 
 use anyhow::Result;
-use clap::Parser;
+use clap::{Parser, builder::ArgPredicate};
 use cluster::{binary::Binary, load, upgrade};
 
 /// Members of one release are replaced by another's while clients use them.
@@ -27,11 +27,16 @@ struct Arguments {
     members: usize,
     /// How often all are replaced: there, back, there.
     #[arg(long, default_value_t = 3, default_value_if("faults", "true", "2"))]
+    #[arg(default_value_if("heal", ArgPredicate::IsPresent, "1"))]
     rounds: usize,
     /// Injects faults while the releases are mixed, in two rounds by default. It needs root, FUSE,
     /// and releases with the same backend format.
     #[arg(long)]
     faults: bool,
+    /// Starts the members with this flag, and makes them heal while the releases are mixed, in one
+    /// round by default. It needs strace, and releases with the same backend format.
+    #[arg(long, value_enum, conflicts_with = "faults")]
+    heal: Option<upgrade::Healing>,
     /// Decides requests and faults.
     #[arg(long, default_value_t = 1)]
     seed: u64,
@@ -58,6 +63,7 @@ fn main() -> Result<ExitCode> {
         to: Binary::named(&arguments.to)?,
         rounds: arguments.rounds,
         faults: arguments.faults,
+        healing: arguments.heal,
         load: load::Plan {
             seed: arguments.seed,
             rate: arguments.rate,

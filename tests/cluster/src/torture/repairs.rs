@@ -1,11 +1,6 @@
 //! Procedures on single members while the load continues: corruption and its repair, export and takeover.
 
-use std::{
-    fs::{self, OpenOptions},
-    os::unix::fs::FileExt,
-    path::{Path, PathBuf},
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
 use rand::seq::SliceRandom;
@@ -17,6 +12,7 @@ use super::{
 use crate::{
     binary::Kind,
     cluster::{NO_PEER_REACHABLE, until},
+    corruption,
 };
 
 impl Run<'_> {
@@ -46,12 +42,7 @@ impl Run<'_> {
         }
         let member = self.cluster.member(slot);
         member.terminate().await?;
-        let files = match (in_wal, member.data_dir()) {
-            (true, root) => segments(&member.wal_dir().unwrap_or(root.join("member/wal")))?,
-            (false, root) => vec![root.join("member/snap/oxetcd/data.mdb")],
-        };
-        let flips: Result<usize> = files.iter().map(|file| flip(file, marker.as_bytes())).sum();
-        if flips? == 0 {
+        if corruption::flip_marker(member, &marker, in_wal)? == 0 {
             // The member has received the write in a snapshot.
             ensure!(in_wal, "the backend of slot {slot} lacks {marker} after an orderly stop");
             self.tally.note("a WAL did not have the value to corrupt");
@@ -199,22 +190,4 @@ impl Run<'_> {
         }
         Ok(())
     }
-}
-
-fn segments(wal: &Path) -> Result<Vec<PathBuf>> {
-    let files = fs::read_dir(wal)?.map(|entry| Ok(entry?.path())).collect::<Result<Vec<_>>>()?;
-    Ok(files.into_iter().filter(|file| file.extension().is_some_and(|it| it == "wal")).collect())
-}
-
-/// Flips a bit in each copy of `marker` in a file, durably, and returns their number.
-fn flip(path: &Path, marker: &[u8]) -> Result<usize> {
-    let bytes = fs::read(path).with_context(|| format!("read {}", path.display()))?;
-    let file = OpenOptions::new().write(true).open(path)?;
-    let mut count = 0;
-    for at in memchr::memmem::find_iter(&bytes, marker) {
-        file.write_all_at(&[marker[1] ^ 0x10], at as u64 + 1)?;
-        count += 1;
-    }
-    file.sync_all()?;
-    Ok(count)
 }

@@ -1,0 +1,39 @@
+//! Corrupts a value in the files of a stopped member.
+
+use std::{
+    fs::{self, OpenOptions},
+    os::unix::fs::FileExt,
+    path::{Path, PathBuf},
+};
+
+use anyhow::{Context, Result};
+
+use crate::cluster::Member;
+
+/// Flips a bit in each copy of `marker` in the WAL or in the backend, and returns their number.
+pub(crate) fn flip_marker(member: &Member, marker: &str, in_wal: bool) -> Result<usize> {
+    let root = member.data_dir();
+    let files = match in_wal {
+        true => segments(&member.wal_dir().unwrap_or(root.join("member/wal")))?,
+        false => vec![root.join("member/snap/oxetcd/data.mdb")],
+    };
+    files.iter().map(|file| flip(file, marker.as_bytes())).sum()
+}
+
+fn segments(wal: &Path) -> Result<Vec<PathBuf>> {
+    let files = fs::read_dir(wal)?.map(|entry| Ok(entry?.path())).collect::<Result<Vec<_>>>()?;
+    Ok(files.into_iter().filter(|file| file.extension().is_some_and(|it| it == "wal")).collect())
+}
+
+/// Flips a bit in each copy of `marker` in a file, durably, and returns their number.
+fn flip(path: &Path, marker: &[u8]) -> Result<usize> {
+    let bytes = fs::read(path).with_context(|| format!("read {}", path.display()))?;
+    let file = OpenOptions::new().write(true).open(path)?;
+    let mut count = 0;
+    for at in memchr::memmem::find_iter(&bytes, marker) {
+        file.write_all_at(&[marker[1] ^ 0x10], at as u64 + 1)?;
+        count += 1;
+    }
+    file.sync_all()?;
+    Ok(count)
+}
