@@ -1,6 +1,7 @@
 //! The faults, and the actions of the operator and of the chart's hook.
 
 use ::repair::{
+    founding::Hold,
     healing,
     member_report::{MemberReport, Peer},
     plan::{self, Order, PlanOptions},
@@ -219,9 +220,16 @@ impl Installation {
     pub(super) fn recover(&mut self, pod: usize) {
         let near = || (0..PODS).filter(|to| self.reaches(pod, *to)).map(|to| &self.pods[to]);
         let cluster = self.pods[pod].ids().0;
-        let ours =
-            near().filter(|it| it.live().is_some() && it.ids().0 == cluster && !it.is_fork());
-        let found: Vec<MemberReport> = ours.map(Pod::report).collect();
+        // A removed member that waits may have the newest data.
+        let is_removed = |it: &Pod| {
+            it.server.data().is_some_and(|it| it.notes.standing.hold == Some(Hold::Removed))
+        };
+        let ours = || near().filter(|it| it.ids().0 == cluster && !it.is_fork());
+        let mut found: Vec<MemberReport> =
+            ours().filter(|it| it.live().is_some()).map(Pod::report).collect();
+        let newest = found.iter().map(|it| it.last).max();
+        let removed = ours().filter(|it| is_removed(it)).map(Pod::report);
+        found.extend(removed.filter(|it| newest.is_some_and(|newest| it.last > newest)));
         if near().any(Pod::leads) {
             return;
         }
