@@ -84,7 +84,9 @@ impl Case {
             now_ms: 0,
             unix_ms: 0,
         };
-        Case { fs, backend, mirror, member: Recorder::default(), facts }
+        let case = Case { fs, backend, mirror, member: Recorder::default(), facts };
+        case.log(&[]);
+        case
     }
 
     fn apply(&mut self, entry: Entry, kind: Option<RequestKind>, is_write: bool) {
@@ -125,10 +127,11 @@ impl Case {
         self.mirror = open(&self.fs, &log.outline, self.facts.applied);
     }
 
-    /// Creates a WAL with these entries.
+    /// Replaces the WAL with one that has these entries.
     fn log(&self, entries: &[Entry]) {
         let Files { fs, wal_dir, wal_options, .. } = &self.mirror.files;
         let metadata = walpb::Metadata { node_id: 1, cluster_id: 9 };
+        fs.remove_dir_all(wal_dir).unwrap();
         let mut wal = Wal::create(fs.clone(), wal_dir, &metadata, wal_options.clone()).unwrap();
         for entry in entries.chunks(1) {
             wal.save(Some(&HardState { term: 2, vote: 1, commit: 0 }), entry).unwrap();
@@ -367,7 +370,7 @@ fn a_shutdown_leaves_a_file_alone_on_which_etcd_has_started() {
     assert!(case.write(1).is_none());
     case.tamper();
     assert!(matches!(case.close(), Some(Step::Failed(_))));
-    assert_eq!(case.fs.list("/".as_ref()).unwrap(), [DB_NAME]);
+    assert_eq!(case.fs.list("/".as_ref()).unwrap(), [DB_NAME, "wal"]);
 }
 
 #[test]
