@@ -56,7 +56,7 @@ pub fn may_add(membership: &Membership, new: &Member, links: &Links) -> Result<(
 
 /// Checks whether a learner may be added for the autopilot, which needs one most while a voter is
 /// dead. The current quorum is enough, because a learner does not change it.
-pub fn may_add_successor(membership: &Membership, links: &Links) -> Result<(), Error> {
+pub fn may_add_replacement(membership: &Membership, links: &Links) -> Result<(), Error> {
     match links.healthy(membership) >= quorum(membership.voters().count()) {
         true => Ok(()),
         false => Err(Error::UnhealthyCluster),

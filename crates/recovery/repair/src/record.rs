@@ -46,8 +46,9 @@ pub struct Recovery {
 pub struct Expected {
     /// The member's identity in the old cluster. `is_learner` is set if it must remain a learner.
     pub peer: Peer,
-    /// The ID under which it rejoins.
-    pub successor: u64,
+    /// The ID of its replacement member, under which it rejoins.
+    #[serde(rename = "successor")]
+    pub replacement: u64,
 }
 
 impl Recovery {
@@ -62,11 +63,11 @@ impl Recovery {
     /// A member that has not begun is no longer expected once the operator has taken over: by giving its
     /// address to another member, by restoring the cluster's size, or by removing a member.
     pub fn pending<'a>(&'a self, members: &'a Membership) -> impl Iterator<Item = &'a Expected> {
-        let is_removed = |one: &Expected| members.is_removed(MemberId(one.successor));
+        let is_removed = |one: &Expected| members.is_removed(MemberId(one.replacement));
         let abandoned = self.expected.iter().filter(|one| is_removed(one)).count();
         let is_open = members.removed().count() <= self.removed + abandoned
             && members.members().count() <= self.expected.len();
-        self.expected.iter().filter(move |one| match members.member(MemberId(one.successor)) {
+        self.expected.iter().filter(move |one| match members.member(MemberId(one.replacement)) {
             Some(new) => new.is_learner && !(one.peer.is_learner && new.is_started()),
             None => {
                 let is_taken = members.members().any(|member| one.peer.is_at(&member.peer_urls));

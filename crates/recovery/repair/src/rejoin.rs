@@ -43,7 +43,7 @@ pub(crate) fn reserve(
             healing::replacement_ids(MemberId(peer.id), !peer.is_learner).find(is_unused)
             && !(is_listed || peer.id == survivor.id || peer.is_at(&survivor.urls))
         {
-            all.push(Expected { peer, successor: id.0 });
+            all.push(Expected { peer, replacement: id.0 });
         }
     }
     all
@@ -56,7 +56,7 @@ pub(crate) fn next(view: &View, urls: &[String]) -> Result<Next, String> {
     let pending: Vec<&Expected> =
         view.recoveries.last().iter().flat_map(|last| last.pending(members)).collect();
     let Some(own) = pending.iter().find(|one| one.peer.is_at(urls)) else { return Ok(Next::Gone) };
-    let id = MemberId(own.successor);
+    let id = MemberId(own.replacement);
     match members.member(id) {
         // It has acknowledged entries under this ID, and must not begin again with an empty WAL.
         Some(new) if new.is_started() => return Ok(Next::Gone),
@@ -64,9 +64,9 @@ pub(crate) fn next(view: &View, urls: &[String]) -> Result<Next, String> {
         None => {}
     }
     if let Some(other) =
-        pending.iter().find(|one| members.member(MemberId(one.successor)).is_some())
+        pending.iter().find(|one| members.member(MemberId(one.replacement)).is_some())
     {
-        let (name, id) = (other.peer.label(), MemberId(other.successor));
+        let (name, id) = (other.peer.label(), MemberId(other.replacement));
         return Err(format!("{name} must finish rejoining first, as member {id}"));
     }
     let awaits_voter = pending.iter().any(|one| !one.peer.is_learner);

@@ -201,7 +201,7 @@ fn a_member_is_no_longer_expected_once_the_operator_has_taken_over() {
     assert_eq!(after(&[add(50, 2)]), [3]);
     assert_eq!(after(&[add(50, 7), add(51, 8)]), [0; 0]);
     assert_eq!(after(&[add(50, 7), remove(50)]), [0; 0]);
-    let stuck = record[0].expected[0].successor;
+    let stuck = record[0].expected[0].replacement;
     assert_eq!(after(&[add(stuck, 2), remove(stuck)]), [3]);
 }
 

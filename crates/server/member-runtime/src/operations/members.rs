@@ -57,7 +57,7 @@ pub async fn add(handle: &Handle, new: &Member) -> Result<Vec<Member>, Failure> 
         }
         check_strictly(handle, "add", new.id, |members, links| {
             match new.is_learner && handle.monitoring.policy(members).enabled {
-                true => reconfig::may_add_successor(members, links),
+                true => reconfig::may_add_replacement(members, links),
                 false => reconfig::may_add(members, new, links),
             }
         })
