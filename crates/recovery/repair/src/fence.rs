@@ -66,6 +66,12 @@ pub fn are_twins(one: &MemberReport, other: &MemberReport) -> bool {
         && !other.supersedes(one.cluster)
 }
 
+/// Returns whether `one` has overruled the cluster of `other`, or one that it was recovered from.
+fn overrules_origin(one: &MemberReport, other: &MemberReport) -> bool {
+    let is_foreign = |id: u64| one.recoveries.iter().all(|ours| ours.to != id);
+    other.recoveries.iter().any(|theirs| is_foreign(theirs.to) && one.supersedes(theirs.to))
+}
+
 /// Returns whether `own` must stop because of the cluster that `other` belongs to.
 pub fn yields_to(own: &MemberReport, other: &MemberReport) -> bool {
     // Members of one cluster can report different records, for example if one has a corrupt row. A fenced
@@ -73,11 +79,8 @@ pub fn yields_to(own: &MemberReport, other: &MemberReport) -> bool {
     if own.cluster == other.cluster || other.activity == Activity::Fenced {
         return false;
     }
-    // A recovery that overrules a cluster also overrules those that were recovered from that cluster.
     let overrules = |one: &MemberReport, other: &MemberReport| {
-        let is_foreign = |id: u64| one.recoveries.iter().all(|ours| ours.to != id);
-        other.recoveries.iter().any(|theirs| is_foreign(theirs.to) && one.supersedes(theirs.to))
-            || one.supersedes(other.cluster)
+        overrules_origin(one, other) || one.supersedes(other.cluster)
     };
     // If each has overruled the other, the operator's latest decision counts.
     let latest =
@@ -94,20 +97,19 @@ pub fn yields_to(own: &MemberReport, other: &MemberReport) -> bool {
 }
 
 /// Returns whether the cluster of `loser` has done without a recovery that it yields to: it was
-/// recovered again, or has removed the survivor.
+/// recovered again, or has removed the survivor. An operator who has overruled it wants the winner.
 pub fn may_be_leftover(winner: &MemberReport, loser: &MemberReport) -> bool {
     let is_dropped =
         |it: &Recovery| it.from == loser.cluster && loser.removed.contains(&it.survivor);
     (are_twins(winner, loser) || winner.recoveries.iter().any(is_dropped))
         && yields_to(loser, winner)
+        && !overrules_origin(winner, loser)
         && !is_on(Mutant::LeftoverFences)
 }
 
 /// Returns whether a possible leftover has no leader, while the cluster that yields to it serves.
 pub(crate) fn is_idle_beside(winner: &MemberReport, loser: &MemberReport) -> bool {
-    winner.service == Service::None
-        && loser.service == Service::Serving
-        && may_be_leftover(winner, loser)
+    !winner.shows_leader() && loser.service == Service::Serving && may_be_leftover(winner, loser)
 }
 
 /// Returns whether a third member prefers the cluster of `one` to that of `other`.

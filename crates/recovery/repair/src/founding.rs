@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     advice::{Advice, Remedy},
-    fence::{Fence, outranks, yields_to},
+    fence::{Fence, may_be_leftover, outranks, yields_to},
     member_report::{MemberReport, Peer, State},
     rivals::{self, are_related, overlap, rivalry},
 };
@@ -296,7 +296,11 @@ pub fn review(
     }
     // After scaling, neither cluster may have the other's addresses in its membership.
     let mut running = others.iter().filter_map(Seen::running);
-    if let Some(winner) = running.find(|it| it.service != Service::None && yields_to(own, it)) {
+    let wins = |it: &&MemberReport| match may_be_leftover(it, own) {
+        true => it.shows_leader(),
+        false => it.service != Service::None && yields_to(own, it),
+    };
+    if let Some(winner) = running.find(wins) {
         return Review::Fence(Fence::of(winner));
     }
     if is_stranded(own, name, roster, others) && !is_on(Mutant::StrandedStays) {

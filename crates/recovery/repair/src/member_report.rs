@@ -334,6 +334,12 @@ impl MemberReport {
         self.members.iter().find(|peer| peer.id == self.member)
     }
 
+    /// Returns whether its cluster evidently has a leader. A learner holds no elections, so it never
+    /// finds out that its leader is gone.
+    pub(crate) fn shows_leader(&self) -> bool {
+        self.service != Service::None && self.own().is_some_and(|own| !own.is_learner)
+    }
+
     pub fn voters(&self) -> impl Iterator<Item = &Peer> {
         self.members.iter().filter(|peer| !peer.is_learner)
     }

@@ -14,7 +14,7 @@ use super::{
 use crate::{
     advice::{Advice, Remedy},
     fence::{self, Fence},
-    founding::{Hold, Service, Stage},
+    founding::{Hold, Stage},
     healing::{Decision, Request},
     loss::{self, Summary},
     member_report::{self, Activity, Fault, MemberReport},
@@ -120,9 +120,7 @@ impl Application {
 
 /// Adds the way out to the reason why the cluster of `other` admits nobody.
 pub(super) fn with_recovery(advice: Advice, other: &MemberReport) -> Advice {
-    // A learner holds no elections, so it never finds out that its leader is gone.
-    let has_leader = other.service != Service::None && other.own().is_some_and(|it| !it.is_learner);
-    match other.stage == Stage::Forming || has_leader {
+    match other.stage == Stage::Forming || other.shows_leader() || advice.remedy != Remedy::None {
         true => advice,
         false => Advice { remedy: Remedy::Recover, ..advice },
     }

@@ -97,7 +97,12 @@ async fn examine(host: &impl Starting) -> Result<State, Advice> {
         return Ok(OPEN);
     }
     host.watch_dir().await;
-    by_notes(host.flags(), host.notes().await?)
+    let mut notes = host.notes().await?;
+    if !host.flags().auto {
+        // The data dir may have been exchanged since the note was erased.
+        notes.standing = Standing::default();
+    }
+    by_notes(host.flags(), notes)
 }
 
 fn by_notes(flags: &Flags, notes: Notes) -> Result<State, Advice> {

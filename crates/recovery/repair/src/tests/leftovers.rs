@@ -3,7 +3,7 @@
 use super::{forming::seen, peer};
 use crate::{
     fence::{Fence, may_be_leftover, refreshed},
-    founding::{Confirmation, Service, Start, start_empty},
+    founding::{Confirmation, Review, Service, Stage, Start, review, start_empty},
     member_report::{MemberReport, State},
     outdated::{Verdict, judge_recovery},
     record::Recovery,
@@ -37,6 +37,9 @@ fn only_a_twin_or_a_recovery_from_a_removed_member_may_be_a_leftover() {
     assert!(may_be_leftover(&first, &MemberReport { removed: vec![1], ..old }));
     let overruling = MemberReport { removed: vec![9, 30], ..first };
     assert!(!may_be_leftover(&overruling, &second));
+    let mut again = MemberReport { cluster: 40, removed: vec![9, 30], ..second };
+    again.recoveries.push(Recovery { from: 30, to: 40, ..Recovery::default() });
+    assert!(!may_be_leftover(&overruling, &again), "it has overruled that cluster's origin");
 }
 
 #[test]
@@ -62,4 +65,15 @@ fn others_prefer_a_serving_cluster_to_an_earlier_twin_without_a_leader() {
     };
     assert_eq!(chosen(recovered(20, 1, &[1, 3])), [30, 30]);
     assert_eq!(chosen(serving(recovered(20, 1, &[1, 3]))), [20, 20]);
+}
+
+#[test]
+fn a_learner_of_a_leftover_does_not_show_that_it_has_a_leader() {
+    let own = MemberReport { stage: Stage::Formed, ..serving(recovered(30, 2, &[2, 3])) };
+    let is_fenced = |is_learner| {
+        let mut first = serving(recovered(20, 1, &[1, 4]));
+        first.members[0].is_learner = is_learner;
+        matches!(review(&own, &peer(2).name, &[], &[seen(1, first)], &[]), Review::Fence(_))
+    };
+    assert!(is_fenced(false) && !is_fenced(true));
 }

@@ -45,7 +45,8 @@ pub(super) fn text(advice: &Advice, local: &Local) -> String {
             how_to_rejoin(local)
         ),
         Remedy::DropOutdated { is_sole_voter } => format!(
-            "{reason}. To rejoin, {}. {}",
+            "{reason}. To list its writes, run `{}`. To rejoin, {}. {}",
+            dir.command("lost-writes"),
             how_to_rejoin(local),
             keep_outdated(dir, *is_sole_voter)
         ),

@@ -122,7 +122,7 @@ async fn respond_with_report(
 ///
 /// Without the certificate of a member of that cluster, the request is only a hint. This member
 /// then queries those of the named peer URLs that it already knows, and trusts only their
-/// responses.
+/// responses. It does the same for a possible leftover, which must show that it has a quorum.
 async fn accept_fence(
     handle: &Handle,
     local: &Local,
@@ -136,9 +136,10 @@ async fn accept_fence(
         return Ok(go_error(StatusCode::BAD_REQUEST, "error unmarshalling request"));
     };
     let (own, claimed) = (report(handle, local).await?, Superseded::of(&other));
+    let is_proven = sender.certificate.is_some() && sender.may_be_at(&claimed.peer_urls);
     let mark = if !fence::yields_to(&own, &other) {
         None
-    } else if sender.certificate.is_some() && sender.may_be_at(&claimed.peer_urls) {
+    } else if is_proven && !fence::may_be_leftover(&other, &own) {
         Some(claimed)
     } else {
         let (_, mut urls) = local.addresses(&own, &[]);
