@@ -165,6 +165,7 @@ impl Shipper {
                 (Verdict::Same, Some(end)) if !is_older => {
                     self.join(tip, &end, now_ms);
                     if self.active.is_none() {
+                        self.recognize_older(tip, now_ms, out)?;
                         return Some(is_decided);
                     }
                 }
@@ -175,6 +176,29 @@ impl Shipper {
             }
         }
         Some(is_decided)
+    }
+
+    /// Has a follower compare the timelines before `joined` that no leader has linked to it yet. Its
+    /// WAL may have lost their ends by the time that it leads. Returns `None` while reading.
+    fn recognize_older(
+        &mut self,
+        joined: Timeline,
+        now_ms: u64,
+        out: &mut Vec<Request>,
+    ) -> Option<()> {
+        let mut older = self.listing.catalog.tips();
+        older.retain(|tip| *tip < joined && tip.cluster == self.cluster && !self.writes());
+        older.retain(|tip| !self.identity.own.contains(tip) && !self.rejected().contains(tip));
+        for tip in older {
+            let contents = self.listing.catalog.timelines.get(&tip);
+            let Some(end) = contents.and_then(|it| it.ends().pop()) else { continue };
+            match self.compare(tip, end, now_ms, out) {
+                Verdict::Reading => return None,
+                Verdict::Same => self.link(tip),
+                Verdict::Later | Verdict::Purged | Verdict::Foreign => {}
+            }
+        }
+        Some(())
     }
 
     fn compare(

@@ -131,6 +131,24 @@ fn a_gap_continues_the_timeline_only_if_the_member_remembers_it() {
 }
 
 #[test]
+fn a_follower_recognizes_an_unlinked_timeline_before_its_wal_loses_the_end() {
+    let first = running();
+    // The next leader lists the bucket before any of that has arrived.
+    let mut second = Bench { bucket: BTreeMap::new(), ..first.another(Settings::default()) };
+    second.load(30_000);
+    second.bucket.extend(first.bucket.clone());
+    let mut third =
+        Bench { leads: false, term: second.term, ..second.another(Settings::default()) };
+    third.run(2000);
+    third.first = first.log.len() as u64 + 1;
+    third.term += 1;
+    third.leads = true;
+    third.load(30_000);
+    assert_eq!(third.catalog().heads(), [timeline(&second)]);
+    assert!(third.problems().is_empty());
+}
+
+#[test]
 fn a_recovered_cluster_reports_and_keeps_the_writes_that_it_has_dropped() {
     let old = running();
     let point = |index| crate::lineage::RecoveryPoint {

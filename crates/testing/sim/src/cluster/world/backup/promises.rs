@@ -120,11 +120,14 @@ impl Backup {
         reaches.max().unwrap_or_default()
     }
 
-    /// Whether the segments of an own timeline have an entry and continue after it.
+    /// Whether an own timeline continues after an entry, through segments that have it or from a later
+    /// full backup.
     pub(super) fn continues_after(&self, index: RaftIndex) -> bool {
         let before = RaftIndex(index.0.saturating_sub(1));
         Catalog::read(self.bucket.all()).timelines.iter().any(|(timeline, contents)| {
-            !self.promises.rivals.contains(timeline) && contents.reach(before) > index
+            let has_later = contents.full_backups.keys().any(|it| it.index > index);
+            !self.promises.rivals.contains(timeline)
+                && (contents.reach(before) > index || has_later)
         })
     }
 
