@@ -128,9 +128,11 @@ impl<'a> Dialer<'a> {
                 urls.push((url, 0));
             }
         }
-        if queried.is_empty() {
-            failures.push("the data directory lists no other member".to_owned());
-        }
+        ensure!(
+            !urls.is_empty() || !queried.is_empty(),
+            "the data directory lists no other member: specify the client URL of one with \
+             --endpoints"
+        );
         ensure!(
             !urls.is_empty(),
             "no other member reported its client URL ({}): start another member, or specify its \

@@ -122,7 +122,9 @@ impl Replacement<'_> {
         if let Some(started) = added.filter(|peer| !peer.name.is_empty()) {
             let id = MemberId(started.id);
             bail!(Refused(format!(
-                "member {old} has already been replaced by member {id}, which has started"
+                "member {old} has already been replaced by member {id}, which has started: start \
+                 that member on its own data; if that is lost, run `etcdctl member remove {id}`, \
+                 and then this command again"
             )));
         }
         let voters = || others().filter(|peer| !peer.is_learner);

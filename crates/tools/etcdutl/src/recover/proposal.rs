@@ -3,6 +3,7 @@
 use anyhow::{Result, anyhow, ensure};
 use repair::{
     member_report::Fault,
+    outdated,
     plan::{self, Order, Plan, PlanOptions, Refusal},
 };
 
@@ -108,6 +109,12 @@ fn explain(found: &Found, config: &Recover, why: Refusal) -> anyhow::Error {
             });
             match best {
                 Some((one, dir)) if one.last.is_none() => anyhow!(dir.without_wal(why)),
+                Some((one, dir)) if one.fault == Some(outdated::fault()) => anyhow!(
+                    "cannot recover from {}, whose data is marked as outdated: run this command \
+                     on another member that has data; if none has, delete {} and run it again",
+                    found.label(one.member),
+                    dir.root().join(outdated::MARKER).display()
+                ),
                 Some((one, dir)) => {
                     let name = found.label(one.member);
                     let refusal = format!("cannot recover from {name}, whose backend is corrupt");
