@@ -117,7 +117,7 @@ impl Gate {
         let view = host.view().await;
         self.has_voted.fetch_or(view.is_voter(), Ordering::Relaxed);
         let Some((mut peers, callers)) = to_ask(flags, &view, host.callers().await) else {
-            self.advise(host, &view, stuck::short_list(flags, &view)).await;
+            self.advise(host, &view, stuck::way_out_alone(flags, &view)).await;
             return Ok(true);
         };
         let Some(own) = host.report().await else { return Ok(false) };

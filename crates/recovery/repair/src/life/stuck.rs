@@ -18,9 +18,15 @@ pub(super) fn way_out(
     own: &MemberReport,
     others: &[Seen],
 ) -> Option<Advice> {
-    leftover(view, own, others)
+    orphan(view, others)
+        .or_else(|| leftover(view, own, others))
         .or_else(|| short_list(flags, view))
         .or_else(|| stranger(view, own, others))
+}
+
+/// The same for a member that has nobody to ask.
+pub(super) fn way_out_alone(flags: &Flags, view: &View) -> Option<Advice> {
+    orphan(view, &[]).or_else(|| short_list(flags, view))
 }
 
 /// Returns whether the member is connected to no quorum, and has no leader.
@@ -45,7 +51,7 @@ fn stranger(view: &View, own: &MemberReport, others: &[Seen]) -> Option<Advice> 
 }
 
 /// Names the unlisted voters that the member lacks for a quorum.
-pub(super) fn short_list(flags: &Flags, view: &View) -> Option<Advice> {
+fn short_list(flags: &Flags, view: &View) -> Option<Advice> {
     let mut absent: Vec<Peer> = view.members.voters().map(Peer::from).collect();
     absent.retain(|voter| {
         !view.is_present(voter.id) && !flags.list.iter().any(|listed| listed.is_at(&voter.urls))
@@ -57,23 +63,27 @@ pub(super) fn short_list(flags: &Flags, view: &View) -> Option<Advice> {
     (is_stuck(view) && !absent.is_empty()).then(|| Advice::new(reason, Remedy::StartUnlisted))
 }
 
+/// Explains that the member has joined a cluster, and never heard from it.
+fn orphan(view: &View, others: &[Seen]) -> Option<Advice> {
+    let is_orphan = view.members.member(view.member).is_none()
+        && view.connected.is_empty()
+        && view.service != Service::Serving
+        && others.iter().filter_map(Seen::running).all(|it| it.cluster != view.cluster.0);
+    let reason = format!(
+        "the member has not finished joining cluster {}, which no listed member runs now",
+        view.cluster
+    );
+    is_orphan.then(|| Advice::new(reason, Remedy::DropLeftover))
+}
+
 /// Explains why the member's data is of no use unless the rest of its cluster returns.
 fn leftover(view: &View, own: &MemberReport, others: &[Seen]) -> Option<Advice> {
-    let running = || others.iter().filter_map(Seen::running);
-    let is_orphan = own.own().is_none()
-        && view.connected.is_empty()
-        && running().all(|it| it.cluster != own.cluster);
-    let reason = match running().find(|it| fence::is_idle_beside(own, it)) {
-        _ if is_orphan && view.service != Service::Serving => format!(
-            "the member has not finished joining cluster {}, which no listed member runs now",
-            view.cluster
-        ),
-        Some(other) if is_cut_off(view) => format!(
-            "the member has no quorum, and its data comes from a recovery that the serving cluster \
-             {} has done without",
-            ClusterId(other.cluster)
-        ),
-        _ => return None,
-    };
-    Some(Advice::new(reason, Remedy::DropLeftover))
+    let other =
+        others.iter().filter_map(Seen::running).find(|it| fence::is_idle_beside(own, it))?;
+    let reason = format!(
+        "the member has no quorum, and its data comes from a recovery that the serving cluster {} \
+         has done without",
+        ClusterId(other.cluster)
+    );
+    (is_stuck(view) || is_cut_off(view)).then(|| Advice::new(reason, Remedy::DropLeftover))
 }

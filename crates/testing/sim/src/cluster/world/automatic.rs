@@ -66,6 +66,8 @@ struct Installation {
     packets: Vec<(usize, u64, Packet)>,
     calls: Vec<Call>,
     resize: Option<Resize>,
+    /// Whether a resize has failed since the last visit.
+    has_resize_failed: bool,
     clusters: BTreeMap<u64, Cluster>,
     /// The rounds since the last fault for which two clusters that know of each other have served.
     rival_rounds: u64,
@@ -92,6 +94,7 @@ pub fn run(seed: u64) -> Result<Report, Failure> {
         packets: Vec::new(),
         calls: Vec::new(),
         resize: None,
+        has_resize_failed: false,
         clusters: BTreeMap::new(),
         rival_rounds: 0,
         last_id: 0,

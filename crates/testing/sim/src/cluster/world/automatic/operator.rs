@@ -161,6 +161,7 @@ impl Installation {
         let Resize { size, beside, cluster, dry_run, has_passed, .. } = resize;
         if resize.ends <= self.round {
             self.end_resize();
+            self.has_resize_failed = !has_passed;
             return if has_passed { self.scale(resize) } else { Ok(()) };
         }
         if has_passed || self.calls.iter().any(|call| matches!(call.route, Route::Resize { .. })) {
@@ -216,7 +217,7 @@ impl Installation {
         Ok(())
     }
 
-    /// Runs `etcdutl recover` for the cluster of this pod, if no leader is within reach.
+    /// Runs `etcdutl recover` for the cluster of this pod, unless a related leader is within reach.
     pub(super) fn recover(&mut self, pod: usize) {
         let near = || (0..PODS).filter(|to| self.reaches(pod, *to)).map(|to| &self.pods[to]);
         let cluster = self.pods[pod].ids().0;
@@ -230,7 +231,8 @@ impl Installation {
         let newest = found.iter().map(|it| it.last).max();
         let removed = ours().filter(|it| is_removed(it)).map(Pod::report);
         found.extend(removed.filter(|it| newest.is_some_and(|newest| it.last > newest)));
-        if near().any(Pod::leads) {
+        let root = self.root(&self.pods[pod]);
+        if near().any(|it| it.leads() && self.root(it) == root) {
             return;
         }
         let options = PlanOptions { now_ms: self.now_ms(), ..PlanOptions::default() };

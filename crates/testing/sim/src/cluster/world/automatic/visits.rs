@@ -30,6 +30,7 @@ impl Installation {
         if self.journal.len() == events {
             self.roll_out_list(true);
         }
+        self.has_resize_failed = false;
         self.complete_resize()
     }
 
@@ -98,6 +99,8 @@ impl Installation {
             Remedy::AsLeaderSays if says("restart it") && self.rng.random_bool(0.5) => {
                 self.restart_as_advised(pod);
             }
+            // A command that has just failed is not repeated before the other remedies.
+            Remedy::StartOrResize(_) if self.has_resize_failed => {}
             Remedy::AsLeaderSays if says("`etcdutl resize`") => self.begin_resize(pod, self.size),
             Remedy::StartOrResize(_) => self.begin_resize(pod, self.size),
             Remedy::ListCallers => self.restart_as_advised(pod),
