@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     fence::may_be_leftover,
-    member_report::{Fault, MemberReport, Peer, State},
+    member_report::{Activity, Fault, MemberReport, Peer, State},
 };
 
 /// The marker of an outdated member, relative to its data dir.
@@ -44,8 +44,8 @@ pub fn fault() -> Fault {
 }
 
 /// Returns whether a witness still runs without a quorum, given its response to a quorum query.
-pub fn upholds_doubt(cluster: ClusterId, witness: &MemberReport) -> bool {
-    witness.cluster == cluster.0 && witness.state == State::Running
+pub fn upholds_doubt(doubt: &Doubt, witness: &MemberReport) -> bool {
+    witness.member == doubt.witness.id && witness.state == State::Running
 }
 
 /// Weighs the [`evidence`] in the responses to a quorum query.
@@ -72,14 +72,30 @@ pub(crate) fn has_done_without(other: &MemberReport, own: &MemberReport) -> bool
 }
 
 /// Judges a sole voter that has not started Raft yet by the responses to a quorum query. It serves
-/// nobody, so it gives way to a larger cluster that serves and [`has_done_without`] it.
+/// nobody, so it gives way to a larger cluster that [`has_done_without`] it, and waits while that
+/// one runs without a quorum.
 pub(crate) fn judge_recovery(own: &MemberReport, others: &[MemberReport]) -> Option<Verdict> {
-    let other = others.iter().find(|it| it.state == State::Serving && has_done_without(it, own))?;
-    Some(Verdict::Outdated(format!(
-        "it comes from a recovery that cluster {} has done without, and {} serves that cluster",
+    // A cluster with a fenced member has already begun to give way.
+    let is_fenced =
+        |id| others.iter().any(|it| it.cluster == id && it.activity == Activity::Fenced);
+    let counts = |it: &&MemberReport| match it.state {
+        State::Serving => true,
+        State::Running => !is_fenced(it.cluster),
+        State::Stopped => false,
+    };
+    let found = others.iter().filter(counts).filter(|it| has_done_without(it, own));
+    let other = found.min_by_key(|it| it.state != State::Serving)?;
+    let witness = other.own()?.clone();
+    let evidence = format!(
+        "the data dir comes from a recovery that cluster {} has done without, and {} runs \
+         that cluster",
         ClusterId(other.cluster),
-        other.own()?.label()
-    )))
+        witness.label()
+    );
+    Some(match other.state {
+        State::Serving => Verdict::Outdated(evidence),
+        _ => Verdict::Doubtful(Doubt { witness, evidence }),
+    })
 }
 
 pub fn is_sole_voter(members: &Membership, own: MemberId) -> bool {

@@ -139,7 +139,7 @@ pub(super) async fn await_witness(
         if found.iter().any(|it| it.state == State::Serving) {
             break;
         }
-        let is_upheld = found.iter().any(|it| outdated::upholds_doubt(ClusterId(own.cluster), it));
+        let is_upheld = found.iter().any(|it| outdated::upholds_doubt(doubt, it));
         misses = if is_upheld { 0 } else { misses + 1 };
     }
     Ok(start::State::Examining)

@@ -158,8 +158,9 @@ fn only_a_witness_with_a_quorum_proves_that_a_member_is_outdated() {
     let judge = |all: &[_]| outdated::judge(ClusterId(7), MemberId(1), &membership(&[1]), all);
     let leftover = serving(2, 7, &[1, 2, 3], &[]);
     let confirmed = MemberReport { state: State::Serving, ..serving(3, 7, &[1, 2, 3], &[]) };
-    assert!(outdated::upholds_doubt(ClusterId(7), &leftover));
-    assert!(!outdated::upholds_doubt(ClusterId(7), &confirmed));
+    let doubt = |witness| outdated::Doubt { witness: peer(witness), evidence: String::new() };
+    assert!(outdated::upholds_doubt(&doubt(2), &leftover));
+    assert!(!outdated::upholds_doubt(&doubt(3), &confirmed));
     let both = [leftover, confirmed];
     assert!(matches!(judge(&both[..1]), Some(Verdict::Doubtful(it)) if it.witness == peer(2)));
     assert!(matches!(judge(&both), Some(Verdict::Outdated(_))));

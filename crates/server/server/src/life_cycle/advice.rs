@@ -113,8 +113,9 @@ fn how_to_rejoin(local: &Local) -> String {
     let steps = match local.auto {
         true => format!("empty {dirs}, and it joins by itself if --initial-cluster is current"),
         false => format!(
-            "remove it from the cluster (etcdctl member remove), add it again (etcdctl member add \
-             --learner), empty {dirs}, and start it with the flags that this prints"
+            "remove it from the cluster if it is listed there (etcdctl member remove), add it again \
+             (etcdctl member add --learner), empty {dirs}, and start it with the flags that this \
+             prints"
         ),
     };
     format!("keep a copy of any writes that only this member has, then {steps}")
@@ -124,9 +125,10 @@ fn keep_outdated(dir: &DataDir, is_sole_voter: bool) -> String {
     let marker = dir.path_of::<OutdatedNote>();
     let marker = marker.display();
     match is_sole_voter {
-        true => {
-            format!("To start on this data instead, stop all other members and delete {marker}")
-        }
+        true => format!(
+            "To start on this data instead, stop all other members and delete {marker}. The \
+             revision may then fall, so restart all clients"
+        ),
         false => format!(
             "If the cluster has lost its quorum for good, first run `etcdutl recover` on another \
              member that has data. If none has, delete {marker} and run it on this one"
@@ -136,10 +138,10 @@ fn keep_outdated(dir: &DataDir, is_sole_voter: bool) -> String {
 
 fn judge_witness(local: &Local, witness: &str) -> String {
     format!(
-        "If it is left over from before a restore or --force-new-cluster, stop that member, and \
-         this one starts by itself. Otherwise this member's data is an old copy: {}. If {witness} \
-         cannot regain its quorum, stop this member and run `etcdutl recover` on {witness} before \
-         that",
+        "If it is left over from before a restore, a recovery or --force-new-cluster, stop that \
+         member, and this one starts by itself. Otherwise this member's data is an old copy: {}. \
+         If {witness} cannot regain its quorum, stop this member and run `etcdutl recover` on \
+         {witness} before that",
         how_to_rejoin(local)
     )
 }

@@ -31,8 +31,8 @@ pub(super) struct Cluster {
     root: u64,
     /// The roots of the volumes that its founder neither listed nor was called from.
     unseen: BTreeSet<u64>,
-    /// The round of the recovery that has created it, if one has.
-    recovered: Option<u64>,
+    /// The recoveries that have led to it, each with the ID of its cluster and its round.
+    recoveries: Vec<(u64, u64)>,
     /// The round in which it last committed an entry.
     last_commit: u64,
     log: BTreeMap<u64, Entry>,
@@ -92,8 +92,9 @@ impl Installation {
     }
 
     pub(super) fn observe_recovery(&mut self, order: &Order) {
-        let root = self.clusters[&order.cluster].root;
-        let new = Cluster { root, recovered: Some(self.round), ..Cluster::default() };
+        let old = &self.clusters[&order.cluster];
+        let recoveries = [&old.recoveries[..], &[(order.new_cluster, self.round)]].concat();
+        let new = Cluster { root: old.root, recoveries, ..Cluster::default() };
         self.clusters.insert(order.new_cluster, new);
     }
 
@@ -195,7 +196,8 @@ impl Installation {
         let (server, id) = (&self.pods[pod].server, self.pods[pod].ids().0);
         let own = &self.clusters[&id];
         let has_continued = |(other_id, other): (&u64, &Cluster)| {
-            let is_later = own.recovered.is_some_and(|round| round <= other.last_commit);
+            let mut dropped = own.recoveries.iter().filter(|it| !other.recoveries.contains(it));
+            let is_later = dropped.any(|(_, round)| *round <= other.last_commit);
             *other_id != id && other.root == own.root && other.most_voters > 1 && is_later
         };
         let is_leftover = server.live().is_none()
