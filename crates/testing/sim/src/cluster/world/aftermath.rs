@@ -11,13 +11,15 @@
 //!   minority of a possible leftover is within reach.
 //! - A host discards its data only if the cluster that it joins has all of its acknowledged writes.
 //! - A recovered cluster has no voter that has never had its data.
-//! - After the faults, one cluster remains, and every host is its member or has refused to rejoin.
+//! - After the faults, one cluster remains, and every host is its member, has refused to rejoin, or
+//!   was stopped as a waiting member advised.
 
 mod site;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use ::repair::{
+    advice::Remedy,
     fence,
     member_report::{MemberReport, Peer},
     plan::{self, PlanOptions},
@@ -50,6 +52,8 @@ use crate::{
 const ROUND_MS: u64 = 100;
 /// The rounds in which faults occur and operators act.
 const FAULTY_ROUNDS: u64 = 80;
+/// The round from which the operator stops a member that still has no quorum and holds up another.
+const PATIENCE_ROUNDS: u64 = 200;
 /// The round by which everything must have settled.
 const ROUNDS_MAX: u64 = 500;
 /// The rounds between two checks of a host's monitor.
@@ -153,6 +157,9 @@ impl Aftermath {
             } else {
                 self.hosts.iter_mut().for_each(|host| host.side = 0);
             }
+            if round >= PATIENCE_ROUNDS {
+                self.stop_witnesses();
+            }
             for host in 0..self.hosts.len() {
                 if self.hosts[host].down_until <= round {
                     self.act(host)?;
@@ -219,6 +226,23 @@ impl Aftermath {
     }
 
     /// Lets one round pass for a host.
+    /// Follows the advice of a survivor that waits for a member of another cluster.
+    fn stop_witnesses(&mut self) {
+        for waiting in 0..self.hosts.len() {
+            let advice = self.server(waiting).process.advice.as_ref();
+            let Some(Remedy::JudgeWitness(name)) = advice.map(|it| it.remedy.clone()) else {
+                continue;
+            };
+            let is_named = |at: &usize| self.report(*at).own().is_some_and(|it| it.label() == name);
+            let mut running = (0..self.hosts.len()).filter(|at| self.server(*at).live().is_some());
+            if let Some(at) = running.find(is_named).filter(|at| !driver::has_quorum(self, *at)) {
+                self.hosts[at].server.stop(None);
+                self.hosts[at].down_until = u64::MAX;
+                self.counts.push("members without a quorum are stopped for a survivor");
+            }
+        }
+    }
+
     fn act(&mut self, host: usize) -> Result<(), Failure> {
         if !self.server(host).is_up() && self.hosts[host].starts <= self.round {
             self.boot(host);
