@@ -5,7 +5,7 @@ use std::{fs, io::Write, process::Command};
 use anyhow::{Result, ensure};
 use cluster::{
     binary::Binary,
-    cluster::{Cluster, Options, READY_LIMIT},
+    cluster::{Cluster, Options, READY_LIMIT, until},
     connection::Connection,
     disk::{Disk, free_bytes},
     process::stdout_of,
@@ -142,6 +142,11 @@ fn members_are_repaired_where_open_files_cannot_be_renamed() -> Result<()> {
     Cluster::with_prepared(options, make_strict, async |cluster| {
         cluster.put_patiently(0, "key", "value").await?;
         cluster.wait_equal(READY_LIMIT).await?;
+        // A new member may take a second to store the addresses of its peers.
+        for slot in 0..3 {
+            let roster = cluster.member(slot).data_dir().join("member/oxetcd.members");
+            until(async || Ok(fs::metadata(&roster)?), READY_LIMIT).await?;
+        }
         cluster.member(1).terminate().await?;
         survives(cluster, 1, &["rebuild"]).await?;
         (0..3).for_each(|slot| cluster.member(slot).kill());
