@@ -36,6 +36,8 @@ pub enum Remedy {
     ChooseCluster(Option<String>),
     /// Empty the data dir, unless the rest of its cluster returns.
     DropLeftover,
+    /// Empty the data dir, if the cluster that has fenced it is gone for good.
+    DropFenced,
     /// Empty the data dir, which is outdated.
     DropOutdated { is_sole_voter: bool },
     /// Stop this witness if it is left over, and otherwise empty the data dir.

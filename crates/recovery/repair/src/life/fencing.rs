@@ -111,6 +111,21 @@ pub(super) fn cause(own: &MemberReport, mark: &Fence) -> String {
     }
 }
 
+/// Explains that a fenced member's own cluster serves, while the one that fenced it is gone.
+pub(super) fn outlived(
+    own: &MemberReport,
+    mark: &Fence,
+    others: &[MemberReport],
+) -> Option<Advice> {
+    let serves = others.iter().any(|it| it.cluster == own.cluster && it.shows_leader());
+    let is_gone = others.iter().all(|it| it.cluster != mark.by);
+    let reason = format!(
+        "this member was fenced by cluster {}, which does not respond, while its own cluster serves",
+        ClusterId(mark.by)
+    );
+    (serves && is_gone).then(|| Advice::new(reason, Remedy::DropFenced))
+}
+
 /// Explains why a fenced member does not start.
 pub(super) fn refusal(own: &MemberReport, mark: &Fence, loss: Loss) -> Advice {
     let cause = cause(own, mark);

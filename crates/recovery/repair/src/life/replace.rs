@@ -190,6 +190,11 @@ pub(super) async fn rejoin(
         let urls = other_urls(host, own, &mark.peer_urls).await;
         let others = reports(host, &urls, Query::Plain).await;
         mark = fence::refreshed(own, mark, &others);
+        if let Some(advice) = fencing::outlived(own, &mark, &others).filter(|_| flags.auto) {
+            host.wait_for(&advice).await;
+            host.sleep(INTERVAL_MS).await;
+            continue;
+        }
         let loss = loss::assess(own, log.as_ref(), &mark.recoveries);
         let refusal = fencing::refusal(own, &mark, loss);
         match (loss.is_none(), flags.heals, flags.auto) {
@@ -222,7 +227,7 @@ pub(super) async fn rejoin(
             }
             Outcome::Unable(error) => return Err(format!("{CANNOT_REJOIN}: {error}").into()),
             Outcome::Wait(advice) if flags.auto => {
-                host.wait_for(&with_way_back(advice, &mark, &others)).await;
+                host.wait_for(&with_way_back(advice, own, &mark, &others)).await;
             }
             Outcome::Wait(advice) => host.wait_for(&advice).await,
             Outcome::Interrupted => {}
@@ -233,12 +238,19 @@ pub(super) async fn rejoin(
 }
 
 /// Adds the way out to the reason why the cluster that has fenced a member does not admit it.
-fn with_way_back(advice: Advice, mark: &Fence, others: &[MemberReport]) -> Advice {
+fn with_way_back(
+    advice: Advice,
+    own: &MemberReport,
+    mark: &Fence,
+    others: &[MemberReport],
+) -> Advice {
     let runs =
         |it: &&MemberReport| it.cluster == mark.by && it.state != member_report::State::Stopped;
     match others.iter().filter(runs).max_by_key(|it| it.service) {
         _ if advice.remedy != Remedy::None => advice,
         Some(other) => with_recovery(advice, other),
+        // No cluster can be recovered from a member that has not finished joining.
+        None if own.own().is_none() => Advice { remedy: Remedy::DropFenced, ..advice },
         None => Advice { remedy: Remedy::Overrule(mark.by), ..advice },
     }
 }

@@ -6,7 +6,7 @@ use super::{Flags, View};
 use crate::{
     advice::{Advice, Remedy},
     fence,
-    founding::{Seen, Service},
+    founding::{Seen, Service, Stage},
     member_report::{MemberReport, Peer},
     rivals,
 };
@@ -41,10 +41,12 @@ fn is_stuck(view: &View) -> bool {
     view.service != Service::Serving && (!view.has_leader || is_cut_off(view))
 }
 
-/// Names the unrelated cluster that serves in the place of the member's, which has lost its quorum.
+/// Names the unrelated cluster that runs in the place of the member's, which has lost its quorum.
 fn stranger(view: &View, own: &MemberReport, others: &[Seen]) -> Option<Advice> {
     let is_rival = |it: &MemberReport| {
-        it.service == Service::Serving && !rivals::are_related(own, it) && rivals::overlap(own, it)
+        // A sealed cluster never abandons its data, and may be waiting for this very member.
+        let stays = it.service == Service::Serving || it.stage == Stage::Sealed;
+        stays && !rivals::are_related(own, it) && rivals::overlap(own, it)
     };
     let rival = others.iter().find(|seen| seen.running().is_some_and(is_rival))?;
     is_cut_off(view).then(|| rivals::rivalry(own, &rival.peer.name))

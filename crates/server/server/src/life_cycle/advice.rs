@@ -44,6 +44,12 @@ pub(super) fn text(advice: &Advice, local: &Local) -> String {
             "{reason}: if the other members of this one's cluster are gone for good, {}",
             how_to_rejoin(local)
         ),
+        Remedy::DropFenced => {
+            format!(
+                "{reason}; if the cluster that has fenced it is gone for good, {}",
+                how_to_rejoin(local)
+            )
+        }
         Remedy::DropOutdated { is_sole_voter } => format!(
             "{reason}. To list its writes, run `{}`. To rejoin, {}. {}",
             dir.command("lost-writes"),

@@ -31,7 +31,8 @@ pub(super) struct Cluster {
     root: u64,
     /// The roots of the volumes that its founder neither listed nor was called from.
     unseen: BTreeSet<u64>,
-    /// The recoveries that have led to it, each with the ID of its cluster and its round.
+    /// The recoveries that have led to it, each with the ID of its cluster and the round since which
+    /// the old one has done without the survivor.
     recoveries: Vec<(u64, u64)>,
     /// The round in which it last committed an entry.
     last_commit: u64,
@@ -73,7 +74,9 @@ impl Installation {
     pub(super) fn observe_emptiness(&mut self) {
         for founder in [0, ZOMBIE] {
             let mut others = self.pods[..self.pods[founder].process.list.size].iter().skip(1);
-            let are_empty = others.all(|pod| pod.server.data().is_none());
+            // One that has just joined a cluster has nothing until it has run Raft.
+            let is_new = |pod: &Pod| pod.process.has_joined && pod.live().is_none();
+            let are_empty = others.all(|pod| pod.server.data().is_none() || is_new(pod));
             let Pod { server, process, .. } = &self.pods[founder];
             let is_unlisted = |other: &usize| !process.list.has(&self.peer(*other).urls);
             let is_uncalled = server.live().is_none()
@@ -93,7 +96,9 @@ impl Installation {
 
     pub(super) fn observe_recovery(&mut self, order: &Order) {
         let old = &self.clusters[&order.cluster];
-        let recoveries = [&old.recoveries[..], &[(order.new_cluster, self.round)]].concat();
+        let was_removed = !old.voters.contains(&order.survivor.id);
+        let since = if was_removed { old.last_commit } else { self.round };
+        let recoveries = [&old.recoveries[..], &[(order.new_cluster, since)]].concat();
         let new = Cluster { root: old.root, recoveries, ..Cluster::default() };
         self.clusters.insert(order.new_cluster, new);
     }
@@ -275,6 +280,7 @@ impl Installation {
             let what = format!("member {:x} has forgotten its votes and entries", new.member);
             return fail(Check::OneHistory, what);
         }
+        self.pods[pod].process.has_joined = true;
         let (root, (id, member)) = (cluster.root, self.pods[pod].ids());
         let is_needed =
             |old: &Cluster| old.root != root || (id == new.cluster && old.voters.contains(&member));

@@ -51,6 +51,8 @@ pub(super) struct Process {
     pub(super) were_all_empty: bool,
     /// Whether it has had no unlisted caller at some time since then, after it had listened.
     pub(super) was_uncalled: bool,
+    /// Whether it has put the empty data of a new member in place.
+    pub(super) has_joined: bool,
 }
 
 impl Pod {

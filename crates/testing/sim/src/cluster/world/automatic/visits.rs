@@ -104,7 +104,10 @@ impl Installation {
             Remedy::AsLeaderSays if says("`etcdutl resize`") => self.begin_resize(pod, self.size),
             Remedy::StartOrResize(_) => self.begin_resize(pod, self.size),
             Remedy::ListCallers => self.restart_as_advised(pod),
-            Remedy::DropOutdated { .. } | Remedy::JudgeWitness(_) | Remedy::DropLeftover => {
+            Remedy::DropOutdated { .. }
+            | Remedy::JudgeWitness(_)
+            | Remedy::DropLeftover
+            | Remedy::DropFenced => {
                 self.wipe(pod, "pods with old data are wiped");
             }
             Remedy::ChooseWrites { by, .. } if self.runs(*by) => {
