@@ -12,7 +12,7 @@
 //! - A host discards its data only if the cluster that it joins has all of its acknowledged writes.
 //! - A recovered cluster has no voter that has never had its data.
 //! - After the faults, one cluster remains, and every host is its member, has refused to rejoin, or
-//!   was stopped as a waiting member advised.
+//!   was stopped, as a waiting member advised or as a leftover without a quorum.
 
 mod site;
 
@@ -52,7 +52,7 @@ use crate::{
 const ROUND_MS: u64 = 100;
 /// The rounds in which faults occur and operators act.
 const FAULTY_ROUNDS: u64 = 80;
-/// The round from which the operator stops a member that still has no quorum and holds up another.
+/// The round from which the operator stops the members of other clusters that still have no quorum.
 const PATIENCE_ROUNDS: u64 = 200;
 /// The round by which everything must have settled.
 const ROUNDS_MAX: u64 = 500;
@@ -159,6 +159,7 @@ impl Aftermath {
             }
             if round >= PATIENCE_ROUNDS {
                 self.stop_witnesses();
+                self.stop_leftovers();
             }
             for host in 0..self.hosts.len() {
                 if self.hosts[host].down_until <= round {
@@ -239,6 +240,24 @@ impl Aftermath {
                 self.hosts[at].server.stop(None);
                 self.hosts[at].down_until = u64::MAX;
                 self.counts.push("members without a quorum are stopped for a survivor");
+            }
+        }
+    }
+
+    /// Stops the members of a leftover that has no quorum. They neither fence nor are fenced.
+    fn stop_leftovers(&mut self) {
+        for at in 0..self.hosts.len() {
+            let runs = |host: usize| self.server(host).live().is_some();
+            let has_continued = |other: usize| {
+                runs(other)
+                    && driver::has_quorum(self, other)
+                    && fence::may_be_leftover(&self.report(at), &self.report(other))
+            };
+            if runs(at) && !driver::has_quorum(self, at) && (0..self.hosts.len()).any(has_continued)
+            {
+                self.hosts[at].server.stop(None);
+                self.hosts[at].down_until = u64::MAX;
+                self.counts.push("leftovers without a quorum are stopped");
             }
         }
     }
