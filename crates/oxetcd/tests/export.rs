@@ -41,9 +41,7 @@ fn an_examination_accounts_for_the_writes_that_a_crash_left_in_the_wal() {
     member.restart_with(&["--backend-batch-interval=1h"]);
     member.check("ctl put b kept", 0, "OK");
     member.kill();
-    // A copy is locked, because a process that another test is just starting inherits the lock for a moment.
-    member.copy(&["data", "copy"]);
-    let dir = datadir::DataDir::new(&member.path("copy"), None);
+    let dir = datadir::DataDir::new(&member.path("data"), None);
     assert_eq!(dir.hold().unwrap().examine().unwrap().unwrap().revision, 3);
 }
 

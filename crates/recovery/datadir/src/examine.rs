@@ -1,6 +1,6 @@
 //! Reads the Raft state of a stopped member from its files.
 
-use std::{fs::File, path::Path, sync::Arc};
+use std::{path::Path, sync::Arc};
 
 use anyhow::{Context, Result};
 use backend::{
@@ -8,14 +8,14 @@ use backend::{
     mem::MemBackend,
 };
 use repair::member_report::{Fault, MemberReport};
-use vfs::os::OsFs;
+use vfs::os::{Lockable, OsFs};
 
 use crate::place::{Held, flock};
 
 impl Held {
     /// Keeps oxetcd and etcd from opening the backend until the result is dropped. Fails if either
     /// is running.
-    pub fn lock_backend(&self) -> Result<Option<File>, backend::Error> {
+    pub fn lock_backend(&self) -> Result<Option<Lockable>, backend::Error> {
         let (store, db) = (self.dir.store(), self.dir.snap().join(engine::DB_NAME));
         let store = store.is_dir().then(|| engine::hold(&store)).transpose()?;
         // etcd cannot be running on a file that is missing or cannot be opened.

@@ -1,7 +1,7 @@
 //! The directories of a member, and file system helpers.
 
 use std::{
-    fs::{self, File, TryLockError},
+    fs::{self, File},
     io,
     path::{Path, PathBuf},
 };
@@ -9,7 +9,8 @@ use std::{
 use anyhow::{Context, Result};
 use backend::engine::STORE_NAME;
 use go_text::quote::shell_word;
-use rustix::fs::{Access, AtFlags, CWD};
+use rustix::fs::{Access, AtFlags, CWD, FlockOperation};
+use vfs::os::Lockable;
 
 pub(crate) const DEFAULT_WAL: &str = "member/wal";
 
@@ -25,7 +26,7 @@ pub struct DataDir {
 /// dropped.
 pub struct Held {
     pub(crate) dir: DataDir,
-    pub(crate) _lock: File,
+    pub(crate) _lock: Lockable,
 }
 
 /// Makes a path absolute without following links.
@@ -80,16 +81,11 @@ impl DataDir {
 }
 
 /// Takes an exclusive `flock` on a file. Returns `None` if it is locked and `wait` is false.
-pub(crate) fn flock(path: &Path, wait: bool) -> io::Result<Option<File>> {
-    let file = File::open(path)?;
-    if wait {
-        return file.lock().map(|()| Some(file));
-    }
-    match file.try_lock() {
-        Ok(()) => Ok(Some(file)),
-        Err(TryLockError::WouldBlock) => Ok(None),
-        Err(TryLockError::Error(error)) => Err(error),
-    }
+pub(crate) fn flock(path: &Path, wait: bool) -> io::Result<Option<Lockable>> {
+    let file = Lockable::new(File::open(path)?);
+    let operation =
+        if wait { FlockOperation::LockExclusive } else { FlockOperation::NonBlockingLockExclusive };
+    Ok(file.flock(operation)?.then_some(file))
 }
 
 pub(crate) fn quoted(path: &Path) -> String {

@@ -54,7 +54,7 @@ fn copy(from: &Path, to: &Path) -> io::Result<()> {
 pub struct Recovered {
     staged: Staged,
     report: MemberReport,
-    stopped: Option<fs::File>,
+    stopped: Option<vfs::os::Lockable>,
 }
 
 impl Recovered {

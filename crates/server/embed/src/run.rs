@@ -152,14 +152,13 @@ impl Supervisor {
     }
 }
 
-/// Waits until the backend is unlocked, and returns whether it is. A child process that the program is
-/// just starting shares the member's file locks until it executes.
+/// Waits until the backend is unlocked, and returns whether it is.
 fn wait_unlocked(data_dir: &Path) -> bool {
     let backend = data_dir.join("member/snap").join(backend::engine::STORE_NAME);
     let deadline = Instant::now() + RELEASE_LIMIT;
     loop {
         match backend::engine::hold(&backend) {
-            Ok(lock) => return lock.unlock().is_ok(),
+            Ok(_) => return true,
             Err(backend::Error::Locked(_)) if Instant::now() > deadline => return false,
             Err(backend::Error::Locked(_)) => thread::sleep(Duration::from_millis(5)),
             // The backend was exported or deleted.

@@ -4,28 +4,25 @@
 //! handles in this process. A lock belongs to its handle and survives a rename.
 
 mod bulk;
+mod lock;
 mod rate;
 mod rename;
 
 use std::{
     fs::{self, DirBuilder, OpenOptions},
     io::{self, ErrorKind},
-    os::{
-        fd::AsRawFd,
-        unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt},
-    },
+    os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt},
     path::Path,
 };
 
-use rustix::{
-    fs::{FallocateFlags, FlockOperation},
-    io::Errno,
-};
+use rustix::{fs::FallocateFlags, io::Errno};
 
 use crate::{File, Fs, OpenMode};
 
 pub use bulk::{SMALL_FILE_BYTES, WriteBehind, drop_behind};
+pub use lock::Lockable;
 pub use rename::renames_open_files;
+pub use rustix::fs::FlockOperation;
 
 const BTRFS: u32 = 0x9123_683e;
 /// btrfs frees an extent only when no part of it is in use, so truncating a file that was reserved
@@ -35,7 +32,7 @@ const BTRFS_EXTENT_BYTES: u64 = 1 << 20;
 #[derive(Clone, Copy, Debug, Default)]
 pub struct OsFs;
 
-struct OsFile(fs::File);
+struct OsFile(Lockable);
 
 impl Fs for OsFs {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Box<dyn File>> {
@@ -48,7 +45,7 @@ impl Fs for OsFs {
             OpenMode::Truncate => options.write(true).create(true).truncate(true),
             OpenMode::CreateNew => options.write(true).create_new(true),
         };
-        Ok(Box::new(OsFile(options.open(path)?)))
+        Ok(Box::new(OsFile(Lockable::new(options.open(path)?))))
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
@@ -112,10 +109,10 @@ impl File for OsFile {
         if len == 0 {
             return Ok(());
         }
-        let is_btrfs = rustix::fs::fstatfs(&self.0).is_ok_and(|it| it.f_type as u32 == BTRFS);
+        let is_btrfs = rustix::fs::fstatfs(&*self.0).is_ok_and(|it| it.f_type as u32 == BTRFS);
         let piece = if is_btrfs { BTRFS_EXTENT_BYTES } else { len };
         let reserved = (0..len.div_ceil(piece)).map(|number| number * piece).try_for_each(|at| {
-            rustix::fs::fallocate(&self.0, FallocateFlags::empty(), at, piece.min(len - at))
+            rustix::fs::fallocate(&*self.0, FallocateFlags::empty(), at, piece.min(len - at))
         });
         match reserved {
             // Only the length is set. Where a signal undoes the call, a retry might never finish.
@@ -149,7 +146,7 @@ impl File for OsFile {
     fn has_cheaper_overwrites(&self) -> bool {
         const EXT4: u32 = 0xef53;
         const ZFS: u32 = 0x2fc1_2fc1;
-        match rustix::fs::fstatfs(&self.0).map(|it| it.f_type as u32) {
+        match rustix::fs::fstatfs(&*self.0).map(|it| it.f_type as u32) {
             // These copy a block instead of overwriting it.
             Ok(BTRFS | ZFS) => false,
             // Without a journal, a sync writes the inode in either case.
@@ -163,27 +160,7 @@ impl File for OsFile {
     }
 
     fn try_lock(&self) -> io::Result<bool> {
-        // A length of 0 covers the whole file, and this kind of lock requires a PID of 0.
-        let lock = libc::flock {
-            l_type: libc::F_WRLCK as libc::c_short,
-            l_whence: libc::SEEK_SET as libc::c_short,
-            l_start: 0,
-            l_len: 0,
-            l_pid: 0,
-        };
-        // SAFETY: The descriptor is open and `lock` is valid during the call. `rustix` has only
-        // process-wide `fcntl` locks, which any `close` of the file would release.
-        let result = unsafe { libc::fcntl(self.0.as_raw_fd(), libc::F_OFD_SETLK, &lock) };
-        if result == 0 {
-            return Ok(true);
-        }
-        let error = io::Error::last_os_error();
-        match error.raw_os_error() {
-            Some(libc::EAGAIN | libc::EACCES) => Ok(false),
-            // Some sandboxes and old kernels lack these locks. Like etcd, fall back to `flock`.
-            Some(libc::EINVAL | libc::ENOSYS | libc::EPERM | libc::EOPNOTSUPP) => self.try_flock(),
-            _ => Err(error),
-        }
+        self.0.try_lock_range()
     }
 }
 
@@ -194,14 +171,6 @@ impl OsFile {
         let device = fs::read_link(format!("/sys/dev/block/{major}:{minor}")).ok()?;
         let task = Path::new("/sys/fs/ext4").join(device.file_name()?).join("journal_task");
         Some(fs::read_to_string(task).ok()?.trim() != "<none>")
-    }
-
-    /// Takes a `flock` lock, which also belongs to the open file description.
-    fn try_flock(&self) -> io::Result<bool> {
-        match rustix::fs::flock(&self.0, FlockOperation::NonBlockingLockExclusive) {
-            Err(Errno::WOULDBLOCK) => Ok(false),
-            result => Ok(result.map(|()| true)?),
-        }
     }
 }
 
@@ -237,21 +206,5 @@ mod tests {
         OsFs.remove_dir_all(&at("d")).unwrap();
         OsFs.remove_dir_all(&at("d")).unwrap();
         assert!(!OsFs.exists(&at("d")).unwrap());
-    }
-
-    #[test]
-    fn a_lock_excludes_other_handles_until_dropped() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("a");
-        let kinds: [fn(&OsFile) -> io::Result<bool>; 2] = [OsFile::try_lock, OsFile::try_flock];
-        for lock in kinds {
-            let open = || OpenOptions::new().append(true).create(true).open(&path).unwrap();
-            let (first, second) = (OsFile(open()), OsFile(open()));
-            assert!(lock(&first).unwrap());
-            assert!(lock(&first).unwrap());
-            assert!(!lock(&second).unwrap());
-            drop(first);
-            assert!(lock(&second).unwrap());
-        }
     }
 }

@@ -1,9 +1,6 @@
 //! Exclusive access to a member's data dir, as the user that owns it.
 
-use std::{
-    fs::File,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, ensure};
 use api::walpb::Metadata;
@@ -46,7 +43,7 @@ impl MemberDir<'_> {
     }
 
     /// Fails if the member is running, and keeps it from opening its backend while the result lives.
-    pub(crate) fn stopped(&self) -> Result<Option<File>> {
+    pub(crate) fn stopped(&self) -> Result<Option<vfs::os::Lockable>> {
         self.held.lock_backend().map_err(|error| match error {
             backend::Error::Locked(_) => anyhow!("{error}: stop the member first"),
             error => error.into(),

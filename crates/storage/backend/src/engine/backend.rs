@@ -7,7 +7,8 @@ use std::{
 
 use api::ids::Revision;
 use parking_lot::Mutex;
-use rustix::{fs::FlockOperation, io::Errno};
+use rustix::fs::FlockOperation;
+use vfs::os::Lockable;
 
 use super::{
     defragment::{Current, Defragmenter, remove_replaced, undo_interrupted_swap},
@@ -23,7 +24,7 @@ pub struct LmdbBackend {
     current: Current,
     defragmenter: Mutex<Defragmenter>,
     /// Declared last, so that the locks are released after the files are closed.
-    locks: Mutex<Vec<File>>,
+    locks: Mutex<Vec<Lockable>>,
 }
 
 impl LmdbBackend {
@@ -32,7 +33,8 @@ impl LmdbBackend {
     pub fn open(dir: &Path, options: LmdbOptions) -> Result<LmdbBackend, Error> {
         fs::create_dir_all(dir).map_err(io("create directory", dir))?;
         let lock = hold(dir)?;
-        let locks = Mutex::new(readers::exclude_others(dir)?.into_iter().chain([lock]).collect());
+        let table = readers::exclude_others(dir)?.map(Lockable::new);
+        let locks = Mutex::new(table.into_iter().chain([lock]).collect());
         let defragmenter = Mutex::new(Defragmenter::new(dir, options)?);
         let current = Current::new(DataFile::open(dir, options)?);
         remove_replaced(dir);
@@ -111,16 +113,16 @@ impl Backend for LmdbBackend {
 
 /// Locks the backend in `dir` without opening it. The lock is held until the returned file is
 /// dropped.
-pub fn hold(dir: &Path) -> Result<File, Error> {
+pub fn hold(dir: &Path) -> Result<Lockable, Error> {
     let path = dir.join("LOCK");
     let mut open = File::options();
     let file = open.read(true).write(true).create(true).truncate(false).open(&path);
-    let file = file.map_err(io("open", &path))?;
-    match rustix::fs::flock(&file, FlockOperation::NonBlockingLockExclusive) {
-        Ok(()) => undo_interrupted_swap(dir).map(|()| file),
-        Err(Errno::WOULDBLOCK) => Err(Error::Locked(dir.to_owned())),
-        Err(error) => Err(io("lock", &path)(error.into())),
+    let file = Lockable::new(file.map_err(io("open", &path))?);
+    if !file.flock(FlockOperation::NonBlockingLockExclusive).map_err(io("lock", &path))? {
+        return Err(Error::Locked(dir.to_owned()));
     }
+    undo_interrupted_swap(dir)?;
+    Ok(file)
 }
 
 /// Defragments the backend in `dir`, which must not be in use.

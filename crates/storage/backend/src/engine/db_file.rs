@@ -9,10 +9,8 @@ use std::{
     sync::OnceLock,
 };
 
-use rustix::{
-    fs::{Advice, FlockOperation, fadvise},
-    io::Errno,
-};
+use rustix::fs::{Advice, FlockOperation, fadvise};
+use vfs::os::Lockable;
 
 use super::error::io as io_error;
 use crate::{
@@ -29,11 +27,11 @@ const OVERFLOW_AT: u64 = 12;
 
 #[derive(Debug)]
 pub struct DbFile {
-    file: File,
+    file: Lockable,
     len: u64,
     path: PathBuf,
     /// The file opened for writing, which an exclusive lock needs on NFS. Nothing is written.
-    writable: OnceLock<Option<File>>,
+    writable: OnceLock<Option<Lockable>>,
 }
 
 /// Which other processes may hold a lock on the file at the same time.
@@ -54,6 +52,7 @@ impl DbFile {
     /// Takes a file that was opened at `path`, and may have been unlinked since.
     pub fn of(file: File, path: &Path) -> Result<DbFile, Error> {
         let len = file.metadata().map_err(io_error("stat", path))?.len();
+        let file = Lockable::new(file);
         Ok(DbFile { file, len, path: path.to_owned(), writable: OnceLock::new() })
     }
 
@@ -70,15 +69,13 @@ impl DbFile {
                 (self.writable().unwrap_or(&self.file), FlockOperation::NonBlockingLockExclusive)
             }
         };
-        match rustix::fs::flock(file, kind) {
-            Err(Errno::WOULDBLOCK) => Ok(false),
-            result => Ok(result.map(|()| true)?),
-        }
+        file.flock(kind)
     }
 
     /// Returns `None` for a read-only file, which can still be locked on a local file system.
-    fn writable(&self) -> Option<&File> {
-        self.writable.get_or_init(|| File::options().write(true).open(&self.path).ok()).as_ref()
+    fn writable(&self) -> Option<&Lockable> {
+        let open = || File::options().write(true).open(&self.path).ok().map(Lockable::new);
+        self.writable.get_or_init(open).as_ref()
     }
 }
 
@@ -110,7 +107,7 @@ impl Source for DbFile {
         }
         let request = |at: u64, pages: u64| {
             let bytes = NonZeroU64::new((pages * page_size).min(AHEAD_BYTES_MAX));
-            let _only_a_hint = fadvise(&self.file, at, bytes, Advice::WillNeed);
+            let _only_a_hint = fadvise(&*self.file, at, bytes, Advice::WillNeed);
         };
         offsets.iter().for_each(|at| request(*at, 1));
         for at in offsets {

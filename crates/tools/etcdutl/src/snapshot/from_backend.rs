@@ -3,7 +3,7 @@
 //! The backend is only read: all work is done on a copy in the working directory of the restore.
 
 use std::{
-    fs::{self, File, TryLockError},
+    fs::{self, File},
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -20,7 +20,7 @@ use repair::{
     tail::{self, Tail, Until},
 };
 use restore::{copy::Rows, snapshot::is_backend};
-use vfs::os::OsFs;
+use vfs::os::{FlockOperation, Lockable, OsFs};
 use wal::Wal;
 
 use super::create::Restore;
@@ -103,16 +103,16 @@ pub(super) fn restore(
 }
 
 /// Keeps the member from running while the result lives, because a copy of a changing file is corrupt.
-fn exclude_member(file: &Path) -> Result<Option<File>, Failure> {
+fn exclude_member(file: &Path) -> Result<Option<Lockable>, Failure> {
     let path = file.with_file_name("LOCK");
     let lock = match File::open(&path) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
-        lock => lock.map_err(|error| io("open", &path, &error))?,
+        lock => Lockable::new(lock.map_err(|error| io("open", &path, &error))?),
     };
-    match lock.try_lock_shared() {
-        Ok(()) => Ok(Some(lock)),
-        Err(TryLockError::Error(error)) => Err(io("lock", &path, &error)),
-        Err(TryLockError::WouldBlock) => Err(Failure::error(format!(
+    match lock.flock(FlockOperation::NonBlockingLockShared) {
+        Ok(true) => Ok(Some(lock)),
+        Err(error) => Err(io("lock", &path, &error)),
+        Ok(false) => Err(Failure::error(format!(
             "{} is in use: stop the member first, or use `etcdctl snapshot save`",
             file.display()
         ))),

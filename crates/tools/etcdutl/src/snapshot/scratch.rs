@@ -2,7 +2,7 @@
 //! [`DataDir::check_restore_finished`].
 
 use std::{
-    fs::{self, File, TryLockError},
+    fs::{self, File},
     io::Write,
     os::unix::ffi::OsStrExt,
     path::{Path, PathBuf},
@@ -10,6 +10,7 @@ use std::{
 
 use datadir::{DataDir, RESTORE_DIR, RESTORE_MARKER};
 use go_flags::exit::Failure;
+use vfs::os::{FlockOperation, Lockable};
 
 use crate::{
     defrag::sync_dir,
@@ -27,7 +28,7 @@ pub(crate) struct Scratch {
     is_data_dir_new: bool,
     /// Whether an interrupted restore left the directory. Only a successful one then removes it.
     was_left: bool,
-    lock: File,
+    _lock: Lockable,
 }
 
 impl Scratch {
@@ -39,13 +40,13 @@ impl Scratch {
         let (is_data_dir_new, was_left) = (!data_dir.exists(), path.exists());
         // The directory holds decrypted data.
         make_dir(&path)?;
-        let lock = File::open(&path).map_err(|error| io("open", &path, &error))?;
-        if matches!(lock.try_lock(), Err(TryLockError::WouldBlock)) {
+        let lock = Lockable::new(File::open(&path).map_err(|error| io("open", &path, &error))?);
+        if matches!(lock.flock(FlockOperation::NonBlockingLockExclusive), Ok(false)) {
             let dir = data_dir.display();
             return Err(Failure::error(format!("another restore is running in {dir}")));
         }
         let scratch =
-            Scratch { path, data_dir: data_dir.to_owned(), is_data_dir_new, was_left, lock };
+            Scratch { path, data_dir: data_dir.to_owned(), is_data_dir_new, was_left, _lock: lock };
         scratch.clear(None)?;
         sync_dir(data_dir)?;
         Ok(scratch)
@@ -104,7 +105,6 @@ impl Drop for Scratch {
         if self.is_data_dir_new {
             let _ = fs::remove_dir(&self.data_dir);
         }
-        let _ = self.lock.unlock();
     }
 }
 

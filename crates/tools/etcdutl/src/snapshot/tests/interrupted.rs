@@ -15,7 +15,6 @@ const WAL_DIRS: [Option<&str>; 4] = [None, Some("log"), Some("data/log"), Some("
 /// The number of steps up to and including the commit.
 const COMMITTED: usize = 3;
 
-/// This starts no process, which would hold the file locks of other tests for a moment.
 fn copy_tree(from: &Path, to: &Path) {
     if !from.is_dir() {
         fs::copy(from, to).unwrap();
