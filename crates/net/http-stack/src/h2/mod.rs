@@ -331,8 +331,10 @@ impl<S: Io, A: Application> Connection<S, A> {
         // clients may not.
         let rest = (!is_stream).then(|| request.body_mut().keep_rest());
         let request = request.map(Incoming::Http2);
+        // This future is large, and has its own box so that a stream does not keep it.
+        let routing = Box::pin(async move { application.route(request).await });
         self.work.push(Box::pin(tokio::task::unconstrained(async move {
-            let routed = exchange::while_wanted(&mut respond, application.route(request)).await;
+            let routed = exchange::while_wanted(&mut respond, routing).await;
             if let Some(response) = routed {
                 exchange::send(respond, response, deadline, &outbound).await;
                 if let Some(rest) = rest {

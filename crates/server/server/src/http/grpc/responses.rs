@@ -1,7 +1,7 @@
 //! Encodes the response messages of a call as an HTTP body, and accounts for them while they are sent.
 //!
-//! Small messages share a buffer, whereas a large buffer leaves with its frame. Otherwise a thousand
-//! watch streams that have each sent one large event would hold a gigabyte that no budget counts.
+//! The messages of a frame share a buffer, which leaves with that frame. An idle stream therefore holds
+//! none, whatever it has sent before.
 
 use std::{
     io::Write as _,
@@ -40,8 +40,6 @@ use crate::services::{
 
 /// Messages that are ready are combined into one frame until it has this size.
 const FRAME_BYTES: usize = 32 << 10;
-/// The size of the buffer that small frames share.
-const SHARED_BYTES: usize = 8 << 10;
 
 /// Marks a response whose message is too large to be held in memory as a whole.
 #[derive(Clone, Copy)]
@@ -129,9 +127,6 @@ impl<M: Message> Encode for M {
             encoder.push(compress(&self.encode_to_vec()), true);
             return Ok(());
         }
-        if encoder.buffer.capacity() == 0 {
-            encoder.buffer.reserve(SHARED_BYTES.max(PREFIX_BYTES + length));
-        }
         append(&self, length, &mut encoder.buffer);
         encoder.messages += 1;
         encoder.bytes += length;
@@ -173,8 +168,7 @@ impl Encoder {
 
     fn take_frame(&mut self) -> Bytes {
         (self.messages, self.bytes) = (0, 0);
-        let is_large = self.buffer.len() > SHARED_BYTES;
-        if is_large { std::mem::take(&mut self.buffer) } else { self.buffer.split() }.freeze()
+        std::mem::take(&mut self.buffer).freeze()
     }
 }
 
