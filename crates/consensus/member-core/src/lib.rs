@@ -20,6 +20,7 @@ pub mod fair;
 mod fixtures;
 pub mod history;
 pub mod order;
+pub mod overlap;
 mod priority;
 pub mod reads;
 pub mod reconfig;

@@ -1,5 +1,5 @@
 //! Batches linearizable reads into ReadIndex rounds (Raft thesis, section 6.4). One read index serves
-//! every reader that arrived before it was requested.
+//! every reader that arrived before it was requested. Slow rounds [overlap](crate::overlap).
 //!
 //! ```text
 //! join -> waiting -> round: Ask -> confirmed(index) -> applied(index) -> Ended: its readers may read
@@ -9,11 +9,16 @@
 //! Invariants:
 //! - A reader belongs to a round that began after it arrived, so the index covers every write that
 //!   was acknowledged before.
-//! - A response confirms only the round that requested it.
+//! - A response confirms the round that requested it and all earlier ones, but never a later one. Only
+//!   the newest round therefore repeats its request, and rounds end in the order in which they began.
 //! - An unconfirmed round asks each new leader again. A confirmed round no longer needs a leader.
+
+use std::collections::VecDeque;
 
 use api::ids::{MemberId, RaftIndex};
 use mutants::{Mutant, is_on};
+
+use crate::overlap::{Joined, Open, Overlap, Turn};
 
 /// The time after which a leader asks all members to confirm a read. It is above the round trip
 /// within a data centre, and far below a heartbeat interval.
@@ -42,7 +47,7 @@ pub enum Step<R> {
     /// Wait for an event or for `until_ms`, and then call [`Reads::step`] again.
     Wait {
         until_ms: u64,
-        /// The confirmed read index. The round ends when it is applied.
+        /// The confirmed read index of the oldest round, which ends when that is applied.
         index: Option<RaftIndex>,
     },
     Ended(Vec<R>, Result<(), Failed>),
@@ -62,11 +67,15 @@ pub enum Failed {
 #[derive(Debug)]
 pub struct Reads<R> {
     limits: Limits,
-    /// The readers that arrived after the current round began.
+    overlap: Overlap,
+    /// The readers that arrived after the newest round began.
     waiting: Vec<R>,
-    round: Option<Round<R>>,
-    /// Whether a caller has undertaken to call `step` until it returns `Idle`.
-    is_driven: bool,
+    /// The open rounds, oldest first.
+    rounds: VecDeque<Round<R>>,
+    /// When the last request times out, or `None` if a request is due now.
+    retry_at_ms: Option<u64>,
+    /// When the last request is hurried, or `None` once it has been.
+    hurry_at_ms: Option<u64>,
 }
 
 #[derive(Debug)]
@@ -74,106 +83,133 @@ struct Round<R> {
     readers: Vec<R>,
     /// The IDs of all requests. A response to any of them confirms the round.
     ids: Vec<u64>,
-    /// When the last request times out, or `None` if a request is due now.
-    retry_at_ms: Option<u64>,
-    /// When the last request is hurried, or `None` once it has been.
-    hurry_at_ms: Option<u64>,
-    deadline_ms: u64,
+    began_ms: u64,
     index: Option<RaftIndex>,
     outcome: Option<Result<(), Failed>>,
 }
 
 impl<R> Reads<R> {
     pub fn new(limits: Limits) -> Reads<R> {
-        Reads { limits, waiting: Vec::new(), round: None, is_driven: false }
+        Reads {
+            limits,
+            overlap: Overlap::default(),
+            waiting: Vec::new(),
+            rounds: VecDeque::new(),
+            retry_at_ms: None,
+            hurry_at_ms: None,
+        }
     }
 
-    /// Adds a reader to the next round. Returns `true` if the caller must now drive the rounds with
-    /// [`Reads::step`].
-    pub fn join(&mut self, reader: R) -> bool {
+    /// Adds a reader to the next round. The driver is whoever calls [`Reads::step`] until it returns
+    /// [`Step::Idle`].
+    pub fn join(&mut self, reader: R) -> Joined {
         self.waiting.push(reader);
-        !std::mem::replace(&mut self.is_driven, true)
+        self.overlap.join()
     }
 
     pub fn step(&mut self, now_ms: u64) -> Step<R> {
-        let Some(round) = &mut self.round else {
-            if self.waiting.is_empty() {
-                self.is_driven = false;
-                return Step::Idle;
+        if let Some(outcome) = self.outcome_of_oldest(now_ms)
+            && let Some(round) = self.rounds.pop_front()
+        {
+            return Step::Ended(round.readers, outcome);
+        }
+        match self.overlap.turn(!self.waiting.is_empty(), self.open(), now_ms) {
+            Turn::Begin => self.begin_round(now_ms),
+            Turn::Wait(next_round_ms) => self.continue_rounds(next_round_ms, now_ms),
+            Turn::Exit => Step::Idle,
+        }
+    }
+
+    fn outcome_of_oldest(&self, now_ms: u64) -> Option<Result<(), Failed>> {
+        let round = self.rounds.front()?;
+        let is_late = now_ms >= round.began_ms + self.limits.timeout_ms;
+        let failed = if round.index.is_some() { Failed::Unapplied } else { Failed::Unconfirmed };
+        round.outcome.or(is_late.then_some(Err(failed)))
+    }
+
+    fn open(&self) -> Option<Open> {
+        let oldest_ms = self.rounds.front()?.began_ms;
+        let newest_ms = self.rounds.back()?.began_ms;
+        Some(Open { oldest_ms, newest_ms })
+    }
+
+    fn begin_round(&mut self, now_ms: u64) -> Step<R> {
+        self.rounds.push_back(Round {
+            readers: std::mem::take(&mut self.waiting),
+            ids: Vec::new(),
+            began_ms: now_ms,
+            index: None,
+            outcome: None,
+        });
+        Step::Ask { timed_out: None }
+    }
+
+    /// Repeats or hurries the request of the newest round if that is due, and otherwise waits.
+    fn continue_rounds(&mut self, next_round_ms: Option<u64>, now_ms: u64) -> Step<R> {
+        let oldest = self.rounds.front().expect("a round is open");
+        let newest = self.rounds.back().expect("a round is open");
+        let mut timers = [next_round_ms, None, None];
+        if newest.index.is_none() {
+            let Some(retry_at_ms) = self.retry_at_ms else { return Step::Ask { timed_out: None } };
+            if retry_at_ms <= now_ms {
+                return Step::Ask { timed_out: newest.ids.last().copied() };
             }
-            self.round = Some(Round {
-                readers: std::mem::take(&mut self.waiting),
-                ids: Vec::new(),
-                retry_at_ms: None,
-                hurry_at_ms: None,
-                deadline_ms: now_ms + self.limits.timeout_ms,
-                index: None,
-                outcome: None,
-            });
-            return Step::Ask { timed_out: None };
-        };
-        if round.outcome.is_none() && now_ms >= round.deadline_ms {
-            let confirmed = round.index.is_some();
-            round.outcome =
-                Some(Err(if confirmed { Failed::Unapplied } else { Failed::Unconfirmed }));
-        }
-        if let Some(outcome) = round.outcome {
-            let readers = std::mem::take(&mut round.readers);
-            self.round = None;
-            return Step::Ended(readers, outcome);
-        }
-        if round.index.is_some() {
-            return Step::Wait { until_ms: round.deadline_ms, index: round.index };
-        }
-        match round.retry_at_ms {
-            None => Step::Ask { timed_out: None },
-            Some(at) if at <= now_ms => Step::Ask { timed_out: round.ids.last().copied() },
-            Some(_) if round.hurry_at_ms.take_if(|at| *at <= now_ms).is_some() => Step::Hurry,
-            Some(at) => {
-                let at = round.hurry_at_ms.map_or(at, |hurry_at| hurry_at.min(at));
-                Step::Wait { until_ms: at.min(round.deadline_ms), index: None }
+            if self.hurry_at_ms.take_if(|at| *at <= now_ms).is_some() {
+                return Step::Hurry;
             }
+            timers = [next_round_ms, self.retry_at_ms, self.hurry_at_ms];
         }
+        let deadline_ms = oldest.began_ms + self.limits.timeout_ms;
+        let until_ms = timers.into_iter().flatten().fold(deadline_ms, u64::min);
+        Step::Wait { until_ms, index: oldest.index }
     }
 
     /// Records that a read index is being requested under `id`.
     pub fn asked(&mut self, id: u64, now_ms: u64) {
-        let round = self.round.as_mut().expect("raft is asked for a round");
+        let round = self.rounds.back_mut().expect("raft is asked for a round");
         assert!(!round.ids.contains(&id), "the read ID {id} is never reused");
         round.ids.push(id);
-        round.retry_at_ms = Some(now_ms + self.limits.retry_ms);
-        round.hurry_at_ms = Some(now_ms + self.limits.hurry_ms);
+        self.retry_at_ms = Some(now_ms + self.limits.retry_ms);
+        self.hurry_at_ms = Some(now_ms + self.limits.hurry_ms);
     }
 
     /// Records Raft's response to the request `id`: reads are linearizable once `index` is applied.
     pub fn confirmed(&mut self, id: u64, index: RaftIndex) {
-        let Some(round) = &mut self.round else { return };
-        if round.ids.contains(&id) || is_on(Mutant::ReadIdReused) {
-            round.index.get_or_insert(index);
+        let count = match self.rounds.iter().position(|round| round.ids.contains(&id)) {
+            Some(_) if is_on(Mutant::EarlierRoundConfirms) => self.rounds.len(),
+            Some(at) => at + 1,
+            None if is_on(Mutant::ReadIdReused) => self.rounds.len(),
+            None => 0,
+        };
+        for round in self.rounds.iter_mut().take(count) {
+            round.index = Some(round.index.map_or(index, |known| known.min(index)));
         }
     }
 
     pub fn applied(&mut self, index: RaftIndex) {
-        let Some(round) = &mut self.round else { return };
-        if round.index.is_some_and(|wanted| wanted <= index) {
-            round.outcome.get_or_insert(Ok(()));
-        }
-    }
-
-    /// Records a leader change. `leader` is 0 if there is no leader.
-    pub fn leader_changed(&mut self, leader: MemberId) {
-        let Some(round) = &mut self.round else { return };
-        if leader.0 != 0 && round.index.is_none() {
-            round.retry_at_ms = None;
-            if is_on(Mutant::LostLeadershipServes) {
+        for round in &mut self.rounds {
+            if round.index.is_some_and(|wanted| wanted <= index) {
                 round.outcome.get_or_insert(Ok(()));
             }
         }
     }
 
-    /// Fails the current round, because the member is stopping.
+    /// Records a leader change. `leader` is 0 if there is no leader.
+    pub fn leader_changed(&mut self, leader: MemberId) {
+        if leader.0 == 0 {
+            return;
+        }
+        self.retry_at_ms = None;
+        if is_on(Mutant::LostLeadershipServes) {
+            for round in self.rounds.iter_mut().filter(|round| round.index.is_none()) {
+                round.outcome.get_or_insert(Ok(()));
+            }
+        }
+    }
+
+    /// Fails the open rounds, because the member is stopping.
     pub fn stop(&mut self) {
-        if let Some(round) = &mut self.round {
+        for round in &mut self.rounds {
             round.outcome.get_or_insert(Err(Failed::Stopped));
         }
     }
@@ -181,9 +217,7 @@ impl<R> Reads<R> {
     /// Records that a leader has committed the first entry of its term. It confirms no read before
     /// that, so the request is repeated immediately.
     pub fn first_commit(&mut self) {
-        if let Some(round) = &mut self.round {
-            round.retry_at_ms = None;
-        }
+        self.retry_at_ms = None;
     }
 }
 

@@ -11,11 +11,15 @@
 //! extends them by its election timeout. If that is shorter than the time for which its predecessor
 //! trusts a round, a lease can expire early by the difference, which is less than [`TRUST_MAX_MS`].
 //!
+//! While renewals keep coming, the leader begins the next round before its trust ends, so that none of
+//! them waits for a round trip.
+//!
 //! A cluster of one member follows the same steps. Its rounds complete at once when that is safe
 //! (`raft_node::Node::serves_reads_alone`).
 //!
 //! ```text
 //! everything committed is applied -> renew -> Confirmation::NotNeeded -> respond
+//!                                             Confirmation::Soon -> respond, and ReadIndex -> trust
 //!                                             Confirmation::Quorum -> ReadIndex -> confirm -> respond
 //! ```
 
@@ -61,6 +65,9 @@ pub struct NotPrimary;
 pub enum Confirmation {
     /// They may be returned now.
     NotNeeded,
+    /// They may be returned now. The caller also begins a ReadIndex round, and calls [`Renewals::trust`]
+    /// if that succeeds.
+    Soon,
     /// They may be returned after a new ReadIndex round has succeeded and [`Renewals::confirm`] was
     /// called.
     Quorum,
@@ -73,6 +80,8 @@ pub struct Renewals {
     trust_ms: u64,
     /// Until this time, no other leader can expire a lease earlier than this one has promised.
     trusted_until_ms: AtomicU64,
+    /// The value of `trusted_until_ms` for which [`Confirmation::Soon`] was last returned.
+    extended_from_ms: AtomicU64,
 }
 
 impl Renewals {
@@ -83,7 +92,11 @@ impl Renewals {
 
     /// Like [`Renewals::new`], but trusts each round for exactly `trust_ms`. For tests on a real clock.
     pub fn trusting(trust_ms: u64) -> Renewals {
-        Renewals { trust_ms, trusted_until_ms: AtomicU64::new(0) }
+        Renewals {
+            trust_ms,
+            trusted_until_ms: AtomicU64::new(0),
+            extended_from_ms: AtomicU64::new(0),
+        }
     }
 
     /// Renews leases and appends their results to `all`. Returns the leases that have a checkpoint,
@@ -120,12 +133,19 @@ impl Renewals {
         // A leader that was replaced without noticing may lack newer leases, so "not found" always
         // needs a quorum's confirmation.
         let gone = renewed.contains(&Renewed::Gone);
-        let trusted = !gone && now_ms < self.trusted_until_ms.load(Ordering::Acquire);
-        let unconfirmed = if gone { Mutant::GoneUnconfirmed } else { Mutant::RenewalUnconfirmed };
-        match trusted || is_on(unconfirmed) {
-            true => Confirmation::NotNeeded,
-            false => Confirmation::Quorum,
+        let until_ms = self.trusted_until_ms.load(Ordering::Acquire);
+        if gone || now_ms >= until_ms {
+            let mutant = if gone { Mutant::GoneUnconfirmed } else { Mutant::RenewalUnconfirmed };
+            return if is_on(mutant) { Confirmation::NotNeeded } else { Confirmation::Quorum };
         }
+        let is_first_in_second_half = until_ms - now_ms < self.trust_ms / 2
+            && self.extended_from_ms.fetch_max(until_ms, Ordering::Relaxed) < until_ms;
+        if is_first_in_second_half { Confirmation::Soon } else { Confirmation::NotNeeded }
+    }
+
+    /// Records that a ReadIndex round that began at `asked_ms` or later has confirmed this leader.
+    pub fn trust(&self, asked_ms: u64) {
+        self.trusted_until_ms.fetch_max(asked_ms + self.trust_ms, Ordering::AcqRel);
     }
 
     /// Records that a ReadIndex round that began at `asked_ms` has confirmed this leader, and
@@ -138,7 +158,7 @@ impl Renewals {
         (asked_ms, now_ms): (u64, u64),
         all: &mut [Renewed],
     ) {
-        self.trusted_until_ms.fetch_max(asked_ms + self.trust_ms, Ordering::AcqRel);
+        self.trust(asked_ms);
         let mut lessor = shared.lessor.lock();
         for (at, (id, renewed)) in ids.iter().zip(all).enumerate() {
             yield_lock(&mut lessor, at);
@@ -161,6 +181,20 @@ fn yield_lock(lessor: &mut MutexGuard<'_, Lessor>, at: usize) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_first_renewal_in_the_second_half_of_the_trust_begins_the_next_round() {
+        use Confirmation::{NotNeeded, Quorum, Soon};
+        let renewals = Renewals::new(1000);
+        let at = |now_ms| renewals.confirmation(&[Renewed::Alive(5)], now_ms);
+        assert_eq!(at(1000), Quorum);
+        renewals.trust(1000);
+        assert_eq!([1250, 1251, 1252, 1499].map(at), [NotNeeded, Soon, NotNeeded, NotNeeded]);
+        assert_eq!(at(1500), Quorum, "a round that has only begun proves nothing");
+        renewals.trust(1251);
+        assert_eq!(renewals.confirmation(&[Renewed::Gone], 1502), Quorum);
+        assert_eq!([1501, 1502, 1751].map(at), [NotNeeded, Soon, Quorum]);
+    }
 
     #[test]
     fn any_leader_extends_leases_by_more_than_any_predecessor_trusts_a_round() {

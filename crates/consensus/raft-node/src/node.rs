@@ -173,7 +173,11 @@ impl Node {
                 let entry = convert::conf_change_proposal(&change, checked_at.0);
                 self.propose(change.id, entry, out);
             }
-            Input::ReadIndex { id } => self.read(convert::read_request(id)),
+            Input::ReadIndex { id } => {
+                let read = convert::read_request(id);
+                self.ask_former_leaders(&read);
+                self.read(read);
+            }
             Input::HurryReads => self.ask_all(),
             Input::Message(message) => self.message(message, out),
             Input::Unreachable(member) => self.raw.report_unreachable(member.0),
@@ -278,6 +282,9 @@ impl Node {
                 message.from = 0;
             }
             return self.read(message);
+        }
+        if is_on(Mutant::FormerLeaderAnswers) && message.msg_type == MessageType::MsgReadIndexResp {
+            message.term = message.term.max(self.raw.raft.term);
         }
         self.count_heartbeat(&message);
         self.learn_commit(&mut message);

@@ -286,6 +286,20 @@ mutants! {
         "a member that is left over from an earlier recovery fences a serving cluster";
     AdviceCircles = "advice-circles", "oxetcd", "repair::life", Advice, Rare,
         "an outdated member advises a recovery, which is refused because its cluster has a quorum";
+    EarlierRoundConfirms = "earlier-round-confirms", "oxetcd", "member_core::reads", RealTime, Rare,
+        "the response for one ReadIndex round also confirms later rounds";
+    PairConfirmsQueue = "pair-confirms-queue", "oxetcd", "raft_node::Node::read", RealTime, Rare,
+        "a follower's request for a read index also confirms the reads that wait at the leader";
+    LearnerConfirms = "learner-confirms", "oxetcd", "raft_node::Node::read", RealTime, Rare,
+        "a leader counts the request of a learner towards the quorum of a read";
+    PairOfFourConfirms = "pair-of-four-confirms", "oxetcd", "raft_node::Node::read", RealTime, Rare,
+        "a leader and one follower confirm a read among four voters";
+    RemovedLeaderConfirms = "removed-leader-confirms", "oxetcd", "raft_node::Node::read", RealTime, Rare,
+        "a leader that has removed itself counts itself towards the quorum of a read";
+    PairBeforeFirstCommit = "pair-before-first-commit", "oxetcd", "raft_node::Node::read", RealTime, Rare,
+        "a leader responds to a follower's read before it has committed an entry in its term";
+    FormerLeaderAnswers = "former-leader-answers", "oxetcd", "raft_node::Node::read", RealTime, Rare,
+        "a follower asks a former leader for a read index, and accepts the response from an earlier term";
 }
 
 #[cfg(feature = "switch")]

@@ -10,34 +10,74 @@ fn reads() -> Reads<&'static str> {
 
 /// Begins a round for `reader`, and requests its read index under `id`.
 fn begin(reads: &mut Reads<&'static str>, reader: &'static str, id: u64, now_ms: u64) {
-    reads.join(reader);
+    let _driven_by_the_test = reads.join(reader);
     assert_eq!(reads.step(now_ms), Step::Ask { timed_out: None });
     reads.asked(id, now_ms);
 }
 
 #[test]
-fn readers_that_come_during_a_round_wait_for_the_next_one() {
+fn readers_that_come_during_a_short_round_wait_for_the_next_one() {
     let mut reads = reads();
-    assert!(reads.join("a"), "the first reader drives the rounds");
+    assert_eq!(reads.join("a"), Joined::StartDriver);
     assert_eq!(reads.step(0), Step::Ask { timed_out: None });
     reads.asked(1, 0);
-    assert!(!reads.join("late"));
+    assert_eq!(reads.join("late"), Joined::Wait);
     reads.confirmed(1, RaftIndex(7));
-    assert_eq!(reads.step(3), Step::Wait { until_ms: 5_000, index: Some(RaftIndex(7)) });
+    assert_eq!(reads.step(1), Step::Wait { until_ms: 2, index: Some(RaftIndex(7)) });
     reads.applied(RaftIndex(6));
-    assert!(matches!(reads.step(4), Step::Wait { .. }));
+    assert!(matches!(reads.step(1), Step::Wait { .. }));
     reads.applied(RaftIndex(9));
-    assert_eq!(reads.step(5), Step::Ended(vec!["a"], Ok(())));
-    assert_eq!(reads.step(5), Step::Ask { timed_out: None });
-    reads.asked(2, 5);
+    assert_eq!(reads.step(1), Step::Ended(vec!["a"], Ok(())));
+    assert_eq!(reads.step(1), Step::Ask { timed_out: None });
+    reads.asked(2, 1);
     // The response to the previous round predates this reader.
     reads.confirmed(1, RaftIndex(7));
-    assert_eq!(reads.step(6), Step::Wait { until_ms: 505, index: None });
+    assert_eq!(reads.step(6), Step::Wait { until_ms: 501, index: None });
     reads.confirmed(2, RaftIndex(9));
     reads.applied(RaftIndex(9));
     assert_eq!(reads.step(7), Step::Ended(vec!["late"], Ok(())));
     assert_eq!(reads.step(7), Step::Idle);
-    assert!(reads.join("next"), "the rounds have stopped");
+    assert_eq!(reads.join("next"), Joined::StartDriver);
+}
+
+#[test]
+fn a_response_confirms_its_round_and_the_earlier_ones_but_no_later_one() {
+    let mut reads = reads();
+    begin(&mut reads, "a", 1, 0);
+    begin(&mut reads, "b", 2, 10);
+    begin(&mut reads, "c", 3, 20);
+    reads.confirmed(2, RaftIndex(7));
+    // A late response with a higher index holds nobody up.
+    reads.confirmed(1, RaftIndex(8));
+    reads.applied(RaftIndex(7));
+    assert_eq!(reads.step(50), Step::Ended(vec!["a"], Ok(())));
+    assert_eq!(reads.step(50), Step::Ended(vec!["b"], Ok(())));
+    assert_eq!(reads.step(50), Step::Wait { until_ms: 520, index: None });
+    assert_eq!(reads.join("d"), Joined::WakeDriver);
+}
+
+#[test]
+fn only_the_newest_round_asks_again_and_each_has_its_own_deadline() {
+    let mut reads = reads();
+    begin(&mut reads, "a", 1, 0);
+    begin(&mut reads, "b", 2, 400);
+    assert_eq!(reads.step(500), Step::Wait { until_ms: 900, index: None });
+    assert_eq!(reads.step(900), Step::Ask { timed_out: Some(2) });
+    reads.asked(3, 4_900);
+    assert_eq!(reads.step(5_000), Step::Ended(vec!["a"], Err(Failed::Unconfirmed)));
+    reads.confirmed(3, RaftIndex(7));
+    assert_eq!(reads.step(5_000), Step::Wait { until_ms: 5_400, index: Some(RaftIndex(7)) });
+}
+
+#[test]
+fn a_stop_fails_all_rounds() {
+    let mut reads = reads();
+    begin(&mut reads, "a", 1, 0);
+    begin(&mut reads, "b", 2, 10);
+    reads.stop();
+    assert_eq!(reads.step(11), Step::Ended(vec!["a"], Err(Failed::Stopped)));
+    assert_eq!(reads.step(11), Step::Ended(vec!["b"], Err(Failed::Stopped)));
+    assert_eq!(reads.step(11), Step::Idle);
 }
 
 #[test]

@@ -28,29 +28,28 @@ impl Responders {
 
 impl Node {
     /// Reduces the heartbeats that follow the first `queued` outgoing messages to a quorum. They confirm a
-    /// read that the member `from` has requested, which is 0 for this member.
+    /// read, which `is_local` or forwarded.
     ///
     /// A local read is confirmed by the fastest followers, and its caller sends
     /// [`Input::HurryReads`](crate::Input::HurryReads) if they are late. A forwarded read has no such
-    /// fallback, so it may depend only on its own sender. All members are asked if another read is
-    /// pending. The same applies if too few have the whole log or proposals are queued, because a follower
-    /// does not respond during a sync.
-    pub(super) fn ask_quorum_only(&mut self, queued: usize, from: u64) {
+    /// fallback, so all members are asked. They also are if another read is pending. The same applies if too
+    /// few have the whole log or proposals are queued, because a follower does not respond during a sync.
+    pub(super) fn ask_quorum_only(&mut self, queued: usize, is_local: bool) {
         let raft = &mut self.raw.raft;
         if raft.pending_read_count() > 1 {
             // All members are being asked, and an earlier choice may be the reason for the wait.
             return self.responders.clear();
         }
         let appends = self.proposals.len() > 0;
-        if appends || raft.pending_read_count() == 0 || raft.msgs.len() <= queued + 1 {
+        if !is_local || appends || raft.pending_read_count() == 0 || raft.msgs.len() <= queued + 1 {
             return;
         }
         let (prs, last) = (raft.prs(), raft.raft_log.last_index());
         let is_voter = |id: u64| prs.conf().voters().contains(id);
         let needed = prs.iter().filter(|(id, _)| is_voter(**id)).count() / 2;
         let is_idle = |id: &u64| is_voter(*id) && prs.get(*id).is_some_and(|p| p.matched == last);
-        let candidates = if from == 0 { &self.responders.fastest[..] } else { &[from] };
-        let chosen: Vec<u64> = candidates.iter().copied().filter(is_idle).take(needed).collect();
+        let chosen: Vec<u64> =
+            self.responders.fastest.iter().copied().filter(is_idle).take(needed).collect();
         self.responders.asked_few = chosen.len() == needed;
         if self.responders.asked_few {
             let heartbeats = raft.msgs.split_off(queued);

@@ -32,7 +32,7 @@ fn a_partitioned_leader_confirms_no_read() {
 
 #[test]
 fn a_late_acknowledgement_does_not_confirm_a_request_that_is_repeated_under_its_id() {
-    let (mut network, old) = Network::led(&[1, 2, 3], 2);
+    let (mut network, old) = Network::led(&[1, 2, 3, 4, 5], 2);
     let follower = network.follower();
     network.member(follower).step(Input::ReadIndex { id: 7 });
     let mut late = Vec::new();
@@ -52,16 +52,39 @@ fn a_late_acknowledgement_does_not_confirm_a_request_that_is_repeated_under_its_
 
 #[test]
 fn a_response_has_the_context_of_its_request() {
-    let (mut network, _) = Network::led(&[1, 2, 3], 2);
+    for ids in [&[1, 2, 3][..], &[1, 2, 3, 4, 5]] {
+        let (mut network, _) = Network::led(ids, 2);
+        let follower = network.follower();
+        network.member(follower).step(Input::ReadIndex { id: 7 });
+        let mut contexts = Vec::new();
+        network.deliver_and(|message| {
+            if message.r#type() == MessageType::MsgReadIndexResp {
+                contexts.push(message.entries[0].data.to_vec());
+            }
+        });
+        assert_eq!(contexts, [7_u64.to_be_bytes()]);
+    }
+}
+
+#[test]
+fn a_request_confirms_no_other_read_and_its_response_does_not_count_in_a_later_term() {
+    let (mut network, old) = Network::led(&[1, 2, 3], 2);
     let follower = network.follower();
     network.member(follower).step(Input::ReadIndex { id: 7 });
-    let mut contexts = Vec::new();
-    network.deliver_and(|message| {
-        if message.r#type() == MessageType::MsgReadIndexResp {
-            contexts.push(message.entries[0].data.to_vec());
-        }
-    });
-    assert_eq!(contexts, [7_u64.to_be_bytes()]);
+    let mut late = Vec::new();
+    network.deliver_and(|message| late.push(message.clone()));
+    let kinds: Vec<_> = late.iter().map(|message| message.r#type()).collect();
+    assert_eq!(kinds, [MessageType::MsgReadIndex, MessageType::MsgReadIndexResp]);
+
+    let mut paused = network.members.remove(&old).unwrap();
+    let new = network.elect();
+    network.propose(new, "a");
+    paused.step(Input::ReadIndex { id: 8 });
+    paused.step(Input::Message(late[0].clone()));
+    network.member(follower).step(Input::Message(late[1].clone()));
+    network.members.insert(old, paused);
+    assert_eq!(network.reads(old), []);
+    assert_eq!(network.reads(follower).len(), 1);
 }
 
 #[test]
@@ -111,8 +134,7 @@ fn a_read_is_confirmed_by_no_more_members_than_a_quorum_needs() {
         assert_eq!(read(&mut network, leader, Input::ReadIndex { id: 7 }).len(), needed);
         assert_eq!(read(&mut network, leader, Input::HurryReads), [0; 0], "nothing is pending");
         let recipients = read(&mut network, follower, Input::ReadIndex { id: 8 });
-        assert!(recipients.contains(&follower));
-        assert_eq!(recipients.len(), if needed == 1 { 1 } else { ids.len() - 1 });
+        assert_eq!(recipients.len(), if needed == 1 { 0 } else { ids.len() - 1 });
         assert_eq!((network.reads(leader).len(), network.reads(follower).len()), (1, 1));
     }
 }

@@ -11,6 +11,7 @@ mod faults;
 mod healing;
 mod leader_view;
 mod lockers;
+mod minority;
 mod network;
 mod operator;
 mod priority;

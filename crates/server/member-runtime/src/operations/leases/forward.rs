@@ -1,15 +1,26 @@
-//! Forwards lease renewals from a follower to the leader. All waiting renewals share one request.
+//! Forwards lease renewals from a follower to the leader. All waiting renewals share one request, and
+//! slow requests [overlap](member_core::overlap). A stream has only one attempt open, so its order holds.
 //!
 //! A leader that runs etcd accepts only one renewal per request, so it gets several requests
 //! concurrently.
 
+use std::{collections::VecDeque, time::Duration};
+
 use api::ids::{LeaseId, MemberId};
 use executor::JobBatch;
-use futures_util::{StreamExt as _, stream};
-use member_core::renewals::Renewed;
+use futures_util::{
+    FutureExt as _, StreamExt as _,
+    future::OptionFuture,
+    stream::{self, FuturesUnordered},
+};
+use member_core::{
+    overlap::{Joined, Turn},
+    renewals::Renewed,
+};
 use membership::Member;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
+use super::waiting::Part;
 use crate::{
     handle::Handle,
     peers::client::lease::{LeaseError, RENEWALS_MAX},
@@ -25,36 +36,58 @@ const TRIES: u32 = 3;
 /// Returns `None` if the caller must retry, possibly at another leader.
 pub(super) async fn renew(handle: &Handle, ids: &[LeaseId]) -> Option<Vec<Renewed>> {
     let ids = ids[..ids.len().min(RENEWALS_MAX)].to_vec();
-    let (result, must_send) = handle.forwards.add(ids);
-    if must_send {
-        handle.tasks().spawn(run(handle.clone()));
+    let (result, joined) = handle.forwards.add(ids);
+    match joined {
+        Joined::StartDriver => drop(handle.tasks().spawn(run(handle.clone()))),
+        Joined::WakeDriver => handle.forwards.joined.notify_one(),
+        Joined::Wait => {}
     }
     result.await.ok().flatten()
 }
 
-/// Sends batches until no renewal is waiting.
+/// Sends batches until no renewal is waiting and no batch is open.
 async fn run(handle: Handle) {
+    let mut batches = FuturesUnordered::new();
+    let mut began_ms = VecDeque::new();
     loop {
-        let parts = handle.forwards.take();
-        if parts.is_empty() {
-            return;
+        let now_ms = handle.status.clock.now_ms();
+        match handle.forwards.turn(&began_ms, now_ms) {
+            Turn::Begin => {
+                let sending = send_parts(&handle, handle.forwards.take());
+                batches.push(sending.map(move |()| now_ms));
+                began_ms.push_back(now_ms);
+            }
+            Turn::Wait(next_ms) => {
+                let pause = next_ms.map(|next_ms| sleep(Duration::from_millis(next_ms - now_ms)));
+                tokio::select! {
+                    biased;
+                    Some(ended) = batches.next() => began_ms.retain(|began| *began != ended),
+                    () = handle.forwards.joined.notified() => {}
+                    Some(()) = OptionFuture::from(pause) => {}
+                }
+            }
+            Turn::Exit => return,
         }
-        let all: Vec<LeaseId> = parts.iter().flat_map(|part| &part.ids).copied().collect();
-        let renewed = send_batch(&handle, &all).await.filter(|renewed| renewed.len() == all.len());
-        let mut rest = renewed.as_deref();
-        let mut batch = JobBatch::default();
-        for part in parts {
-            let own = rest.map(|renewed| {
-                let (own, others) = renewed.split_at(part.ids.len());
-                rest = Some(others);
-                own.to_vec()
-            });
-            batch.add(part.home, (part.reply, own));
-        }
-        batch.deliver(|(reply, own)| {
-            let _gone = reply.send(own);
-        });
     }
+}
+
+/// Sends the renewals of several streams in one batch, and gives each stream its results.
+async fn send_parts(handle: &Handle, parts: Vec<Part>) {
+    let all: Vec<LeaseId> = parts.iter().flat_map(|part| &part.ids).copied().collect();
+    let renewed = send_batch(handle, &all).await.filter(|renewed| renewed.len() == all.len());
+    let mut rest = renewed.as_deref();
+    let mut batch = JobBatch::default();
+    for part in parts {
+        let own = rest.map(|renewed| {
+            let (own, others) = renewed.split_at(part.ids.len());
+            rest = Some(others);
+            own.to_vec()
+        });
+        batch.add(part.home, (part.reply, own));
+    }
+    batch.deliver(|(reply, own)| {
+        let _gone = reply.send(own);
+    });
 }
 
 /// Sends one batch to the current leader. Gives up if the leader changes.

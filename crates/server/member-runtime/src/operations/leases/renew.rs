@@ -67,11 +67,26 @@ pub fn renew_at_once(handle: &Handle, ids: &[LeaseId]) -> Option<Vec<Renewed>> {
     }
     let mut all = Vec::with_capacity(ids.len());
     let checkpointed = handle.renewals.renew(handle.shared(), ids, now_ms, &mut all).ok()?;
-    let confirmation = handle.renewals.confirmation(&all, now_ms);
-    (checkpointed.is_empty() && confirmation == Confirmation::NotNeeded).then(|| {
+    (checkpointed.is_empty() && is_trusted(handle, &all, now_ms)).then(|| {
         count(handle, &all);
         all
     })
+}
+
+/// Returns whether these results need no ReadIndex round. It may begin one for later renewals.
+fn is_trusted(handle: &Handle, renewed: &[Renewed], now_ms: u64) -> bool {
+    let confirmation = handle.renewals.confirmation(renewed, now_ms);
+    if confirmation == Confirmation::Soon {
+        handle.tasks().spawn(extend_trust(handle.clone()));
+    }
+    confirmation != Confirmation::Quorum
+}
+
+async fn extend_trust(handle: Handle) {
+    let asked_ms = handle.status.clock.now_ms();
+    if handle.reader.is_confirmed_leader().await {
+        handle.renewals.trust(asked_ms);
+    }
 }
 
 fn count(handle: &Handle, renewed: &[Renewed]) {
@@ -128,7 +143,7 @@ pub async fn renew_here(handle: &Handle, ids: &[LeaseId]) -> Result<Vec<Renewed>
         }
     }
     let asked_ms = clock.now_ms();
-    if renewals.confirmation(&all, asked_ms) == Confirmation::Quorum {
+    if !is_trusted(handle, &all, asked_ms) {
         if !handle.reader.is_confirmed_leader().await {
             return Err(LeaseFailure::NotPrimary);
         }

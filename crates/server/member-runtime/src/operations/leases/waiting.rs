@@ -1,23 +1,29 @@
 //! Collects the renewals of all streams that wait to be forwarded to the leader.
 
-use std::sync::Arc;
+use std::{collections::VecDeque, sync::Arc};
 
 use api::ids::{LeaseId, MemberId, Term};
 use executor::ThreadQueue;
-use member_core::renewals::Renewed;
+use member_core::{
+    overlap::{Joined, Open, Overlap, Turn},
+    renewals::Renewed,
+};
 use parking_lot::Mutex;
-use tokio::sync::oneshot;
+use tokio::sync::{Notify, oneshot};
 
 use crate::peers::client::lease::RENEWALS_MAX;
 
 #[derive(Default)]
-pub struct Waiting(Mutex<State>);
+pub struct Waiting {
+    state: Mutex<State>,
+    /// Wakes the sending task.
+    pub(super) joined: Notify,
+}
 
 #[derive(Default)]
 struct State {
     parts: Vec<Part>,
-    /// Whether a task is sending them.
-    sending: bool,
+    overlap: Overlap,
     /// The leader and term for which renewals must be sent one at a time.
     single: Option<(MemberId, Term)>,
 }
@@ -30,18 +36,29 @@ pub(super) struct Part {
 }
 
 impl Waiting {
-    /// Adds renewals. Returns the receiver for their results, and whether the caller must start the
-    /// sending task.
-    pub(super) fn add(&self, ids: Vec<LeaseId>) -> (oneshot::Receiver<Option<Vec<Renewed>>>, bool) {
+    /// Adds renewals, and returns the receiver for their results.
+    pub(super) fn add(
+        &self,
+        ids: Vec<LeaseId>,
+    ) -> (oneshot::Receiver<Option<Vec<Renewed>>>, Joined) {
         let (reply, result) = oneshot::channel();
-        let mut state = self.0.lock();
+        let mut state = self.state.lock();
         state.parts.push(Part { ids, home: ThreadQueue::current(), reply });
-        (result, !std::mem::replace(&mut state.sending, true))
+        (result, state.overlap.join())
     }
 
-    /// Takes the parts that fit into one request. If there are none, the sending task must exit.
+    /// Tells the sending task what to do. `began_ms` has the starts of its open batches, oldest first.
+    pub(super) fn turn(&self, began_ms: &VecDeque<u64>, now_ms: u64) -> Turn {
+        let ends = began_ms.front().copied().zip(began_ms.back().copied());
+        let open = ends.map(|(oldest_ms, newest_ms)| Open { oldest_ms, newest_ms });
+        let mut state = self.state.lock();
+        let has_waiting = !state.parts.is_empty();
+        state.overlap.turn(has_waiting, open, now_ms)
+    }
+
+    /// Takes the parts that fit into one request.
     pub(super) fn take(&self) -> Vec<Part> {
-        let mut state = self.0.lock();
+        let mut state = self.state.lock();
         let mut capacity = RENEWALS_MAX;
         let fit = state.parts.iter().take_while(|part| {
             let fits = part.ids.len() <= capacity;
@@ -49,16 +66,15 @@ impl Waiting {
             fits
         });
         let fit = fit.count();
-        state.sending = fit > 0;
         state.parts.drain(..fit).collect()
     }
 
     /// Returns whether this leader accepts only one renewal per request in this term.
     pub(super) fn is_single(&self, leader: MemberId, term: Term) -> bool {
-        self.0.lock().single == Some((leader, term))
+        self.state.lock().single == Some((leader, term))
     }
 
     pub(super) fn set_single(&self, leader: MemberId, term: Term) {
-        self.0.lock().single = Some((leader, term));
+        self.state.lock().single = Some((leader, term));
     }
 }

@@ -22,8 +22,13 @@ const RETRY: Duration = Duration::from_millis(500);
 /// A waiting read, and the thread that runs its task.
 type Waiter = (Option<Arc<ThreadQueue>>, oneshot::Sender<Result<(), Failure>>);
 
-/// The ID of a ReadIndex request, and the index that Raft has confirmed.
-type Confirmation = (u64, RaftIndex);
+/// What other threads tell the task that runs the rounds.
+enum Notice {
+    /// Raft has confirmed this index for the ReadIndex request with this ID.
+    Confirmed(u64, RaftIndex),
+    /// A read has arrived, and may begin a round.
+    Joined,
+}
 
 /// Queues linearizable reads, and passes Raft's read indexes to the task that runs their rounds.
 pub struct Reader {
@@ -33,7 +38,7 @@ pub struct Reader {
     /// The IDs of ReadIndex requests.
     ids: RequestIds,
     reads: Mutex<Reads<Waiter>>,
-    confirmations: Mutex<Option<mpsc::UnboundedSender<Confirmation>>>,
+    notices: Mutex<Option<mpsc::UnboundedSender<Notice>>>,
 }
 
 impl Reader {
@@ -47,14 +52,18 @@ impl Reader {
         let timeout = status.limits.request_timeout;
         let (timeout_ms, retry_ms) = (timeout.as_millis() as u64, RETRY.as_millis() as u64);
         let reads = Mutex::new(Reads::new(Limits { timeout_ms, retry_ms, hurry_ms: HURRY_MS }));
-        Reader { status, observers, node_inbox, ids, reads, confirmations: Mutex::new(None) }
+        Reader { status, observers, node_inbox, ids, reads, notices: Mutex::new(None) }
     }
 
     /// Delivers Raft's response to the request `id`: reads are linearizable once `index` is
     /// applied.
     pub(crate) fn confirm(&self, id: u64, index: RaftIndex) {
-        if let Some(confirmations) = &*self.confirmations.lock() {
-            let _is_idle = confirmations.send((id, index));
+        self.notify(Notice::Confirmed(id, index));
+    }
+
+    fn notify(&self, notice: Notice) {
+        if let Some(notices) = &*self.notices.lock() {
+            let _is_idle = notices.send(notice);
         }
     }
 }

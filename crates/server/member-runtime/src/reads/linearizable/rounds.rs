@@ -12,13 +12,16 @@ use api::{
 };
 use config::GoDuration;
 use executor::{JobBatch, ThreadQueue};
-use member_core::reads::{Failed, Step};
+use member_core::{
+    overlap::Joined,
+    reads::{Failed, Step},
+};
 use tokio::{
     sync::{mpsc, oneshot, watch},
     time::sleep,
 };
 
-use super::{Confirmation, RETRY, Reader, Waiter};
+use super::{Notice, RETRY, Reader, Waiter};
 use crate::common::{Failure, NodeEvent};
 
 impl Reader {
@@ -29,10 +32,15 @@ impl Reader {
             return Ok(());
         }
         let (sender, receiver) = oneshot::channel();
-        if self.reads.lock().join((ThreadQueue::current(), sender)) {
+        let joined = self.reads.lock().join((ThreadQueue::current(), sender));
+        match joined {
             // The task runs on this thread, because waking another thread twice per round costs a
             // third of the read throughput.
-            executor::spawn(run_rounds(self.clone()));
+            Joined::StartDriver => {
+                executor::spawn(run_rounds(self.clone()));
+            }
+            Joined::WakeDriver => self.notify(Notice::Joined),
+            Joined::Wait => {}
         }
         receiver.await.unwrap_or_else(|_| Err(Error::Stopped.into()))
     }
@@ -68,7 +76,10 @@ async fn run_rounds(reader: Arc<Reader>) {
         let now_ms = reader.status.clock.now_ms();
         let step = reader.reads.lock().step(now_ms);
         match step {
-            Step::Ask { timed_out } => request_index(&reader, timed_out, now_ms),
+            Step::Ask { timed_out } => {
+                events.skip_pending();
+                request_index(&reader, timed_out, now_ms);
+            }
             Step::Hurry => reader.node_inbox.handle_or_push(NodeEvent::HurryReads),
             Step::Wait { until_ms, index } => {
                 let at_most = Duration::from_millis(until_ms.saturating_sub(now_ms));
@@ -76,7 +87,6 @@ async fn run_rounds(reader: Arc<Reader>) {
             }
             Step::Ended(readers, outcome) => {
                 wake_readers(readers, &outcome.map_err(|failed| report_failure(&reader, failed)));
-                events.skip_pending();
             }
             Step::Idle => return,
         }
@@ -127,26 +137,26 @@ fn wake_readers(readers: Vec<Waiter>, result: &Result<(), Failure>) {
 
 /// The events that a round may wait for.
 struct Events {
-    confirmations: mpsc::UnboundedReceiver<Confirmation>,
+    notices: mpsc::UnboundedReceiver<Notice>,
     leader: watch::Receiver<u64>,
     first_commit: watch::Receiver<u64>,
 }
 
 impl Events {
     fn new(reader: &Reader) -> Events {
-        let (sender, confirmations) = mpsc::unbounded_channel();
-        *reader.confirmations.lock() = Some(sender);
+        let (sender, notices) = mpsc::unbounded_channel();
+        *reader.notices.lock() = Some(sender);
         let leader = reader.status.progress.watch_leader();
-        Events { confirmations, leader, first_commit: reader.status.events.watch_first_commit() }
+        Events { notices, leader, first_commit: reader.status.events.watch_first_commit() }
     }
 
-    /// Ignores the changes that happened before the next round.
+    /// Ignores the changes that happened before the next request.
     fn skip_pending(&mut self) {
         self.leader.mark_unchanged();
         self.first_commit.mark_unchanged();
     }
 
-    /// Waits for the next event and passes it to the round. `index` is the entry that the round
+    /// Waits for the next event and passes it to the rounds. `index` is the entry that the oldest
     /// waits to be applied.
     async fn next(&mut self, reader: &Reader, at_most: Duration, index: Option<RaftIndex>) {
         let applied = async {
@@ -158,7 +168,10 @@ impl Events {
         let reads = &reader.reads;
         tokio::select! {
             biased;
-            Some((id, index)) = self.confirmations.recv() => reads.lock().confirmed(id, index),
+            Some(notice) = self.notices.recv() => match notice {
+                Notice::Confirmed(id, index) => reads.lock().confirmed(id, index),
+                Notice::Joined => {}
+            },
             () = applied => reads.lock().applied(reader.status.progress.applied()),
             changed = self.leader.changed() => {
                 changed.expect("the sender is in the status");

@@ -5,6 +5,7 @@
 
 use api::ids::{LeaseId, Term};
 use member_core::{
+    overlap::Joined,
     reads::{HURRY_MS, Limits, Reads, Step},
     renewals::{Confirmation, Renewals, Renewed},
 };
@@ -33,6 +34,11 @@ pub(super) enum Waiter {
         asked_ms: u64,
         renewal: Renewal,
         renewed: Renewed,
+    },
+    /// A round that no renewal waits for. It extends the trust if the member still led in `term`.
+    Trust {
+        term: Term,
+        asked_ms: u64,
     },
 }
 
@@ -63,7 +69,10 @@ impl World {
         if alone {
             return self.complete_waiter(member, waiter, true);
         }
-        if self.slot(member).readers.reads.join(waiter) { self.run_rounds(member) } else { Ok(()) }
+        match self.slot(member).readers.reads.join(waiter) {
+            Joined::StartDriver | Joined::WakeDriver => self.run_rounds(member),
+            Joined::Wait => Ok(()),
+        }
     }
 
     /// Advances a member's ReadIndex rounds until they have to wait.
@@ -120,6 +129,12 @@ impl World {
                 self.end(operation, Reply::Refused);
                 return Ok(());
             }
+            Waiter::Trust { term, asked_ms } => {
+                if served && live.leads() && live.term() == term {
+                    self.slots[&member].readers.renewals.trust(asked_ms);
+                }
+                return Ok(());
+            }
             Waiter::Renewal { operation, term, asked_ms, renewal, renewed } => {
                 (operation, live.leads() && live.term() == term, asked_ms, renewal, renewed)
             }
@@ -155,6 +170,10 @@ impl World {
         let renewed = all[0];
         match slot.readers.renewals.confirmation(&all, now_ms) {
             Confirmation::NotNeeded => self.renewed(operation, renewal, renewed),
+            Confirmation::Soon => {
+                self.renewed(operation, renewal, renewed);
+                return self.await_round(member, Waiter::Trust { term, asked_ms: now_ms });
+            }
             Confirmation::Quorum => {
                 let asked_ms = now_ms;
                 let waiter = Waiter::Renewal { operation, term, asked_ms, renewal, renewed };

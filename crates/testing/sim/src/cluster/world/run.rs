@@ -54,6 +54,9 @@ pub fn run(seed: u64) -> Result<Report, Failure> {
     if seed.is_multiple_of(2) {
         super::single_fault::run(seed)?;
         report.faults.insert("single faults that no client may notice", 1);
+    } else {
+        super::minority::run(seed)?;
+        report.faults.insert("leaders that are cut off with one other member", 1);
     }
     Ok(report)
 }

@@ -11,7 +11,7 @@ use crate::{
     verdict::{Check, Failure, fail},
 };
 
-const SECOND_US: u64 = 1_000_000;
+pub(super) const SECOND_US: u64 = 1_000_000;
 pub(super) const SLOW_SYNC_US: u64 = 300_000;
 /// For how long a link between two members is broken. Without pre-votes, a longer time deposes the leader.
 const BROKEN_US: u64 = 500_000;
@@ -41,16 +41,7 @@ pub(super) struct SingleFault {
 pub(in crate::cluster) fn run(seed: u64) -> Result<(), Failure> {
     use Fault::*;
     let mut world = healthy_world(seed);
-    while world.leader().is_none() {
-        if world.now_us > 60 * SECOND_US {
-            return fail(Check::Liveness, "a new cluster elects no leader");
-        }
-        world.step()?;
-    }
-    world.pass(SECOND_US / 4)?;
-    let Some(leader) = world.leader() else {
-        return fail(Check::StableLeader, "the first leader is deposed without a fault");
-    };
+    let leader = world.elect_first_leader()?;
     let followers: Vec<u64> = world.voters().into_iter().filter(|id| *id != leader).collect();
     let follower = *followers.choose(&mut world.rng).expect("there are several voters");
     let faults = [Kill, Freeze, Isolation, Stop, Removal, SlowDisk, BrokenLink];
@@ -89,7 +80,7 @@ pub(in crate::cluster) fn run(seed: u64) -> Result<(), Failure> {
 }
 
 /// Returns a cluster within one data centre that has the shipped constants, and whose clients are still idle.
-fn healthy_world(seed: u64) -> World {
+pub(super) fn healthy_world(seed: u64) -> World {
     let mut rng = StdRng::seed_from_u64(!seed);
     let mut draws = std::iter::repeat_with(|| Swarm::draw(&mut rng));
     let drawn = draws.find(|it| !it.auth && it.shape.bytes() < 20 << 10).expect("it is endless");
@@ -105,7 +96,20 @@ fn healthy_world(seed: u64) -> World {
 }
 
 impl World {
-    fn pass(&mut self, duration_us: u64) -> Result<(), Failure> {
+    pub(super) fn elect_first_leader(&mut self) -> Result<u64, Failure> {
+        while self.leader().is_none() {
+            if self.now_us > 60 * SECOND_US {
+                return fail(Check::Liveness, "a new cluster elects no leader");
+            }
+            self.step()?;
+        }
+        self.pass(SECOND_US / 4)?;
+        let deposed =
+            || Failure::new(Check::StableLeader, "the first leader is deposed without a fault");
+        self.leader().ok_or_else(deposed)
+    }
+
+    pub(super) fn pass(&mut self, duration_us: u64) -> Result<(), Failure> {
         let end_us = self.now_us + duration_us;
         while self.now_us < end_us {
             self.step()?;
