@@ -54,3 +54,16 @@ func (m *Member) AwaitConnection(config clientv3.Config) {
 		return m.Connect(config) == nil
 	})
 }
+
+// AwaitService connects to a member, and returns its ID once it has accepted a write.
+func (m *Member) AwaitService(config clientv3.Config) (id uint64) {
+	m.AwaitConnection(config)
+	step.Await(m.Name+" to serve", func(ctx context.Context) bool {
+		response, err := m.Client.Put(ctx, "ready", "")
+		if err == nil {
+			id = response.Header.MemberId
+		}
+		return err == nil
+	})
+	return id
+}

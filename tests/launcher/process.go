@@ -63,6 +63,8 @@ func (p *Process) Running() bool {
 // ExitState may be called once the process has exited.
 func (p *Process) ExitState() *os.ProcessState { return p.command.ProcessState }
 
+func (p *Process) PID() int { return p.command.Process.Pid }
+
 func (p *Process) Signal(signal os.Signal) error { return p.command.Process.Signal(signal) }
 
 // Kill returns when the process has exited.

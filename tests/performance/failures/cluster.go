@@ -65,10 +65,10 @@ type cluster struct {
 	members []*member
 }
 
-func newCluster(s server, v variant, dir, logPrefix string) *cluster {
+func newCluster(s launcher.Server, v variant, dir, logPrefix string) *cluster {
 	c := &cluster{variant: v, dir: dir}
 	c.ctx, c.cancel = context.WithTimeout(context.Background(), 5*time.Minute)
-	members := launcher.NewMembers(s.binary, v.size, v.scheme, dir, logPrefix)
+	members := launcher.NewMembers(s.Binary, v.size, v.scheme, dir, logPrefix)
 	if v.scheme == "https" {
 		c.flags, c.tls = launcher.Certify(dir, "member")
 	}
@@ -90,14 +90,7 @@ func (c *cluster) start(flags ...string) (*member, []*member) {
 	// The keepalive settings are those of Kubernetes' API server.
 	config := clientv3.Config{TLS: c.tls, DialKeepAliveTime: 30 * time.Second, DialKeepAliveTimeout: 10 * time.Second}
 	for _, m := range c.members {
-		m.AwaitConnection(config)
-		step.Await(m.Name+" to serve", func(ctx context.Context) bool {
-			response, err := m.Client.Put(ctx, "ready", "")
-			if err == nil {
-				m.id = response.Header.MemberId
-			}
-			return err == nil
-		})
+		m.id = m.AwaitService(config)
 	}
 	c.putFirst(c.leaderID())
 	return c.members[0], c.members[1:]

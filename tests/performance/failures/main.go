@@ -12,7 +12,6 @@ import (
 	"log"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -21,27 +20,15 @@ import (
 	"oxetcd/tests/launcher/step"
 )
 
-type server struct{ name, binary string }
-
 func main() {
 	log.SetFlags(0)
-	oxetcd := flag.String("oxetcd", "", "the oxetcd `binary`")
-	etcd := flag.String("etcd", "", "the `binary` of etcd 3.6 or later")
 	rounds := flag.Int("rounds", 3, "the `number` of rounds for each event, variant and server")
 	logs := flag.String("logs", "", "a `directory` in which to keep the server logs")
 	chosenEvents := launcher.Choice("events", events, func(e event) string { return e.name })
 	chosenVariants := launcher.Choice("variants", variants, func(v variant) string { return v.name })
-	flag.Parse()
-	servers := slices.DeleteFunc([]server{{"oxetcd", *oxetcd}, {"etcd", *etcd}}, func(s server) bool { return s.binary == "" })
-	if len(servers) == 0 || *rounds < 1 || flag.NArg() > 0 {
-		log.Print("expected -oxetcd, -etcd or both, at least one round, and no other arguments")
-		flag.Usage()
-		os.Exit(2)
-	}
-	for _, s := range servers {
-		if _, err := os.Stat(s.binary); err != nil {
-			log.Fatalf("invalid -%s: %v", s.name, err)
-		}
+	servers := launcher.ParseServers()
+	if *rounds < 1 {
+		log.Fatal("invalid -rounds: expected at least one")
 	}
 	work, began := launcher.Isolate(), time.Now()
 	if *logs == "" {
@@ -55,25 +42,25 @@ func main() {
 		for _, e := range *chosenEvents {
 			r := row{v, e, map[string]results{}}
 			for _, s := range servers {
-				r.cells[s.name] = make(results, *rounds)
+				r.cells[s.Name] = make(results, *rounds)
 			}
 			rows = append(rows, r)
 			for n := range *rounds {
 				for _, s := range servers {
-					name := fmt.Sprintf("%s-%s-%s-%d", v.name, e.name, s.name, n+1)
+					name := fmt.Sprintf("%s-%s-%s-%d", v.name, e.name, s.Name, n+1)
 					machine.Lock()
 					c := newCluster(s, v, filepath.Join(work, name), filepath.Join(*logs, name))
 					running.Go(func() {
 						defer machine.Unlock()
-						r.cells[s.name][n] = round(c, e)
-						log.Printf("[%.0f s] %s: %v", time.Since(began).Seconds(), name, r.cells[s.name][n])
+						r.cells[s.Name][n] = round(c, e)
+						log.Printf("[%.0f s] %s: %v", time.Since(began).Seconds(), name, r.cells[s.Name][n])
 					})
 				}
 			}
 		}
 	}
 	running.Wait()
-	printTable(servers, rows)
+	printTable(launcher.Names(servers), rows)
 	if problems := judge(rows); len(problems) > 0 {
 		log.Fatalf("\n%s\nFAIL: %d problems in %d rows", strings.Join(problems, "\n"), len(problems), len(rows))
 	}

@@ -35,11 +35,7 @@ func lateShare(rs results, s share) string {
 	return fmt.Sprintf("%.1f%%", s.percent())
 }
 
-func printTable(servers []server, rows []row) {
-	var names []string
-	for _, s := range servers {
-		names = append(names, s.name)
-	}
+func printTable(names []string, rows []row) {
 	fmt.Printf("Each cell shows %s. Rounds for each cell: %d.\n\n| Event | Members |", strings.Join(names, " / "), len(rows[0].cells[names[0]]))
 	for _, column := range columns {
 		fmt.Printf(" %s |", column.title)

@@ -1,0 +1,73 @@
+// Command crowd measures what many small clients cost three members, and prints a Markdown table.
+//
+//	crowd [-oxetcd PATH] [-etcd PATH] [-variants a,b]
+//
+// It exits with 1 if a client of oxetcd loses its lease or a watch. It needs root and ip.
+// Each client has its own connection, a lease of 15 s and five watches, one of which gets two events a second.
+package main
+
+import (
+	"fmt"
+	"log"
+	"path/filepath"
+	"strings"
+
+	"oxetcd/tests/launcher"
+)
+
+type variant struct {
+	name, scheme string
+	clients      int
+}
+
+var variants = []variant{
+	{"3000", "http", 3000},
+	{"10000", "http", 10000},
+	{"3000-tls", "https", 3000},
+	{"10000-tls", "https", 10000},
+}
+
+var columns = []struct {
+	title string
+	value func(result) string
+}{
+	{"Private memory, MiB", func(r result) string { return fmt.Sprint(r.bytes >> 20) }},
+	{"For each client, kB", func(r result) string { return fmt.Sprint(r.bytesPerClient / 1000) }},
+	{"CPU for each event, µs", func(r result) string { return fmt.Sprint(r.cpuPerEvent.Microseconds()) }},
+	{"Lost leases and ended watches", func(r result) string { return fmt.Sprint(r.losses) }},
+}
+
+func main() {
+	log.SetFlags(0)
+	chosen := launcher.Choice("variants", variants, func(v variant) string { return v.name })
+	servers := launcher.ParseServers()
+	work := launcher.Isolate()
+
+	fmt.Printf("Each cell shows %s.\n\n| Clients | TLS |", strings.Join(launcher.Names(servers), " / "))
+	for _, column := range columns {
+		fmt.Printf(" %s |", column.title)
+	}
+	fmt.Printf("\n|--:|---|%s\n", strings.Repeat("--:|", len(columns)))
+	var problems []string
+	for _, v := range *chosen {
+		cells := make([][]string, len(columns))
+		for _, s := range servers {
+			r := measure(s, v, filepath.Join(work, v.name+"-"+s.Name))
+			for at, column := range columns {
+				cells[at] = append(cells[at], column.value(r))
+			}
+			if s.Name == "oxetcd" && r.losses > 0 {
+				problems = append(problems, fmt.Sprintf("%s: %+v", v.name, r))
+			}
+		}
+		fmt.Printf("| %d | %s |", v.clients, map[string]string{"http": "No", "https": "Yes"}[v.scheme])
+		for _, values := range cells {
+			fmt.Printf(" %s |", strings.Join(values, " / "))
+		}
+		fmt.Println()
+	}
+	if len(problems) > 0 {
+		log.Fatalf("\n%s\nFAIL: %d problems", strings.Join(problems, "\n"), len(problems))
+	}
+	log.Printf("\nPASS: %d rows", len(*chosen))
+}

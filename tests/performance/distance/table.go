@@ -1,0 +1,87 @@
+// The Markdown table, and the conditions under which the benchmark fails.
+
+package main
+
+import (
+	"fmt"
+	"strings"
+	"time"
+)
+
+// The margins for noise, because the members and the network share a machine.
+const (
+	marginPercent = 15
+	margin        = time.Millisecond
+	// The start of a member includes timers of about this length.
+	catchUpMargin = time.Second
+)
+
+type cell struct{ variant, request, server string }
+
+type table struct {
+	servers  []string
+	variants []variant
+	requests []request
+	results  map[cell]result
+}
+
+func (v variant) title() string {
+	title := fmt.Sprintf("%d members, %d ms, %d/s", v.size, v.roundTrip.Milliseconds(), v.rate)
+	if v.loss > 0 {
+		title += fmt.Sprintf(", %.0f%% loss", v.loss*100)
+	}
+	return title
+}
+
+func (t table) print() {
+	fmt.Printf("Each cell shows %s, as the p50 and p99 in round trips.\n\n| Request |", strings.Join(t.servers, " / "))
+	for _, v := range t.variants {
+		fmt.Printf(" %s |", v.title())
+	}
+	fmt.Printf("\n|---|%s\n", strings.Repeat("---|", len(t.variants)))
+	for _, r := range t.requests {
+		fmt.Printf("| %s |", r.title)
+		for _, v := range t.variants {
+			fmt.Printf(" %s |", strings.Join(t.texts(v, r), " / "))
+		}
+		fmt.Println()
+	}
+}
+
+func (t table) texts(v variant, r request) (texts []string) {
+	trips := func(latency time.Duration) float64 { return float64(latency) / float64(v.roundTrip) }
+	for _, server := range t.servers {
+		result, isMeasured := t.results[cell{v.name, r.name, server}]
+		switch {
+		case !isMeasured:
+		case r.name == catchUpName:
+			texts = append(texts, fmt.Sprintf("%.1f", result.p50.Seconds()))
+		case result.failed > 0:
+			texts = append(texts, fmt.Sprint(result.failed, " failed"))
+		default:
+			texts = append(texts, fmt.Sprintf("%.2f, %.2f", trips(result.p50), trips(result.p99)))
+		}
+	}
+	return texts
+}
+
+// judge compares only medians, because the p99 of a few hundred requests depends on two of them.
+func (t table) judge() (problems []string) {
+	for _, v := range t.variants {
+		for _, r := range t.requests {
+			ours := t.results[cell{v.name, r.name, "oxetcd"}]
+			if ours.failed > 0 {
+				problems = append(problems, fmt.Sprintf("%s, %s: oxetcd failed %d requests", v.name, r.name, ours.failed))
+			}
+			theirs, isMeasured := t.results[cell{v.name, r.name, "etcd"}]
+			limit := theirs.p50 + theirs.p50*marginPercent/100 + margin
+			if r.name == catchUpName {
+				limit += catchUpMargin
+			}
+			if isMeasured && ours.p50 > limit {
+				problems = append(problems, fmt.Sprintf("%s, %s: oxetcd took %v and etcd %v", v.name, r.name, ours.p50, theirs.p50))
+			}
+		}
+	}
+	return problems
+}
