@@ -167,6 +167,32 @@ fn the_lone_survivor_of_an_earlier_recovery_stops_no_larger_cluster() -> Result<
 }
 
 #[test]
+fn a_serving_recovery_with_a_certificate_fences_a_cluster_that_has_forgotten_its_address()
+-> Result<()> {
+    Cluster::with(Options::under_test(3)?.tls(), async |cluster| {
+        spread(cluster, "key", VALUE).await?;
+        cluster.member(0).terminate().await?;
+        cluster.wait_ready(READY_LIMIT).await?;
+        patiently(async || cluster.remove(0).await).await?;
+        spread(cluster, "later", "1").await?;
+        let list = cluster.initial_cluster(&[1, 2]);
+        for slot in 1..3 {
+            cluster.member(slot).terminate().await?;
+            cluster.member(slot).join_as(&list, "existing");
+        }
+        expect(etcdutl(cluster, "recover --yes", &[0], "")?, true, &["Recovered"])?;
+        cluster.member(0).start()?;
+        cluster.put_patiently(0, "after", "the recovery").await?;
+        (1..3).try_for_each(|slot| cluster.member(slot).start())?;
+        for slot in 1..3 {
+            exits(cluster, slot, &[]).await?;
+            ensure!(cluster.member(slot).data_dir().join("member/oxetcd.superseded").exists());
+        }
+        has(cluster, 0, "after", "the recovery").await
+    })
+}
+
+#[test]
 fn a_fence_request_that_no_known_peer_confirms_is_ignored() -> Result<()> {
     Cluster::with(healing()?, async |cluster| {
         spread(cluster, "key", VALUE).await?;

@@ -122,7 +122,8 @@ async fn respond_with_report(
 ///
 /// Without the certificate of a member of that cluster, the request is only a hint. This member
 /// then queries those of the named peer URLs that it already knows, and trusts only their
-/// responses. It does the same for a possible leftover, which must show that it has a quorum.
+/// responses. A possible leftover must show that it has a quorum, so it is queried even with a
+/// certificate, at the URLs that this proves.
 async fn accept_fence(
     handle: &Handle,
     local: &Local,
@@ -142,7 +143,8 @@ async fn accept_fence(
     } else if is_proven && !fence::may_be_leftover(&other, &own) {
         Some(claimed)
     } else {
-        let (_, mut urls) = local.addresses(&own, &[]);
+        let proven_urls = if is_proven { &claimed.peer_urls[..] } else { &[] };
+        let (_, mut urls) = local.addresses(&own, proven_urls);
         urls.retain(|url| claimed.peer_urls.contains(url));
         let replies = peers::ask(&handle.peers, &urls, None).await;
         repair::life::find_winner(&Driver::running(handle, local), &own, &urls, &replies).await
