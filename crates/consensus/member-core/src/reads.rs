@@ -26,7 +26,8 @@ pub const HURRY_MS: u64 = 1;
 
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// The readers of a round fail this long after it began.
+    /// The readers of a round fail this long after it began. Rounds that overlap share deadlines that are
+    /// this far apart, so they wait for up to twice as long, like the reads behind a round in etcd.
     pub timeout_ms: u64,
     /// A request without a response is retried after this time.
     pub retry_ms: u64,
@@ -84,6 +85,7 @@ struct Round<R> {
     /// The IDs of all requests. A response to any of them confirms the round.
     ids: Vec<u64>,
     began_ms: u64,
+    deadline_ms: u64,
     index: Option<RaftIndex>,
     outcome: Option<Result<(), Failed>>,
 }
@@ -108,10 +110,8 @@ impl<R> Reads<R> {
     }
 
     pub fn step(&mut self, now_ms: u64) -> Step<R> {
-        if let Some(outcome) = self.outcome_of_oldest(now_ms)
-            && let Some(round) = self.rounds.pop_front()
-        {
-            return Step::Ended(round.readers, outcome);
+        if let Some(outcome) = self.outcome_of_oldest(now_ms) {
+            return Step::Ended(self.end_rounds(outcome, now_ms), outcome);
         }
         match self.overlap.turn(!self.waiting.is_empty(), self.open(), now_ms) {
             Turn::Begin => self.begin_round(now_ms),
@@ -122,9 +122,24 @@ impl<R> Reads<R> {
 
     fn outcome_of_oldest(&self, now_ms: u64) -> Option<Result<(), Failed>> {
         let round = self.rounds.front()?;
-        let is_late = now_ms >= round.began_ms + self.limits.timeout_ms;
+        let is_late = now_ms >= round.deadline_ms;
         let failed = if round.index.is_some() { Failed::Unapplied } else { Failed::Unconfirmed };
         round.outcome.or(is_late.then_some(Err(failed)))
+    }
+
+    /// Removes the oldest rounds that have this outcome, so that a failure is reported once for all of them.
+    fn end_rounds(&mut self, outcome: Result<(), Failed>, now_ms: u64) -> Vec<R> {
+        let mut readers = Vec::new();
+        while self.outcome_of_oldest(now_ms) == Some(outcome)
+            && let Some(mut round) = self.rounds.pop_front()
+        {
+            if readers.is_empty() {
+                readers = round.readers;
+            } else {
+                readers.append(&mut round.readers);
+            }
+        }
+        readers
     }
 
     fn open(&self) -> Option<Open> {
@@ -134,10 +149,17 @@ impl<R> Reads<R> {
     }
 
     fn begin_round(&mut self, now_ms: u64) -> Step<R> {
+        let earliest_ms = now_ms + self.limits.timeout_ms;
+        let deadline_ms = match self.rounds.back().map(|newest| newest.deadline_ms) {
+            Some(shared_ms) if shared_ms >= earliest_ms => shared_ms,
+            Some(previous_ms) => previous_ms + self.limits.timeout_ms,
+            None => earliest_ms,
+        };
         self.rounds.push_back(Round {
             readers: std::mem::take(&mut self.waiting),
             ids: Vec::new(),
             began_ms: now_ms,
+            deadline_ms,
             index: None,
             outcome: None,
         });
@@ -159,8 +181,7 @@ impl<R> Reads<R> {
             }
             timers = [next_round_ms, self.retry_at_ms, self.hurry_at_ms];
         }
-        let deadline_ms = oldest.began_ms + self.limits.timeout_ms;
-        let until_ms = timers.into_iter().flatten().fold(deadline_ms, u64::min);
+        let until_ms = timers.into_iter().flatten().fold(oldest.deadline_ms, u64::min);
         Step::Wait { until_ms, index: oldest.index }
     }
 

@@ -50,23 +50,24 @@ fn a_response_confirms_its_round_and_the_earlier_ones_but_no_later_one() {
     // A late response with a higher index holds nobody up.
     reads.confirmed(1, RaftIndex(8));
     reads.applied(RaftIndex(7));
-    assert_eq!(reads.step(50), Step::Ended(vec!["a"], Ok(())));
-    assert_eq!(reads.step(50), Step::Ended(vec!["b"], Ok(())));
+    assert_eq!(reads.step(50), Step::Ended(vec!["a", "b"], Ok(())));
     assert_eq!(reads.step(50), Step::Wait { until_ms: 520, index: None });
     assert_eq!(reads.join("d"), Joined::WakeDriver);
 }
 
 #[test]
-fn only_the_newest_round_asks_again_and_each_has_its_own_deadline() {
+fn only_the_newest_round_asks_again_and_later_rounds_share_the_next_deadline() {
     let mut reads = reads();
     begin(&mut reads, "a", 1, 0);
     begin(&mut reads, "b", 2, 400);
     assert_eq!(reads.step(500), Step::Wait { until_ms: 900, index: None });
     assert_eq!(reads.step(900), Step::Ask { timed_out: Some(2) });
-    reads.asked(3, 4_900);
+    reads.asked(3, 900);
+    begin(&mut reads, "c", 4, 4_900);
     assert_eq!(reads.step(5_000), Step::Ended(vec!["a"], Err(Failed::Unconfirmed)));
-    reads.confirmed(3, RaftIndex(7));
-    assert_eq!(reads.step(5_000), Step::Wait { until_ms: 5_400, index: Some(RaftIndex(7)) });
+    reads.confirmed(4, RaftIndex(7));
+    assert_eq!(reads.step(6_000), Step::Wait { until_ms: 10_000, index: Some(RaftIndex(7)) });
+    assert_eq!(reads.step(10_000), Step::Ended(vec!["b", "c"], Err(Failed::Unapplied)));
 }
 
 #[test]
@@ -75,8 +76,7 @@ fn a_stop_fails_all_rounds() {
     begin(&mut reads, "a", 1, 0);
     begin(&mut reads, "b", 2, 10);
     reads.stop();
-    assert_eq!(reads.step(11), Step::Ended(vec!["a"], Err(Failed::Stopped)));
-    assert_eq!(reads.step(11), Step::Ended(vec!["b"], Err(Failed::Stopped)));
+    assert_eq!(reads.step(11), Step::Ended(vec!["a", "b"], Err(Failed::Stopped)));
     assert_eq!(reads.step(11), Step::Idle);
 }
 

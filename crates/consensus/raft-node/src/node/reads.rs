@@ -14,7 +14,7 @@
 use mutants::{Mutant, is_on};
 
 use super::Node;
-use crate::convert::{Message, MessageType};
+use crate::convert::{Message, MessageType, ProgressState};
 
 const NUMBER_BYTES: usize = size_of::<u64>();
 
@@ -62,7 +62,7 @@ impl Node {
             let context = &mut read.entries[0].data;
             *context = [&context[..], &self.numbered_reads.to_be_bytes()].concat().into();
         }
-        if self.is_quorum_with(read.from) {
+        if self.is_quorum_with(read.from) && self.replicates_to(read.from) {
             return self.respond_to_read(read);
         }
         // Without a leader the request is lost. That is not an error, because the caller retries.
@@ -85,6 +85,13 @@ impl Node {
                 && self.leaving
                 && is_voter(other)
                 && voters() <= 3
+    }
+
+    /// Returns whether entries flow to a follower. Otherwise its read is confirmed with heartbeats, because
+    /// its response makes Raft send the entries that the read has to wait for.
+    fn replicates_to(&self, follower: u64) -> bool {
+        let progress = self.raw.raft.prs().get(follower);
+        progress.is_some_and(|it| it.state == ProgressState::Replicate && !it.is_paused())
     }
 
     fn respond_to_read(&mut self, read: Message) {

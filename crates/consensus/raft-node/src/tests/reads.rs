@@ -88,6 +88,20 @@ fn a_request_confirms_no_other_read_and_its_response_does_not_count_in_a_later_t
 }
 
 #[test]
+fn a_read_makes_the_leader_send_a_follower_what_it_has_missed() {
+    let (mut network, leader) = Network::led(&[1, 2, 3], 2);
+    let follower = network.follower();
+    network.isolate(follower);
+    network.propose(leader, "a");
+    network.act(leader, Input::Unreachable(api::ids::MemberId(follower)));
+    network.heal();
+    network.act(follower, Input::ReadIndex { id: 7 });
+    let index = network.members[&leader].machine.applied;
+    assert_eq!(network.reads(follower), [(7, index)]);
+    assert_eq!(network.members[&follower].machine.applied, index);
+}
+
+#[test]
 fn a_read_without_a_leader_is_lost() {
     let mut network = Network::found(&[1, 2, 3], 3);
     network.act(1, Input::ReadIndex { id: 7 });

@@ -20,15 +20,13 @@ use member_core::{
 use membership::Member;
 use tokio::time::{Instant, sleep};
 
-use super::waiting::Part;
+use super::waiting::{Part, SINGLE_AT_ONCE};
 use crate::{
     handle::Handle,
     peers::client::lease::{LeaseError, RENEWALS_MAX},
     status::leadership::time_left,
 };
 
-/// The number of concurrent requests to a leader that accepts one renewal per request.
-const SINGLE_AT_ONCE: usize = 16;
 /// The number of attempts that fit into the request timeout.
 const TRIES: u32 = 3;
 
@@ -121,6 +119,7 @@ async fn send_to_leader(handle: &Handle, leader: &Member, ids: &[LeaseId]) -> Op
             }
         }
         let each = stream::iter(ids.to_vec()).map(|id| async move {
+            let _turn = forwards.singles.acquire().await.ok()?;
             match handle.peers.renew(url, id.0, time_left(deadline)).await {
                 Ok(ttl) => Some(Renewed::Alive(ttl)),
                 Err(LeaseError::NotFound) => Some(Renewed::Gone),

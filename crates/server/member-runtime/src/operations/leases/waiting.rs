@@ -9,15 +9,30 @@ use member_core::{
     renewals::Renewed,
 };
 use parking_lot::Mutex;
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::{Notify, Semaphore, oneshot};
 
 use crate::peers::client::lease::RENEWALS_MAX;
 
-#[derive(Default)]
+/// The number of concurrent requests to a leader that accepts one renewal per request. Each needs a
+/// connection.
+pub(super) const SINGLE_AT_ONCE: usize = 16;
+
 pub struct Waiting {
     state: Mutex<State>,
     /// Wakes the sending task.
     pub(super) joined: Notify,
+    /// Keeps the requests of all open batches within [`SINGLE_AT_ONCE`].
+    pub(super) singles: Semaphore,
+}
+
+impl Default for Waiting {
+    fn default() -> Waiting {
+        Waiting {
+            state: Mutex::default(),
+            joined: Notify::new(),
+            singles: Semaphore::new(SINGLE_AT_ONCE),
+        }
+    }
 }
 
 #[derive(Default)]
