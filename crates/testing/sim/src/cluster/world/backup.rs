@@ -300,6 +300,7 @@ impl World {
                     || backup.bucket.has_lost
                     || backup.bucket.has_corrupted
                     || is_comparison
+                    || backup.has_stored(from, to)
                 {
                     return Ok(Response::Gone);
                 }

@@ -120,6 +120,15 @@ impl Backup {
         reaches.max().unwrap_or_default()
     }
 
+    /// Whether the segments of an own timeline have all these entries. A member that has not seen them in a
+    /// listing yet may try to upload them again.
+    pub(super) fn has_stored(&self, first: RaftIndex, last: RaftIndex) -> bool {
+        let before = RaftIndex(first.0.saturating_sub(1));
+        Catalog::read(self.bucket.all()).timelines.iter().any(|(timeline, contents)| {
+            !self.promises.rivals.contains(timeline) && contents.reach(before) >= last
+        })
+    }
+
     /// Whether an own timeline continues after an entry, through segments that have it or from a later
     /// full backup.
     pub(super) fn continues_after(&self, index: RaftIndex) -> bool {
