@@ -120,12 +120,13 @@ impl Backup {
         reaches.max().unwrap_or_default()
     }
 
-    /// Whether the segments of an own timeline have all these entries. A member that has not seen them in a
-    /// listing yet may try to upload them again.
-    pub(super) fn has_stored(&self, first: RaftIndex, last: RaftIndex) -> bool {
+    /// Whether an own timeline has all these entries both in segments and in its first full backup. No
+    /// restore needs those segments, so the WAL need not wait until a listing shows them.
+    pub(super) fn has_before_first_full_backup(&self, first: RaftIndex, last: RaftIndex) -> bool {
         let before = RaftIndex(first.0.saturating_sub(1));
         Catalog::read(self.bucket.all()).timelines.iter().any(|(timeline, contents)| {
-            !self.promises.rivals.contains(timeline) && contents.reach(before) >= last
+            let is_covered = contents.full_backups.keys().next().is_some_and(|it| it.index >= last);
+            !self.promises.rivals.contains(timeline) && is_covered && contents.reach(before) >= last
         })
     }
 
