@@ -11,8 +11,8 @@
 //! extends them by its election timeout. If that is shorter than the time for which its predecessor
 //! trusts a round, a lease can expire early by the difference, which is less than [`TRUST_MAX_MS`].
 //!
-//! While renewals keep coming, the leader begins the next round before its trust ends, so that none of
-//! them waits for a round trip.
+//! While renewals keep coming, the leader begins the next round before its trust ends, so that they
+//! rarely wait for a round trip.
 //!
 //! A cluster of one member follows the same steps. Its rounds complete at once when that is safe
 //! (`raft_node::Node::serves_reads_alone`).
