@@ -18,6 +18,7 @@ const PUBLIC_KEY: &str = "age17qasrl0s0c4xh4s2pva7dyuqy8pnhyrxzqkw6pccf7cfldkd45
 const ETCD_SNAPSHOT: &[u8] =
     include_bytes!("../../../crates/storage/backend/src/bbolt/testdata/etcd-3.5.snap");
 const BACKUP: &str = "--backup-url=file://DIR/backup --backup-encryption-key=DIR/key";
+const PASSWORD: &str = "--root-password-file=DIR/password";
 
 /// Members that all have the same flags, as in a StatefulSet.
 struct Installation {
@@ -231,13 +232,9 @@ async fn a_snapshot_reaches_all_members_once_it_is_complete() -> Result<()> {
 
 #[tokio::test]
 async fn the_root_password_applies_only_while_authentication_is_disabled() -> Result<()> {
-    let (mut it, flag) = (Installation::new(3)?, "--root-password-file=DIR/password");
-    fs::write(it.shell.file("password"), "\n")?;
-    it.restart(flag)?;
-    it.exits_because("1 to 72 bytes").await?;
-
-    fs::write(it.shell.file("password"), "one\n")?;
-    it.restart(flag)?;
+    let mut it = Installation::new(3)?;
+    fs::write(it.shell.file("password"), "\u{feff}one \r\n  \r\n")?;
+    it.restart(PASSWORD)?;
     let intrude = async || {
         let output = it.shell.run(&it.line("put k anonymous"), "").await?;
         assert!(!output.succeeded);
@@ -247,10 +244,89 @@ async fn the_root_password_applies_only_while_authentication_is_disabled() -> Re
     until(intrude, LIMIT).await?;
 
     fs::write(it.shell.file("password"), "two")?;
-    it.restart(flag)?;
+    it.restart(PASSWORD)?;
     it.ctl("--user=root:one auth disable").await?;
-    it.restart(flag)?;
+    it.restart(PASSWORD)?;
     assert!(it.ctl("--user=root:two auth status").await?.contains("true"));
+    Ok(())
+}
+
+#[tokio::test]
+async fn authentication_is_not_enabled_for_a_root_that_could_not_log_in() -> Result<()> {
+    let mut it = Installation::new(1)?;
+    for (contents, flag, reason) in [
+        ("\n", "", "1 to 72 bytes"),
+        ("one\n# for production\n", "", "several lines"),
+        ("one\n", "--auth-token=", "--auth-token is empty"),
+    ] {
+        fs::write(it.shell.file("password"), contents)?;
+        it.restart(&format!("{PASSWORD} {flag}"))?;
+        it.exits_because(reason).await?;
+    }
+    fs::write(it.shell.file("password"), "two\n")?;
+    it.restart(PASSWORD)?;
+    assert!(it.ctl("--user=root:two auth status").await?.contains("true"));
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_root_without_a_password_gets_one_and_keeps_its_roles() -> Result<()> {
+    let mut it = Installation::new(3)?;
+    it.restart("")?;
+    for words in ["user add root --no-password", "role add shop", "user grant-role root shop"] {
+        it.ctl(words).await?;
+    }
+    fs::write(it.shell.file("password"), "one\n")?;
+    it.restart(PASSWORD)?;
+    assert!(it.ctl("--user=root:one auth status").await?.contains("true"));
+    assert!(it.ctl("--user=root:one user get root").await?.ends_with("Roles: root shop"));
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_doubtful_password_file_stops_no_member_once_authentication_is_enabled() -> Result<()> {
+    let mut it = Installation::new(3)?;
+    fs::write(it.shell.file("password"), "\u{feff}one \n# for production\n")?;
+    it.restart("")?;
+    // This is the password that earlier releases took from the file.
+    let whole = "\"$(cat password)\"";
+    it.ctl(&format!("user add root --new-user-password={whole}")).await?;
+    it.ctl("auth enable").await?;
+
+    // A member that has lost its data learns only from the others that authentication is enabled.
+    it.running.drain(..).for_each(|mut member| member.kill());
+    fs::remove_dir_all(it.shell.file("data/m2"))?;
+    it.restart(PASSWORD)?;
+    for member in 0..3 {
+        it.readiness(member, 200, "").await?;
+    }
+    let log = process::read_log(&it.shell.file("m2.log"));
+    assert!(log.contains("it is all of --root-password-file"), "{log}");
+    assert!(it.ctl(&format!("--user=root --password={whole} auth status")).await?.contains("true"));
+    Ok(())
+}
+
+#[tokio::test]
+async fn etcdctl_reads_a_password_file_from_standard_input_as_it_was_meant() -> Result<()> {
+    let mut it = Installation::new(1)?;
+    it.restart("")?;
+    fs::write(it.shell.file("marked"), "\u{feff}one \r\n")?;
+    fs::write(it.shell.file("twice"), "\u{feff}two\r\ntwo\r\n")?;
+    it.ctl("user add root --interactive=false <marked").await?;
+    it.ctl("user add shop <twice").await?;
+    for contents in [&b"\xff\xfeo\0n\0e\0\n\0"[..], b"o\0n\0e\0\n\0", b"\xe4ne\n"] {
+        fs::write(it.shell.file("other"), contents)?;
+        let line = it.line("user passwd root --interactive=false <other");
+        let output = it.shell.run(&line, "").await?;
+        assert!(!output.succeeded && output.transcript.contains("not in UTF-8"));
+    }
+    let output = it.shell.run(&it.line("user add words --interactive=false"), "a b").await?;
+    assert!(output.succeeded && output.transcript.contains("ends at the first blank"));
+
+    it.ctl("auth enable").await?;
+    it.ctl("--user=root:one user list").await?;
+    it.ctl("--user=root user list <marked").await?;
+    it.ctl("--user=shop:two user get shop").await?;
     Ok(())
 }
 

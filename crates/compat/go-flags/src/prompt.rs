@@ -24,14 +24,19 @@ pub fn name_and_password(question: &str, text: &str) -> io::Result<(String, Stri
     }
 }
 
-/// Reads a line byte by byte, so that no later input is consumed. The line ending is removed.
-fn line(input: &mut dyn Read) -> io::Result<String> {
+/// Reads a line with a password byte by byte, so that no later input is consumed. The line ending
+/// is removed, and so is the byte order mark of a file that is redirected to standard input.
+pub fn line(input: &mut dyn Read) -> io::Result<String> {
     let mut line = Vec::new();
     let mut byte = [0];
     while input.read(&mut byte)? != 0 && byte[0] != b'\n' {
         line.push(byte[0]);
     }
-    Ok(String::from_utf8_lossy(&line).trim_end_matches('\r').to_owned())
+    // UTF-16 without a byte order mark is valid UTF-8 with NUL characters.
+    let text = std::str::from_utf8(&line).ok().filter(|text| !text.contains('\0'));
+    let why = "the password is not in UTF-8: save its file as UTF-8, or set the terminal to UTF-8";
+    let text = text.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, why))?;
+    Ok(text.trim_start_matches('\u{feff}').trim_end_matches('\r').to_owned())
 }
 
 /// Disables the terminal's echo until it is dropped.

@@ -150,14 +150,18 @@ fn user_and_role(invocation: &Invocation, usage: &str) -> Result<(String, String
 
 /// Prompts twice for a new password, or reads the first word of standard input.
 fn read_new_password(user: &str, interactive: bool) -> Result<String, Failure> {
-    if !interactive {
-        let mut line = String::new();
-        // Without input the password is empty, which the server rejects.
-        let _ = std::io::stdin().read_line(&mut line);
-        return Ok(line.split_whitespace().next().unwrap_or_default().to_owned());
-    }
     let failed =
         |error: std::io::Error| Failure::bad_args(format!("failed to ask password: {error}"));
+    if !interactive {
+        let line = prompt::line(&mut std::io::stdin().lock()).map_err(failed)?;
+        let mut words = line.split_whitespace();
+        // As in etcd, a blank line gives an empty password.
+        let password = words.next().unwrap_or_default();
+        if words.next().is_some() {
+            eprintln!("Warning: with --interactive=false, the password ends at the first blank");
+        }
+        return Ok(password.to_owned());
+    }
     let first = prompt::password(&format!("Password of {user}: ")).map_err(failed)?;
     if first.is_empty() {
         return Err(Failure::bad_args("empty password"));
