@@ -35,11 +35,12 @@ pub(super) enum Need {
     MemoryCgroups,
     Ipv6,
     DiskSpace,
+    OpenSsl,
     Etcd,
     S3,
 }
 
-const NAMES: [(Need, &str); 10] = [
+const NAMES: [(Need, &str); 11] = [
     (Need::Root, "root"),
     (Need::Fuse, "FUSE"),
     (Need::LoopDevices, "loop devices"),
@@ -48,6 +49,7 @@ const NAMES: [(Need, &str); 10] = [
     (Need::MemoryCgroups, "memory cgroups"),
     (Need::Ipv6, "IPv6"),
     (Need::DiskSpace, "disk space"),
+    (Need::OpenSsl, "OpenSSL"),
     (Need::Etcd, "etcd"),
     (Need::S3, "S3"),
 ];
@@ -117,6 +119,7 @@ impl Need {
                 let free = free.product::<Result<u64, _>>()?;
                 ensure!(free >= 2 << 30, "the temporary directory has less than 2 GiB free");
             }
+            Need::OpenSsl => drop(capture(command("openssl").arg("version"))?),
             Need::Etcd => {
                 let etcd = peers::reference()?;
                 capture(command(&etcd).arg("--version"))?;

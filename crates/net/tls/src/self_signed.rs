@@ -1,8 +1,8 @@
 //! Generates the self-signed certificates of `--auto-tls` and `--peer-auto-tls`. They are saved in
 //! a directory and reused until they are about to expire.
 //!
-//! They match etcd's, except that the key uses P-256 instead of P-521. A pair that etcd generated
-//! is reused too.
+//! They match etcd's, except that the key uses P-256 instead of P-521 and that the extensions suit
+//! strict verifiers. A pair that etcd generated is reused too.
 
 use std::{
     io::Write as _,
@@ -13,8 +13,8 @@ use std::{
 
 use rand::RngCore as _;
 use rcgen::{
-    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
-    KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, SanType, SerialNumber,
+    CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, KeyPair,
+    KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, SanType, SerialNumber,
 };
 use rustls::pki_types::{CertificateDer, UnixTime, pem::PemObject as _};
 
@@ -108,12 +108,11 @@ fn generate(hosts: &[String], years: u64) -> Result<(String, String), rcgen::Err
     params.serial_number = Some(SerialNumber::from_slice(&serial));
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::OrganizationName, "etcd");
-    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    params.key_usages = vec![
-        KeyUsagePurpose::KeyEncipherment,
-        KeyUsagePurpose::DigitalSignature,
-        KeyUsagePurpose::CrlSign,
-    ];
+    // All members have this name, so OpenSSL needs the key's identifier to find one in a bundle.
+    params.use_authority_key_identifier_extension = true;
+    // etcd marks the certificate as a CA, which rustls does not accept from a server.
+    params.is_ca = IsCa::ExplicitNoCa;
+    params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
     for host in hosts.iter().filter(|host| !host.is_empty()) {
         params.subject_alt_names.push(match host.parse() {

@@ -10,3 +10,4 @@ mod key_types;
 mod limits;
 mod pair;
 mod post_quantum;
+mod strict;
