@@ -62,6 +62,11 @@ new_directory three-members
 . "$(blocks three-members)"
 same "$(etcdctl member list | grep -c started)" 3
 ends 1 . etcdctl --cert pki/m1-peer.crt --key pki/m1-peer.key --command-timeout 1s get greeting
+# Python verifies this strictly from 3.13 on.
+for purpose in sslserver sslclient; do
+  run openssl verify -x509_strict -purpose $purpose -CAfile pki/ca.crt pki/{m1,m2,m3,root}.crt
+  run openssl verify -x509_strict -purpose $purpose -CAfile pki/peer-ca.crt pki/m{1,2,3}-peer.crt
+done
 
 . "$(blocks security)"
 issue shop ca
