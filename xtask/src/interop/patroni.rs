@@ -15,10 +15,9 @@ pub(crate) fn run(oxetcd: &Path) -> Result<()> {
     let installed = imports.context("run Python")?.success();
     ensure!(installed, "{python} has no Patroni: pip install 'patroni[etcd3]' psycopg2-binary");
     ensure!(Path::new("/usr/lib/postgresql").exists(), "PostgreSQL is not installed");
-    let server = format!("{} server", oxetcd.display());
     for api in ["etcd3", "etcd"] {
         let mut patroni = command(&python);
-        patroni.args(["tests/clients/patroni.py", &server, api]);
+        patroni.arg("tests/clients/patroni/failover.py").arg(oxetcd).arg(api);
         sh(&mut patroni).with_context(|| format!("Patroni over {api}"))?;
     }
     Ok(())
