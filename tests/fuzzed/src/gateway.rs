@@ -12,7 +12,7 @@ pub fn run(input: &[u8]) {
     let schema = if how & 1 == 0 { method.input } else { method.output };
     match how >> 1 & 3 {
         0 | 1 => {
-            let Ok(message) = go_text::protojson::decode(schema, rest) else { return };
+            let Ok(message) = go_text::protojson::decode_leniently(schema, rest) else { return };
             let json =
                 go_text::protojson::encode(schema, &message).expect("what was read can be written");
             let again = go_text::protojson::decode(schema, json.as_bytes());

@@ -157,13 +157,13 @@ fn read_value(
     Ok(())
 }
 
-fn put_bytes(field: &Field, bytes: &[u8], out: &mut Vec<u8>) {
+pub(super) fn put_bytes(field: &Field, bytes: &[u8], out: &mut Vec<u8>) {
     encoding::encode_key(field.number, WireType::LengthDelimited, out);
     encoding::encode_varint(bytes.len() as u64, out);
     out.extend_from_slice(bytes);
 }
 
-enum Scalar<'a> {
+pub(super) enum Scalar<'a> {
     Number(u64),
     Bytes(Cow<'a, [u8]>),
     /// An unknown enum name, which is ignored.
@@ -171,7 +171,7 @@ enum Scalar<'a> {
 }
 
 /// Converts a token to a value of `kind`. Returns `None` if it is not valid for that type.
-fn scalar<'a>(kind: Kind, token: &'a Token<'_>) -> Option<Scalar<'a>> {
+pub(super) fn scalar<'a>(kind: Kind, token: &'a Token<'_>) -> Option<Scalar<'a>> {
     Some(match (kind, &token.value) {
         (Kind::Bool, Value::Bool(value)) => Scalar::Number(u64::from(*value)),
         (Kind::Int32, _) => Scalar::Number(i64::from(i32::try_from(number(token)?).ok()?) as u64),
@@ -263,7 +263,7 @@ fn base64(text: &str) -> Option<Vec<u8>> {
 }
 
 /// Skips one value of any type.
-fn skip(tokens: &mut Tokens<'_>) -> Result<(), Error> {
+pub(super) fn skip(tokens: &mut Tokens<'_>) -> Result<(), Error> {
     let mut depth = 0_usize;
     loop {
         let token = tokens.next()?;

@@ -11,6 +11,7 @@
 mod decode;
 mod encode;
 mod incremental;
+mod lenient;
 mod schema;
 mod splitter;
 mod text;
@@ -19,6 +20,7 @@ mod token;
 pub use decode::decode;
 pub use encode::{encode, write_string};
 pub use incremental::Encoder;
+pub use lenient::decode_leniently;
 pub use schema::{Enum, Field, Kind, Message, Method};
 pub use splitter::Splitter;
 pub use tables::METHODS;
