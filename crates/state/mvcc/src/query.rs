@@ -40,6 +40,8 @@ pub struct RangeQuery {
     /// reads.
     pub uncounted: bool,
     pub keys_only: bool,
+    /// Makes `keys_only` return the leases. The index lacks them, so the values are read too.
+    pub with_leases: bool,
     /// The inclusive bounds of the mod and create revisions follow. 0 means no bound.
     pub min_mod_revision: i64,
     pub max_mod_revision: i64,
@@ -63,6 +65,7 @@ impl RangeQuery {
             count_only: false,
             uncounted: false,
             keys_only: false,
+            with_leases: false,
             min_mod_revision: 0,
             max_mod_revision: 0,
             min_create_revision: 0,
@@ -93,6 +96,12 @@ impl RangeQuery {
     /// at its limit. Without a direction, etcd applies the limit in key order and sorts afterwards.
     pub fn is_cut_by_key(&self) -> bool {
         self.target == SortTarget::Key || (self.order == SortOrder::None && !self.has_filters())
+    }
+
+    /// Returns whether the chosen keys must be looked up for their values or leases. A sort by
+    /// value has found the leases already.
+    pub(crate) fn needs_lookups(&self) -> bool {
+        !self.keys_only || (self.with_leases && self.target != SortTarget::Value)
     }
 
     /// Whether a key with these revisions passes the filters; bounds are inclusive.
@@ -130,6 +139,7 @@ impl From<&RangeRequest> for RangeQuery {
             count_only: request.count_only,
             uncounted: false,
             keys_only: request.keys_only,
+            with_leases: false,
             min_mod_revision: request.min_mod_revision,
             max_mod_revision: request.max_mod_revision,
             min_create_revision: request.min_create_revision,

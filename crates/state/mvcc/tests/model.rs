@@ -187,6 +187,7 @@ impl Pair {
             count_only: random.chance(5),
             uncounted: random.chance(5),
             keys_only: random.chance(4),
+            with_leases: random.chance(2),
             min_mod_revision: some(random),
             max_mod_revision: some(random),
             min_create_revision: some(random),

@@ -125,6 +125,7 @@ fn cost(store: &Store, query: &RangeQuery, bytes_max: usize) -> u64 {
         limit: SAMPLE_KEYS as i64,
         uncounted: true,
         keys_only: query.keys_only,
+        with_leases: query.with_leases,
         revision: query.revision,
         changes_visible: query.changes_visible,
         pinned: query.pinned,

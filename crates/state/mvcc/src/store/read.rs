@@ -154,7 +154,7 @@ impl View<'_> {
         let (mut chosen, count) = self.choose(query, at, meter)?;
         result.count = count;
         result.more = self.keep_first(query, at, &mut chosen, limit_of(query), meter)?;
-        if !query.keys_only {
+        if query.needs_lookups() {
             self.fetch(query, at, &mut chosen, meter)?;
         }
         result.kvs = chosen.into_iter().map(|chosen| chosen.raw).collect();

@@ -170,7 +170,7 @@ impl Model {
         }
         for kv in kvs.iter_mut().filter(|_| q.keys_only) {
             kv.value.clear();
-            if q.target != SortTarget::Value {
+            if q.target != SortTarget::Value && !q.with_leases {
                 kv.lease = 0;
             }
         }

@@ -14,7 +14,11 @@ use api::{kv::RawKeyValue, range::KeyRange};
 use backend::{Bucket, Compressed, Stored};
 use prost::encoding::encoded_len_varint;
 
-use super::{Chosen, Store, View, fetch::Values, key_only, limit_of, visible};
+use super::{
+    Chosen, Store, View,
+    fetch::{Values, without_value},
+    key_only, limit_of, visible,
+};
 use crate::{
     Meter, RangeQuery, RangeResult, ReadError, SELECTED_KEY_BYTES, SortOrder, SortTarget,
     index::{Bounds, Entry},
@@ -142,7 +146,7 @@ impl Cursor {
             let (mut page, mut held) = (Vec::with_capacity(expected), 0);
             for chosen in chosen {
                 let value = match cursor.query.keys_only {
-                    true => Value::Plain(chosen.raw.clone()),
+                    true => Value::Plain(cursor.key_of(chosen, &mut values)?),
                     false => values.look_up(chosen.revision(), Value::Plain, stored)?,
                 };
                 held += SELECTED_KEY_BYTES + value.length();
@@ -168,7 +172,7 @@ impl Cursor {
             let mut values = Values::new(view, &cursor.query, cursor.at, 0);
             for chosen in chosen {
                 size.add(match cursor.query.keys_only {
-                    true => chosen.raw.0.len(),
+                    true => cursor.key_of(chosen, &mut values)?.0.len(),
                     false => values.length(chosen.revision())?,
                 });
             }
@@ -176,6 +180,14 @@ impl Cursor {
             Ok(size)
         })?;
         Ok(())
+    }
+
+    /// Returns what a keys-only read returns for a chosen key.
+    fn key_of(&self, chosen: &Chosen, values: &mut Values<'_>) -> Result<RawKeyValue, ReadError> {
+        match self.query.needs_lookups() {
+            true => without_value(&values.get(chosen.revision())?),
+            false => Ok(chosen.raw.clone()),
+        }
     }
 
     /// Runs `work` on the next chosen keys. The cursor moves only if the revision was readable
@@ -195,7 +207,11 @@ impl Cursor {
             if !std::mem::replace(&mut meter.is_current, true) || moved.next == moved.ready {
                 let next = moved.chosen[moved.next..].iter().take(WALK_KEYS).map(Chosen::revision);
                 moved.ready = moved.next
-                    + if self.query.keys_only { next.len() } else { store.prepare(next, meter) };
+                    + if self.query.needs_lookups() {
+                        store.prepare(next, meter)
+                    } else {
+                        next.len()
+                    };
             }
             let done = work(&mut moved, &view);
             match view.check_readable(&self.query, self.at).and(done) {

@@ -1,6 +1,9 @@
 //! Fetches the values of the keys that a range read has chosen, from memory or from the backend.
 
-use api::{ids::Revision, kv::RawKeyValue};
+use api::{
+    ids::Revision,
+    kv::{KeyValue, RawKeyValue},
+};
 use backend::{Bucket, ReadTx, schema::key::RevisionKey};
 use parking_lot::RwLockReadGuard;
 
@@ -125,9 +128,25 @@ impl View<'_> {
                     continue;
                 }
                 chosen.raw = values.get(chosen.revision())?;
-                meter.add(0, chosen.raw.0.len())?;
+                let length = chosen.raw.0.len();
+                meter.add(0, length)?;
+                if query.keys_only {
+                    chosen.raw = without_value(&chosen.raw)?;
+                    // A trial also limits the work, so the value still counts there.
+                    if !meter.is_trial() {
+                        meter.release(length);
+                    }
+                }
             }
         }
         Ok(())
     }
+}
+
+/// Returns a copy of a key-value that lacks the value, and does not keep its memory.
+pub(super) fn without_value(raw: &RawKeyValue) -> Result<RawKeyValue, ReadError> {
+    let what = "a key-value does not decode";
+    let corrupt = |_| backend::Error::Corrupt { bucket: Bucket::Key.name(), what };
+    let kv = raw.decode().map_err(corrupt)?;
+    Ok(KeyValue { value: Default::default(), ..kv }.to_raw())
 }
