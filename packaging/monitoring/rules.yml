@@ -123,7 +123,7 @@ groups:
           summary: "A slow reader or watcher has delayed a compaction on {{ $labels.instance }} for more than 10 minutes."
 
       - alert: EtcdRequestsRefused
-        expr: oxetcd_client_recent_refusals{job=~".*etcd.*"} > 0
+        expr: oxetcd_client_recent_refusals{job=~".*etcd.*", limit!="stricter-token"} > 0
         for: 1m
         labels:
           severity: warning

@@ -122,6 +122,7 @@ tests:
       - {series: 'oxetcd_audit_dropped_records_total{job="etcd", instance="a"}', values: 0+5x40}
       - {series: 'oxetcd_audit_failing{job="etcd", instance="b"}', values: 0+0x40}
       - {series: 'oxetcd_client_recent_refusals{job="etcd", instance="a", client="cert:apiserver", limit="memory"}', values: 1+0x40}
+      - {series: 'oxetcd_client_recent_refusals{job="etcd", instance="a", client="addr:10.0.0.1", limit="stricter-token"}', values: 1+0x40}
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 40m

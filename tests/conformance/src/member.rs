@@ -111,6 +111,29 @@ impl Member {
         self.wait_ready().await
     }
 
+    /// Stops the member gracefully, and starts `binary` on its data. `flags` apply only to oxetcd.
+    pub async fn swap(&mut self, binary: &Binary, flags: &[&str]) -> Result<()> {
+        self.terminate().await?;
+        self.binary = binary.clone();
+        self.launched.install(binary);
+        self.launched.oxetcd_flags = flags.iter().map(ToString::to_string).collect();
+        self.restart().await
+    }
+
+    /// Waits until the cluster version is `release`, such as "3.5".
+    pub async fn await_cluster_version(&self, release: &str) -> Result<()> {
+        let expected = format!(r#""etcdcluster":"{release}."#);
+        let deadline = Instant::now() + PATIENCE;
+        loop {
+            let versions = cluster::http::ask(&self.address, "GET /version", &[], "").await?.body;
+            if versions.contains(&expected) {
+                return Ok(());
+            }
+            ensure!(Instant::now() < deadline, "the cluster version is not {release}: {versions}");
+            tokio::time::sleep(POLL).await;
+        }
+    }
+
     /// Kills the process, starts it again, and returns a new connection to it.
     pub async fn crash_and_restart(&mut self) -> Result<Client> {
         self.kill();
@@ -137,6 +160,10 @@ impl Member {
 
     pub fn client_url(&self) -> String {
         self.launched.client_url().to_owned()
+    }
+
+    pub fn peer_url(&self) -> &str {
+        self.launched.peer_url()
     }
 
     pub fn data_dir(&self) -> PathBuf {

@@ -22,6 +22,7 @@ mod log_unread;
 mod metrics;
 mod newcomer;
 mod old_data;
+mod old_release;
 mod pings;
 mod quota;
 mod range_stream;

@@ -16,6 +16,7 @@ use crate::{
     life_cycle::Local,
     listen::Listener,
     peer_trust::{self, Sender},
+    services::stricter,
 };
 
 /// How long connections may finish their requests once the member stops.
@@ -78,6 +79,7 @@ async fn serve_connection(stream: tls::Socket, acceptor: Acceptor, server: Arc<P
     };
     let sender = Arc::new(Sender { trust: server.local.trust.clone(), certificate });
     let (stopping, stalled) = (server.handle.clone(), server.stalled);
+    let member = server.handle.clone();
     let respond = move |request| {
         let (server, sender) = (server.clone(), sender.clone());
         async move { route(&server, &sender, request).await }
@@ -86,6 +88,9 @@ async fn serve_connection(stream: tls::Socket, acceptor: Acceptor, server: Arc<P
     rafthttp::direct(async move {
         if let Err(error) = rafthttp::serve_connection(stream, stalled, respond, shutdown).await {
             http_stack::refusal::log_http1(remote, &error);
+            if error.is_parse_version_h2() {
+                stricter::check_grpc_at_peer_url(&member, remote);
+            }
             tracing::debug!(%error, ?remote, "peer connection closed with an error");
         }
     })

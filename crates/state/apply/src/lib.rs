@@ -27,6 +27,7 @@ mod deferred;
 mod kv;
 mod lease;
 mod machine;
+pub mod old_release;
 mod outcome;
 mod payload;
 mod permit;

@@ -9,6 +9,7 @@ use super::{
         Level::{Note, Warning},
         seconds,
     },
+    old_clients::changes_by_finalizing,
     visits::{Visit, Visits},
 };
 
@@ -91,7 +92,10 @@ pub(super) fn findings(visits: &Visits) -> Vec<Finding> {
             problem += &format!(", but needs an export on {}", visits.names(others));
         }
         problem += &format!("; {}", age(most(|it| it.age_ms)));
-        let remedy = format!("when you no longer need the swap, run {finalize}");
+        let mut remedy = format!("when you no longer need the swap, run {finalize}");
+        if !changes_by_finalizing(release).is_empty() {
+            remedy += ", but first check what that changes for clients (see docs/start/migrate.md)";
+        }
         let remedy = repair_first.unwrap_or(&remedy);
         findings.push(Note.of("reversible", problem, remedy));
     }

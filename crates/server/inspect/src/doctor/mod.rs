@@ -13,6 +13,7 @@ mod finding;
 mod links;
 mod member;
 mod migration;
+mod old_clients;
 mod query;
 mod remedy;
 mod settings;
@@ -27,6 +28,7 @@ use go_flags::exit::Failure;
 use query::Querier;
 
 pub use finding::{Finding, Level};
+pub use old_clients::changes_by_finalizing;
 pub use query::{Access, unix_ms};
 pub use remedy::Commands;
 pub use visits::{Comparison, FailedVisit, Skipped, Visit, Visits, cause};
@@ -65,6 +67,7 @@ pub fn diagnose(visits: &Visits) -> Vec<Finding> {
     findings.extend(backup::findings(visits));
     findings.extend(settings::findings(visits));
     findings.extend(migration::findings(visits));
+    findings.extend(old_clients::findings(visits));
     verdict::conclude(visits, &mut findings);
     findings.iter_mut().for_each(Finding::refer_to_guide);
     findings.sort_by_key(|finding| finding.level);

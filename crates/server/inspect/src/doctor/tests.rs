@@ -307,6 +307,27 @@ fn no_migration_is_to_be_finalized_while_a_backend_is_corrupt() {
 }
 
 #[test]
+fn old_clients_are_a_warning_only_while_they_keep_failing() {
+    for (limit, age_ms, exit) in
+        [("stricter-login", 0, 10), ("stricter-login", 60_000, 0), ("stricter-token", 0, 0)]
+    {
+        let codes: &[&str] =
+            if exit == 0 { &["healthy", "old-client-refused"] } else { &["old-client-refused"] };
+        let text = check_all(codes, exit, |visits| {
+            let refusals = |client: &str| api::oxetcdpb::Refusals {
+                client: client.to_owned(),
+                limit: limit.to_owned(),
+                count: 100,
+                age_ms,
+                ..Default::default()
+            };
+            visits.responded[0].inspection.refusals = vec![refusals("user:a"), refusals("user:b")];
+        });
+        assert!(text.contains("user:a") && text.contains("user:b"), "{text}");
+    }
+}
+
+#[test]
 fn a_member_that_has_never_started_has_no_copy() {
     let mut visits = healthy();
     visits.responded.truncate(1);

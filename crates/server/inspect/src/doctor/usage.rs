@@ -14,7 +14,7 @@ use super::{
         Level::{Note, Warning},
         seconds,
     },
-    storage,
+    old_clients, storage,
     visits::{Visit, Visits},
 };
 
@@ -25,7 +25,7 @@ const PREFIXES_MAX: usize = 5;
 const BUSY_COST_PER_MS: u64 = 250;
 const SLOW_REQUESTS_MIN: u64 = 5;
 /// Refusals are a warning for this long after the last one, and then a note.
-const REFUSING_MS: u64 = 60_000;
+pub(super) const REFUSING_MS: u64 = 60_000;
 /// The limits whose refusals are only a note, because other findings report their cause, or because they
 /// do not depend on the member's state.
 const NOTED_LIMITS: [&str; 4] = ["quota", "audit", "request-size", "txn-ops"];
@@ -100,7 +100,7 @@ fn busy_client(visits: &Visits, visit: &Visit) -> Option<Finding> {
 /// Returns a finding for each limit that has refused requests. It names the client that was refused last.
 fn refusals(visits: &Visits, visit: &Visit) -> Vec<Finding> {
     let mut by_limit = BTreeMap::<&str, Vec<&Refusals>>::new();
-    for row in &visit.inspection.refusals {
+    for row in visit.inspection.refusals.iter().filter(|row| !old_clients::is_stricter(row)) {
         by_limit.entry(&row.limit).or_default().push(row);
     }
     let finding = |(limit, rows): (&str, Vec<&Refusals>)| {

@@ -155,7 +155,7 @@ impl Passwords {
     /// Hashes a new password, and encodes the hash for a Raft request.
     pub(super) async fn hash(&self, password: String) -> Result<String, Failure> {
         if password.len() > password::BYTES_MAX {
-            let message = "bcrypt: password length exceeds 72 bytes".into();
+            let message = super::PASSWORD_TOO_LONG.into();
             return Err(Failure::new(Code::Unknown, message));
         }
         let slot = self.inner.queue_slots.try_acquire();

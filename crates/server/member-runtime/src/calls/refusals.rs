@@ -108,7 +108,8 @@ impl Connection {
         }
     }
 
-    fn report_refusal(&self, client: &Client, limit: Limit, error: &str) {
+    /// Reports that `limit` has refused a request of `client` with `error`.
+    pub fn report_refusal(&self, client: &Client, limit: Limit, error: &str) {
         let (client, error) = (shortened(&client.name), shortened(error));
         let logged = self.clients.refusals.lock().add(Instant::now(), client, limit, error);
         let (Some(count), (limit, remedy)) = (logged, limit.describe()) else { return };

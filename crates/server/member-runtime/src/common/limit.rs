@@ -53,6 +53,16 @@ pub enum Limit {
     Streams,
     /// The audit log cannot be written.
     Audit,
+    /// The etcd release before the migration may have served the call without a login.
+    StricterLogin,
+    /// It may have served the call with a token that is no longer valid.
+    StricterToken,
+    /// It may have served the call without this permission.
+    StricterPermission,
+    /// It may have accepted the invalid request.
+    StricterInput,
+    /// It also served clients at its peer URLs.
+    StricterUrl,
     /// Any other limit, which its error names.
     Other,
 }
@@ -93,6 +103,26 @@ impl Limit {
             Limit::Audit => {
                 ("audit", "if this continues, free or repair the disk of --audit-log-path")
             }
+            Limit::StricterLogin => (
+                "stricter-login",
+                "give the client a user, or upgrade it to a version that logs in before this call, \
+                 such as Patroni 4.1.1",
+            ),
+            Limit::StricterToken => (
+                "stricter-token",
+                "if this continues, upgrade the client to a version that logs in again after this \
+                 error, such as Patroni 4.1.1",
+            ),
+            Limit::StricterPermission => (
+                "stricter-permission",
+                "grant the user the permission for all keys that the call reads or writes, \
+                 including those of its lease, or the root role for a compaction or maintenance",
+            ),
+            Limit::StricterInput => (
+                "stricter-input",
+                "correct the client's request, which later releases of etcd also reject",
+            ),
+            Limit::StricterUrl => ("stricter-url", "give the client the member's client URL"),
             Limit::Other => ("other", "change the request, or the limit that the error names"),
         }
     }

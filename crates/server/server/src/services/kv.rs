@@ -16,7 +16,7 @@ use api::{
     },
 };
 use apply::{
-    Response as Applied, Unfinished,
+    Response as Applied, Unfinished, old_release,
     txn::{self, ReadOnly},
     validate,
 };
@@ -29,14 +29,14 @@ use member_runtime::{
     reads::{Kvs, Read},
     telemetry::{describe, slow, trace},
 };
-use mvcc::{RangeQuery, RangeResult};
+use mvcc::RangeResult;
 use prost::Message;
 
 pub(crate) use self::{
     range_stream::range_stream,
     reply::{Pieces, Reply},
 };
-use super::Result;
+use super::{Result, stricter::CheckedPart};
 
 pub(crate) async fn range(
     member: &Handle,
@@ -145,8 +145,18 @@ pub(crate) async fn txn(
         );
         read?
     } else {
+        let checked_part = CheckedPart::of(member, &request);
         let proposal = member.admission.propose(caller, Proposal::Txn(request));
-        match complete(member, trace::within(span, proposal).await?).await? {
+        let applied = match trace::within(span, proposal).await {
+            Ok(applied) => applied,
+            Err(failure) => {
+                if let Some(part) = &checked_part {
+                    Box::pin(part.check(member, caller, &failure)).await;
+                }
+                return Err(failure);
+            }
+        };
+        match complete(member, applied).await? {
             Read { result: Applied::Txn(response), lists } => Read { result: response, lists },
             Read { result: other, .. } => unreachable!("a transaction resulted in {other:?}"),
         }
@@ -236,7 +246,8 @@ async fn read(
     }
     let who = member.auth.permitted(caller, |permit| permit.range(request)).await?;
     let reading = Instant::now();
-    let result = member.lists.range(&member.shared().store, RangeQuery::from(request)).await;
+    let query = old_release::query(member.shared(), request);
+    let result = member.lists.range(&member.shared().store, query).await;
     let requests = &member.observers().metrics.requests;
     requests.observe_range(result.is_ok(), reading.elapsed());
     member.observers().metrics.observe_request("Range", result.is_ok(), began.elapsed());
@@ -307,7 +318,9 @@ async fn read_only_at(
 ) -> Result<Read<TxnResponse>> {
     let store = &member.status.shared.store;
     let succeeded = member.lists.all_hold(store, revision, request).await?;
-    let branch = ReadOnly::at(store, revision).branch(request, succeeded)?;
+    let mut read_only = ReadOnly::at(store, revision);
+    read_only.with_leases = old_release::returns_leases(member.shared());
+    let branch = read_only.branch(request, succeeded)?;
     match finish(member, Box::new(branch)).await? {
         Read { result: Applied::Txn(response), lists } => Ok(Read { result: response, lists }),
         Read { result: other, .. } => unreachable!("a transaction resulted in {other:?}"),

@@ -16,6 +16,7 @@ pub(crate) mod maintenance;
 pub(crate) mod operations;
 mod session;
 mod snapshot;
+pub(crate) mod stricter;
 pub(crate) mod usage;
 pub(crate) mod watch;
 

@@ -44,7 +44,7 @@ pub(super) use self::subscription::Subscription;
 use self::{
     large::Sending, memory::WatcherMemory, permissions::Permissions, subscription::Commands,
 };
-use super::{Messages, Result};
+use super::{Messages, Result, stricter};
 
 type Part = super::Part<WatchResponse>;
 
@@ -121,6 +121,11 @@ async fn serve_requests(
                 let name =
                     who.as_ref().ok().and_then(|who| who.as_ref()).map(|who| who.user.clone());
                 let user = name.unwrap_or_default();
+                if let Some(RequestUnion::CreateRequest(create)) = &request.request_union
+                    && let Ok(who) = &who
+                {
+                    stricter::check_watcher(member, &memory.connection, who.as_ref(), create);
+                }
                 let revision = member.status.shared.store.revision();
                 let permit = |range: &KeyRange| {
                     let checked = who.and_then(|who| {

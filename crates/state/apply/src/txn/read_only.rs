@@ -36,11 +36,13 @@ pub fn read_only(store: &Store, request: &TxnRequest) -> Result<TxnResponse, App
 pub struct ReadOnly<'s> {
     store: &'s Store,
     revision: i64,
+    /// Whether keys-only ranges return leases.
+    pub with_leases: bool,
 }
 
 impl<'s> ReadOnly<'s> {
     pub fn at(store: &'s Store, revision: i64) -> ReadOnly<'s> {
-        ReadOnly { store, revision }
+        ReadOnly { store, revision, with_leases: false }
     }
 
     /// Returns whether a compaction has removed the revision, so that the transaction must start again.
@@ -67,7 +69,8 @@ impl<'s> ReadOnly<'s> {
             };
             self.check_revision(range.revision)?;
             let revision = if range.revision > 0 { range.revision } else { self.revision };
-            queries.push(RangeQuery { revision, ..RangeQuery::from(range) });
+            let with_leases = self.with_leases;
+            queries.push(RangeQuery { revision, with_leases, ..RangeQuery::from(range) });
         }
         let header = header(self.revision);
         let empty =

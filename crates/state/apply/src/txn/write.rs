@@ -17,7 +17,7 @@ use crate::{
     ApplyError, Response, Shared,
     compare::{self, Before},
     deferred::Reads,
-    kv,
+    kv, old_release,
     outcome::{Effects, header},
 };
 
@@ -29,6 +29,7 @@ pub(crate) fn write(
     mut reads: Reads,
     out: &mut Effects,
 ) -> Result<Response, ApplyError> {
+    let with_leases = has_waiter && old_release::returns_leases(shared);
     let mut txn = shared.store.write(&mut out.ops);
     let unchecked = is_on(Mutant::TxnCheckedWhereAwaited) && !has_waiter;
     let before = Unchanged(&txn, unchecked);
@@ -38,6 +39,7 @@ pub(crate) fn write(
         txn: &mut txn,
         lessor: &shared.lessor,
         has_waiter,
+        with_leases,
         reads: &mut reads,
         read_error: None,
     };
@@ -94,6 +96,8 @@ struct Run<'r, 's> {
     txn: &'r mut WriteTxn<'s>,
     lessor: &'r Mutex<::lease::Lessor>,
     has_waiter: bool,
+    /// Whether keys-only ranges return leases.
+    with_leases: bool,
     reads: &'r mut Reads,
     /// An error from reading part of the response. All writes are still made.
     read_error: Option<ReadError>,
@@ -145,7 +149,8 @@ impl Run<'_, '_> {
     }
 
     fn range(&mut self, request: &RangeRequest) -> RangeResponse {
-        let query = self.has_waiter.then(|| RangeQuery::from(request));
+        let query = RangeQuery { with_leases: self.with_leases, ..RangeQuery::from(request) };
+        let query = self.has_waiter.then_some(query);
         let result = self.reads.next(self.txn, query).map(kv::range_response);
         self.read(result)
     }

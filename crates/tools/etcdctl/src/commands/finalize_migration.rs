@@ -6,6 +6,7 @@ use go_flags::{
     Command, Group, Invocation,
     exit::{Failure, Outcome},
 };
+use inspect::doctor::changes_by_finalizing;
 
 use super::{
     arguments::none,
@@ -34,6 +35,7 @@ fn run(invocation: &Invocation) -> Outcome {
     let unchanged =
         |why: &dyn std::fmt::Display| Failure::error(format!("{why}; no member was finalized"));
     let mut reversible = Vec::new();
+    let mut release = String::new();
     let members = ask_leader(&session).map_err(|why| unchanged(&why))?.members;
     for member in &members {
         if member.client_urls.is_empty() {
@@ -43,11 +45,15 @@ fn run(invocation: &Invocation) -> Outcome {
         let client = session.client_for(member, &members).map_err(|why| unchanged(&why))?;
         let state = session.run(client.with_timeout(session.timeout()).inspect());
         let state = state.map_err(|error| unchanged(&failure(&who, &error)))?;
-        reversible.extend(state.reversibility.map(|_| (&member.name, who, client)));
+        if let Some(reversibility) = state.reversibility {
+            release = reversibility.release;
+            reversible.push((&member.name, who, client));
+        }
     }
     if reversible.is_empty() {
         return print_line("Nothing to do: no member has a reversible migration.");
     }
+    announce_changes(&release);
     let timeout =
         if session.flags.changed("command-timeout") { session.timeout() } else { TIMEOUT };
     for (name, who, client) in reversible {
@@ -61,4 +67,19 @@ fn run(invocation: &Invocation) -> Outcome {
         print_line(format_args!("Finalized the migration of {name}."))?;
     }
     Ok(())
+}
+
+/// Says on standard error what the clients of `release` are about to notice.
+fn announce_changes(release: &str) {
+    let changes = changes_by_finalizing(release);
+    if changes.is_empty() {
+        return;
+    }
+    eprintln!("When the cluster version rises from {release} to 3.7, this changes for clients:");
+    for change in changes {
+        eprintln!("  - {change}");
+    }
+    eprintln!(
+        "See docs/start/migrate.md for details, and docs/start/rollback.md to lower it again."
+    );
 }

@@ -2,6 +2,7 @@
 //! each scrape.
 
 use api::ids::MemberId;
+use apply::old_release::{self, Release};
 use prometheus::{Encoder, TextEncoder, proto::MetricFamily};
 
 use super::{Metrics, named, network, process, scraped};
@@ -18,6 +19,9 @@ pub fn text(handle: &Handle) -> Vec<u8> {
     }
     let mut text = Vec::new();
     let mut families = metrics.registry.gather();
+    if old_release::is_before(handle.shared(), Release::V3_6) {
+        families.extend(ranges_of_3_5(&families));
+    }
     families.extend(cluster_metrics(handle));
     let (quotas, audit) = (&handle.admission.quotas, handle.observers().audit.stats());
     families.extend(scraped::usage(&quotas.uses(), quotas.rejections(), audit));
@@ -27,6 +31,13 @@ pub fn text(handle: &Handle) -> Vec<u8> {
     metrics.scrapes.with_label_values(&["200"]).inc();
     metrics.scraping.dec();
     text
+}
+
+/// Returns the count of ranges under the second name that it has in etcd 3.5.
+fn ranges_of_3_5(families: &[MetricFamily]) -> Option<MetricFamily> {
+    let mut family = families.iter().find(|it| it.name() == "etcd_mvcc_range_total")?.clone();
+    family.set_name("etcd_debugging_mvcc_range_total".to_owned());
+    Some(family)
 }
 
 fn refresh_gauges(handle: &Handle) {

@@ -20,6 +20,8 @@ use tokio::{sync::mpsc, task::JoinHandle};
 use tokio_stream::{StreamExt as _, wrappers::ReceiverStream};
 use tonic::{Code, Status, body::Body};
 
+use super::Dialect;
+
 /// A longer message of a stream is converted to JSON in pieces of this size.
 const PIECE_BYTES: usize = 128 << 10;
 
@@ -98,20 +100,19 @@ impl Values {
     }
 }
 
-fn decoded(method: &Method, value: &[u8]) -> Result<Bytes, Status> {
-    let message = go_text::protojson::decode(method.input, value);
-    let message = message.map_err(|error| Status::invalid_argument(error.to_string()))?;
-    Ok(framed(&message))
+fn decoded(method: &Method, dialect: Dialect, value: &[u8]) -> Result<Bytes, Status> {
+    Ok(framed(&dialect.decode(method.input, value)?))
 }
 
 /// Returns the gRPC body of a call with one request. That is the first value, or an empty message
 /// if there is none. The reservation keeps other requests waiting until the call ends.
 pub(super) async fn single(
     method: &Method,
+    dialect: Dialect,
     mut values: Values,
 ) -> Result<(Body, Reservation), Status> {
     let frame = match values.next().await? {
-        Some(value) => decoded(method, &value)?,
+        Some(value) => decoded(method, dialect, &value)?,
         None => framed(&[]),
     };
     values.memory.resize(0);
@@ -120,13 +121,17 @@ pub(super) async fn single(
 
 /// Returns the gRPC body of a call with a stream of requests. As in etcd, an invalid value closes
 /// the request stream but not the call.
-pub(super) fn stream(method: &'static Method, mut values: Values) -> (Body, Feeding) {
+pub(super) fn stream(
+    method: &'static Method,
+    dialect: Dialect,
+    mut values: Values,
+) -> (Body, Feeding) {
     let (frames, requests) = mpsc::channel::<Bytes>(1);
     let (leave, left) = mpsc::channel(1);
     let feeding = executor::spawn(async move {
         loop {
             let frame = match values.next().await {
-                Ok(Some(value)) => decoded(method, &value),
+                Ok(Some(value)) => decoded(method, dialect, &value),
                 Ok(None) => return,
                 Err(status) => Err(status),
             };

@@ -4,6 +4,7 @@
 //! A gateway call is authenticated only by its headers, never by the certificate of its connection.
 //! A request body may be [`JSON_FACTOR`] times as large as the largest gRPC message.
 
+mod dialect;
 mod headers;
 mod messages;
 mod routes;
@@ -13,9 +14,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use go_text::protojson::{Encoder, Method};
-use http::{HeaderValue, Method as Verb, Request, Response, StatusCode, header};
+use http::{HeaderValue, Method as Verb, Request, Response, header};
 use http_body_util::{BodyExt as _, BodyStream, Full, StreamBody};
-use http_stack::{Incoming, grpc::PREFIX_BYTES, payload::keeping, reply::reply};
+use http_stack::{Incoming, grpc::PREFIX_BYTES, payload::keeping};
 use hyper::body::Frame;
 use member_runtime::{calls::Connection, status::MemberStatus};
 use tokio::sync::mpsc;
@@ -23,6 +24,7 @@ use tokio_stream::{StreamExt as _, wrappers::ReceiverStream};
 use tonic::{Code, Status, body::Body};
 
 use super::grpc::{Grpc, InPieces};
+use dialect::Dialect;
 use messages::{Responses, Values, internal};
 
 /// How much longer JSON may be than the message that it encodes. The worst case is base64 in which
@@ -49,18 +51,20 @@ impl Gateway {
 
     /// Serves a request whose body has the JSON values of a call.
     async fn serve_json(&self, request: Request<Body>) -> Response<Body> {
+        let dialect = Dialect::of(&self.status.shared);
         let Some(method) = routes::find(request.uri().path()) else {
-            return failure(&Status::not_found("Not Found"));
+            return dialect.failure(&Status::not_found("Not Found"));
         };
         if request.method() != Verb::POST {
-            return failure(&Status::unimplemented("Method Not Allowed"));
+            return dialect.not_post();
         }
-        self.call(method, request).await.unwrap_or_else(|status| failure(&status))
+        self.call(method, dialect, request).await.unwrap_or_else(|status| dialect.failure(&status))
     }
 
     async fn call(
         &self,
         method: &'static Method,
+        dialect: Dialect,
         request: Request<Body>,
     ) -> Result<Response<Body>, Status> {
         let (parts, body) = request.into_parts();
@@ -68,10 +72,10 @@ impl Gateway {
         let limit = self.status.limits.grpc_bytes_max.saturating_mul(JSON_FACTOR);
         let values = Values::new(body, limit, &self.connection);
         let (body, feeding, _memory) = if method.client_streams {
-            let (body, feeding) = messages::stream(method, values);
+            let (body, feeding) = messages::stream(method, dialect, values);
             (body, Some(feeding), None)
         } else {
-            let (body, memory) = messages::single(method, values).await?;
+            let (body, memory) = messages::single(method, dialect, values).await?;
             (body, None, Some(memory))
         };
         let mut call = Request::post(method.path).body(body).expect("paths are URIs");
@@ -84,7 +88,7 @@ impl Gateway {
         }
         let mut responses = Responses::new(response, feeding);
         if method.server_streams {
-            return Ok(self.lines(method, responses).await);
+            return Ok(self.lines(method, dialect, responses).await);
         }
         let message = responses.next().await?;
         let message =
@@ -130,11 +134,17 @@ impl Gateway {
     }
 
     /// Sends a stream of responses as lines of JSON. The first one decides the HTTP status.
-    async fn lines(&self, method: &'static Method, mut responses: Responses) -> Response<Body> {
+    async fn lines(
+        &self,
+        method: &'static Method,
+        dialect: Dialect,
+        mut responses: Responses,
+    ) -> Response<Body> {
         let first = match responses.next_line(method).await {
             Err(status) => {
-                let mut response = failure(&status);
-                *response.body_mut() = Body::new(Full::new(Bytes::from(error_line(&status))));
+                let mut response = dialect.failure(&status);
+                *response.body_mut() =
+                    Body::new(Full::new(Bytes::from(dialect.error_line(&status))));
                 return response;
             }
             Ok(None) => {
@@ -168,8 +178,11 @@ impl Gateway {
                     Ok(None) => return,
                     Err(status) => {
                         // Nothing can follow a part of a line, so the HTTP body fails instead.
-                        let last =
-                            if is_whole { Ok(error_line(&status).into()) } else { Err(status) };
+                        let last = if is_whole {
+                            Ok(dialect.error_line(&status).into())
+                        } else {
+                            Err(status)
+                        };
                         let _gone = lines.send(last).await;
                         return;
                     }
@@ -197,48 +210,4 @@ fn success(body: Body) -> Response<Body> {
     let kind = HeaderValue::from_static("application/grpc");
     headers.insert("grpc-metadata-content-type", kind);
     response
-}
-
-/// Returns the response for a call that has failed.
-fn failure(status: &Status) -> Response<Body> {
-    let mut response = reply(http_status(status.code()), "application/json", error_json(status));
-    if status.code() == Code::Unauthenticated
-        && let Ok(text) = HeaderValue::from_str(status.message())
-    {
-        response.headers_mut().insert(header::WWW_AUTHENTICATE, text);
-    }
-    response
-}
-
-fn error_json(status: &Status) -> String {
-    let mut json = format!("{{\"code\":{}", status.code() as i32);
-    if !status.message().is_empty() {
-        json.push_str(",\"message\":");
-        go_text::protojson::write_string(status.message(), &mut json);
-    }
-    json.push('}');
-    json
-}
-
-fn error_line(status: &Status) -> String {
-    format!("{{\"error\":{}}}\n", error_json(status))
-}
-
-/// Returns the HTTP status of a gRPC code (`docs/internals/spec/http.md`, section 3.3).
-fn http_status(code: Code) -> StatusCode {
-    let number = match code {
-        Code::Ok => 200,
-        Code::Cancelled => 499,
-        Code::InvalidArgument | Code::FailedPrecondition | Code::OutOfRange => 400,
-        Code::DeadlineExceeded => 504,
-        Code::NotFound => 404,
-        Code::AlreadyExists | Code::Aborted => 409,
-        Code::PermissionDenied => 403,
-        Code::ResourceExhausted => 429,
-        Code::Unimplemented => 501,
-        Code::Unavailable => 503,
-        Code::Unauthenticated => 401,
-        Code::Unknown | Code::Internal | Code::DataLoss => 500,
-    };
-    StatusCode::from_u16(number).expect("three digits")
 }

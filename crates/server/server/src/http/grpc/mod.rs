@@ -36,6 +36,7 @@ use self::{
     requests::{Input, Requests},
     responses::Output,
 };
+use crate::services::stricter;
 
 /// The memory of the two buffers of a call that has HTTP bodies. It is also the size up to which a request
 /// counts as small.
@@ -113,6 +114,7 @@ impl Accounts {
 /// Ends the record of a call, and logs a unary call that was slow.
 fn end_record(mut record: Record, status: Option<&Status>, member: &Handle) {
     record.end(status);
+    stricter::check_call(member, &record);
     if !record.is_stream {
         slow::log_call(&record, member.limits().slow_request);
     }

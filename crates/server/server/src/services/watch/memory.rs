@@ -11,7 +11,7 @@ const WATCHER_BYTES: usize = 512;
 
 /// The memory that the watchers of one stream have reserved.
 pub(super) struct WatcherMemory {
-    connection: Arc<Connection>,
+    pub(super) connection: Arc<Connection>,
     /// The memory of the watcher that is being created.
     next: Option<Reservation>,
     of_watchers: HashMap<i64, Reservation>,

@@ -1,0 +1,155 @@
+//! Reports the calls that a member refuses although the etcd release that its cluster is migrating
+//! from may have served them, so that `etcdctl doctor` can name their clients.
+//!
+//! Most of these refusals are security fixes, which etcd made in patch releases. A data directory
+//! does not tell its patch release, so each rule applies to a whole minor release.
+
+use std::net::SocketAddr;
+
+use api::{
+    error::Error,
+    etcdserverpb::{RequestOp, TxnRequest, WatchCreateRequest, request_op::Request},
+    range::KeyRange,
+};
+use apply::old_release::{
+    Release::{self, V3_6, V3_7},
+    is_before,
+};
+use auth::Identity;
+use member_runtime::{
+    auth::{Caller, PASSWORD_TOO_LONG},
+    calls::{self, Connection, Ends, Limit, Record},
+    common::Failure,
+    handle::Handle,
+};
+
+use Limit::{StricterInput, StricterLogin, StricterPermission, StricterToken};
+
+/// The methods that have become stricter, each with the first minor release that has always been
+/// strict, and the refusals that earlier ones did not make.
+const METHODS: &[(&str, Release, &[Limit])] = &[
+    ("Cluster/MemberList", V3_7, &[StricterLogin, StricterToken]),
+    ("KV/Compact", V3_7, &[StricterLogin, StricterPermission]),
+    ("Lease/LeaseGrant", V3_7, &[StricterLogin]),
+    ("Lease/LeaseRevoke", V3_7, &[StricterLogin]),
+    ("Lease/LeaseKeepAlive", V3_7, &[StricterLogin, StricterToken, StricterPermission]),
+    ("Lease/LeaseTimeToLive", V3_7, &[StricterLogin, StricterToken, StricterPermission]),
+    ("Lease/LeaseLeases", V3_7, &[StricterLogin, StricterToken, StricterPermission]),
+    ("Maintenance/Alarm", V3_7, &[StricterLogin, StricterPermission]),
+    ("Maintenance/Status", V3_6, &[StricterLogin, StricterToken]),
+    ("Maintenance/MoveLeader", V3_6, &[StricterLogin, StricterToken, StricterPermission]),
+    ("Maintenance/Downgrade", V3_6, &[StricterLogin, StricterToken, StricterPermission]),
+    ("KV/Range", V3_6, &[StricterInput]),
+    ("KV/Txn", V3_6, &[StricterInput]),
+    ("Auth/RoleGrantPermission", V3_6, &[StricterInput]),
+    ("Auth/UserAdd", V3_6, &[StricterInput]),
+    ("Auth/UserChangePassword", V3_6, &[StricterInput]),
+];
+
+/// Returns the kind of refusal that an error's text stands for.
+fn limit_of(error: &str) -> Option<Limit> {
+    match Error::from_message(error) {
+        Some(Error::UserEmpty) => Some(StricterLogin),
+        Some(Error::InvalidAuthToken | Error::AuthOldRevision) => Some(StricterToken),
+        Some(Error::PermissionDenied) => Some(StricterPermission),
+        Some(Error::InvalidSortOption | Error::InvalidAuthManagement) => Some(StricterInput),
+        _ => (error == PASSWORD_TOO_LONG).then_some(StricterInput),
+    }
+}
+
+fn report(record: &Record, limit: Limit, error: &str) {
+    let error = format!("{}: {error}", calls::short_method(&record.method));
+    record.connection.report_refusal(record.client(), limit, &error);
+}
+
+/// Reports a call that has ended, if its method and its error suffice to tell.
+pub(crate) fn check_call(member: &Handle, record: &Record) {
+    let Some(error) = record.error() else { return };
+    let Some(limit) = limit_of(error) else { return };
+    let method = calls::short_method(&record.method);
+    let Some((_, release, limits)) = METHODS.iter().find(|(name, ..)| *name == method) else {
+        return;
+    };
+    if limits.contains(&limit) && is_before(member.shared(), *release) {
+        report(record, limit, error);
+    }
+}
+
+/// Reports a gRPC client that has connected to a peer URL, where etcd 3.5 also serves clients.
+pub(crate) fn check_grpc_at_peer_url(member: &Handle, remote: Option<SocketAddr>) {
+    if is_before(member.shared(), V3_6) {
+        let connection = member.clients.connect(Ends { remote, local: None }, None);
+        let error = "gRPC is not served at a peer URL";
+        connection.report_refusal(&connection.anonymous, Limit::StricterUrl, error);
+    }
+}
+
+/// The part of a transaction whose permissions older releases check. They overlook nested
+/// transactions, and the leases and previous values of puts.
+pub(super) struct CheckedPart(TxnRequest);
+
+impl CheckedPart {
+    /// Returns `None` if the old release checks all of the transaction, or if nothing is checked.
+    pub(super) fn of(member: &Handle, txn: &TxnRequest) -> Option<Box<CheckedPart>> {
+        let is_overlooked = |op: &RequestOp| match &op.request {
+            Some(Request::RequestPut(put)) => put.prev_kv || put.lease != 0,
+            other => matches!(other, Some(Request::RequestTxn(_))),
+        };
+        let differs = txn.success.iter().chain(&txn.failure).any(is_overlooked);
+        if !differs || !is_before(member.shared(), V3_7) || !member.shared().auth().is_enabled() {
+            return None;
+        }
+        let checked = |op: &RequestOp| {
+            let mut request = match &op.request {
+                Some(Request::RequestTxn(_)) => None,
+                other => other.clone(),
+            };
+            if let Some(Request::RequestPut(put)) = &mut request {
+                put.prev_kv = false;
+                put.lease = 0;
+            }
+            RequestOp { request }
+        };
+        Some(Box::new(CheckedPart(TxnRequest {
+            compare: txn.compare.clone(),
+            success: txn.success.iter().map(checked).collect(),
+            failure: txn.failure.iter().map(checked).collect(),
+        })))
+    }
+
+    /// Reports the current call if only the other part of its transaction was refused.
+    pub(super) async fn check(&self, member: &Handle, caller: &Caller, failure: &Failure) {
+        let Some(limit @ (StricterLogin | StricterPermission)) = limit_of(failure.message()) else {
+            return;
+        };
+        if member.auth.permitted(caller, |permit| permit.txn(&self.0)).await.is_ok() {
+            calls::note(|record| report(record, limit, failure.message()));
+        }
+    }
+}
+
+/// Reports a watcher that is about to be refused because of its negative start revision, or because
+/// it has no end and its user may read only its first key.
+pub(super) fn check_watcher(
+    member: &Handle,
+    connection: &Connection,
+    who: Option<&Identity>,
+    request: &WatchCreateRequest,
+) {
+    let range = KeyRange::new(request.key.clone(), request.range_end.clone());
+    let is_negative = request.start_revision < 0;
+    if !(is_negative || matches!(range, KeyRange::From(_))) || !is_before(member.shared(), V3_7) {
+        return;
+    }
+    let client = connection.client_of(who.map_or("", |who| &who.user));
+    if is_negative {
+        let error = "Watch/Watch: the start revision is negative";
+        return connection.report_refusal(&client, StricterInput, error);
+    }
+    let Some(who) = who else { return };
+    let auth = member.shared().auth();
+    if auth.check_read(who, &range).is_err() && auth.check_read_key(who, &request.key).is_ok() {
+        let error = format!("Watch/Watch: {}", Error::PermissionDenied.message());
+        connection.report_refusal(&client, StricterPermission, &error);
+    }
+}
