@@ -56,7 +56,7 @@ fn differences(expected: &str, found: &str) -> Vec<String> {
 /// The calls, by prefix, for which older releases intentionally differ, each with the first release
 /// that no longer does, and the reason.
 const OF_OLDER: &[(&str, (u32, u32), &str)] = &[
-    ("Auth/AuthStatus", (3, 6), "root's alone in 3.5, everyone's in 3.6"),
+    ("Auth/AuthStatus", (3, 7), "root's alone before 3.7, everyone's since"),
     ("KV/RangeStream", (3, 7), "came with 3.7"),
     ("Maintenance/Defragment", (3, 6), "3.5 shows errors inside the server, with no code"),
     ("Maintenance/Hash", (3, 6), "the same, also for HashKV"),
