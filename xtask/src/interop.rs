@@ -9,15 +9,15 @@ use anyhow::{Result, ensure};
 
 use crate::{
     peers,
-    shell::{oxetcd_under_test, run as sh, test_program},
+    shell::{command, oxetcd_under_test, root, run as sh, test_program},
 };
 
 /// The parts that run if none is named.
 const USUAL: [&str; 8] =
     ["clients", "transcripts", "ctl", "ctl-v2", "server-v2", "way-back", "differential", "rights"];
 /// The parts that run only if they are named, because they need an optimized server, a Rust build
-/// of their own, Java or PostgreSQL.
-const ON_REQUEST: [&str; 4] = ["many-leases", "rust-client", "jetcd", "patroni"];
+/// of their own, Java, PostgreSQL or builds of upstream etcd.
+const ON_REQUEST: [&str; 5] = ["many-leases", "rust-client", "jetcd", "patroni", "upstream"];
 
 /// The parts that are programs of their own, which send the same random requests to oxetcd and the
 /// reference etcd. Before a release, they are run manually with `--ops 50000` and `--calls 100000`.
@@ -74,6 +74,7 @@ fn fetch(parts: &[&str]) -> Result<()> {
         "clients" | "many-leases" => peers::clients(),
         "rust-client" => peers::rust_client(),
         "jetcd" => peers::jetcd(),
+        "upstream" => sh(&mut command(root().join("tests/upstream/build.sh"))),
         _ => Ok(()),
     })
 }

@@ -33,7 +33,7 @@ cargo xtask TASK
   interop [PART..]  tests with a real etcd, the real etcdctl and other languages' clients; parts:
                     clients, transcripts, ctl, ctl-v2, server-v2, way-back, differential,
                     rights; the last three use $OXETCD_REFERENCE_ETCD (3.5 to 3.7) if it is set;
-                    many-leases, rust-client, jetcd and patroni run only if they are named
+                    many-leases, rust-client, jetcd, patroni and upstream run only if named
   upgrade [COMMIT] [OPTION..]
                     build an earlier release and replace its members one by one by this one's, there
                     and back, under load; options are those of `cargo run -p cluster --bin upgrade`

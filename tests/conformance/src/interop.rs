@@ -8,6 +8,7 @@ mod ctl;
 mod normalise;
 mod server;
 mod transcripts;
+mod upstream;
 
 use std::{
     path::{Path, PathBuf},
@@ -50,8 +51,12 @@ const ROLLBACKS: &[Check] = &[
 
 /// Runs the checks of these parts. It stops after the first group in which a check fails.
 pub fn run(parts: &[String]) -> Result<()> {
-    let groups: [(&[Check], &[Duration]); 3] =
-        [(clients::CHECKS, &[]), (transcripts::CHECKS, &LONGER_PAUSES), (ROLLBACKS, &[])];
+    let groups: [(&[Check], &[Duration]); 4] = [
+        (clients::CHECKS, &[]),
+        (transcripts::CHECKS, &LONGER_PAUSES),
+        (ROLLBACKS, &[]),
+        (upstream::CHECKS, &[]),
+    ];
     for part in parts {
         let mut checks = groups.iter().flat_map(|(checks, _)| *checks);
         ensure!(checks.any(|(known, ..)| known == part), "unknown part {part:?}");
