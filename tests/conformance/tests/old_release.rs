@@ -134,6 +134,10 @@ async fn keys_only_reads_have_leases_until_the_migration_is_finalized() -> Resul
         assert_eq!(listed_leases(&mut client, 2, by).await?, [[7, 0]; 3]);
         assert!(listed_leases(&mut client, 0, by).await? == [&leases[..]; 3], "sorted by {by:?}");
     }
+    let first = pb::RangeRequest { keys_only: true, limit: 1, ..range_request("k", "l") };
+    let chunk = client.kv.range_stream(first).await?.into_inner().message().await?;
+    let streamed = chunk.and_then(|it| it.range_response).unwrap_or_default();
+    assert_eq!(decode(&streamed.kvs)[0].lease, 7);
 
     let said = finalize(&member).await?;
     assert!(said.contains("keys-only") && !said.contains("gateway"), "{said}");

@@ -2,7 +2,7 @@
 //! (`docs/internals/spec/grpc.md`, section 4.3).
 
 use api::etcdserverpb::{RangeRequest, RangeResponse, RangeStreamResponse};
-use apply::validate;
+use apply::{old_release, validate};
 use futures_util::{StreamExt as _, stream};
 use member_runtime::{
     auth::Caller,
@@ -10,7 +10,6 @@ use member_runtime::{
     handle::Handle,
     telemetry::trace,
 };
-use mvcc::RangeQuery;
 
 use crate::services::{Messages, Result};
 
@@ -33,7 +32,8 @@ pub(crate) async fn range_stream(
     }
     let who = member.auth.permitted(caller, |permit| permit.range(&request)).await?;
     let (store, target) = (&member.shared().store, member.limits().request_bytes_max);
-    let chunks = member.lists.chunks(store, RangeQuery::from(&request), target)?;
+    let query = old_release::query(member.shared(), &request);
+    let chunks = member.lists.chunks(store, query, target)?;
     let state = (chunks, false, (member.clone(), who, span));
     let responses = stream::try_unfold(state, |(mut chunks, is_done, call)| async move {
         let (member, who, _) = &call;
