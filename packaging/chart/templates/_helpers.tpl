@@ -11,6 +11,7 @@ release's earlier chart, so a value that the schema does not require may be miss
 {{- $headless := printf "%s-%s" $name (ternary "headless" "peers" $bitnami) }}
 name: {{ quote $name }}
 bitnami: {{ $bitnami }}
+openShift: {{ .Capabilities.APIVersions.Has "security.openshift.io/v1" }}
 headless: {{ quote $headless }}
 domain: {{ $headless }}.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
 service: {{ $name }}.{{ .Release.Namespace }}.svc{{ if $bitnami }}.{{ .Values.clusterDomain }}{{ end }}
@@ -68,6 +69,18 @@ metadata:
 {{- end }}
 {{- end }}
 
+{{/* The members' pods that exist, under the key `items`. Their StatefulSet may have been deleted. */}}
+{{- define "oxetcd.livePods" -}}
+{{- $name := (include "oxetcd.facts" . | fromYaml).name }}
+{{- $replicas := lookup "apps/v1" "StatefulSet" .Release.Namespace $name | dig "spec" "replicas" 0 }}
+{{- $pods := list }}
+{{- /* One more shows whether `members` leaves pods out. */}}
+{{- range until (max $replicas .Values.members | add1 | int) }}
+{{- with lookup "v1" "Pod" $.Release.Namespace (printf "%s-%d" $name .) }}{{ $pods = append $pods . }}{{ end }}
+{{- end }}
+{{- dict "items" $pods | toJson }}
+{{- end }}
+
 {{/* The flags and variables of a container, as one map with the names of the variables. */}}
 {{- define "oxetcd.settings" -}}
 {{- $settings := dict }}
@@ -75,7 +88,7 @@ metadata:
 {{- range concat (.command | default list) (.args | default list) }}
 {{- if hasPrefix "--" . }}
 {{- $flag := splitn "=" 2 (trimPrefix "--" .) }}
-{{- $_ := set $settings (print "ETCD_" ($flag._0 | upper | replace "-" "_")) ($flag._1 | default "true") }}
+{{- $_ := set $settings (print "ETCD_" ($flag._0 | upper | replace "-" "_")) (ternary $flag._1 "true" (contains "=" .)) }}
 {{- end }}
 {{- end }}
 {{- toYaml $settings }}

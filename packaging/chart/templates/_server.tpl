@@ -83,6 +83,42 @@ env:
 {{- range .Values.env }}
 - {{ toJson . }}
 {{- end }}
+envFrom:
+- configMapRef: {name: {{ $f.name }}-bootstrap}
+{{- with .Values.backup.credentialsSecret }}
+- secretRef: {name: {{ quote . }}}
+{{- end }}
+{{- range .Values.envFrom }}
+- {{ toJson . }}
+{{- end }}
+{{- end }}
+
+{{/* The volumes of a member's pod, and where its container has them. */}}
+{{- define "oxetcd.storage" -}}
+{{- $f := include "oxetcd.facts" . | fromYaml }}
+{{- $secrets := dict "tls" $f.client.secret "peer-tls" $f.peer.secret "backup" .Values.backup.encryptionSecret "root-password" (.Values.rootPassword).secret "jwt" (.Values.jwt).secret -}}
+volumeMounts:
+- {name: data, mountPath: {{ $f.mount }}}
+- {name: tmp, mountPath: /tmp}
+{{- range $volume, $secret := $secrets }}
+{{- if $secret }}
+- {name: {{ $volume }}, mountPath: /etc/etcd/{{ $volume }}, readOnly: true}
+{{- end }}
+{{- end }}
+{{- range .Values.volumeMounts }}
+- {{ toJson . }}
+{{- end }}
+volumes:
+- {name: tmp, emptyDir: {}}
+{{- range $volume, $secret := $secrets }}
+{{- if $secret }}
+- name: {{ $volume }}
+  secret: {secretName: {{ quote $secret }}}
+{{- end }}
+{{- end }}
+{{- range .Values.volumes }}
+- {{ toJson . }}
+{{- end }}
 {{- end }}
 
 {{/* The settings of the members in a StatefulSet that `lookup` has returned. */}}

@@ -6,6 +6,8 @@
 {{- $peers := printf "%s://%s" $f.peer.scheme $f.domain }}
 {{- $orphan := printf "run `kubectl -n %s delete statefulset %s --cascade=orphan`, which leaves the pods running, and upgrade again" $namespace $f.name }}
 {{- $moved := "the members have stored their peer URLs under %s, which cannot change to %s. Keep layout, clusterDomain and the peers' TLS as they were (tls.client may change), or uninstall the release and install it under another name with restoreFrom" }}
+{{- $unmanaged := "the running pods cannot add or remove members. Upgrade with members=%d first, and scale afterwards" }}
+{{- $podPart := `\$\(\w+\)\.|:2380$` }}
 
 {{- /* The values alone. */}}
 {{- if gt (len $f.name) 52 }}
@@ -25,6 +27,15 @@
   {{- fail "monitoring.rules would never fire, because they select the PodMonitor's job. Set monitoring.podMonitor=true" }}
 {{- end }}
 
+{{- /* The members' claims by ordinal. */}}
+{{- $prefix := printf "data-%s-" $f.name }}
+{{- $claims := dict }}
+{{- range (lookup "v1" "PersistentVolumeClaim" $namespace "").items }}
+  {{- if and (regexMatch (printf "^%s[0-9]+$" $prefix) .metadata.name) (not .metadata.deletionTimestamp) }}
+    {{- $_ := set $claims (trimPrefix $prefix .metadata.name) .metadata }}
+  {{- end }}
+{{- end }}
+
 {{- $live := lookup "apps/v1" "StatefulSet" $namespace $f.name }}
 {{- if $live }}
   {{- $old := include "oxetcd.liveSettings" $live | fromYaml }}
@@ -33,7 +44,7 @@
     {{- $layout := ternary "bitnami" "bitnami-8" (hasKey $selector "app.kubernetes.io/component") }}
     {{- fail (printf "the selector %s and the Service %s of the StatefulSet cannot change. Set layout=%s, and keep nameOverride as it was" (toJson $selector) $live.spec.serviceName (ternary "oxetcd" $layout (hasSuffix "-peers" $live.spec.serviceName))) }}
   {{- end }}
-  {{- $oldPeers := regexReplaceAll `\$\(\w+\)\.|:2380$` (get $old "ETCD_INITIAL_ADVERTISE_PEER_URLS") "" }}
+  {{- $oldPeers := regexReplaceAll $podPart (get $old "ETCD_INITIAL_ADVERTISE_PEER_URLS") "" }}
   {{- if ne $oldPeers $peers }}
     {{- fail (printf $moved $oldPeers $peers) }}
   {{- end }}
@@ -56,16 +67,22 @@
     {{- fail (printf "members cannot join or leave during maintenance. Set members=%d, and scale after maintenance=false" (int $live.spec.replicas)) }}
   {{- end }}
   {{- if and (not $live.spec.replicas) (hasKey $old "ETCD_AUTO_MEMBERSHIP") }}
-    {{- $listed := lookup "v1" "ConfigMap" $namespace (print $f.name "-bootstrap") | dig "data" "ETCD_INITIAL_CLUSTER" "" | splitList "," | len }}
+    {{- /* Without the list, every claim may be a member's. */}}
+    {{- $listed := 0 }}
+    {{- with lookup "v1" "ConfigMap" $namespace (print $f.name "-bootstrap") | dig "data" "ETCD_INITIAL_CLUSTER" "" }}
+      {{- $listed = splitList "," . | len }}
+    {{- else }}
+      {{- range keys $claims }}{{ $listed = max $listed (add1 .) }}{{ end }}
+    {{- end }}
     {{- if lt $members $listed }}
       {{- fail (printf "members cannot be removed while no pod runs. First run `kubectl -n %s scale statefulset %s --replicas=%d`" $namespace $f.name $listed) }}
     {{- end }}
   {{- end }}
   {{- if not (hasKey $old "ETCD_AUTO_MEMBERSHIP") }}
     {{- if ne $members (int $live.spec.replicas) }}
-      {{- fail (printf "the running pods cannot add or remove members. Upgrade with members=%d first, and scale afterwards" (int $live.spec.replicas)) }}
+      {{- fail (printf $unmanaged (int $live.spec.replicas)) }}
     {{- end }}
-    {{- if $f.bitnami }}{{ include "oxetcd.checkTakeover" (list . $live) }}{{ end }}
+    {{- if $f.bitnami }}{{ include "oxetcd.checkTakeover" (list . $live $live.spec.template.spec) }}{{ end }}
   {{- end }}
   {{- if not $live.status.readyReplicas }}
     {{- /* To the hook, a pod without an address looks like one that has never existed. */}}
@@ -92,39 +109,50 @@
     {{- end }}
   {{- end }}
   {{- /* The claims of an earlier installation. */}}
-  {{- with (lookup "v1" "PersistentVolumeClaim" $namespace (printf "data-%s-0" $f.name)).metadata }}
+  {{- range $claims }}
     {{- $oldPeers := dig "annotations" "oxetcd/peers" "" . | splitList " " | last }}
+    {{- $owner := dig "labels" "app.kubernetes.io/name" "" . }}
     {{- if and $oldPeers (ne $oldPeers $peers) }}
       {{- fail (printf $moved $oldPeers $peers) }}
-    {{- else if and (not $oldPeers) (not $f.bitnami) (ne (dig "labels" "app.kubernetes.io/name" "oxetcd" .) "oxetcd") }}
+    {{- else if and (not $oldPeers) (not $owner) }}
+      {{- fail (printf "nothing tells which chart the claim %s is from. If it is empty or has this cluster's data, run `kubectl -n %s label pvc %s app.kubernetes.io/name=%s`. Otherwise, choose another release name" .name $namespace .name (ternary $app "oxetcd" $f.bitnami)) }}
+    {{- else if and (not $oldPeers) (not $f.bitnami) (ne $owner "oxetcd") }}
       {{- fail (printf "the claim %s is from another chart, whose members have other peer URLs. Set layout=bitnami to take over Bitnami's, or choose another release name" .name) }}
+    {{- end }}
+  {{- end }}
+  {{- /* The pods that Bitnami's StatefulSet has left, after a deletion with --cascade=orphan. */}}
+  {{- if $f.bitnami }}
+    {{- $pods := (include "oxetcd.livePods" . | fromJson).items }}
+    {{- with first $pods }}
+      {{- $old := include "oxetcd.settings" (first .spec.containers) | fromYaml }}
+      {{- $oldPeers := regexReplaceAll $podPart (get $old "ETCD_INITIAL_ADVERTISE_PEER_URLS") "" }}
+      {{- if ne $oldPeers $peers }}
+        {{- fail (printf $moved $oldPeers $peers) }}
+      {{- else if not (hasKey $old "ETCD_AUTO_MEMBERSHIP") }}
+        {{- $listed := get $old "ETCD_INITIAL_CLUSTER" | splitList "," | len | max (len $pods) }}
+        {{- if ne $members $listed }}{{ fail (printf $unmanaged $listed) }}{{ end }}
+        {{- include "oxetcd.checkTakeover" (list $ dict .spec) }}
+      {{- end }}
     {{- end }}
   {{- end }}
 {{- end }}
 
-{{- /* A member cannot see the volumes that its list leaves out. These are their times by ordinal. */}}
-{{- $prefix := printf "data-%s-" $f.name }}
-{{- $created := dict }}
-{{- range (lookup "v1" "PersistentVolumeClaim" $namespace "").items }}
-  {{- if and (regexMatch (printf "^%s[0-9]+$" $prefix) .metadata.name) (not .metadata.deletionTimestamp) }}
-    {{- $_ := set $created (trimPrefix $prefix .metadata.name) .metadata.creationTimestamp }}
-  {{- end }}
-{{- end }}
+{{- /* A member cannot see the volumes that its list leaves out. */}}
 {{- $inUse := list }}
 {{- range until (int (($live.spec).replicas | default $members)) }}
-  {{- with get $created (toString .) }}{{ $inUse = append $inUse . }}{{ end }}
+  {{- with get $claims (toString .) }}{{ $inUse = append $inUse .creationTimestamp }}{{ end }}
 {{- end }}
-{{- if and $created (not $inUse) (not $live) }}
-  {{- fail (printf "an empty cluster would start beside the claims %s%s. Raise `members` to include them, or delete them" $prefix (keys $created | sortAlpha | join (print " " $prefix))) }}
-{{- else if and $inUse ($live.status).readyReplicas }}
+{{- if and $claims (not $inUse) (not $live) }}
+  {{- fail (printf "an empty cluster would start beside the claims %s%s. Raise `members` to include them, or delete them" $prefix (keys $claims | sortAlpha | join (print " " $prefix))) }}
+{{- else if and $inUse $live }}
   {{- $older := list }}
-  {{- range $ordinal, $time := $created }}
-    {{- if and (lt (int $ordinal) $members) (lt $time (sortAlpha $inUse | first)) }}
+  {{- range $ordinal, $claim := $claims }}
+    {{- if and (lt (int $ordinal) $members) (lt $claim.creationTimestamp (sortAlpha $inUse | first)) }}
       {{- $older = append $older (print $prefix $ordinal) }}
     {{- end }}
   {{- end }}
   {{- with $older }}
-    {{- fail (printf "the claims %s are older than all that are in use, so they may hold another cluster. If the running cluster has your data, delete them and upgrade again" (join " " .)) }}
+    {{- fail (printf "the claims %s are older than all that are in use, so they may hold another cluster. If the running cluster has your data, delete them and upgrade again. If it waits for their members, uninstall it, and install it with members=%d" (join " " .) $members) }}
   {{- end }}
 {{- end }}
 
@@ -138,6 +166,11 @@
       {{- if not (or (contains $host $certificate) (contains (print "*." $f.domain) $certificate)) }}
         {{- fail (printf "the certificate in the Secret %s is not valid for the member %s. Renew it with the name *.%s" $f.peer.secret $host $f.domain) }}
       {{- end }}
+    {{- end }}
+  {{- else }}
+    {{- /* Before the first installation, the Secret may be still to come. */}}
+    {{- if $live }}
+      {{- fail (printf "the Secret %s has no certificate under the key %s, so a member that restarts would not return. Create it, or correct tls.peer" $f.peer.secret (base $f.peer.cert)) }}
     {{- end }}
   {{- end }}
 {{- end }}

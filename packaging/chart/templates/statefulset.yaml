@@ -1,6 +1,6 @@
 {{- $f := include "oxetcd.facts" . | fromYaml }}
 {{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace $f.name }}
-{{- $secrets := dict "tls" $f.client.secret "peer-tls" $f.peer.secret "backup" .Values.backup.encryptionSecret "root-password" (.Values.rootPassword).secret "jwt" (.Values.jwt).secret -}}
+{{- $storage := include "oxetcd.storage" . | fromYaml -}}
 apiVersion: apps/v1
 kind: StatefulSet
 {{ include "oxetcd.metadata" (list . $f.name) }}
@@ -21,14 +21,6 @@ spec:
       - name: etcd
         image: {{ .Values.image | quote }}
         {{- include "oxetcd.server" . | nindent 8 }}
-        envFrom:
-        - configMapRef: {name: {{ $f.name }}-bootstrap}
-        {{- with .Values.backup.credentialsSecret }}
-        - secretRef: {name: {{ quote . }}}
-        {{- end }}
-        {{- range .Values.envFrom }}
-        - {{ toJson . }}
-        {{- end }}
         ports:
         - {name: client, containerPort: 2379}
         - {name: peer, containerPort: 2380}
@@ -56,28 +48,8 @@ spec:
         {{- end }}
         resources: {{- toYaml .Values.resources | nindent 10 }}
         {{- include "oxetcd.container" . | nindent 8 }}
-        volumeMounts:
-        - {name: data, mountPath: {{ $f.mount }}}
-        - {name: tmp, mountPath: /tmp}
-        {{- range $volume, $secret := $secrets }}
-        {{- if $secret }}
-        - {name: {{ $volume }}, mountPath: /etc/etcd/{{ $volume }}, readOnly: true}
-        {{- end }}
-        {{- end }}
-        {{- range .Values.volumeMounts }}
-        - {{ toJson . }}
-        {{- end }}
-      volumes:
-      - {name: tmp, emptyDir: {}}
-      {{- range $volume, $secret := $secrets }}
-      {{- if $secret }}
-      - name: {{ $volume }}
-        secret: {secretName: {{ quote $secret }}}
-      {{- end }}
-      {{- end }}
-      {{- range .Values.volumes }}
-      - {{ toJson . }}
-      {{- end }}
+        volumeMounts: {{- toYaml $storage.volumeMounts | nindent 8 }}
+      volumes: {{- toYaml $storage.volumes | nindent 6 }}
   volumeClaimTemplates:
   {{- /* Kubernetes allows no change here. refusals.yaml checks that the values ask for none. */}}
   {{- range ($live.spec).volumeClaimTemplates }}

@@ -3,6 +3,11 @@
 
 copy_imitation() { cp -r "$SOURCE/tests/kubernetes/kubeadm/chart/imitation" "$FILES"; }
 
+# Writes the page's first example to values.yaml.
+copy_page_values() {
+  awk '/^```/ { if (inside) exit; inside = /yaml/; next } inside' "$SOURCE/docs/start/migrate-bitnami.md" >"$FILES/values.yaml"
+}
+
 # rolls_to IMAGE N: waits until all N pods have the current definition and are one cluster.
 rolls_to() {
   types kubectl rollout status "statefulset/$RELEASE"
@@ -28,7 +33,7 @@ scenario_takeover() {
   before=$(inheritance)
   start_client --password "$password"
 
-  awk '/^```/ { inside = /yaml/; next } inside' "$SOURCE/docs/start/migrate-bitnami.md" >"$FILES/values.yaml"
+  copy_page_values
   follow_page migrate-bitnami 'Take over'
   rolls_to "$OXETCD_IMAGE" 3
   [ "$(inheritance)" = "$before" ]
@@ -61,6 +66,32 @@ scenario_takeover_subchart() {
   rolls_to "$OXETCD_IMAGE" 3
   types helm rollback shop
   rolls_to "$ETCD_IMAGE" 3
+}
+
+# Clients need a certificate to connect, and a password to log in. With --client-cert-auth, the
+# gateway would reject the certificate, because it has a common name.
+scenario_takeover_of_certificates() {
+  local password values=members=1,tls.client.secret=server
+  copy_imitation
+  copy_page_values
+  issue server "etcd.$NAMESPACE.svc.cluster.local" "*.etcd-headless.$NAMESPACE.svc.cluster.local" localhost
+  issue app app.example
+  types helm install etcd ./imitation --set "image=$ETCD_IMAGE,replicaCount=1,client.secret=server,client.caFilename=ca.crt" --wait
+  password=$(k get secret etcd -o 'jsonpath={.data.etcd-root-password}' | base64 -d)
+  local certs=/opt/bitnami/etcd/certs/client
+  local etcdctl=(pod 0 etcdctl --endpoints https://localhost:2379 --cacert "$certs/ca.crt" --cert "$certs/tls.crt" --key "$certs/tls.key")
+  eventually "${etcdctl[@]}" user add "root:$password"
+  quietly "${etcdctl[@]}" auth enable
+  local login=(as_user curl -fsS -m 20 --cacert ca.crt -d "{\"name\": \"root\", \"password\": \"$password\"}"
+    "https://etcd-0.etcd-headless.$NAMESPACE.svc.cluster.local:2379/v3/auth/authenticate")
+  eventually prints token "${login[@]}" --cert app.crt --key app.key
+
+  fails_with 'Add --client-cert-auth=false' helm upgrade etcd ./chart -f values.yaml --set $values
+  types helm upgrade etcd ./chart -f values.yaml --set "$values,flags={--client-cert-auth=false}" --wait
+  prints "^$OXETCD_IMAGE$" k get pod etcd-0 -o 'jsonpath={.spec.containers[0].image}'
+  eventually prints token "${login[@]}" --cert app.crt --key app.key
+  fails_with 'curl: \((16|35|52|55|56)\)' "${login[@]}"
+  types helm test etcd
 }
 
 # One member is Bitnami's default.
