@@ -104,6 +104,7 @@ volumeMounts: []
 
 # More fields of the pod's spec: nodeSelector, tolerations, imagePullSecrets, serviceAccountName.
 # affinity, securityContext and terminationGracePeriodSeconds replace those of the chart.
+# The chart's securityContext names a user and a group, except on OpenShift.
 pod: {}
 
 # For all objects and pods.

@@ -2,15 +2,31 @@
 {{- define "oxetcd.podDefaults" -}}
 {{- $f := include "oxetcd.facts" . | fromYaml }}
 {{- $user := ternary 1001 65532 $f.bitnami }}
+{{- /*
+OpenShift assigns the user and the group. Members that it has admitted with the chart's user keep
+that one, because not every kind of volume hands its files to another.
+*/}}
+{{- $namesUser := not $f.openShift }}
+{{- if $f.openShift }}
+  {{- $admitted := (include "oxetcd.livePods" . | fromJson).items }}
+  {{- with (lookup "apps/v1" "StatefulSet" .Release.Namespace $f.name).spec }}
+    {{- if not .replicas }}{{ $admitted = append $admitted .template }}{{ end }}
+  {{- end }}
+  {{- range $admitted }}
+    {{- if eq (int (.spec.securityContext).runAsUser) $user }}{{ $namesUser = true }}{{ end }}
+  {{- end }}
+{{- end }}
 automountServiceAccountToken: false
 # A service called etcd would give the pod variables that begin with ETCD_.
 enableServiceLinks: false
 terminationGracePeriodSeconds: {{ if .Values.maintenance }}1{{ else }}60{{ end }}
 securityContext:
   runAsNonRoot: true
+  {{- if $namesUser }}
   runAsUser: {{ $user }}
   runAsGroup: {{ $user }}
   fsGroup: {{ $user }}
+  {{- end }}
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile: {type: RuntimeDefault}
 affinity:
@@ -31,13 +47,17 @@ affinity:
 
 {{/*
 The pods of the hook and the test. The members' anti-affinity could leave them no node, and a
-service account may not exist before the first installation.
+service account may not exist before the first installation. On OpenShift, however, it is the
+account that permits a user or a group.
 */}}
 {{- define "oxetcd.toolPod" -}}
-{{- $pod := include "oxetcd.pod" . | fromYaml -}}
+{{- $pod := include "oxetcd.pod" . | fromYaml }}
+{{- if not (and (include "oxetcd.facts" . | fromYaml).openShift (pick ($pod.securityContext | default dict) "runAsUser" "fsGroup")) }}
+{{- $_ := unset $pod "serviceAccountName" }}
+{{- end -}}
 restartPolicy: Never
 affinity: {{ pick ($pod.affinity | default dict) "nodeAffinity" | toJson }}
-{{ omit $pod "affinity" "topologySpreadConstraints" "serviceAccountName" "initContainers" "readinessGates" "schedulingGates" "restartPolicy" | toYaml }}
+{{ omit $pod "affinity" "topologySpreadConstraints" "initContainers" "readinessGates" "schedulingGates" "restartPolicy" | toYaml }}
 {{- end }}
 
 {{/* Their labels, which the members' selector must not match. */}}

@@ -7,6 +7,8 @@
 . "$HERE/chart/addons.sh"
 # shellcheck source=argo.sh
 . "$HERE/chart/argo.sh"
+# shellcheck source=openshift.sh
+. "$HERE/chart/openshift.sh"
 for file in "$HERE"/chart/scenarios/*.sh; do
   # shellcheck source=/dev/null
   . "$file"
@@ -150,6 +152,7 @@ leave_namespace() {
   rm -f "$FILES/running"
   [ $status = 0 ] || describe_failure 2>&1 | cut -c1-400
   quietly k delete namespace "$NAMESPACE" --wait=false
+  end_openshift
 }
 
 # run_scenarios [NAME..]: runs those scenarios, or all. It continues after a failure.
