@@ -62,6 +62,47 @@ say "cert-manager signs the peers' certificate with a CA of their own"
 same "$(field Certificate '.spec | .secretName + ":" + .issuerRef.name' --set tls.issuer.name=company | xargs)" \
   'shop-etcd-client-tls:company shop-etcd-peer-ca:shop-etcd-self-signed shop-etcd-peer-tls:shop-etcd-peer-ca'
 
+say "a strict verifier accepts the certificates, if they are made as the chart requests them"
+# request NAME [FLAG..]: like cert-manager, this marks the names as critical if there is no subject.
+request() {
+  local options
+  mapfile -t options < <(field Certificate "select(.spec.secretName == \"$1\").spec"' |
+    {"digital signature": "digitalSignature", "key encipherment": "keyEncipherment"} as $key |
+    {"server auth": "serverAuth", "client auth": "clientAuth"} as $extended |
+    (.usages // ($key | keys)) as $usages |
+    "-subj", (if .commonName then "/CN=" + .commonName else "/" end),
+    (("basicConstraints=critical,CA:\(.isCA // false)",
+      "keyUsage=critical," + ([$key[$usages[]] // empty, (select(.isCA) | "keyCertSign")] | join(",")),
+      ([$extended[$usages[]] // empty] | select(any) | "extendedKeyUsage=" + join(",")),
+      (select(.dnsNames) | "subjectAltName=" + (if .commonName then "" else "critical," end) +
+        (.dnsNames | map("DNS:" + .) | join(",")))) | "-addext", .)' --set tls.issuer.name=company)
+  "${new[@]}" -keyout "$1.key" -out "$1.crt" "${options[@]}" "${@:2}" 2>>openssl.log
+}
+new=(openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc)
+"${new[@]}" -subj /CN=company -addext keyUsage=keyCertSign -keyout company.key -out company.crt 2>>openssl.log
+request shop-etcd-client-tls -CA company.crt -CAkey company.key
+request shop-etcd-peer-ca
+request shop-etcd-peer-tls -CA shop-etcd-peer-ca.crt -CAkey shop-etcd-peer-ca.key
+for purpose in sslserver sslclient; do
+  strictly=(openssl verify -x509_strict -purpose "$purpose" -verify_hostname shop-etcd-0.shop-etcd-peers.prod.svc.cluster.local)
+  run "${strictly[@]}" -CAfile company.crt shop-etcd-client-tls.crt
+  run "${strictly[@]}" -CAfile shop-etcd-peer-ca.crt shop-etcd-peer-tls.crt
+done
+
+say "on OpenShift, the members, the hook and the test leave the user and the group to the platform"
+# users [FLAG..]: prints what the pods name, with the number of pods.
+users() {
+  render "$@" | json | jq -r '.. | select(.containers?) |
+    [.serviceAccountName, (.. | objects | .runAsUser, .runAsGroup, .fsGroup) | values] | join(" ")' | uniq -c | xargs
+}
+openshift=(--api-versions security.openshift.io/v1)
+same "$(users)" '3 65532 65532 65532'
+same "$(users --set layout=bitnami)" '3 1001 1001 1001'
+same "$(users "${openshift[@]}" -f values)" 3
+same "$(users "${openshift[@]}" --set layout=bitnami)" 3
+same "$(users "${openshift[@]}" --set pod.securityContext.runAsUser=7,pod.serviceAccountName=permitted)" '3 permitted 7'
+same "$(users "${openshift[@]}" --set pod.serviceAccountName=later)" '1 later 2'
+
 say "every alert selects this release, and the dashboard is the project's"
 monitored=(--set 'monitoring.podMonitor=true,monitoring.rules=true,monitoring.dashboard=true')
 same "$(field PrometheusRule '.spec.groups[].rules[] | select(.expr | contains("job=\"prod/shop-etcd\"")).alert' "${monitored[@]}")" \
@@ -86,6 +127,16 @@ dependencies: [{name: oxetcd, version: "*", alias: store, condition: store.enabl
 END
 same "$(chart=./parent field StatefulSet "$fixed" --set global.a=b,store.enabled=true,store.layout=bitnami)" \
   'shop-store shop-store-headless etcd shop store'
+
+say "the guide's applications connect to the Service that its values give them"
+for application in apisix milvus; do
+  sed -n "/^$application:/,/^\`/p" "$SOURCE/docs/start/migrate-bitnami.md" | sed '$d' | json >example.json
+  jq .oxetcd example.json >values.json
+  same "$(jq -r ".$application.externalEtcd | (.host // .endpoints)[] | ltrimstr(\"http://\")" example.json)" \
+    "$(helm template $application "$chart" --namespace $application -f values.json | json |
+      jq -r 'select(.kind == "Service" and .spec.clusterIP != "None") |
+        "\(.metadata.name).\(.metadata.namespace).svc.cluster.local:\(.spec.ports[0].port)"')"
+done
 
 say "refusals"
 ends 1 members render --set members=0
