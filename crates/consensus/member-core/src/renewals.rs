@@ -11,21 +11,23 @@
 //! extends them by its election timeout. If that is shorter than the time for which its predecessor
 //! trusts a round, a lease can expire early by the difference, which is less than [`TRUST_MAX_MS`].
 //!
-//! While renewals keep coming, the leader begins the next round before its trust ends, so that they
-//! rarely wait for a round trip.
+//! For [`EXTENDING_MS`] after a renewal, the leader begins the next round when half of its trust
+//! has passed, so that the next renewal does not wait for a round trip. These rounds are rarer than
+//! heartbeats.
 //!
 //! A cluster of one member follows the same steps. Its rounds complete at once when that is safe
 //! (`raft_node::Node::serves_reads_alone`).
 //!
 //! ```text
 //! everything committed is applied -> renew -> Confirmation::NotNeeded -> respond
-//!                                             Confirmation::Soon -> respond, and ReadIndex -> trust
 //!                                             Confirmation::Quorum -> ReadIndex -> confirm -> respond
+//! keep_trust -> next_round_ms -> ReadIndex -> trust
+//!                     ^-------------------------'
 //! ```
 
 mod outdated;
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use api::ids::LeaseId;
 use apply::Shared;
@@ -40,6 +42,10 @@ const LEASES_PER_LOCK: usize = 256;
 
 /// The longest time for which a leader renews leases without confirming its leadership again.
 pub const TRUST_MAX_MS: u64 = 500;
+
+/// The time after a renewal for which a leader keeps extending its trust. Clients renew a lease
+/// three times within its TTL, so this covers a single lease of up to 90 s.
+const EXTENDING_MS: u64 = 30_000;
 
 /// Returns the time that a new leader adds to every lease. This is its election timeout, as in etcd, but
 /// at least [`TRUST_MAX_MS`] plus a tenth for clocks that run at different rates.
@@ -65,9 +71,6 @@ pub struct NotPrimary;
 pub enum Confirmation {
     /// They may be returned now.
     NotNeeded,
-    /// They may be returned now. The caller also begins a ReadIndex round, and calls [`Renewals::trust`]
-    /// if that succeeds.
-    Soon,
     /// They may be returned after a new ReadIndex round has succeeded and [`Renewals::confirm`] was
     /// called.
     Quorum,
@@ -80,8 +83,10 @@ pub struct Renewals {
     trust_ms: u64,
     /// Until this time, no other leader can expire a lease earlier than this one has promised.
     trusted_until_ms: AtomicU64,
-    /// The value of `trusted_until_ms` for which [`Confirmation::Soon`] was last returned.
-    extended_from_ms: AtomicU64,
+    /// Until this time, the trust is extended in the background.
+    wanted_until_ms: AtomicU64,
+    /// Whether a task does that.
+    is_extending: AtomicBool,
 }
 
 impl Renewals {
@@ -95,7 +100,8 @@ impl Renewals {
         Renewals {
             trust_ms,
             trusted_until_ms: AtomicU64::new(0),
-            extended_from_ms: AtomicU64::new(0),
+            wanted_until_ms: AtomicU64::new(0),
+            is_extending: AtomicBool::new(false),
         }
     }
 
@@ -138,9 +144,31 @@ impl Renewals {
             let mutant = if gone { Mutant::GoneUnconfirmed } else { Mutant::RenewalUnconfirmed };
             return if is_on(mutant) { Confirmation::NotNeeded } else { Confirmation::Quorum };
         }
-        let is_first_in_second_half = until_ms - now_ms < self.trust_ms / 2
-            && self.extended_from_ms.fetch_max(until_ms, Ordering::Relaxed) < until_ms;
-        if is_first_in_second_half { Confirmation::Soon } else { Confirmation::NotNeeded }
+        Confirmation::NotNeeded
+    }
+
+    /// Records that the results of renewals were returned. If this returns true, the caller starts a
+    /// task that follows [`Renewals::next_round_ms`].
+    #[must_use]
+    pub fn keep_trust(&self, now_ms: u64) -> bool {
+        self.wanted_until_ms.store(now_ms + EXTENDING_MS, Ordering::Relaxed);
+        !self.is_extending.swap(true, Ordering::AcqRel)
+    }
+
+    /// Returns when the task begins its next round, or `None` if it exits. After a round, it calls
+    /// [`Renewals::trust`] and asks again, or calls [`Renewals::stop_extending`] and exits.
+    pub fn next_round_ms(&self, now_ms: u64) -> Option<u64> {
+        if now_ms >= self.wanted_until_ms.load(Ordering::Relaxed) {
+            self.stop_extending();
+            return None;
+        }
+        let until_ms = self.trusted_until_ms.load(Ordering::Acquire);
+        Some(until_ms.saturating_sub(self.trust_ms / 2).max(now_ms))
+    }
+
+    /// Records that the task has exited. The next renewal starts another.
+    pub fn stop_extending(&self) {
+        self.is_extending.store(false, Ordering::Release);
     }
 
     /// Records that a ReadIndex round that began at `asked_ms` or later has confirmed this leader.
@@ -183,17 +211,40 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_renewal_in_the_second_half_of_the_trust_begins_the_next_round() {
-        use Confirmation::{NotNeeded, Quorum, Soon};
+    fn only_a_round_that_has_succeeded_is_trusted() {
+        use Confirmation::{NotNeeded, Quorum};
         let renewals = Renewals::new(1000);
         let at = |now_ms| renewals.confirmation(&[Renewed::Alive(5)], now_ms);
         assert_eq!(at(1000), Quorum);
         renewals.trust(1000);
-        assert_eq!([1250, 1251, 1252, 1499].map(at), [NotNeeded, Soon, NotNeeded, NotNeeded]);
-        assert_eq!(at(1500), Quorum, "a round that has only begun proves nothing");
-        renewals.trust(1251);
+        assert!(renewals.keep_trust(1040));
+        assert_eq!(renewals.next_round_ms(1040), Some(1250));
+        assert_eq!([1499, 1500].map(at), [NotNeeded, Quorum]);
+        renewals.trust(1250);
         assert_eq!(renewals.confirmation(&[Renewed::Gone], 1502), Quorum);
-        assert_eq!([1501, 1502, 1751].map(at), [NotNeeded, Soon, Quorum]);
+        assert_eq!([1749, 1750].map(at), [NotNeeded, Quorum]);
+    }
+
+    #[test]
+    fn one_task_keeps_the_trust_until_renewals_have_stopped() {
+        const ROUND_TRIP_MS: u64 = 200;
+        let renewals = Renewals::new(1000);
+        renewals.trust(0);
+        assert!(renewals.keep_trust(ROUND_TRIP_MS));
+        assert!(!renewals.keep_trust(ROUND_TRIP_MS));
+        let mut now_ms = ROUND_TRIP_MS;
+        let mut rounds = 0;
+        while let Some(asked_ms) = renewals.next_round_ms(now_ms) {
+            now_ms = asked_ms + ROUND_TRIP_MS;
+            let confirmation = renewals.confirmation(&[Renewed::Alive(5)], now_ms);
+            assert_eq!(confirmation, Confirmation::NotNeeded, "at {now_ms} ms");
+            renewals.trust(asked_ms);
+            rounds += 1;
+        }
+        assert_eq!(rounds, 4 * EXTENDING_MS / 1000);
+        assert!(renewals.keep_trust(now_ms), "the task has exited");
+        renewals.stop_extending();
+        assert!(renewals.keep_trust(now_ms), "its round has failed");
     }
 
     #[test]

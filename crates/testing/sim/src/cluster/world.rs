@@ -146,6 +146,7 @@ pub(super) enum Task {
     Leases,
     Watch,
     Reads,
+    ExtendTrust,
     Revoke {
         leases: Vec<i64>,
         term: Term,

@@ -1,6 +1,8 @@
 //! Renews leases in batches. A keep-alive stream or a forwarding member passes all of its renewals
 //! at once, so that leadership is confirmed only once for all of them.
 
+use std::time::Duration;
+
 use api::{
     error::Error,
     etcdserverpb::{InternalRaftRequest, LeaseCheckpoint, LeaseCheckpointRequest},
@@ -68,30 +70,36 @@ pub fn renew_at_once(handle: &Handle, ids: &[LeaseId]) -> Option<Vec<Renewed>> {
     let mut all = Vec::with_capacity(ids.len());
     let checkpointed = handle.renewals.renew(handle.shared(), ids, now_ms, &mut all).ok()?;
     (checkpointed.is_empty() && is_trusted(handle, &all, now_ms)).then(|| {
-        count(handle, &all);
+        complete(handle, &all, now_ms);
         all
     })
 }
 
-/// Returns whether these results need no ReadIndex round. It may begin one for later renewals.
 fn is_trusted(handle: &Handle, renewed: &[Renewed], now_ms: u64) -> bool {
-    let confirmation = handle.renewals.confirmation(renewed, now_ms);
-    if confirmation == Confirmation::Soon {
-        handle.tasks().spawn(extend_trust(handle.clone()));
-    }
-    confirmation != Confirmation::Quorum
+    handle.renewals.confirmation(renewed, now_ms) == Confirmation::NotNeeded
 }
 
-async fn extend_trust(handle: Handle) {
-    let asked_ms = handle.status.clock.now_ms();
-    if handle.reader.is_confirmed_leader().await {
-        handle.renewals.trust(asked_ms);
-    }
-}
-
-fn count(handle: &Handle, renewed: &[Renewed]) {
+/// Counts renewals whose results are final, and prepares for the next ones.
+fn complete(handle: &Handle, renewed: &[Renewed], now_ms: u64) {
     let alive = renewed.iter().filter(|renewed| matches!(renewed, Renewed::Alive(_))).count();
     handle.observers().metrics.leases.renewed.inc_by(alive as u64);
+    if handle.renewals.keep_trust(now_ms) {
+        handle.tasks().spawn(extend_trust(handle.clone()));
+    }
+}
+
+/// Confirms the leadership before each trust ends, for as long as renewals are expected.
+async fn extend_trust(handle: Handle) {
+    let clock = &handle.status.clock;
+    while let Some(due_ms) = handle.renewals.next_round_ms(clock.now_ms()) {
+        let pause = Duration::from_millis(due_ms.saturating_sub(clock.now_ms()));
+        let runs = handle.progress().runs_after(sleep(pause)).await;
+        let asked_ms = clock.now_ms();
+        if !(runs && handle.status.leads() && handle.reader.is_confirmed_leader().await) {
+            return handle.renewals.stop_extending();
+        }
+        handle.renewals.trust(asked_ms);
+    }
 }
 
 /// Renews one lease locally, if this member is the primary lessor, and returns its TTL.
@@ -149,7 +157,7 @@ pub async fn renew_here(handle: &Handle, ids: &[LeaseId]) -> Result<Vec<Renewed>
         }
         renewals.confirm(shared, ids, (asked_ms, clock.now_ms()), &mut all);
     }
-    count(handle, &all);
+    complete(handle, &all, asked_ms);
     Ok(all)
 }
 

@@ -130,8 +130,12 @@ impl World {
                 return Ok(());
             }
             Waiter::Trust { term, asked_ms } => {
+                let renewals = &self.slots[&member].readers.renewals;
                 if served && live.leads() && live.term() == term {
-                    self.slots[&member].readers.renewals.trust(asked_ms);
+                    renewals.trust(asked_ms);
+                    self.schedule_trust(member);
+                } else {
+                    renewals.stop_extending();
                 }
                 return Ok(());
             }
@@ -147,6 +151,7 @@ impl World {
             let renewals = &self.slots[&member].readers.renewals;
             let times = (asked_ms, now_ms);
             renewals.confirm(&shared, &[LeaseId(renewal.lease)], times, &mut all);
+            self.keep_trust(member);
         }
         self.renewed(operation, renewal, all[0]);
         Ok(())
@@ -169,10 +174,9 @@ impl World {
         };
         let renewed = all[0];
         match slot.readers.renewals.confirmation(&all, now_ms) {
-            Confirmation::NotNeeded => self.renewed(operation, renewal, renewed),
-            Confirmation::Soon => {
+            Confirmation::NotNeeded => {
                 self.renewed(operation, renewal, renewed);
-                return self.await_round(member, Waiter::Trust { term, asked_ms: now_ms });
+                self.keep_trust(member);
             }
             Confirmation::Quorum => {
                 let asked_ms = now_ms;
@@ -181,6 +185,29 @@ impl World {
             }
         }
         Ok(())
+    }
+
+    fn keep_trust(&mut self, member: u64) {
+        if self.slots[&member].readers.renewals.keep_trust(self.clock(member)) {
+            self.schedule_trust(member);
+        }
+    }
+
+    fn schedule_trust(&mut self, member: u64) {
+        let now_ms = self.clock(member);
+        if let Some(due_ms) = self.slots[&member].readers.renewals.next_round_ms(now_ms) {
+            self.schedule((due_ms - now_ms) * 1000, member, Task::ExtendTrust);
+        }
+    }
+
+    /// Begins a round that no renewal waits for, if the member still leads.
+    pub(super) fn extend_trust(&mut self, member: u64) -> Result<(), Failure> {
+        let Some(live) = self.live(member).filter(|live| live.leads()) else {
+            self.slots[&member].readers.renewals.stop_extending();
+            return Ok(());
+        };
+        let waiter = Waiter::Trust { term: live.term(), asked_ms: self.clock(member) };
+        self.await_round(member, waiter)
     }
 
     fn renewed(&mut self, operation: usize, renewal: Renewal, renewed: Renewed) {

@@ -106,6 +106,7 @@ impl World {
                 self.watch_turn(member)
             }
             Task::Reads => self.run_rounds(member),
+            Task::ExtendTrust => self.extend_trust(member),
             Task::Revoke { leases, term, decided } => self.revoke(member, leases, term, decided),
             Task::Ship => self.ship(member),
             Task::Shipped { number, response } => {
