@@ -82,7 +82,7 @@ impl Config {
             max_log_bytes: 256 << 20,
             max_held_log_bytes: 1 << 30,
             max_ahead_bytes: 32 << 20,
-            catch_up_rate: 12 << 20,
+            catch_up_rate: 64 << 20,
             seed,
         }
     }

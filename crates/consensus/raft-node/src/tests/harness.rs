@@ -102,8 +102,12 @@ pub(crate) struct Member {
     pub(crate) now_ms: u64,
 }
 
+/// This is lower than the default, so that a few megabytes take several ticks.
+pub(crate) const CATCH_UP_RATE: u64 = 12 << 20;
+
 pub(crate) fn config(id: u64, seed: u64) -> Config {
-    Config::new(MemberId(id), seed.wrapping_mul(1000) + id)
+    let usual = Config::new(MemberId(id), seed.wrapping_mul(1000) + id);
+    Config { catch_up_rate: CATCH_UP_RATE, ..usual }
 }
 
 impl Member {

@@ -3,11 +3,11 @@
 use api::{ids::MemberId, raftpb::MessageType};
 use bytes::Bytes;
 
-use super::network::Network;
+use super::{harness::CATCH_UP_RATE, network::Network};
 use crate::Input;
 
-/// The bytes that the default rate allows per tick of 100 ms.
-const TICK_BYTES: u64 = (12 << 20) / 10;
+/// The bytes that the rate allows per tick of 100 ms.
+const TICK_BYTES: u64 = CATCH_UP_RATE / 10;
 const SIZE: usize = 32 << 10;
 
 /// Returns a cluster of three, its leader, an up-to-date follower, and a follower that has missed
