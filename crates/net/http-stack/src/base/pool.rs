@@ -9,8 +9,9 @@ use tokio::time::Instant;
 
 use crate::base::{body::Body, connection::Sender};
 
-/// Idle connections kept per server. Further ones are closed after their request.
-const IDLE_MAX: usize = 16;
+/// Idle connections kept per server. Further ones are closed after their request. A follower
+/// uses this many at once to renew leases at a leader that runs etcd.
+const IDLE_MAX: usize = 128;
 /// The time after which an idle connection is not reused. Servers and gateways drop connections
 /// silently, and a request on such a connection would wait for its whole timeout.
 const IDLE_FOR: Duration = Duration::from_secs(15);

@@ -14,8 +14,8 @@ use tokio::sync::{Notify, Semaphore, oneshot};
 use crate::peers::client::lease::RENEWALS_MAX;
 
 /// The number of concurrent requests to a leader that accepts one renewal per request. Each needs a
-/// connection.
-pub(super) const SINGLE_AT_ONCE: usize = 16;
+/// connection. With a round trip of 40 ms, they carry 3,200 renewals a second.
+pub(super) const SINGLE_AT_ONCE: usize = 128;
 
 pub struct Waiting {
     state: Mutex<State>,
