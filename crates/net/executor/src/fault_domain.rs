@@ -11,7 +11,6 @@ use std::{
     future::poll_fn,
     io,
     panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
-    pin::pin,
     sync::{
         Arc, OnceLock,
         atomic::{AtomicBool, Ordering},
@@ -212,9 +211,10 @@ pub fn guard<T>(work: impl FnOnce() -> T) -> T {
 }
 
 /// Like [`guard`], for a task. Without it, the runtime would catch a panic and end only that task.
-pub async fn guard_task<F: Future>(work: F) -> F::Output {
-    let mut work = pin!(work);
-    poll_fn(|cx| guard(|| work.as_mut().poll(cx))).await
+pub fn guard_task<F: Future>(work: F) -> impl Future<Output = F::Output> {
+    // An async function would hold `work` twice: as its argument, and pinned.
+    let mut work = Box::pin(work);
+    poll_fn(move |cx| guard(|| work.as_mut().poll(cx)))
 }
 
 #[cfg(test)]

@@ -115,7 +115,8 @@ impl Cores {
         let counted = Counted(least.load.clone());
         let (home, away) = (least.core.runtime.clone(), least.away.clone());
         let task: MakeTask = Box::new(move || {
-            let work = make();
+            // Without this box, the block below would hold the future twice.
+            let work = Box::pin(make());
             let work = async move {
                 let _counted = counted;
                 work.await;

@@ -1,6 +1,6 @@
 //! Detects a connection's HTTP version and passes it to the server for that version.
 
-use std::{io, net::SocketAddr, time::Duration};
+use std::{future::ready, io, net::SocketAddr, time::Duration};
 
 use crate::{
     application::Application,
@@ -10,6 +10,7 @@ use crate::{
     preface::{Preface, Rewound},
     refusal,
 };
+use futures_util::{FutureExt as _, TryFutureExt as _, future::BoxFuture};
 use http::Extensions;
 
 /// The HTTP versions that a client may use.
@@ -74,39 +75,49 @@ impl Broken {
 
 /// Serves a connection until it closes. `known` is attached to each of its requests. Whatever is rejected
 /// before `application` sees it is logged with the address `remote`.
-pub async fn serve(
+pub fn serve(
     stream: impl Io,
     remote: Option<SocketAddr>,
     application: impl Application,
     known: Extensions,
     settings: &Settings,
-) -> Result<(), Broken> {
-    let served = serve_any_version(stream, remote, application, known, settings).await;
-    served.inspect_err(|broken| broken.log_refusal(remote))
+) -> impl Future<Output = Result<(), Broken>> {
+    // The first steps have their own box, so that an idle connection does not keep their state.
+    let opening = Box::pin(open(stream, remote, application, known, *settings));
+    async move {
+        let served = match opening.await {
+            Ok(serving) => serving.await,
+            Err(broken) => Err(broken),
+        };
+        served.inspect_err(|broken| broken.log_refusal(remote))
+    }
 }
 
-async fn serve_any_version(
+/// Detects the version, and returns the future that serves the connection.
+async fn open(
     mut stream: impl Io,
     remote: Option<SocketAddr>,
     application: impl Application,
     known: Extensions,
-    settings: &Settings,
-) -> Result<(), Broken> {
+    settings: Settings,
+) -> Result<BoxFuture<'static, Result<(), Broken>>, Broken> {
     if settings.versions == Versions::Http1 {
-        return http1::serve(stream, application, known).await.map_err(Broken::Http1);
+        return Ok(http1::serve(stream, application, known).map_err(Broken::Http1).boxed());
     }
     let mut preface = Preface::default();
-    let read = tokio::select! {
-        read = tokio::time::timeout(SILENCE, preface.read(&mut stream)) => read,
-        () = application.stopping() => return Ok(()),
+    let is_read = tokio::select! {
+        read = tokio::time::timeout(SILENCE, preface.read(&mut stream)) => matches!(read, Ok(Ok(()))),
+        () = application.stopping() => false,
     };
-    if !matches!(read, Ok(Ok(()))) {
-        return Ok(());
+    if !is_read {
+        return Ok(ready(Ok(())).boxed());
     }
     let is_http2 = preface.is_http2() || settings.versions == Versions::Http2;
     let stream = Rewound::new(preface, stream);
     if is_http2 {
-        return h2::serve(AuthorityFilter::new(stream), remote, application, known, settings).await;
+        let stream = AuthorityFilter::new(stream);
+        let connection = h2::open(stream, remote, application, known, &settings).await?;
+        return Ok(connection.serve().boxed());
     }
-    http1::serve(stream, application, known).await.map_err(Broken::Http1)
+    Ok(http1::serve(stream, application, known).map_err(Broken::Http1).boxed())
 }

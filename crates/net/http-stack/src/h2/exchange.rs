@@ -13,7 +13,7 @@ use std::{
 
 use crate::base::limits::{REST_MAX_BYTES, REST_TIMEOUT};
 use bytes::Bytes;
-use h2::{Reason, RecvStream, server::SendResponse};
+use h2::{Reason, RecvStream, SendStream, server::SendResponse};
 use http::{HeaderMap, Response, header};
 use hyper::body::{Body as HttpBody, Frame, SizeHint};
 use parking_lot::Mutex;
@@ -201,23 +201,14 @@ pub(super) async fn while_wanted<T>(
 
 /// Sends a whole response. It is not an error if the client disconnects first. If flow control still
 /// blocks the response at `deadline`, no status can reach the client, so the stream is reset.
-pub(super) async fn send(
+pub(super) fn send(
     mut respond: SendResponse<Payload>,
     response: Response<Body>,
     deadline: Option<Instant>,
     outbound: &Outbound,
-) {
-    // Any error means that the stream or the connection has closed.
-    let _over = try_send(&mut respond, response, deadline, outbound).await;
-}
-
-async fn try_send(
-    respond: &mut SendResponse<Payload>,
-    response: Response<Body>,
-    deadline: Option<Instant>,
-    outbound: &Outbound,
-) -> Result<(), h2::Error> {
-    let (mut head, mut body) = response.into_parts();
+) -> impl Future<Output = ()> {
+    // The head is sent at once, so that the future of an idle stream does not keep it.
+    let (mut head, body) = response.into_parts();
     let is_urgent = head.extensions.remove::<Urgent>().is_some();
     strip(&mut head.headers);
     if let Some(length) = body.size_hint().exact().filter(|length| *length > 0)
@@ -226,10 +217,22 @@ async fn try_send(
         head.headers.insert(header::CONTENT_LENGTH, length.into());
     }
     let ended = body.is_end_stream();
-    let mut stream = respond.send_response(Response::from_parts(head, ()), ended)?;
-    if ended {
-        return Ok(());
+    // Any error means that the stream or the connection has closed.
+    let stream = respond.send_response(Response::from_parts(head, ()), ended).ok();
+    async move {
+        if let Some(stream) = stream.filter(|_| !ended) {
+            let _over = send_body(stream, body, is_urgent, deadline, outbound).await;
+        }
     }
+}
+
+async fn send_body(
+    mut stream: SendStream<Payload>,
+    mut body: Body,
+    is_urgent: bool,
+    deadline: Option<Instant>,
+    outbound: &Outbound,
+) -> Result<(), h2::Error> {
     let mut unchecked = 0;
     loop {
         let next = poll_fn(|cx| match Pin::new(&mut body).poll_frame(cx) {

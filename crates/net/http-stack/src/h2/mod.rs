@@ -74,33 +74,16 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The responses in progress and the open streams, which the connection's task polls between reads.
 type InFlight = FuturesUnordered<Pin<Box<dyn Future<Output = ()> + Send>>>;
 
-/// Serves an HTTP/2 connection. `known` is attached to each of its requests.
-pub(crate) async fn serve<S: Io, A: Application>(
+/// Performs the handshake of an HTTP/2 connection. `known` is attached to each of its requests.
+pub(crate) async fn open<S: Io, A: Application>(
     stream: S,
     remote: Option<SocketAddr>,
     application: A,
     known: Extensions,
     settings: &Settings,
-) -> Result<(), Broken> {
+) -> Result<Box<Connection<S, A>>, Broken> {
     let (socket, outgoing) = Outgoing::new(stream, settings.ping_min.map(PingLimit::new));
     outgoing.lock().serve(remote);
-    let ended = drive(socket, outgoing.clone(), application, known, settings).await;
-    if let Err(Broken::TooManyPings) = ended {
-        outgoing.lock().reject_pings();
-        let close = poll_fn(|cx| outgoing.lock().poll_close(cx));
-        // The connection closes whether or not the client receives the GOAWAY.
-        let _gone = tokio::time::timeout(CLOSE_TIMEOUT, close).await;
-    }
-    ended
-}
-
-async fn drive<S: Io, A: Application>(
-    socket: Socket<S>,
-    outgoing: Arc<Mutex<Outgoing<S>>>,
-    application: A,
-    known: Extensions,
-    settings: &Settings,
-) -> Result<(), Broken> {
     let mut library = match builder(settings, application.stream_window()).handshake(socket).await {
         Ok(library) => library,
         Err(error) => {
@@ -115,13 +98,14 @@ async fn drive<S: Io, A: Application>(
     });
     let starting = application.starting();
     let stopping = application.stopping();
-    let connection = Connection {
+    Ok(Box::new(Connection {
         library,
         outgoing,
         application,
         known,
         outbound: Outbound::new(),
-        calls: VecDeque::new(),
+        // Most clients have one call at a time, and the queue would otherwise start with four.
+        calls: VecDeque::with_capacity(1),
         work: InFlight::new(),
         has_more: false,
         handled: 0,
@@ -132,8 +116,7 @@ async fn drive<S: Io, A: Application>(
         keep_alive,
         starting,
         stopping: Some(Box::pin(stopping)),
-    };
-    connection.await
+    }))
 }
 
 fn builder(settings: &Settings, window: usize) -> h2::server::Builder {
@@ -145,7 +128,7 @@ fn builder(settings: &Settings, window: usize) -> h2::server::Builder {
     builder
 }
 
-struct Connection<S, A: Application> {
+pub(crate) struct Connection<S, A: Application> {
     library: h2::server::Connection<Socket<S>, Payload>,
     outgoing: Arc<Mutex<Outgoing<S>>>,
     application: A,
@@ -238,6 +221,19 @@ impl<S: Io, A: Application> Future for Connection<S, A> {
 }
 
 impl<S: Io, A: Application> Connection<S, A> {
+    /// Serves the connection until it closes.
+    pub(crate) async fn serve(self: Box<Self>) -> Result<(), Broken> {
+        let outgoing = self.outgoing.clone();
+        let ended = self.await;
+        if let Err(Broken::TooManyPings) = ended {
+            outgoing.lock().reject_pings();
+            let close = poll_fn(|cx| outgoing.lock().poll_close(cx));
+            // The connection closes whether or not the client receives the GOAWAY.
+            let _gone = tokio::time::timeout(CLOSE_TIMEOUT, close).await;
+        }
+        ended
+    }
+
     /// Accepts the requests that have arrived. Returns `Ready` when the connection has closed.
     fn poll_requests(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), h2::Error>> {
         let mut read_all = false;
@@ -276,7 +272,7 @@ impl<S: Io, A: Application> Connection<S, A> {
                     (!stream.is_end_stream()).then(|| self.unread.follow(self.accepted, 0));
                 let mut body = Received::new(Bytes::new(), stream);
                 body.counted = counted;
-                self.serve(head, body, respond);
+                self.route(head, body, respond);
             }
         }
     }
@@ -304,7 +300,7 @@ impl<S: Io, A: Application> Connection<S, A> {
             let message = call.message(self.application.receive_max()).filter(|_| is_whole);
             let Some(message) = message else {
                 let (head, body, respond) = call.into_request(&self.unread);
-                self.serve(head, body, respond);
+                self.route(head, body, respond);
                 continue;
             };
             let Work { mut future, starts_at_once } = self
@@ -317,7 +313,7 @@ impl<S: Io, A: Application> Connection<S, A> {
     }
 
     /// Passes a request to [`Application::route`].
-    fn serve(&mut self, head: Parts, body: Received, mut respond: SendResponse<Payload>) {
+    fn route(&mut self, head: Parts, body: Received, mut respond: SendResponse<Payload>) {
         let application = self.application.clone();
         let outbound = self.outbound.clone();
         let mut request = Request::from_parts(head, body);
@@ -334,12 +330,12 @@ impl<S: Io, A: Application> Connection<S, A> {
         // This future is large, and has its own box so that a stream does not keep it.
         let routing = Box::pin(async move { application.route(request).await });
         self.work.push(Box::pin(tokio::task::unconstrained(async move {
-            let routed = exchange::while_wanted(&mut respond, routing).await;
-            if let Some(response) = routed {
-                exchange::send(respond, response, deadline, &outbound).await;
-                if let Some(rest) = rest {
-                    rest.read().await;
-                }
+            let Some(response) = exchange::while_wanted(&mut respond, routing).await else {
+                return;
+            };
+            exchange::send(respond, response, deadline, &outbound).await;
+            if let Some(rest) = rest {
+                rest.read().await;
             }
         })));
     }

@@ -9,6 +9,7 @@
 //! - Bytes stay in the buffer only while the connection's task runs, or while the socket is full and
 //!   will wake that task.
 //! - The buffer has a limit, beyond which writes wait for the socket.
+//! - An idle connection has no buffer. Its thread keeps a small and a large one for all of them.
 //!
 //! The library reads and retains all available data before it returns the first request. To bound its
 //! memory, each turn reads a limited amount, and nothing is read while requests wait.
@@ -43,8 +44,8 @@ use super::{
 /// A buffer of this size is sent before it accepts more. Each write wakes the client. With half this
 /// size, a large range over TLS takes a fifth longer, and twice this size gains nothing.
 const BUFFERED_MAX_BYTES: usize = 256 * 1024;
-/// The capacity that an empty buffer may keep.
-const KEPT_BYTES: usize = 16 * 1024;
+/// The capacity of a small buffer.
+const SMALL_BYTES: usize = 16 * 1024;
 /// The capacity of a large buffer, which covers the limit and one further write.
 pub(super) const LARGE_BYTES: usize = BUFFERED_MAX_BYTES + 32 * 1024;
 /// The number of unused bytes at the start of a large buffer. Large allocations are page-aligned, and
@@ -55,6 +56,8 @@ const SKEW_BYTES: usize = 2048;
 thread_local! {
     /// An empty large buffer, which the next connection on this thread with much to send reuses.
     static SPARE: Cell<Option<BytesMut>> = const { Cell::new(None) };
+    /// An empty small buffer, with which the next connection on this thread begins to write.
+    static SMALL_SPARE: Cell<Option<BytesMut>> = const { Cell::new(None) };
 }
 
 /// A connection and its unsent data.
@@ -159,10 +162,11 @@ impl<S: AsyncWrite + Unpin> Outgoing<S> {
             self.buffer.advance(sent);
         }
         // The capacity is meaningful only after the space of the sent bytes has been reclaimed.
-        if self.buffer.try_reclaim(LARGE_BYTES) {
-            SPARE.set(Some(std::mem::take(&mut self.buffer)));
-        } else if self.buffer.capacity() > KEPT_BYTES {
-            self.buffer = BytesMut::new();
+        let mut empty = std::mem::take(&mut self.buffer);
+        if empty.try_reclaim(LARGE_BYTES) {
+            SPARE.set(Some(empty));
+        } else if !empty.try_reclaim(SMALL_BYTES + 1) {
+            SMALL_SPARE.set(Some(empty));
         }
         // TLS has a buffer of its own.
         Pin::new(&mut self.stream).poll_flush(cx)
@@ -182,7 +186,11 @@ impl<S: AsyncWrite + Unpin> Outgoing<S> {
     /// growing it in steps would copy more data than it holds.
     fn add(&mut self, bytes: &[u8]) {
         let length = self.buffer.len() + bytes.len();
-        if length > KEPT_BYTES
+        if self.buffer.capacity() == 0 && length <= SMALL_BYTES {
+            self.buffer =
+                SMALL_SPARE.take().unwrap_or_else(|| BytesMut::with_capacity(SMALL_BYTES));
+        }
+        if length > SMALL_BYTES
             && length > self.buffer.capacity()
             && length <= LARGE_BYTES - SKEW_BYTES
         {
@@ -405,7 +413,7 @@ mod tests {
         written.await.unwrap();
         assert_eq!(seen.len(), 2 * BUFFERED_MAX_BYTES + 1);
         assert_eq!(seen.last(), Some(&8));
-        assert!(outgoing.lock().buffer.capacity() <= KEPT_BYTES);
+        assert_eq!(outgoing.lock().buffer.capacity(), 0);
     }
 
     #[tokio::test]
@@ -434,6 +442,23 @@ mod tests {
     }
 
     #[test]
+    fn idle_connections_share_one_small_buffer() {
+        let mut cx = Context::from_waker(Waker::noop());
+        let mut seen = None;
+        let mut idle = Vec::new();
+        for _ in 0..3 {
+            let (near, far) = tokio::io::duplex(1 << 20);
+            let (_socket, outgoing) = Outgoing::new(near, None);
+            outgoing.lock().add(&[1; SMALL_BYTES]);
+            let memory = outgoing.lock().buffer.as_ptr();
+            assert_eq!(*seen.get_or_insert(memory), memory);
+            assert!(outgoing.lock().poll_flush(&mut cx).is_ready());
+            assert_eq!(outgoing.lock().buffer.capacity(), 0);
+            idle.push((outgoing, far));
+        }
+    }
+
+    #[test]
     fn a_large_buffer_is_allocated_once_and_reused() {
         SPARE.set(None);
         let mut cx = Context::from_waker(Waker::noop());
@@ -442,14 +467,14 @@ mod tests {
             let (near, _far) = tokio::io::duplex(1 << 20);
             let (_socket, outgoing) = Outgoing::new(near, None);
             let mut outgoing = outgoing.lock();
-            outgoing.add(&[1; KEPT_BYTES]);
+            outgoing.add(&[1; SMALL_BYTES]);
             assert!(outgoing.buffer.capacity() < LARGE_BYTES);
-            outgoing.add(&[2; KEPT_BYTES]);
+            outgoing.add(&[2; SMALL_BYTES]);
             let memory = outgoing.buffer.as_ptr();
-            outgoing.add(&[3; BUFFERED_MAX_BYTES - KEPT_BYTES]);
+            outgoing.add(&[3; BUFFERED_MAX_BYTES - SMALL_BYTES]);
             assert_eq!(outgoing.buffer.as_ptr(), memory);
             assert_eq!(*seen.get_or_insert(memory), memory);
-            assert_eq!(outgoing.buffer[KEPT_BYTES - 1..=KEPT_BYTES], [1, 2]);
+            assert_eq!(outgoing.buffer[SMALL_BYTES - 1..=SMALL_BYTES], [1, 2]);
             assert!(outgoing.poll_flush(&mut cx).is_ready());
             assert_eq!(outgoing.buffer.capacity(), 0);
         }

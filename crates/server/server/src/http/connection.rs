@@ -144,8 +144,10 @@ async fn serve_connection(
 ) {
     let remote = socket.remote_address();
     let ends = Ends { remote, local: socket.local_address() };
+    // A TLS handshake is large, and has its own box so that the connection does not keep it.
+    let handshake = Box::pin(tokio::time::timeout(SILENCE, acceptor.accept(socket)));
     let accepted = tokio::select! {
-        accepted = tokio::time::timeout(SILENCE, acceptor.accept(socket)) => accepted,
+        accepted = handshake => accepted,
         () = router.member.progress().wait_stopping() => return,
     };
     let (stream, identity) = match accepted {

@@ -81,7 +81,8 @@ pub(crate) async fn watch(
 }
 
 /// Handles requests until one cannot be read. A client that closes only its side of the stream keeps its
-/// watchers, so this function then never returns.
+/// watchers, so this function then never returns. The larger steps have their own boxes, which an
+/// idle stream does not keep.
 async fn serve_requests(
     commands: &Commands,
     caller: &Caller,
@@ -103,7 +104,7 @@ async fn serve_requests(
                         spans.follow(&action, &None);
                         permissions.follow(&action, "");
                         memory.follow(&action);
-                        commands.execute(action).await;
+                        Box::pin(commands.execute(action)).await;
                     }
                 }
                 continue;
@@ -115,7 +116,7 @@ async fn serve_requests(
                 // The stream's credentials are checked again for each watcher that it creates.
                 let creates = matches!(request.request_union, Some(RequestUnion::CreateRequest(_)));
                 let who = match creates {
-                    true => member.auth.identify(caller).await,
+                    true => Box::pin(member.auth.identify(caller)).await,
                     false => Ok(None),
                 };
                 let name =
@@ -141,7 +142,7 @@ async fn serve_requests(
                     spans.follow(&action, &span);
                     permissions.follow(&action, &user);
                     memory.follow(&action);
-                    commands.execute(action).await;
+                    Box::pin(commands.execute(action)).await;
                 }
             }
             None => std::future::pending().await,
