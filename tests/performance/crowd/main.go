@@ -2,7 +2,8 @@
 //
 //	crowd [-oxetcd PATH] [-etcd PATH] [-variants a,b]
 //
-// It exits with 1 if a client of oxetcd loses its lease or a watch. It needs root and ip.
+// It exits with 1 if a client of oxetcd loses its lease or a watch, or needs more memory than its
+// variant allows. It needs root and ip.
 // Each client has its own connection, a lease of 15 s and five watches, one of which gets two events a second.
 package main
 
@@ -18,13 +19,15 @@ import (
 type variant struct {
 	name, scheme string
 	clients      int
+	// The most memory that oxetcd may need for each client.
+	bytesMax int
 }
 
 var variants = []variant{
-	{"3000", "http", 3000},
-	{"10000", "http", 10000},
-	{"3000-tls", "https", 3000},
-	{"10000-tls", "https", 10000},
+	{"3000", "http", 3000, 40_000},
+	{"10000", "http", 10000, 40_000},
+	{"3000-tls", "https", 3000, 55_000},
+	{"10000-tls", "https", 10000, 55_000},
 }
 
 var columns = []struct {
@@ -56,7 +59,7 @@ func main() {
 			for at, column := range columns {
 				cells[at] = append(cells[at], column.value(r))
 			}
-			if s.Name == "oxetcd" && r.losses > 0 {
+			if s.Name == "oxetcd" && (r.losses > 0 || r.bytesPerClient > v.bytesMax) {
 				problems = append(problems, fmt.Sprintf("%s: %+v", v.name, r))
 			}
 		}

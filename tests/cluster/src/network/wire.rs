@@ -44,6 +44,8 @@ pub struct Wire {
 
 struct Shared {
     rules: RwLock<Rules>,
+    /// The delay of every packet between two members, in milliseconds. It is no fault.
+    distance_ms: AtomicU64,
     /// The TUN device of each slot.
     devices: Vec<Option<File>>,
     late: Mutex<BinaryHeap<Reverse<Late>>>,
@@ -78,6 +80,7 @@ impl Wire {
         }
         let shared = Arc::new(Shared {
             rules: RwLock::new(Rules::default()),
+            distance_ms: AtomicU64::new(0),
             devices,
             late: Mutex::default(),
             late_arrived: Condvar::new(),
@@ -96,6 +99,11 @@ impl Wire {
         let thread = std::thread::Builder::new().name("wire-late".into());
         threads.push(thread.spawn(move || timer.deliver_late())?);
         Ok(Wire { shared, threads })
+    }
+
+    /// Puts the members this far from each other, in each direction. Clients stay next to them all.
+    pub fn set_distance_ms(&self, distance_ms: u64) {
+        self.shared.distance_ms.store(distance_ms, Ordering::Relaxed);
     }
 
     /// Sets the rule for packets from one slot to another.
@@ -174,8 +182,11 @@ impl Shared {
             let packet = &packet[..length];
             let Some(to) = destination(packet) else { continue };
             let rules = self.rules.read().unwrap_or_else(PoisonError::into_inner);
-            let rule = rules[from][to];
+            let mut rule = rules[from][to];
             drop(rules);
+            if from != CLIENT && to != CLIENT {
+                rule.delay += Duration::from_millis(self.distance_ms.load(Ordering::Relaxed));
+            }
             if rule.cut || (rule.loss > 0.0 && rng.random_bool(rule.loss.min(1.0))) {
                 self.dropped.fetch_add(1, Ordering::Relaxed);
                 continue;

@@ -26,6 +26,9 @@ use crate::{
 /// limit of its own.
 const STEP_LIMIT: Duration = Duration::from_secs(20 * 60);
 
+/// Half of the round trip between distant members.
+const DISTANCE_MS: u64 = 20;
+
 /// A cluster to test.
 #[derive(Clone, Debug)]
 pub struct Scenario {
@@ -89,6 +92,9 @@ impl Scenario {
             self.configure(cluster, &bucket);
         };
         let result = Cluster::with_prepared(options, prepare, async |cluster| {
+            if self.config.distant {
+                cluster.network.wire()?.set_distance_ms(DISTANCE_MS);
+            }
             if self.config.auth {
                 enable_auth(cluster).await?;
             }

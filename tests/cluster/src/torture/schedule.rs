@@ -59,6 +59,8 @@ pub struct Config {
     pub origin: Origin,
     /// Whether the network can fail.
     pub wired: bool,
+    /// Whether the members are far apart, which needs such a network.
+    pub distant: bool,
     /// Whether the disks can lose power and fail.
     pub volatile: bool,
     /// Whether the Raft log is so short that a member which was down needs a snapshot.
@@ -170,6 +172,7 @@ pub fn draw(seed: u64, has: Facilities) -> (Config, Vec<Step>) {
         self_heal: rng.random(),
         origin: if rng.random_bool(0.25) && has.etcd { Origin::Mixed } else { Origin::Oxetcd },
         wired: rng.random_bool(0.7) && has.namespaces,
+        distant: false,
         volatile: rng.random_bool(0.5) && has.fuse,
         short_log: rng.random_bool(0.6),
         keep: *[0, 100, 500].choose(rng).expect("there are choices"),
@@ -178,6 +181,7 @@ pub fn draw(seed: u64, has: Facilities) -> (Config, Vec<Step>) {
     };
     // Slow readers are to meet compactions. A random choice here would change every schedule.
     let config = Config { paging: config.keep > 0 && seed.is_multiple_of(2), ..config };
+    let config = Config { distant: config.wired && seed % 4 == 1, ..config };
     (config, (0..STEPS).map(|_| step(&config, has, rng)).collect())
 }
 
