@@ -12,8 +12,8 @@
 //! trusts a round, a lease can expire early by the difference, which is less than [`TRUST_MAX_MS`].
 //!
 //! For [`EXTENDING_MS`] after a renewal, the leader begins the next round when half of its trust
-//! has passed, so that the next renewal does not wait for a round trip. These rounds are rarer than
-//! heartbeats.
+//! has passed, so that the next renewal does not wait for a round trip. With the default timeouts,
+//! these are four rounds a second.
 //!
 //! A cluster of one member follows the same steps. Its rounds complete at once when that is safe
 //! (`raft_node::Node::serves_reads_alone`).

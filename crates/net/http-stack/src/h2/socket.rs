@@ -165,7 +165,7 @@ impl<S: AsyncWrite + Unpin> Outgoing<S> {
         let mut empty = std::mem::take(&mut self.buffer);
         if empty.try_reclaim(LARGE_BYTES) {
             SPARE.set(Some(empty));
-        } else if !empty.try_reclaim(SMALL_BYTES + 1) {
+        } else if !empty.try_reclaim(SMALL_BYTES + 1) && empty.try_reclaim(SMALL_BYTES) {
             SMALL_SPARE.set(Some(empty));
         }
         // TLS has a buffer of its own.
@@ -176,7 +176,8 @@ impl<S: AsyncWrite + Unpin> Outgoing<S> {
     pub(super) fn poll_first_byte(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         if !self.has_sent_first_byte && !self.buffer.is_empty() {
             let sent = ready!(Pin::new(&mut self.stream).poll_write(cx, &self.buffer[..1]))?;
-            self.buffer.advance(sent);
+            // The rest may wait for long, so it must not keep a whole buffer.
+            self.buffer = BytesMut::from(&self.buffer[sent..]);
             self.has_sent_first_byte = true;
         }
         Pin::new(&mut self.stream).poll_flush(cx)

@@ -7,7 +7,7 @@
 use std::{collections::VecDeque, time::Duration};
 
 use api::ids::{LeaseId, MemberId};
-use executor::JobBatch;
+use executor::{JobBatch, guard_task};
 use futures_util::{
     FutureExt as _, StreamExt as _,
     future::OptionFuture,
@@ -36,7 +36,7 @@ pub(super) async fn renew(handle: &Handle, ids: &[LeaseId]) -> Option<Vec<Renewe
     let ids = ids[..ids.len().min(RENEWALS_MAX)].to_vec();
     let (result, joined) = handle.forwards.add(ids);
     match joined {
-        Joined::StartDriver => drop(handle.tasks().spawn(run(handle.clone()))),
+        Joined::StartDriver => drop(handle.tasks().spawn(guard_task(run(handle.clone())))),
         Joined::WakeDriver => handle.forwards.joined.notify_one(),
         Joined::Wait => {}
     }

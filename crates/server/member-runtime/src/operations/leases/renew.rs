@@ -84,7 +84,7 @@ fn complete(handle: &Handle, renewed: &[Renewed], now_ms: u64) {
     let alive = renewed.iter().filter(|renewed| matches!(renewed, Renewed::Alive(_))).count();
     handle.observers().metrics.leases.renewed.inc_by(alive as u64);
     if handle.renewals.keep_trust(now_ms) {
-        handle.tasks().spawn(extend_trust(handle.clone()));
+        handle.tasks().spawn(executor::guard_task(extend_trust(handle.clone())));
     }
 }
 
