@@ -181,7 +181,7 @@ pub fn draw(seed: u64, has: Facilities) -> (Config, Vec<Step>) {
     };
     // Slow readers are to meet compactions. A random choice here would change every schedule.
     let config = Config { paging: config.keep > 0 && seed.is_multiple_of(2), ..config };
-    let config = Config { distant: config.wired && seed % 4 == 1, ..config };
+    let config = Config { distant: config.wired && matches!(seed % 8, 1 | 2), ..config };
     (config, (0..STEPS).map(|_| step(&config, has, rng)).collect())
 }
 
