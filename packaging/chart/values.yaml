@@ -26,6 +26,7 @@ backup:
 restoreFrom: ""
 
 # A Secret with the password of the user root. If authentication is off, the members turn it on.
+# They ignore blanks around the password, which an application that reads the Secret may not.
 rootPassword:
   secret: ""
   # The default is "password", or "etcd-root-password" in Bitnami's layout.

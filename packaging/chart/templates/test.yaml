@@ -12,10 +12,10 @@ spec:
     {{- include "oxetcd.toolContainer" . | nindent 4 }}
     command:
     {{- if (.Values.rootPassword).secret }}
-    # Like the server, this drops a newline at the end of the password.
+    # The second attempt ignores blanks and a byte order mark, as the server does for a new root.
     - sh
     - -c
-    - ETCDCTL_PASSWORD="$(echo "$ETCDCTL_PASSWORD")" "$@"
+    - ETCDCTL_PASSWORD="$(echo "$ROOT_PASSWORD")" "$@" || echo $ROOT_PASSWORD | "$@"
     - sh
     {{- end }}
     - etcdctl
@@ -35,7 +35,7 @@ spec:
     {{- end }}
     {{- with (.Values.rootPassword).secret }}
     - {name: ETCDCTL_USER, value: root}
-    - name: ETCDCTL_PASSWORD
+    - name: ROOT_PASSWORD
       valueFrom: {secretKeyRef: {name: {{ quote . }}, key: {{ quote $f.passwordKey }}}}
     {{- end }}
   {{- with $f.client.secret }}
