@@ -123,7 +123,10 @@ groups:
           summary: "A slow reader or watcher has delayed a compaction on {{ $labels.instance }} for more than 10 minutes."
 
       - alert: EtcdRequestsRefused
-        expr: oxetcd_client_recent_refusals{job=~".*etcd.*", limit!="stricter-token"} > 0
+        # A client of the old etcd may log in after its first refusal, or after its token has expired.
+        expr: >-
+          oxetcd_client_recent_refusals{job=~".*etcd.*", limit!~"stricter-.*"} > 0
+          or oxetcd_client_recent_refusals{job=~".*etcd.*", limit!="stricter-token"} >= 3
         for: 1m
         labels:
           severity: warning

@@ -122,7 +122,9 @@ tests:
       - {series: 'oxetcd_audit_dropped_records_total{job="etcd", instance="a"}', values: 0+5x40}
       - {series: 'oxetcd_audit_failing{job="etcd", instance="b"}', values: 0+0x40}
       - {series: 'oxetcd_client_recent_refusals{job="etcd", instance="a", client="cert:apiserver", limit="memory"}', values: 1+0x40}
-      - {series: 'oxetcd_client_recent_refusals{job="etcd", instance="a", client="addr:10.0.0.1", limit="stricter-token"}', values: 1+0x40}
+      - {series: 'oxetcd_client_recent_refusals{job="etcd", instance="a", client="addr:10.0.0.1", limit="stricter-token"}', values: 9+0x40}
+      - {series: 'oxetcd_client_recent_refusals{job="etcd", instance="a", client="addr:10.0.0.1", limit="stricter-login"}', values: 1+0x40}
+      - {series: 'oxetcd_client_recent_refusals{job="etcd", instance="a", client="addr:10.0.0.2", limit="stricter-login"}', values: 3+0x40}
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 40m
@@ -130,7 +132,7 @@ tests:
           - {labels: '{alertname="EtcdPrefixQuotaNearlyFull"}', value: 1}
           - {labels: '{alertname="EtcdCompactionWaiting"}', value: 1}
           - {labels: '{alertname="EtcdAuditLogFailing"}', value: 1}
-          - {labels: '{alertname="EtcdRequestsRefused"}', value: 1}
+          - {labels: '{alertname="EtcdRequestsRefused"}', value: 2}
 
   - name: the backup fails, and only the leader's lag counts
     interval: 1m

@@ -20,7 +20,7 @@ use crate::common::{Failure, Limit, Refusal};
 /// How long the refusals of a client and limit are remembered after the last one.
 const KEPT: Duration = Duration::from_secs(300);
 /// The number of combinations of client and limit that are kept. The least recent one is removed
-/// first.
+/// first, but expired tokens go before all others, because every correct client has them.
 const ROWS_MAX: usize = 64;
 /// Each combination is logged at most once in this period, and all together at most [`LINES_MAX`] times.
 const LOG_PERIOD: Duration = Duration::from_secs(10);
@@ -80,12 +80,18 @@ impl Recent {
 
     /// Removes the rows that are too old or too many.
     pub(super) fn expire(&mut self, now: Instant) {
-        while let Some(row) = self.rows.back()
-            && (self.rows.len() > ROWS_MAX || now.duration_since(row.last) >= KEPT)
-        {
-            let _absent = self.series.remove_label_values(&[&row.client, row.limit.describe().0]);
-            self.rows.pop_back();
+        while self.rows.back().is_some_and(|row| now.duration_since(row.last) >= KEPT) {
+            self.remove(self.rows.len() - 1);
         }
+        while self.rows.len() > ROWS_MAX {
+            let harmless = self.rows.iter().rposition(|row| row.limit == Limit::StricterToken);
+            self.remove(harmless.unwrap_or(self.rows.len() - 1));
+        }
+    }
+
+    fn remove(&mut self, at: usize) {
+        let row = self.rows.remove(at).expect("the row exists");
+        let _absent = self.series.remove_label_values(&[&row.client, row.limit.describe().0]);
     }
 }
 
@@ -176,6 +182,19 @@ mod tests {
         let counts: Vec<_> = recent.iter().map(|row| (&*row.limit, row.count)).collect();
         assert_eq!(counts, [("quota", 3), ("txn-ops", 1), ("too-large", 1), ("memory", 1)]);
         assert!(recent.iter().all(|row| row.client == "cert:a"));
+    }
+
+    #[test]
+    fn expired_tokens_of_many_clients_displace_no_other_refusal() {
+        let clients = Clients::default();
+        let now = Instant::now();
+        let mut recent = clients.refusals.lock();
+        recent.add(now, "patroni", Limit::StricterLogin, "");
+        for number in 0..2 * ROWS_MAX {
+            recent.add(now, &number.to_string(), Limit::StricterToken, "");
+        }
+        assert_eq!(recent.rows.len(), ROWS_MAX);
+        assert_eq!(recent.rows.back().unwrap().client, "patroni");
     }
 
     #[test]
