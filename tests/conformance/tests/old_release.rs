@@ -71,6 +71,17 @@ async fn gateway_errors_have_the_fields_of_3_5_until_the_migration_is_finalized(
 }
 
 #[tokio::test]
+async fn raising_the_version_to_3_6_is_announced_too() -> Result<()> {
+    let member = member_at("3.5").await?;
+    for action in ["validate", "enable"] {
+        let said = printed(&etcdctl(&member, &["downgrade", action, "3.6"], b"")?);
+        assert!(said.contains("from 3.5 to 3.6") && said.contains("Patroni"), "{said}");
+        assert!(!said.contains("keys-only"), "{said}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
 async fn only_a_cluster_at_3_5_has_its_lenient_json_and_its_metric() -> Result<()> {
     for (release, is_old) in [("3.5", true), ("3.6", false)] {
         let member = member_at(release).await?;

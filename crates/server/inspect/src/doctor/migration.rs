@@ -9,7 +9,7 @@ use super::{
         Level::{Note, Warning},
         seconds,
     },
-    old_clients::changes_by_finalizing,
+    old_clients::changes_for_clients,
     visits::{Visit, Visits},
 };
 
@@ -93,7 +93,7 @@ pub(super) fn findings(visits: &Visits) -> Vec<Finding> {
         }
         problem += &format!("; {}", age(most(|it| it.age_ms)));
         let mut remedy = format!("when you no longer need the swap, run {finalize}");
-        if !changes_by_finalizing(release).is_empty() {
+        if !changes_for_clients(release, "3.7").is_empty() {
             remedy += ", but first check what that changes for clients (see docs/start/migrate.md)";
         }
         let remedy = repair_first.unwrap_or(&remedy);

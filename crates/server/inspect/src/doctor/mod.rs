@@ -28,7 +28,7 @@ use go_flags::exit::Failure;
 use query::Querier;
 
 pub use finding::{Finding, Level};
-pub use old_clients::changes_by_finalizing;
+pub use old_clients::changes_for_clients;
 pub use query::{Access, unix_ms};
 pub use remedy::Commands;
 pub use visits::{Comparison, FailedVisit, Skipped, Visit, Visits, cause};

@@ -62,8 +62,8 @@ fn refused(visits: &Visits, visit: &Visit, rows: &[&Refusals]) -> Finding {
     level.of("old-client-refused", problem, &escape(rows[0].remedy.as_bytes())).about(visit.id)
 }
 
-/// Returns what changes for clients when a migration from `release`, such as "3.5", is finalized.
-pub fn changes_by_finalizing(release: &str) -> &'static [&'static str] {
+/// Returns what changes for clients when the cluster version rises, such as from "3.5" to "3.7".
+pub fn changes_for_clients(from: &str, to: &str) -> &'static [&'static str] {
     const CHANGES: [&str; 4] = [
         "errors of the JSON gateway lose the fields \"error\", \"grpc_code\", \"http_code\" and \
          \"http_status\" of etcd 3.5, which Patroni needs before 4.1.1, 4.0.8 and 3.3.9",
@@ -72,9 +72,10 @@ pub fn changes_by_finalizing(release: &str) -> &'static [&'static str] {
         "the metric etcd_debugging_mvcc_range_total disappears",
         "keys-only reads omit the lease of each key",
     ];
-    match release {
-        "3.5" => &CHANGES,
-        "3.6" => &CHANGES[3..],
+    match (from, to) {
+        ("3.5", "3.6") => &CHANGES[..3],
+        ("3.5", "3.7") => &CHANGES,
+        ("3.6", "3.7") => &CHANGES[3..],
         _ => &[],
     }
 }

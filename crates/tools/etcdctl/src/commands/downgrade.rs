@@ -9,6 +9,7 @@ use go_flags::{
     exit::{Failure, Outcome},
 };
 
+use super::finalize_migration::announce_changes;
 use crate::{printer::Output, session::Session};
 
 pub(crate) static COMMAND: Command = Command::parent(
@@ -34,10 +35,17 @@ pub(crate) static COMMAND: Command = Command::parent(
 fn act(invocation: &Invocation, action: DowngradeAction) -> Outcome {
     let version = if action == Cancel { String::new() } else { version(invocation)? };
     let session = Session::open(invocation)?;
-    let request = DowngradeRequest { action: action.into(), version };
+    let request = DowngradeRequest { action: action.into(), version: version.clone() };
     let response = session.run(session.timed_client()?.downgrade(request))?;
+    // During a migration, the target can be above the cluster version.
+    announce_changes(&release_of(&response.version), &release_of(&version));
     let action = action.as_str_name().to_lowercase();
     session.print(&Output::Downgrade { action: &action, response: &response })
+}
+
+/// Returns "3.6" for "3.6" and for "3.6.0".
+fn release_of(version: &str) -> String {
+    version.split('.').take(2).collect::<Vec<_>>().join(".")
 }
 
 fn version(invocation: &Invocation) -> Result<String, Failure> {

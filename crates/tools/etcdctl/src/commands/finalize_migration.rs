@@ -6,7 +6,7 @@ use go_flags::{
     Command, Group, Invocation,
     exit::{Failure, Outcome},
 };
-use inspect::doctor::changes_by_finalizing;
+use inspect::doctor::changes_for_clients;
 
 use super::{
     arguments::none,
@@ -53,7 +53,7 @@ fn run(invocation: &Invocation) -> Outcome {
     if reversible.is_empty() {
         return print_line("Nothing to do: no member has a reversible migration.");
     }
-    announce_changes(&release);
+    announce_changes(&release, "3.7");
     let timeout =
         if session.flags.changed("command-timeout") { session.timeout() } else { TIMEOUT };
     for (name, who, client) in reversible {
@@ -69,13 +69,13 @@ fn run(invocation: &Invocation) -> Outcome {
     Ok(())
 }
 
-/// Says on standard error what the clients of `release` are about to notice.
-fn announce_changes(release: &str) {
-    let changes = changes_by_finalizing(release);
+/// Says on standard error what clients notice when the cluster version changes between these releases.
+pub(super) fn announce_changes(from: &str, to: &str) {
+    let changes = changes_for_clients(from, to);
     if changes.is_empty() {
         return;
     }
-    eprintln!("When the cluster version rises from {release} to 3.7, this changes for clients:");
+    eprintln!("When the cluster version rises from {from} to {to}, this changes for clients:");
     for change in changes {
         eprintln!("  - {change}");
     }
