@@ -254,7 +254,13 @@ async fn the_root_password_applies_only_while_authentication_is_disabled() -> Re
 #[tokio::test]
 async fn authentication_is_not_enabled_for_a_root_that_could_not_log_in() -> Result<()> {
     let mut it = Installation::new(1)?;
+    let key =
+        include_str!("../../../crates/server/member-runtime/src/auth/jwt/testdata/p256_pub.pem");
+    let key_file = it.shell.file("jwt.pub");
+    fs::write(&key_file, key)?;
+    let verify_only = format!("--auth-token=jwt,sign-method=ES256,pub-key={}", key_file.display());
     for (contents, flag, reason) in [
+        ("one\n", verify_only.as_str(), "has no priv-key"),
         ("\n", "", "1 to 72 bytes"),
         ("one\n# for production\n", "", "several lines"),
         ("one\n", "--auth-token=", "--auth-token is empty"),
@@ -270,16 +276,20 @@ async fn authentication_is_not_enabled_for_a_root_that_could_not_log_in() -> Res
 }
 
 #[tokio::test]
-async fn a_root_without_a_password_gets_one_and_keeps_its_roles() -> Result<()> {
-    let mut it = Installation::new(3)?;
+async fn a_root_without_a_password_gets_one_unless_it_could_lose_a_role() -> Result<()> {
+    let mut it = Installation::new(1)?;
     it.restart("")?;
     for words in ["user add root --no-password", "role add shop", "user grant-role root shop"] {
         it.ctl(words).await?;
     }
     fs::write(it.shell.file("password"), "one\n")?;
     it.restart(PASSWORD)?;
+    it.exits_because("was added with --no-password").await?;
+    it.restart("")?;
+    it.ctl("user revoke-role root shop").await?;
+    it.restart(PASSWORD)?;
     assert!(it.ctl("--user=root:one auth status").await?.contains("true"));
-    assert!(it.ctl("--user=root:one user get root").await?.ends_with("Roles: root shop"));
+    assert!(it.ctl("--user=root:one user get root").await?.ends_with("Roles: root"));
     Ok(())
 }
 

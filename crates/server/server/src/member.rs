@@ -146,9 +146,10 @@ impl Member {
         );
         let proposer = handle.proposer.clone();
         let root = settings.root_password.clone();
+        let issues_tokens = handle.auth.issues_tokens();
         let prepare = async move {
             match root {
-                Some(root) => publish.await && root.enable_auth(&proposer).await,
+                Some(root) => publish.await && root.enable_auth(&proposer, issues_tokens).await,
                 None => publish.await,
             }
         };

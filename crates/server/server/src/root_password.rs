@@ -23,8 +23,8 @@ const FILE_BYTES_MAX: usize = 1024;
 pub(crate) struct RootPassword {
     contents: Vec<u8>,
     cost: u32,
-    /// Whether the member has tokens or client certificates, one of which a login needs.
-    has_logins: bool,
+    /// Whether clients can log in with a certificate, which needs no token.
+    has_certificates: bool,
 }
 
 impl RootPassword {
@@ -47,20 +47,20 @@ impl RootPassword {
         Ok(Some(RootPassword {
             contents,
             cost: cost.unwrap_or(password::DEFAULT_COST),
-            has_logins: !config.auth_token().is_empty() || config.client_tls().client_cert_auth,
+            has_certificates: config.client_tls().client_cert_auth,
         }))
     }
 
     /// Returns true once authentication is enabled, or false if the member stops first. The member
     /// must have caught up with the cluster. It exits if root could not log in afterwards.
-    pub(crate) async fn enable_auth(self, proposer: &Proposer) -> bool {
+    pub(crate) async fn enable_auth(self, proposer: &Proposer, issues_tokens: bool) -> bool {
         let status = &proposer.status;
         let is_enabled = || status.shared.auth().is_enabled();
         while !is_enabled() {
             if status.progress.stopping() {
                 return false;
             }
-            let text = self.usable_password();
+            let text = self.usable_password(root(proposer), issues_tokens);
             let text = text.unwrap_or_else(|why| fatal("refused to enable authentication", &why));
             match self.propose(text, proposer).await {
                 Ok(()) => tracing::info!("enabled authentication"),
@@ -81,10 +81,20 @@ impl RootPassword {
         true
     }
 
-    fn usable_password(&self) -> Result<String, String> {
-        if !self.has_logins {
-            let why = "root could not log in, because --auth-token is empty: set it to \"simple\"";
+    fn usable_password(&self, root: Option<User>, issues_tokens: bool) -> Result<String, String> {
+        if !issues_tokens && !self.has_certificates {
+            let why = "root could not log in, because --auth-token is empty or has no priv-key: \
+                       set it to \"simple\", or add the key";
             return Err(why.to_owned());
+        }
+        // Such a user must be added again, and a crash in between would lose its roles.
+        if let Some(root) = root.filter(User::has_no_password)
+            && let Some(role) = root.roles().iter().find(|role| *role != ROOT_ROLE)
+        {
+            return Err(format!(
+                "root was added with --no-password and has the role {role:?}: start without \
+                 --root-password-file, and revoke that role or delete the user"
+            ));
         }
         parse(&self.contents).map_err(|why| format!("invalid --root-password-file: {why}"))
     }
@@ -127,24 +137,20 @@ impl RootPassword {
         let pb::AuthUserChangePasswordRequest { name, password, hashed_password } = change.clone();
         let user = pb::AuthUserAddRequest { name, password, hashed_password, options: None };
         let role = pb::AuthRoleAddRequest { name: ROOT_ROLE.into() };
+        let grant = pb::AuthUserGrantRoleRequest { user: ROOT_USER.into(), role: ROOT_ROLE.into() };
         let empty = InternalRaftRequest::default;
         let mut requests = Vec::new();
-        let mut roles = vec![ROOT_ROLE.to_owned()];
         // A user that was added with `--no-password` ignores a new password, so it is added again.
-        if let Some(root) = root(proposer).filter(User::has_no_password) {
+        if root(proposer).is_some_and(|root| root.has_no_password()) {
             let delete = pb::AuthUserDeleteRequest { name: ROOT_USER.into() };
             requests.push(InternalRaftRequest { auth_user_delete: Some(delete), ..empty() });
-            roles.extend_from_slice(root.roles());
         }
         requests.extend([
             InternalRaftRequest { auth_user_add: Some(user), ..empty() },
             InternalRaftRequest { auth_user_change_password: Some(change), ..empty() },
             InternalRaftRequest { auth_role_add: Some(role), ..empty() },
+            InternalRaftRequest { auth_user_grant_role: Some(grant), ..empty() },
         ]);
-        for role in roles {
-            let grant = pb::AuthUserGrantRoleRequest { user: ROOT_USER.into(), role };
-            requests.push(InternalRaftRequest { auth_user_grant_role: Some(grant), ..empty() });
-        }
         for request in requests {
             send(proposer, request).await?;
         }

@@ -293,6 +293,15 @@ impl Authenticator {
         Err(Error::AuthFailed.into())
     }
 
+    /// Returns whether a login with a password can get a token from this member.
+    pub fn issues_tokens(&self) -> bool {
+        match &self.provider {
+            Provider::Simple => true,
+            Provider::Jwt(jwt) => !jwt.is_verify_only(),
+            Provider::None => false,
+        }
+    }
+
     /// Proposes a login's token. Returns the response, and the auth revision at which it was applied.
     async fn propose_login(&self, name: &str) -> Result<(AuthenticateResponse, u64), Failure> {
         let simple_token = match &self.provider {
