@@ -3,7 +3,7 @@
 use ::repair::{
     founding::Hold,
     healing,
-    member_report::{MemberReport, Peer},
+    member_report::{MemberReport, Peer, State},
     plan::{self, Order, PlanOptions},
     resize::{self, Step},
 };
@@ -139,7 +139,8 @@ impl Installation {
         }
         let reports = (0..PODS).filter_map(|to| self.ask(beside, to));
         let mut reports: Vec<MemberReport> = reports.filter(|it| !it.members.is_empty()).collect();
-        let best = reports.iter().max_by_key(|it| it.service);
+        // As the command does, it prefers a member that runs Raft to one that only has data.
+        let best = reports.iter().max_by_key(|it| (it.service, it.state != State::Stopped));
         let cluster = best.map_or(0, |best| best.cluster);
         reports.retain(|it| it.cluster == cluster);
         let dry_run = !resize::surplus(&self.list(size).parsed(), &reports).is_empty();

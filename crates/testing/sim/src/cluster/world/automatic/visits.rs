@@ -4,6 +4,7 @@
 use ::repair::{
     advice::{Advice, Remedy},
     founding::Service,
+    member_report::{Activity, MemberReport},
     plan::{self, PlanOptions},
 };
 use rand::Rng;
@@ -130,12 +131,12 @@ impl Installation {
     fn follow_drastic(&mut self, advice: &Advice, pod: usize) {
         match &advice.remedy {
             // The volumes of unlisted pods count as lost.
-            Remedy::StartUnlisted => self.recover(pod),
+            Remedy::StartUnlisted => self.recover_as_advised(pod),
             Remedy::Recover => {
                 let events = self.journal.len();
                 for survivor in 0..self.size {
                     if self.journal.len() == events {
-                        self.recover(survivor);
+                        self.recover_as_advised(survivor);
                     }
                 }
             }
@@ -151,6 +152,26 @@ impl Installation {
             }
             _ => {}
         }
+    }
+
+    /// Runs `etcdutl recover`, which orders nothing if it proposes a fenced member. It then refers
+    /// the operator to that member, where it prints the same `--overrule` command as the member.
+    fn recover_as_advised(&mut self, pod: usize) {
+        if !self.proposes_fenced(pod) {
+            self.recover(pod);
+        }
+    }
+
+    /// Returns whether a fenced member that this pod knows has newer data than all running ones.
+    fn proposes_fenced(&self, pod: usize) -> bool {
+        let cluster = self.pods[pod].ids().0;
+        let ours = || self.pods.iter().filter(|it| it.ids().0 == cluster && !it.is_fork());
+        let running: Vec<_> = ours().filter(|it| it.live().is_some()).map(Pod::report).collect();
+        let known = plan::members(&running);
+        let newest = running.iter().filter_map(|it| it.last).max();
+        let is_known = |it: &MemberReport| known.iter().any(|peer| peer.id == it.member);
+        let mut found = ours().map(Pod::report).filter(is_known);
+        found.any(|it| it.activity == Activity::Fenced && it.last > newest)
     }
 
     fn restart_as_advised(&mut self, pod: usize) {
