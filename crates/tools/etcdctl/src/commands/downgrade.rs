@@ -35,10 +35,18 @@ pub(crate) static COMMAND: Command = Command::parent(
 fn act(invocation: &Invocation, action: DowngradeAction) -> Outcome {
     let version = if action == Cancel { String::new() } else { version(invocation)? };
     let session = Session::open(invocation)?;
-    let request = DowngradeRequest { action: action.into(), version: version.clone() };
-    let response = session.run(session.timed_client()?.downgrade(request))?;
-    // During a migration, the target can be above the cluster version.
-    announce_changes(&release_of(&response.version), &release_of(&version));
+    let client = session.timed_client()?;
+    let request = |action: DowngradeAction| DowngradeRequest {
+        action: action.into(),
+        version: version.clone(),
+    };
+    // During a migration, 3.6 can be above the cluster version, which only a validation returns.
+    if release_of(&version) == "3.6"
+        && let Ok(current) = session.run(client.downgrade(request(Validate)))
+    {
+        announce_changes(&release_of(&current.version), "3.6");
+    }
+    let response = session.run(client.downgrade(request(action)))?;
     let action = action.as_str_name().to_lowercase();
     session.print(&Output::Downgrade { action: &action, response: &response })
 }
