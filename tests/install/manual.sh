@@ -44,12 +44,81 @@ download() {
   sed -n "s/linux-$ARCH/linux-amd64/p" "$DIST/SHA256SUMS" >SHA256SUMS
 }
 
+# block PAGE TEXT: prints the path of the page's one block that contains the text.
+block() {
+  local found
+  found=$(grep -lF -- "$2" "$WORK/blocks/$1"/*)
+  [[ -f $found ]] || fail "$1 must have exactly one block with '$2'"
+  echo "$found"
+}
+# greets SERVER CLIENT: runs the README's blocks with these texts as if in two terminals, compares
+# the output with the README's, and presses Ctrl-C.
+greets() {
+  local server client terminal
+  server=$(block README "$1")
+  client=$(block README "$2")
+  printf '%s\n' "$server" "$client" >>"$WORK/run"
+  say "README: $1"
+  set -m
+  bash "$server" &>"$WORK/readme.log" &
+  terminal=$!
+  set +m
+  eventually etcdctl endpoint health
+  same "$(bash "$client")" "$(awk '/^```/ { inside = /text/; next } inside' "$SOURCE/README.md")"
+  value_is greeting hello
+  run test -d default.etcd/member/snap/oxetcd
+  kill -INT -- "-$terminal"
+  wait "$terminal" || true
+  ends 1 . etcdctl --command-timeout 1s endpoint health
+}
+# refuses PATTERN BLOCK..: pasted into a shell, the blocks fail and print a line that matches. They
+# start and stop no member, although an etcd is installed.
+refuses() {
+  local output
+  say "refused: ${*:2}"
+  rm -f "$WORK/called"
+  # Waiting lets a program in the background note its call.
+  { echo 'trap wait EXIT' && cat "${@:2}"; } >"$WORK/pasted.sh"
+  if output=$(PATH=$WORK/installed:$PATH bash "$WORK/pasted.sh" 2>&1); then
+    fail "the blocks succeeded: $output"
+  fi
+  [ ! -e "$WORK/called" ] || fail "the blocks ran $(cat "$WORK/called")"
+  [[ $output =~ $1 ]] || fail "expected /$1/, got: $output"
+}
+
+# These programs only note that they were called, apart from etcd's --version.
+mkdir installed
+for program in etcd etcdctl systemctl; do
+  cat >installed/$program <<END
+#!/bin/sh
+[ "\$*" != --version ] || exec "$REAL_ETCD" --version
+echo "$program \$*" >>"$WORK/called"
+END
+  chmod +x installed/$program
+done
+
+# The stand-in for Cargo puts the binary where a build would, and starts it.
+mkdir toolchain
+cat >toolchain/cargo <<END
+#!/bin/sh
+[ "\$*" = run ] && install -D "$WORK/bin/oxetcd" target/debug/oxetcd && exec target/debug/oxetcd
+END
+chmod +x toolchain/cargo
+
+new_directory clone
+git init -q
+cp "$SOURCE/.gitignore" .git/info/exclude
+PATH=$WORK/toolchain:$PATH greets 'cargo run' 'oxetcd ctl put'
+same "$(git status --porcelain)" ""
+
 new_directory readme
+release_blocks=("$WORK"/blocks/README/*-_From_a_release)
+refuses 'SHA256SUMS: No such file' "${release_blocks[@]}"
 download
-. "$(blocks README)"
-value_is greeting hello
-kill $!
-wait
+rm "etcd-v$VERSION-linux-amd64.tar.gz"
+refuses 'no file was verified' "${release_blocks[@]}"
+download
+greets sha256sum 'etcdctl put'
 
 new_directory install
 mkdir -p ~/.cargo/bin
@@ -59,6 +128,7 @@ prints '^hello$' cat output
 prints '^etcdutl version' ~/.cargo/bin/etcdutl version
 
 new_directory three-members
+refuses '^$' "$(block three-members 'declare -A PID')"
 . "$(blocks three-members)"
 same "$(etcdctl member list | grep -c started)" 3
 ends 1 . etcdctl --cert pki/m1-peer.crt --key pki/m1-peer.key --command-timeout 1s get greeting
@@ -105,6 +175,11 @@ cluster_version_is() { curl -fsS "http://$ETCDCTL_ENDPOINTS/version" | grep -F "
 is_reversible() { curl -fsS "http://$ETCDCTL_ENDPOINTS/metrics" | grep -Fx 'oxetcd_reversible{release="3.5"} 1'; }
 
 . "$(blocks migrate '-_(Before|1)_')"
+mv /opt/oxetcd /opt/oxetcd.away
+refuses '/opt/oxetcd/etcd: No such file' "$(block migrate 'systemctl stop')"
+mv /opt/oxetcd.away /opt/oxetcd
+refuses '/opt/etcd-old/etcd: No such file' "$WORK"/blocks/rollback/*-_Swap_*
+refuses '/opt/etcd-old/etcd: No such file' "$(block rollback 'etcdutl export')"
 for n in 1 2 3; do
   on_host $n
   . "$(blocks migrate '-_[23]_')"
