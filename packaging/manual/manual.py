@@ -1,0 +1,202 @@
+#!/usr/bin/env python3
+"""Lists the files of the manual, or builds its site with the mdbook in PATH.
+
+The manual consists of docs, examples, the README, and every file that their links lead to. The site
+has the repository's layout, and takes its table of contents from docs/README.md. If
+OXETCD_MANUAL_URL is set, the site is built for that address.
+"""
+
+import argparse
+import os
+import posixpath
+import re
+import shutil
+import subprocess
+import sys
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+from urllib.parse import urlsplit
+
+HERE = Path(__file__).resolve().parent
+ROOT = HERE.parent.parent
+CONTENTS = "docs/README.md"
+IMAGES = (".png", ".svg")
+
+# Code is matched too, so that nothing in it is taken for a link.
+LINK = re.compile(
+    r"(?P<code>`+).+?(?P=code)|\]\((?P<target>[^\s):#]+)(?P<anchor>#[^\s)]*)?\)", re.DOTALL
+)
+# A reference from a configuration file to a page. xtask/src/dist/manual.rs has the same rule.
+INSTALLED_PAGE = re.compile(r"(?:file:)?/usr/share/doc/oxetcd/(docs/[\w/-]+)\.md")
+
+
+def read(file: str) -> str:
+    return (ROOT / file).read_text(encoding="utf-8")
+
+
+def resolve(page: str, target: str) -> str:
+    return posixpath.normpath(posixpath.join(posixpath.dirname(page), target))
+
+
+def links(page: str, text: str) -> Iterator[str]:
+    """Yields the paths that the relative links of a text lead to."""
+    for match in LINK.finditer(text):
+        if match["target"]:
+            yield resolve(page, match["target"])
+
+
+def below(path: str, files: list[str]) -> list[str]:
+    return [file for file in files if file == path or file.startswith(f"{path}/")]
+
+
+def manual_files() -> list[str]:
+    git = ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"]
+    listed = subprocess.check_output(git, cwd=ROOT, text=True).split("\0")
+    # The site is published without hidden files.
+    repository = [file for file in listed if (ROOT / file).is_file() and "/." not in f"/{file}"]
+    pending = ["README.md", *below("docs", repository), *below("examples", repository)]
+    found: set[str] = set()
+    while pending:
+        file = pending.pop()
+        if file in found:
+            continue
+        found.add(file)
+        if file.endswith(".md"):
+            for path in links(file, read(file)):
+                targets = below(path, repository)
+                if not targets:
+                    sys.exit(f"{file} links to {path}, which is hidden or not in the repository")
+                pending += targets
+    return sorted(found)
+
+
+def chapter(path: str) -> str:
+    """Returns the name of the Markdown file that stands for a file or directory on the site."""
+    if (ROOT / path).is_dir():
+        return f"{path}/index.md"
+    if posixpath.basename(path) == "README.md":
+        return path.removesuffix("README.md") + "index.md"
+    return path if path.endswith(".md") else f"{path}.md"
+
+
+def with_site_links(page: str) -> str:
+    def rewrite(match: re.Match[str]) -> str:
+        if not match["target"] or match["target"].endswith(IMAGES):
+            return match[0]
+        target = chapter(resolve(page, match["target"]))
+        relative = posixpath.relpath(target, posixpath.dirname(page) or ".")
+        return f"]({relative}{match['anchor'] or ''})"
+
+    return LINK.sub(rewrite, read(page))
+
+
+def source_page(file: str, text: str) -> str:
+    """Shows a file that is not Markdown. A browser would download most of them."""
+    name = posixpath.basename(file)
+    language = posixpath.splitext(name.removesuffix(".sample"))[1].lstrip(".") or "text"
+    fence = "`" * max([3, *(len(run) + 1 for run in re.findall("`+", text))])
+    download = f'<a href="{name}" download>Download</a>'
+    return f"# `{file}`\n\n{download}\n\n{fence}{language}\n{text.rstrip()}\n{fence}\n"
+
+
+def directory_page(directory: str, files: list[str]) -> str:
+    lines = [f"# `{directory}`", ""]
+    for file in below(directory, files):
+        target = file if file.endswith(IMAGES) else chapter(file)
+        name = posixpath.relpath(file, directory)
+        lines.append(f"- [`{name}`]({posixpath.relpath(target, directory)})")
+    return "\n".join(lines) + "\n"
+
+
+def summary(chapters: dict[str, str]) -> str:
+    """Returns mdBook's table of contents. What docs/README.md does not name comes last."""
+    unlisted = dict(chapters)
+
+    def entry(name: str) -> str:
+        title = re.search(r"^# (.+)", unlisted.pop(name), re.MULTILINE)
+        if not title:
+            sys.exit(f"{name} has no title")
+        return f"[{title[1]}]({name})"
+
+    lines = [entry("index.md"), entry(chapter(CONTENTS))]
+    for section in read(CONTENTS).split("\n## ")[1:]:
+        lines.append(f"\n# {section.splitlines()[0]}\n")
+        for name in map(chapter, links(CONTENTS, section)):
+            if name in unlisted:
+                lines.append(f"- {entry(name)}")
+    missing = below("docs", list(unlisted))
+    if missing:
+        sys.exit(f"add these pages to a section of {CONTENTS}: {', '.join(missing)}")
+    lines.append("\n# Other files\n")
+    lines += [f"- {entry(name)}" for name in sorted(unlisted)]
+    return "\n".join(lines) + "\n"
+
+
+def write(path: Path, content: bytes) -> None:
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_bytes(content)
+
+
+def write_sources(source: Path, url: str) -> list[str]:
+    """Writes what mdBook reads, and returns the chapters that only show a file."""
+    files = manual_files()
+    chapters: dict[str, str] = {}
+    shown = []
+    for file in files:
+        if file.endswith(IMAGES):
+            write(source / file, (ROOT / file).read_bytes())
+        elif file.endswith(".md"):
+            chapters[chapter(file)] = with_site_links(file)
+            for path in links(file, read(file)):
+                if (ROOT / path).is_dir() and f"{path}/README.md" not in files:
+                    chapters[chapter(path)] = directory_page(path, files)
+        else:
+            text = read(file)
+            if url:
+                text = INSTALLED_PAGE.sub(lambda page: f"{url}/{page[1]}.html", text)
+            write(source / file, text.encode())
+            chapters[chapter(file)] = source_page(file, text)
+            shown.append(chapter(file))
+    for name, text in chapters.items():
+        write(source / name, text.encode())
+    write(source / "SUMMARY.md", summary(chapters).encode())
+    return shown
+
+
+def build_site(out: Path) -> None:
+    if not shutil.which("mdbook"):
+        sys.exit("mdbook is not in PATH: install mdBook 0.5, or add the directory of .ci/tools")
+    # mdBook empties the directory first.
+    if out.exists() and any(out.iterdir()) and not (out / "toc.html").exists():
+        sys.exit(f"{out} holds something other than an earlier site: name a new directory")
+    url = os.environ.get("OXETCD_MANUAL_URL", "").rstrip("/")
+    with tempfile.TemporaryDirectory() as scratch:
+        book = Path(scratch)
+        shown = write_sources(book / "src", url)
+        shutil.copytree(HERE / "theme", book / "theme")
+        unsearched = "".join(f'"{name}" = {{ enable = false }}\n' for name in shown)
+        write(book / "book.toml", (HERE / "book.toml").read_bytes() + unsearched.encode())
+        # The page for a wrong address finds its style sheets through this path.
+        settings = {"MDBOOK_OUTPUT__HTML__SITE_URL": f"{urlsplit(url).path}/", "MDBOOK_LOG": "warn"}
+        command = ["mdbook", "build", scratch, "--dest-dir", str(out.resolve())]
+        built = subprocess.run(command, env=os.environ | settings, capture_output=True, text=True)
+    # mdBook only warns when it takes a <PLACEHOLDER> for HTML.
+    if built.returncode or built.stderr:
+        sys.exit(f"mdbook reported:\n{built.stderr}")
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    commands = parser.add_subparsers(dest="command", required=True)
+    commands.add_parser("files", help="print the files that a release ships")
+    commands.add_parser("site", help="build the site").add_argument("directory", type=Path)
+    arguments = parser.parse_args()
+    if arguments.command == "files":
+        print("\n".join(manual_files()))
+    else:
+        build_site(arguments.directory)
+
+
+if __name__ == "__main__":
+    main()
