@@ -2,7 +2,9 @@
 # Builds the static binary of a release for amd64 or arm64, and prints its path.
 # OXETCD_PROFILES names the directory in which train.sh has recorded a profile of the same commit.
 # OXETCD_AUDITABLE=1 embeds the list of dependencies, and needs cargo-auditable.
-# With the same compilers and profile, two builds of a commit are equal, in any folder and at any time.
+# OXETCD_MANUAL_URL is the address of the manual's site, which the binary names in its advice.
+# With the same compilers, profile and address, two builds of a commit are equal, in any folder and
+# at any time.
 set -eu
 profile=${OXETCD_PROFILES:+$(realpath -e "$OXETCD_PROFILES")/${1:-}.profdata}
 cd "$(dirname "$0")/.."
@@ -26,6 +28,11 @@ export RUSTFLAGS="-C target-feature=+crt-static --remap-path-prefix=$sources=/ca
 export CFLAGS="-ffile-prefix-map=$sources=/cargo -ffile-prefix-map=$target=/target"
 export SOURCE_DATE_EPOCH=0
 export OXETCD_GIT_SHA="${OXETCD_GIT_SHA:-$(git describe --always --dirty --abbrev=7 --exclude '*')}"
+if [ -n "${OXETCD_MANUAL_URL:-}" ]; then
+  export OXETCD_MANUAL_URL="${OXETCD_MANUAL_URL%/}"
+else
+  unset OXETCD_MANUAL_URL
+fi
 # By default, getrandom looks for its function with dlsym, which fails here, and then needs /dev/random.
 RUSTFLAGS="$RUSTFLAGS --cfg getrandom_backend=\"linux_getrandom\""
 [ $cc = cc ] || RUSTFLAGS="$RUSTFLAGS -C linker=$cc"

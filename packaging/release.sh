@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Builds and checks every file of a release, and leaves them in target/dist. It publishes nothing.
 # Needs root on Debian for amd64, FUSE, namespaces, memory cgroups, rustup, micromamba and Python, and
-# installs the rest. RELEASE_TAG, if set, must name this version.
+# installs the rest. RELEASE_TAG, if set, must name this version. OXETCD_MANUAL_URL, if set, is the
+# address of the manual's site.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -98,11 +99,15 @@ rustup toolchain install "$rust" --no-self-update --profile minimal --component 
 [[ $(rustc --version) = "rustc $rust "* ]] || fail "the first rustc in PATH must be rustup's"
 . .ci/setup
 step install_tools
-# This refuses a bad repository name now instead of after the builds.
+# This refuses a bad repository name or address now instead of after the builds.
 step cargo xtask image --trial --binary /bin/true --repository "$repository" --out "$out" >/dev/null
 
 rm -rf target/dist "$out" "$work/unpacked"
 mkdir -p "$built"
+# The binaries contain the address, so those that were kept must have been built for this one.
+[ -e "$built/manual-url" ] || echo "${OXETCD_MANUAL_URL:-}" >"$built/manual-url"
+[ "$(cat "$built/manual-url")" = "${OXETCD_MANUAL_URL:-}" ] ||
+  fail "$built was built with another OXETCD_MANUAL_URL: remove it"
 step build_both
 step cargo xtask dist --binary "$built/amd64" --binary "$built/arm64" --repository "$repository" \
   --revision "$revision" --out "$out"

@@ -24,6 +24,7 @@ jobs:
     timeout-minutes: 240
     permissions:
       contents: read
+      pages: read # Finds the address of the manual.
     # This is the container of ci.yml.
     container:
       image: rust:1.95.0-bookworm@sha256:6258907abe69656e41cd992e0b705cdcfabcbbe3db374f92ed2d47121282d4a1
@@ -36,10 +37,14 @@ jobs:
         with:
           persist-credentials: false
       - uses: ./.github/actions/setup
+      # This fails unless GitHub Pages is enabled, so that no release names a site that is missing.
+      - id: pages
+        uses: actions/configure-pages@45bfe0192ca1faeb007ade9deae92b16b8254a0d # v6.0.0
       - run: packaging/release.sh "ghcr.io/${GITHUB_REPOSITORY,,}"
         shell: bash
         env:
           RELEASE_TAG: ${{ github.ref_name }}
+          OXETCD_MANUAL_URL: ${{ steps.pages.outputs.base_url }}
       - id: upload
         uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with:

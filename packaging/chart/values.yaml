@@ -1,10 +1,12 @@
-# docs/start/helm.md describes the procedures that use these values.
+# This page describes the procedures that use these values:
+# /usr/share/doc/oxetcd/docs/start/helm.md
 image: localhost/oxetcd/etcd:3.7.1-0
 
 # The number of members. Change it to scale the cluster up or down.
 members: 3
 
-# The volume of each member. See docs/reference/limits.md for the size that a quota needs.
+# The volume of each member. This page gives the size that a quota needs:
+# /usr/share/doc/oxetcd/docs/reference/limits.md
 storage:
   size: 10Gi
   # If empty, the default class is used. "-" selects volumes without a class.
@@ -125,7 +127,8 @@ hookImage: ""
 # The following values cannot change after the first installation.
 
 # "bitnami" uses the names, labels, paths and user of versions 9 to 12 of Bitnami's chart, and
-# "bitnami-8" those of version 8. See docs/start/migrate-bitnami.md.
+# "bitnami-8" those of version 8. This page describes the migration:
+# /usr/share/doc/oxetcd/docs/start/migrate-bitnami.md
 layout: oxetcd
 
 # The objects are named RELEASE-etcd. These replace "etcd" and the whole name.

@@ -1,4 +1,5 @@
-# Prometheus alerting rules for oxetcd. docs/operate/monitoring.md explains each alert and what to do.
+# Prometheus alerting rules for oxetcd. This page explains each alert and what to do:
+# /usr/share/doc/oxetcd/docs/operate/monitoring.md
 #
 # The rules assume one scrape job per cluster, with "etcd" in its name.
 groups:
@@ -11,7 +12,7 @@ groups:
           severity: critical
         annotations:
           summary: "No member of {{ $labels.job }} can be scraped."
-          runbook: "docs/operate/emergency.md"
+          runbook: "/usr/share/doc/oxetcd/docs/operate/emergency.md"
 
       - alert: EtcdNoLeader
         expr: etcd_server_has_leader{job=~".*etcd.*"} == 0
@@ -20,7 +21,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} has no leader and cannot serve writes or linearizable reads."
-          runbook: "docs/operate/emergency.md#the-cluster-has-no-leader"
+          runbook: "/usr/share/doc/oxetcd/docs/operate/emergency.md#the-cluster-has-no-leader"
 
       - alert: EtcdMemberDown
         expr: up{job=~".*etcd.*"} == 0
@@ -87,7 +88,7 @@ groups:
           severity: warning
         annotations:
           summary: "The {{ $labels.name }} check of {{ $labels.instance }} is failing."
-          runbook: "docs/operate/emergency.md"
+          runbook: "/usr/share/doc/oxetcd/docs/operate/emergency.md"
 
   - name: oxetcd-storage
     rules:
@@ -97,7 +98,7 @@ groups:
           severity: critical
         annotations:
           summary: "Member {{ $labels.server_id }} of {{ $labels.job }} has a {{ $labels.alarm_type }} alarm."
-          runbook: "docs/operate/emergency.md"
+          runbook: "/usr/share/doc/oxetcd/docs/operate/emergency.md"
 
       - alert: EtcdQuotaNearlyFull
         expr: etcd_mvcc_db_total_size_in_bytes{job=~".*etcd.*"} / (etcd_server_quota_backend_bytes > 0) > 0.8
@@ -181,7 +182,7 @@ groups:
           severity: warning
         annotations:
           summary: "The backup of {{ $labels.job }} has the problem {{ $labels.problem }}."
-          runbook: "docs/operate/emergency.md#the-backup-is-not-healthy"
+          runbook: "/usr/share/doc/oxetcd/docs/operate/emergency.md#the-backup-is-not-healthy"
 
       - alert: EtcdBackupConflict
         expr: max by (job) (oxetcd_backup_problem{job=~".*etcd.*", problem="conflict"}) == 1
@@ -190,7 +191,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.job }} has lost its data, or shares its backup URL with another cluster."
-          runbook: "docs/operate/emergency.md#the-backup-is-not-healthy"
+          runbook: "/usr/share/doc/oxetcd/docs/operate/emergency.md#the-backup-is-not-healthy"
 
       - alert: EtcdBackupNotRunning
         expr: sum by (job) (oxetcd_backup_is_shipping{job=~".*etcd.*"}) == 0
@@ -199,7 +200,7 @@ groups:
           severity: warning
         annotations:
           summary: "No member of {{ $labels.job }} is uploading the backup."
-          runbook: "docs/operate/emergency.md#the-backup-is-not-healthy"
+          runbook: "/usr/share/doc/oxetcd/docs/operate/emergency.md#the-backup-is-not-healthy"
 
       - alert: EtcdBackupMissing
         expr: max by (job) (oxetcd_backup_base_time_seconds{job=~".*etcd.*"}) == 0
@@ -208,7 +209,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.job }} has no full backup, so nothing can be restored."
-          runbook: "docs/operate/emergency.md#the-backup-is-not-healthy"
+          runbook: "/usr/share/doc/oxetcd/docs/operate/emergency.md#the-backup-is-not-healthy"
 
       - alert: EtcdBackupRequestsFailing
         expr: increase(oxetcd_backup_failures_total{job=~".*etcd.*"}[10m]) > 0
@@ -217,7 +218,7 @@ groups:
           severity: warning
         annotations:
           summary: "Requests from {{ $labels.instance }} to the backup storage keep failing."
-          runbook: "docs/operate/emergency.md#the-backup-is-not-healthy"
+          runbook: "/usr/share/doc/oxetcd/docs/operate/emergency.md#the-backup-is-not-healthy"
 
       - alert: EtcdBackupLagging
         expr: oxetcd_backup_lag_seconds{job=~".*etcd.*"} > 300 and on (job, instance) etcd_server_is_leader == 1
@@ -226,7 +227,7 @@ groups:
           severity: critical
         annotations:
           summary: "The backup of {{ $labels.job }} is more than 5 minutes behind."
-          runbook: "docs/operate/emergency.md#the-backup-is-not-healthy"
+          runbook: "/usr/share/doc/oxetcd/docs/operate/emergency.md#the-backup-is-not-healthy"
 
       - alert: EtcdBackupVerificationFailed
         expr: oxetcd_backup_verify_failed{job=~".*etcd.*"} == 1
@@ -235,7 +236,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} failed to verify the backup."
-          runbook: "docs/operate/emergency.md#the-backup-is-not-healthy"
+          runbook: "/usr/share/doc/oxetcd/docs/operate/emergency.md#the-backup-is-not-healthy"
 
       - alert: EtcdBackupVerificationOverdue
         expr: min by (job) (oxetcd_backup_checked_age_seconds{job=~".*etcd.*"}) > 2 * 86400
@@ -244,7 +245,7 @@ groups:
           severity: warning
         annotations:
           summary: "The backup of {{ $labels.job }} has not been verified for 2 days."
-          runbook: "docs/operate/emergency.md#the-backup-is-not-healthy"
+          runbook: "/usr/share/doc/oxetcd/docs/operate/emergency.md#the-backup-is-not-healthy"
 
       - alert: EtcdBackupObjectsLost
         expr: increase(oxetcd_backup_lost_total{job=~".*etcd.*"}[1h]) > 0
@@ -252,7 +253,7 @@ groups:
           severity: warning
         annotations:
           summary: "Objects that {{ $labels.instance }} uploaded are missing from the backup storage."
-          runbook: "docs/operate/emergency.md#the-backup-is-not-healthy"
+          runbook: "/usr/share/doc/oxetcd/docs/operate/emergency.md#the-backup-is-not-healthy"
 
   - name: oxetcd-resources
     rules:

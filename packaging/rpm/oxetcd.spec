@@ -12,6 +12,7 @@ Version: %{oxetcd_version}
 Release: 1
 Summary: Drop-in replacement for etcd %{etcd_version}
 License: Apache-2.0
+%{?manual_url:URL: %{manual_url}}
 AutoReqProv: no
 Provides: etcd = %{etcd_version}
 Provides: user(etcd) group(etcd)

@@ -7,6 +7,7 @@
 mod binary;
 pub(crate) mod check;
 mod image;
+mod manual;
 mod notices;
 mod packages;
 mod release;

@@ -60,7 +60,7 @@ fn image(release: &Release, binary: &Binary, layout: &Tree) -> Result<Value> {
         capture(command("date").args(["-u", &format!("-d@{}", release.time), "+%FT%TZ"]))?;
     // Like etcd's image, this has no entry point, so `run IMAGE etcdctl version` selects the
     // program.
-    let config = json!({
+    let mut config = json!({
         "architecture": arch,
         "os": "linux",
         "created": created.trim(),
@@ -78,6 +78,11 @@ fn image(release: &Release, binary: &Binary, layout: &Tree) -> Result<Value> {
         "rootfs": { "type": "layers", "diff_ids": [format!("sha256:{diff_id}")] },
         "history": [{ "created": created.trim(), "created_by": "cargo xtask image" }],
     });
+    if let Some(url) = &release.manual.url {
+        let labels = &mut config["config"]["Labels"];
+        labels["org.opencontainers.image.url"] = json!(format!("{url}/"));
+        labels["org.opencontainers.image.documentation"] = json!(format!("{url}/docs/"));
+    }
     let config = blob(layout, CONFIG, config.to_string())?;
     // Docker's own image store reads this file instead of the index.
     let docker = json!([

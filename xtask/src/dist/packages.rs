@@ -1,17 +1,21 @@
 //! The release archive, the packages for dpkg and rpm, and the packed Helm chart.
 
-use std::{fs, path::PathBuf};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
 
 use anyhow::{Context, Result};
 
 use super::{
     binary::Binary,
+    manual::INSTALLED,
     release::{REPOSITORY, Release, VERSION},
     tree::{PROGRAM, TEXT, Tree},
 };
 use crate::shell::{capture, command, root};
 
-/// Writes the release archive, with the same file names as etcd's.
+/// Writes the release archive, with the same names for the programs as etcd's.
 pub(super) fn archive(release: &Release, binary: &Binary) -> Result<PathBuf> {
     let name = format!("etcd-v{}-linux-{}", release.etcd, binary.arch.name);
     let tree = Tree::new(release)?;
@@ -19,9 +23,7 @@ pub(super) fn archive(release: &Release, binary: &Binary) -> Result<PathBuf> {
     for tool in ["etcd", "etcdctl", "etcdutl"] {
         tree.copy(&format!("{name}/{tool}"), PROGRAM, &binary.path)?;
     }
-    for document in ["LICENSE", "README.md"] {
-        tree.copy(&format!("{name}/{document}"), TEXT, document)?;
-    }
+    release.manual.copy(&tree, &name)?;
     tree.notices(&name)?;
     let file = release.out.join(name + ".tar.gz");
     tree.tar_gz(&file)?;
@@ -32,22 +34,27 @@ pub(super) fn archive(release: &Release, binary: &Binary) -> Result<PathBuf> {
 fn installed<'r>(release: &'r Release, binary: &Binary, units: &str) -> Result<Tree<'r>> {
     let tree = Tree::new(release)?;
     tree.tools("usr/bin", &binary.path)?;
-    tree.copy(&format!("{units}/etcd.service"), TEXT, "packaging/host/etcd.service")?;
+    let unit = release.manual.read("packaging/host/etcd.service")?;
+    tree.write(&format!("{units}/etcd.service"), TEXT, unit)?;
     tree.copy("etc/default/etcd", TEXT, "packaging/host/etcd.default")?;
-    tree.copy("usr/share/doc/oxetcd/copyright", TEXT, "LICENSE")?;
-    tree.notices("usr/share/doc/oxetcd")?;
-    tree.copy("usr/share/doc/oxetcd/README.md", TEXT, "packaging/README.md")?;
+    tree.copy(&format!("{INSTALLED}/copyright"), TEXT, "LICENSE")?;
+    tree.notices(INSTALLED)?;
+    release.manual.copy(&tree, INSTALLED)?;
     Ok(tree)
 }
 
 /// Writes the package for Debian and its derivatives.
 pub(super) fn deb(release: &Release, binary: &Binary) -> Result<PathBuf> {
     let tree = installed(release, binary, "lib/systemd/system")?;
-    let control = include_str!("../../../packaging/deb/control")
+    let bytes = fs::metadata(&binary.path)?.len() + bytes_below(&tree.path().join(INSTALLED))?;
+    let mut control = include_str!("../../../packaging/deb/control")
         .replace("@VERSION@", VERSION)
         .replace("@ETCD@", release.etcd)
         .replace("@ARCH@", binary.arch.name)
-        .replace("@KIB@", &fs::metadata(&binary.path)?.len().div_ceil(1024).to_string());
+        .replace("@KIB@", &bytes.div_ceil(1024).to_string());
+    if let Some(url) = &release.manual.url {
+        control += &format!("Homepage: {url}/\n");
+    }
     tree.write("DEBIAN/control", TEXT, control)?;
     tree.write("DEBIAN/conffiles", TEXT, "/etc/default/etcd\n")?;
     for script in ["preinst", "postinst", "prerm", "postrm"] {
@@ -61,12 +68,20 @@ pub(super) fn deb(release: &Release, binary: &Binary) -> Result<PathBuf> {
     Ok(file)
 }
 
+/// Adds up the files' lengths. Unlike the result of `du`, that does not depend on the file system.
+fn bytes_below(path: &Path) -> Result<u64> {
+    if path.is_file() {
+        return Ok(fs::metadata(path)?.len());
+    }
+    fs::read_dir(path)?.map(|entry| bytes_below(&entry?.path())).sum()
+}
+
 /// Writes the package for Fedora and its derivatives.
 pub(super) fn rpm(release: &Release, binary: &Binary) -> Result<PathBuf> {
     let tree = installed(release, binary, "usr/lib/systemd/system")?;
     let scratch = Tree::new(release)?;
     let name = format!("oxetcd-{VERSION}-1.{}.rpm", binary.arch.cpu);
-    let macros = [
+    let mut macros = vec![
         format!("_topdir {}", scratch.path().display()),
         format!("_dbpath {}/db", scratch.path().display()),
         format!("_rpmdir {}", release.out.display()),
@@ -75,6 +90,9 @@ pub(super) fn rpm(release: &Release, binary: &Binary) -> Result<PathBuf> {
         format!("oxetcd_version {VERSION}"),
         format!("etcd_version {}", release.etcd),
     ];
+    if let Some(url) = &release.manual.url {
+        macros.push(format!("manual_url {url}/"));
+    }
     let mut build = command("rpmbuild");
     build.env("SOURCE_DATE_EPOCH", release.time.to_string()).env("OXETCD_FILES", tree.path());
     build.args(macros.iter().flat_map(|definition| ["--define", definition]));
@@ -85,13 +103,19 @@ pub(super) fn rpm(release: &Release, binary: &Binary) -> Result<PathBuf> {
 
 /// Writes the chart, with the image of this release as its default.
 pub(super) fn chart(release: &Release) -> Result<PathBuf> {
-    let (tree, source) = (Tree::new(release)?, root().join("packaging/chart"));
+    let tree = Tree::new(release)?;
+    let source = root().join("packaging/chart");
     let default = format!("{REPOSITORY}/etcd:{}-0", release.etcd);
     for entry in fs::read_dir(&source)?.chain(fs::read_dir(source.join("templates"))?) {
         let path = entry?.path();
         if path.is_file() {
-            let text = fs::read_to_string(&path)?.replace(&default, &release.image);
-            tree.write(&format!("oxetcd/{}", path.strip_prefix(&source)?.display()), TEXT, text)?;
+            let name = path.strip_prefix(&source)?.display().to_string();
+            let text = release.manual.read(&format!("packaging/chart/{name}"))?;
+            let mut text = text.replace(&default, &release.image);
+            if let Some(url) = release.manual.url.as_ref().filter(|_| name == "Chart.yaml") {
+                text += &format!("home: {url}/\n");
+            }
+            tree.write(&format!("oxetcd/{name}"), TEXT, text)?;
         }
     }
     let file = release.out.join(format!("oxetcd-{VERSION}.tgz"));

@@ -6,6 +6,7 @@ use anyhow::{Context, Result, bail, ensure};
 
 use super::{
     binary::{ARCHES, Arch, Binary},
+    manual::Manual,
     notices,
 };
 use crate::shell::{capture, command, root};
@@ -86,11 +87,13 @@ pub(super) struct Release {
     pub(super) trial: bool,
     /// The third-party licence notices.
     pub(super) notices: String,
+    pub(super) manual: Manual,
 }
 
 impl Release {
     /// Builds the binaries that were not given.
     pub(super) fn new(options: Options) -> Result<Release> {
+        let manual = Manual::from_environment()?;
         let given = options.binaries.iter().map(|path| Binary::open(path));
         let built = options.arches.into_iter().map(Binary::build);
         let mut binaries = given.chain(built).collect::<Result<Vec<_>>>()?;
@@ -118,6 +121,7 @@ impl Release {
             time,
             trial: options.trial,
             notices: notices::generate()?,
+            manual,
         })
     }
 
