@@ -69,7 +69,9 @@ func follow(ctx context.Context, client *clientv3.Client, seen int64) int64 {
 		}
 		seen = list.Header.Revision
 	}
-	for response := range client.Watch(ctx, prefix, clientv3.WithPrefix(), clientv3.WithRev(seen+1)) {
+	// The library reconnects by itself, but ends the watch if its member has no leader.
+	changes := client.Watch(ctx, prefix, clientv3.WithPrefix(), clientv3.WithRev(seen+1))
+	for response := range changes {
 		if response.CompactRevision != 0 {
 			fmt.Println("compacted")
 			return 0

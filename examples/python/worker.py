@@ -11,7 +11,10 @@ from etcd3gw.exceptions import Etcd3Exception
 
 TTL = 20
 # "0" is the byte after "/", so this range is the prefix.
-WORKERS = {"key": b64encode(b"/workers/").decode(), "range_end": b64encode(b"/workers0").decode()}
+WORKERS = {
+    "key": b64encode(b"/workers/").decode(),
+    "range_end": b64encode(b"/workers0").decode(),
+}
 
 
 def follow(client: etcd3gw.Etcd3Client, seen: int) -> int:

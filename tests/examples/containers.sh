@@ -10,9 +10,12 @@ block() {
 
 value_is() { prints "^$3\$" etcdctl --endpoints "127.0.0.1:$1" get "$2" --print-value-only; }
 member_id() { etcdctl member list | awk -F ', ' -v name="$1" '$3 == name { print $1 }'; }
-address_of() { docker inspect --format '{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}' "oxetcd-$1-1"; }
+address_of() { docker inspect "oxetcd-$1-1" | jq -r '.[].NetworkSettings.Networks[].IPAddress'; }
 published_on() { [ "$(ss -Hltn | awk '$4 ~ /2379$/ { print $4 }' | sort | xargs)" = "$*" ]; }
-has_three_voters() { [ "$(etcdctl member list | cut -d, -f2,3,6 | sort | xargs)" = "$(echo started,\ m{1,2,3},\ false)" ]; }
+
+has_three_voters() {
+  etcdctl member list | cut -d, -f2,3,6 | sort | diff <(printf ' started, %s, false\n' m{1,2,3}) -
+}
 
 # Every member accepts a write, and has the first one.
 cluster_is_whole() {
@@ -22,6 +25,20 @@ cluster_is_whole() {
     value_is $port greeting hello
   done
   eventually has_three_voters
+}
+
+# Docker gives a container the lowest free address.
+swap_addresses() {
+  local low=m2 high=m3 address
+  if ! printf '%s\n' "$(address_of m2)" "$(address_of m3)" | sort --version-sort --check=quiet; then
+    low=m3
+    high=m2
+  fi
+  address=$(address_of $low)
+  quietly docker compose kill m2 m3
+  quietly docker compose start $high
+  quietly docker compose start $low
+  [ "$(address_of $high)" = "$address" ]
 }
 
 check_one_member() {
@@ -60,6 +77,10 @@ check_three_members() {
   cluster_is_whole
   [ "$(etcdctl member list)" = "$members" ]
 
+  say "m2 and m3 are killed, and return at each other's address"
+  swap_addresses
+  cluster_is_whole
+
   say "the health check fails without a quorum"
   quietly docker compose stop m2 m3
   eventually prints unhealthy docker compose ps m1
@@ -85,7 +106,7 @@ check_workers_on_three_members() {
   start_in_turn
   for member in m1 m2 m3; do
     quietly docker compose stop $member
-    quietly etcdctl --endpoints 127.0.0.1:2379,127.0.0.1:22379,127.0.0.1:32379 put /workers/$member x
+    quietly etcdctl --endpoints 127.0.0.1:2379,127.0.0.1:22379 put /workers/$member x
     quietly docker compose up --wait
     all_print "PUT /workers/$member"
   done

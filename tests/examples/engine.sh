@@ -19,13 +19,14 @@ unpack_engine() (
 )
 
 start_engine() {
-  local directory
+  local directory layers
   mount -t tmpfs tmpfs /run
   # The engine writes to these directories.
   for directory in /etc /opt; do
-    mkdir -p "/run/overlay$directory"/{upper,work}
+    layers=/run/overlay$directory
+    mkdir -p "$layers"/{upper,work}
     mount -t overlay overlay "$directory" \
-      -o "lowerdir=$directory,upperdir=/run/overlay$directory/upper,workdir=/run/overlay$directory/work"
+      -o "lowerdir=$directory,upperdir=$layers/upper,workdir=$layers/work"
   done
   # It can change only the kernel parameters of its own network.
   mount --bind /proc/sys/net /proc/sys/net
@@ -41,7 +42,7 @@ start_engine() {
   LD_LIBRARY_PATH=$(echo "$ENGINE"/usr/lib/*-linux-gnu) dockerd --config-file daemon.json \
     --data-root "$WORK/docker" --cgroup-parent "${WORK##*/}" &>"$LOG/dockerd.log" &
   eventually docker info
-  say "Docker $(docker version --format '{{.Server.Version}}'), Compose $(docker compose version --short)"
+  say "Docker $(docker version --format '{{.Server.Version}}') is running"
 }
 
 remove_cgroups() {

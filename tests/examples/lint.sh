@@ -22,8 +22,9 @@ repeats clients.md java java/src/main/java/Worker.java
 go -C examples/go vet
 
 python=target/examples-python
-python3 -m venv $python
-$python/bin/pip install -q --disable-pip-version-check -r examples/python/requirements.txt
+python3 -m venv --without-pip $python
+python3 -m pip --python $python/bin/python install -q --no-compile --disable-pip-version-check \
+  -r examples/python/requirements.txt
 mypy --cache-dir=/dev/null --strict --python-executable $python/bin/python examples/python/worker.py
 
 if ! command -v mvn >/dev/null; then

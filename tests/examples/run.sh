@@ -8,8 +8,8 @@
 # that .ci/tools prints. The parts are containers, oxetcd and etcd, and all run by default.
 #
 # It needs root on Debian, cgroups, overlayfs, Go, Python, Maven, micromamba, iproute2, iptables and
-# jq. It unpacks a Docker engine of its own, and never uses the machine's. Servers and clients run in
-# namespaces without a route to the outside. The logs are in target/nightly/examples.
+# jq. It unpacks a Docker engine of its own, and never uses the machine's. Servers and clients run
+# in namespaces without a route to the outside. The logs are in target/nightly/examples.
 set -Eeuo pipefail
 HERE=$(dirname "$(realpath "$0")")
 SOURCE=$(realpath "$HERE/../..")
@@ -78,7 +78,8 @@ for part in "${parts[@]}"; do
   say "part: $part"
   mkdir "$LOGS/$part"
   LOG=$LOGS/$part PATH=$WORK/bin:$PATH \
-    unshare --mount --net --pid --fork --kill-child --mount-proc bash "$HERE/run.sh" --inside "$part" </dev/null &
+    unshare --mount --net --pid --fork --kill-child --mount-proc \
+    bash "$HERE/run.sh" --inside "$part" </dev/null &
   child=$!
   wait $child
   child=
