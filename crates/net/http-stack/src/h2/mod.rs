@@ -18,6 +18,7 @@ pub(crate) mod frames;
 mod keep_alive;
 mod pause;
 mod ping_limit;
+mod pings;
 mod resets;
 pub(crate) mod sending;
 mod socket;

@@ -14,8 +14,7 @@
 //! The library reads and retains all available data before it returns the first request. To bound its
 //! memory, each turn reads a limited amount, and nothing is read while requests wait.
 //!
-//! The library also responds to pings without reporting them, so the ping limit is enforced here by
-//! following the frame headers in both directions.
+//! The bytes in both directions are also shown to [`Pings`], which enforces the ping limit.
 
 use std::{
     cell::Cell,
@@ -29,17 +28,9 @@ use std::{
 use crate::base::limits::TURN_BYTES;
 use bytes::{Buf as _, BytesMut};
 use parking_lot::Mutex;
-use tokio::{
-    io::{AsyncRead, AsyncWrite, ReadBuf},
-    time::Instant,
-};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::{
-    frames::{ACK, DATA, Frames, HEADERS, PING, PREFACE, go_away},
-    ping_limit::PingLimit,
-    resets::Resets,
-    unread::Arrivals,
-};
+use super::{ping_limit::PingLimit, pings::Pings, resets::Resets, unread::Arrivals};
 
 /// A buffer of this size is sent before it accepts more. Each write wakes the client. With half this
 /// size, a large range over TLS takes a fifth longer, and twice this size gains nothing.
@@ -77,52 +68,6 @@ pub(super) struct Outgoing<S> {
     resets: Option<Resets>,
     /// `None` on the client's end of a connection.
     pub(super) arrivals: Option<Arrivals>,
-}
-
-/// State for deciding whether a client pings too often.
-struct Pings {
-    limit: PingLimit,
-    received: Frames,
-    sent: Frames,
-    last_stream: u32,
-    /// Whether calls were in flight at the end of the last turn, or have arrived since.
-    has_calls: bool,
-    /// Whether headers or data were sent since the last ping.
-    has_responded: bool,
-    too_many: bool,
-}
-
-impl Pings {
-    fn new(limit: PingLimit) -> Pings {
-        Pings {
-            limit,
-            received: Frames::after(PREFACE.len()),
-            sent: Frames::after(0),
-            last_stream: 0,
-            has_calls: false,
-            has_responded: false,
-            too_many: false,
-        }
-    }
-
-    fn received(&mut self, bytes: &[u8]) {
-        self.received.follow(bytes, |head, _| match head.kind {
-            HEADERS => {
-                self.last_stream = self.last_stream.max(head.stream);
-                self.has_calls = true;
-            }
-            PING if head.flags & ACK == 0 => {
-                let has_responded = std::mem::take(&mut self.has_responded);
-                self.too_many |= self.limit.count(Instant::now(), has_responded, self.has_calls);
-            }
-            _ => {}
-        });
-    }
-
-    fn sent(&mut self, bytes: &[u8]) {
-        self.sent
-            .follow(bytes, |head, _| self.has_responded |= matches!(head.kind, DATA | HEADERS));
-    }
 }
 
 /// The connection as the HTTP/2 library sees it.
@@ -237,17 +182,14 @@ impl<S: AsyncWrite + Unpin> Outgoing<S> {
 
     /// Returns whether the client pings too often. `has_calls` means that calls are in flight.
     pub(super) fn pings_too_much(&mut self, has_calls: bool) -> bool {
-        let Some(pings) = &mut self.pings else { return false };
-        pings.has_calls = has_calls;
-        pings.too_many
+        self.pings.as_mut().is_some_and(|pings| pings.end_turn(has_calls))
     }
 
-    /// Appends the GOAWAY for a client that pings too often, unless another frame is only partly
-    /// written.
+    /// Tells a client that it pings too often.
     pub(super) fn reject_pings(&mut self) {
-        let Some(pings) = self.pings.as_ref().filter(|pings| pings.sent.is_whole()) else { return };
-        let reason = h2::Reason::ENHANCE_YOUR_CALM;
-        self.buffer.extend_from_slice(&go_away(pings.last_stream, reason, b"too_many_pings"));
+        if let Some(pings) = &self.pings {
+            pings.reject(&mut self.buffer);
+        }
     }
 }
 
