@@ -1,0 +1,155 @@
+//! The task of a broadcast, which reads its upstream watch and delivers each response.
+
+use std::{
+    ops::ControlFlow::{self, Break, Continue},
+    sync::Arc,
+};
+
+use api::{
+    etcdserverpb::{WatchCreateRequest, WatchResponse},
+    mvccpb::Event,
+};
+use client::watch::Watcher;
+
+use super::{
+    Broadcasts, WatchedRange,
+    state::{Delivery, State},
+};
+use crate::grpc::{
+    caller::Caller,
+    receiver::{Outlet, Shared},
+};
+
+/// The task's view of its broadcast. The broadcast itself is in the registry, and leaves it when its
+/// last watcher does.
+pub(super) struct Feed {
+    pub(super) broadcasts: Arc<Broadcasts>,
+    pub(super) watched: WatchedRange,
+    pub(super) caller: Caller,
+    pub(super) number: u64,
+}
+
+/// What the task does after a response.
+enum Next {
+    ReadOn,
+    /// It waits until the only watcher has accepted this response.
+    Send(Arc<Outlet>, Box<WatchResponse>),
+    End,
+}
+
+impl Feed {
+    /// Runs the upstream watch until it is canceled or no longer needed.
+    pub(super) async fn run(self, start_revision: i64) {
+        let mut watcher = self.watch(start_revision).await;
+        let header = watcher.header();
+        // A watch that the member has refused has no revision.
+        let mut is_created = header.revision != 0;
+        if is_created {
+            let created = Shared { header, created: true, ..Shared::default() };
+            if self.deliver(created).await.is_break() {
+                return;
+            }
+        }
+        while let Some(mut shared) = self.read(&mut watcher).await {
+            // A refusal is a response that both creates and cancels.
+            shared.created = shared.canceled && !is_created;
+            is_created = true;
+            if self.deliver(shared).await.is_break() {
+                return;
+            }
+        }
+        let reason = "the watch was canceled by the server".to_owned();
+        let _ended =
+            self.deliver(Shared { header, canceled: true, reason, ..Shared::default() }).await;
+    }
+
+    /// Opens the upstream watch, with every option that one of its watchers may need.
+    async fn watch(&self, start_revision: i64) -> Watcher {
+        let request = WatchCreateRequest {
+            key: self.watched.key.clone(),
+            range_end: self.watched.end.clone(),
+            start_revision,
+            progress_notify: true,
+            prev_kv: true,
+            fragment: true,
+            ..WatchCreateRequest::default()
+        };
+        // A client's requirement of a leader is enforced on its own stream.
+        let watcher = self.broadcasts.upstream.watch(&self.caller.without_leader(), request).await;
+        if let Some(broadcast) = self.broadcasts.registry.lock().find(&self.watched, self.number) {
+            broadcast.progress = Some(watcher.progress_handle());
+        }
+        watcher
+    }
+
+    /// Returns the next upstream response, with the namespace removed from its keys.
+    async fn read(&self, watcher: &mut Watcher) -> Option<Shared> {
+        let response = watcher.next().await?;
+        let reason = match (response.compact_revision, &response.failure) {
+            (0, Some(failure)) => failure.to_string(),
+            _ => String::new(),
+        };
+        let mut events = response.events;
+        let revision = |event: &Event| {
+            let kv = event.kv.as_ref().and_then(|kv| kv.decode().ok());
+            kv.map_or(response.header.revision, |kv| kv.mod_revision)
+        };
+        let revisions: Vec<i64> = events.iter().map(revision).collect();
+        self.broadcasts.upstream.namespace.strip_events(&mut events);
+        Some(Shared {
+            header: response.header,
+            events: revisions.into_iter().zip(events).collect(),
+            created: false,
+            canceled: response.canceled,
+            compact_revision: response.compact_revision,
+            reason,
+            requested: response.requested,
+        })
+    }
+
+    /// Passes a response to the watchers. Breaks if the broadcast has ended.
+    async fn deliver(&self, shared: Shared) -> ControlFlow<()> {
+        match self.try_deliver(&shared) {
+            Next::ReadOn => Continue(()),
+            Next::End => Break(()),
+            Next::Send(outlet, response) => {
+                outlet.send(*response).await;
+                self.unblock()
+            }
+        }
+    }
+
+    fn unblock(&self) -> ControlFlow<()> {
+        let mut registry = self.broadcasts.registry.lock();
+        let Some(broadcast) = registry.find(&self.watched, self.number) else { return Break(()) };
+        broadcast.state = State::Running;
+        Continue(())
+    }
+
+    /// Does the part of a delivery that needs no waiting, under the lock.
+    fn try_deliver(&self, shared: &Shared) -> Next {
+        let Feed { broadcasts, watched, caller, number } = self;
+        let mut registry = broadcasts.registry.lock();
+        let Some(broadcast) = registry.find(watched, *number) else { return Next::End };
+        if !shared.requested {
+            broadcasts.metrics.events_coalescing.inc_by(broadcast.coalesced() as u64);
+        }
+        let delivery = broadcast.deliver(shared);
+        if shared.canceled {
+            registry.remove(watched, *number);
+        }
+        match delivery {
+            Delivery::Skipped => Next::ReadOn,
+            Delivery::Blocked(outlet, response) => Next::Send(outlet, response),
+            Delivery::Queued { .. } if shared.canceled => Next::End,
+            Delivery::Queued { slow } => {
+                for receiver in slow {
+                    let watch_id = receiver.watch_id;
+                    tracing::debug!(watch_id, "moved a slow watcher to its own upstream watch");
+                    broadcasts.begin(&mut registry, watched, caller, receiver, State::Resuming);
+                }
+                if registry.merge(watched, *number) { Next::End } else { Next::ReadOn }
+            }
+        }
+    }
+}
