@@ -1,34 +1,32 @@
 //! Reads a range page by page at one revision, so that no page needs much memory.
 //!
-//! In key order, a cursor holds only one piece of the index. In any other order, it holds the
-//! revisions of all keys that it will return. Between two pages it holds no lock and no read
-//! transaction, so it does not delay a defragmentation.
+//! A cursor works through *batches* of chosen keys, and looks up their values only when it returns
+//! them. In key order, it takes one short batch from the index at a time (`cursor/walk.rs`). In any
+//! other order, it sorts first, and its only batch has all keys that it will return. Between two pages
+//! it holds no lock and no read transaction, so it does not delay a defragmentation.
 //!
 //! Invariant: a cursor and its clones return what [`Store::range`] would have, or fail. A
 //! compaction makes it fail unless its revision is pinned. So does a snapshot that is compacted
 //! beyond it.
 
-use std::{ops::ControlFlow, sync::Arc};
+mod walk;
+
+use std::sync::Arc;
 
 use api::{kv::RawKeyValue, range::KeyRange};
 use backend::{Bucket, Compressed, Stored};
 use prost::encoding::encoded_len_varint;
 
+use self::walk::{WALK_KEYS, walk};
 use super::{
     Chosen, Store, View,
     fetch::{Values, without_value},
-    key_only, limit_of, visible,
+    limit_of,
 };
 use crate::{
-    Meter, RangeQuery, RangeResult, ReadError, SELECTED_KEY_BYTES, SortOrder, SortTarget,
-    index::{Bounds, Entry},
+    Meter, RangeQuery, RangeResult, ReadError, SELECTED_KEY_BYTES, SortTarget, index::Bounds,
     meter::Stop,
 };
-
-/// The most keys that a cursor in key order takes from the index at a time.
-const WALK_KEYS: usize = 250;
-/// It stops earlier once keys without values reach this size.
-const WALK_BYTES: usize = 32 << 10;
 
 /// An encoded key-value.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,6 +46,7 @@ impl Value {
     }
 }
 
+/// The size of a list of key-values.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ListSize {
     pub keys: usize,
@@ -70,18 +69,38 @@ pub struct Cursor {
     query: Arc<RangeQuery>,
     /// The main revision that it reads.
     at: i64,
-    chosen: Arc<Vec<Chosen>>,
-    /// The position of the next key in `chosen`.
-    next: usize,
-    /// The position up to which the values were found in memory.
-    ready: usize,
-    /// The part of the index that follows `chosen`.
-    rest: Option<Bounds>,
-    /// The number of keys that the limit allows after `chosen`.
-    left: usize,
+    batch: Batch,
+    /// The part of the index that follows the batch, if the cursor has to walk on.
+    unwalked: Option<Bounds>,
+    /// The number of keys that the query's limit allows in `unwalked`.
+    keys_left: usize,
+    /// The fields of [`Cursor::result`].
     count: i64,
     more: bool,
     revision: i64,
+}
+
+/// Chosen keys, in the order of the result. Those before `next` have been returned. Those from there up
+/// to `loaded` are *ready*, which means that reading them does not wait for the disk.
+#[derive(Clone, Default)]
+struct Batch {
+    keys: Arc<Vec<Chosen>>,
+    next: usize,
+    loaded: usize,
+}
+
+impl Batch {
+    fn new(keys: Vec<Chosen>) -> Batch {
+        Batch { keys: Arc::new(keys), next: 0, loaded: 0 }
+    }
+
+    fn remaining(&self) -> &[Chosen] {
+        &self.keys[self.next..]
+    }
+
+    fn ready(&self) -> &[Chosen] {
+        &self.keys[self.next..self.loaded]
+    }
 }
 
 impl Store {
@@ -91,39 +110,46 @@ impl Store {
         query: &RangeQuery,
         meter: &mut Meter,
     ) -> Result<Option<Cursor>, ReadError> {
-        self.read_within(query, meter, |view, at, meter| {
-            let mut cursor = Cursor {
-                query: Arc::new(query.clone()),
-                at,
-                chosen: Arc::default(),
-                next: 0,
-                ready: 0,
-                rest: None,
-                left: limit_of(query),
-                count: 0,
-                more: false,
-                revision: view.current,
-            };
-            if query.count_only {
-                cursor.count = view.count(query, at, meter)?;
-            } else if query.target == SortTarget::Key && !matches!(query.range, KeyRange::Single(_))
-            {
-                cursor.rest = Some(Bounds::from(&query.range));
-                cursor.count = if query.uncounted { 0 } else { view.count(query, at, meter)? };
-            } else {
-                let (mut chosen, count) = view.choose(query, at, meter)?;
-                cursor.more = view.keep_first(query, at, &mut chosen, cursor.left, meter)?;
-                chosen.shrink_to_fit();
-                (cursor.chosen, cursor.count) = (Arc::new(chosen), count);
-            }
-            Ok::<_, Stop>(cursor)
-        })
+        self.read_within(query, meter, |view, at, meter| Cursor::begin(view, query, at, meter))
     }
 }
 
 impl Cursor {
+    fn begin(
+        view: &View<'_>,
+        query: &RangeQuery,
+        at: i64,
+        meter: &mut Meter,
+    ) -> Result<Cursor, Stop> {
+        let mut cursor = Cursor {
+            query: Arc::new(query.clone()),
+            at,
+            batch: Batch::default(),
+            unwalked: None,
+            keys_left: limit_of(query),
+            count: 0,
+            more: false,
+            revision: view.current,
+        };
+        let is_single = matches!(query.range, KeyRange::Single(_));
+        if query.count_only {
+            cursor.count = view.count(query, at, meter)?;
+        } else if query.target == SortTarget::Key && !is_single {
+            // The index has the order of the result, so keys can be chosen when they are needed.
+            cursor.unwalked = Some(Bounds::from(&query.range));
+            cursor.count = if query.uncounted { 0 } else { view.count(query, at, meter)? };
+        } else {
+            let (mut keys, count) = view.choose(query, at, meter)?;
+            cursor.count = count;
+            cursor.more = view.keep_first(query, at, &mut keys, cursor.keys_left, meter)?;
+            keys.shrink_to_fit();
+            cursor.batch = Batch::new(keys);
+        }
+        Ok(cursor)
+    }
+
     pub fn is_done(&self) -> bool {
-        self.next == self.chosen.len() && self.rest.is_none()
+        self.batch.remaining().is_empty() && self.unwalked.is_none()
     }
 
     /// Returns the result without its key-values. `more` is known only once the cursor is done.
@@ -131,33 +157,16 @@ impl Cursor {
         RangeResult { kvs: Vec::new(), count: self.count, more: self.more, revision: self.revision }
     }
 
-    /// Reads the next key-values. Without the last one, they need less than `bytes` of memory. The page
-    /// may be empty although the cursor is not done, if the filters reject many keys or `meter` does not wait.
+    /// Reads the next key-values. Without the last one, they need less than `bytes` of memory. The
+    /// page may be empty although the cursor is not done, if the filters reject many keys or `meter`
+    /// does not wait.
     pub fn read(
         &mut self,
         store: &Store,
         bytes: usize,
         meter: &mut Meter,
     ) -> Result<Vec<Value>, ReadError> {
-        self.step(store, meter, |cursor, view| {
-            let chosen = &cursor.chosen[cursor.next..cursor.ready];
-            let expected = chosen.len();
-            let mut values = Values::new(view, &cursor.query, cursor.at, expected);
-            let (mut page, mut held) = (Vec::with_capacity(expected), 0);
-            for chosen in chosen {
-                let value = match cursor.query.keys_only {
-                    true => Value::Plain(cursor.key_of(chosen, &mut values)?),
-                    false => values.look_up(chosen.revision(), Value::Plain, stored)?,
-                };
-                held += SELECTED_KEY_BYTES + value.length();
-                page.push(value);
-                if held >= bytes {
-                    break;
-                }
-            }
-            cursor.next += page.len();
-            Ok(page)
-        })
+        self.advance(store, meter, |cursor, view| cursor.take_page(view, bytes))
     }
 
     /// Advances over some keys, and adds them to `size` without reading their values.
@@ -167,19 +176,96 @@ impl Cursor {
         size: &mut ListSize,
         meter: &mut Meter,
     ) -> Result<(), ReadError> {
-        *size = self.step(store, meter, |cursor, view| {
-            let (chosen, mut size) = (&cursor.chosen[cursor.next..cursor.ready], *size);
-            let mut values = Values::new(view, &cursor.query, cursor.at, 0);
-            for chosen in chosen {
-                size.add(match cursor.query.keys_only {
-                    true => cursor.key_of(chosen, &mut values)?.0.len(),
-                    false => values.length(chosen.revision())?,
-                });
-            }
-            cursor.next += chosen.len();
-            Ok(size)
-        })?;
+        *size = self.advance(store, meter, |cursor, view| cursor.take_lengths(view, *size))?;
         Ok(())
+    }
+
+    /// Makes the next keys ready, and lets `take` consume some of them.
+    ///
+    /// It works on a copy, which replaces the cursor only if the revision was readable throughout. An
+    /// attempt that fails during the installation of a snapshot is repeated.
+    fn advance<T>(
+        &mut self,
+        store: &Store,
+        meter: &mut Meter,
+        take: impl Fn(&mut Cursor, &View<'_>) -> Result<T, ReadError>,
+    ) -> Result<T, ReadError> {
+        loop {
+            let generation = store.generations.now();
+            let view = View { store, current: self.at, own: &[] };
+            let mut copy = self.clone();
+            if copy.batch.remaining().is_empty() {
+                meter.visit(copy.choose_batch(store));
+            }
+            copy.make_ready(store, meter);
+            let taken = take(&mut copy, &view);
+            match view.check_readable(&self.query, self.at).and(taken) {
+                Ok(taken) => {
+                    *self = copy;
+                    return Ok(taken);
+                }
+                Err(_) if store.generations.changed_since(generation) => {}
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    /// Takes the next batch from the index, if there is one. Returns the number of visited keys.
+    fn choose_batch(&mut self, store: &Store) -> usize {
+        let Some(bounds) = self.unwalked.take() else { return 0 };
+        let walked = walk(store, &self.query, self.at, bounds, self.keys_left);
+        self.unwalked = walked.unwalked;
+        self.more |= walked.exceeds_limit;
+        self.keys_left -= walked.chosen.len();
+        self.batch = Batch::new(walked.chosen);
+        walked.visited
+    }
+
+    /// Finds out how many of the next keys are ready, unless some still are. After a long pause, their
+    /// values may have left memory, so they are checked again.
+    fn make_ready(&mut self, store: &Store, meter: &mut Meter) {
+        if meter.is_current && !self.batch.ready().is_empty() {
+            return;
+        }
+        meter.is_current = true;
+        let next = self.batch.remaining().iter().take(WALK_KEYS).map(Chosen::revision);
+        let ready =
+            if self.query.needs_lookups() { store.prepare(next, meter) } else { next.len() };
+        self.batch.loaded = self.batch.next + ready;
+    }
+
+    /// Consumes ready keys until their key-values need `bytes` of memory, and returns those.
+    fn take_page(&mut self, view: &View<'_>, bytes: usize) -> Result<Vec<Value>, ReadError> {
+        let ready = self.batch.ready();
+        let mut values = Values::new(view, &self.query, self.at, ready.len());
+        let mut page = Vec::with_capacity(ready.len());
+        let mut memory = 0;
+        for chosen in ready {
+            let value = match self.query.keys_only {
+                true => Value::Plain(self.key_of(chosen, &mut values)?),
+                false => values.look_up(chosen.revision(), Value::Plain, stored)?,
+            };
+            memory += SELECTED_KEY_BYTES + value.length();
+            page.push(value);
+            if memory >= bytes {
+                break;
+            }
+        }
+        self.batch.next += page.len();
+        Ok(page)
+    }
+
+    /// Consumes all ready keys, and returns `size` with their key-values added.
+    fn take_lengths(&mut self, view: &View<'_>, mut size: ListSize) -> Result<ListSize, ReadError> {
+        let mut values = Values::new(view, &self.query, self.at, 0);
+        for chosen in self.batch.ready() {
+            size.add(match self.query.keys_only {
+                true => self.key_of(chosen, &mut values)?.0.len(),
+                false => values.length(chosen.revision())?,
+            });
+        }
+        self.batch.next = self.batch.loaded;
+        Ok(size)
     }
 
     /// Returns what a keys-only read returns for a chosen key.
@@ -189,93 +275,9 @@ impl Cursor {
             false => Ok(chosen.raw.clone()),
         }
     }
-
-    /// Runs `work` on the next chosen keys. The cursor moves only if the revision was readable
-    /// throughout, and the step is repeated if it fails during the installation of a snapshot.
-    fn step<T>(
-        &mut self,
-        store: &Store,
-        meter: &mut Meter,
-        work: impl Fn(&mut Cursor, &View<'_>) -> Result<T, ReadError>,
-    ) -> Result<T, ReadError> {
-        loop {
-            let generation = store.generations.now();
-            let (mut moved, view) = (self.clone(), View { store, current: self.at, own: &[] });
-            if moved.next == moved.chosen.len() {
-                meter.visit(moved.walk(store));
-            }
-            if !std::mem::replace(&mut meter.is_current, true) || moved.next == moved.ready {
-                let next = moved.chosen[moved.next..].iter().take(WALK_KEYS).map(Chosen::revision);
-                moved.ready = moved.next
-                    + if self.query.needs_lookups() {
-                        store.prepare(next, meter)
-                    } else {
-                        next.len()
-                    };
-            }
-            let done = work(&mut moved, &view);
-            match view.check_readable(&self.query, self.at).and(done) {
-                Ok(done) => {
-                    *self = moved;
-                    return Ok(done);
-                }
-                Err(error) if !store.generations.changed_since(generation) => return Err(error),
-                Err(_) => {}
-            }
-        }
-    }
-
-    /// Chooses the keys of the next piece of the index. Returns the number that it visited.
-    fn walk(&mut self, store: &Store) -> usize {
-        let Some(bounds) = self.rest.take() else { return 0 };
-        let (query, back) = (&*self.query, self.query.order == SortOrder::Descend);
-        // One more than the limit shows whether there are more.
-        let keys = match query.has_filters() {
-            true => WALK_KEYS,
-            false => WALK_KEYS.min(self.left.saturating_add(1)),
-        };
-        let (mut chosen, mut buffer) = (Vec::with_capacity(keys), Vec::new());
-        let (mut visited, mut bytes, mut stopped_at) = (0, 0, None);
-        let mut visit = |entry: &Entry| {
-            visited += 1;
-            let version = visible(entry, query, self.at);
-            let Some(version) = version.filter(|it| query.admits(it.main, it.create)) else {
-                return ControlFlow::Continue(());
-            };
-            if chosen.len() == self.left {
-                self.more = true;
-                return ControlFlow::Break(());
-            }
-            if bytes >= WALK_BYTES {
-                stopped_at = Some(entry.key());
-                return ControlFlow::Break(());
-            }
-            let raw = match query.keys_only {
-                true => key_only(entry.key_in(&mut buffer), &version),
-                false => RawKeyValue::default(),
-            };
-            bytes += raw.0.len();
-            chosen.push(Chosen { version, raw });
-            ControlFlow::Continue(())
-        };
-        let index = store.index.read();
-        let piece = if back { index.piece_back(&bounds, keys) } else { index.piece(&bounds, keys) };
-        // No lock is held while keys are walked.
-        drop(index);
-        let rest = if back { piece.walk_back(&mut visit) } else { piece.walk(&mut visit) };
-        self.rest = match stopped_at {
-            Some(key) if back => {
-                Some(Bounds { end: Some([&key[..], &[0]].concat().into()), ..bounds })
-            }
-            Some(key) => Some(Bounds { start: key.into(), ..bounds }),
-            None => rest,
-        };
-        self.left -= chosen.len();
-        (self.chosen, self.next, self.ready) = (Arc::new(chosen), 0, 0);
-        visited
-    }
 }
 
+/// Reads a key-value from the backend without decompressing it.
 fn stored(tx: &dyn backend::ReadTx, key: &[u8]) -> Result<Option<Value>, backend::Error> {
     Ok(tx.get_stored(Bucket::Key, key)?.map(|stored| match stored {
         Stored::Plain(value) => Value::Plain(RawKeyValue(backend::to_bytes(value))),
