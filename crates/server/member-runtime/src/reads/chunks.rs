@@ -1,6 +1,9 @@
-//! Reads the chunks of a `RangeStream` (`docs/internals/spec/grpc.md`, section 4.3). As in etcd, the number
-//! of keys in a chunk adapts, so that its size stays near the request size limit. While memory is
-//! scarce, a chunk has only one page.
+//! Reads the chunks of a `RangeStream` (`docs/internals/spec/grpc.md`, section 4.3).
+//!
+//! A cursor returns key-values in pages, and this module regroups them into chunks, each of which
+//! becomes one response. As in etcd, the number of keys in a chunk adapts, so that its size stays near
+//! the request size limit. A chunk also ends at a memory limit, which is one page while memory is
+//! scarce. A chunk that meets a value which is not in memory stays unfinished until that is loaded.
 
 use std::sync::Arc;
 
@@ -21,15 +24,47 @@ struct Chunks {
     query: RangeQuery,
     /// It is created with the first chunk, because it counts the keys.
     cursor: Option<Cursor>,
-    /// The key-values that did not fit into the last chunk.
-    page: std::vec::IntoIter<Value>,
-    /// The key-values, size and memory of a chunk that waits for the disk.
-    open: (Vec<RawKeyValue>, ListSize, usize),
-    keys: usize,
+    /// The key-values that the cursor has returned, and that are in no chunk yet.
+    read_ahead: std::vec::IntoIter<Value>,
+    /// The chunk that is being filled. Between two reads, it is empty unless it waits for the disk.
+    unfinished: Chunk,
+    /// The number of keys and the memory at which that chunk ends.
+    keys_max: usize,
+    memory_max: usize,
+    /// The encoded size that `keys_max` aims at.
     target_bytes: usize,
-    /// The memory at which the next chunk ends.
-    bytes_max: usize,
     _pin: Pin,
+}
+
+#[derive(Default)]
+struct Chunk {
+    kvs: Vec<RawKeyValue>,
+    size: ListSize,
+    memory: usize,
+}
+
+impl Chunk {
+    fn push(&mut self, value: Value) -> Result<(), Failure> {
+        self.size.add(value.length());
+        self.memory += SELECTED_KEY_BYTES + value.length();
+        self.kvs.push(match value {
+            Value::Plain(raw) => raw,
+            Value::Compressed(value) => {
+                let mut raw = BytesMut::new();
+                value.append_to(&mut raw)?;
+                RawKeyValue(raw.freeze())
+            }
+        });
+        Ok(())
+    }
+}
+
+/// How an attempt to fill a chunk has ended.
+enum Filled {
+    /// The chunk is full, or the range has ended. The result has the range's count and revision.
+    Complete(RangeResult),
+    /// The values that the meter lists as missing must be loaded first.
+    WaitingForDisk,
 }
 
 impl RangeReaders {
@@ -45,11 +80,11 @@ impl RangeReaders {
         let chunks = Chunks {
             query: RangeQuery { pinned: true, ..query },
             cursor: None,
-            page: Default::default(),
-            open: Default::default(),
-            keys: FIRST_CHUNK_KEYS,
+            read_ahead: Default::default(),
+            unfinished: Chunk::default(),
+            keys_max: FIRST_CHUNK_KEYS,
+            memory_max: CHUNK_BYTES,
             target_bytes,
-            bytes_max: CHUNK_BYTES,
             _pin: pin,
         };
         Ok(self.pages(store, paid, chunks))
@@ -60,17 +95,17 @@ impl Source for Chunks {
     type Page = (RangeResult, bool);
 
     fn is_done(&self) -> bool {
-        self.page.len() == 0 && self.cursor.as_ref().is_some_and(Cursor::is_done)
+        self.read_ahead.len() == 0 && self.cursor.as_ref().is_some_and(Cursor::is_done)
     }
 
     fn held(&self) -> usize {
-        bytes_of(self.page.as_slice())
+        bytes_of(self.read_ahead.as_slice())
     }
 
     fn plan_page(&mut self, is_scarce: bool) -> usize {
-        self.bytes_max = if is_scarce { PAGE_BYTES } else { CHUNK_BYTES };
+        self.memory_max = if is_scarce { PAGE_BYTES } else { CHUNK_BYTES };
         // The last value may be as large as a request.
-        (self.bytes_max + self.target_bytes).min(CHUNK_BYTES)
+        (self.memory_max + self.target_bytes).min(CHUNK_BYTES)
     }
 
     fn read(
@@ -78,39 +113,65 @@ impl Source for Chunks {
         store: &Store,
         meter: &mut Meter,
     ) -> Result<Option<(Self::Page, usize)>, Failure> {
+        let Filled::Complete(result) = self.fill(store, meter)? else { return Ok(None) };
+        let Chunk { kvs, size, memory } = std::mem::take(&mut self.unfinished);
+        self.keys_max = next_keys_max(size, self.target_bytes);
+        let is_last = self.is_done();
+        let page = (RangeResult { kvs, ..result }, is_last);
+        Ok(Some((page, memory)))
+    }
+}
+
+impl Chunks {
+    /// Moves key-values into the unfinished chunk.
+    fn fill(&mut self, store: &Store, meter: &mut Meter) -> Result<Filled, Failure> {
         if self.cursor.is_none() {
             self.cursor = store.cursor(&self.query, meter)?;
         }
         let cursor = self.cursor.as_mut().expect("the meter has no limit");
-        let (mut kvs, mut size, mut bytes) = std::mem::take(&mut self.open);
+        let chunk = &mut self.unfinished;
         loop {
-            // Even a full chunk has to find out whether it is the last.
-            while self.page.len() == 0 && !cursor.is_done() {
+            // Even a full chunk reads ahead, to find out whether it is the last.
+            while self.read_ahead.len() == 0 && !cursor.is_done() {
                 if meter.has_missing() {
-                    self.open = (kvs, size, bytes);
-                    return Ok(None);
+                    return Ok(Filled::WaitingForDisk);
                 }
-                self.page = cursor.read(store, PAGE_BYTES, meter)?.into_iter();
+                self.read_ahead = cursor.read(store, PAGE_BYTES, meter)?.into_iter();
                 executor::priority::yield_now();
             }
-            let is_full = kvs.len() == self.keys || bytes >= self.bytes_max;
-            let Some(value) = (if is_full { None } else { self.page.next() }) else { break };
-            size.add(value.length());
-            bytes += SELECTED_KEY_BYTES + value.length();
-            kvs.push(match value {
-                Value::Plain(raw) => raw,
-                Value::Compressed(value) => {
-                    let mut raw = BytesMut::new();
-                    value.append_to(&mut raw)?;
-                    RawKeyValue(raw.freeze())
-                }
-            });
+            if chunk.kvs.len() == self.keys_max || chunk.memory >= self.memory_max {
+                break;
+            }
+            let Some(value) = self.read_ahead.next() else { break };
+            chunk.push(value)?;
         }
-        self.keys = match size.bytes {
-            bytes if bytes < self.target_bytes / 2 => 2 * size.keys,
-            bytes if bytes > 2 * self.target_bytes => (size.keys / 2).max(1),
-            _ => size.keys,
-        };
-        Ok(Some(((RangeResult { kvs, ..cursor.result() }, self.is_done()), bytes)))
+        Ok(Filled::Complete(cursor.result()))
+    }
+}
+
+/// Doubles the number of keys after a chunk that was far too small, and halves it after one that was
+/// far too large.
+fn next_keys_max(last: ListSize, target_bytes: usize) -> usize {
+    if last.bytes < target_bytes / 2 {
+        2 * last.keys
+    } else if last.bytes > 2 * target_bytes {
+        (last.keys / 2).max(1)
+    } else {
+        last.keys
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_number_of_keys_changes_only_if_the_size_is_off_by_more_than_a_factor_of_two() {
+        for (keys, bytes, next) in
+            [(10, 499, 20), (10, 500, 10), (10, 2000, 10), (10, 2001, 5), (1, 2001, 1)]
+        {
+            let last = ListSize { keys, bytes, ..ListSize::default() };
+            assert_eq!(next_keys_max(last, 1000), next, "{last:?}");
+        }
     }
 }
