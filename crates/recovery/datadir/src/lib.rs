@@ -21,13 +21,14 @@ mod swap;
 
 pub use examine::open_checked;
 pub use go_text::quote::shell_word;
-pub use notes::{Failure, Note, Roster, Superseded};
+pub use notes::{Failure, Note, Roster};
 pub use own_copy::OwnCopy;
 pub use owner::{Acting, create_files_as_owner, create_files_like};
 pub use place::{DataDir, Held};
 pub use preflight::Repair;
 pub use record::{BackupLocation, Record, TlsFiles};
 pub use recover::{DroppedRows, Recovered};
+pub use repair::fence::Fence;
 pub use repair::record::load as load_recoveries;
 pub use restoring::{RESTORE_DIR, RESTORE_MARKER};
 pub use reversible::{Reversible, describe_mark};

@@ -10,7 +10,7 @@ use std::{
 };
 
 use anyhow::{Context, Result};
-use repair::{member_report::Peer, plan::Order};
+use repair::{fence::Fence, member_report::Peer, plan::Order};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::place::{At, DataDir, rename, sync, with_suffix};
@@ -33,10 +33,9 @@ impl Note for Roster {
     const PATH: &str = "member/oxetcd.members";
 }
 
-/// The marker of a member whose cluster was recovered without it. The member does not start on this data again.
-pub use repair::fence::Fence as Superseded;
-
-impl Note for Superseded {
+/// The marker of a member whose cluster was recovered without it. The member does not start on this
+/// data again.
+impl Note for Fence {
     const PATH: &str = "member/oxetcd.superseded";
 }
 
@@ -154,8 +153,8 @@ mod tests {
             for by in 1..=4 {
                 scope.spawn(move || {
                     for _ in 0..20 {
-                        dir.write(&Superseded { by, ..Superseded::default() }).unwrap();
-                        assert!(dir.read::<Superseded>().unwrap().is_some());
+                        dir.write(&Fence { by, ..Fence::default() }).unwrap();
+                        assert!(dir.read::<Fence>().unwrap().is_some());
                     }
                 });
             }

@@ -27,8 +27,9 @@ use serde::{Deserialize, Serialize};
 use vfs::os::OsFs;
 
 use crate::{
+    Fence,
     examine::open_store,
-    notes::{Note, Superseded},
+    notes::Note,
     place::{At, DataDir, rename},
 };
 
@@ -171,9 +172,7 @@ impl DataDir {
                 }
                 rename(&self.store(), &aside)
             }
-            Ok(false) if self.path_of::<Superseded>().exists() => {
-                self.set_database_aside("db.fenced")
-            }
+            Ok(false) if self.path_of::<Fence>().exists() => self.set_database_aside("db.fenced"),
             _ => Ok(()),
         }
     }

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use api::{ids::RaftIndex, walpb};
 use vfs::Fs;
-use wal::{Keep, Outline, Wal};
+use wal::{Keep, LogOutline, Wal};
 
 use crate::member_report::Position;
 
@@ -12,7 +12,7 @@ use crate::member_report::Position;
 pub struct Log<'a> {
     fs: &'a dyn Fs,
     dir: PathBuf,
-    outline: Outline,
+    outline: LogOutline,
     pub(crate) owner: walpb::Metadata,
     /// The index of the newest snapshot.
     pub first: u64,

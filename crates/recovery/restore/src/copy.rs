@@ -13,7 +13,7 @@ use std::{
 };
 
 use backend::{
-    Backend, Bucket, Outline,
+    Backend, Bucket, ValueOrDigest,
     bbolt::{Db, Plan, Source, Writer},
 };
 use go_flags::exit::Failure;
@@ -29,7 +29,7 @@ const FORGET_BYTES: usize = 64 << 20;
 /// Receives the key and the value of an entry.
 pub type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> Result<(), Failure> + 'a;
 
-pub type VisitOutline<'a> = dyn FnMut(&[u8], Outline<'_>) -> Result<(), Failure> + 'a;
+pub type VisitWithDigests<'a> = dyn FnMut(&[u8], ValueOrDigest<'_>) -> Result<(), Failure> + 'a;
 
 /// The source of a copy.
 pub trait Rows {
@@ -39,9 +39,9 @@ pub trait Rows {
     fn scan(&self, bucket: &[u8], visit: &mut Visit<'_>) -> Result<(), Failure>;
 
     /// Scans the `key` bucket, but does not read the values whose digests are known.
-    fn scan_outlines(&self, visit: &mut VisitOutline<'_>) -> Result<(), Failure> {
+    fn scan_with_digests(&self, visit: &mut VisitWithDigests<'_>) -> Result<(), Failure> {
         self.scan(Bucket::Key.name().as_bytes(), &mut |key, value| {
-            visit(key, Outline::Value(value))
+            visit(key, ValueOrDigest::Value(value))
         })
     }
 }
@@ -100,9 +100,9 @@ impl Rows for &dyn Backend {
         result
     }
 
-    fn scan_outlines(&self, visit: &mut VisitOutline<'_>) -> Result<(), Failure> {
+    fn scan_with_digests(&self, visit: &mut VisitWithDigests<'_>) -> Result<(), Failure> {
         let (view, mut result, mut seen) = (self.read()?, Ok(()), 0);
-        view.scan_outlines(b"", &mut |key, value| {
+        view.scan_with_digests(b"", &mut |key, value| {
             result = visit(key, value);
             seen += key.len() + value.bytes();
             if seen >= FORGET_BYTES {
@@ -222,14 +222,14 @@ fn feed(
             {
                 // The first pass uses only the lengths of values.
                 let mut zeros: Vec<u8> = Vec::new();
-                db.scan_outlines(&mut |stored, outline| {
-                    if let Outline::Value(value) = outline {
+                db.scan_with_digests(&mut |stored, scanned| {
+                    if let ValueOrDigest::Value(value) = scanned {
                         check(stored, value)?;
                         return add(stored, value);
                     }
                     check(stored, b"")?;
-                    zeros.resize(zeros.len().max(outline.bytes()), 0);
-                    add(stored, &zeros[..outline.bytes()])
+                    zeros.resize(zeros.len().max(scanned.bytes()), 0);
+                    add(stored, &zeros[..scanned.bytes()])
                 })?;
             } else {
                 db.scan(&name, &mut add)?;

@@ -7,7 +7,7 @@
 use std::{borrow::Cow, ops::ControlFlow, sync::mpsc};
 
 use backend::{
-    Backend, Bucket, Digest, Error, Op, Outline, ReadTx, Size, Visit, VisitOutline,
+    Backend, Bucket, Digest, Error, Op, ReadTx, Size, ValueOrDigest, Visit, VisitWithDigests,
     engine::LmdbBackend,
     schema::key::{self, RevisionKey},
 };
@@ -116,17 +116,21 @@ impl ReadTx for DigestedRead<'_> {
     }
 
     /// The `revision` bucket has the same keys as the `key` bucket, and no values of clients.
-    fn scan_outlines(&self, from: &[u8], visit: &mut VisitOutline<'_>) -> Result<(), Error> {
+    fn scan_with_digests(
+        &self,
+        from: &[u8],
+        visit: &mut VisitWithDigests<'_>,
+    ) -> Result<(), Error> {
         let first = self.digests.partition_point(|(key, _)| &key[..] < from);
         let mut digests = self.digests[first..].iter();
         let mut visit_row = |key: &[u8]| {
             // Compactions have deleted the rows that this skips, and replayed rows follow all
             // others.
             if let Some((_, digest)) = digests.find(|(known, _)| &known[..] == key) {
-                return Ok(visit(key, Outline::Digest(*digest)));
+                return Ok(visit(key, ValueOrDigest::Digest(*digest)));
             }
             let value = self.view.get(Bucket::Key, key)?.ok_or(MISSING)?;
-            Ok(visit(key, Outline::Value(&value)))
+            Ok(visit(key, ValueOrDigest::Value(&value)))
         };
         let mut result = Ok(());
         self.view.scan(Bucket::Revision, from, &mut |key, _| {

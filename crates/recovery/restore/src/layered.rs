@@ -10,7 +10,7 @@ use std::{borrow::Cow, ops::ControlFlow};
 
 use backend::bbolt::Db;
 use backend::{
-    Backend, Bucket, Digest, Error, Op, Outline, ReadTx, Size, Visit, VisitOutline,
+    Backend, Bucket, Digest, Error, Op, ReadTx, Size, ValueOrDigest, Visit, VisitWithDigests,
     engine::{DbFile, LmdbBackend},
     image,
 };
@@ -106,9 +106,13 @@ impl ReadTx for LayeredRead<'_> {
         Ok(Some(value))
     }
 
-    fn scan_outlines(&self, from: &[u8], visit: &mut VisitOutline<'_>) -> Result<(), Error> {
+    fn scan_with_digests(
+        &self,
+        from: &[u8],
+        visit: &mut VisitWithDigests<'_>,
+    ) -> Result<(), Error> {
         self.changes.scan(Bucket::Key, from, &mut |key, value| {
-            visit(key, digest_in(value).map_or(Outline::Value(value), Outline::Digest))
+            visit(key, digest_in(value).map_or(ValueOrDigest::Value(value), ValueOrDigest::Digest))
         })
     }
 

@@ -6,7 +6,7 @@ use api::ids::Revision;
 use bytes::Bytes;
 use mutants::{Mutant, is_on};
 
-use crate::{Bucket, CorruptRow, Error, KEY_BYTES_MAX, Op, Outline, Stored};
+use crate::{Bucket, CorruptRow, Error, KEY_BYTES_MAX, Op, Stored, ValueOrDigest};
 
 /// The size of bbolt's header for each key-value pair in a leaf page. The logical size includes it.
 pub(crate) const ELEMENT_BYTES: u64 = 16;
@@ -101,7 +101,7 @@ pub(crate) fn start_of(main: i64) -> Vec<u8> {
 }
 
 pub type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 'a;
-pub type VisitOutline<'a> = dyn FnMut(&[u8], Outline<'_>) -> ControlFlow<()> + 'a;
+pub type VisitWithDigests<'a> = dyn FnMut(&[u8], ValueOrDigest<'_>) -> ControlFlow<()> + 'a;
 
 /// Converts a value from a read transaction to one that can outlive it.
 pub fn to_bytes(value: Cow<'_, [u8]>) -> Bytes {
@@ -132,8 +132,12 @@ pub trait ReadTx {
     fn scan(&self, bucket: Bucket, from: &[u8], visit: &mut Visit<'_>) -> Result<(), Error>;
 
     /// Scans [`Bucket::Key`], but does not read the values whose digests are known.
-    fn scan_outlines(&self, from: &[u8], visit: &mut VisitOutline<'_>) -> Result<(), Error> {
-        self.scan(Bucket::Key, from, &mut |key, value| visit(key, Outline::Value(value)))
+    fn scan_with_digests(
+        &self,
+        from: &[u8],
+        visit: &mut VisitWithDigests<'_>,
+    ) -> Result<(), Error> {
+        self.scan(Bucket::Key, from, &mut |key, value| visit(key, ValueOrDigest::Value(value)))
     }
 
     /// Visits a bucket of revisions from main revision `from` to its end. It is meant for startup,

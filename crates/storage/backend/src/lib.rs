@@ -13,13 +13,13 @@ pub mod bbolt;
 mod bucket;
 mod corruption;
 mod db_sum;
+mod digest;
 #[allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "LMDB maps a real file")]
 pub mod engine;
 mod error;
 mod hash;
 pub mod image;
 pub mod mem;
-mod outline;
 pub mod placeholder;
 pub mod schema;
 pub mod scrub;
@@ -27,14 +27,14 @@ mod stored;
 mod window;
 
 pub use backend::{
-    Access, Backend, Defragmented, LOAD_BYTES, ReadTx, Size, Visit, VisitOutline, to_bytes,
+    Access, Backend, Defragmented, LOAD_BYTES, ReadTx, Size, Visit, VisitWithDigests, to_bytes,
 };
 pub use bucket::{Bucket, Generated, Op};
 pub use corruption::CorruptRow;
 pub use db_sum::{DbSum, SUM_SUFFIX};
+pub use digest::{Digest, ValueOrDigest};
 pub use error::Error;
 pub use hash::hash_all;
-pub use outline::{Digest, Outline};
 pub use stored::{Compressed, Stored};
 pub use window::{Flushed, Queued, Window};
 

@@ -1,8 +1,8 @@
 //! Reads the entries of a WAL without holding all of them in memory.
 //!
 //! A WAL can contain gigabytes of entries after its last snapshot record. Reading it therefore returns
-//! only those that [`Keep`] selects, and an [`Outline`] of all of them, whose size depends on the number
-//! of terms alone. [`Outline::entries`] reads any of them again, a few at a time.
+//! only those that [`Keep`] selects, and a [`LogOutline`] of all of them, whose size depends on the number
+//! of terms alone. [`LogOutline::entries`] reads any of them again, a few at a time.
 
 use std::{collections::VecDeque, path::Path};
 
@@ -90,7 +90,7 @@ fn memory_of(entry: &Entry) -> usize {
 
 /// The indexes and terms of all entries after the snapshot at which a WAL was read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Outline {
+pub struct LogOutline {
     snapshot: (RaftIndex, Term),
     /// The index of the last entry, or of the snapshot if there is none.
     last: u64,
@@ -102,9 +102,9 @@ pub struct Outline {
     overwritten: u64,
 }
 
-impl Outline {
-    pub(crate) fn new(snapshot: (RaftIndex, Term)) -> Outline {
-        Outline { snapshot, last: snapshot.0.0, ..Outline::default() }
+impl LogOutline {
+    pub(crate) fn new(snapshot: (RaftIndex, Term)) -> LogOutline {
+        LogOutline { snapshot, last: snapshot.0.0, ..LogOutline::default() }
     }
 
     /// Returns the index and term of the last entry, or of the snapshot if no entry follows it.
@@ -129,7 +129,7 @@ impl Outline {
         is_known.then(|| runs.last().map_or(self.snapshot.1, |run| run.1))
     }
 
-    /// Reads the entries after `after` from the WAL in `dir`, up to [`Outline::last`]. Entries that were
+    /// Reads the entries after `after` from the WAL in `dir`, up to [`LogOutline::last`]. Entries that were
     /// overwritten are left out. No file is opened before the first entry is requested.
     pub fn entries<'a>(&'a self, fs: &'a dyn Fs, dir: &'a Path, after: RaftIndex) -> Entries<'a> {
         let after = after.max(self.snapshot.0).0;
@@ -163,9 +163,9 @@ impl Outline {
     }
 }
 
-/// An iterator over the entries of a WAL, from [`Outline::entries`]. It ends after an error.
+/// An iterator over the entries of a WAL, from [`LogOutline::entries`]. It ends after an error.
 pub struct Entries<'a> {
-    outline: &'a Outline,
+    outline: &'a LogOutline,
     fs: &'a dyn Fs,
     dir: &'a Path,
     /// The index of the last entry that was read.

@@ -41,7 +41,7 @@ pub mod snap;
 mod torn;
 mod wal;
 
-pub use entries::{Entries, Keep, Outline};
+pub use entries::{Entries, Keep, LogOutline};
 pub use error::Error;
 pub use follow::{Followed, Follower};
 pub use prepare::{Preparation, Prepared};

@@ -16,7 +16,7 @@ use vfs::Fs;
 
 use crate::{
     Error, Repaired, Wal,
-    entries::{Keep, Kept, Outline},
+    entries::{Keep, Kept, LogOutline},
     reader::{FlippedBit, Position, Reader},
     record::Kind,
     segment::{self, Segment},
@@ -35,7 +35,7 @@ pub struct Recovered {
     /// are left out, but those above `hard_state.commit` may still be overwritten.
     pub entries: Vec<Entry>,
     /// The indexes and terms of all entries after the snapshot, from which they can be read again.
-    pub outline: Outline,
+    pub outline: LogOutline,
     /// The part that was cut off the end, if the last write was torn.
     pub repaired: Option<Repaired>,
     /// The segment and offset of each length word that had a flipped bit. They were corrected while
@@ -50,7 +50,7 @@ pub(crate) struct Collector<'a> {
     pub(crate) metadata: Option<Bytes>,
     pub(crate) hard_state: HardState,
     kept: Kept,
-    outline: Outline,
+    outline: LogOutline,
     /// The index of the last entry, or of a later snapshot with a higher index.
     pub(crate) last_index: u64,
     snapshot_seen: bool,
@@ -66,7 +66,7 @@ impl<'a> Collector<'a> {
             metadata: None,
             hard_state: HardState::default(),
             kept: Kept::new(keep),
-            outline: Outline::new((RaftIndex(at.index), Term(at.term))),
+            outline: LogOutline::new((RaftIndex(at.index), Term(at.term))),
             last_index: 0,
             snapshot_seen: false,
             synced: None,
@@ -165,7 +165,7 @@ impl<'a> Collector<'a> {
         // that kept them could vote for a candidate that lacks committed entries.
         let first_term = self.outline.term(RaftIndex(self.at.index.saturating_add(1)));
         if first_term.is_some_and(|term| term.0 < self.at.term) {
-            self.outline = Outline::new((RaftIndex(self.at.index), Term(self.at.term)));
+            self.outline = LogOutline::new((RaftIndex(self.at.index), Term(self.at.term)));
             self.kept.truncate(0);
         }
         if !self.snapshot_seen {

@@ -16,7 +16,7 @@ use backend::{
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
-use datadir::{DataDir, Superseded};
+use datadir::{DataDir, Fence};
 use prost::Message;
 use repair::{
     fence::{are_twins, former_urls, yields_to},
@@ -39,7 +39,7 @@ use crate::{
 const SHOWN_BYTES_MAX: usize = 60;
 
 /// Returns what would be lost with the data of a fenced member.
-pub(crate) fn assess(dir: &DataDir, own: &MemberReport, fence: &Superseded) -> Loss {
+pub(crate) fn assess(dir: &DataDir, own: &MemberReport, fence: &Fence) -> Loss {
     loss::assess(own, Summary::read(&OsFs, dir.wal()).ok().as_ref(), &fence.recoveries)
 }
 
@@ -81,7 +81,7 @@ pub(crate) fn list(
     if dir.root().join(outdated::MARKER).exists() {
         return list_all(dir, &own, as_json);
     }
-    let mark = dir.read::<Superseded>()?;
+    let mark = dir.read::<Fence>()?;
     let ask = || {
         let known = dir.roster().into_iter().chain(own.members.clone());
         let mut urls: Vec<String> = known.flat_map(|peer| peer.urls).collect();
@@ -89,7 +89,7 @@ pub(crate) fn list(
         urls.sort_unstable();
         urls.dedup();
         let mut others = peers.ask(&urls).into_iter().filter_map(Reply::into_state);
-        others.find(|other| has_replaced(other, &own)).map(|other| Superseded::of(&other))
+        others.find(|other| has_replaced(other, &own)).map(|other| Fence::of(&other))
     };
     let fence = mark.clone().filter(|mark| !mark.recoveries.is_empty()).or_else(ask).or(mark);
     let fence = fence.context(
@@ -197,7 +197,7 @@ fn logged(
 }
 
 /// Returns the last revision that the member and the recovered cluster have in common.
-fn shared_revision(own: &MemberReport, fence: &Superseded) -> Option<i64> {
+fn shared_revision(own: &MemberReport, fence: &Fence) -> Option<i64> {
     fence.recoveries.iter().find_map(|theirs| {
         let twin =
             own.recoveries.iter().find(|ours| ours.from == theirs.from && ours.to != theirs.to);

@@ -36,7 +36,7 @@ use api::{
 };
 use backend::engine::STORE_NAME;
 use client::endpoint::Endpoint;
-use datadir::{DataDir, Repair, Superseded};
+use datadir::{DataDir, Fence, Repair};
 use go_flags::progress::Step;
 use repair::member_report::Fault;
 use vfs::os::OsFs;
@@ -78,7 +78,7 @@ pub(crate) fn rebuild(config: &Rebuild) -> Result<String> {
     let replace =
         format!("to rejoin as a new member, run `{}`", dialer.advice.command_with("--replace"));
     ensure!(
-        dir.read::<Superseded>()?.is_none(),
+        dir.read::<Fence>()?.is_none(),
         "the cluster was recovered without this member: {replace}"
     );
     dir.preflight(Repair::Rebuild { snapshot_bytes: 0 })?;

@@ -17,7 +17,7 @@ use std::{
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use api::ids::{ClusterId, MemberId};
-use datadir::{DataDir, DroppedRows, Failure, Repair, Superseded};
+use datadir::{DataDir, DroppedRows, Failure, Fence, Repair};
 use go_flags::progress::Step;
 use repair::{
     member_report::{MemberReport, State},
@@ -72,7 +72,7 @@ pub(crate) fn recover(config: &Recover) -> Result<String> {
     print!("{}", report::table(&found));
     if let Some(done) = nothing_to_do(&found, config) {
         let current = found.states.iter().max_by_key(|one| one.applied);
-        let fence = Superseded::of(current.expect("a member was found"));
+        let fence = Fence::of(current.expect("a member was found"));
         return Ok(done + &fence_all(&found.superseded, &fence, config)?);
     }
     let salt = crate::backup::random_id().map_err(|failure| anyhow!(failure.to_string()))?;
@@ -126,7 +126,7 @@ pub(crate) fn recover(config: &Recover) -> Result<String> {
              conflict until you give them up with `etcdctl backup now --accept-timeline`."
         );
     }
-    let fenced = fence_all(&others.collect::<Vec<_>>(), &Superseded::of(&new), config)?;
+    let fenced = fence_all(&others.collect::<Vec<_>>(), &Fence::of(&new), config)?;
     // A member of an earlier release may have started after its data dir was read.
     if let Some(start) = proposal.start.revision.filter(|start| new.revision < *start) {
         bail!(
@@ -183,11 +183,7 @@ fn check_responses(found: &Found, config: &Recover) -> Result<()> {
 
 /// Marks the data dirs of members that are not part of the recovered cluster, and returns
 /// instructions for rejoining it.
-fn fence_all(
-    old: &[(DataDir, MemberReport)],
-    fence: &Superseded,
-    config: &Recover,
-) -> Result<String> {
+fn fence_all(old: &[(DataDir, MemberReport)], fence: &Fence, config: &Recover) -> Result<String> {
     let mut text = String::new();
     for (dir, own) in old {
         let (member, root) = (MemberDir::hold(dir, config.timeout)?, dir.root().display());
@@ -290,7 +286,7 @@ fn verify(
         if let Some(new) = reports.find(|new| (new.cluster, new.state) == serving) {
             return Ok(new);
         }
-        if let Some(Superseded { by, .. }) = dir.read()? {
+        if let Some(Fence { by, .. }) = dir.read()? {
             bail!(
                 "another member has recovered the cluster first, as cluster {}: to join it, stop \
                  this member and run `{}`",

@@ -8,7 +8,7 @@ use backend::{
     engine::{self, DB_NAME, LmdbBackend, LmdbOptions, Share},
     image::Image,
 };
-use datadir::{DataDir, Repair, Superseded};
+use datadir::{DataDir, Fence, Repair};
 use go_flags::{
     exit::Failure,
     flag::{Flag, Flags, Kind},
@@ -51,7 +51,7 @@ pub(crate) fn run(flags: &Flags, timeout: Timeout) -> Result<String, Failure> {
     open::exists(root)?;
     let _member = MemberDir::hold(&dir, timeout).map_err(chain)?;
     // etcd ignores the marker, and would bring the old cluster back alongside the recovered one.
-    if dir.path_of::<Superseded>().exists() {
+    if dir.path_of::<Fence>().exists() {
         return Err(Failure::error(format!(
             "the cluster was recovered without this member: to rejoin it, run `{}`",
             dir.command("rebuild --replace")
@@ -213,7 +213,7 @@ mod tests {
         ]);
         let dir = tempfile::tempdir().unwrap();
         fs::create_dir(dir.path().join("member")).unwrap();
-        fs::write(dir.path().join(Superseded::PATH), r#"{"by":1}"#).unwrap();
+        fs::write(dir.path().join(Fence::PATH), r#"{"by":1}"#).unwrap();
         let words = [format!("--data-dir={}", dir.path().display()).into_bytes()];
         let refused =
             run(&go_flags::parse(vec![&COMMAND], &words).unwrap().flags, None).unwrap_err();

@@ -45,7 +45,7 @@ use member_core::{
 };
 use membership::Membership;
 use vfs::{File, OpenMode};
-use wal::{Keep, Outline, Wal};
+use wal::{Keep, LogOutline, Wal};
 
 use crate::{
     export::{
@@ -132,7 +132,7 @@ impl Mirror {
     /// `db` that has no mark.
     pub fn open(
         files: Files,
-        log: &Outline,
+        log: &LogOutline,
         applied: RaftIndex,
         modified_ms: u64,
         limits: Limits,
@@ -441,7 +441,7 @@ struct Found {
 }
 
 /// Describes the file if it belongs to the WAL, whose newest snapshot is at `recorded`.
-fn examine(files: &Files, log: &Outline, recorded: RaftIndex) -> Option<Found> {
+fn examine(files: &Files, log: &LogOutline, recorded: RaftIndex) -> Option<Found> {
     let Files { fs, snap_dir, .. } = files;
     let file = received::open_unverified(&**fs, &snap_dir.join(DB_NAME)).ok()?;
     let buckets = image::cluster_buckets(&file).ok()?;

@@ -127,7 +127,7 @@ pub(super) async fn await_witness(
         return Ok(start::State::Examining);
     }
     host.watch_dir().await;
-    let own = MemberReport { fault: Some(outdated::fault()), ..host.outline().await };
+    let own = MemberReport { fault: Some(outdated::fault()), ..host.brief_report().await };
     host.show(&own, Activity::Waiting).await;
     let witness = doubt.witness.label();
     let reason = format!("{}, but {witness} has no quorum", doubt.evidence);

@@ -69,7 +69,7 @@ pub trait Starting: Host {
     async fn erase(&self, marker: Marker) -> Result<(), String>;
     async fn mark_fenced(&self, mark: &Fence) -> Result<(), String>;
     /// Returns what is known about the member without reading its backend.
-    async fn outline(&self) -> MemberReport;
+    async fn brief_report(&self) -> MemberReport;
     /// Fails while a restore into the data dir is unfinished.
     async fn check_restore(&self) -> Result<(), String>;
     async fn files(&self) -> Files;

@@ -19,7 +19,7 @@ pub(super) async fn obey_order<H: Starting>(host: &H) -> Result<bool, String> {
     let Some(order) = host.order().await else { return Ok(false) };
     // An order that crashes the process, or that returns with the old data, must not run again.
     host.erase(Marker::Order).await?;
-    let old = host.outline().await;
+    let old = host.brief_report().await;
     let recovered = match order {
         Ok(order) => recover(host, &lock, &old, &order).await,
         Err(error) => Err(error),

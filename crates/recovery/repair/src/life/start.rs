@@ -36,7 +36,7 @@ pub(super) enum State {
     Verifying(Notes),
     /// It is a sole voter, and a member without a quorum has said that its data is outdated.
     Doubting(Doubt),
-    /// It waits for an operator to change its data dir. Without a report, it shows its outline.
+    /// It waits for an operator to change its data dir. Without a report, it shows a brief one.
     Held(Option<MemberReport>, Advice),
     /// It has no data, and lacks `--auto-membership`.
     Empty,
@@ -68,7 +68,7 @@ pub async fn start(host: &impl Starting) -> Result<Opening, Advice> {
     if !flags.heals && !host.is_marked().await {
         return Ok(Opening { is_corrupt: false });
     }
-    host.show(&host.outline().await, Activity::None).await;
+    host.show(&host.brief_report().await, Activity::None).await;
     let mut state = State::Examining;
     loop {
         state = match state {
@@ -87,7 +87,7 @@ pub async fn start(host: &impl Starting) -> Result<Opening, Advice> {
         };
         if flags.auto && matches!(state, State::Examining) {
             // This withdraws the confirmation that the member is empty.
-            host.show(&host.outline().await, Activity::None).await;
+            host.show(&host.brief_report().await, Activity::None).await;
         }
     }
 }
@@ -196,7 +196,7 @@ fn other_owner(flags: &Flags, own: &MemberReport) -> Option<String> {
 async fn hold(host: &impl Starting, own: Option<MemberReport>, advice: &Advice) -> State {
     let own = match own {
         Some(own) => own,
-        None => host.outline().await,
+        None => host.brief_report().await,
     };
     host.show(&own, Activity::Waiting).await;
     host.wait_for(advice).await;

@@ -30,7 +30,7 @@ pub struct Lists {
     kept_bytes: usize,
     share: Option<Share>,
     /// The other pages.
-    pub(super) rest: Option<Pages<Vec<Value>>>,
+    pub(super) second_pass: Option<Pages<Vec<Value>>>,
 }
 
 impl Lists {
@@ -40,7 +40,14 @@ impl Lists {
         share: Option<Share>,
     ) -> Lists {
         let kept_bytes = kept.iter().map(|page| bytes_of(page)).sum();
-        Lists { positions: (0..sizes.len()).collect(), sizes, kept, kept_bytes, share, rest: None }
+        Lists {
+            positions: (0..sizes.len()).collect(),
+            sizes,
+            kept,
+            kept_bytes,
+            share,
+            second_pass: None,
+        }
     }
 
     /// Takes the key-values out of complete results.
@@ -74,7 +81,7 @@ impl Lists {
 
     /// Returns whether all key-values have been read already.
     pub fn is_in_memory(&self) -> bool {
-        self.rest.is_none()
+        self.second_pass.is_none()
     }
 
     /// Returns whether [`Lists::next_page`] certainly does not wait.
@@ -94,7 +101,7 @@ impl Lists {
             return Ok(page);
         }
         let text = "etcdserver: the response has fewer keys than were counted";
-        self.rest.as_mut().ok_or(Failure::new(Code::Internal, text.into()))?.next().await
+        self.second_pass.as_mut().ok_or(Failure::new(Code::Internal, text.into()))?.next().await
     }
 
     /// Returns the resources that the response holds.
@@ -103,8 +110,8 @@ impl Lists {
     }
 }
 
-/// The second pass of a response.
-pub(super) struct Rest {
+/// Reads the key-values that the first pass has measured but not kept.
+pub(super) struct SecondPass {
     pub(super) cursors: VecDeque<Cursor>,
     /// The most memory of one page.
     pub(super) page_bytes: usize,
@@ -113,7 +120,7 @@ pub(super) struct Rest {
     pub(super) _sorted: Option<Reservation>,
 }
 
-impl Source for Rest {
+impl Source for SecondPass {
     type Page = Vec<Value>;
 
     fn is_done(&self) -> bool {

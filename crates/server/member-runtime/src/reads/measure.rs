@@ -13,7 +13,9 @@ use mvcc::{
     SortTarget, Store, Value,
 };
 
-use super::{Lists, PAGE_BYTES, Paid, Payer, RangeReaders, Read, bytes_of, lists::Rest, take_turn};
+use super::{
+    Lists, PAGE_BYTES, Paid, Payer, RangeReaders, Read, bytes_of, lists::SecondPass, take_turn,
+};
 use crate::{
     calls::{self, Need, Reservation, Share, Turn},
     common::Failure,
@@ -58,7 +60,8 @@ pub(super) async fn read(
             }
             _ => None,
         };
-        let mut pass = Pass::new(store, payer.clone(), bytes_max / KEPT_FRACTION, sorting_bytes);
+        let mut pass =
+            FirstPass::new(store, payer.clone(), bytes_max / KEPT_FRACTION, sorting_bytes);
         let mut ranges = Vec::with_capacity(queries.len());
         for query in queries {
             let held = pass.meter.bytes;
@@ -83,16 +86,17 @@ pub(super) async fn read(
         break (pass, ranges, sorting);
     };
     calls::note(|call| call.visited(pass.meter.keys as u64));
-    let Pass { sizes, kept, memory, rest, turn, meter, total, .. } = pass;
+    let FirstPass { sizes, kept, memory, deferred, turn, meter, total, .. } = pass;
     let long = payer.as_ref().filter(|_| total >= LONG_BYTES).and_then(|_| LargeResponse::begin());
     let mut lists = Lists::new(sizes, kept, memory.map(|memory| Share::new(memory, turn, long)));
-    if !rest.is_empty() {
+    if !deferred.is_empty() {
         let sorted = payer.as_ref().map(|payer| payer.connection.hold(meter.bytes));
         drop(sorting);
         let longest = lists.sizes.iter().map(|size| size.longest).max().unwrap_or(0);
         let page_bytes = (PAGE_BYTES + longest).min(total);
-        let rest = Rest { cursors: rest.into(), page_bytes, _pin: pin, _sorted: sorted };
-        lists.rest = Some(readers.pages(store, paid, rest));
+        let second_pass =
+            SecondPass { cursors: deferred.into(), page_bytes, _pin: pin, _sorted: sorted };
+        lists.second_pass = Some(readers.pages(store, paid, second_pass));
     }
     Ok(Read { result: ranges, lists: Some(Box::new(lists)) })
 }
@@ -147,7 +151,7 @@ fn cost(store: &Store, query: &RangeQuery, bytes_max: usize) -> u64 {
 
 /// The state of the pass, which moves to a reader thread for each step. It owns the turn, so that
 /// cancelling the call does not end the turn before the work.
-struct Pass {
+struct FirstPass {
     store: Arc<Store>,
     payer: Option<Payer>,
     turn: Option<Turn>,
@@ -160,13 +164,13 @@ struct Pass {
     /// The memory of `kept`, and how much it may still grow.
     memory: Option<Reservation>,
     keep_left: usize,
-    /// The cursors for everything after `kept`.
-    rest: Vec<Cursor>,
+    /// The cursors for everything after `kept`, which is left to the second pass.
+    deferred: Vec<Cursor>,
 }
 
-impl Pass {
-    fn new(store: &Arc<Store>, payer: Option<Payer>, keep: usize, sorting: usize) -> Pass {
-        Pass {
+impl FirstPass {
+    fn new(store: &Arc<Store>, payer: Option<Payer>, keep: usize, sorting: usize) -> FirstPass {
+        FirstPass {
             store: store.clone(),
             turn: None,
             meter: Meter::up_to(sorting).without_waiting(),
@@ -175,7 +179,7 @@ impl Pass {
             kept: VecDeque::new(),
             memory: payer.as_ref().map(|payer| payer.connection.hold(0)),
             keep_left: keep,
-            rest: Vec::new(),
+            deferred: Vec::new(),
             payer,
         }
     }
@@ -185,7 +189,7 @@ impl Pass {
         mut self,
         readers: &RangeReaders,
         query: &RangeQuery,
-    ) -> Result<(Pass, Option<RangeResult>), Failure> {
+    ) -> Result<(FirstPass, Option<RangeResult>), Failure> {
         self.turn = None;
         self.turn = take_turn(self.payer.as_ref(), cost(&self.store, query, self.keep_left)).await;
         let query = query.clone();
@@ -200,7 +204,7 @@ impl Pass {
                 return Err(Failure::new(Code::OutOfRange, text.into()));
             }
             // The turn of the values that are kept lasts while they are sent. Other steps take their own.
-            pass.turn.take_if(|_| !pass.rest.is_empty());
+            pass.turn.take_if(|_| !pass.deferred.is_empty());
             if cursor.is_done() {
                 pass.sizes.push(size);
                 pass.total += size.bytes;
@@ -211,7 +215,7 @@ impl Pass {
                 pass.turn = None;
                 readers.loader.values(&pass.store, pass.meter.take_missing()).await;
             }
-            if must_load || !pass.rest.is_empty() {
+            if must_load || !pass.deferred.is_empty() {
                 let kept = pass.keep_left.min(STEP_PAGES * PAGE_BYTES) as u64;
                 pass.turn = take_turn(pass.payer.as_ref(), fair::cost(0, kept, STEP_KEYS)).await;
             }
@@ -223,8 +227,8 @@ impl Pass {
         let Some(cursor) = self.store.cursor(query, &mut self.meter)? else {
             return Ok((self, None));
         };
-        if !self.rest.is_empty() {
-            self.rest.push(cursor.clone());
+        if !self.deferred.is_empty() {
+            self.deferred.push(cursor.clone());
         }
         self.step(cursor, ListSize::default())
     }
@@ -234,13 +238,13 @@ impl Pass {
             if cursor.is_done() || self.meter.has_missing() {
                 break;
             }
-            if self.rest.is_empty() {
+            if self.deferred.is_empty() {
                 let before = cursor.clone();
                 let page = cursor.read(&self.store, PAGE_BYTES, &mut self.meter)?;
                 page.iter().for_each(|value| size.add(value.length()));
                 if !page.is_empty() && !self.keep(page) {
                     self.keep_left = 0;
-                    self.rest.push(before);
+                    self.deferred.push(before);
                 }
             } else {
                 cursor.measure(&self.store, &mut size, &mut self.meter)?;
@@ -265,4 +269,4 @@ impl Pass {
 }
 
 /// The pass after a step, with its position in the current range and the size up to there.
-type Step = (Pass, Option<(Cursor, ListSize)>);
+type Step = (FirstPass, Option<(Cursor, ListSize)>);

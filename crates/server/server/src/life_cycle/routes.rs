@@ -1,7 +1,7 @@
 //! A running member's responses on the peer port: its report, and requests to the leader.
 
 use api::{error::Error, ids::MemberId};
-use datadir::Superseded;
+use datadir::Fence;
 use http::{Method, Response, StatusCode};
 use http_body_util::{BodyExt, Limited};
 use http_stack::reply::{go_error, method_not_allowed, reply};
@@ -136,7 +136,7 @@ async fn accept_fence(
     else {
         return Ok(go_error(StatusCode::BAD_REQUEST, "error unmarshalling request"));
     };
-    let (own, claimed) = (report(handle, local).await?, Superseded::of(&other));
+    let (own, claimed) = (report(handle, local).await?, Fence::of(&other));
     let is_proven = sender.certificate.is_some() && sender.may_be_at(&claimed.peer_urls);
     let mark = if !fence::yields_to(&own, &other) {
         None

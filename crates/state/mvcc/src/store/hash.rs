@@ -10,7 +10,7 @@ use std::{iter::Peekable, ops::ControlFlow, sync::atomic::Ordering};
 
 use api::{event::EventKind, ids::Revision};
 use backend::{
-    Bucket, Error, Outline, ReadTx,
+    Bucket, Error, ReadTx, ValueOrDigest,
     schema::key::{self, RevisionKey},
 };
 use parking_lot::RwLock;
@@ -137,7 +137,7 @@ impl Store {
                         true => Parts { key: &event.key, ..Parts::default() }.encode(),
                         false => event.kv.clone(),
                     };
-                    hasher.add(event.revision, &stored, Outline::Value(&value.0));
+                    hasher.add(event.revision, &stored, ValueOrDigest::Value(&value.0));
                 }
             })?;
             // Unlisted events are read from the store as it is now.
@@ -176,7 +176,7 @@ impl Store {
     ) -> Result<Revision, Error> {
         let mut newest = from;
         let mut intact = true;
-        tx.scan_outlines(&RevisionKey::new(from, false), &mut |stored, value| {
+        tx.scan_with_digests(&RevisionKey::new(from, false), &mut |stored, value| {
             let Some((revision, _)) = key::decode(stored) else {
                 intact = false;
                 return ControlFlow::Break(());
@@ -279,11 +279,11 @@ impl Hasher {
     /// Adds the next row of the `key` bucket.
     pub fn add_row(&mut self, stored: &[u8], value: &[u8]) -> Result<(), Error> {
         let (revision, _) = key::decode(stored).ok_or(INVALID_KEY)?;
-        self.add(revision, stored, Outline::Value(value));
+        self.add(revision, stored, ValueOrDigest::Value(value));
         Ok(())
     }
 
-    fn add(&mut self, revision: Revision, key: &[u8], value: Outline<'_>) {
+    fn add(&mut self, revision: Revision, key: &[u8], value: ValueOrDigest<'_>) {
         if revision.main <= self.compacted {
             while self.kept.next_if(|kept| *kept < revision).is_some() {}
             // Tombstones are never selected. That includes one at the compact revision, which only

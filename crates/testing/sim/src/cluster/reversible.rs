@@ -12,7 +12,7 @@ use repair::export::{
     reversible::{Facts, Limits, Member, Mirror, Step},
 };
 use vfs::Fs;
-use wal::{Keep, Outline, Wal};
+use wal::{Keep, LogOutline, Wal};
 
 use super::{
     Checked,
@@ -27,7 +27,7 @@ pub(super) fn open(
     identity: &Identity,
     fs: Arc<dyn Fs>,
     backend: &dyn Backend,
-    log: &Outline,
+    log: &LogOutline,
 ) -> Checked<Option<Mirror>> {
     let tuning = &identity.tuning;
     if !tuning.is_reversible {

@@ -12,7 +12,7 @@ use client::{
     config::{Config, Credentials},
     endpoint::{Address, Endpoint, Security},
 };
-use datadir::{Superseded, TlsFiles};
+use datadir::{Fence, TlsFiles};
 use go_flags::progress::{Progress, Step};
 use repair::member_report::State;
 use tokio::io::AsyncReadExt;
@@ -88,7 +88,7 @@ impl<'a> Dialer<'a> {
         if !self.config.endpoints.is_empty() {
             return Ok(self.config.endpoints.iter().map(|it| (it.clone(), 0)).collect());
         }
-        let mark = self.config.dir.read::<Superseded>()?.unwrap_or_default();
+        let mark = self.config.dir.read::<Fence>()?.unwrap_or_default();
         let others = self.config.dir.roster().into_iter().filter(|peer| peer.id != own.0);
         let mut queried: Vec<String> =
             others.flat_map(|peer| peer.urls).chain(mark.peer_urls).collect();

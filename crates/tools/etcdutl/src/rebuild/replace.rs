@@ -19,7 +19,7 @@ use api::{
     walpb::Metadata,
 };
 use backend::engine::STORE_NAME;
-use datadir::{DataDir, Repair, Roster, Superseded};
+use datadir::{DataDir, Fence, Repair, Roster};
 use go_flags::progress::Step;
 use repair::{
     log::Log,
@@ -221,7 +221,7 @@ impl Replacement<'_> {
         reports: &[MemberReport],
     ) -> Result<Option<repair::loss::Loss>> {
         let dir = self.member.dir;
-        let mark = dir.read::<Superseded>()?;
+        let mark = dir.read::<Fence>()?;
         let expected = ClusterId(mark.as_ref().map_or(self.ids.cluster_id, |mark| mark.by));
         if cluster.0 == self.ids.cluster_id {
             ensure!(
@@ -234,7 +234,7 @@ impl Replacement<'_> {
         let winner = reports
             .iter()
             .find(|one| one.cluster == cluster.0 && lost_writes::has_replaced(one, &own));
-        let fence = winner.map(Superseded::of).or(mark.filter(|mark| mark.by == cluster.0));
+        let fence = winner.map(Fence::of).or(mark.filter(|mark| mark.by == cluster.0));
         let fence = fence.with_context(|| {
             format!(
                 "the peer belongs to cluster {cluster}, which is not known to have replaced cluster \

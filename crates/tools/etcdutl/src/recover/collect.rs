@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Context, Result, bail, ensure};
 use api::ids::{ClusterId, MemberId};
 use backend::engine::STORE_NAME;
-use datadir::{DataDir, Superseded};
+use datadir::{DataDir, Fence};
 use repair::{
     fence::yields_to,
     member_report::{Fault, MemberReport, Peer, State},
@@ -30,7 +30,7 @@ pub(super) struct Found {
     /// Data dirs of a cluster that this one has replaced.
     pub(super) superseded: Vec<(DataDir, MemberReport)>,
     /// The markers of those of `dirs` that are superseded.
-    pub(super) marks: Vec<Superseded>,
+    pub(super) marks: Vec<Fence>,
     /// The members that were left out because their cluster is to be overruled.
     pub(super) overruled: Vec<MemberReport>,
     /// The corrupt rows of stopped members, with what a recovery would do about each.
@@ -138,7 +138,7 @@ pub(super) fn collect(config: &Recover, peers: &PeerQuery) -> Result<Found> {
     let (mut found, mut local, mut urls) = (Found::default(), Vec::new(), config.peers.clone());
     for dir in &config.dirs {
         let member = MemberDir::hold(dir, config.timeout)?;
-        let (ids, read, mark) = (member.ids()?, found.examine(&member)?, dir.read::<Superseded>()?);
+        let (ids, read, mark) = (member.ids()?, found.examine(&member)?, dir.read::<Fence>()?);
         ensure!(
             read.is_some() || dir.snap().join(STORE_NAME).is_dir(),
             "etcd is running on {}: stop it, start oxetcd with the same flags, which does not \
@@ -190,7 +190,7 @@ pub(super) fn collect(config: &Recover, peers: &PeerQuery) -> Result<Found> {
         }
         let (actual, wanted) = (ClusterId(ids.cluster_id), ClusterId(cluster));
         ensure!(actual == wanted, "{path} belongs to cluster {actual}, not to {wanted}");
-        if let Some(mark @ Superseded { by, .. }) = mark {
+        if let Some(mark @ Fence { by, .. }) = mark {
             ensure!(
                 config.force || config.overrule.is_some(),
                 "the cluster of {path} has already been recovered as cluster {0}, which did not \

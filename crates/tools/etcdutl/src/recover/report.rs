@@ -1,7 +1,7 @@
 //! The output of `etcdutl recover`.
 
 use api::ids::{ClusterId, MemberId};
-use datadir::{DataDir, Superseded};
+use datadir::{DataDir, Fence};
 use repair::{
     member_report::{Activity, Fault, MemberReport, State},
     plan,
@@ -240,7 +240,7 @@ pub(super) fn rejoining(
     config: &Recover,
     dir: &DataDir,
     own: &MemberReport,
-    fence: &Superseded,
+    fence: &Fence,
 ) -> String {
     let (loss, root) = (lost_writes::assess(dir, own, fence), dir.root().display());
     if loss.is_none() {

@@ -9,7 +9,7 @@ use api::{
 use apply::RequestKind;
 use member_core::wal_writer::WalJob;
 use membership::Version;
-use wal::Outline;
+use wal::LogOutline;
 
 use crate::export::OLDEST;
 
@@ -64,7 +64,7 @@ pub struct Activity {
 }
 
 impl Activity {
-    pub(super) fn new(log: &Outline) -> Activity {
+    pub(super) fn new(log: &LogOutline) -> Activity {
         let (RaftIndex(last), _) = log.last();
         let activity = Activity { logged: last.into(), ..Activity::default() };
         activity.recorded.raise(last - log.count());

@@ -55,7 +55,7 @@ struct Case {
     facts: Facts,
 }
 
-fn open(fs: &MemFs, log: &Outline, applied: RaftIndex) -> Mirror {
+fn open(fs: &MemFs, log: &LogOutline, applied: RaftIndex) -> Mirror {
     let mut files = Files::new(Arc::new(fs.clone()), "/".into(), "/wal".into());
     files.wal_options.segment_bytes = 4096;
     Mirror::open(files, log, applied, 0, LIMITS).unwrap()
@@ -69,7 +69,7 @@ fn membership_change(index: u64) -> Entry {
 impl Case {
     fn new() -> Case {
         let (fs, backend) = (MemFs::new(), MemBackend::new());
-        let mut mirror = open(&fs, &Outline::default(), RaftIndex(0));
+        let mut mirror = open(&fs, &LogOutline::default(), RaftIndex(0));
         mirror.create_empty(&*backend.read().unwrap(), 0).unwrap();
         let facts = Facts {
             applied: RaftIndex(0),

@@ -12,7 +12,7 @@ use api::{
 use apply::StateMachine;
 use backend::{Backend, schema::meta};
 use raft_node::Recovered;
-use wal::{Keep, Outline, Wal};
+use wal::{Keep, LogOutline, Wal};
 
 use super::{
     Identity, Parts, check_learners, force, initial, pairing, reversible, takeover, wal_options,
@@ -213,7 +213,7 @@ pub(super) fn seed_v2(
     backend: &dyn Backend,
     snapshot: Option<&raftpb::Snapshot>,
     machine: &mut StateMachine,
-    log: &Outline,
+    log: &LogOutline,
 ) -> Result<()> {
     let saved = snapshot.and_then(|snapshot| v2store::Store::recover(&snapshot.data).ok());
     let entries = log.entries(&*settings.fs, &settings.wal_dir, RaftIndex(0));

@@ -23,7 +23,7 @@ use repair::export::{
     Files,
     reversible::{Limits, Mirror},
 };
-use wal::{Keep, Outline, Wal};
+use wal::{Keep, LogOutline, Wal};
 
 use crate::settings::Settings;
 
@@ -73,7 +73,7 @@ pub(super) async fn mark_new_member(settings: &Settings, client: &PeerClient) ->
 pub(super) fn open(
     settings: &Settings,
     backend: &dyn Backend,
-    log: &Outline,
+    log: &LogOutline,
 ) -> Result<Option<Start>> {
     let dir = settings.dir();
     let Some(marker) = dir.read::<Reversible>()? else { return Ok(None) };

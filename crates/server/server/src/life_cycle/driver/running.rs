@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use anyhow::Context;
 use api::ids::MemberId;
-use datadir::{Repair, Roster, Superseded};
+use datadir::{Fence, Repair, Roster};
 use member_runtime::{common::fatal, handle::Handle, peers::client::PeerClient};
 use repair::{
     advice::Advice,
@@ -218,7 +218,7 @@ impl Running for Driver<Handle> {
         let dir = self.local.dir.clone();
         let look = move || match dir.is_in_repair() {
             true => Some(Stop::Ordered),
-            false => dir.path_of::<Superseded>().exists().then_some(Stop::Marked),
+            false => dir.path_of::<Fence>().exists().then_some(Stop::Marked),
         };
         executor::blocking(look).await.ok().flatten()
     }

@@ -8,7 +8,7 @@ use backend::{
     Backend,
     engine::{LmdbBackend, LmdbOptions, STORE_NAME, has_data},
 };
-use datadir::{DataDir, Failure, Held, Note, Recovered, Staged, Superseded};
+use datadir::{DataDir, Failure, Fence, Held, Note, Recovered, Staged};
 use member_runtime::peers::client::PeerClient;
 use parking_lot::Mutex;
 use repair::{
@@ -120,7 +120,7 @@ impl Starting for Driver<Stopped<'_>> {
 
     async fn is_marked(&self) -> bool {
         self.local.dir.is_in_repair()
-            || self.has::<Superseded>()
+            || self.has::<Fence>()
             || self.has::<OutdatedNote>()
             || self.has::<DoubtNote>()
     }
@@ -143,7 +143,7 @@ impl Starting for Driver<Stopped<'_>> {
             doubt: dir.read::<DoubtNote>().map_err(describe)?.map(|note| note.0),
             outdated: dir.read::<OutdatedNote>().map_err(describe)?.map(|note| note.0),
             standing: dir.read::<StandingNote>().map_err(describe)?.unwrap_or_default().0,
-            is_fenced: self.has::<Superseded>(),
+            is_fenced: self.has::<Fence>(),
         })
     }
 
@@ -156,11 +156,11 @@ impl Starting for Driver<Stopped<'_>> {
         }
     }
 
-    async fn mark_fenced(&self, mark: &Superseded) -> Result<(), String> {
+    async fn mark_fenced(&self, mark: &Fence) -> Result<(), String> {
         self.local.dir.write(mark).map_err(describe)
     }
 
-    async fn outline(&self) -> MemberReport {
+    async fn brief_report(&self) -> MemberReport {
         let dir = &self.local.dir;
         let ids = Wal::owner(&*self.phase.settings.fs, dir.wal()).unwrap_or_default();
         MemberReport {
@@ -194,7 +194,7 @@ impl Starting for Driver<Stopped<'_>> {
         let (verified, version) = blocking(move || {
             let held = local.dir.hold()?;
             let mut own = held.examine()?.context("another process has locked the backend")?;
-            let mark = local.dir.read::<Superseded>()?;
+            let mark = local.dir.read::<Fence>()?;
             let log = mark.as_ref().and_then(|_| Summary::read(&*fs, local.dir.wal()).ok());
             local.add_origin(&mut own);
             Ok((Verified { own, mark, log }, Version::of(&local.dir)))

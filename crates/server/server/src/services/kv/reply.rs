@@ -42,16 +42,16 @@ pub(crate) enum Reply<M> {
     Large(Box<Pieces>),
 }
 
-impl<M: Outlined> Reply<M> {
+impl<M: IntoTemplate> Reply<M> {
     /// Combines a message with the lists that it lacks.
     pub(super) fn new(message: M, lists: Option<Box<Lists>>) -> Reply<M> {
         let Some(lists) = lists else { return Reply::Whole(message) };
-        let mut outline = message.outline(&mut lists.places());
-        let length = outline.length;
+        let mut template = message.into_template(&mut lists.places());
+        let length = template.length;
         let prefixed = u32::try_from(length).expect("the lists have less than 2 GiB");
-        outline.parts.push_front(Part::Bytes([&[0], &prefixed.to_be_bytes()[..]].concat()));
+        template.parts.push_front(Part::Bytes([&[0], &prefixed.to_be_bytes()[..]].concat()));
         let page = Vec::new().into_iter();
-        Reply::Large(Box::new(Pieces { length, parts: outline.parts, lists, page }))
+        Reply::Large(Box::new(Pieces { length, parts: template.parts, lists, page }))
     }
 
     /// Returns the whole message, for a caller within the member that has asked for few keys.
@@ -148,7 +148,7 @@ fn append(
 }
 
 /// An encoded message, with gaps for its lists.
-pub(crate) struct Outline {
+pub(crate) struct Template {
     parts: VecDeque<Part>,
     length: usize,
 }
@@ -156,20 +156,20 @@ pub(crate) struct Outline {
 /// The places of the key-values of the operations that are not encoded yet.
 type Places<'a> = &'a mut dyn Iterator<Item = Kvs>;
 
-impl Outline {
-    fn of(message: &impl Message) -> Outline {
+impl Template {
+    fn of(message: &impl Message) -> Template {
         let bytes = message.encode_to_vec();
-        Outline { length: bytes.len(), parts: [Part::Bytes(bytes)].into() }
+        Template { length: bytes.len(), parts: [Part::Bytes(bytes)].into() }
     }
 
-    fn then(mut self, next: Outline) -> Outline {
+    fn then(mut self, next: Template) -> Template {
         self.length += next.length;
         self.parts.extend(next.parts);
         self
     }
 
     /// Appends the list of the next operation as `field`, unless the message has had it.
-    fn then_list(mut self, field: u32, places: Places<'_>) -> Outline {
+    fn then_list(mut self, field: u32, places: Places<'_>) -> Template {
         if let Some(Kvs::Paged(size)) = places.next() {
             self.length += size.bytes;
             self.parts.push_back(Part::List(field, size));
@@ -178,7 +178,7 @@ impl Outline {
     }
 
     /// Makes this message a field of another.
-    fn into_field(mut self, field: u32) -> Outline {
+    fn into_field(mut self, field: u32) -> Template {
         let mut head = Vec::with_capacity(FIELD_BYTES);
         encode_key(field, WireType::LengthDelimited, &mut head);
         encode_varint(self.length as u64, &mut head);
@@ -189,43 +189,43 @@ impl Outline {
 }
 
 /// A message that may have gaps for lists.
-pub(crate) trait Outlined: Message + Default {
+pub(crate) trait IntoTemplate: Message + Default {
     /// Encodes the message, and gives its gaps the next `places`.
-    fn outline(self, places: Places<'_>) -> Outline;
+    fn into_template(self, places: Places<'_>) -> Template;
 }
 
-impl Outlined for RangeResponse {
-    fn outline(self, places: Places<'_>) -> Outline {
+impl IntoTemplate for RangeResponse {
+    fn into_template(self, places: Places<'_>) -> Template {
         let tail = RangeResponse { header: None, kvs: Vec::new(), ..self };
         let head = RangeResponse { more: false, count: 0, ..self };
-        Outline::of(&head).then_list(2, places).then(Outline::of(&tail))
+        Template::of(&head).then_list(2, places).then(Template::of(&tail))
     }
 }
 
-impl Outlined for PutResponse {
-    fn outline(self, places: Places<'_>) -> Outline {
-        Outline::of(&self).then_list(2, places)
+impl IntoTemplate for PutResponse {
+    fn into_template(self, places: Places<'_>) -> Template {
+        Template::of(&self).then_list(2, places)
     }
 }
 
-impl Outlined for DeleteRangeResponse {
-    fn outline(self, places: Places<'_>) -> Outline {
-        Outline::of(&self).then_list(3, places)
+impl IntoTemplate for DeleteRangeResponse {
+    fn into_template(self, places: Places<'_>) -> Template {
+        Template::of(&self).then_list(3, places)
     }
 }
 
-impl Outlined for TxnResponse {
-    fn outline(mut self, places: Places<'_>) -> Outline {
+impl IntoTemplate for TxnResponse {
+    fn into_template(mut self, places: Places<'_>) -> Template {
         let responses = std::mem::take(&mut self.responses);
-        responses.into_iter().fold(Outline::of(&self), |outline, op| {
+        responses.into_iter().fold(Template::of(&self), |template, op| {
             let op = match op.response {
-                Some(Op::ResponseRange(range)) => range.outline(places).into_field(1),
-                Some(Op::ResponsePut(put)) => put.outline(places).into_field(2),
-                Some(Op::ResponseDeleteRange(delete)) => delete.outline(places).into_field(3),
-                Some(Op::ResponseTxn(inner)) => inner.outline(places).into_field(4),
-                None => Outline::of(&()),
+                Some(Op::ResponseRange(range)) => range.into_template(places).into_field(1),
+                Some(Op::ResponsePut(put)) => put.into_template(places).into_field(2),
+                Some(Op::ResponseDeleteRange(delete)) => delete.into_template(places).into_field(3),
+                Some(Op::ResponseTxn(inner)) => inner.into_template(places).into_field(4),
+                None => Template::of(&()),
             };
-            outline.then(op.into_field(3))
+            template.then(op.into_field(3))
         })
     }
 }

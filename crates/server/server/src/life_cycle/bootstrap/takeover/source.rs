@@ -10,7 +10,7 @@ use api::{
 };
 use backend::{Backend, engine, schema::meta};
 use membership::{Membership, Version};
-use wal::{Keep, Outline, Wal};
+use wal::{Keep, LogOutline, Wal};
 
 use crate::{
     life_cycle::bootstrap::{recover, reversible},
@@ -66,7 +66,7 @@ impl Stored {
 #[derive(Default)]
 pub(super) struct Timeline {
     pub(super) snapshot: Snapshot,
-    pub(super) log: Outline,
+    pub(super) log: LogOutline,
 }
 
 impl Timeline {
@@ -76,7 +76,7 @@ impl Timeline {
         settings: &Settings,
         snap_dir: &Path,
         records: &[walpb::Snapshot],
-        log: Outline,
+        log: LogOutline,
     ) -> Timeline {
         let Some((newest, older)) = records.split_last() else { return Timeline::default() };
         if let Some(snapshot) = snapshot_of(settings, snap_dir, newest) {

@@ -15,7 +15,7 @@ use backend::{
 };
 use membership::Membership;
 use prost::Message as _;
-use wal::Outline;
+use wal::LogOutline;
 
 use super::source::{Stored, log_correction, members_at, snapshot_of};
 use crate::settings::Settings;
@@ -27,7 +27,7 @@ pub(crate) fn repair_members(
     snap_dir: &Path,
     backend: &dyn Backend,
     at: &walpb::Snapshot,
-    log: &Outline,
+    log: &LogOutline,
 ) -> Result<()> {
     // The operator may have renamed the file back, to run etcd in the meantime.
     let read = |name| Stored::read(&snap_dir.join(name)).ok();

@@ -32,7 +32,7 @@ use crate::{
     verdict::Failure,
 };
 
-fn outline(server: &Server) -> MemberReport {
+fn brief_report(server: &Server) -> MemberReport {
     let Some(volume) = &server.volume else { return MemberReport::default() };
     MemberReport {
         cluster: volume.cluster,
@@ -50,7 +50,7 @@ fn verify(server: &Server) -> Result<Verified, Failure> {
     let mark = volume.fence.clone();
     let is_held = mark.is_some() || volume.notes.standing.hold.is_some();
     let Some(disk) = volume.disk.as_ref().filter(|_| is_held) else {
-        let own = MemberReport { fault: volume.fault.clone(), ..outline(server) };
+        let own = MemberReport { fault: volume.fault.clone(), ..brief_report(server) };
         return Ok(Verified { own, mark, log: None });
     };
     let log = mark.as_ref().map(|_| Summary::read(&disk.fs, &wal_dir()));
@@ -201,8 +201,8 @@ impl Starting for Driver {
         Ok(())
     }
 
-    async fn outline(&self) -> MemberReport {
-        self.local(|server| outline(server)).await
+    async fn brief_report(&self) -> MemberReport {
+        self.local(|server| brief_report(server)).await
     }
 
     async fn check_restore(&self) -> Result<(), String> {

@@ -39,25 +39,25 @@ impl Digest {
 
 /// A value, or the digest of one that has been validated before.
 #[derive(Clone, Copy, Debug)]
-pub enum Outline<'a> {
+pub enum ValueOrDigest<'a> {
     Value(&'a [u8]),
     Digest(Digest),
 }
 
-impl Outline<'_> {
+impl ValueOrDigest<'_> {
     pub fn bytes(self) -> usize {
         match self {
-            Outline::Value(value) => value.len(),
-            Outline::Digest(digest) => digest.bytes as usize,
+            ValueOrDigest::Value(value) => value.len(),
+            ValueOrDigest::Digest(digest) => digest.bytes as usize,
         }
     }
 
     /// Continues a CRC-32C with the value.
     pub fn append_to(self, crc: u32) -> u32 {
         match self {
-            Outline::Value(value) => crc32c::crc32c_append(crc, value),
+            ValueOrDigest::Value(value) => crc32c::crc32c_append(crc, value),
             // `crc32c_combine` would compute its matrices again for every value.
-            Outline::Digest(digest) => {
+            ValueOrDigest::Digest(digest) => {
                 let bits = (0..SHIFTS.len()).filter(|&n| (digest.bytes >> n) & 1 == 1);
                 bits.fold(crc, |crc, n| multiply(crc, SHIFTS[n])) ^ digest.crc
             }
@@ -74,7 +74,7 @@ mod tests {
         for bytes in [0_u32, 1, 2, 255, 15_000, (1 << 21) - 1] {
             let value = Vec::from_iter((0..bytes).map(|n| (n % 251) as u8));
             for crc in [0, 1, 0x1234_5678, u32::MAX] {
-                let found = Outline::Digest(Digest::of(&value)).append_to(crc);
+                let found = ValueOrDigest::Digest(Digest::of(&value)).append_to(crc);
                 assert_eq!(found, crc32c::crc32c_append(crc, &value), "{bytes}");
             }
         }
