@@ -4,6 +4,7 @@
 //! after a failed check or a crash. If the rest of the start fails, [`Takeover::revert`] undoes the commit.
 //! The one earlier write is a snapshot record after a crash of etcd, from which etcd starts too.
 
+mod alignment;
 mod plan;
 mod source;
 mod stale_members;
@@ -24,7 +25,10 @@ use backend::{
 use wal::{Keep, Wal};
 
 pub(super) use self::stale_members::repair_members;
-use self::{plan::Plan, source::Timeline};
+use self::{
+    plan::{GapRepair, Plan},
+    source::RaftLog,
+};
 use super::{recover, reversible, wal_options};
 use crate::settings::Settings;
 
@@ -114,10 +118,10 @@ pub(super) fn run(
     let backend: Arc<dyn Backend> = Arc::new(backend);
     let config = recover::apply_config(settings, plan.member, plan.cluster);
     let (mut machine, _) = StateMachine::open(backend.clone(), config)?;
-    let Timeline { snapshot, log } = &plan.history;
-    recover::seed_v2(settings, &*backend, Some(snapshot), &mut machine, log)?;
-    if let Some(at) = plan.unrecorded {
-        record(settings, snap_dir, &member_core::snapshots::cut(&machine.shared(), at))
+    let RaftLog { snapshot, outline } = &plan.raft_log;
+    recover::seed_v2(settings, &*backend, Some(snapshot), &mut machine, outline)?;
+    if let Some(GapRepair::RecordSnapshot(index, term)) = plan.gap {
+        record(settings, snap_dir, &member_core::snapshots::cut(&machine.shared(), (index, term)))
             .context("failed to record the state of the database in the WAL")?;
     }
     drop((machine, backend));
@@ -126,7 +130,7 @@ pub(super) fn run(
     if let Some(release) = plan.release {
         reversible::mark(settings, release)?;
     }
-    let keeps_db = plan.release.is_some() && !plan.is_lowered;
+    let keeps_db = plan.release.is_some() && plan.gap != Some(GapRepair::LowerIndex);
     adoption.commit(keeps_db)?;
     tracing::info!(
         path = %snap_dir.join(engine::DB_NAME).display(),

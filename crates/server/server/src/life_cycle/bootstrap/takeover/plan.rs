@@ -1,9 +1,19 @@
 //! Checks that etcd's database and WAL belong together, and decides what the import must correct.
+//!
+//! [`Plan::make`] takes four steps, and writes nothing:
+//!
+//! 1. It chooses the database: `db`, or a snapshot from the leader that etcd was installing.
+//! 2. It compares that with the WAL (`alignment.rs`), which gives the entry at which to continue.
+//! 3. It determines the members at that entry, because the database's may be stale.
+//! 4. It lists the rows in which the new backend must differ from the database.
 
 use std::path::Path;
 
-use anyhow::{Context, Result, bail, ensure};
-use api::ids::{ClusterId, MemberId, RaftIndex, Term};
+use anyhow::{Context, Result, anyhow, ensure};
+use api::{
+    ids::{ClusterId, MemberId, RaftIndex, Term},
+    walpb,
+};
 use backend::{
     DbSum, Op,
     engine::{self, Adoption},
@@ -11,31 +21,39 @@ use backend::{
 };
 use member_runtime::peers;
 use membership::{Membership, Version};
-use wal::{Keep, Wal};
+use repair::{export::EXPORTED_NAME, member_report::Position};
+use wal::{Keep, Recovered, Wal};
 
-use super::source::{Stored, Timeline, log_correction, members_at};
+use super::{
+    alignment::{Alignment, Evidence, Swap},
+    source::{RaftLog, Stored, log_correction, members_at},
+};
 use crate::{
     life_cycle::bootstrap::{NO_WAL, check_learners, reversible},
     settings::Settings,
 };
-
-/// The most entries that a crashed etcd is assumed to have applied before they were in its WAL.
-const CRASH_GAP_MAX: u64 = 1_000;
 
 /// The result of the checks that need no import.
 #[derive(Default)]
 pub(super) struct Plan {
     pub(super) member: MemberId,
     pub(super) cluster: ClusterId,
-    pub(super) history: Timeline,
+    pub(super) raft_log: RaftLog,
     /// The rows in which the backend must differ from etcd's file.
     pub(super) corrections: Vec<Op>,
     /// The release of etcd, if the takeover is reversible.
     pub(super) release: Option<Version>,
-    /// The last entry in the file, if the WAL lacks it and a snapshot must be recorded there.
-    pub(super) unrecorded: Option<(RaftIndex, Term)>,
-    /// Whether the backend gets a lower consistent index than the file has.
-    pub(super) is_lowered: bool,
+    /// What to do about a database that is ahead of the WAL, if it is.
+    pub(super) gap: Option<GapRepair>,
+}
+
+/// The ways to continue when the database has applied entries that the WAL lacks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum GapRepair {
+    /// The WAL gets a snapshot record at the database's last entry.
+    RecordSnapshot(RaftIndex, Term),
+    /// The backend gets the WAL's index, although that is not the one in etcd's file.
+    LowerIndex,
 }
 
 impl Plan {
@@ -44,90 +62,34 @@ impl Plan {
         snap_dir: &Path,
         adoption: &mut Adoption,
     ) -> Result<Plan> {
-        let (fs, wal_dir) = (&*settings.fs, &settings.wal_dir);
-        let mut stored = Stored::read(&adoption.source)?;
-        if !Wal::exists(fs, wal_dir).context("failed to look for the WAL")? {
-            ensure!(stored.applied.is_none(), NO_WAL);
-            let corrections = Membership::default().corrections(&stored.members);
-            let release = stored.reversible_to(settings, snap_dir);
-            return Ok(Plan { corrections, release, ..Plan::default() });
+        let stored = Stored::read(&adoption.source)?;
+        if !Wal::exists(&*settings.fs, &settings.wal_dir).context("failed to look for the WAL")? {
+            return Plan::without_wal(settings, snap_dir, &stored);
         }
-        let mut records = Wal::valid_snapshots(fs, wal_dir).context("failed to read the WAL")?;
-        records.sort_by_key(|record| record.index);
-        let newest = records.last().context("the WAL has no snapshot record")?;
-        let log =
-            Wal::read_keeping(fs, wal_dir, newest, Keep::NONE).context("failed to read the WAL")?;
+        let wal = EtcdWal::read(settings)?;
+        let member = MemberId(wal.log.metadata.node_id);
+        let cluster = ClusterId(wal.log.metadata.cluster_id);
+        let snapshot_index = wal.newest.index;
+        let (stored, applied) = choose_database(snap_dir, adoption, stored, &wal.newest)?;
 
-        let (RaftIndex(mut applied), Term(mut term)) = stored.applied.unwrap_or_default();
-        if applied < newest.index {
-            // etcd was stopped while it installed a snapshot from the leader.
-            let received = peers::received_path(snap_dir, RaftIndex(newest.index));
-            ensure!(
-                received.exists(),
-                "database file ({} index {applied}) does not match with snapshot (index {}): the \
-                 entries in between are not in the WAL. After a restore, check that --wal-dir is not \
-                 the WAL from before it. If a previous takeover left db.adopted, rename it to db; \
-                 otherwise restore a snapshot, or remove the member and add it again",
-                adoption.source.display(),
-                newest.index
-            );
-            DbSum::verify(&vfs::os::OsFs, &received)?;
-            stored = Stored::read(&received)?;
-            adoption.replace_source(received)?;
-            (applied, term) = (newest.index, newest.term);
-        }
-        let reached = log.outline.last().0.min(RaftIndex(applied));
-        let mut reached = (reached.0, log.outline.term(reached).map_or(newest.term, |term| term.0));
-        // A follower applies committed entries while it writes them, possibly over older ones.
-        let is_ahead = reached.0 < applied || log.hard_state.commit < applied && reached.1 < term;
-        let is_swap =
-            settings.dir().is_reversible() && snap_dir.join(repair::export::EXPORTED_NAME).is_dir();
-        // An etcd that lacked its --wal-dir has started a new WAL, and written other entries to its file.
-        let own = settings.data_dir.join("member/wal");
-        let has_other_wal = own.canonicalize().ok() != wal_dir.canonicalize().ok()
-            && repair::log::Log::read(fs, &own).is_ok_and(|other| other.last.index >= applied);
-        ensure!(
-            !is_swap
-                || !(has_other_wal
-                    || is_ahead && stored.members.is_only(MemberId(log.metadata.node_id))),
-            "etcd has run with another WAL than {}, so its database and oxetcd's backend have \
-             different writes. To keep etcd's, start with the --wal-dir that etcd had. To keep \
-             oxetcd's, move db out of {}, and rename {} there to {}",
-            wal_dir.display(),
-            snap_dir.display(),
-            repair::export::EXPORTED_NAME,
-            engine::STORE_NAME
-        );
-        // After a swap, a short gap is caused by a crash, and a long one indicates an outdated WAL.
-        let is_crash = is_ahead && is_swap && term > 0 && applied - reached.0 <= CRASH_GAP_MAX;
-        let unrecorded = is_crash.then_some((RaftIndex(applied), Term(term)));
-        if unrecorded.is_some() {
-            reached = (applied, term);
-        }
-        let history = Timeline::find(settings, snap_dir, &records, log.outline);
-        let entries = history.log.entries(fs, wal_dir, RaftIndex(0));
-        // 3.6 can write a snapshot whose members are ahead of its index, so its buckets are preferred.
-        // Not at the snapshot itself, though: an older etcdctl may have restored the file.
-        let members = match unrecorded.is_some() || stored.is_recent && reached.0 > newest.index {
-            true => stored.members.clone(),
-            false => members_at(&stored.members, &history.snapshot, entries, applied)?,
+        let evidence = Evidence {
+            applied,
+            logged: wal.position_up_to(applied.index),
+            commit: wal.log.hard_state.commit,
+            swap: find_swap(settings, snap_dir, applied.index),
+            is_only_member: stored.members.is_only(member),
         };
-        let member = MemberId(log.metadata.node_id);
-        let is_lowered = is_ahead && unrecorded.is_none();
-        if is_lowered {
-            if !members.is_only(member) {
-                bail!(
-                    "the database has applied entry {applied}, which is not in the WAL. If etcd was \
-                     killed, start it, let it catch up and stop it; otherwise check --wal-dir, or \
-                     remove the member and add it again"
-                );
-            }
-            // etcd would silently skip the next writes. No other member depends on these indexes.
-            tracing::warn!(
-                "consistent-index" = applied,
-                "wal-last-index" = reached.0,
-                "the consistent index is ahead of the WAL; lowering it, since this is the only member"
-            );
+        let (start, gap) = starting_point(&evidence).ok_or_else(|| diverged(settings, snap_dir))?;
+
+        let raft_log = RaftLog::find(settings, snap_dir, &wal.records, wal.log.outline);
+        let members = if has_reliable_members(&stored, gap, start.index > snapshot_index) {
+            stored.members.clone()
+        } else {
+            let entries = raft_log.outline.entries(&*settings.fs, &settings.wal_dir, RaftIndex(0));
+            members_at(&stored.members, &raft_log.snapshot, entries, applied.index)?
+        };
+        if gap == Some(GapRepair::LowerIndex) {
+            check_lowering(&members, member, &evidence)?;
         }
         ensure!(
             !members.is_removed(member),
@@ -138,13 +100,190 @@ impl Plan {
         let mut corrections = members.corrections(&stored.members);
         log_correction(&stored.members, &members);
         if stored.applied.is_some() {
-            corrections.extend(meta::put_consistent(RaftIndex(reached.0), Term(reached.1)));
+            corrections.extend(meta::put_consistent(RaftIndex(start.index), Term(start.term)));
+        }
+        if evidence.swap != Swap::No {
+            corrections.extend(reversible::own_settings(settings, RaftIndex(applied.index)));
         }
         let release = stored.reversible_to(settings, snap_dir);
-        if is_swap {
-            corrections.extend(reversible::own_settings(settings, RaftIndex(applied)));
+        Ok(Plan { member, cluster, raft_log, corrections, release, gap })
+    }
+
+    /// A database without a WAL must not have applied any entry, so it has no members yet.
+    fn without_wal(settings: &Settings, snap_dir: &Path, stored: &Stored) -> Result<Plan> {
+        ensure!(stored.applied.is_none(), NO_WAL);
+        Ok(Plan {
+            corrections: Membership::default().corrections(&stored.members),
+            release: stored.reversible_to(settings, snap_dir),
+            ..Plan::default()
+        })
+    }
+}
+
+/// The WAL that etcd has left.
+struct EtcdWal {
+    /// Its snapshot records, in ascending order, and the last of them.
+    records: Vec<walpb::Snapshot>,
+    newest: walpb::Snapshot,
+    /// What follows `newest`.
+    log: Recovered,
+}
+
+impl EtcdWal {
+    fn read(settings: &Settings) -> Result<EtcdWal> {
+        let fs = &*settings.fs;
+        let dir = &settings.wal_dir;
+        let mut records = Wal::valid_snapshots(fs, dir).context("failed to read the WAL")?;
+        records.sort_by_key(|record| record.index);
+        let newest = records.last().context("the WAL has no snapshot record")?.clone();
+        let log =
+            Wal::read_keeping(fs, dir, &newest, Keep::NONE).context("failed to read the WAL")?;
+        Ok(EtcdWal { records, newest, log })
+    }
+
+    /// Returns the entry at `index`, or the last one if the WAL ends earlier.
+    fn position_up_to(&self, index: u64) -> Position {
+        let (last, _) = self.log.outline.last();
+        let index = last.min(RaftIndex(index));
+        let term = self.log.outline.term(index).map_or(self.newest.term, |term| term.0);
+        Position { index: index.0, term }
+    }
+}
+
+/// Returns the database to import, and the last entry that it has applied. If `db` is older than the
+/// WAL's `newest` snapshot, etcd was stopped while it installed that snapshot from the leader, and
+/// the received file takes the place of `db`.
+fn choose_database(
+    snap_dir: &Path,
+    adoption: &mut Adoption,
+    db: Stored,
+    newest: &walpb::Snapshot,
+) -> Result<(Stored, Position)> {
+    let (RaftIndex(index), Term(term)) = db.applied.unwrap_or_default();
+    if index >= newest.index {
+        return Ok((db, Position { index, term }));
+    }
+    let received = peers::received_path(snap_dir, RaftIndex(newest.index));
+    ensure!(
+        received.exists(),
+        "database file ({} index {index}) does not match with snapshot (index {}): the entries in \
+         between are not in the WAL. After a restore, check that --wal-dir is not the WAL from \
+         before it. If a previous takeover left db.adopted, rename it to db; otherwise restore a \
+         snapshot, or remove the member and add it again",
+        adoption.source.display(),
+        newest.index
+    );
+    DbSum::verify(&vfs::os::OsFs, &received)?;
+    let stored = Stored::read(&received)?;
+    adoption.replace_source(received)?;
+    Ok((stored, Position { index: newest.index, term: newest.term }))
+}
+
+fn find_swap(settings: &Settings, snap_dir: &Path, applied: u64) -> Swap {
+    if !settings.dir().is_reversible() || !snap_dir.join(EXPORTED_NAME).is_dir() {
+        return Swap::No;
+    }
+    let default_dir = settings.data_dir.join("member/wal");
+    if default_dir.canonicalize().ok() == settings.wal_dir.canonicalize().ok() {
+        return Swap::Yes;
+    }
+    match repair::log::Log::read(&*settings.fs, &default_dir) {
+        Ok(other) if other.last.index >= applied => Swap::WithOtherWal,
+        Ok(_) | Err(_) => Swap::Yes,
+    }
+}
+
+/// Returns the entry after which the member continues, and the repair that this needs. Returns `None`
+/// if only the operator can decide.
+fn starting_point(evidence: &Evidence) -> Option<(Position, Option<GapRepair>)> {
+    let Evidence { applied, logged, .. } = *evidence;
+    match evidence.alignment() {
+        Alignment::Aligned => Some((logged, None)),
+        Alignment::Crashed => {
+            let repair = GapRepair::RecordSnapshot(RaftIndex(applied.index), Term(applied.term));
+            Some((applied, Some(repair)))
         }
-        let cluster = ClusterId(log.metadata.cluster_id);
-        Ok(Plan { member, cluster, history, corrections, release, unrecorded, is_lowered })
+        Alignment::WalOutdated => Some((logged, Some(GapRepair::LowerIndex))),
+        Alignment::Diverged => None,
+    }
+}
+
+fn diverged(settings: &Settings, snap_dir: &Path) -> anyhow::Error {
+    anyhow!(
+        "etcd has run with another WAL than {}, so its database and oxetcd's backend have \
+         different writes. To keep etcd's, start with the --wal-dir that etcd had. To keep \
+         oxetcd's, move db out of {}, and rename {} there to {}",
+        settings.wal_dir.display(),
+        snap_dir.display(),
+        EXPORTED_NAME,
+        engine::STORE_NAME
+    )
+}
+
+/// Returns whether the members come from the database, and not from a replay of the WAL.
+fn has_reliable_members(stored: &Stored, gap: Option<GapRepair>, is_past_snapshot: bool) -> bool {
+    match gap {
+        // The WAL lacks entries that the member keeps.
+        Some(GapRepair::RecordSnapshot(..)) => true,
+        // 3.6 can write a snapshot whose members are ahead of its index, so its buckets are
+        // preferred. Not at the snapshot itself, though: an older etcdctl may have restored the file.
+        Some(GapRepair::LowerIndex) | None => stored.is_recent && is_past_snapshot,
+    }
+}
+
+/// Allows a lower consistent index only where no other member depends on the indexes. Without it, the
+/// member would silently skip its next writes, as etcd does.
+fn check_lowering(members: &Membership, member: MemberId, evidence: &Evidence) -> Result<()> {
+    let applied = evidence.applied.index;
+    ensure!(
+        members.is_only(member),
+        "the database has applied entry {applied}, which is not in the WAL. If etcd was killed, \
+         start it, let it catch up and stop it; otherwise check --wal-dir, or remove the member \
+         and add it again"
+    );
+    tracing::warn!(
+        "consistent-index" = applied,
+        "wal-last-index" = evidence.logged.index,
+        "the consistent index is ahead of the WAL; lowering it, since this is the only member"
+    );
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const RECORD: Option<GapRepair> = Some(GapRepair::RecordSnapshot(RaftIndex(9), Term(3)));
+    const LOWER: Option<GapRepair> = Some(GapRepair::LowerIndex);
+
+    #[test]
+    fn the_member_continues_at_the_wals_entry_unless_etcd_has_crashed() {
+        let at = |index, term| Position { index, term };
+        for (applied, logged, swap, expected) in [
+            // The WAL supplies a term that etcd 3.4 has not recorded.
+            (at(9, 0), at(9, 3), Swap::No, Some((at(9, 3), None))),
+            (at(9, 3), at(7, 2), Swap::No, Some((at(7, 2), LOWER))),
+            (at(9, 3), at(7, 2), Swap::Yes, Some((at(9, 3), RECORD))),
+            (at(9, 3), at(9, 3), Swap::WithOtherWal, None),
+        ] {
+            let evidence = Evidence { applied, logged, commit: 7, swap, is_only_member: false };
+            assert_eq!(starting_point(&evidence), expected, "{evidence:?}");
+        }
+    }
+
+    #[test]
+    fn the_members_are_replayed_unless_the_database_is_recent_or_the_only_source() {
+        for (is_recent, gap, is_past_snapshot, expected) in [
+            (false, None, true, false),
+            (true, None, true, true),
+            (true, None, false, false),
+            (false, LOWER, true, false),
+            (true, LOWER, true, true),
+            (false, RECORD, false, true),
+        ] {
+            let stored = Stored { is_recent, ..Stored::default() };
+            let found = has_reliable_members(&stored, gap, is_past_snapshot);
+            assert_eq!(found, expected, "{is_recent} {gap:?} {is_past_snapshot}");
+        }
     }
 }

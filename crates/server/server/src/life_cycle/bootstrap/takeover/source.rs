@@ -1,4 +1,7 @@
 //! Reads the state of the cluster from etcd's files: the database, the snapshots and the WAL.
+//!
+//! The members are recorded twice. [`Stored`] has those in the database's buckets, which can be stale
+//! before 3.6. [`members_at`] replays a [`RaftLog`] instead, as those releases do when they start.
 
 use std::path::Path;
 
@@ -10,6 +13,7 @@ use api::{
 };
 use backend::{Backend, engine, schema::meta};
 use membership::{Membership, Version};
+use repair::export::{EXPORTED_NAME, NEWEST, OLDEST, release_of};
 use wal::{Keep, LogOutline, Wal};
 
 use crate::{
@@ -21,6 +25,7 @@ use crate::{
 const MEMBERS_IN_BACKEND: Version = Version { major: 3, minor: 6, patch: 0 };
 
 /// The rows of a bbolt file that describe the cluster.
+#[derive(Default)]
 pub(super) struct Stored {
     /// The consistent index and its term, which 3.4 does not record.
     pub(super) applied: Option<(RaftIndex, Term)>,
@@ -28,7 +33,7 @@ pub(super) struct Stored {
     /// Whether etcd 3.6 or later, or an export, wrote the file.
     pub(super) is_recent: bool,
     /// Whether an export or a restore of oxetcd wrote the file, and etcd has not opened it since.
-    is_unmodified: bool,
+    pub(super) is_unmodified: bool,
 }
 
 impl Stored {
@@ -47,53 +52,98 @@ impl Stored {
         })
     }
 
-    /// Returns the release for which a takeover is reversible. That is every file that comes from etcd,
-    /// and a restored one whose cluster was still at an older version. Undoing an export is not.
+    /// Returns the release of etcd to which the member must be able to return, if there is one.
     pub(super) fn reversible_to(&self, settings: &Settings, snap_dir: &Path) -> Option<Version> {
-        let (release, requested) =
-            (repair::export::release_of(&self.members), reversible::requested(settings));
-        let is_older = self.members.cluster_version().is_some() && release < repair::export::NEWEST;
-        let is_restored = is_older && !snap_dir.join(repair::export::EXPORTED_NAME).exists();
-        let is_marked = settings.dir().is_reversible();
-        let is_wanted = is_marked || requested.is_some() || !self.is_unmodified || is_restored;
-        is_wanted.then(|| {
-            requested.filter(|_| self.members.cluster_version().is_none()).unwrap_or(release)
-        })
+        let reversibility = Reversibility {
+            author: self.author(snap_dir),
+            release: self.members.cluster_version().map(|_| release_of(&self.members)),
+            requested: reversible::requested(settings),
+            is_marked: settings.dir().is_reversible(),
+        };
+        reversibility.target()
+    }
+
+    fn author(&self, snap_dir: &Path) -> Author {
+        if !self.is_unmodified {
+            Author::Etcd
+        } else if snap_dir.join(EXPORTED_NAME).exists() {
+            // An export leaves the former backend behind.
+            Author::Export
+        } else {
+            Author::Restore
+        }
+    }
+}
+
+/// The last writer of a bbolt file.
+#[derive(Clone, Copy, Debug)]
+enum Author {
+    Etcd,
+    Export,
+    Restore,
+}
+
+/// The facts that decide whether a takeover is reversible.
+#[derive(Debug)]
+struct Reversibility {
+    author: Author,
+    /// The release that matches the file's cluster version, if it has one.
+    release: Option<Version>,
+    /// The release in `--reversible-to`.
+    requested: Option<Version>,
+    /// Whether the data dir is reversible already.
+    is_marked: bool,
+}
+
+impl Reversibility {
+    fn target(&self) -> Option<Version> {
+        let is_asked_for = self.is_marked || self.requested.is_some();
+        let is_default = match self.author {
+            Author::Etcd => true,
+            // The takeover undoes the export.
+            Author::Export => false,
+            // The restored cluster was still at an older version.
+            Author::Restore => self.release.is_some_and(|release| release < NEWEST),
+        };
+        (is_asked_for || is_default).then(|| self.release.or(self.requested).unwrap_or(OLDEST))
     }
 }
 
 /// A Raft snapshot and the WAL entries after it.
 #[derive(Default)]
-pub(super) struct Timeline {
+pub(super) struct RaftLog {
     pub(super) snapshot: Snapshot,
-    pub(super) log: LogOutline,
+    pub(super) outline: LogOutline,
 }
 
-impl Timeline {
+impl RaftLog {
     /// Starts at the newest snapshot that has a readable `.snap` file, as etcd does, or else at the
-    /// beginning of the WAL. `log` follows the last of `records`.
+    /// beginning of the WAL. `outline` follows the last of `records`.
     pub(super) fn find(
         settings: &Settings,
         snap_dir: &Path,
         records: &[walpb::Snapshot],
-        log: LogOutline,
-    ) -> Timeline {
-        let Some((newest, older)) = records.split_last() else { return Timeline::default() };
+        outline: LogOutline,
+    ) -> RaftLog {
+        let Some((newest, older)) = records.split_last() else { return RaftLog::default() };
         if let Some(snapshot) = snapshot_of(settings, snap_dir, newest) {
-            return Timeline { snapshot, log };
+            return RaftLog { snapshot, outline };
         }
-        let earlier = older.iter().rev().find_map(|record| {
-            let snapshot = snapshot_of(settings, snap_dir, record)?;
-            let log = Wal::read_keeping(&*settings.fs, &settings.wal_dir, record, Keep::NONE);
-            let log = log.ok()?.outline;
-            (log.last().0.0 >= newest.index).then_some(Timeline { snapshot, log })
-        });
-        earlier.unwrap_or_else(|| {
-            // From 3.5 on, the WAL record has the conf state too.
-            let walpb::Snapshot { index, term, conf_state } = newest.clone();
-            let metadata = Some(SnapshotMetadata { conf_state, index, term });
-            Timeline { snapshot: Snapshot { metadata, ..Snapshot::default() }, log }
-        })
+        let mut earlier = older.iter().rev().filter_map(|at| RaftLog::read(settings, snap_dir, at));
+        if let Some(log) = earlier.find(|log| log.outline.last().0 >= RaftIndex(newest.index)) {
+            return log;
+        }
+        // No file helps. From 3.5 on, the WAL record has the conf state too.
+        let walpb::Snapshot { index, term, conf_state } = newest.clone();
+        let metadata = Some(SnapshotMetadata { conf_state, index, term });
+        RaftLog { snapshot: Snapshot { metadata, ..Snapshot::default() }, outline }
+    }
+
+    /// Returns the log from `record` on, if its snapshot and its entries are readable.
+    fn read(settings: &Settings, snap_dir: &Path, record: &walpb::Snapshot) -> Option<RaftLog> {
+        let snapshot = snapshot_of(settings, snap_dir, record)?;
+        let log = Wal::read_keeping(&*settings.fs, &settings.wal_dir, record, Keep::NONE).ok()?;
+        Some(RaftLog { snapshot, outline: log.outline })
     }
 }
 
@@ -133,13 +183,8 @@ pub(super) fn members_at(
 
 /// Returns whether the voters, learners or peer URLs differ, and logs the difference.
 pub(super) fn log_correction(stored: &Membership, actual: &Membership) -> bool {
-    let [stale, corrected] = [stored, actual].map(|members| {
-        let members = members.members().map(|member| {
-            let role = if member.is_learner { " (learner)" } else { "" };
-            format!("{}={}{role}", member.id, member.peer_urls.join(","))
-        });
-        members.collect::<Vec<_>>().join(" ")
-    });
+    let stale = describe(stored);
+    let corrected = describe(actual);
     if stale != corrected {
         tracing::warn!(
             stale,
@@ -148,4 +193,41 @@ pub(super) fn log_correction(stored: &Membership, actual: &Membership) -> bool {
         );
     }
     stale != corrected
+}
+
+fn describe(members: &Membership) -> String {
+    let members = members.members().map(|member| {
+        let role = if member.is_learner { " (learner)" } else { "" };
+        format!("{}={}{role}", member.id, member.peer_urls.join(","))
+    });
+    members.collect::<Vec<_>>().join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Author::*, *};
+
+    #[test]
+    fn a_takeover_is_reversible_after_etcd_an_older_restore_or_a_request() {
+        let v3_5 = Version::parse("3.5.0");
+        let v3_6 = Version::parse("3.6.0");
+        let newest = Some(NEWEST);
+        for (author, release, requested, is_marked, expected) in [
+            (Etcd, v3_6, None, false, v3_6),
+            (Etcd, newest, None, false, newest),
+            (Etcd, None, None, false, v3_5),
+            (Export, v3_5, None, false, None),
+            (Export, v3_6, None, true, v3_6),
+            (Restore, v3_6, None, false, v3_6),
+            (Restore, newest, None, false, None),
+            (Restore, newest, None, true, newest),
+            (Restore, None, None, false, None),
+            // The flag chooses the release only for a file without a cluster version.
+            (Restore, None, v3_6, false, v3_6),
+            (Export, newest, v3_6, false, newest),
+        ] {
+            let facts = Reversibility { author, release, requested, is_marked };
+            assert_eq!(facts.target(), expected, "{facts:?}");
+        }
+    }
 }
