@@ -6,7 +6,7 @@
 /// A gRPC status code, with its number on the wire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[repr(i32)]
-#[allow(missing_docs)]
+#[allow(missing_docs, reason = "gRPC defines the codes")]
 pub enum Code {
     Canceled = 1,
     Unknown = 2,

@@ -10,6 +10,7 @@ pub mod error;
 pub mod event;
 pub mod ids;
 pub mod kv;
+pub mod method;
 pub mod prefix;
 pub mod range;
 pub mod status;
@@ -21,7 +22,13 @@ pub mod version;
 macro_rules! package {
     ($(#[$doc:meta])* $name:ident, $file:literal) => {
         $(#[$doc])*
-        #[allow(missing_docs, unreachable_pub, clippy::all, clippy::pedantic)]
+        #[allow(
+            missing_docs,
+            unreachable_pub,
+            clippy::all,
+            clippy::pedantic,
+            reason = "the code is generated"
+        )]
         #[rustfmt::skip]
         pub mod $name {
             include!(concat!("generated/", $file));

@@ -5,6 +5,7 @@ use std::{fmt, path::Path};
 use api::{
     etcdserverpb::InternalRaftRequest,
     ids::{ClusterId, MemberId},
+    method::V2Method,
     raftpb::{Entry, EntryType},
 };
 use apply::{Payload, V2Request};
@@ -241,9 +242,15 @@ pub fn is_write(entry: &Entry) -> bool {
             request.auth_role_revoke_permission.is_some(),
         ]
         .contains(&true),
-        // In the v2 store, the paths below `/0` describe the cluster itself.
-        Err(_) => V2Request::decode(entry.data.clone()).map_or(true, |v2| {
-            matches!(&v2.method[..], b"PUT" | b"POST" | b"DELETE") && !v2.path.starts_with(b"/0/")
-        }),
+        Err(_) => V2Request::decode(entry.data.clone()).map_or(true, |v2| is_v2_write(&v2)),
+    }
+}
+
+fn is_v2_write(request: &V2Request) -> bool {
+    use V2Method::{Delete, Get, Head, Post, Put, QuorumGet, Sync};
+    match request.kind() {
+        // The paths below `/0` describe the cluster itself.
+        Some(Put | Post | Delete) => !request.path.starts_with(b"/0/"),
+        Some(Get | Head | QuorumGet | Sync) | None => false,
     }
 }

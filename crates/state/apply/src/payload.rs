@@ -70,7 +70,7 @@ impl Payload {
     pub fn request_kind(&self) -> Option<RequestKind> {
         match self {
             Payload::Request(request) => Some(RequestKind::of(request)),
-            Payload::V2(_) => Some(RequestKind::Other("V2")),
+            Payload::V2(_) => Some(RequestKind::V2),
             Payload::Empty | Payload::ConfChange(_) => None,
         }
     }
@@ -102,73 +102,74 @@ fn decode_request(data: &Bytes) -> Result<Payload, prost::DecodeError> {
     }
 }
 
-/// The kind of a request. The writes to the key space have their own variants, because they are counted
-/// separately.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RequestKind {
-    Put,
-    DeleteRange,
-    Txn,
-    /// Any other request, with its name.
-    Other(&'static str),
+macro_rules! request_kinds {
+    ($($field:ident => $kind:ident $name:literal,)+) => {
+        /// The kind of a request in an entry.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum RequestKind {
+            $($kind,)+
+            V2,
+            /// The request has no field that this release knows.
+            Unknown,
+        }
+
+        impl RequestKind {
+            /// Returns the kind of a request. If several fields are set, the first row decides.
+            pub fn of(request: &InternalRaftRequest) -> RequestKind {
+                // The pattern is complete, so a new field does not compile without a row.
+                let InternalRaftRequest { header: _, id: _, $($field),+ } = request;
+                $(if $field.is_some() {
+                    return RequestKind::$kind;
+                })+
+                RequestKind::Unknown
+            }
+
+            /// Returns etcd's name for this kind, which is used as a metric label.
+            pub const fn name(self) -> &'static str {
+                match self {
+                    $(RequestKind::$kind => $name,)+
+                    RequestKind::V2 => "V2",
+                    RequestKind::Unknown => "unknown",
+                }
+            }
+        }
+    };
 }
 
-impl RequestKind {
-    /// Returns the kind of a request. If several fields are set, the lowest field number decides.
-    pub fn of(request: &InternalRaftRequest) -> RequestKind {
-        if request.range.is_some() {
-            RequestKind::Other("Range")
-        } else if request.put.is_some() {
-            RequestKind::Put
-        } else if request.delete_range.is_some() {
-            RequestKind::DeleteRange
-        } else if request.txn.is_some() {
-            RequestKind::Txn
-        } else {
-            RequestKind::Other(other_name(request))
-        }
-    }
-
-    /// Returns etcd's name for this kind, which is used as a metric label.
-    pub fn name(self) -> &'static str {
-        match self {
-            RequestKind::Put => "Put",
-            RequestKind::DeleteRange => "DeleteRange",
-            RequestKind::Txn => "Txn",
-            RequestKind::Other(name) => name,
-        }
-    }
-}
-
-fn other_name(request: &InternalRaftRequest) -> &'static str {
-    let fields = [
-        (request.compaction.is_some(), "Compaction"),
-        (request.lease_grant.is_some(), "LeaseGrant"),
-        (request.lease_revoke.is_some(), "LeaseRevoke"),
-        (request.alarm.is_some(), "Alarm"),
-        (request.lease_checkpoint.is_some(), "LeaseCheckpoint"),
-        (request.auth_enable.is_some(), "AuthEnable"),
-        (request.auth_disable.is_some(), "AuthDisable"),
-        (request.authenticate.is_some(), "Authenticate"),
-        (request.auth_status.is_some(), "AuthStatus"),
-        (request.auth_user_add.is_some(), "AuthUserAdd"),
-        (request.auth_user_delete.is_some(), "AuthUserDelete"),
-        (request.auth_user_get.is_some(), "AuthUserGet"),
-        (request.auth_user_change_password.is_some(), "AuthUserChangePassword"),
-        (request.auth_user_grant_role.is_some(), "AuthUserGrantRole"),
-        (request.auth_user_revoke_role.is_some(), "AuthUserRevokeRole"),
-        (request.auth_user_list.is_some(), "AuthUserList"),
-        (request.auth_role_list.is_some(), "AuthRoleList"),
-        (request.auth_role_add.is_some(), "AuthRoleAdd"),
-        (request.auth_role_delete.is_some(), "AuthRoleDelete"),
-        (request.auth_role_get.is_some(), "AuthRoleGet"),
-        (request.auth_role_grant_permission.is_some(), "AuthRoleGrantPermission"),
-        (request.auth_role_revoke_permission.is_some(), "AuthRoleRevokePermission"),
-        (request.cluster_version_set.is_some(), "ClusterVersionSet"),
-        (request.cluster_member_attr_set.is_some(), "ClusterMemberAttrSet"),
-        (request.downgrade_info_set.is_some(), "DowngradeInfoSet"),
-    ];
-    fields.into_iter().find_map(|(is_set, name)| is_set.then_some(name)).unwrap_or("unknown")
+// Each row has a field of `InternalRaftRequest`, its kind and its name.
+request_kinds! {
+    range => Range "Range",
+    put => Put "Put",
+    delete_range => DeleteRange "DeleteRange",
+    txn => Txn "Txn",
+    compaction => Compaction "Compaction",
+    lease_grant => LeaseGrant "LeaseGrant",
+    lease_revoke => LeaseRevoke "LeaseRevoke",
+    alarm => Alarm "Alarm",
+    lease_checkpoint => LeaseCheckpoint "LeaseCheckpoint",
+    auth_enable => AuthEnable "AuthEnable",
+    auth_disable => AuthDisable "AuthDisable",
+    authenticate => Authenticate "Authenticate",
+    auth_status => AuthStatus "AuthStatus",
+    auth_user_add => AuthUserAdd "AuthUserAdd",
+    auth_user_delete => AuthUserDelete "AuthUserDelete",
+    auth_user_get => AuthUserGet "AuthUserGet",
+    auth_user_change_password => AuthUserChangePassword "AuthUserChangePassword",
+    auth_user_grant_role => AuthUserGrantRole "AuthUserGrantRole",
+    auth_user_revoke_role => AuthUserRevokeRole "AuthUserRevokeRole",
+    auth_user_list => AuthUserList "AuthUserList",
+    auth_role_list => AuthRoleList "AuthRoleList",
+    auth_role_add => AuthRoleAdd "AuthRoleAdd",
+    auth_role_delete => AuthRoleDelete "AuthRoleDelete",
+    auth_role_get => AuthRoleGet "AuthRoleGet",
+    auth_role_grant_permission => AuthRoleGrantPermission "AuthRoleGrantPermission",
+    auth_role_revoke_permission => AuthRoleRevokePermission "AuthRoleRevokePermission",
+    cluster_version_set => ClusterVersionSet "ClusterVersionSet",
+    cluster_member_attr_set => ClusterMemberAttrSet "ClusterMemberAttrSet",
+    downgrade_info_set => DowngradeInfoSet "DowngradeInfoSet",
+    downgrade_version_test => DowngradeVersionTest "unknown",
+    set_autopilot => SetAutopilot "unknown",
+    set_quota => SetQuota "unknown",
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ use std::borrow::Borrow;
 use api::{
     ids::MemberId,
     membershippb,
+    method::V2Method,
     raftpb::{ConfChangeType, Entry},
 };
 use backend::Op;
@@ -26,7 +27,7 @@ pub(crate) fn apply(
     out: &mut Effects,
 ) -> Response {
     let path = text::from_bytes(&request.path);
-    let is_bare_put = request.method == "PUT"
+    let is_bare_put = request.kind() == Some(V2Method::Put)
         && request.prev_exist.is_none()
         && request.prev_index == 0
         && request.prev_value.is_empty();
@@ -85,22 +86,22 @@ fn run(
     let compare = Compare { value: &prev_value, index: request.prev_index };
     let compares = !compare.value.is_empty() || compare.index != 0;
     let dir = request.dir;
-    let result = match &request.method[..] {
-        b"POST" => store.create(&path, dir, value, true, ttl),
-        b"PUT" => match request.prev_exist {
+    let result = match request.kind()? {
+        V2Method::Post => store.create(&path, dir, value, true, ttl),
+        V2Method::Put => match request.prev_exist {
             Some(false) => store.create(&path, dir, value, false, ttl),
             Some(true) if !compares => store.update(&path, value, ttl),
             None if !compares => store.set(&path, dir, value, ttl),
             _ => store.compare_and_swap(&path, compare, value, ttl),
         },
-        b"DELETE" if compares => store.compare_and_delete(&path, compare, now),
-        b"DELETE" => store.delete(&path, dir, request.recursive, now),
-        b"QGET" => store.get(&path, request.recursive, now),
-        b"SYNC" => {
+        V2Method::Delete if compares => store.compare_and_delete(&path, compare, now),
+        V2Method::Delete => store.delete(&path, dir, request.recursive, now),
+        V2Method::QuorumGet => store.get(&path, request.recursive, now),
+        V2Method::Sync => {
             store.expire(request.time, now);
             return Some(None);
         }
-        _ => return None,
+        V2Method::Get | V2Method::Head => return None,
     };
     Some(Some(result))
 }

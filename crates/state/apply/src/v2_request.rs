@@ -1,5 +1,6 @@
 //! The wire format of a v2 request in a Raft entry.
 
+use api::method::V2Method;
 use bytes::Bytes;
 use prost::{Message, encoding};
 
@@ -38,6 +39,11 @@ pub struct V2Request {
 }
 
 impl V2Request {
+    /// Returns the method, unless it is unknown.
+    pub fn kind(&self) -> Option<V2Method> {
+        V2Method::find(&self.method)
+    }
+
     /// Encodes the request as the data of an entry. Zero fields are written too, which is what
     /// distinguishes such an entry from an `InternalRaftRequest`.
     pub fn to_entry(&self) -> Vec<u8> {

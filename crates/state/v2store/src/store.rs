@@ -310,7 +310,7 @@ impl Store {
     }
 
     /// Creates a node. An existing file is replaced if `replace` is set, and is an error otherwise.
-    #[allow(clippy::too_many_arguments)]
+    #[allow(clippy::too_many_arguments, reason = "they are the independent options of a request")]
     fn create_node(
         &mut self,
         at: &str,

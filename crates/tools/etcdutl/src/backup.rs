@@ -15,6 +15,7 @@ use std::{
 
 use api::{
     ids::{RaftIndex, Term},
+    method::V2Method,
     raftpb::{Entry, EntryType, HardState, Snapshot},
     walpb,
 };
@@ -180,7 +181,7 @@ fn unwanted(data: &[u8], with_v3: bool) -> Option<String> {
     };
     if let Some(V2 { method, path }) = v2 {
         let path = String::from_utf8_lossy(&path.unwrap_or_default()).into_owned();
-        let put = method.as_deref() == Some(b"PUT");
+        let put = method.as_deref().and_then(V2Method::find) == Some(V2Method::Put);
         return (put && is_member_attributes(&path))
             .then(|| format!("ignoring member attribute update on {path}"));
     }

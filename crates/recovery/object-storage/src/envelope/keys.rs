@@ -1,7 +1,6 @@
 //! Encryption keys in the format of `age-keygen`.
 
-// `age` steers new keys to its post-quantum type, but existing backups use X25519.
-#![allow(deprecated)]
+#![allow(deprecated, reason = "`age` prefers post-quantum keys, but existing backups use X25519")]
 
 use std::{fmt, path::Path};
 

@@ -3,11 +3,40 @@
 
 use bytes::Bytes;
 
+/// What a call does with a key.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum KeyOp {
+    Put,
+    Delete,
+    Get,
+    Compare,
+    Watch,
+    /// It grants or revokes a permission.
+    Permission,
+    /// The request names the key, and nothing more is known.
+    #[default]
+    Request,
+}
+
+impl KeyOp {
+    /// Returns the name in the audit log.
+    pub fn name(self) -> &'static str {
+        match self {
+            KeyOp::Put => "put",
+            KeyOp::Delete => "delete",
+            KeyOp::Get => "get",
+            KeyOp::Compare => "compare",
+            KeyOp::Watch => "watch",
+            KeyOp::Permission => "permission",
+            KeyOp::Request => "request",
+        }
+    }
+}
+
 /// One use of a key or a range of keys.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeyUse {
-    /// `put`, `delete`, `get`, `compare`, `watch`, `permission`, or `request` if that is unknown.
-    pub op: &'static str,
+    pub op: KeyOp,
     /// The key, or the start of the range.
     pub key: Bytes,
     /// The end of the range, as in requests.

@@ -13,6 +13,7 @@ mod body;
 mod clients;
 mod details;
 mod gate;
+mod kind;
 mod memory;
 mod metrics;
 mod refusals;
@@ -35,8 +36,9 @@ pub(crate) use self::memory::{LongResponse, Origin, warn_if_requests_cannot_fit}
 pub use self::{
     body::BodyError,
     clients::{Client, Clients, Connection, Ends},
-    details::{Details, KeyUse},
+    details::{Details, KeyOp, KeyUse},
     gate::{Queue, Turn},
+    kind::CallKind,
     memory::Reservation,
     metrics::Isolation,
     share::Share,
@@ -97,8 +99,9 @@ impl Cost {
 pub struct Record {
     pub connection: Arc<Connection>,
     user: Option<Arc<Client>>,
-    /// The gRPC path, such as `/etcdserverpb.KV/Put`, or `/v2/` and an HTTP method. It is
-    /// `unknown` if the method does not exist.
+    pub kind: CallKind,
+    /// The path of `kind`, for logs and reports. If the method does not exist, it may be the path that
+    /// the client has sent.
     pub method: Cow<'static, str>,
     /// Whether the call is a stream or a long poll, whose duration is not a latency.
     pub is_stream: bool,
@@ -121,13 +124,14 @@ pub struct Record {
 }
 
 impl Record {
-    /// Begins the record of a call to `method`. It counts as cancelled until [`Record::end`].
-    pub fn new(connection: Arc<Connection>, method: Cow<'static, str>, is_stream: bool) -> Record {
+    /// Begins the record of a call. It counts as cancelled until [`Record::end`].
+    pub fn new(connection: Arc<Connection>, kind: CallKind, is_stream: bool) -> Record {
         Record {
             memory: connection.hold(0),
             connection,
             user: None,
-            method,
+            kind,
+            method: kind.path().into(),
             is_stream,
             began: Instant::now(),
             ended: None,
@@ -241,7 +245,7 @@ impl Record {
         self.error = failure.map(|status| status.message().into());
         self.refusal = failure.and_then(Refusal::of);
         if self.code == Code::Unimplemented && matches!(self.method, Cow::Owned(_)) {
-            self.method = "unknown".into();
+            self.method = self.kind.path().into();
         }
     }
 }

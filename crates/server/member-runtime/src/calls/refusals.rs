@@ -164,7 +164,8 @@ mod tests {
         // The user of an earlier call is not blamed.
         connection.client_of("earlier");
         let call = |work: &dyn Fn(&mut Record) -> Failure| {
-            let mut record = Record::new(connection.clone(), "/KV/Put".into(), false);
+            let put = crate::calls::CallKind::Grpc(api::method::Method::Put);
+            let mut record = Record::new(connection.clone(), put, false);
             let failure = work(&mut record);
             record.end(Some(&failure.into()));
         };

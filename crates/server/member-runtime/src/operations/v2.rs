@@ -3,6 +3,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use api::method::V2Method;
 use apply::{Response, V2Request};
 use backend::Op;
 use bytes::Bytes;
@@ -49,7 +50,7 @@ pub fn get(handle: &Handle, path: &str, recursive: bool) -> Result<Arc<Event>, V
 }
 
 pub async fn propose(handle: &Handle, request: V2Request) -> Result<Arc<Event>, V2Failure> {
-    let grows = matches!(&request.method[..], b"PUT" | b"POST");
+    let grows = matches!(request.kind(), Some(V2Method::Put | V2Method::Post));
     let cost = if grows { request.path.len() + request.val.len() } else { 0 };
     match admission::propose_v2(&handle.store, cost, through_raft(handle, request)).await? {
         Response::V2(result) => result.map_err(V2Failure::Store),
@@ -66,7 +67,7 @@ async fn through_raft(handle: &Handle, mut request: V2Request) -> Result<Respons
     let data = Bytes::from(request.to_entry());
     let sent = handle.proposer.send_entry(id, data, None)?;
     // Until the store has responded, the audit log must assume that a write may take effect.
-    let is_write = &request.method[..] != b"QGET";
+    let is_write = request.kind() != Some(V2Method::QuorumGet);
     handle.observers().audit.note(|details| details.is_proposed = is_write);
     let response = handle.proposer.outcome(sent).await?;
     handle.observers().audit.note(|details| details.is_proposed = false);
@@ -79,7 +80,8 @@ pub async fn put_cluster_key(
     path: String,
     value: String,
 ) -> Result<Response, Failure> {
-    let (id, method) = (proposer.next_id(), Bytes::from_static(b"PUT"));
+    let id = proposer.next_id();
+    let method = V2Method::Put.name().into();
     let request =
         V2Request { id, method, path: path.into(), val: value.into(), ..V2Request::default() };
     proposer.outcome(proposer.send_entry(id, request.to_entry().into(), None)?).await
@@ -104,7 +106,7 @@ pub async fn sync(handle: Handle) {
         }
         handle.observers().v2_stats.saw_leader(handle.progress().leader());
         if handle.status.leads() && handle.shared().v2().has_ttl() {
-            let method = Bytes::from_static(b"SYNC");
+            let method = V2Method::Sync.name().into();
             let request = V2Request { method, ..V2Request::default() };
             if let Err(failure) = through_raft(&handle, request).await {
                 tracing::debug!(error = %failure.message(), "failed to expire v2 keys");

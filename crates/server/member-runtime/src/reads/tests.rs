@@ -78,7 +78,7 @@ async fn begin(
     store: &Arc<Store>,
     queries: &[RangeQuery],
 ) -> Result<Read<Vec<RangeResult>>, Failure> {
-    let record = Record::new(connection.clone(), "test".into(), false);
+    let record = Record::new(connection.clone(), crate::calls::CallKind::Unknown, false);
     calls::within(record, measure::read(&readers(), store, queries, None)).await.0
 }
 
@@ -185,7 +185,7 @@ async fn while_memory_is_scarce_chunks_are_small_and_are_not_read_ahead() {
         put(&store, key(number), vec![7; PAGE_BYTES]);
     }
     let half = connection.hold(8 * BUDGET);
-    let record = Record::new(connection.clone(), "test".into(), true);
+    let record = Record::new(connection.clone(), crate::calls::CallKind::Unknown, true);
     let open = async { readers().chunks(&store, all(), BUDGET).unwrap() };
     let mut chunks = calls::within(record, open).await.0;
     tokio::time::sleep(std::time::Duration::from_secs(1)).await;
@@ -370,7 +370,7 @@ async fn only_loaders_wait_for_the_disk_and_reads_end_although_nothing_stays_in_
     for range in [KeyRange::Single(key(3)), KeyRange::Span(key(0), key(20)), all().range] {
         let queries = [RangeQuery::new(range.clone()), RangeQuery::new(range)];
         let expected = warm.range(&queries[0]).unwrap();
-        let record = Record::new(connect(BUDGET), "test".into(), false);
+        let record = Record::new(connect(BUDGET), crate::calls::CallKind::Unknown, false);
         let read = calls::within(record, readers.ranges(&cold, &queries, None)).await.0;
         assert!(complete(read.unwrap()).await.unwrap() == [expected.clone(), expected]);
         let [mut ours, mut theirs] =

@@ -18,7 +18,7 @@ use super::{
     v2_stats::V2Stats,
 };
 use crate::{
-    calls::{self, Consumer, Record},
+    calls::{self, Consumer, KeyOp, Record},
     common::Proposal,
 };
 
@@ -56,7 +56,7 @@ impl Observers {
         self.audit.note(|details| match proposal {
             Proposal::Put(put) => details.keys.push(subjects::of_put(put)),
             Proposal::DeleteRange(it) => {
-                details.keys.push(key_use("delete", &it.key, &it.range_end))
+                details.keys.push(key_use(KeyOp::Delete, &it.key, &it.range_end))
             }
             Proposal::Txn(txn) => subjects::of_txn(txn, &[], &mut details.keys),
             Proposal::Other(request) => subjects::of_other(request, details),

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use api::error::Code;
+use api::{error::Code, method::Method as GrpcMethod};
 use http::{HeaderValue, Method, Request, Response, StatusCode, Uri, header, request::Parts};
 use http_stack::{
     Application, Held, Incoming, Signal, UnaryCall, Work,
@@ -20,7 +20,7 @@ use super::{
     gateway::Gateway,
     grpc::{
         Grpc, fast_path,
-        methods::{self, Flag, Kind},
+        methods::{Flag, Kind, Row as _},
     },
     plain,
 };
@@ -111,13 +111,12 @@ impl Router {
 }
 
 impl Application for Router {
-    type Method = methods::Method;
+    type Method = GrpcMethod;
 
     async fn route(&self, request: Request<Incoming>) -> Response<Body> {
         if self.surface != Surface::Metrics
             && !self.member.progress().is_ready()
-            && !methods::Method::find(request.uri().path())
-                .is_some_and(|it| it.has(Flag::BeforeReady))
+            && !GrpcMethod::find(request.uri().path()).is_some_and(|it| it.has(Flag::BeforeReady))
         {
             let _memory = self.connection.hold(CALL_BYTES);
             if self.connection.check_can_wait().is_ok() {
@@ -148,20 +147,20 @@ impl Application for Router {
         }
     }
 
-    fn method(&self, head: &Parts) -> Option<methods::Method> {
+    fn method(&self, head: &Parts) -> Option<GrpcMethod> {
         let serves_grpc = matches!(self.surface, Surface::Client | Surface::Grpc);
         fast_path::method(head).filter(|_| serves_grpc && self.member.progress().is_ready())
     }
 
     fn streams_requests(&self, path: &str) -> bool {
-        methods::Method::find(path).is_some_and(|method| method.kind() == Kind::BidiStream)
+        GrpcMethod::find(path).is_some_and(|method| method.kind() == Kind::BidiStream)
     }
 
     fn receive_max(&self) -> usize {
         self.member.limits().grpc_bytes_max
     }
 
-    fn serve_unary(&self, method: methods::Method, call: UnaryCall) -> Work {
+    fn serve_unary(&self, method: GrpcMethod, call: UnaryCall) -> Work {
         let starts_at_once = fast_path::starts_at_once(method, &call);
         let serving = fast_path::serve(self.grpc.clone(), self.connection.clone(), method, call);
         Work { future: Box::pin(tokio::task::unconstrained(serving)), starts_at_once }

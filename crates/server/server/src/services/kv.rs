@@ -16,7 +16,7 @@ use api::{
     },
 };
 use apply::{
-    Response as Applied, Unfinished, old_release,
+    RequestKind, Response as Applied, Unfinished, old_release,
     txn::{self, ReadOnly},
     validate,
 };
@@ -27,7 +27,7 @@ use member_runtime::{
     common::{Failure, Proposal},
     handle::Handle,
     reads::{Kvs, Read},
-    telemetry::{describe, slow, trace},
+    telemetry::{describe, metrics::READ_ONLY_TXN, slow, trace},
 };
 use mvcc::RangeResult;
 use prost::Message;
@@ -134,7 +134,7 @@ pub(crate) async fn txn(
         let began = Instant::now();
         calls::note(|call| call.set_request(CallRequest::Reads(request.clone())));
         let read = trace::within(span, Box::pin(read_only_txn(member, caller, &request))).await;
-        member.observers().metrics.observe_request("ReadonlyTxn", read.is_ok(), began.elapsed());
+        member.observers().metrics.observe_request(READ_ONLY_TXN, read.is_ok(), began.elapsed());
         let error = read.as_ref().err().map(|failure| failure.message());
         slow::warn_of_apply(
             member.observers().slow_apply(),
@@ -250,7 +250,11 @@ async fn read(
     let result = member.lists.range(&member.shared().store, query).await;
     let requests = &member.observers().metrics.requests;
     requests.observe_range(result.is_ok(), reading.elapsed());
-    member.observers().metrics.observe_request("Range", result.is_ok(), began.elapsed());
+    member.observers().metrics.observe_request(
+        RequestKind::Range.name(),
+        result.is_ok(),
+        began.elapsed(),
+    );
     member.auth.still_permitted(&who)?;
     Ok(result?.map(|range| range_response(member, range)))
 }

@@ -9,6 +9,7 @@ use std::net::SocketAddr;
 use api::{
     error::Error,
     etcdserverpb::{RequestOp, TxnRequest, WatchCreateRequest, request_op::Request},
+    method::Method,
     range::KeyRange,
 };
 use apply::old_release::{
@@ -18,7 +19,7 @@ use apply::old_release::{
 use auth::Identity;
 use member_runtime::{
     auth::{Caller, PASSWORD_TOO_LONG},
-    calls::{self, Connection, Ends, Limit, Record},
+    calls::{self, CallKind, Connection, Ends, Limit, Record},
     common::Failure,
     handle::Handle,
 };
@@ -27,23 +28,23 @@ use Limit::{StricterInput, StricterLogin, StricterPermission, StricterToken};
 
 /// The methods that have become stricter, each with the first minor release that has always been
 /// strict, and the refusals that earlier ones did not make.
-const METHODS: &[(&str, Release, &[Limit])] = &[
-    ("Cluster/MemberList", V3_7, &[StricterLogin, StricterToken]),
-    ("KV/Compact", V3_7, &[StricterLogin, StricterPermission]),
-    ("Lease/LeaseGrant", V3_7, &[StricterLogin]),
-    ("Lease/LeaseRevoke", V3_7, &[StricterLogin]),
-    ("Lease/LeaseKeepAlive", V3_7, &[StricterLogin, StricterToken, StricterPermission]),
-    ("Lease/LeaseTimeToLive", V3_7, &[StricterLogin, StricterToken, StricterPermission]),
-    ("Lease/LeaseLeases", V3_7, &[StricterLogin, StricterToken, StricterPermission]),
-    ("Maintenance/Alarm", V3_7, &[StricterLogin, StricterPermission]),
-    ("Maintenance/Status", V3_6, &[StricterLogin, StricterToken]),
-    ("Maintenance/MoveLeader", V3_6, &[StricterLogin, StricterToken, StricterPermission]),
-    ("Maintenance/Downgrade", V3_6, &[StricterLogin, StricterToken, StricterPermission]),
-    ("KV/Range", V3_6, &[StricterInput]),
-    ("KV/Txn", V3_6, &[StricterInput]),
-    ("Auth/RoleGrantPermission", V3_6, &[StricterInput]),
-    ("Auth/UserAdd", V3_6, &[StricterInput]),
-    ("Auth/UserChangePassword", V3_6, &[StricterInput]),
+const METHODS: &[(Method, Release, &[Limit])] = &[
+    (Method::MemberList, V3_7, &[StricterLogin, StricterToken]),
+    (Method::Compact, V3_7, &[StricterLogin, StricterPermission]),
+    (Method::LeaseGrant, V3_7, &[StricterLogin]),
+    (Method::LeaseRevoke, V3_7, &[StricterLogin]),
+    (Method::LeaseKeepAlive, V3_7, &[StricterLogin, StricterToken, StricterPermission]),
+    (Method::LeaseTimeToLive, V3_7, &[StricterLogin, StricterToken, StricterPermission]),
+    (Method::LeaseLeases, V3_7, &[StricterLogin, StricterToken, StricterPermission]),
+    (Method::Alarm, V3_7, &[StricterLogin, StricterPermission]),
+    (Method::Status, V3_6, &[StricterLogin, StricterToken]),
+    (Method::MoveLeader, V3_6, &[StricterLogin, StricterToken, StricterPermission]),
+    (Method::Downgrade, V3_6, &[StricterLogin, StricterToken, StricterPermission]),
+    (Method::Range, V3_6, &[StricterInput]),
+    (Method::Txn, V3_6, &[StricterInput]),
+    (Method::RoleGrantPermission, V3_6, &[StricterInput]),
+    (Method::UserAdd, V3_6, &[StricterInput]),
+    (Method::UserChangePassword, V3_6, &[StricterInput]),
 ];
 
 /// Returns the kind of refusal that an error's text stands for.
@@ -66,8 +67,8 @@ fn report(record: &Record, limit: Limit, error: &str) {
 pub(crate) fn check_call(member: &Handle, record: &Record) {
     let Some(error) = record.error() else { return };
     let Some(limit) = limit_of(error) else { return };
-    let method = calls::short_method(&record.method);
-    let Some((_, release, limits)) = METHODS.iter().find(|(name, ..)| *name == method) else {
+    let CallKind::Grpc(method) = record.kind else { return };
+    let Some((_, release, limits)) = METHODS.iter().find(|row| row.0 == method) else {
         return;
     };
     if limits.contains(&limit) && is_before(member.shared(), *release) {

@@ -3,6 +3,7 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use api::method::V2Method;
 use apply::V2Request;
 use bytes::Bytes;
 use http::{Method, Request, Response, StatusCode};
@@ -83,7 +84,8 @@ impl V2 {
         let event = match quorum {
             false => v2::get(&self.handle, &path, false)?,
             true => {
-                let (method, path) = (Bytes::from_static(b"QGET"), Bytes::from(path));
+                let method = V2Method::QuorumGet.name().into();
+                let path = Bytes::from(path);
                 v2::propose(&self.handle, V2Request { method, path, ..V2Request::default() })
                     .await?
             }
@@ -116,7 +118,7 @@ impl V2 {
         prev_exist: bool,
     ) -> std::result::Result<(), V2Failure> {
         let request = V2Request {
-            method: Bytes::from_static(b"PUT"),
+            method: V2Method::Put.name().into(),
             path: Bytes::from(v2store::clean(path)),
             val: Bytes::from(val),
             dir,
@@ -160,7 +162,7 @@ impl V2 {
     pub(super) async fn delete_resource(&self, name: &str) -> Result<()> {
         self.ensure_directories().await?;
         let request = V2Request {
-            method: Bytes::from_static(b"DELETE"),
+            method: V2Method::Delete.name().into(),
             path: Bytes::from(v2store::join("/2", name)),
             prev_exist: Some(true),
             ..V2Request::default()

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use http::{Method, Request, Response, StatusCode};
 use http_stack::Incoming;
 use hyper::body::Body as _;
-use member_runtime::calls::{self, Connection, Record};
+use member_runtime::calls::{self, CallKind, Connection, Record};
 use tonic::{Status, body::Body};
 
 use super::V2;
@@ -17,20 +17,20 @@ impl V2 {
         request: Request<Incoming>,
         connection: &Arc<Connection>,
     ) -> Response<Body> {
-        let method = match *request.method() {
-            Method::GET | Method::HEAD => "/v2/GET",
-            Method::PUT => "/v2/PUT",
-            Method::POST => "/v2/POST",
-            Method::DELETE => "/v2/DELETE",
-            _ => "unknown",
+        let kind = match *request.method() {
+            Method::GET | Method::HEAD => CallKind::V2Get,
+            Method::PUT => CallKind::V2Put,
+            Method::POST => CallKind::V2Post,
+            Method::DELETE => CallKind::V2Delete,
+            _ => CallKind::Unknown,
         };
-        if let Err(refusal) = self.handle.admission.admit_call(method) {
+        if let Err(refusal) = self.handle.admission.admit_call(kind.path()) {
             let mut response = Response::new(Body::new(format!("{}\n", refusal.message())));
             *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
             return response;
         }
         let waits = request.uri().query().is_some_and(|query| query.contains("wait=true"));
-        let mut record = Record::new(connection.clone(), method.into(), waits);
+        let mut record = Record::new(connection.clone(), kind, waits);
         record.touches(&Bytes::copy_from_slice(request.uri().path().as_bytes()));
         let bytes_in = request.body().size_hint().lower();
         let (response, mut record) = calls::within(record, self.route(request)).await;

@@ -140,7 +140,7 @@ mod tests {
         let request = request.header("content-type", kind).body(Full::new(Bytes::from(body)));
         let clients = std::sync::Arc::new(calls::Clients::default());
         let connection = clients.connect(calls::Ends::default(), None);
-        let record = calls::Record::new(connection, "/v2/PUT".into(), false);
+        let record = calls::Record::new(connection, calls::CallKind::V2Put, false);
         calls::within(record, Form::read(request.unwrap())).await.0
     }
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use api::method::V2Method;
 use apply::V2Request;
 use bytes::Bytes;
 use http::{HeaderValue, Method, Request, Response, StatusCode};
@@ -106,7 +107,7 @@ fn parse(method: &Method, below: &[u8], form: &Form, now: i64) -> Result<KeyRequ
     // A huge TTL wraps around, as Go's durations do.
     let expires = |ttl: u64| now.wrapping_add((ttl as i64).wrapping_mul(text::SECOND_NS));
     let quorum_get = quorum && method == Method::GET;
-    let method = if quorum_get { "QGET" } else { method.as_str() };
+    let method = if quorum_get { V2Method::QuorumGet.name() } else { method.as_str() };
     let request = V2Request {
         method: Bytes::copy_from_slice(method.as_bytes()),
         path: Bytes::copy_from_slice(path.as_bytes()),
@@ -150,7 +151,7 @@ async fn execute(
             Err(error) => failure(&V2Failure::Store(error)),
         };
     }
-    let is_local = matches!(&request.method[..], b"GET" | b"HEAD");
+    let is_local = matches!(request.kind(), Some(V2Method::Get | V2Method::Head));
     let done = match is_local {
         true => v2::get(&v2.handle, &path, recursive),
         false => v2::propose(&v2.handle, request).await,

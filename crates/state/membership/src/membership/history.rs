@@ -8,6 +8,7 @@ use api::{
     error::Error,
     ids::MemberId,
     membershippb::ClusterMemberAttrSetRequest,
+    method::V2Method,
     raftpb::{ConfChange, Entry, EntryType, Snapshot},
 };
 use backend::{Bucket, Op, schema};
@@ -122,7 +123,10 @@ fn published(data: &[u8]) -> Option<(MemberId, String, Vec<String>)> {
         // Up to 3.5, a v2 request is not wrapped in an `InternalRaftRequest`.
         Err(_) => V2Request::decode(data).ok()?,
     };
-    match V2Put::read(&v2.path, &v2.value).filter(|_| v2.method == "PUT")? {
+    if V2Method::find(v2.method.as_bytes()) != Some(V2Method::Put) {
+        return None;
+    }
+    match V2Put::read(&v2.path, &v2.value)? {
         V2Put::Attributes { id, name, client_urls } => Some((id, name, client_urls)),
         V2Put::Version(_) => None,
     }

@@ -1,6 +1,7 @@
 //! The v2 API's requests for users, roles and authentication.
 
 use go_text::json;
+use http::Method;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -65,7 +66,7 @@ impl Kind {
     }
 }
 
-fn request(method: &'static str, kind: Kind, name: &str) -> Request {
+fn request(method: Method, kind: Kind, name: &str) -> Request {
     let path = kind.path();
     let path = if name.is_empty() { path.to_owned() } else { format!("{path}/{name}") };
     Request::new(method, Target::Path(path.into_bytes()))
@@ -73,7 +74,7 @@ fn request(method: &'static str, kind: Kind, name: &str) -> Request {
 
 fn put(kind: Kind, name: &str, body: String) -> Request {
     let content_type = "application/json";
-    Request { content_type, body: Some(body), ..request("PUT", kind, name) }
+    Request { content_type, body: Some(body), ..request(Method::PUT, kind, name) }
 }
 
 fn send_checked(
@@ -90,14 +91,14 @@ fn send_checked(
 
 /// Enables or disables authentication.
 pub(crate) fn switch(cluster: &Cluster, on: bool) -> Result<(), Error> {
-    let method = if on { "PUT" } else { "DELETE" };
+    let method = if on { Method::PUT } else { Method::DELETE };
     let request = Request::new(method, Target::Path(b"v2/auth/enable".to_vec()));
     send_checked(cluster, &request, &[200, 201]).map(drop)
 }
 
 /// Returns the names of all users or roles.
 pub(crate) fn list(cluster: &Cluster, kind: Kind) -> Result<Vec<String>, Error> {
-    let mut request = request("GET", kind, "");
+    let mut request = request(Method::GET, kind, "");
     request.content_type = "application/json";
     let response = match kind {
         Kind::Users => send_checked(cluster, &request, &[200])?,
@@ -131,11 +132,11 @@ pub(crate) fn add_role(cluster: &Cluster, name: &str) -> Result<(), Error> {
 }
 
 pub(crate) fn remove(cluster: &Cluster, kind: Kind, name: &str) -> Result<(), Error> {
-    send_checked(cluster, &request("DELETE", kind, name), &[200, 201]).map(drop)
+    send_checked(cluster, &request(Method::DELETE, kind, name), &[200, 201]).map(drop)
 }
 
 pub(crate) fn user(cluster: &Cluster, name: &str) -> Result<User, Error> {
-    read_user(&send_checked(cluster, &request("GET", Kind::Users, name), &[200])?)
+    read_user(&send_checked(cluster, &request(Method::GET, Kind::Users, name), &[200])?)
 }
 
 /// Grants or revokes roles.
@@ -190,7 +191,7 @@ fn read_user(response: &HttpResponse) -> Result<User, Error> {
 }
 
 pub(crate) fn role(cluster: &Cluster, name: &str) -> Result<Role, Error> {
-    send_checked(cluster, &request("GET", Kind::Roles, name), &[200])?.json()
+    send_checked(cluster, &request(Method::GET, Kind::Roles, name), &[200])?.json()
 }
 
 /// Grants or revokes the read and write permissions for a path.

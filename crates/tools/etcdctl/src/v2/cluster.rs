@@ -12,6 +12,7 @@ use go_text::{
     path::{canonical, clean},
     quote::quote,
 };
+use http::Method;
 use inspect::key_view::decode::text::base64;
 use rand::seq::SliceRandom;
 use tokio::time::Instant;
@@ -47,7 +48,7 @@ pub(crate) enum Target {
 /// A request that can be sent to any member.
 #[derive(Clone, Debug)]
 pub(crate) struct Request {
-    pub(crate) method: &'static str,
+    pub(crate) method: Method,
     pub(crate) target: Target,
     pub(crate) query: Vec<(&'static str, Vec<u8>)>,
     pub(crate) content_type: &'static str,
@@ -59,7 +60,7 @@ pub(crate) struct Request {
 }
 
 impl Request {
-    pub(crate) fn new(method: &'static str, target: Target) -> Request {
+    pub(crate) fn new(method: Method, target: Target) -> Request {
         let (query, content_type, body) = (Vec::new(), "", None);
         Request { method, target, query, content_type, body, once: false, waits: false }
     }
@@ -165,7 +166,7 @@ impl Cluster {
                 return Err(errors.swap_remove(0));
             }
             // etcdctl 3.4 continues here, and so can apply a write twice.
-            if sent && request.method != "GET" {
+            if sent && request.method != Method::GET {
                 self.pinned.set((at + 1) % count);
                 break;
             }
@@ -182,7 +183,7 @@ impl Cluster {
         sent: &mut bool,
     ) -> Result<HttpResponse, Error> {
         let mut outgoing = HttpRequest {
-            method: request.method,
+            method: request.method.clone(),
             url: request.url(endpoint),
             host: endpoint.host.clone(),
             content_type: request.content_type,
@@ -253,9 +254,9 @@ mod tests {
             (Target::Path(b"v2/members".to_vec()), "http://h:1/base/v2/members"),
             (Target::Path(b"v2/auth/roles/a/../b".to_vec()), "http://h:1/base/v2/auth/roles/b"),
         ] {
-            assert_eq!(Request::new("GET", target).url(&endpoint).to_string(), expected);
+            assert_eq!(Request::new(Method::GET, target).url(&endpoint).to_string(), expected);
         }
-        let mut request = Request::new("GET", Target::Key(b"k".to_vec()));
+        let mut request = Request::new(Method::GET, Target::Key(b"k".to_vec()));
         request.query = vec![("sorted", b"true".to_vec()), ("quorum", b"false".to_vec())];
         let url = request.url(&endpoint).to_string();
         assert_eq!(url, "http://h:1/base/v2/keys/k?quorum=false&sorted=true");
@@ -283,9 +284,13 @@ mod tests {
         let transport = Transport::new(tls::ClientOptions::default()).unwrap();
         let cluster = Cluster::new(transport, options, Vec::new());
         cluster.endpoints.replace(vec![down, endpoint.clone(), endpoint]);
-        for (method, times) in [("PUT", 1), ("GET", 2)] {
+        for (method, times) in [(Method::PUT, 1), (Method::GET, 2)] {
             cluster.pinned.set(0);
-            assert!(cluster.send(&Request::new(method, Target::Key(b"k".to_vec())), None).is_err());
+            assert!(
+                cluster
+                    .send(&Request::new(method.clone(), Target::Key(b"k".to_vec())), None)
+                    .is_err()
+            );
             assert_eq!(methods.try_iter().count(), times, "{method}");
         }
     }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use go_text::json::{self, Object};
+use http::Method;
 use serde::{Deserialize, Deserializer};
 
 use crate::v2::{
@@ -140,7 +141,7 @@ pub(crate) struct Set {
     pub(crate) condition: Condition,
 }
 
-fn key_request(method: &'static str, key: &[u8]) -> Request {
+fn key_request(method: Method, key: &[u8]) -> Request {
     Request::new(method, Target::Key(key.to_vec()))
 }
 
@@ -161,7 +162,7 @@ pub(crate) fn get(
     key: &[u8],
     [recursive, sorted, quorum]: [bool; 3],
 ) -> Result<Response, Error> {
-    let mut request = key_request("GET", key);
+    let mut request = key_request(Method::GET, key);
     request.query = vec![
         ("recursive", bool_text(recursive)),
         ("sorted", bool_text(sorted)),
@@ -171,7 +172,7 @@ pub(crate) fn get(
 }
 
 pub(crate) fn set(cluster: &Cluster, key: &[u8], set: &Set) -> Result<Response, Error> {
-    let mut request = key_request("PUT", key);
+    let mut request = key_request(Method::PUT, key);
     let mut form = Vec::new();
     let condition = &set.condition;
     request.query = condition.query();
@@ -194,7 +195,7 @@ pub(crate) fn create_in_order(
     value: Vec<u8>,
     ttl: i64,
 ) -> Result<Response, Error> {
-    let mut request = key_request("POST", dir);
+    let mut request = key_request(Method::POST, dir);
     let mut form = vec![("value", value)];
     form.extend(ttl_text(ttl).map(|ttl| ("ttl", ttl)));
     request.content_type = FORM;
@@ -209,7 +210,7 @@ pub(crate) fn delete(
     recursive: bool,
     condition: &Condition,
 ) -> Result<Response, Error> {
-    let mut request = key_request("DELETE", key);
+    let mut request = key_request(Method::DELETE, key);
     request.query = condition.query();
     for (name, _) in [("dir", dir), ("recursive", recursive)].iter().filter(|(_, wanted)| *wanted) {
         request.query.push((name, bool_text(true)));
@@ -226,7 +227,7 @@ pub(crate) fn wait(
     index: u64,
     recursive: bool,
 ) -> Result<Response, Error> {
-    let mut request = key_request("GET", key);
+    let mut request = key_request(Method::GET, key);
     request.query = vec![
         ("wait", bool_text(true)),
         ("waitIndex", index.to_string().into_bytes()),

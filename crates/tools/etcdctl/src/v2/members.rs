@@ -1,6 +1,7 @@
 //! The v2 API's requests and responses for members.
 
 use go_text::json;
+use http::Method;
 use serde::Deserialize;
 use tokio::time::Instant;
 
@@ -27,7 +28,7 @@ struct Collection {
     members: Option<Vec<Member>>,
 }
 
-fn request(method: &'static str, below: &str) -> Request {
+fn request(method: Method, below: &str) -> Request {
     let path =
         if below.is_empty() { "v2/members".to_owned() } else { format!("v2/members/{below}") };
     Request::new(method, Target::Path(path.into_bytes()))
@@ -54,13 +55,13 @@ pub(crate) fn error_of(response: &HttpResponse) -> Error {
 }
 
 pub(crate) fn list(cluster: &Cluster, deadline: Option<Instant>) -> Result<Vec<Member>, Error> {
-    let response = cluster.send(&request("GET", ""), deadline)?;
+    let response = cluster.send(&request(Method::GET, ""), deadline)?;
     expect(&response, &[200])?;
     Ok(response.json::<Collection>()?.members.unwrap_or_default())
 }
 
 pub(crate) fn leader(cluster: &Cluster, deadline: Option<Instant>) -> Result<Member, Error> {
-    let response = cluster.send(&request("GET", "leader"), deadline)?;
+    let response = cluster.send(&request(Method::GET, "leader"), deadline)?;
     expect(&response, &[200])?;
     response.json()
 }
@@ -81,7 +82,7 @@ pub(crate) fn add(
     peer_url: &str,
     deadline: Option<Instant>,
 ) -> Result<Member, Error> {
-    let request = with_peer_urls(request("POST", ""), &[peer_url])?;
+    let request = with_peer_urls(request(Method::POST, ""), &[peer_url])?;
     let response = cluster.send(&request, deadline)?;
     expect(&response, &[201, 409])?;
     if response.status == 409 { Err(error_of(&response)) } else { response.json() }
@@ -93,12 +94,12 @@ pub(crate) fn update(
     peer_urls: &[&str],
     deadline: Option<Instant>,
 ) -> Result<(), Error> {
-    let request = with_peer_urls(request("PUT", id), peer_urls)?;
+    let request = with_peer_urls(request(Method::PUT, id), peer_urls)?;
     let response = cluster.send(&request, deadline)?;
     expect(&response, &[204, 404, 409])?;
     if response.status == 204 { Ok(()) } else { Err(error_of(&response)) }
 }
 
 pub(crate) fn remove(cluster: &Cluster, id: &str, deadline: Option<Instant>) -> Result<(), Error> {
-    expect(&cluster.send(&request("DELETE", id), deadline)?, &[204, 410])
+    expect(&cluster.send(&request(Method::DELETE, id), deadline)?, &[204, 410])
 }

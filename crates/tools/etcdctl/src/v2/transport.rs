@@ -4,7 +4,7 @@ use std::{cell::OnceCell, path::Path, time::Duration};
 
 use http_stack::base::{BodyError, Connection};
 use hyper::{
-    Request,
+    Method, Request,
     body::{Bytes, Incoming},
     header::{HOST, USER_AGENT},
 };
@@ -24,7 +24,7 @@ const BODY_BYTES_MAX: usize = 1 << 30;
 
 #[derive(Clone, Debug)]
 pub(crate) struct HttpRequest {
-    pub(crate) method: &'static str,
+    pub(crate) method: Method,
     pub(crate) url: Url,
     /// The `Host` header, which stays that of the original endpoint after a redirect.
     pub(crate) host: String,
@@ -136,7 +136,8 @@ async fn send(
     let stream = connect(connector, &outgoing.url).await?;
     let failed = |error: hyper::Error| Error::other(hyper_text(&error));
     let mut sender = Connection::over(Box::new(stream)).await.map_err(failed)?.spawn();
-    let mut request = Request::builder().method(outgoing.method).uri(request_target(&outgoing.url));
+    let mut request =
+        Request::builder().method(&outgoing.method).uri(request_target(&outgoing.url));
     request = request.header(HOST, &outgoing.host).header(USER_AGENT, "etcdctl");
     if !outgoing.content_type.is_empty() {
         request = request.header("Content-Type", outgoing.content_type);

@@ -2,8 +2,9 @@
 
 use std::{convert::Infallible, sync::Arc};
 
-use api::etcdserverpb::{
-    kv_server::KvServer, lease_server::LeaseServer, watch_server::WatchServer,
+use api::{
+    etcdserverpb::{kv_server::KvServer, lease_server::LeaseServer, watch_server::WatchServer},
+    method::Method,
 };
 use client::{client::Client, endpoint::Endpoint};
 use http::{HeaderMap, Request, Response, StatusCode, Version, header, request::Parts as Head};
@@ -34,23 +35,6 @@ use super::{
     watch::WatchProxy,
 };
 use crate::report::Failure;
-
-const MEMBER_LIST: &str = "/etcdserverpb.Cluster/MemberList";
-/// The unary methods that a client may repeat without any further effect.
-const REPEATABLE: [&str; 12] = [
-    "Range",
-    "LeaseTimeToLive",
-    "LeaseLeases",
-    "MemberList",
-    "Status",
-    "Hash",
-    "HashKV",
-    "Defragment",
-    "Authenticate",
-    "Lock",
-    "Campaign",
-    "Leader",
-];
 
 /// What a listener serves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -244,7 +228,9 @@ impl Proxy {
             "etcdserverpb.KV" => self.kv.clone().call(request).await,
             "etcdserverpb.Watch" => self.watch.clone().call(request).await,
             "etcdserverpb.Lease" => self.lease.clone().call(request).await,
-            "etcdserverpb.Cluster" if path == MEMBER_LIST && self.proxy_list.is_some() => {
+            "etcdserverpb.Cluster"
+                if path == Method::MemberList.path() && self.proxy_list.is_some() =>
+            {
                 let members = self.proxy_list.as_ref().map(ProxyList::members).unwrap_or_default();
                 Ok(one_message(&members.encode_to_vec()))
             }
@@ -304,9 +290,27 @@ impl Application for ProxyConnection {
 /// Returns the status of a call at its deadline. Go's client repeats a call that fails with
 /// DeadlineExceeded before its own deadline, which a write that was passed on does not allow.
 fn late(path: &str, is_stream: bool) -> Status {
-    match is_stream || REPEATABLE.contains(&split_path(path).1) {
+    match is_stream || Method::find(path).is_some_and(is_repeatable) {
         true => Status::deadline_exceeded(EXPIRED),
         false => Status::unavailable(api::error::Error::Timeout.message()),
+    }
+}
+
+/// Returns whether a client may repeat a unary call without any further effect.
+fn is_repeatable(method: Method) -> bool {
+    use Method::*;
+    match method {
+        Range | LeaseTimeToLive | LeaseLeases | MemberList | Status | BackupStatus | Hash
+        | HashKv | Defragment | Authenticate | Lock | Campaign | Leader => true,
+        Put | DeleteRange | Txn | Compact | LeaseGrant | LeaseRevoke | MemberAdd | MemberRemove
+        | MemberUpdate | MemberPromote | Alarm | MoveLeader | Downgrade | AuthEnable
+        | AuthDisable | AuthStatus | UserAdd | UserGet | UserList | UserDelete
+        | UserChangePassword | UserGrantRole | UserRevokeRole | RoleAdd | RoleGet | RoleList
+        | RoleDelete | RoleGrantPermission | RoleRevokePermission | Unlock | Proclaim | Resign
+        | HealthCheck | TakeFullBackup | Inspect | SetAutopilot | FinalizeMigration | Top
+        | Watchers | Writers | Quotas | SetQuota => false,
+        // These are streams.
+        RangeStream | Watch | LeaseKeepAlive | Snapshot | Observe | HealthWatch => false,
     }
 }
 
@@ -334,5 +338,16 @@ mod tests {
         }
         assert_eq!(late("/etcdserverpb.KV/Range", false).code(), Code::DeadlineExceeded);
         assert_eq!(late("/etcdserverpb.Watch/Watch", true).code(), Code::DeadlineExceeded);
+    }
+
+    #[test]
+    fn only_reads_and_idempotent_calls_are_repeatable() {
+        let repeatable = Method::ALL.iter().filter(|method| is_repeatable(**method));
+        let names: Vec<&str> = repeatable.map(|method| split_path(method.path()).1).collect();
+        assert_eq!(
+            names.join(" "),
+            "Range LeaseTimeToLive LeaseLeases MemberList Status Defragment Hash HashKV \
+             Authenticate Lock Campaign Leader Status"
+        );
     }
 }

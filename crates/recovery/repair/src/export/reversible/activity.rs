@@ -78,17 +78,47 @@ impl Activity {
         if is_write {
             self.write.raise(entry.index);
         }
-        match kind.map(RequestKind::name) {
-            // etcd commits and syncs its database after each of these.
-            Some(
-                "LeaseRevoke" | "Compaction" | "AuthEnable" | "AuthDisable" | "AuthUserDelete"
-                | "AuthRoleDelete",
-            ) => self.commits.add(1),
-            Some("Authenticate") => self.login.raise(entry.index),
-            Some("V2") => self.v2.raise(entry.index),
-            Some("ClusterVersionSet") => self.cluster.raise(entry.index),
+        match kind {
+            Some(kind) => self.add_request(kind, entry.index),
             None if entry.r#type() != EntryType::EntryNormal => self.cluster.raise(entry.index),
-            _ => {}
+            None => {}
+        }
+    }
+
+    fn add_request(&self, kind: RequestKind, index: u64) {
+        use RequestKind::*;
+        match kind {
+            // etcd commits and syncs its database after each of these.
+            LeaseRevoke | Compaction | AuthEnable | AuthDisable | AuthUserDelete
+            | AuthRoleDelete => self.commits.add(1),
+            Authenticate => self.login.raise(index),
+            V2 => self.v2.raise(index),
+            ClusterVersionSet => self.cluster.raise(index),
+            Range
+            | Put
+            | DeleteRange
+            | Txn
+            | LeaseGrant
+            | Alarm
+            | LeaseCheckpoint
+            | AuthStatus
+            | AuthUserAdd
+            | AuthUserGet
+            | AuthUserChangePassword
+            | AuthUserGrantRole
+            | AuthUserRevokeRole
+            | AuthUserList
+            | AuthRoleList
+            | AuthRoleAdd
+            | AuthRoleGet
+            | AuthRoleGrantPermission
+            | AuthRoleRevokePermission
+            | ClusterMemberAttrSet
+            | DowngradeInfoSet
+            | DowngradeVersionTest
+            | SetAutopilot
+            | SetQuota
+            | Unknown => {}
         }
     }
 
@@ -129,5 +159,38 @@ impl Activity {
     /// From 3.6 on, etcd exits at a v2 request, even at one that changes nothing.
     pub(super) fn last_disputed(&self, release: Version) -> u64 {
         self.cluster.get().max(if release > OLDEST { self.v2.get() } else { 0 })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use RequestKind::*;
+
+    use super::*;
+
+    /// Returns the commits, and the last login, v2 request and change of the cluster, after entry 7.
+    fn after(entry_type: EntryType, kind: Option<RequestKind>) -> [u64; 4] {
+        let activity = Activity::default();
+        let entry = Entry { index: 7, r#type: entry_type.into(), ..Entry::default() };
+        activity.add_entry(&entry, kind, false);
+        [&activity.commits, &activity.login, &activity.v2, &activity.cluster].map(Rising::get)
+    }
+
+    #[test]
+    fn each_kind_of_entry_moves_only_its_own_counter() {
+        let request = |kind| after(EntryType::EntryNormal, Some(kind));
+        for kind in
+            [LeaseRevoke, Compaction, AuthEnable, AuthDisable, AuthUserDelete, AuthRoleDelete]
+        {
+            assert_eq!(request(kind), [1, 0, 0, 0], "{kind:?}");
+        }
+        assert_eq!(request(Authenticate), [0, 7, 0, 0]);
+        assert_eq!(request(V2), [0, 0, 7, 0]);
+        assert_eq!(request(ClusterVersionSet), [0, 0, 0, 7]);
+        assert_eq!(after(EntryType::EntryConfChange, None), [0, 0, 0, 7]);
+        assert_eq!(after(EntryType::EntryNormal, None), [0; 4]);
+        for kind in [Put, Txn, LeaseGrant, AuthUserAdd, ClusterMemberAttrSet, DowngradeInfoSet] {
+            assert_eq!(request(kind), [0; 4], "{kind:?}");
+        }
     }
 }

@@ -97,8 +97,8 @@ impl Case {
     }
 
     /// Applies a request that changes no row.
-    fn request(&mut self, name: &'static str) {
-        self.apply(Entry::default(), Some(RequestKind::Other(name)), false);
+    fn request(&mut self, kind: RequestKind) {
+        self.apply(Entry::default(), Some(kind), false);
     }
 
     /// Applies entries of 64 KiB, and takes a step.
@@ -263,7 +263,7 @@ fn a_backend_of_any_size_is_read_before_the_file_is_removed() {
 fn a_write_reaches_the_file_within_an_hour_and_an_idle_member_writes_nothing() {
     let mut case = Case::new();
     case.facts.size = 2048 * MIB;
-    case.request("Alarm");
+    case.request(RequestKind::Alarm);
     assert!(!case.renews_after(600) && case.close().is_none());
     for _ in 0..2 {
         assert!(case.write(1).is_none() && !case.renews_after(49));
@@ -285,19 +285,19 @@ fn a_large_file_is_renewed_less_often_and_not_at_a_shutdown() {
 #[test]
 fn revocations_make_a_renewal_due() {
     let mut case = Case::new();
-    (0..1999).for_each(|_| case.request("LeaseRevoke"));
+    (0..1999).for_each(|_| case.request(RequestKind::LeaseRevoke));
     assert!(!case.renews_after(0) && case.report().commits == 1999);
-    case.request("Compaction");
+    case.request(RequestKind::Compaction);
     assert!(case.renews_after(0) && case.report().commits == 0);
 }
 
 #[test]
 fn a_login_is_not_left_for_etcd_to_replay_after_its_token_has_expired() {
     let mut case = Case::new();
-    case.request("Authenticate");
+    case.request(RequestKind::Authenticate);
     assert!(!case.renews_after(4) && case.can_swap() && case.renews_after(1));
     case.facts.size = 1024 * MIB;
-    case.request("Authenticate");
+    case.request(RequestKind::Authenticate);
     assert!(!case.renews_after(6) && case.report().is_pending);
     assert!(matches!(case.close(), Some(Step::Renewed)) && case.can_swap());
 }
@@ -322,7 +322,7 @@ fn a_membership_change_ends_the_claim_until_a_record_covers_it() {
     published.activity.add_record(RaftIndex(1));
     assert!(case.can_swap());
 
-    case.request("V2");
+    case.request(RequestKind::V2);
     assert!(case.can_swap());
     case.facts.release = NEWEST;
     assert!(!case.can_swap() && case.renews_after(1));

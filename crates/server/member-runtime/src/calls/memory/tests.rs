@@ -4,7 +4,7 @@ use futures_util::FutureExt as _;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{responses::STUCK, *};
-use crate::calls::{Clients, Ends, Isolation, Record};
+use crate::calls::{CallKind, Clients, Ends, Isolation, Record};
 
 const MIB: usize = 1 << 20;
 
@@ -20,7 +20,8 @@ fn connections_under<const N: usize>(ceiling: Option<usize>) -> [Arc<Connection>
 }
 
 fn response(connection: &Arc<Connection>, method: &'static str) -> LongResponse {
-    let call = Record::new(connection.clone(), method.into(), false);
+    let mut call = Record::new(connection.clone(), CallKind::Unknown, false);
+    call.method = method.into();
     LongResponse::new(connection, &Origin::of(&call), 1)
 }
 

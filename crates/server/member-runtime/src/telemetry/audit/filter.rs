@@ -9,7 +9,7 @@ use api::{
 use config::{AuditConfig, AuditFilters};
 use go_text::quote::quote;
 
-use crate::calls::{KeyUse, short_method};
+use crate::calls::{CallKind, KeyOp, KeyUse, short_method};
 
 /// Whether a method is audited as a read or a write, and when `--audit-log-on-failure=reject` rejects it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,15 +27,15 @@ pub enum Class {
 
 /// The calls that are not gRPC methods.
 const OTHERS: &[(&str, Class)] = &[
-    ("/v2/GET", Class::Read),
-    ("/v2/PUT", Class::Write),
-    ("/v2/POST", Class::Write),
-    ("/v2/DELETE", Class::Write),
-    ("unknown", Class::Read),
+    (CallKind::V2Get.path(), Class::Read),
+    (CallKind::V2Put.path(), Class::Write),
+    (CallKind::V2Post.path(), Class::Write),
+    (CallKind::V2Delete.path(), Class::Write),
+    (CallKind::Unknown.path(), Class::Read),
 ];
 
 /// Returns the last segment of a method's path, such as `Put`.
-pub(super) fn name_of(path: &str) -> &str {
+fn name_of(path: &str) -> &str {
     path.rsplit_once('/').map_or(path, |(_, name)| name)
 }
 
@@ -123,7 +123,7 @@ impl Filter {
                     KeyRange::From(_) => false,
                 })
             };
-            used.op == "permission"
+            used.op == KeyOp::Permission
                 || (prefixes.is_empty() || prefixes.iter().any(overlaps))
                     && !exclude_prefixes.iter().any(is_within)
         };
@@ -189,7 +189,7 @@ mod tests {
             ("/r/leases/", "/r/leases0", false),
             ("/r/leases/", "/r/z", true),
         ] {
-            let keys = [key_use("delete", &key.into(), &end.into())];
+            let keys = [key_use(KeyOp::Delete, &key.into(), &end.into())];
             assert_eq!(filter.has_keys(&keys), audited, "{key} {end}");
         }
         assert!(filter.has_keys(&[]));
@@ -216,7 +216,7 @@ mod tests {
             ("/t/a/", "/t/a0", true),
             ("/u/", "/u0", false),
         ] {
-            let keys = [key_use("delete", &key.into(), &end.into())];
+            let keys = [key_use(KeyOp::Delete, &key.into(), &end.into())];
             assert_eq!(filter.has_keys(&keys), audited, "{key} {end}");
         }
         assert!(filter.has_client("user:alice", "addr:::1"));

@@ -2,13 +2,13 @@
 
 use std::{cell::RefCell, fmt::Write as _, net::SocketAddr, time::Duration};
 
-use api::error::Error;
+use api::{error::Error, method::Method};
 use go_text::{json, quote::escape, time::rfc3339};
 use tonic::Code;
 
 use super::{anonymous::Kind, writer::Gap};
 use crate::{
-    calls::{Details, KeyUse},
+    calls::{CallKind, Details, KeyUse},
     common::clock::unix_ns,
 };
 
@@ -23,11 +23,36 @@ const FAILED_LINE_BYTES: usize = 1024;
 /// The most keys in one line of the records that list changed keys, whose number no request limits.
 const CHANGED_KEYS_MAX: usize = 1000;
 
+/// The event that a record describes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Event {
+    Call(CallKind),
+    /// A client has read a key outside of the API, as in the console.
+    Reveal,
+    /// A lease has expired.
+    Expiry,
+    /// A write was applied after its call had stopped waiting.
+    Applied,
+}
+
+impl Event {
+    /// Returns whether the record lists the keys that were changed instead of those in a request.
+    fn lists_changes(self) -> bool {
+        match self {
+            Event::Call(kind) => kind == CallKind::Grpc(Method::LeaseRevoke),
+            Event::Reveal => false,
+            Event::Expiry | Event::Applied => true,
+        }
+    }
+}
+
 /// The contents of a record.
 #[derive(Clone, Copy)]
 pub(super) struct Line<'a> {
     pub(super) client: &'a str,
     pub(super) remote: Option<SocketAddr>,
+    pub(super) event: Event,
+    /// The name of `event` in the record, such as `KV/Put`.
     pub(super) method: &'a str,
     pub(super) keys: &'a [KeyUse],
     pub(super) details: &'a Details,
@@ -97,9 +122,7 @@ impl Line<'_> {
     /// Formats the record in `out`, and passes each of its lines to `push`. Only a record with very many
     /// changed keys has more than one.
     pub(super) fn write(&self, out: &mut String, member: &str, mut push: impl FnMut(&str)) {
-        let lists_changes = ["Lease/LeaseRevoke", "Lease/Expire", "Audit/Applied"];
-        let keys_max =
-            if lists_changes.contains(&self.method) { CHANGED_KEYS_MAX } else { usize::MAX };
+        let keys_max = if self.event.lists_changes() { CHANGED_KEYS_MAX } else { usize::MAX };
         let mut parts = self.keys.chunks(keys_max);
         let first = parts.next().unwrap_or_default();
         for (number, keys) in std::iter::once(first).chain(parts).enumerate() {
@@ -170,7 +193,7 @@ impl Line<'_> {
             }
             out.push_str(if listed == 0 { ",\"keys\":[" } else { "," });
             listed += 1;
-            text(out, "{\"op\":", used.op.as_bytes());
+            text(out, "{\"op\":", used.op.name().as_bytes());
             cut_text(out, ",\"key\":", &used.key, bytes_max);
             if !used.range_end.is_empty() {
                 cut_text(out, ",\"range_end\":", &used.range_end, bytes_max);
@@ -195,12 +218,24 @@ impl Line<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::telemetry::audit::subjects::key_use;
+    use crate::{calls::KeyOp, telemetry::audit::subjects::key_use};
 
-    fn lines(method: &str, keys: &[KeyUse], code: Code) -> Vec<serde_json::Value> {
+    const TXN: Event = Event::Call(CallKind::Grpc(Method::Txn));
+
+    fn lines(event: Event, keys: &[KeyUse], code: Code) -> Vec<serde_json::Value> {
         let details = &Details { is_proposed: true, deleted: 7, ..Details::default() };
-        let (client, took, remote, error) = ("addr:local", Duration::ZERO, None, None);
-        let line = Line { client, remote, method, keys, details, revision: 0, code, error, took };
+        let line = Line {
+            client: "addr:local",
+            remote: None,
+            event,
+            method: "test",
+            keys,
+            details,
+            revision: 0,
+            code,
+            error: None,
+            took: Duration::ZERO,
+        };
         let mut lines = Vec::new();
         line.write(&mut String::new(), "m", |it| lines.push(serde_json::from_str(it).unwrap()));
         lines
@@ -208,21 +243,25 @@ mod tests {
 
     #[test]
     fn long_keys_are_cut_and_only_requests_that_may_have_an_effect_list_all_keys() {
-        let keys = vec![key_use("put", &vec![0xff; 100_000].into(), &"".into()); 20];
-        let cancelled = &lines("KV/Txn", &keys, Code::Cancelled)[0];
+        let keys = vec![key_use(KeyOp::Put, &vec![0xff; 100_000].into(), &"".into()); 20];
+        let cancelled = &lines(TXN, &keys, Code::Cancelled)[0];
         assert_eq!(cancelled["keys"][19]["key"], r"\xff".repeat(1024) + r"\...(100000 bytes)");
         assert!(cancelled["keys_omitted"].is_null() && cancelled["uncertain"] == true);
-        let denied = &lines("KV/Txn", &keys, Code::PermissionDenied)[0];
+        let denied = &lines(TXN, &keys, Code::PermissionDenied)[0];
         assert!(denied["keys_omitted"] == 18 && denied["uncertain"].is_null());
         assert!(denied.to_string().len() < 2048, "{denied}");
     }
 
     #[test]
     fn the_keys_of_a_large_lease_are_spread_over_lines_and_counted_once() {
-        let keys = vec![key_use("delete", &"k".into(), &"".into()); CHANGED_KEYS_MAX + 1];
-        let [first, second] = &lines("Lease/Expire", &keys, Code::Ok)[..] else { panic!("two") };
+        let keys = vec![key_use(KeyOp::Delete, &"k".into(), &"".into()); CHANGED_KEYS_MAX + 1];
+        let [first, second] = &lines(Event::Expiry, &keys, Code::Ok)[..] else { panic!("two") };
         assert!(first["deleted"] == 7 && first["continued"].is_null());
         assert!(second["deleted"].is_null() && second["continued"] == true);
         assert_eq!(second["keys"].as_array().unwrap().len(), 1);
+        let revocation = Event::Call(CallKind::Grpc(Method::LeaseRevoke));
+        for (event, count) in [(revocation, 2), (Event::Applied, 2), (TXN, 1)] {
+            assert_eq!(lines(event, &keys, Code::Ok).len(), count, "{event:?}");
+        }
     }
 }

@@ -8,18 +8,23 @@ use std::{
 };
 
 use anyhow::Context as _;
+use api::method::Method;
 use config::AuditConfig;
 use parking_lot::Mutex;
 use tonic::Code;
 
 use super::{
     anonymous::Anonymous,
-    filter::{self, Class, Filter},
-    line::{self, Line},
+    filter::{Class, Filter},
+    line::{self, Event, Line},
     restart::{self, Note},
     writer::{self, Gap, Queue},
 };
-use crate::{common::clock::Clock, status::MemberStatus};
+use crate::{
+    calls::{CallKind, KeyOp},
+    common::clock::Clock,
+    status::MemberStatus,
+};
 
 /// How long a member that starts or stops waits for records to be written.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -113,7 +118,10 @@ impl Log {
             || match self.filter.class(line.method) {
                 Class::Diagnosis | Class::Login => true,
                 Class::Proposal => !line.details.is_proposed,
-                Class::Read | Class::Write => filter::name_of(line.method) == "Watch",
+                Class::Read | Class::Write => matches!(
+                    line.event,
+                    Event::Call(CallKind::Grpc(Method::Watch | Method::HealthWatch))
+                ),
             };
         let is_limited = self.is_anonymous(line);
         let kind = [line.client, line.method, client::error::code_name(line.code)];
@@ -131,13 +139,9 @@ impl Log {
     /// Returns whether authentication is enabled, the client is not a known user, and the call has neither
     /// changed a key nor logged in. The v2 API has its own users, so its successful writes always count.
     fn is_anonymous(&self, line: &Line<'_>) -> bool {
-        let name = filter::name_of(line.method);
         let has_changed = line.details.deleted > 0
-            || line.details.revision != 0 && line.keys.iter().any(|used| used.op == "put");
-        if has_changed
-            || line.details.is_proposed && line.method.starts_with("v2/")
-            || line.code == Code::Ok && ["Authenticate", "PUT", "POST", "DELETE"].contains(&name)
-        {
+            || line.details.revision != 0 && line.keys.iter().any(|used| used.op == KeyOp::Put);
+        if has_changed || is_login_or_v2_write(line.event, line.code, line.details.is_proposed) {
             return false;
         }
         self.status.upgrade().is_some_and(|status| {
@@ -154,10 +158,44 @@ impl Drop for Log {
     }
 }
 
+/// Returns whether a call has logged in, or may have changed the v2 store.
+fn is_login_or_v2_write(event: Event, code: Code, is_proposed: bool) -> bool {
+    let Event::Call(kind) = event else { return false };
+    match kind {
+        CallKind::Grpc(method) => method == Method::Authenticate && code == Code::Ok,
+        CallKind::V2Put | CallKind::V2Post | CallKind::V2Delete => is_proposed || code == Code::Ok,
+        CallKind::V2Get => is_proposed,
+        CallKind::Unknown => false,
+    }
+}
+
 /// Queues the counts of the calls without a record of their own, if they are due at `now_ms`.
 fn push_counts(queue: &Queue, member: &str, anonymous: &Mutex<Anonymous>, now_ms: u64) {
     let counts = anonymous.lock().take_counts(now_ms);
     for (kind, count) in counts {
         queue.push(&line::of_count(member, &kind, count), true);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn logins_and_v2_writes_count_only_if_they_may_have_succeeded() {
+        let login = CallKind::Grpc(Method::Authenticate);
+        for (kind, code, is_proposed, expected) in [
+            (login, Code::Ok, false, true),
+            (login, Code::InvalidArgument, true, false),
+            (CallKind::Grpc(Method::Put), Code::Ok, true, false),
+            (CallKind::V2Put, Code::Ok, false, true),
+            (CallKind::V2Post, Code::Cancelled, true, true),
+            (CallKind::V2Delete, Code::PermissionDenied, false, false),
+            (CallKind::V2Get, Code::Ok, false, false),
+            (CallKind::Unknown, Code::Ok, true, false),
+        ] {
+            let found = is_login_or_v2_write(Event::Call(kind), code, is_proposed);
+            assert_eq!(found, expected, "{kind:?} {code:?}");
+        }
     }
 }

@@ -22,20 +22,26 @@ use std::{
 };
 
 use anyhow::Context as _;
-use api::{error::Error, range::KeyRange};
+use api::{error::Error, method::Method, range::KeyRange};
 use bytes::Bytes;
 use config::Config;
 use tonic::Code;
 
 pub use self::filter::Class;
-use self::{line::Line, log::Log, restart::Note, subjects::key_use, writes::Writes};
+use self::{
+    line::{Event, Line},
+    log::Log,
+    restart::Note,
+    subjects::key_use,
+    writes::Writes,
+};
 use crate::{
-    calls::{self, CallRequest, Connection, Details, Record, short_method},
+    calls::{self, CallKind, CallRequest, Connection, Details, KeyOp, Record, short_method},
     common::{Failure, Limit},
     status::MemberStatus,
 };
 
-const WATCH: &str = "/etcdserverpb.Watch/Watch";
+const WATCH: CallKind = CallKind::Grpc(Method::Watch);
 /// The error of an audited call that cannot be recorded.
 const UNAVAILABLE_TEXT: &str =
     "oxetcd: the request was rejected because the audit log cannot be written";
@@ -112,7 +118,7 @@ impl Audit {
     pub fn admit(&self, path: &str) -> Result<(), Failure> {
         match self.log.get() {
             Some(log) if log.must_reject(path) => log.reject().map_err(|failure| {
-                if filter::name_of(path) == "Snapshot" { NO_SNAPSHOT } else { failure }
+                if Method::find(path) == Some(Method::Snapshot) { NO_SNAPSHOT } else { failure }
             }),
             _ => Ok(()),
         }
@@ -149,8 +155,9 @@ impl Audit {
         log.push(&Line {
             client,
             remote: None,
+            event: Event::Reveal,
             method,
-            keys: &[key_use("get", &Bytes::copy_from_slice(key), &Bytes::new())],
+            keys: &[key_use(KeyOp::Get, &Bytes::copy_from_slice(key), &Bytes::new())],
             details: &Details::default(),
             revision,
             code: Code::Ok,
@@ -183,16 +190,17 @@ impl Audit {
         denied: Option<Error>,
     ) {
         let Some(log) = self.log.get() else { return };
-        let keys = [key_use("watch", range.start(), &range.end())];
+        let keys = [key_use(KeyOp::Watch, range.start(), &range.end())];
         let filter = &log.filter;
-        if filter.has_method(WATCH, true)
+        if filter.has_method(WATCH.path(), true)
             && filter.has_client(client, &connection.anonymous.name)
             && filter.has_keys(&keys)
         {
             log.push(&Line {
                 client,
                 remote: connection.ends.remote,
-                method: short_method(WATCH),
+                event: Event::Call(WATCH),
+                method: short_method(WATCH.path()),
                 keys: &keys,
                 details: &Details::default(),
                 revision: 0,
@@ -219,7 +227,7 @@ impl Audit {
             || details.keys.is_empty() && matches!(call.request(), Some(CallRequest::Reads(_)));
         // Calls that were rejected because the log is failing are only counted, so that they cannot
         // fill the queue.
-        if call.method == WATCH
+        if call.kind == WATCH
             || !log.filter.has_method(&call.method, is_read)
             || !log.filter.has_client(&call.client().name, &call.connection.anonymous.name)
             || call.refusal.is_some_and(|refusal| refusal.limit == Limit::Audit)
@@ -236,11 +244,12 @@ impl Audit {
             || details.succeeded.is_some()
             || details.names.iter().any(|(field, _)| *field == "prefix");
         if let Some(key) = call.key().filter(|_| keys.is_empty() && !is_examined) {
-            match call.method.starts_with("/v2/") {
+            match call.kind.is_v2() {
                 true => keys = subjects::of_v2(key, details.to_mut()).into(),
                 false => {
                     keys =
-                        vec![key_use("request", &Bytes::copy_from_slice(key), &Bytes::new())].into()
+                        vec![key_use(KeyOp::Request, &Bytes::copy_from_slice(key), &Bytes::new())]
+                            .into()
                 }
             }
         }
@@ -251,6 +260,7 @@ impl Audit {
         log.push(&Line {
             client: &call.client().name,
             remote: call.connection.ends.remote,
+            event: Event::Call(call.kind),
             method: short_method(&call.method),
             keys: &keys,
             details: &details,

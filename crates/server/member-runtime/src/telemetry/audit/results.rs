@@ -9,27 +9,28 @@ use api::{
 use apply::{Applied, Response};
 use tonic::Code;
 
-use super::{Audit, line::Line, subjects, writes::Write};
+use super::{
+    Audit,
+    line::{Event, Line},
+    subjects,
+    writes::{Write, WriteKind},
+};
 use crate::{
     calls::{self, Details},
     common::Proposal,
     telemetry::usage::Usage,
 };
 
-const REVOKE: &str = "Lease/LeaseRevoke";
-/// The method of a revocation that the leader has proposed because the lease expired.
-const EXPIRE: &str = "Lease/Expire";
-
 impl Audit {
     /// Registers the sender of the request `id`, which is about to be proposed. Outside of a call, the
     /// sender is this member.
     pub(crate) fn proposed(&self, id: u64, proposal: &Proposal) {
-        let (method, lease) = match proposal {
-            Proposal::Put(_) => ("KV/Put", None),
-            Proposal::DeleteRange(_) => ("KV/DeleteRange", None),
-            Proposal::Txn(_) => ("KV/Txn", None),
+        let (kind, lease) = match proposal {
+            Proposal::Put(_) => (WriteKind::Put, None),
+            Proposal::DeleteRange(_) => (WriteKind::DeleteRange, None),
+            Proposal::Txn(_) => (WriteKind::Txn, None),
             Proposal::Other(request) => match &request.lease_revoke {
-                Some(revoke) => (REVOKE, Some(revoke.id)),
+                Some(revoke) => (WriteKind::Revocation, Some(revoke.id)),
                 None => return,
             },
         };
@@ -40,12 +41,12 @@ impl Audit {
             }
             let (client, connection) = (call.client().name.clone(), &call.connection);
             let (origin, remote) = (connection.anonymous.name.clone(), connection.ends.remote);
-            Write { client, origin, remote, method, lease, is_awaited }
+            Write { client, origin, remote, kind, lease, is_awaited }
         });
         let write = of_call.unwrap_or_else(|| {
             let client: Arc<str> = format!("member:{}", self.member).into();
-            let method = if lease.is_some() { EXPIRE } else { method };
-            Write { origin: client.clone(), client, remote: None, method, lease, is_awaited: false }
+            let kind = if kind == WriteKind::Revocation { WriteKind::Expiry } else { kind };
+            Write { origin: client.clone(), client, remote: None, kind, lease, is_awaited: false }
         });
         self.writes.proposed(id, write);
     }
@@ -54,7 +55,7 @@ impl Audit {
     pub(crate) fn applied(&self, applied: &Applied, usage: &Usage) {
         let changes = applied.changes.as_ref();
         let unreported = self.writes.applied(applied.request_id, changes, |write, changes| {
-            usage.wrote(&write.client, write.method, changes.revision);
+            usage.wrote(&write.client, write.kind.name(), changes.revision);
         });
         if let Some((write, changes)) = unreported.zip(changes) {
             self.record_changes(&write, changes);
@@ -88,17 +89,17 @@ impl Audit {
 
     /// Records the changes of a write that no call reports, if the filters select it.
     pub(super) fn record_changes(&self, write: &Write, changes: &Changes) {
-        let (filtered_as, method) =
-            if write.method == EXPIRE { (REVOKE, EXPIRE) } else { (write.method, "Audit/Applied") };
+        let is_expiry = write.kind == WriteKind::Expiry;
+        let filtered_as = if is_expiry { WriteKind::Revocation } else { write.kind };
         let Some(log) = self.log.get().filter(|log| {
-            log.filter.has_method(filtered_as, false)
+            log.filter.has_method(filtered_as.name(), false)
                 && log.filter.has_client(&write.client, &write.origin)
         }) else {
             return;
         };
         let mut details = Details { is_proposed: true, ..Details::default() };
-        if method != EXPIRE {
-            details.name("request", write.method);
+        if !is_expiry {
+            details.name("request", write.kind.name());
         }
         if let Some(lease) = write.lease {
             details.name("lease", format!("{lease:x}"));
@@ -108,7 +109,8 @@ impl Audit {
             log.push(&Line {
                 client: &write.client,
                 remote: write.remote,
-                method,
+                event: if is_expiry { Event::Expiry } else { Event::Applied },
+                method: if is_expiry { write.kind.name() } else { "Audit/Applied" },
                 keys: &details.keys,
                 details: &details,
                 revision: changes.revision,

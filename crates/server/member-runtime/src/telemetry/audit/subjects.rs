@@ -10,28 +10,30 @@ use api::{
 use bytes::Bytes;
 use go_text::escape::{Part, unescape};
 
-use crate::calls::{CallRequest, Details, KeyUse, Record, ResponseSummary};
+use crate::calls::{CallRequest, Details, KeyOp, KeyUse, Record, ResponseSummary};
 
 /// Returns a use of keys outside of a transaction's branches.
-pub(crate) fn key_use(op: &'static str, key: &Bytes, range_end: &Bytes) -> KeyUse {
+pub(crate) fn key_use(op: KeyOp, key: &Bytes, range_end: &Bytes) -> KeyUse {
     KeyUse { op, key: key.clone(), range_end: range_end.clone(), ..KeyUse::default() }
 }
 
 pub(crate) fn of_put(put: &PutRequest) -> KeyUse {
-    KeyUse { lease: put.lease, ..key_use("put", &put.key, &Bytes::new()) }
+    KeyUse { lease: put.lease, ..key_use(KeyOp::Put, &put.key, &Bytes::new()) }
 }
 
 /// Adds the keys in all branches of a transaction, which is at `place` in the outermost one.
 pub(crate) fn of_txn(txn: &TxnRequest, place: &[(bool, usize)], keys: &mut Vec<KeyUse>) {
-    let compared = txn.compare.iter().map(|it| key_use("compare", &it.key, &it.range_end));
+    let compared = txn.compare.iter().map(|it| key_use(KeyOp::Compare, &it.key, &it.range_end));
     keys.extend(compared.map(|it| KeyUse { place: place.to_vec(), ..it }));
     for (ops, branch) in [(&txn.success, true), (&txn.failure, false)] {
         for (position, op) in ops.iter().enumerate() {
             let place = [place, &[(branch, position)]].concat();
             let used = match &op.request {
-                Some(Request::RequestRange(it)) => key_use("get", &it.key, &it.range_end),
+                Some(Request::RequestRange(it)) => key_use(KeyOp::Get, &it.key, &it.range_end),
                 Some(Request::RequestPut(it)) => of_put(it),
-                Some(Request::RequestDeleteRange(it)) => key_use("delete", &it.key, &it.range_end),
+                Some(Request::RequestDeleteRange(it)) => {
+                    key_use(KeyOp::Delete, &it.key, &it.range_end)
+                }
                 Some(Request::RequestTxn(inner)) => {
                     of_txn(inner, &place, keys);
                     continue;
@@ -67,15 +69,16 @@ pub(crate) fn of_changes(changes: &Changes, details: &mut Details) {
     for event in changes.events.iter() {
         let is_deleted = event.kind == EventKind::Delete;
         details.deleted += i64::from(is_deleted);
-        let op = if is_deleted { "delete" } else { "put" };
+        let op = if is_deleted { KeyOp::Delete } else { KeyOp::Put };
         details.keys.push(key_use(op, &event.key, &Bytes::new()));
     }
     if let Some(rest) = &changes.unlisted {
         let (key, end) = (rest.lowest.clone().into(), [&rest.highest[..], &[0]].concat().into());
         details.deleted += rest.count as i64;
-        details
-            .keys
-            .push(KeyUse { deleted: Some(rest.count as i64), ..key_use("delete", &key, &end) });
+        details.keys.push(KeyUse {
+            deleted: Some(rest.count as i64),
+            ..key_use(KeyOp::Delete, &key, &end)
+        });
     }
 }
 
@@ -83,7 +86,9 @@ pub(crate) fn of_changes(changes: &Changes, details: &mut Details) {
 pub(super) fn of_read(call: &Record) -> Vec<KeyUse> {
     let mut keys = Vec::new();
     match call.request() {
-        Some(CallRequest::Range(range)) => keys.push(key_use("get", &range.key, &range.range_end)),
+        Some(CallRequest::Range(range)) => {
+            keys.push(key_use(KeyOp::Get, &range.key, &range.range_end))
+        }
         Some(CallRequest::Reads(txn)) => {
             of_txn(txn, &[], &mut keys);
             // A transaction with a nested one is never served as a read.
@@ -107,7 +112,7 @@ pub(super) fn of_v2(path: &[u8], details: &mut Details) -> Vec<KeyUse> {
     // A key may be a directory, so the request can affect everything below it.
     let key = go_text::path::clean(&format!("/{key}"));
     let end = api::range::prefix_end(format!("{}/", key.trim_end_matches('/')).as_bytes());
-    vec![key_use("request", &key.into(), &end)]
+    vec![key_use(KeyOp::Request, &key.into(), &end)]
 }
 
 /// Adds the names in a request other than a put, a deletion or a transaction.
@@ -139,10 +144,10 @@ pub(crate) fn of_other(request: &InternalRaftRequest, details: &mut Details) {
     }
     if let Some(it) = request.auth_role_grant_permission.as_ref().and_then(|it| it.perm.as_ref()) {
         details.name("permission", it.perm_type().as_str_name());
-        details.keys.push(key_use("permission", &it.key, &it.range_end));
+        details.keys.push(key_use(KeyOp::Permission, &it.key, &it.range_end));
     }
     if let Some(it) = &request.auth_role_revoke_permission {
-        details.keys.push(key_use("permission", &it.key, &it.range_end));
+        details.keys.push(key_use(KeyOp::Permission, &it.key, &it.range_end));
     }
     if let Some(set) = &request.set_quota {
         let quota = set.quota.clone().unwrap_or_default();

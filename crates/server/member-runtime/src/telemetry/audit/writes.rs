@@ -13,14 +13,37 @@ use parking_lot::Mutex;
 /// oldest.
 const WRITES_MAX: usize = 65_536;
 
+/// The requests that can change keys.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum WriteKind {
+    Put,
+    DeleteRange,
+    Txn,
+    Revocation,
+    /// A revocation that the leader has proposed because the lease expired.
+    Expiry,
+}
+
+impl WriteKind {
+    /// Returns the method in the audit log and in the history of a key.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            WriteKind::Put => "KV/Put",
+            WriteKind::DeleteRange => "KV/DeleteRange",
+            WriteKind::Txn => "KV/Txn",
+            WriteKind::Revocation => "Lease/LeaseRevoke",
+            WriteKind::Expiry => "Lease/Expire",
+        }
+    }
+}
+
 /// A write and its sender.
 pub(crate) struct Write {
     pub(crate) client: Arc<str>,
     /// The certificate or address of the client's connection.
     pub(crate) origin: Arc<str>,
     pub(crate) remote: Option<SocketAddr>,
-    /// The method, such as `KV/Put`.
-    pub(crate) method: &'static str,
+    pub(crate) kind: WriteKind,
     /// The lease that it revokes.
     pub(crate) lease: Option<i64>,
     /// Whether an audited call waits for it, and will report its changes.
@@ -80,9 +103,14 @@ mod tests {
         let (writes, changes) =
             (Writes::default(), Changes { revision: 2, events: [].into(), unlisted: None });
         for id in [1, 2, 3] {
-            let (client, origin, method) = ("user:a".into(), "addr:local".into(), "KV/Put");
-            let write =
-                Write { client, origin, remote: None, method, lease: None, is_awaited: true };
+            let write = Write {
+                client: "user:a".into(),
+                origin: "addr:local".into(),
+                remote: None,
+                kind: WriteKind::Put,
+                lease: None,
+                is_awaited: true,
+            };
             writes.proposed(id, write);
         }
         let mut attributed = 0;

@@ -3,9 +3,12 @@
 
 use std::sync::OnceLock;
 
+use apply::RequestKind::{DeleteRange, Put, Range, Txn};
 use prometheus::{Histogram, HistogramVec};
 
-const NAMES: [&str; 5] = ["Put", "Txn", "Range", "DeleteRange", "ReadonlyTxn"];
+use super::READ_ONLY_TXN;
+
+const NAMES: [&str; 5] = [Put.name(), Txn.name(), Range.name(), DeleteRange.name(), READ_ONLY_TXN];
 
 /// The histograms of one vector, by request name and success. A series appears when it is first used.
 #[derive(Default)]

@@ -36,6 +36,9 @@ pub use self::{
     series::Metrics,
 };
 
+/// The label of a transaction that only reads. It has no [`RequestKind`], because it is not proposed.
+pub const READ_ONLY_TXN: &str = "ReadonlyTxn";
+
 impl Metrics {
     /// Registers the metrics, and creates the labelled series that exist from the start.
     pub(crate) fn from_config(config: &Config) -> Metrics {
@@ -87,10 +90,10 @@ impl Metrics {
 
     /// Counts the puts and deletes of a write. In a transaction, each deleted key counts.
     pub fn changed(&self, request: RequestKind, changes: Option<&Changes>) {
-        match request {
-            RequestKind::Put => self.puts.inc(),
-            RequestKind::DeleteRange => self.deletes.inc(),
-            RequestKind::Txn | RequestKind::Other(_) => {}
+        if request == RequestKind::Put {
+            self.puts.inc();
+        } else if request == RequestKind::DeleteRange {
+            self.deletes.inc();
         }
         let Some(changes) = changes else { return };
         let puts = changes.events.iter().filter(|event| event.kind == EventKind::Put);

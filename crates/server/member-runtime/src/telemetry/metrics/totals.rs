@@ -1,7 +1,9 @@
 //! The few metrics that the web console charts, read without gathering the whole registry.
 
+use apply::RequestKind::{DeleteRange, Put, Range, Txn};
 use prometheus::{core::Collector, proto::Metric};
 
+use super::READ_ONLY_TXN;
 use crate::handle::Handle;
 
 /// A latency histogram since the member started.
@@ -58,8 +60,8 @@ impl From<&Handle> for Totals {
             })
         };
         Totals {
-            reads: requests(&["Range", "ReadonlyTxn"]),
-            writes: requests(&["Put", "DeleteRange", "Txn"]),
+            reads: requests(&[Range.name(), READ_ONLY_TXN]),
+            writes: requests(&[Put.name(), DeleteRange.name(), Txn.name()]),
             syncs: Latency::sum(&metrics.wal_fsync, |_| true),
             changes: metrics.puts.get() + metrics.deletes.get(),
             events: metrics.watch_events.get(),

@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use api::error::Code;
+use api::{error::Code, method::Method};
 use bytes::Buf as _;
 use h2::{SendStream, server::SendResponse};
 use http::{HeaderMap, HeaderValue, header, request::Parts};
@@ -25,7 +25,7 @@ use tonic::Status;
 
 use super::{
     BUFFER_BYTES, Grpc,
-    methods::{Flag, Method},
+    methods::{Flag, Row as _},
     requests::Input,
     responses::Output,
 };

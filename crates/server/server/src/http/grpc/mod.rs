@@ -16,13 +16,14 @@ use std::{borrow::Cow, future::pending, sync::Arc};
 use api::{
     error::{Code, Error},
     ids::MemberId,
+    method::Method,
 };
 use futures_util::future::BoxFuture;
 use http::{HeaderMap, HeaderValue, Request, Response, request::Parts};
 use http_stack::grpc::{deadline, set_message, split_path, unknown_method, unknown_service};
 use member_runtime::{
     auth::Caller,
-    calls::{self, Connection, Need, Record},
+    calls::{self, CallKind, Connection, Need, Record},
     common::Failure,
     handle::Handle,
     telemetry::{metrics, slow, trace},
@@ -32,7 +33,7 @@ use tonic::{Status, body::Body, metadata::MetadataMap};
 
 pub(super) use self::responses::InPieces;
 use self::{
-    methods::{Flag, Kind, Method},
+    methods::{Flag, Kind, Row as _},
     requests::{Input, Requests},
     responses::Output,
 };
@@ -185,9 +186,12 @@ impl Grpc {
         mut input: Input,
     ) -> impl Future<Output = (Result<Output, Status>, Accounts)> + Send + use<'a> {
         let observers = self.member.observers();
-        // `Record::end` replaces the owned path of a method that does not exist.
-        let name = call.method.map_or_else(|| Cow::Owned(call.path.into()), |it| it.path().into());
-        let mut record = Record::new(call.connection.clone(), name, call.is_stream());
+        let kind = call.method.map_or(CallKind::Unknown, CallKind::Grpc);
+        let mut record = Record::new(call.connection.clone(), kind, call.is_stream());
+        if call.method.is_none() {
+            // `Record::end` replaces the owned path of a method that does not exist.
+            record.method = Cow::Owned(call.path.into());
+        }
         let mut metrics = observers.metrics.grpc.start(call.path);
         let span = metrics.as_mut().and_then(|metrics| {
             let span = observers.tracer.call(call.path, headers)?;
@@ -204,7 +208,7 @@ impl Grpc {
             observers.metrics.grpc.admitted(metrics.as_ref(), version);
             let method = call.method.ok_or_else(|| unknown(call.path))?;
             input.begin(headers, metrics.as_ref())?;
-            Ok(method.dispatch(&self.member, call, input))
+            Ok(methods::dispatch(method, &self.member, call, input))
         });
         let status = &self.member.status;
         let awaits_election = status.progress.leader() == MemberId(0) && requires_leader(headers);

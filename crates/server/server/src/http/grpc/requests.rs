@@ -28,7 +28,10 @@ use parking_lot::Mutex;
 use prost::Message;
 use tonic::body::Body;
 
-use super::{BUFFER_BYTES, Call, methods::Kind};
+use super::{
+    BUFFER_BYTES, Call,
+    methods::{Kind, Row as _},
+};
 use crate::services::{Messages, failure};
 
 /// The request side of a call.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use http::Method;
 use serde_json::Value;
 
 use crate::v2::{
@@ -85,7 +86,7 @@ fn health(transport: &Transport, client_url: &str) -> Result<bool, String> {
     let target = format!("{client_url}/health");
     let url = url::parse(&target)?;
     let request = HttpRequest {
-        method: "GET",
+        method: Method::GET,
         host: url.host.clone(),
         url,
         content_type: "",
