@@ -201,6 +201,10 @@ impl Run<'_> {
         ensure!(!self.has_placeholder(slot)?, "slot {slot} has given up its intact db");
         self.check_copy(slot, intact).await?;
         self.swap(&[slot], Some("of a member with a corrupt row")).await?;
+        // oxetcd keeps its backend unless etcd's database has overtaken it. A hash commits that.
+        let connection = self.cluster.connection(slot);
+        let commit = async || Ok(connection.maintenance.clone().hash(pb::HashRequest {}).await?);
+        until(commit, PATIENCE).await?;
         self.swap(&[slot], None).await
     }
 
