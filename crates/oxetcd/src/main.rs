@@ -35,6 +35,9 @@ fn main() -> ExitCode {
     resolver::use_built_in_sources();
     threads::fall_back_to_clone();
     pipe::exit_quietly_when_closed();
+    if let Some(commit) = option_env!("OXETCD_GIT_SHA") {
+        config::GIT_SHA.get_or_init(|| commit);
+    }
     let (role, args) = role(std::env::args_os().collect());
     if role != Role::Sh {
         go_runtime::set_signal_defaults();

@@ -28,6 +28,22 @@ fn version_has_the_four_lines_of_etcd() {
 }
 
 #[test]
+fn a_build_from_a_clone_names_its_commit() {
+    let version = text(&run(&["--version"]).stdout);
+    let named = version.lines().find_map(|line| line.strip_prefix("Git SHA: ")).unwrap();
+    let git = |args: &[&str]| {
+        let repository = concat!("--git-dir=", env!("CARGO_MANIFEST_DIR"), "/../../.git");
+        let output = std::process::Command::new("git").arg(repository).args(args).output();
+        output.is_ok_and(|output| output.status.success())
+    };
+    if git(&["rev-parse", "HEAD"]) {
+        assert!(git(&["cat-file", "commit", named.trim_end_matches("-dirty")]), "{version}");
+    } else {
+        assert_eq!(named, option_env!("OXETCD_GIT_SHA").unwrap_or("unknown"));
+    }
+}
+
+#[test]
 fn help_names_the_programs_before_the_flags_of_the_server() {
     let (all, server) = (run(&["--help"]), run(&["server", "--help"]));
     let overview = run(&["help"]);

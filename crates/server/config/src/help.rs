@@ -1,5 +1,7 @@
 //! The output of `--help` and `--version`.
 
+use std::sync::OnceLock;
+
 use crate::flags::{self, Flag, Group, Status};
 use crate::gates::{GATES, Stage};
 use crate::settings::Config;
@@ -82,7 +84,7 @@ pub(crate) fn version() -> String {
     format!(
         "etcd Version: {}\nGit SHA: {}\nGo Version: none (oxetcd {}, rustc)\nGo OS/Arch: {}/{}\n",
         api::version::SERVER,
-        GIT_SHA,
+        git_sha(),
         OXETCD_VERSION,
         go_os(),
         go_arch(),
@@ -92,11 +94,13 @@ pub(crate) fn version() -> String {
 /// The version of oxetcd itself. etcd's clients read [`api::version::SERVER`] instead.
 pub const OXETCD_VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// The commit that was built, if `OXETCD_GIT_SHA` was set at compile time.
-pub const GIT_SHA: &str = match option_env!("OXETCD_GIT_SHA") {
-    Some(sha) => sha,
-    None => "unknown",
-};
+/// The commit that was built. The binary sets it, so that no library depends on it at compile time.
+pub static GIT_SHA: OnceLock<&str> = OnceLock::new();
+
+/// Returns the commit that was built, or `unknown`.
+pub fn git_sha() -> &'static str {
+    GIT_SHA.get().unwrap_or(&"unknown")
+}
 
 /// Returns the operating system's name in Go (`GOOS`).
 pub fn go_os() -> &'static str {

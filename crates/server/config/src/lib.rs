@@ -34,7 +34,7 @@ pub use bootstrap::{RESOLVE_FOR, Retention, same_addresses};
 pub use gates::{FeatureGates, GATES, Gate, Stage};
 pub use go_text::duration::GoDuration;
 pub use go_text::url::Url;
-pub use help::{GIT_SHA, OXETCD_VERSION, go_arch, go_os};
+pub use help::{GIT_SHA, OXETCD_VERSION, git_sha, go_arch, go_os};
 pub use host::default_host;
 pub use lists::AuditFilters;
 pub use parse::{Exit, Parsed, parse, start};

@@ -26,7 +26,7 @@ pub(crate) fn announce(config: &Config, cpus_used: usize, initialized: bool) {
     tracing::info!(
         "etcd-version" = api::version::SERVER,
         "oxetcd-version" = config::OXETCD_VERSION,
-        "git-sha" = config::GIT_SHA,
+        "git-sha" = config::git_sha(),
         "go-version" = "none",
         "go-os" = config::go_os(),
         "go-arch" = config::go_arch(),

@@ -58,7 +58,7 @@ pub(crate) async fn describe(member: &Handle, is_admin: bool) -> Result<InspectR
         backup_problems: super::backup::problems(&backup),
         backup_is_settled: backup.is_settled,
         oxetcd_version: config::OXETCD_VERSION.to_owned(),
-        oxetcd_commit: config::GIT_SHA.to_owned(),
+        oxetcd_commit: config::git_sha().to_owned(),
         ..InspectResponse::default()
     };
     if is_admin {

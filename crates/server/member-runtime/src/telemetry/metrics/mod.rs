@@ -47,7 +47,7 @@ impl Metrics {
             metrics.scrapes.with_label_values(&[code]);
         }
         metrics.state.go_version.with_label_values(&[process::TOOLCHAIN]).set(1);
-        metrics.state.build.with_label_values(&[config::OXETCD_VERSION, config::GIT_SHA]).set(1);
+        metrics.state.build.with_label_values(&[config::OXETCD_VERSION, config::git_sha()]).set(1);
         for gate in GATES {
             let stage = match gate.stage {
                 Stage::Alpha => "ALPHA",
