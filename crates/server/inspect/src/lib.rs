@@ -4,4 +4,5 @@
 
 pub mod doctor;
 pub mod key_view;
+pub mod manual;
 pub mod top;

@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use go_flags::exit::Code;
 
+use crate::manual;
+
 /// The code of the verdict on a cluster in which no problem was found, although not everything was checked.
 pub(super) const PARTLY_CHECKED: &str = "partly-checked";
 
@@ -65,7 +67,7 @@ impl Finding {
         let codes = ["no-quorum", "no-leader", "data-differs", "damaged", "corrupt"];
         let is_covered = codes.contains(&self.code) || self.code.starts_with("backup-");
         if is_covered && self.level != Level::Note {
-            self.remedy += " (see docs/operate/emergency.md)";
+            self.remedy += &format!(" (see {})", manual::locate("docs/operate/emergency.md"));
         }
     }
 

@@ -12,6 +12,7 @@ use super::{
     old_clients::changes_for_clients,
     visits::{Visit, Visits},
 };
+use crate::manual;
 
 pub(super) fn findings(visits: &Visits) -> Vec<Finding> {
     let mut findings = Vec::new();
@@ -94,7 +95,8 @@ pub(super) fn findings(visits: &Visits) -> Vec<Finding> {
         problem += &format!("; {}", age(most(|it| it.age_ms)));
         let mut remedy = format!("when you no longer need the swap, run {finalize}");
         if !changes_for_clients(release, "3.7").is_empty() {
-            remedy += ", but first check what that changes for clients (see docs/start/migrate.md)";
+            let guide = manual::locate("docs/start/migrate.md");
+            remedy += &format!(", but first check what that changes for clients (see {guide})");
         }
         let remedy = repair_first.unwrap_or(&remedy);
         findings.push(Note.of("reversible", problem, remedy));

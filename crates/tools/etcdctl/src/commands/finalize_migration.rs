@@ -80,6 +80,8 @@ pub(super) fn announce_changes(from: &str, to: &str) {
         eprintln!("  - {change}");
     }
     eprintln!(
-        "See docs/start/migrate.md for details, and docs/start/rollback.md to lower it again."
+        "See {} for details, and {} to lower it again.",
+        inspect::manual::locate("docs/start/migrate.md"),
+        inspect::manual::locate("docs/start/rollback.md")
     );
 }
