@@ -142,9 +142,28 @@ impl Value {
     }
 }
 
-/// Converts `behind_ms` to `BEHIND`.
+/// Returns a column's heading in the words of the plain output. JSON keeps the names, because
+/// programs read them.
 fn heading(name: &str) -> String {
-    name.strip_suffix("_ms").unwrap_or(name).replace('_', " ").to_uppercase()
+    let words = match name {
+        "base" => "last full backup",
+        "bases" => "full backups",
+        "behind_ms" => "lag",
+        "bytes" => "uses",
+        "doing" => "activity",
+        "entries" => "entries applied",
+        "error" => "problems",
+        "failures_in_a_row" => "consecutive failures",
+        "fetched" => "downloaded",
+        "hashes" => "hashes compared",
+        "history" => "timeline",
+        "restored" => "last test restore",
+        "silent_ms" => "since last contact",
+        "source" => "set by",
+        "took_ms" => "duration",
+        _ => name.strip_suffix("_ms").unwrap_or(name),
+    };
+    words.replace('_', " ").to_uppercase()
 }
 
 /// Converts `behind_ms` to `BehindMs`.
@@ -183,7 +202,7 @@ mod tests {
                       \"Bytes\" : 2000000\n\"MemberId\" : ab\n\n";
         assert_eq!(shown(&Records::List(&list), Format::Fields), fields);
         let table = shown(&Records::List(&list), Format::Table);
-        assert!(table.contains("│ ENDPOINT │ BEHIND │ BASE │"), "{table}");
+        assert!(table.contains("LAG │ LAST FULL BACKUP │"), "{table}");
         assert!(Records::List(&list).text(Format::Protobuf).is_err());
     }
 }
