@@ -5,7 +5,7 @@
 //! `src/bin/` also start a real etcd, and compare the two.
 //!
 //! ```text
-//! cargo test -p conformance                                the tests, which build target/debug/oxetcd
+//! cargo test -p conformance                                the tests, which first build oxetcd
 //! OXETCD_BIN=/path/to/etcd cargo test -p conformance       the same against a real etcd
 //! cargo run -p conformance --bin differential -- --ops 50000 --seed 7
 //! cargo run -p conformance --bin rights -- --calls 100000

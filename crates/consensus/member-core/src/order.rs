@@ -1,25 +1,27 @@
 //! The order of durable writes. Recovery after a power loss depends on these rules.
 //!
 //! ```text
-//!                  this is done                                 before this
-//! a write       1  a quorum has synced the entry to its WAL     any member applies it
-//!               2  this member has applied the entry            its client gets a response
-//!               3  its changes and index are in the backend     a later snapshot is recorded in the WAL
-//!               4  that snapshot record is synced               earlier WAL segments are purged
+//!                  this is done                                before this
+//! a write       1  a quorum has synced the entry to its WAL    any member applies it
+//!               2  this member has applied the entry           its client gets a response
+//!               3  its changes and index are in the backend    the WAL records a later snapshot
+//!               4  that snapshot record is synced              earlier WAL segments are purged
 //!
-//! a vote        5  the term and vote are synced to the WAL      the candidate receives the vote
-//!               6  a sole voter has synced its term             its learners get entries of that term
+//! a vote        5  the term and vote are synced to the WAL     the candidate receives the vote
+//!               6  a sole voter has synced its term            learners get that term's entries
 //!
-//! a snapshot    7  the received database is verified            Raft receives the snapshot message
-//! from the      8  the .snap file, then the WAL record          the following ready is written
-//! leader        9  that ready is synced                         the backend is replaced, or segments purged
-//!              10  the backend is replaced in one transaction   anything is read from it or reported
-//!              11  the backend is replaced                      the received database is deleted
+//! a snapshot    7  the received database is verified           Raft receives the snapshot message
+//! from the      8  the .snap file, then the WAL record         the following ready is written
+//! leader        9  that ready is synced                        the backend is replaced, or
+//!                                                              segments are purged
+//!              10  the backend is replaced in one transaction  anything in it is read or reported
+//!              11  the backend is replaced                     the received database is deleted
 //!
-//! a membership 12  this member has synced its commit index      it applies the change
+//! a membership 12  this member has synced its commit index     it applies the change
 //! change
 //!
-//! the backend  13  this member's own WAL has synced the entry   its changes reach the backend, and so any snapshot
+//! the backend  13  this member's own WAL has synced the entry  its changes reach the backend, and
+//!                                                              so any snapshot
 //! ```
 //!
 //! `raft-node` (`node/ready.rs`) enforces rules 1, 5, 6 and 12, and [`crate::apply`] enforces 2 and 10.

@@ -2,7 +2,7 @@
 //! every reader that arrived before it was requested. Slow rounds [overlap](crate::overlap).
 //!
 //! ```text
-//! join -> waiting -> round: Ask -> confirmed(index) -> applied(index) -> Ended: its readers may read
+//! join -> waiting -> round: Ask -> confirmed(index) -> applied(index) -> Ended: readers may read
 //!                            ^---- no response in time, a new leader, or its first commit
 //! ```
 //!

@@ -19,8 +19,8 @@
 //! (`raft_node::Node::serves_reads_alone`).
 //!
 //! ```text
-//! everything committed is applied -> renew -> Confirmation::NotNeeded -> respond
-//!                                             Confirmation::Quorum -> ReadIndex -> confirm -> respond
+//! all commits are applied -> renew -> Confirmation::NotNeeded -> respond
+//!                                     Confirmation::Quorum -> ReadIndex -> confirm -> respond
 //! keep_trust -> next_round_ms -> ReadIndex -> trust
 //!                     ^-------------------------'
 //! ```

@@ -4,7 +4,8 @@
 //! ```text
 //!              recorded       cut        newest        applied
 //! Raft log ------- | ---------- | ---------- | ------------ |
-//! backend  -------------- stored |--> the cut snapshot is recorded, and earlier segments may be purged
+//! backend  -------------- stored |--> the cut snapshot is recorded, and earlier segments
+//!                                     may be purged
 //! ```
 //!
 //! Invariants:

@@ -2,7 +2,8 @@
 //! runs one on a thread of each member, and the simulator runs many against storage that fails.
 //!
 //! ```text
-//! Log, Done, Hash, ...  -> Shipper::handle -> requests: read the WAL, list, put, merge, delete, full backup
+//! Log, Done, Hash, ...  -> Shipper::handle -> requests: read the WAL, list, put, merge, delete,
+//!                                             take a full backup
 //!                          Shipper::hold      what must stay in the WAL
 //!                          Shipper::status    what operators see
 //! ```

@@ -8,8 +8,8 @@
 //! ```
 //!
 //! An embedded member runs on its own threads and leaves the process alone. It installs no signal
-//! handler, logger, panic hook or allocator, reads no `ETCD_*` variables, and never exits. A fatal error
-//! stops that member only, and is returned by [`Member::wait`] and [`Member::stop`].
+//! handler, logger, panic hook or allocator, reads no `ETCD_*` variables, and never exits. A fatal
+//! error stops that member only, and is returned by [`Member::wait`] and [`Member::stop`].
 //!
 //! The manual page is `docs/reference/embed.md`.
 

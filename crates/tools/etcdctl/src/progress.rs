@@ -78,7 +78,8 @@ fn line(what: &str, unit: Unit, done: u64, total: Option<u64>, elapsed: Duration
     if let Some(total) = total.filter(|total| *total > 0) {
         let share = (done.min(total) as f64) / total as f64;
         let filled = (share * BAR as f64) as usize;
-        let (filled, empty) = ("=".repeat(filled), " ".repeat(BAR as usize - filled));
+        let empty = " ".repeat(BAR as usize - filled);
+        let filled = "=".repeat(filled);
         line += &format!(" [{filled}{empty}] {:3.0}% of {}", share * 100.0, amount(total));
     } else {
         line += &format!(" {}", amount(done));

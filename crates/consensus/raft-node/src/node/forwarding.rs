@@ -7,9 +7,11 @@
 //! ```text
 //! MsgApp, MsgHeartbeat, MsgSnap  reject_hint  1: the leader of this term accepts fenced proposals
 //! MsgProp                        term         the term in which it is valid
-//!                                index        its number, which rises with each message of a sender
+//!                                index        its number, which rises with each of a sender's
+//!                                             messages
 //! MsgHeartbeatResp               index        asks the leader to close the numbers up to this one
-//! MsgHeartbeat                   log_term     the highest closed number, up to which it appends nothing more
+//! MsgHeartbeat                   log_term     the highest closed number, up to which it appends
+//!                                             nothing more
 //!                                index        the end of the leader's log
 //! ```
 //!

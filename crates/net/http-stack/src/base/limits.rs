@@ -7,20 +7,19 @@
 //!
 //! These limits close a connection that abuses the protocol:
 //!
-//! | Abuse | Limit for each connection |
-//! |---|---|
-//! | Very many tiny DATA frames that are not read | [`SMALL_FRAMES_MAX_BYTES`], about a million frames |
-//! | Calls that are canceled as soon as they start | [`CANCELLED_MAX`] that the server has not yet seen |
-//! | A header block that never ends | About 1.25 times [`HEADERS_MAX_BYTES`] |
+//! - Tiny DATA frames that are not read: [`SMALL_FRAMES_MAX_BYTES`], about a million frames.
+//! - Calls that are canceled as soon as they start: [`CANCELLED_MAX`] that the server has not yet
+//!   seen.
+//! - A header block that never ends: about 1.25 times [`HEADERS_MAX_BYTES`].
 //!
-//! Some limits of the libraries cannot be configured:
+//! Some limits of the libraries cannot be configured, and are sufficient:
 //!
-//! | Limit | Value | Why it is sufficient |
-//! |---|---|---|
-//! | h2: empty DATA frames that do not end their stream | 100 per connection | No gRPC or HTTP client sends any, because a message has at least five bytes |
-//! | http: the number of headers | 24,576 | Fewer fit into [`HEADERS_MAX_BYTES`] |
-//! | http: the length of a path with its query | 65,534 | etcd's own listener accepts 4 KiB |
-//! | rustls: the size of a handshake message | 65,535 | Go has the same limit, except for certificates, which have a few kilobytes |
+//! - h2 allows a connection 100 empty DATA frames that do not end their stream. No gRPC or HTTP
+//!   client sends any, because a message has at least five bytes.
+//! - http allows 24,576 headers. Fewer fit into [`HEADERS_MAX_BYTES`].
+//! - http allows 65,534 bytes for a path with its query. etcd's own listener accepts 4 KiB.
+//! - rustls allows 65,535 bytes for a handshake message. Go has the same limit, except for
+//!   certificates, which have a few kilobytes.
 //!
 //! These keep their defaults on purpose: the largest frame (16 KiB, so that a large message shares
 //! the connection with small ones), the HPACK table (the usual 4 KiB), and the TLS session cache

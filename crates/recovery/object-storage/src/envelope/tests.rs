@@ -140,7 +140,8 @@ fn an_error_of_the_source_is_not_taken_for_corruption() {
             Err(std::io::Error::other(Error::new(Kind::Timeout, String::new())))
         }
     }
-    let (keys, sealed) = (keys(), seal(&keys(), data(100_000)));
+    let keys = keys();
+    let sealed = seal(&keys, data(100_000));
     for end in [30, 70_000] {
         let result = Opener::new(&keys, sealed[..end].chain(Failing), u64::MAX)
             .and_then(|mut opener| opener.read_to_end(&mut Vec::new()).map_err(stream::error));

@@ -3,7 +3,7 @@
 //! ```text
 //! 1  lock `db`, and remove any `oxetcd.adopting` that an earlier attempt left
 //! 2  import `db` into `oxetcd.adopting`; the caller checks and corrects the result
-//! 3  rename `db` to `db.adopted`          the commit point: until here etcd starts from the data dir
+//! 3  rename `db` to `db.adopted`          the commit point: until here, etcd can still start
 //!    and put the placeholder in its place
 //! 4  rename `oxetcd.adopting` to `oxetcd`
 //! ```

@@ -36,7 +36,8 @@ fn file_system(dir: &Path) -> Option<String> {
     let mounts = fs::read_to_string("/proc/mounts").ok()?;
     let mounts = mounts.lines().filter_map(|line| {
         let mut words = line.split_ascii_whitespace();
-        let (_, point, kind) = (words.next()?, words.next()?, words.next()?);
+        let point = words.nth(1)?;
+        let kind = words.next()?;
         dir.starts_with(point).then(|| (point.len(), kind.to_owned()))
     });
     mounts.max_by_key(|(len, _)| *len).map(|(_, kind)| kind)
