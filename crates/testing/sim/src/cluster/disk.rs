@@ -170,34 +170,45 @@ impl Disk {
         let mut rng = StdRng::seed_from_u64(seed);
         let Store::Engine(dir, _) = &self.store else { return false };
         let Ok(backend) = self.store.open() else { return false };
-        let mut values: Vec<Vec<u8>> = Vec::new();
+        let mut rows: Vec<(Vec<u8>, Vec<u8>)> = Vec::new();
         {
             let view = backend.read().expect("a store that was written can be read");
-            let scanned = view.scan(Bucket::Key, b"", &mut |_, value| {
+            let scanned = view.scan(Bucket::Key, b"", &mut |key, value| {
                 // Only the start of a compressed or split value is stored contiguously.
-                values.push(value[..value.len().min(START_BYTES)].to_vec());
+                rows.push((key.to_vec(), value[..value.len().min(START_BYTES)].to_vec()));
                 ControlFlow::Continue(())
             });
             scanned.expect("a store that was written can be read");
         }
         drop(backend);
-        values.retain(|value| !value.is_empty());
-        if values.is_empty() {
+        rows.retain(|(_, value)| !value.is_empty());
+        if rows.is_empty() {
             return false;
         }
-        let value = &values[rng.random_range(0..values.len())];
+        let (key, value) = &rows[rng.random_range(0..rows.len())];
         let path = dir.path().join(FILE);
         let mut file = std::fs::read(&path).expect("the engine has a file");
-        let (at, bit) = (rng.random_range(0..value.len()), rng.random_range(0..8));
-        let windows = file.windows(value.len()).enumerate();
-        let same = windows.filter(|(_, window)| *window == &value[..]);
-        let places: Vec<usize> = same.map(|(place, _)| place).collect();
+        let at = rng.random_range(0..value.len());
+        let bit = rng.random_range(0..8);
+        let places = places_of_value(&file, key, value);
         for place in &places {
             file[place + at] ^= 1 << bit;
         }
         std::fs::write(&path, file).expect("the engine's file can be written");
         !places.is_empty()
     }
+}
+
+/// Returns the offsets in LMDB's file at which a value begins, including outdated copies.
+///
+/// The bytes of a short value can also occur in the structure of a page, so it counts only after
+/// its key. A corrupt page would end the whole simulator with a signal, as it ends a member.
+fn places_of_value(file: &[u8], key: &[u8], start: &[u8]) -> Vec<usize> {
+    let is_value = |&place: &usize| {
+        let (before, rest) = file.split_at(place);
+        rest.starts_with(start) && (start.len() == START_BYTES || before.ends_with(key))
+    };
+    (0..file.len()).filter(is_value).collect()
 }
 
 /// Returns a snapshot of the backend in the form that a full backup has.
@@ -262,5 +273,16 @@ impl Backend for Failing {
 
     fn abandon_defragmentation(&self) {
         self.inner.abandon_defragmentation();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_short_value_is_not_confused_with_the_same_bytes_elsewhere_in_its_page() {
+        let page = b"\x0e\x01\0\0 key\x0e\x01\0\0 other\x0e\x01\0\0";
+        assert_eq!(places_of_value(page, b"key", b"\x0e\x01\0\0"), [8]);
     }
 }
