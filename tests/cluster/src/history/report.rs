@@ -32,7 +32,7 @@ pub struct Report {
 /// deduced.
 pub fn check(history: &mut History, options: Options) -> Report {
     let serial = serial::check(history);
-    let watch = watch::check(history, &serial.timeline);
+    let watch = watch::check(history, &serial.change_log);
     let lease = lease::check(history, &serial, options.leases);
     serial.resolve(history);
     let linear = linear::check_history(history, options.limits);
@@ -81,7 +81,7 @@ impl fmt::Display for Report {
         let Report { serial, linear, watch, lease, .. } = self;
         let counts = [
             format!("{} operations in {} groups of keys", linear.operations, linear.groups),
-            format!("{} answers, {} revisions", serial.responses, serial.timeline.last() - 1),
+            format!("{} answers, {} revisions", serial.responses, serial.change_log.last() - 1),
             format!("{} events on {} streams", watch.events, watch.streams),
             format!("{} leases, {} ended by themselves", lease.leases, lease.expired),
         ];

@@ -18,7 +18,7 @@ use crate::history::{
 
 /// All changes from revision 2 on, without a gap.
 #[derive(Clone, Debug, Default)]
-pub struct Timeline {
+pub struct ChangeLog {
     changes: Vec<Change>,
 }
 
@@ -30,13 +30,13 @@ pub struct Change {
     pub seen: u64,
 }
 
-impl Timeline {
+impl ChangeLog {
     /// Returns the last revision, which is 1 for an empty history.
     pub fn last(&self) -> i64 {
         self.changes.len() as i64 + 1
     }
 
-    /// Returns the events of a revision, and none if it is outside the timeline.
+    /// Returns the events of a revision, and none if it is outside the log.
     pub fn at(&self, revision: i64) -> &[Event] {
         let index = usize::try_from(revision - 2).ok();
         index.and_then(|i| self.changes.get(i)).map_or(&[], |change| &change.events)
@@ -73,7 +73,7 @@ pub struct Expiry {
 pub struct Serial {
     pub violations: Violations,
     /// The changes up to the first unknown revision.
-    pub timeline: Timeline,
+    pub change_log: ChangeLog,
     /// The key space after those changes.
     pub state: Store,
     /// The reason why the check is incomplete, if it is.

@@ -1,4 +1,4 @@
-//! Checks each watch stream against the timeline of changes, for etcd's watch guarantees:
+//! Checks each watch stream against the log of changes, for etcd's watch guarantees:
 //!
 //! - **ordered**: events arrive by revision, and within a revision in the order of its changes.
 //! - **unique**: no event arrives twice.
@@ -17,7 +17,7 @@ use crate::history::{
         Compaction, Event, History, Kv, in_range,
         watch::{Kind, Message, Record, Watched},
     },
-    serial::Timeline,
+    serial::ChangeLog,
     verdict::{Verdict, Violation, Violations},
 };
 
@@ -26,7 +26,7 @@ pub struct Summary {
     pub streams: usize,
     pub events: usize,
     /// The number of events that could not be checked, because they are past the end of the
-    /// timeline.
+    /// log of changes.
     pub beyond: usize,
     pub violations: Violations,
 }
@@ -35,7 +35,7 @@ impl Summary {
     pub fn verdict(&self) -> Verdict {
         match self.violations.verdict() {
             Verdict::Ok if self.beyond > 0 => {
-                Verdict::Unknown(format!("{} events behind the known timeline", self.beyond))
+                Verdict::Unknown(format!("{} events behind the known changes", self.beyond))
             }
             verdict => verdict,
         }
@@ -43,14 +43,14 @@ impl Summary {
 }
 
 /// Checks every stream of a history.
-pub fn check(history: &History, timeline: &Timeline) -> Summary {
+pub fn check(history: &History, change_log: &ChangeLog) -> Summary {
     let mut summary = Summary::default();
-    let prevs = Prevs::new(timeline, history.watches.iter().any(|record| record.prev_kv));
+    let prevs = Prevs::new(change_log, history.watches.iter().any(|record| record.prev_kv));
     for record in &history.watches {
         summary.streams += 1;
         let mut stream = Stream {
             record,
-            timeline,
+            change_log,
             prevs: &prevs,
             compactions: &history.compactions,
             next: record.start_revision,
@@ -67,10 +67,10 @@ pub fn check(history: &History, timeline: &Timeline) -> Summary {
 struct Prevs<'a>(BTreeMap<&'a [u8], Vec<&'a Event>>);
 
 impl<'a> Prevs<'a> {
-    fn new(timeline: &'a Timeline, wanted: bool) -> Prevs<'a> {
+    fn new(change_log: &'a ChangeLog, wanted: bool) -> Prevs<'a> {
         let mut of: BTreeMap<&[u8], Vec<&Event>> = BTreeMap::new();
         if wanted {
-            for event in timeline.iter().flat_map(|(_, change)| &change.events) {
+            for event in change_log.iter().flat_map(|(_, change)| &change.events) {
                 of.entry(&event.kv.key).or_default().push(event);
             }
         }
@@ -87,7 +87,7 @@ impl<'a> Prevs<'a> {
 
 struct Stream<'a> {
     record: &'a Record,
-    timeline: &'a Timeline,
+    change_log: &'a ChangeLog,
     prevs: &'a Prevs<'a>,
     compactions: &'a [Compaction],
     /// The first revision that has not arrived yet, or 0 while that is unknown.
@@ -142,13 +142,13 @@ impl Stream<'_> {
 
     /// Checks the events of one revision, which have arrived together.
     fn revision(&mut self, revision: i64, group: &[Watched], at: u64) {
-        if revision > self.timeline.last() {
+        if revision > self.change_log.last() {
             self.summary.beyond += group.len();
             return;
         }
-        let timeline = self.timeline;
+        let change_log = self.change_log;
         let expected: Vec<&Event> =
-            timeline.at(revision).iter().filter(|event| self.wants(event)).collect();
+            change_log.at(revision).iter().filter(|event| self.wants(event)).collect();
         if revision == self.last_sent {
             self.fail("atomic or unique", at, format!("revision {revision} came again"));
             return;
@@ -186,9 +186,9 @@ impl Stream<'_> {
     /// Checks that the watcher needed no event from the revisions `self.next..until`, which it
     /// skipped.
     fn nothing_missing(&mut self, until: i64, rule: &'static str, at: u64) {
-        let until = until.min(self.timeline.last() + 1);
+        let until = until.min(self.change_log.last() + 1);
         let missing = (self.next.max(2)..until)
-            .find(|&revision| self.timeline.at(revision).iter().any(|event| self.wants(event)));
+            .find(|&revision| self.change_log.at(revision).iter().any(|event| self.wants(event)));
         if let Some(missing) = missing {
             let message = format!("revision {missing} was left out before {until}");
             self.fail(rule, at, message);

@@ -11,7 +11,7 @@ use crate::history::{
         Compaction, Consistency, Event, Kv, Operation, Outcome, Request, Response, Step,
         StepResult, Target, show, watch,
     },
-    serial::Timeline,
+    serial::ChangeLog,
     store::Store,
 };
 use anyhow::{Result, bail, ensure};
@@ -95,9 +95,9 @@ impl Model {
     }
 
     /// Takes over the changes and compactions of a completed history that the checkers have accepted.
-    pub(super) fn learn(&mut self, history: &History, timeline: &Timeline) {
+    pub(super) fn learn(&mut self, history: &History, change_log: &ChangeLog) {
         self.compacted = history.compactions.iter().map(|it| it.revision).max().unwrap_or(0);
-        self.changes = timeline.iter().map(|(_, change)| change.events.clone()).collect();
+        self.changes = change_log.iter().map(|(_, change)| change.events.clone()).collect();
     }
 
     /// Drops the changes after `revision`. The next change has the revision after `start`.
@@ -214,7 +214,7 @@ mod tests {
         let mut history = History { operations, ..History::default() };
         model.complete(&mut history);
         let report = crate::history::check(&mut history, Options::default());
-        report.is_ok().then(|| model.learn(&history, &report.serial.timeline)).map(|()| history)
+        report.is_ok().then(|| model.learn(&history, &report.serial.change_log)).map(|()| history)
     }
 
     /// Writes `a`, `b` and `c`, goes back to before `c`, and jumps to revision 1000.

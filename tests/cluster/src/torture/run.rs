@@ -289,7 +289,7 @@ impl<'a> Run<'a> {
             "{} requests up to revision {revision} are consistent",
             judgement.requests.0
         ));
-        self.model.learn(&judgement.history, &report.serial.timeline);
+        self.model.learn(&judgement.history, &report.serial.change_log);
         for (observed, output) in std::mem::take(&mut self.restored) {
             self.compare_restore(&observed, &output, &judgement.history)?;
         }

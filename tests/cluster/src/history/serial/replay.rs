@@ -121,7 +121,7 @@ impl<'a> Replay<'a> {
             None => self.unacknowledged_changes(revision, observed, first),
         };
         self.serial.state.commit(revision, &events);
-        self.serial.timeline.changes.push(Change { events, seen: first });
+        self.serial.change_log.changes.push(Change { events, seen: first });
         true
     }
 
