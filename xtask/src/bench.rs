@@ -76,7 +76,8 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
     let given = |name| env::var_os(name).map(|path| Ok(std::path::absolute(path)?));
     let etcd = given("REAL_ETCD").unwrap_or_else(peers::etcd_35)?;
     let oxetcd = given("OXETCD_BIN").unwrap_or_else(build)?;
-    let (stamp, mut failed) = (stamp_of(&oxetcd, &etcd)?, Vec::new());
+    let stamp = stamp_of(&oxetcd, &etcd)?;
+    let mut failed = Vec::new();
     for section @ (name, ..) in sections {
         match measure(section, options, &oxetcd, &etcd) {
             Ok(text) => {
@@ -107,7 +108,8 @@ fn build() -> Result<PathBuf> {
 /// Returns the sentence that identifies both binaries.
 fn stamp_of(oxetcd: &Path, etcd: &Path) -> Result<String> {
     let hash = |path| capture(command("sha256sum").arg(path));
-    let (ours, theirs) = (hash(oxetcd)?, hash(etcd)?);
+    let ours = hash(oxetcd)?;
+    let theirs = hash(etcd)?;
     let version = capture(command(etcd).arg("--version"))?;
     let version = version.split_whitespace().nth(2).context("etcd did not print its version")?;
     Ok(format!("Measured with oxetcd `{ours:.12}` and etcd {version} `{theirs:.12}`."))
@@ -130,10 +132,12 @@ fn command_line((_, program, defaults): Section, options: &[String]) -> String {
 
 /// Runs the command of a section and returns Markdown. Its raw output stays in `target/bench`.
 fn measure(section: Section, options: &[String], oxetcd: &Path, etcd: &Path) -> Result<String> {
-    let ((name, program, _), line) = (section, command_line(section, options));
+    let (name, program, _) = section;
+    let line = command_line(section, options);
     let dir = root().join("target/bench");
     fs::create_dir_all(&dir)?;
-    let (output, json) = (dir.join(format!("{name}.txt")), dir.join(format!("{name}.json")));
+    let output = dir.join(format!("{name}.txt"));
+    let json = dir.join(format!("{name}.json"));
     let mut shell = command("sh");
     shell
         .env("OXETCD", oxetcd)

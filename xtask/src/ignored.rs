@@ -37,7 +37,9 @@ struct Test {
 /// Runs the ignored tests, and lists those that this machine cannot run.
 pub(crate) fn run(arguments: &[String]) -> Result<()> {
     let began = Instant::now();
-    let (mut is_strict, mut packages, mut filters) = (false, Vec::new(), Vec::new());
+    let mut is_strict = false;
+    let mut packages = Vec::new();
+    let mut filters = Vec::new();
     let mut arguments = arguments.iter().map(String::as_str);
     while let Some(argument) = arguments.next() {
         match argument {
@@ -57,7 +59,8 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
     for need in tests.iter().flat_map(|test| &test.needs) {
         provided.entry(*need).or_insert_with(|| need.provide());
     }
-    let (mut runnable, mut impossible) = (Vec::new(), Vec::new());
+    let mut runnable = Vec::new();
+    let mut impossible = Vec::new();
     for test in &tests {
         match test.command(&provided) {
             Ok(command) => runnable.push((test, command)),
@@ -166,7 +169,8 @@ fn passes(label: &str, mut command: Command) -> bool {
         Ok(output) => (output.status.success(), [output.stdout, output.stderr].concat()),
         Err(error) => (false, error.to_string().into_bytes()),
     };
-    let (output, seconds) = (String::from_utf8_lossy(&output), began.elapsed().as_secs_f64());
+    let output = String::from_utf8_lossy(&output);
+    let seconds = began.elapsed().as_secs_f64();
     let passed = succeeded && output.contains("test result: ok. 1 passed");
     match passed {
         true => println!("ok     {seconds:5.1} s  {label}"),

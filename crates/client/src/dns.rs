@@ -177,7 +177,8 @@ fn query(id: u16, name: &str) -> Option<Vec<u8>> {
     let name = Name::new(name).ok()?;
     let mut packet = Packet::new_query(id);
     packet.set_flags(PacketFlag::RECURSION_DESIRED);
-    let (kind, class) = (QTYPE::TYPE(TYPE::SRV), QCLASS::CLASS(CLASS::IN));
+    let kind = QTYPE::TYPE(TYPE::SRV);
+    let class = QCLASS::CLASS(CLASS::IN);
     packet.questions.push(Question::new(name, kind, class, false));
     packet.build_bytes_vec().ok()
 }
@@ -241,7 +242,9 @@ fn record(response: &simple_dns::ResourceRecord<'_>) -> Option<SrvRecord> {
     let target = srv.target.to_string();
     let is_host = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
     let is_valid = !target.is_empty() && target.bytes().all(is_host);
-    let (priority, weight, port) = (srv.priority, srv.weight, srv.port);
+    let priority = srv.priority;
+    let weight = srv.weight;
+    let port = srv.port;
     is_valid.then_some(SrvRecord { priority, weight, port, target })
 }
 

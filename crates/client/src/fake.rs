@@ -163,7 +163,8 @@ async fn call(
         let received = {
             let mut all = shared.received.lock();
             let before = all.iter().filter(|other| other.method == method).count();
-            let (method, headers) = (method.clone(), headers.clone());
+            let method = method.clone();
+            let headers = headers.clone();
             let received = Received { method, headers, message, before };
             all.push(received.clone());
             received

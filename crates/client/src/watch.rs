@@ -209,7 +209,8 @@ impl Stream for Watcher {
             })
         });
         let (returned, response) = ready!(step.as_mut().poll(cx));
-        (*state, *pending.get_mut()) = (Some(returned), None);
+        *state = Some(returned);
+        *pending.get_mut() = None;
         Poll::Ready(response)
     }
 }

@@ -89,7 +89,8 @@ fn is_aligned_by_default(size: usize, align: usize) -> bool {
 // aligned functions.
 unsafe impl GlobalAlloc for Allocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        let (size, align) = (layout.size(), layout.align());
+        let size = layout.size();
+        let align = layout.align();
         in_use::count(size as isize);
         // SAFETY: mimalloc accepts any size and any alignment that is a power of two, which
         // `Layout` guarantees. It returns null if it is out of memory.
@@ -102,7 +103,8 @@ unsafe impl GlobalAlloc for Allocator {
     }
 
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
-        let (size, align) = (layout.size(), layout.align());
+        let size = layout.size();
+        let align = layout.align();
         in_use::count(size as isize);
         // SAFETY: as in `alloc`, `Layout` guarantees that the alignment is a power of two.
         unsafe {

@@ -84,7 +84,8 @@ fn every_suggested_command_and_flag_exists() {
     assert_eq!(help.unknown("etcdctl", "member demote"), Some("demote"));
     assert_eq!(help.unknown("etcdutl", "rebuild --yes"), Some("--yes"));
 
-    let (mut count, mut wrong) = (0, Vec::new());
+    let mut count = 0;
+    let mut wrong = Vec::new();
     for path in sources(Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().to_owned()) {
         for (program, arguments) in suggestions(&fs::read_to_string(&path).unwrap()) {
             count += 1;

@@ -45,7 +45,8 @@ fn a_build_from_a_clone_names_its_commit() {
 
 #[test]
 fn help_names_the_programs_before_the_flags_of_the_server() {
-    let (all, server) = (run(&["--help"]), run(&["server", "--help"]));
+    let all = run(&["--help"]);
+    let server = run(&["server", "--help"]);
     let overview = run(&["help"]);
     assert!(all.status.success() && overview.status.success());
     assert_eq!(text(&all.stdout), text(&overview.stdout) + &text(&server.stdout));

@@ -168,7 +168,8 @@ fn await_output(cluster: &Cluster, line: &str, stdout: &str) {
 
 #[test]
 fn a_mirror_copies_what_is_there_and_follows_changes() {
-    let (from, to) = (Cluster::start(), Cluster::start());
+    let from = Cluster::start();
+    let to = Cluster::start();
     // The mirror needs several pages to read these keys.
     for group in 10..21 {
         let puts: String = (0..100).map(|at| format!("put m/{group}{at:02} v{at}\n")).collect();

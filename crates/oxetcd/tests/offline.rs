@@ -187,7 +187,8 @@ fn a_private_directory_replaces_an_empty_wal_directory_that_is_read_only() {
 #[allow(clippy::zombie_processes, reason = "wait4 reaps the child")]
 fn peak_mib(member: &Process, line: &str) -> i64 {
     let mut child = member.tool(line).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
-    let (mut errors, mut status) = (String::new(), 0);
+    let mut errors = String::new();
+    let mut status = 0;
     child.stderr.take().unwrap().read_to_string(&mut errors).unwrap();
     // SAFETY: `rusage` is plain data, and both pointers are valid for the whole call.
     let usage = unsafe {

@@ -224,7 +224,8 @@ fn a_proxy_raises_its_limit_of_open_files() {
     let (_dir, child) = start(command, &gateway_arguments(), "ready to proxy");
     let limits = std::fs::read_to_string(format!("/proc/{}/limits", child.pid())).unwrap();
     let mut files = limits.split_once("Max open files").unwrap().1.split_whitespace();
-    let (soft, hard) = (files.next(), files.next());
+    let soft = files.next();
+    let hard = files.next();
     assert_eq!(soft, hard);
 }
 
@@ -249,7 +250,8 @@ fn sigterm_stops_the_first_process_of_a_container() {
 #[test]
 fn one_variable_removes_the_fields_of_etcd_3_8_from_json() {
     for is_strict in [false, true] {
-        let (mut command, arguments) = (oxetcd(), member_arguments());
+        let mut command = oxetcd();
+        let arguments = member_arguments();
         command.env("ETCD_STRICT_RESPONSES", is_strict.to_string());
         let (_dir, _child) = start(command, &arguments, SERVES);
         let url = arguments.last().unwrap().split_once('=').unwrap().1;

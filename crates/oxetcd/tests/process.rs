@@ -50,7 +50,8 @@ pub(crate) fn oxetcd() -> Command {
 
 /// Starts the binary in `dir`, with an empty log of the name `log` there.
 pub(crate) fn run(arguments: &[String], dir: &Path, log: &str) -> process::Process {
-    let (mut command, log) = (oxetcd(), dir.join(log));
+    let mut command = oxetcd();
+    let log = dir.join(log);
     command.args(arguments).current_dir(dir);
     File::create(&log).unwrap();
     process::Process::start(command, &log).unwrap()
@@ -92,7 +93,8 @@ impl Process {
     /// Starts the process without waiting for it. In the arguments, `{0}`, `{1}` and `{2}` are
     /// replaced by its ports, and `{dir}` by its directory.
     pub(crate) fn begin(mut arguments: Vec<String>, ready: &'static str) -> Process {
-        let (ports, dir) = (free_ports(), tempfile::tempdir().unwrap());
+        let ports = free_ports();
+        let dir = tempfile::tempdir().unwrap();
         for argument in &mut arguments {
             *argument = argument.replace("{dir}", dir.path().to_str().unwrap());
             for (at, port) in ports.iter().enumerate() {
@@ -140,7 +142,8 @@ impl Process {
     pub(crate) fn pair_with(scheme: &str, extra: &[&str]) -> [Process; 2] {
         let peers = free_ports::<2>().map(|port| format!("{scheme}://127.0.0.1:{port}"));
         let members = [0, 1].map(|at| {
-            let (name, peer) = (format!("m{at}"), &peers[at]);
+            let name = format!("m{at}");
+            let peer = &peers[at];
             let mut arguments = vec![
                 "server".to_owned(),
                 "--data-dir=data".to_owned(),

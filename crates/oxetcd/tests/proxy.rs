@@ -31,7 +31,8 @@ async fn client_of(process: &Process) -> Client {
 
 /// Returns a client that logs in as the root user that [`enable_auth`] creates.
 async fn root_of(process: &Process) -> Client {
-    let (name, password) = ("root".to_owned(), "pw".to_owned());
+    let name = "root".to_owned();
+    let password = "pw".to_owned();
     let config = Config {
         credentials: Some(Credentials::Password { name, password }),
         ..Config::new(vec![Endpoint::parse(&process.address())])
@@ -40,7 +41,8 @@ async fn root_of(process: &Process) -> Client {
 }
 
 async fn enable_auth(client: &Client) {
-    let (name, password) = ("root".to_owned(), "pw".to_owned());
+    let name = "root".to_owned();
+    let password = "pw".to_owned();
     let user = AuthUserAddRequest { name: name.clone(), password, ..Default::default() };
     client.user_add(user).await.unwrap();
     client.role_add(AuthRoleAddRequest { name: name.clone() }).await.unwrap();
@@ -132,7 +134,8 @@ async fn a_gateway_forwards_connections_and_skips_failed_endpoints() {
 async fn serializable_reads_are_cached_until_a_write_through_the_proxy() {
     let member = Process::member(&[]);
     let proxy = proxy_of(&member.address(), &[]);
-    let (direct, proxied) = (client_of(&member).await, client_of(&proxy).await);
+    let direct = client_of(&member).await;
+    let proxied = client_of(&proxy).await;
     proxied.put(put_request("a", "1")).await.unwrap();
     assert_eq!(value(&proxied, "a", false).await, "1");
     direct.put(put_request("a", "2")).await.unwrap();
@@ -180,7 +183,8 @@ async fn watchers_of_one_range_share_one_watch_of_the_member() {
 async fn requested_progress_is_current_and_follows_all_events() {
     let member = Process::member(&[]);
     let proxy = proxy_of(&member.address(), &[]);
-    let (direct, client) = (client_of(&member).await, client_of(&proxy).await);
+    let direct = client_of(&member).await;
+    let client = client_of(&proxy).await;
     let request = watch_key("p", 0);
     let mut watcher = client.watch(request.clone()).await;
     let from_now = watcher.header().revision + 1;
@@ -240,11 +244,13 @@ async fn a_large_revision_is_fragmented_for_watchers_that_ask() {
     for key in 0..5 {
         client.put(put_request(&format!("f/{key}"), "v".repeat(1 << 20))).await.unwrap();
     }
-    let (key, range_end) = ("f/".into(), "f0".into());
+    let key = "f/".into();
+    let range_end = "f0".into();
     let request = WatchCreateRequest { key, range_end, prev_kv: true, ..Default::default() };
     let mut whole = client.watch(request.clone()).await;
     let mut split = client.watch(WatchCreateRequest { fragment: true, ..request.clone() }).await;
-    let (key, range_end) = (request.key, request.range_end);
+    let key = request.key;
+    let range_end = request.range_end;
     client.delete_range(DeleteRangeRequest { key, range_end, prev_kv: false }).await.unwrap();
     // The client joins the fragments.
     let response = receive(&mut split).await;
@@ -269,7 +275,8 @@ async fn a_client_that_does_not_read_delays_no_other_client_and_loses_no_events(
         for _ in 0..PUTS / 50 {
             let puts: Vec<_> = (0..50)
                 .map(|_| {
-                    let (direct, value) = (direct.clone(), value.clone());
+                    let direct = direct.clone();
+                    let value = value.clone();
                     tokio::spawn(async move { direct.put(put_request("s", value)).await.unwrap() })
                 })
                 .collect();
@@ -358,7 +365,8 @@ async fn a_namespace_is_not_seen_by_its_clients() {
         "--endpoints-auto-sync-interval=20ms",
     ];
     let proxy = proxy_of(&member.address(), &flags);
-    let (direct, proxied) = (client_of(&member).await, client_of(&proxy).await);
+    let direct = client_of(&member).await;
+    let proxied = client_of(&proxy).await;
     let lease = proxied.lease_grant(LeaseGrantRequest { ttl: 600, id: 0 }).await.unwrap().id;
     proxied.put(PutRequest { lease, ..put_request("a", "1") }).await.unwrap();
     direct.put(PutRequest { lease, ..put_request("other", "x") }).await.unwrap();
@@ -447,7 +455,8 @@ async fn tokens_are_forwarded_and_responses_are_not_shared_between_users() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn both_sides_may_have_tls() {
-    let (cert, key) = (testdata("kubeadm-server.crt"), testdata("kubeadm-server.key"));
+    let cert = testdata("kubeadm-server.crt");
+    let key = testdata("kubeadm-server.key");
     let member = Process::secure("kubeadm-server", &[]);
     let ca = testdata("bundle.crt");
     let flags = [
@@ -490,7 +499,8 @@ fn invalid_arguments_get_etcds_error_messages() {
     assert!(err.starts_with("Error: unknown flag: --bogus\nUsage:\n"), "{err}");
     let (_, _, err) = run(&["grpc-proxy", "start", "--resolver-prefix=p"]);
     assert_eq!(err, "invalid resolver-ttl 0\n");
-    let (cert, key) = (testdata("kubeadm-client.crt"), testdata("kubeadm-client.key"));
+    let cert = testdata("kubeadm-client.crt");
+    let key = testdata("kubeadm-client.key");
     let (code, _, err) =
         run(&["grpc-proxy", "start", "--cert", &cert, "--key", &key, "--listen-addr=127.0.0.1:0"]);
     assert_eq!(code, Some(1));

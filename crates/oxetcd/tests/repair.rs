@@ -289,8 +289,8 @@ fn corrupt_rows_of_the_only_survivor_cost_those_rows() {
     wait_for_roster(&member);
     member.terminate();
     let path = member.path("data/member/snap/oxetcd/data.mdb");
-    let (bytes, file) =
-        (fs::read(&path).unwrap(), fs::File::options().write(true).open(&path).unwrap());
+    let bytes = fs::read(&path).unwrap();
+    let file = fs::File::options().write(true).open(&path).unwrap();
     // The last pattern is the record in the revision index: version 1, no lease, and the key.
     for pattern in [&b"<OLD>"[..], b"<CURRENT>", b"\x01\x00<NAME>"] {
         let places =
@@ -351,7 +351,8 @@ fn with_mutual_tls_and_authentication_the_data_dir_and_a_password_are_enough() {
     old.kill();
     check(&survivor, RECOVER, true, "It accepts writes");
 
-    let (record, hidden) = (old.path("data/member/oxetcd.config"), old.path("record"));
+    let record = old.path("data/member/oxetcd.config");
+    let hidden = old.path("record");
     fs::rename(&record, &hidden).unwrap();
     let bare = format!("{REPLACE} --wal-dir wal {endpoint}");
     check(&old, &format!("{bare} --cacert={ca}"), false, "rejected the client certificate");

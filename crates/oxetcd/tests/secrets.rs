@@ -94,7 +94,8 @@ fn no_flag_of_any_program_repeats_a_secret_that_was_given_in_place_of_a_path() {
         |prefix, flag: &str| format!("{prefix}_{}", flag.replace('-', "_").to_uppercase());
 
     // The invalid timeout keeps a member from starting if it accepts the value, as it does a password.
-    let (server, flags) = ("etcd --election-timeout=0", flags_in(&output("etcd --help", None)));
+    let server = "etcd --election-timeout=0";
+    let flags = flags_in(&output("etcd --help", None));
     assert!(flags.len() > 100 && flags.contains(&"backup-encryption-key".to_owned()), "{flags:?}");
     for (number, flag) in flags.iter().enumerate().filter(|(_, flag)| *flag != "version") {
         for secret in contents(number, flag) {

@@ -73,7 +73,8 @@ fn compare_with_system(line: &str) {
     let directories = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let mut system = Command::new("/bin/sh");
     system.env_clear().env("PATH", "/usr/bin:/bin").current_dir(&directories[0]);
-    let (theirs, ours) = (run(system, line), run(sh(directories[1].path()), line));
+    let theirs = run(system, line);
+    let ours = run(sh(directories[1].path()), line);
     assert_eq!((ours.0, ours.2), (theirs.0, theirs.2), "{line}\n{}", ours.1);
 }
 
@@ -115,7 +116,9 @@ fn date_agrees_with_the_system() {
     }
     let directory = tempfile::tempdir().unwrap();
     let now = || std::time::UNIX_EPOCH.elapsed().unwrap().as_secs();
-    let (before, (output, ..), after) = (now(), run(sh(directory.path()), "date +%s"), now());
+    let before = now();
+    let (output, ..) = run(sh(directory.path()), "date +%s");
+    let after = now();
     assert!((before..=after).contains(&output.trim().parse().unwrap()), "{output}");
 }
 

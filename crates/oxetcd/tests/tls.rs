@@ -118,7 +118,8 @@ async fn clients_need_a_certificate_that_is_not_revoked() {
         &format!("--client-crl-file={}", crl.path().display()),
     ];
     let member = Process::secure("kubeadm-server", &flags);
-    let (good, other) = (client(Some("kubeadm-client")), client(Some("v1-client")));
+    let good = client(Some("kubeadm-client"));
+    let other = client(Some("v1-client"));
     for port in [member.ports[0], member.ports[1]] {
         for connector in [&good, &other] {
             let response = get(connector, Scheme::Tls, port, "/health").await;
@@ -159,7 +160,8 @@ async fn ghsa_3wh4_j44w_pg92_revocation_holds_where_http_has_its_own_listener() 
     ];
     let member = Process::secure("kubeadm-server", &flags);
     let [grpc, http, _] = member.ports;
-    let (revoked, other) = (client(Some("kubeadm-client")), client(Some("v1-client")));
+    let revoked = client(Some("kubeadm-client"));
+    let other = client(Some("v1-client"));
     let response = get(&other, Scheme::Tls, http, "/health").await;
     assert_eq!(response, Ok((200, HEALTHY.to_owned())));
     assert!(get(&revoked, Scheme::Tls, http, "/health").await.is_err());
@@ -213,7 +215,8 @@ async fn pings(stream: &mut Stream, count: usize, is_limited: bool) -> (usize, V
     bytes.extend(b"\0\0\x08\x06\0\0\0\0\0payload.".repeat(count));
     stream.write_all(&bytes).await.unwrap();
     stream.flush().await.unwrap();
-    let (mut acks, mut last) = (0, Vec::new());
+    let mut acks = 0;
+    let mut last = Vec::new();
     while acks < count || is_limited {
         let mut head = [0; 9];
         if stream.read_exact(&mut head).await.is_err() {
@@ -278,8 +281,10 @@ fn invalid_certificates_prevent_startup() {
     };
     let log = ends(&HTTPS_URLS);
     assert!(log.contains("TLS key/cert (--cert-file, --key-file) must be provided"), "{log}");
-    let (cert, key) = (testdata("ec-server.crt"), testdata("pkcs8-client.key"));
-    let (cert, key) = (format!("--cert-file={cert}"), format!("--key-file={key}"));
+    let cert = testdata("ec-server.crt");
+    let key = testdata("pkcs8-client.key");
+    let cert = format!("--cert-file={cert}");
+    let key = format!("--key-file={key}");
     let log = ends(&[HTTPS_URLS[0], HTTPS_URLS[1], &cert, &key]);
     assert!(log.contains("tls: private key does not match public key"), "{log}");
     let log = ends(&["--tls-min-version=TLS1.3", "--cipher-suites=TLS_AES_128_GCM_SHA256"]);
@@ -314,7 +319,8 @@ async fn certificates_identify_users() {
     ];
     let member = Process::secure("kubeadm-server", &flags);
     // The first certificate's common name belongs to a user, and the second one's does not.
-    let (known, unknown) = ("v1-client", "kubeadm-client");
+    let known = "v1-client";
+    let unknown = "kubeadm-client";
     let port = member.ports[0];
     let admin = user(port, unknown, None).await;
     for (name, password) in [("root", "secret"), ("old", "")] {

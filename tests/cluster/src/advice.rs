@@ -45,7 +45,8 @@ pub struct Shell {
 impl Shell {
     /// Creates a shell with an empty working directory.
     pub fn new() -> Result<Shell> {
-        let (directory, binary) = (tempfile::tempdir()?, Binary::under_test()?);
+        let directory = tempfile::tempdir()?;
+        let binary = Binary::under_test()?;
         for tool in ["etcdctl", "etcdutl"] {
             symlink(binary.path.canonicalize()?, directory.path().join(tool))?;
         }

@@ -68,7 +68,8 @@ impl Certificates {
 
     /// Returns the TLS flags of a member.
     pub fn flags(&self) -> Vec<String> {
-        let (server, peer) = (self.pair("server"), self.pair("peer"));
+        let server = self.pair("server");
+        let peer = self.pair("peer");
         vec![
             format!("--cert-file={}", server.cert.display()),
             format!("--key-file={}", server.key.display()),

@@ -205,11 +205,13 @@ impl Cluster {
         let all: Vec<String> =
             members[..options.members].iter().map(Member::initial_entry).collect();
         for (slot, member) in members.iter_mut().enumerate() {
-            let (name, seed) = (format!("disk{}", slot + 1), options.seed + slot as u64);
+            let name = format!("disk{}", slot + 1);
+            let seed = options.seed + slot as u64;
             member.disk = options.disks.then(|| Disk::make(&directory, &name)).transpose()?;
             member.volatile =
                 options.volatile.then(|| Volatile::make(&directory, &name, seed)).transpose()?;
-            (member.has_wal_dir, member.user) = (options.wal_dirs, options.user);
+            member.has_wal_dir = options.wal_dirs;
+            member.user = options.user;
             member.memory_limit = options.memory_limit;
         }
         for member in &mut members[..options.members] {
@@ -339,7 +341,10 @@ impl Cluster {
                 // A learner is ready, but rejects linearizable reads.
                 Ok(Err(status)) if status.message().contains("for learner") => return Ok(()),
                 Ok(Err(status)) => last = status.to_string(),
-                Err(_) => (last, limit) = ("no response".into(), CALL_LIMIT.min(limit * 2)),
+                Err(_) => {
+                    last = "no response".into();
+                    limit = CALL_LIMIT.min(limit * 2);
+                }
             }
             tokio::time::sleep(POLL).await;
         }

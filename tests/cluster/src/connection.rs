@@ -37,7 +37,8 @@ impl Server {
         let Some(connector) = self.tls.clone() else { return endpoint.connect_lazy() };
         let address = self.address.clone();
         let connect = move |_| {
-            let (connector, address) = (connector.clone(), address.clone());
+            let connector = connector.clone();
+            let address = address.clone();
             async move {
                 let (host, port) = address.rsplit_once(':').expect("host and port");
                 let port = port.parse().map_err(std::io::Error::other)?;
@@ -51,9 +52,11 @@ impl Server {
 
     /// Like [`Server::channel`], but the channel reads only as fast as `throttle` allows.
     fn throttled_channel(&self, endpoint: &Endpoint, throttle: &Throttle) -> Channel {
-        let (server, throttle) = (self.clone(), throttle.clone());
+        let server = self.clone();
+        let throttle = throttle.clone();
         let connect = move |_| {
-            let (Server { address, tls }, throttle) = (server.clone(), throttle.clone());
+            let Server { address, tls } = server.clone();
+            let throttle = throttle.clone();
             async move {
                 let stream = if let Some(connector) = tls {
                     let (host, port) = address.rsplit_once(':').expect("host and port");
@@ -148,7 +151,8 @@ impl Connection {
     /// Reads a range with `RangeStream`, and returns the last chunk with the keys of all.
     pub async fn range_stream(&self, range: pb::RangeRequest) -> Result<pb::RangeResponse, Status> {
         let mut chunks = self.kv.clone().range_stream(range).await?.into_inner();
-        let (mut kvs, mut last) = (Vec::new(), pb::RangeResponse::default());
+        let mut kvs = Vec::new();
+        let mut last = pb::RangeResponse::default();
         while let Some(chunk) = chunks.message().await? {
             last = chunk.range_response.unwrap_or_default();
             kvs.append(&mut last.kvs);

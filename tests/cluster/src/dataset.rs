@@ -77,7 +77,8 @@ impl Dataset {
         let mut writers = JoinSet::new();
         for writer in 0..WRITERS {
             let numbers = self.keys * writer / WRITERS..self.keys * (writer + 1) / WRITERS;
-            let (data, connection) = (self.clone(), connection.clone());
+            let data = self.clone();
+            let connection = connection.clone();
             writers.spawn(async move { data.put(&connection, numbers, lease).await });
         }
         writers.join_all().await.into_iter().collect()
@@ -121,12 +122,14 @@ impl Dataset {
         prev_kv: bool,
     ) -> Result<()> {
         let kind = if after.is_some() { EventType::Put } else { EventType::Delete };
-        let (expected, mut number) = (after.unwrap_or(self), 0);
+        let expected = after.unwrap_or(self);
+        let mut number = 0;
         while number < expected.keys {
             let response = next_response(&mut stream).await;
             let response = response.with_context(|| format!("after {number} events"))?;
             for event in &response.events {
-                let (key, value) = (key(number), after.map(|it| it.value(number)));
+                let key = key(number);
+                let value = after.map(|it| it.value(number));
                 verify(event.r#type == kind as i32, || format!("event {number} is no {kind:?}"))?;
                 check_pair(event.kv.as_ref(), &key, &value.unwrap_or_default())?;
                 if prev_kv {

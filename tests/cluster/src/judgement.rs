@@ -135,7 +135,8 @@ fn keep(history: &History, report: &Report, directory: &Path) -> Result<()> {
     for record in &history.watches {
         writeln!(file, "{} from {}", record.name, record.start_revision)?;
         for message in &record.messages {
-            let (at, kind) = (message.at as f64 / 1e6, message.kind);
+            let at = message.at as f64 / 1e6;
+            let kind = message.kind;
             writeln!(file, "  {at:.3} ms, revision {}: {kind:?}", message.revision)?;
             for watched in &message.events {
                 writeln!(file, "    {}", watched.event)?;

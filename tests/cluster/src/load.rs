@@ -157,7 +157,8 @@ impl Load {
             pause: AtomicU64::new(0),
             next_client: AtomicU64::new(u64::from(plan.epoch) * 10_000),
         });
-        let (mut writers, mut watchers) = (JoinSet::new(), JoinSet::new());
+        let mut writers = JoinSet::new();
+        let mut watchers = JoinSet::new();
         for number in 0..plan.clients {
             writers.spawn(keys::run(shared.clone(), number));
         }

@@ -28,7 +28,8 @@ pub async fn fill(
     let next = Arc::new(std::sync::atomic::AtomicU32::new(0));
     let mut tasks: JoinSet<Result<(), Status>> = JoinSet::new();
     for _ in 0..clients {
-        let (mut kv, next) = (connection.kv.clone(), next.clone());
+        let mut kv = connection.kv.clone();
+        let next = next.clone();
         tasks.spawn(async move {
             let value = noise(size);
             loop {

@@ -170,7 +170,8 @@ pub fn run(command: &mut Command, input: &[u8]) -> Result<Output> {
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().with_context(|| format!("run {command:?}"))?;
     let _may_have_exited = child.stdin.take().expect("the input is piped").write_all(input);
-    let (pid, (finished, timer)) = (Pid::from_child(&child), mpsc::channel::<()>());
+    let pid = Pid::from_child(&child);
+    let (finished, timer) = mpsc::channel::<()>();
     thread::spawn(move || {
         if timer.recv_timeout(TOOL_LIMIT) == Err(RecvTimeoutError::Timeout) {
             let _may_have_exited = kill_process(pid, Signal::KILL);

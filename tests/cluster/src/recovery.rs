@@ -92,7 +92,8 @@ async fn enable_auth_with(cluster: &Cluster, options: Option<UserAddOptions>) ->
             if let Err(status) = auth.user_add(request).await {
                 ensure!(status.message().contains("already exists"), status);
             }
-            let (user, role) = (user.to_owned(), "root".to_owned());
+            let user = user.to_owned();
+            let role = "root".to_owned();
             auth.user_grant_role(pb::AuthUserGrantRoleRequest { user, role }).await?;
         }
         auth.auth_enable(pb::AuthEnableRequest {}).await?;

@@ -8,12 +8,14 @@ pub fn put_request(key: &str, value: impl Into<Bytes>) -> pb::PutRequest {
 }
 
 pub fn range_request(key: &str, range_end: &str) -> pb::RangeRequest {
-    let (key, range_end) = (key.to_owned().into(), range_end.to_owned().into());
+    let key = key.to_owned().into();
+    let range_end = range_end.to_owned().into();
     pb::RangeRequest { key, range_end, ..Default::default() }
 }
 
 pub fn delete_request(key: &str, range_end: &str) -> pb::DeleteRangeRequest {
-    let (key, range_end) = (key.to_owned().into(), range_end.to_owned().into());
+    let key = key.to_owned().into();
+    let range_end = range_end.to_owned().into();
     pb::DeleteRangeRequest { key, range_end, prev_kv: false }
 }
 

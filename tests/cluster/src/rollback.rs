@@ -108,7 +108,8 @@ impl Programs {
     async fn downgrade(&self, cluster: &mut Cluster) -> Result<Switch> {
         let mut switch = Switch::StoppedAndExported;
         for minor in (self.etcd.release().1..self.oxetcd.release().1).rev() {
-            let (url, target) = (cluster.member(0).client_url().to_owned(), format!("3.{minor}"));
+            let url = cluster.member(0).client_url().to_owned();
+            let target = format!("3.{minor}");
             // After a timeout, the request may have taken effect all the same. The members' logs decide.
             let words = ["ctl", "--endpoints", &url, "downgrade", "enable"];
             let mut enabled = Err(anyhow!("the downgrade was not requested"));

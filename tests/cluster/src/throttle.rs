@@ -61,7 +61,9 @@ impl Throttle {
         mut from: impl AsyncRead + Unpin,
         mut to: impl AsyncWrite + Unpin,
     ) -> io::Result<()> {
-        let (mut buffer, mut total, mut paces) = (vec![0; BUFFER_BYTES], 0, self.pace.subscribe());
+        let mut buffer = vec![0; BUFFER_BYTES];
+        let mut total = 0;
+        let mut paces = self.pace.subscribe();
         while let bytes @ 1.. = from.read(&mut buffer).await? {
             to.write_all(&buffer[..bytes]).await?;
             total += bytes;

@@ -102,7 +102,9 @@ pub fn run(plan: &Plan) -> Result<Summary> {
     ensure!(!plan.faults || plan.members > 2, "faults need at least three members");
     ensure!(plan.healing.is_none() || plan.members > 2, "healing needs at least three members");
     let mut options = Options::of(plan.from.clone(), plan.members);
-    (options.wired, options.volatile, options.seed) = (plan.faults, plan.faults, plan.load.seed);
+    options.wired = plan.faults;
+    options.volatile = plan.faults;
+    options.seed = plan.load.seed;
     options.flags = plan.from.short_log_flags(SNAPSHOT.0, SNAPSHOT.1);
     options.flags.extend_from_slice(&plan.flags);
     options.flags.extend(plan.healing.map(|healing| healing.flag().to_owned()));

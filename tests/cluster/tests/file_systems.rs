@@ -32,7 +32,8 @@ fn root_writes_to_the_reserved_blocks_of_ext4() -> Result<()> {
 #[test]
 #[ignore = "needs loop devices"]
 fn an_empty_mount_point_serves_as_the_wal_directory_of_a_new_and_a_restored_member() -> Result<()> {
-    let (binary, directory) = (Binary::under_test()?, tempfile::tempdir()?);
+    let binary = Binary::under_test()?;
+    let directory = tempfile::tempdir()?;
     let disk = Disk::make(directory.path(), "wal")?;
     let empty = || -> Result<()> {
         for file in fs::read_dir(disk.path())? {

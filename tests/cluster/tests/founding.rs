@@ -17,7 +17,8 @@ pub(crate) fn automatic(members: usize) -> Result<Options> {
 
 /// Starts a member with the first `listed` slots in its list. Returns its metrics address.
 pub(crate) fn start(cluster: &mut Cluster, slot: usize, listed: usize) -> Result<String> {
-    let (list, metrics) = (cluster.initial_cluster(&ALL[..listed]), test_ports::reserve()?);
+    let list = cluster.initial_cluster(&ALL[..listed]);
+    let metrics = test_ports::reserve()?;
     let member = cluster.member(slot);
     member.kill();
     member.join_as(&list, "new");
@@ -112,7 +113,8 @@ fn a_founder_serves_nobody_alone_and_gives_way_to_a_cluster_that_has_formed() ->
             waits(&start(cluster, 0, 3)?, "is waiting for m2-0, m3-0").await?;
         }
         cluster.member(0).kill();
-        let (dir, unformed) = (cluster.member(0).data_dir(), cluster.directory.join("unformed"));
+        let dir = cluster.member(0).data_dir();
+        let unformed = cluster.directory.join("unformed");
         std::fs::rename(&dir, &unformed)?;
         cluster.start(0).await?;
         cluster.put_patiently(0, "key", "kept").await?;
@@ -131,7 +133,8 @@ fn a_learner_that_may_abandon_its_data_cannot_be_promoted_by_hand() -> Result<()
         for _ in 0..30 {
             cluster.put_patiently(0, "key", "kept").await?;
         }
-        let (two, apart) = (cluster.initial_cluster(&[0, 1]), cluster.initial_cluster(&[1, 2]));
+        let two = cluster.initial_cluster(&[0, 1]);
+        let apart = cluster.initial_cluster(&[1, 2]);
         cluster.member(1).join_as(&two, "new");
         cluster.start(1).await?;
         let id = cluster.id_of(1).await?;

@@ -25,7 +25,8 @@ fn read_bytes(pid: u32) -> Result<[usize; 2]> {
         let text = fs::read_to_string(dir.join("io")).ok()?;
         text.lines().find_map(|line| line.strip_prefix("read_bytes: "))?.parse().ok()
     };
-    let (process, mut shared) = (Path::new("/proc").join(pid.to_string()), Vec::new());
+    let process = Path::new("/proc").join(pid.to_string());
+    let mut shared = Vec::new();
     for thread in fs::read_dir(process.join("task"))?.flatten() {
         let name = fs::read_to_string(thread.path().join("comm")).unwrap_or_default();
         shared.extend(of(&thread.path()).filter(|_| SHARED.iter().any(|it| name.starts_with(it))));

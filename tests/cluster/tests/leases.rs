@@ -29,7 +29,8 @@ fn options() -> Result<Options> {
 fn a_replaced_leader_does_not_renew_leases() -> Result<()> {
     Cluster::with(options()?, async |cluster| {
         let old = cluster.wait_leader(READY_LIMIT).await?;
-        let (stale, survivor) = (cluster.connection(old), cluster.connection((old + 1) % 3));
+        let stale = cluster.connection(old);
+        let survivor = cluster.connection((old + 1) % 3);
         // On a slow machine, the lease can expire before it is renewed.
         let prepare = async || {
             let request = pb::LeaseGrantRequest { ttl: TTL as i64, id: 7 };
@@ -87,7 +88,8 @@ fn a_replaced_leader_does_not_renew_leases() -> Result<()> {
 fn a_replaced_leader_does_not_expire_leases() -> Result<()> {
     Cluster::with(options()?, async |cluster| {
         let old = cluster.wait_leader(READY_LIMIT).await?;
-        let (stale, survivor) = (cluster.connection(old), cluster.connection((old + 1) % 3));
+        let stale = cluster.connection(old);
+        let survivor = cluster.connection((old + 1) % 3);
         // For each lease, a time before its last renewal, or before its grant.
         let mut renewed = BTreeMap::new();
         for id in 1..=40 {

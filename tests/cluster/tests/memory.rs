@@ -181,8 +181,8 @@ async fn delete_watched(mut connection: Connection, data: &Dataset, how: Deletio
     ensure!(connection.renew(LEASE.id).await? > 0, "the lease has expired");
     let mut watchers = tokio::task::JoinSet::new();
     for prev_kv in [false, true] {
-        let (stream, data) =
-            (watch(&connection, Dataset::watcher(prev_kv), 1).await?, data.clone());
+        let stream = watch(&connection, Dataset::watcher(prev_kv), 1).await?;
+        let data = data.clone();
         watchers.spawn(async move { data.receive(stream, None, prev_kv).await });
     }
     let revocation = pb::LeaseRevokeRequest { id: LEASE.id };
@@ -214,7 +214,8 @@ async fn delete_and_replay(
     data: &Dataset,
     how: Deletion,
 ) -> Result<()> {
-    let (server, data_dir) = (cluster.server(0), cluster.member(0).data_dir());
+    let server = cluster.server(0);
+    let data_dir = cluster.member(0).data_dir();
     let connect = || Connection::to(&server, PATIENCE);
     copy(filled, &data_dir)?;
     cluster.member(0).start()?;
@@ -246,7 +247,8 @@ fn many_keys_are_deleted_watched_and_replayed_in_bounded_memory() -> Result<()> 
     let (keys, mib) = if is_full { (1_000_000, 256) } else { (150_000, 96) };
     let options = Options { memory_limit: Some(mib << 20), ..Options::under_test(1)? };
     Cluster::with(options, async |cluster| {
-        let (data, filled) = (Dataset::new(keys, 4), cluster.directory.join("filled"));
+        let data = Dataset::new(keys, 4);
+        let filled = cluster.directory.join("filled");
         let connection = Connection::to(&cluster.server(0), PATIENCE)?;
         survive(cluster, fill(connection, &data)).await.context("fill")?;
         cluster.member(0).terminate().await?;
@@ -291,7 +293,8 @@ fn requests_that_wait_for_a_member_to_become_ready_are_limited() -> Result<()> {
     Cluster::with(options, async |cluster| {
         (0..2).for_each(|slot| cluster.member(slot).kill());
         cluster.member(0).start()?;
-        let (server, mut puts) = (cluster.server(0), tokio::task::JoinSet::new());
+        let server = cluster.server(0);
+        let mut puts = tokio::task::JoinSet::new();
         let first = async {
             while tokio::net::TcpStream::connect(&server.address).await.is_err() {
                 tokio::time::sleep(PAUSE).await;

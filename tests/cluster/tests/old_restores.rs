@@ -30,7 +30,8 @@ async fn unpack(kind: &str) -> Result<(Shell, Vec<String>)> {
 
 /// Starts a member on `data`, and checks that it serves the last value that the backup has.
 async fn serves_the_backup(shell: &Shell, flags: &str) -> Result<()> {
-    let [client, peer] = [test_ports::reserve()?, test_ports::reserve()?];
+    let client = test_ports::reserve()?;
+    let peer = test_ports::reserve()?;
     let line = format!(
         "server {MEMBER} {flags} --listen-peer-urls=http://{peer} \
          --listen-client-urls=http://{client} --advertise-client-urls=http://{client}"

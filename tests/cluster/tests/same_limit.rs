@@ -140,7 +140,8 @@ fn in_parallel<T: Sync, U: Send>(
 
 /// Fails unless oxetcd serves every case, apart from those that `may_fail` and that etcd fails too.
 fn compare(loads: &[Load], may_fail: fn(&Case) -> bool) -> Result<()> {
-    let (etcd, oxetcd) = (Binary::reference()?, Binary::under_test()?);
+    let etcd = Binary::reference()?;
+    let oxetcd = Binary::under_test()?;
     // A load spends much of its time in pauses.
     let unserved = in_parallel(loads, 3, |load| {
         let began = Instant::now();
@@ -163,7 +164,8 @@ fn compare(loads: &[Load], may_fail: fn(&Case) -> bool) -> Result<()> {
         }
         Ok(vec![report])
     })?;
-    let (excused, failed) = (unserved.len() - faults.len(), faults.len());
+    let excused = unserved.len() - faults.len();
+    let failed = faults.len();
     println!("{} loads: {failed} cases failed, and neither serves {excused}", loads.len());
     ensure!(faults.is_empty(), "{}", faults.join("\n"));
     Ok(())
@@ -215,7 +217,8 @@ fn etcd_serves_a_drawn_load() -> Result<()> {
 #[test]
 fn etcd_excuses_only_the_parts_that_it_fails_and_never_a_death_or_a_wrong_result() {
     let failed = |part| Outcome::Survived(vec![(part, anyhow!("refused"))]);
-    let (ours, died) = (failed(Part::Reader(1)), Outcome::Died(anyhow!("killed")));
+    let ours = failed(Part::Reader(1));
+    let died = Outcome::Died(anyhow!("killed"));
     assert!(ours.excuses(&ours) && failed(Part::Whole).excuses(&ours) && died.excuses(&ours));
     assert!(!Outcome::Survived(Vec::new()).excuses(&ours));
     assert!(!failed(Part::Reader(0)).excuses(&ours) && !ours.excuses(&failed(Part::Whole)));

@@ -44,7 +44,8 @@ impl Installation {
     fn start_others(&mut self, flags: &str) -> Result<()> {
         let members = self.addresses.iter().enumerate();
         let list = members.clone().map(|(n, [peer, ..])| format!("m{n}=http://{peer}"));
-        let (list, dir) = (Vec::from_iter(list).join(","), self.shell.file(""));
+        let list = Vec::from_iter(list).join(",");
+        let dir = self.shell.file("");
         for (n, [peer, client, metrics]) in members.skip(self.running.len()) {
             let line = format!(
                 "--auto-membership --name=m{n} --data-dir=DIR/data/m{n} --initial-cluster={list} \
@@ -153,7 +154,8 @@ async fn a_backup_gives_way_only_to_its_latest_state_or_to_a_new_request() -> Re
 
 #[tokio::test]
 async fn a_rehearsal_does_not_change_what_production_restores() -> Result<()> {
-    let (mut prod, mut staging) = (Installation::new(1)?, Installation::new(1)?);
+    let mut prod = Installation::new(1)?;
+    let mut staging = Installation::new(1)?;
     let url = format!("file://{}", prod.shell.file("backup").display());
     let from = |value: &str| format!("--backup-url={url} --restore-from={value}");
     prod.restart(&format!("--backup-url={url}"))?;
@@ -186,7 +188,8 @@ async fn a_rehearsal_does_not_change_what_production_restores() -> Result<()> {
 
 #[tokio::test]
 async fn no_cluster_is_founded_while_the_backup_cannot_be_read() -> Result<()> {
-    let (mut it, down) = (Installation::new(1)?, test_ports::reserve()?);
+    let mut it = Installation::new(1)?;
+    let down = test_ports::reserve()?;
     it.restart(&format!(
         "--backup-url=s3://b/p?endpoint=http://{down}&credentials=anonymous&timeout=1s"
     ))?;

@@ -52,7 +52,8 @@ async fn strangers_are_refused(cluster: &mut Cluster) -> Result<()> {
 fn the_tool_lists_members_over_tls() -> Result<()> {
     let binary = Binary::under_test()?;
     Cluster::with(Options::under_test(3)?.tls(), async move |cluster| {
-        let (list, mut flags) = ("ctl --dial-timeout=60s member list", cluster.client_flags(&[0]));
+        let list = "ctl --dial-timeout=60s member list";
+        let mut flags = cluster.client_flags(&[0]);
         let output =
             cluster.tool(&binary, &format!("{list} --command-timeout=60s"), &flags).await?;
         let text = output.success()?.stdout;

@@ -15,7 +15,8 @@ fn a_cluster_of_an_earlier_release_starts_with_all_its_data() -> Result<()> {
     let kept = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/30cf536");
     let expected = std::fs::read_to_string(kept.join("expected"))?;
     let (revision, hash) = expected.trim().split_once(' ').context("a revision and a hash")?;
-    let (revision, hash) = (revision.parse::<i64>()?, hash.parse::<u32>()?);
+    let revision = revision.parse::<i64>()?;
+    let hash = hash.parse::<u32>()?;
     let mut options = Options::under_test(3)?;
     options.kept = Some(kept);
     Cluster::with(options, async |cluster| {

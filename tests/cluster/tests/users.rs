@@ -41,7 +41,8 @@ async fn set_up(cluster: &Cluster) -> Result<()> {
     let mut turn = slots.iter().cycle();
     let mut next = || auth(cluster, *turn.next().expect("a member runs"));
     for name in ["root", "alice"] {
-        let (name, password) = (name.to_owned(), name.to_owned());
+        let password = name.to_owned();
+        let name = name.to_owned();
         let request = pb::AuthUserAddRequest { name, password, ..Default::default() };
         next()?.user_add(request).await?;
     }
@@ -51,7 +52,8 @@ async fn set_up(cluster: &Cluster) -> Result<()> {
     let grant = pb::AuthRoleGrantPermissionRequest { name: "users".into(), perm: Some(perm) };
     next()?.role_grant_permission(grant).await?;
     for (user, role) in [("root", "root"), ("alice", "users")] {
-        let (user, role) = (user.to_owned(), role.to_owned());
+        let user = user.to_owned();
+        let role = role.to_owned();
         next()?.user_grant_role(pb::AuthUserGrantRoleRequest { user, role }).await?;
     }
     next()?.auth_enable(pb::AuthEnableRequest {}).await?;
@@ -137,11 +139,13 @@ fn a_rejected_request_has_no_effect_on_members_that_are_real_etcd() -> Result<()
 
     Cluster::with(with_one_etcd()?, async |cluster| {
         set_up(cluster).await?;
-        let (root, alice) = (login(cluster, 0, "root").await?, login(cluster, 0, "alice").await?);
+        let root = login(cluster, 0, "root").await?;
+        let alice = login(cluster, 0, "alice").await?;
         for _ in 0..3 {
             put(cluster, 0, &alice, "a").await?;
         }
-        let (mut own, etcd) = (cluster.connection(0), cluster.connection(1));
+        let mut own = cluster.connection(0);
+        let etcd = cluster.connection(1);
         let compaction = pb::CompactionRequest { revision: 3, physical: false };
         own.kv.compact(with_token(compaction, &root)).await?;
         let kv = own.kv.clone();

@@ -19,7 +19,8 @@ pub async fn login(client: &mut Client, name: &str) -> Result<String, Status> {
 }
 
 pub async fn login_with(client: &mut Client, name: &str, password: &str) -> Result<String, Status> {
-    let (name, password) = (name.to_owned(), password.to_owned());
+    let name = name.to_owned();
+    let password = password.to_owned();
     let request = pb::AuthenticateRequest { name, password };
     Ok(client.auth.authenticate(request).await?.into_inner().token)
 }
@@ -46,7 +47,8 @@ pub async fn allow(
 ) -> Result<(), Status> {
     let role = format!("{user}-{key}-{}", kind.as_str_name());
     client.auth.role_add(pb::AuthRoleAddRequest { name: role.clone() }).await?;
-    let (key, range_end) = (key.to_owned().into(), range_end.to_owned().into());
+    let key = key.to_owned().into();
+    let range_end = range_end.to_owned().into();
     let perm = Some(Permission { perm_type: kind as i32, key, range_end });
     let grant = pb::AuthRoleGrantPermissionRequest { name: role.clone(), perm };
     client.auth.role_grant_permission(grant).await?;

@@ -59,18 +59,21 @@ pub async fn run(left: &Binary, right: &Binary, seed: u64, calls: usize) -> Resu
 }
 
 async fn compare(ours: &Member, theirs: &mut Member, seed: u64, calls: usize) -> Result<Summary> {
-    let (mut a, mut b) = (Side::new(ours).await?, Side::new(theirs).await?);
+    let mut a = Side::new(ours).await?;
+    let mut b = Side::new(theirs).await?;
     let reference = theirs.binary.clone();
     let releases = [ours.binary.patch_release(), reference.patch_release()];
     let mut generator = Generator::new(seed, &releases);
     let confirmations = if reference.release() == (3, 5) { CONFIRMATIONS } else { 0 };
-    let (mut summary, mut sent) = (Summary::default(), Vec::new());
+    let mut summary = Summary::default();
+    let mut sent = Vec::new();
     for number in 0..calls {
         let call = generator.next_call();
         sent.push(call.clone());
         let (left, right) = tokio::join!(a.send(&call), b.send(&call));
         let at = || format!("seed {seed}, call {number}: {call}");
-        let (left, mut right) = (left.with_context(at)?, right.with_context(at)?);
+        let left = left.with_context(at)?;
+        let mut right = right.with_context(at)?;
         for _ in 0..confirmations {
             if left == right {
                 break;

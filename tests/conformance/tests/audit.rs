@@ -56,7 +56,8 @@ async fn a_stream_is_not_attributed_to_an_earlier_user_of_its_connection() -> Re
 
 #[tokio::test]
 async fn denied_locks_and_elections_are_recorded_as_denied() -> Result<()> {
-    let (name, leader) = (r#"{"name":"YQ=="}"#, r#"{"leader":{"key":"YQ==","lease":1}}"#);
+    let name = r#"{"name":"YQ=="}"#;
+    let leader = r#"{"leader":{"key":"YQ==","lease":1}}"#;
     let calls = [
         ("lock/lock", name, 500),
         ("lock/unlock", r#"{"key":"YQ=="}"#, 500),
@@ -68,7 +69,8 @@ async fn denied_locks_and_elections_are_recorded_as_denied() -> Result<()> {
     let methods = "Lock,Unlock,Campaign,Proclaim,Resign,Observe";
     let records = records(methods, async |member, _, alice| {
         for (path, body, status) in calls {
-            let (line, headers) = (format!("POST /v3/{path}"), [("Authorization", alice.as_str())]);
+            let line = format!("POST /v3/{path}");
+            let headers = [("Authorization", alice.as_str())];
             assert_eq!(plain::ask(member, &line, &headers, body).await?.status, status, "{path}");
         }
         Ok(())

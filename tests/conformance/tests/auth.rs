@@ -52,7 +52,8 @@ async fn a_simple_token_is_letters_and_the_index_of_its_entry() -> Result<()> {
     assert!(letters.len() == 16 && letters.chars().all(|c| c.is_ascii_alphabetic()), "{token}");
     let root = login(&mut client, "root").await?;
     let status = client.maintenance.status(with_token(pb::StatusRequest {}, &root)).await?;
-    let (index, applied) = (index.parse::<u64>()?, status.into_inner().raft_applied_index);
+    let index = index.parse::<u64>()?;
+    let applied = status.into_inner().raft_applied_index;
     assert!(index > 8 && index < applied, "{index} before {applied}");
     put_as(&mut client, &token, "a").await?;
     let denied = get_as(&mut client, &token, "b").await;
@@ -113,7 +114,8 @@ async fn watch_and_revoke_role(
     limit: Duration,
 ) -> Result<Option<pb::WatchResponse>> {
     let (_member, mut client) = member_with_auth(&[&[CHEAP], extra].concat()).await?;
-    let (root, alice) = (login(&mut client, "root").await?, login(&mut client, "alice").await?);
+    let root = login(&mut client, "root").await?;
+    let alice = login(&mut client, "alice").await?;
     let create = RequestUnion::CreateRequest(watch_key("a"));
     let mut stream = WatchStream::open_with(&client, create, |call| {
         call.metadata_mut().insert("token", alice.parse().expect("tokens are ASCII"));
@@ -124,7 +126,8 @@ async fn watch_and_revoke_role(
     client.auth.role_add(with_token(role, &root)).await?;
     put_as(&mut client, &root, "a").await?;
     assert_eq!(stream.next().await?.events.len(), 1);
-    let (name, role) = ("alice".to_owned(), "alice-a-READWRITE".to_owned());
+    let name = "alice".to_owned();
+    let role = "alice-a-READWRITE".to_owned();
     let revoke = pb::AuthUserRevokeRoleRequest { name, role };
     client.auth.user_revoke_role(with_token(revoke, &root)).await?;
     stream.next_within(limit).await
@@ -477,7 +480,8 @@ async fn ghsa_xg4h_6gfc_h4m8_permission_for_one_key_excludes_the_following_keys(
 
 #[tokio::test]
 async fn the_methods_that_etcd_lacks_refuse_an_outdated_signed_token() -> Result<()> {
-    let (private, public) = (testdata("p256_sec1.pem"), testdata("p256_pub.pem"));
+    let private = testdata("p256_sec1.pem");
+    let public = testdata("p256_pub.pem");
     let flag = format!("--auth-token=jwt,sign-method=ES256,priv-key={private},pub-key={public}");
     let (_member, mut client) = member_with_auth(&[CHEAP, &flag]).await?;
     let old = login(&mut client, "root").await?;

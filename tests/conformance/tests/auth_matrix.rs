@@ -45,7 +45,8 @@ fn differences(expected: &str, found: &str) -> Vec<String> {
         }
         calls
     };
-    let (expected, found) = (calls(expected), calls(found));
+    let expected = calls(expected);
+    let found = calls(found);
     let all: std::collections::BTreeSet<_> = expected.keys().chain(found.keys()).collect();
     all.into_iter()
         .filter(|call| expected.get(*call) != found.get(*call))
@@ -87,7 +88,8 @@ fn differing_cells(ours: &Matrix, theirs: &Matrix) -> Vec<(String, String)> {
     let mut cells = Vec::new();
     for (call, responses) in ours {
         for (at, caller) in CALLERS.iter().enumerate() {
-            let (ours, theirs) = (&responses[at], &theirs[call][at]);
+            let ours = &responses[at];
+            let theirs = &theirs[call][at];
             if ours != theirs {
                 cells.push((call.clone(), format!("{caller}: {ours:?}, etcd: {theirs:?}")));
             }

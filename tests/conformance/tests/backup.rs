@@ -305,7 +305,8 @@ async fn a_member_verifies_its_backup_by_restoring_it() -> Result<()> {
 
 #[tokio::test]
 async fn a_member_with_only_a_public_key_merges_and_verifies_backups() -> Result<()> {
-    let (secret, public) = (&format!("{TESTDATA}/key.txt"), tempfile::NamedTempFile::new()?);
+    let secret = &format!("{TESTDATA}/key.txt");
+    let public = tempfile::NamedTempFile::new()?;
     install_public_key(secret, public.path())?;
     let key = format!("--backup-encryption-key={}", public.path().display());
     // Segments are combined only if there are several between two listings, and each verification

@@ -152,7 +152,8 @@ async fn a_transaction_may_change_a_key_only_once() -> Result<()> {
     let (mut member, mut client) = Member::with_client(&[]).await;
     let code = Code::InvalidArgument;
     let either = |then: &str, otherwise: &str| {
-        let (success, failure) = (vec![put(then)], vec![put(otherwise)]);
+        let success = vec![put(then)];
+        let failure = vec![put(otherwise)];
         nested(pb::TxnRequest { success, failure, ..Default::default() })
     };
     let refused = [

@@ -50,7 +50,8 @@ fn with_previous() -> pb::WatchCreateRequest {
 
 /// Receives responses until they have the deletions of all keys, and checks their previous values.
 async fn deletions(stream: &mut WatchStream) -> Result<Vec<pb::WatchResponse>> {
-    let (mut responses, mut count) = (Vec::new(), 0);
+    let mut responses = Vec::new();
+    let mut count = 0;
     while count < KEYS {
         let response = stream.next().await?;
         ensure!(!response.canceled, "{response:?}");
@@ -118,7 +119,8 @@ async fn a_revision_above_the_budget_is_sent_whole_within_the_budget() -> Result
     let (response, mut requests) =
         connect(&member, 100_000).await?.send_request(watch_call(), false)?;
     requests.send_data(framed(with_previous()), false)?;
-    let (mut slow, mut received) = (response.await?.into_body(), 0);
+    let mut slow = response.await?.into_body();
+    let mut received = 0;
     let mut read_to = async |bytes: usize| {
         while received < bytes {
             let data = slow.data().await.context("the stream ended")??;
@@ -186,7 +188,8 @@ async fn the_gateway_sends_a_large_revision_as_one_line_or_message() -> Result<(
     };
     let mut exchange = plain::open(&member, "POST /v3/watch", &[], Some(&request)).await?;
     exchange.head().await?;
-    let (mut text, mut lines) = (String::new(), 0);
+    let mut text = String::new();
+    let mut lines = 0;
     while lines < 3 {
         let chunk = exchange.chunk().await?;
         assert!((1..BUDGET / 16).contains(&chunk.len()), "a chunk has {} bytes", chunk.len());
@@ -263,7 +266,9 @@ async fn unread_stream_requests_are_counted_and_then_stopped() -> Result<()> {
     let refused =
         framed(pb::WatchCreateRequest { range_end: "a".into(), ..watch_key("k") }).repeat(500);
     let filler = framed(watch_key(vec![b'k'; 16_000])).repeat(STREAM_BYTES / 16_000);
-    let (refused, filler, mut streams) = (Bytes::from(refused), Bytes::from(filler), Vec::new());
+    let refused = Bytes::from(refused);
+    let filler = Bytes::from(filler);
+    let mut streams = Vec::new();
     for _ in 0..STREAMS {
         let (response, mut requests) = sender.send_request(watch_call(), false)?;
         requests.send_data(refused.clone(), false)?;

@@ -197,7 +197,8 @@ async fn a_gateway_client_that_leaves_is_counted_as_canceled() -> Result<()> {
 async fn streams_close_at_their_deadline() -> Result<()> {
     const DEADLINE: [(&str, &str); 1] = [("grpc-timeout", "200m")];
     let member = Member::under_test(&[]).await;
-    let (server, proxy) = (Server::member(&member), Server::proxy(&member).await?);
+    let server = Server::member(&member);
+    let proxy = Server::proxy(&member).await?;
     for (server, methods) in [
         (&server, &[WATCH, KEEP_ALIVE, OBSERVE, HEALTH][..]),
         (&proxy, &[WATCH, KEEP_ALIVE, OBSERVE]),

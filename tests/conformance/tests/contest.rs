@@ -54,7 +54,8 @@ async fn campaign(
     lease: i64,
     value: &str,
 ) -> Result<LeaderKey, Status> {
-    let (name, value) = (name.to_owned().into(), value.to_owned().into());
+    let name = name.to_owned().into();
+    let value = value.to_owned().into();
     let request = CampaignRequest { name, lease, value };
     let response = ElectionClient::new(client.channel.clone()).campaign(request).await?;
     Ok(response.into_inner().leader.expect("a leader"))
@@ -217,7 +218,8 @@ async fn observers_see_each_leader_and_its_proclamations() -> Result<()> {
     let mut observer = elections.clone();
     let (observed, first) =
         tokio::join!(observer.observe(request), campaign(&client, "crown", 1, "one"));
-    let (mut observed, first) = (observed?.into_inner(), first?);
+    let mut observed = observed?.into_inner();
+    let first = first?;
     let mut next = async || -> Result<(String, i64, i64)> {
         let response = observed.message().await?.expect("the stream stays open");
         let kv = decode_one(&response.kv.expect("a key"));

@@ -55,7 +55,8 @@ fn fill(ballast: &Path) -> Result<()> {
 /// Puts values under `prefix` until the disk is full, and returns their number.
 async fn put_until_full(member: &Member, prefix: &str, value: &[u8]) -> Result<usize> {
     let mut client = member.client().await;
-    let (mut taken, mut committed) = (0, 0);
+    let mut taken = 0;
+    let mut committed = 0;
     loop {
         match client.put(format!("{prefix}{taken}"), value.to_vec()).await {
             Ok(_) => taken += 1,
@@ -91,7 +92,8 @@ fn follow_the_doctor(member: &Member) -> Result<String> {
 #[ignore = "needs mount namespaces"]
 async fn deleting_a_third_of_the_data_frees_a_disk_that_has_no_space_for_a_copy() -> Result<()> {
     let (mut member, _) = on_a_disk_of(190).await?;
-    let (mut client, value) = (member.client().await, noise(1_000_000));
+    let mut client = member.client().await;
+    let value = noise(1_000_000);
     let stored = put_until_full(&member, "k", &value).await?;
     assert!(stored > 90, "the WAL must leave most of the disk to the backend, not {stored} MB");
     for number in (0..stored).step_by(3) {

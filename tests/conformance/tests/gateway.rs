@@ -328,10 +328,8 @@ async fn real_etcd_gives_the_same_responses() -> Result<()> {
     let requests = REQUESTS.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
     let mut differ = Vec::new();
     for request in requests {
-        let (ours, theirs) = (
-            comparable_response(&ours, request).await?,
-            comparable_response(&theirs, request).await?,
-        );
+        let ours = comparable_response(&ours, request).await?;
+        let theirs = comparable_response(&theirs, request).await?;
         if ours != theirs && !(old && NEWER.iter().any(|path| request.contains(path))) {
             differ.push(format!("{request}\n  ours: {ours:?}\n  etcd: {theirs:?}"));
         }

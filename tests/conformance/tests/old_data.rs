@@ -117,7 +117,8 @@ async fn a_store_of_format_4_opens_intact() -> Result<()> {
     let mut client = member.client().await;
     assert_eq!(client.revision().await?, kept.number("revision")?);
     // The release that wrote it counted whole pages. The logical size is a little lower.
-    let (size, pages) = (client.status().await?.db_size, kept.number("size")?);
+    let size = client.status().await?.db_size;
+    let pages = kept.number("size")?;
     assert!((pages * 3 / 4..pages).contains(&size), "{size}");
     compare(&kept, &member).await
 }

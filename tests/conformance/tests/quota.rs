@@ -226,7 +226,8 @@ async fn later_compactions_do_not_starve_a_physical_compaction_or_a_defragmentat
 {
     let slowly = ["--compaction-batch-limit=1", "--compaction-sleep-interval=100ms"];
     let member = Member::under_test(&slowly).await;
-    let (mut client, mut other) = (member.client().await, member.client().await);
+    let mut client = member.client().await;
+    let mut other = member.client().await;
     client.put("k", "old").await?;
     let revision = client.put("k", "new").await?;
     let waiting = async {

@@ -105,7 +105,8 @@ async fn an_election_has_one_leader_at_a_time() {
         String::from_utf8(response.kvs[0].decode().unwrap().value.to_vec()).unwrap()
     };
 
-    let (one, two) = (session(&client).await, session(&client).await);
+    let one = session(&client).await;
+    let two = session(&client).await;
     let mut first = Election::new(&one, "e");
     let mut second = Election::new(&two, "e");
     first.campaign("first").await.unwrap();
@@ -137,7 +138,8 @@ async fn replace_waiting_key(client: &Client, name: &str, first: Session, second
 #[tokio::test]
 async fn a_mutex_whose_key_was_created_again_is_not_acquired() {
     let (_member, client) = start().await;
-    let (one, two) = (session(&client).await, session(&client).await);
+    let one = session(&client).await;
+    let two = session(&client).await;
     Mutex::new(&one, "l").lock().await.unwrap();
     let mut mutex = Mutex::new(&two, "l");
     let (locked, ()) =
@@ -148,7 +150,8 @@ async fn a_mutex_whose_key_was_created_again_is_not_acquired() {
 #[tokio::test]
 async fn a_candidate_that_lost_its_key_is_not_elected() {
     let (_member, client) = start().await;
-    let (one, two) = (session(&client).await, session(&client).await);
+    let one = session(&client).await;
+    let two = session(&client).await;
     Election::new(&one, "e").campaign("one").await.unwrap();
     let mut late = Election::new(&two, "e");
     let (elected, ()) = tokio::join!(

@@ -355,7 +355,8 @@ async fn periodic_progress_is_sent_to_idle_watchers_that_asked() -> Result<()> {
     let (mut silent, _) = WatchStream::create(&client, watch_key("a")).await?;
     let at = client.put("other", "1").await?;
     // Some may have been sent before the put.
-    let (mut seen, mut count) = (0, 0);
+    let mut seen = 0;
+    let mut count = 0;
     while seen < at || count < 3 {
         count += 1;
         assert!(count < 600, "the progress stays at revision {seen}");
@@ -474,7 +475,8 @@ async fn a_watch_that_resumes_after_each_header_misses_nothing() -> Result<()> {
         }
         written.push(client.put("p/a", "1").await?);
     }
-    let (last, mut seen) = (written[2], Vec::new());
+    let last = written[2];
+    let mut seen = Vec::new();
     let mut start_revision = written[0];
     while start_revision <= last {
         let request = pb::WatchCreateRequest { start_revision, ..watch_prefix("p/") };

@@ -97,7 +97,8 @@ async fn fill(client: &Client, count: usize, size: usize) -> Result<()> {
     let value = Bytes::from(vec![b'f'; size]);
     let tasks: Vec<_> = (0..16)
         .map(|task| {
-            let (mut client, value) = (client.clone(), value.clone());
+            let mut client = client.clone();
+            let value = value.clone();
             tokio::spawn(async move {
                 for i in (task..count).step_by(16) {
                     client.put(format!("fill/{}", i % 100), value.clone()).await?;

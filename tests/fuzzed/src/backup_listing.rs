@@ -46,8 +46,11 @@ fn time_ms(input: &mut Input<'_>) -> u64 {
 /// Formats the names of one object, or of the two of a full backup.
 fn names(input: &mut Input<'_>) -> Vec<String> {
     let mut timeline = || format!("{:012x}-{:016x}", input.below(3), u8::from(input.chance(8)));
-    let (own, other) = (timeline(), timeline());
-    let (index, term, revision) = (input.number(), input.number(), input.number());
+    let own = timeline();
+    let other = timeline();
+    let index = input.number();
+    let term = input.number();
+    let revision = input.number();
     let time = time_ms(input);
     let base = format!("base/{index:016x}-{term:016x}-{revision:016x}-{time:012x}");
     let files = match input.below(12) {

@@ -86,7 +86,8 @@ pub fn outcome(input: &[u8]) -> &'static str {
         _ => Target::Latest,
     };
     let writer = write(&mut input, layer == Entries);
-    let (last, time_ms) = (writer.last().index, writer.time_ms().min(1 << 40));
+    let last = writer.last().index;
+    let time_ms = writer.time_ms().min(1 << 40);
     let name =
         names::Segment { first: RaftIndex(1), last, term: Term(1), crc: 0, revision: 1, time_ms };
     let written = writer.finish();
@@ -149,7 +150,8 @@ fn write(input: &mut Input<'_>, is_forged: bool) -> Writer {
             writer.mark(Mark { time_ms, exact: !input.chance(4), sampled: input.chance(4) });
         }
         if is_forged && input.chance(12) {
-            let (revision, compact_revision) = (input.number() as i64, input.pick(&[-1, 0, 3]));
+            let revision = input.number() as i64;
+            let compact_revision = input.pick(&[-1, 0, 3]);
             writer.hash(HashKv { hash: 0, revision, compact_revision });
         }
     }
@@ -200,7 +202,8 @@ fn repair_label(pack: &mut [u8]) {
 }
 
 fn read(name: names::Segment, pack: &[u8], keys: &Keys) -> Result<Vec<Segment>, &'static str> {
-    let (mut parts, mut segments) = (Parts::new(name, pack), Vec::new());
+    let mut parts = Parts::new(name, pack);
+    let mut segments = Vec::new();
     while let Some(sealed) = parts.read().map_err(|_| "pack-refused")? {
         let bytes = envelope::open(keys, sealed, 1 << 20).map_err(|_| "envelope-refused")?;
         segments.push(Segment::read(bytes.into()).map_err(|_| "segment-refused")?);

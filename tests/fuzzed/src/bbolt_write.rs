@@ -13,7 +13,9 @@ pub fn run(input: &[u8]) {
     let mut content = Content::new();
     let mut total = 0;
     for (number, entry) in input.chunks_exact(3).enumerate() {
-        let (bucket, key, value) = (entry[0] & 3, usize::from(entry[1]), usize::from(entry[2]));
+        let bucket = entry[0] & 3;
+        let key = usize::from(entry[1]);
+        let value = usize::from(entry[2]);
         let key_len = 1 + if entry[0] & 4 == 0 { key } else { key * 120 };
         let value_len = match entry[0] >> 3 & 3 {
             0 => value,

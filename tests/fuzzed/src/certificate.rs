@@ -64,7 +64,8 @@ fn originals() -> Result<Originals, rcgen::Error> {
         }
         Ok::<_, rcgen::Error>(params)
     };
-    let (root, intermediate) = (params(ROOT, "root")?, params(INTERMEDIATE, "intermediate")?);
+    let root = params(ROOT, "root")?;
+    let intermediate = params(INTERMEDIATE, "intermediate")?;
     let by_root = Issuer::new(root.clone(), key(ROOT));
     let by_intermediate = Issuer::new(intermediate.clone(), key(INTERMEDIATE));
     let revoked = RevokedCertParams {
@@ -102,8 +103,10 @@ pub fn run(input: &[u8]) {
 
 /// Runs an input, and returns how far it got.
 pub fn outcome(input: &[u8]) -> &'static str {
-    let (mut input, Originals { files: originals, signers }) = (Input::new(input), &*ORIGINALS);
-    let (mut files, is_signed) = (originals.clone(), !input.chance(4));
+    let mut input = Input::new(input);
+    let Originals { files: originals, signers } = &*ORIGINALS;
+    let mut files = originals.clone();
+    let is_signed = !input.chance(4);
     let edited = input.pick(&[LEAF, LEAF, LEAF, INTERMEDIATE, ROOT, KEY, REVOKED]);
     let edits = input.pick(&[0, 1, 1, 1, 1, 1, 2, 3]);
     if let Some(signer) = signers.get(edited) {

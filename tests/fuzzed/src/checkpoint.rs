@@ -116,7 +116,8 @@ pub fn outcome(input: &[u8]) -> &'static str {
     use Part::{Block, Blocks, File, Nothing, Row};
     let mut input = Input::new(input);
     let part = input.pick(&[Nothing, File, Block, Block, Block, Block, Blocks, Row]);
-    let (edits, which) = (input.edits(), input.below(256));
+    let edits = input.edits();
+    let which = input.below(256);
     let backend = Arc::new(MemBackend::new());
     let (member, fs) = checkpointed(&backend, &mut input);
     member.write(&mut input, 10);
@@ -177,7 +178,8 @@ fn checkpointed(backend: &Arc<MemBackend>, input: &mut Input<'_>) -> (Member, Me
     // High revisions widen the columns of the index.
     let start = meta::put_finished_compact(input.pick(&[0, 1 << 20, 1 << 60]));
     backend.commit(&[start]).expect("a backend in memory commits");
-    let (member, fs) = (Member::open(backend, None), MemFs::new());
+    let member = Member::open(backend, None);
+    let fs = MemFs::new();
     member.write(input, 40);
     let mut checkpointer = Checkpointer::new(&member.store, dir(&fs), rules);
     let mut step =
@@ -187,7 +189,8 @@ fn checkpointed(backend: &Arc<MemBackend>, input: &mut Input<'_>) -> (Member, Me
 }
 
 fn rows(backend: &MemBackend) -> Vec<(Vec<u8>, Vec<u8>)> {
-    let (mut rows, tx) = (Vec::new(), backend.read().expect("a backend in memory is read"));
+    let mut rows = Vec::new();
+    let tx = backend.read().expect("a backend in memory is read");
     let scanned = tx.scan(Bucket::Checkpoint, b"", &mut |key, value| {
         rows.push((key.to_vec(), value.to_vec()));
         ControlFlow::Continue(())
@@ -227,7 +230,8 @@ fn forge(backend: &MemBackend, file: &[u8], change: impl FnOnce(&mut Vec<Vec<u8>
     let mut fields = &seal[..];
     let [format, is_second, revision] =
         [(); 3].map(|()| decode_varint(&mut fields).expect("a varint"));
-    let (mut file, mut checksum) = (Vec::new(), crc32c::crc32c(&revision.to_le_bytes()));
+    let mut file = Vec::new();
+    let mut checksum = crc32c::crc32c(&revision.to_le_bytes());
     for block in blocks {
         checksum = crc32c::crc32c_append(checksum, &block);
         file.extend([block.len() as u32, checksum].map(u32::to_le_bytes).as_flattened());

@@ -38,7 +38,8 @@ pub fn run(input: &[u8]) {
 /// Splits a stream that arrives in chunks of `cut` bytes. Returns its values, and whether it was
 /// valid.
 fn split(bytes: &[u8], cut: usize) -> (Vec<bytes::Bytes>, bool) {
-    let (mut splitter, mut values) = (Splitter::default(), Vec::new());
+    let mut splitter = Splitter::default();
+    let mut values = Vec::new();
     for piece in bytes.chunks(cut.min(bytes.len().max(1))) {
         splitter.push(piece);
         loop {

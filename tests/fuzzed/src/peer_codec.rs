@@ -110,7 +110,9 @@ impl Piece {
 fn write(pieces: &[Piece], cut: usize) {
     let mut before = None;
     let messages: Vec<Message> = pieces.iter().map(|piece| piece.message(&mut before)).collect();
-    let (mut v2, mut out, mut plain) = (MsgAppV2Encoder::new(), Output::new(), Output::new());
+    let mut v2 = MsgAppV2Encoder::new();
+    let mut out = Output::new();
+    let mut plain = Output::new();
     for message in &messages {
         v2.encode(message, &mut out);
         encode_message(message, &mut plain);

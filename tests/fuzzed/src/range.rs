@@ -41,7 +41,8 @@ enum End {
 
 pub fn run(input: &[u8]) {
     let Ok(case) = Case::arbitrary_take_rest(Unstructured::new(input)) else { return };
-    let (mut member, mut model) = (Member::new(), Model::new());
+    let mut member = Member::new();
+    let mut model = Model::new();
     for (step, (key, delete)) in case.changes.iter().take(40).enumerate() {
         if key.is_empty() {
             continue;
@@ -105,7 +106,8 @@ impl Read {
 /// Checks the definition of a range. An empty end selects only the key, `\0` selects all keys from
 /// it on, and any other end is exclusive.
 fn contains_as_defined(request: &RangeRequest) {
-    let (key, end) = (&request.key[..], &request.range_end[..]);
+    let key = &request.key[..];
+    let end = &request.range_end[..];
     let range = KeyRange::new(request.key.clone(), request.range_end.clone());
     for probe in [key, end, b"", b"\0", b"a", b"\xff", &prefix_end(key)[..]] {
         let expected = match end {

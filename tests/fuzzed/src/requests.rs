@@ -192,7 +192,8 @@ impl Guard {
             4 => Some(TargetUnion::Lease(number)),
             _ => None,
         };
-        let (result, target) = (self.result.into(), self.target.into());
+        let result = self.result.into();
+        let target = self.target.into();
         Compare { result, target, key, range_end, target_union }
     }
 }
@@ -263,7 +264,8 @@ impl Request {
                 request.compaction = compaction(revision - i64::from(*back)).compaction;
             }
             Request::Grant(id, ttl) => {
-                let (id, ttl) = (i64::from(id % 4) + 1, i64::from(*ttl));
+                let id = i64::from(id % 4) + 1;
+                let ttl = i64::from(*ttl);
                 request.lease_grant = Some(LeaseGrantRequest { id, ttl });
             }
             Request::Revoke(id) => {

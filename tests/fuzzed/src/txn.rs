@@ -11,7 +11,8 @@ const STEPS_MAX: usize = 60;
 
 pub fn run(input: &[u8]) {
     let mut source = Unstructured::new(input);
-    let (mut member, mut model) = (Member::new(), Model::new());
+    let mut member = Member::new();
+    let mut model = Model::new();
     for step in 1..STEPS_MAX as u64 {
         if source.is_empty() {
             return;

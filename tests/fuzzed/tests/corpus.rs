@@ -61,7 +61,8 @@ fn run_random_inputs(name: &str, target: fn(&[u8]) -> &'static str, outcomes: &[
     let number = |name| env::var(name).map_or(1, |text| text.parse::<u64>().expect("a number"));
     let mut random = SmallRng::seed_from_u64(number("PROPTEST_RNG_SEED"));
     let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../fuzz/corpus").join(name);
-    let (mut reached, mut failed) = (BTreeMap::new(), Vec::new());
+    let mut reached = BTreeMap::new();
+    let mut failed = Vec::new();
     for run in 0..runs * number("FUZZ_SCALE") {
         let mut input = vec![0; 600];
         random.fill_bytes(&mut input);

@@ -57,7 +57,8 @@ fn write_client(text: &mut String, service: &Service, full_name: &str) {
 fn write_server(text: &mut String, service: &Service, full_name: &str) {
     let Service { name, methods, .. } = service;
     let module = snake(name);
-    let (mut declared, mut routes) = (String::new(), String::new());
+    let mut declared = String::new();
+    let mut routes = String::new();
     for method in methods {
         let (request, response, kind) = types(method);
         let request = match method.client_streaming {

@@ -64,7 +64,8 @@ fn inspect(elf: &[u8]) -> Option<(Arch, bool)> {
     let u16_at = |at: usize| u16::from_le_bytes([header[at], header[at + 1]]);
     let arch = ARCHES.into_iter().find(|arch| arch.elf_machine == u16_at(18))?;
     let table = usize::try_from(u64::from_le_bytes(*header[32..].first_chunk()?)).ok()?;
-    let (size, count) = (usize::from(u16_at(54)).max(1), usize::from(u16_at(56)));
+    let size = usize::from(u16_at(54)).max(1);
+    let count = usize::from(u16_at(56));
     let mut segments = elf.get(table..)?.get(..size * count)?.chunks(size);
     Some((arch, !segments.any(|segment| segment.starts_with(&PT_INTERP))))
 }
@@ -76,7 +77,11 @@ mod tests {
     fn elf(machine: u8, second_segment: u8) -> Vec<u8> {
         let mut elf = b"\x7fELF\x02\x01".to_vec();
         elf.resize(64 + 2 * 56, 0);
-        (elf[18], elf[32], elf[54], elf[56], elf[64 + 56]) = (machine, 64, 56, 2, second_segment);
+        elf[18] = machine;
+        elf[32] = 64;
+        elf[54] = 56;
+        elf[56] = 2;
+        elf[64 + 56] = second_segment;
         elf
     }
 

@@ -21,7 +21,9 @@ const PART_SECONDS_MAX: &str = "600";
 
 /// Runs the parts that are named, or all.
 pub(crate) fn run(args: &[String]) -> Result<()> {
-    let (mut dist, mut binary, mut parts) = (root().join("target/dist"), None, Vec::new());
+    let mut dist = root().join("target/dist");
+    let mut binary = None;
+    let mut parts = Vec::new();
     let mut args = args.iter();
     while let Some(arg) = args.next() {
         let mut value = || args.next().with_context(|| format!("{arg} needs a value"));

@@ -27,7 +27,8 @@ const LAYER: &str = "application/vnd.oci.image.layer.v1.tar+gzip";
 
 pub(super) fn archives(release: &Release) -> Result<Vec<PathBuf>> {
     let all = Tree::new(release)?;
-    let (mut files, mut manifests) = (Vec::new(), Vec::new());
+    let mut files = Vec::new();
+    let mut manifests = Vec::new();
     for binary in &release.binaries {
         let layout = Tree::new(release)?;
         let manifest = image(release, binary, &layout)?;
@@ -50,7 +51,8 @@ fn image(release: &Release, binary: &Binary, layout: &Tree) -> Result<Value> {
     let scratch = Tree::new(release)?;
     let packed = scratch.place("layer")?;
     let diff_id = file_system(release, binary)?.tar_gz(&packed)?;
-    let (arch, bytes) = (binary.arch.name, fs::metadata(&packed)?.len());
+    let arch = binary.arch.name;
+    let bytes = fs::metadata(&packed)?.len();
     ensure!(
         release.trial || bytes <= LAYER_BYTES_MAX,
         "the image for {arch} has {bytes} bytes compressed, more than {LAYER_BYTES_MAX}"

@@ -70,7 +70,8 @@ fn crates() -> Result<String> {
 
 /// Returns the metadata of the outside crates that the binary links, by `name vVERSION`.
 fn linked_crates() -> Result<BTreeMap<String, Value>> {
-    let (mut tree, mut metadata) = (command("cargo"), command("cargo"));
+    let mut tree = command("cargo");
+    let mut metadata = command("cargo");
     tree.args(["tree", "--locked", "--package=oxetcd", "--edges=normal,no-proc-macro"]);
     tree.args(["--prefix=none", "--no-dedupe"]);
     metadata.args(["metadata", "--locked", "--format-version=1"]);

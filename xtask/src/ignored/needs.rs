@@ -152,8 +152,10 @@ fn minio_directory() -> Result<PathBuf> {
 
 /// Starts MinIO on loopback, with one empty bucket.
 fn start_minio() -> Result<Provided> {
-    let (programs, directory) = (minio_directory()?, tempfile::tempdir()?);
-    let (home, address) = (directory.path().to_owned(), test_ports::reserve()?.to_string());
+    let programs = minio_directory()?;
+    let directory = tempfile::tempdir()?;
+    let home = directory.path().to_owned();
+    let address = test_ports::reserve()?.to_string();
     let program = |name: &str| {
         // An empty environment keeps out this machine's credentials and proxies.
         let mut program = command(programs.join(name));

@@ -18,7 +18,8 @@ pub(crate) fn check(file: &str, text: &str, findings: &mut Vec<String>) {
 
 fn walk(tokens: TokenStream, report: &mut impl FnMut(String)) {
     let tokens: Vec<TokenTree> = tokens.into_iter().collect();
-    let (mut is_test, mut name) = (false, String::new());
+    let mut is_test = false;
+    let mut name = String::new();
     for pair in tokens.windows(2) {
         match pair {
             [TokenTree::Punct(mark), TokenTree::Group(attribute)] if mark.as_char() == '#' => {

@@ -90,7 +90,8 @@ impl List {
 
     /// Sorts the keys before the limit is applied.
     pub fn sort(mut self, by: SortTarget, order: SortOrder) -> List {
-        (self.request.sort_target, self.request.sort_order) = (by.into(), order.into());
+        self.request.sort_target = by.into();
+        self.request.sort_order = order.into();
         self
     }
 

@@ -234,7 +234,8 @@ async fn a_deadline_that_has_passed_ends_a_call_before_it_begins() {
 async fn messages_have_limits() {
     let server = Fake::start(succeed).await;
     let mut small = config(&[server.address]);
-    (small.max_request_bytes, small.max_recv_bytes) = (5, 1);
+    small.max_request_bytes = 5;
+    small.max_recv_bytes = 1;
     let client = Client::new(small).await.unwrap();
     let error = client.put(put("a")).await.unwrap_err();
     assert_eq!(error.message(), "trying to send message larger than max (6 vs. 5)");
@@ -280,7 +281,8 @@ async fn a_snapshot_is_retried_until_its_first_chunk() {
 
 #[tokio::test]
 async fn endpoints_can_be_replaced() {
-    let (first, second) = (Fake::start(succeed).await, Fake::start(succeed).await);
+    let first = Fake::start(succeed).await;
+    let second = Fake::start(succeed).await;
     let client = client(&[&first]).await;
     client.put(put("a")).await.unwrap();
     client.set_endpoints(config(&[second.address]).endpoints).unwrap();
@@ -295,7 +297,8 @@ async fn a_proxy_reaches_a_name_that_only_it_can_resolve() {
 
     let server = Fake::start(succeed).await;
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let (address, behind) = (listener.local_addr().unwrap(), server.address);
+    let address = listener.local_addr().unwrap();
+    let behind = server.address;
     tokio::spawn(async move {
         let (mut near, _) = listener.accept().await.unwrap();
         let mut head = String::new();

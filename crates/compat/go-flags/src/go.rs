@@ -143,7 +143,8 @@ impl FlagSet for Given {
 
 fn twice(flag: &Flag, seen: &[String]) -> Option<String> {
     let mut given = flag.names().filter(|name| seen.iter().any(|seen| seen == name));
-    let (first, second) = (given.next()?, given.next()?);
+    let first = given.next()?;
+    let second = given.next()?;
     Some(format!("Cannot use two forms of the same flag: {second} {first}"))
 }
 

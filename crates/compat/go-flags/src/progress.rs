@@ -30,7 +30,8 @@ pub struct Step {
 impl Step {
     /// Begins the work that `what` describes.
     pub fn begin(what: impl Into<String>) -> Step {
-        let (what, began) = (what.into(), Instant::now());
+        let what = what.into();
+        let began = Instant::now();
         let (running, ended) = mpsc::channel();
         // The work can continue without a thread that reports it.
         let _ = std::thread::Builder::new().spawn(move || {

@@ -139,7 +139,8 @@ fn parse_term<'a>(whole: &str, term: &'a str) -> Result<(u64, &'a str), String> 
         return Err(format!("time: missing unit in duration {}", quote(whole)));
     }
     let Some((_, scale)) = UNITS.iter().find(|(name, _)| *name == unit) else {
-        let (unit, whole) = (quote(unit), quote(whole));
+        let unit = quote(unit);
+        let whole = quote(whole);
         return Err(format!("time: unknown unit {unit} in duration {whole}"));
     };
     let whole_units: u64 =
@@ -191,8 +192,10 @@ impl fmt::Display for GoDuration {
         if nanos < 1_000_000_000 {
             return write_decimal(f, nanos, 1_000_000, "ms");
         }
-        let (minutes, within_minute) = (nanos / 60_000_000_000, nanos % 60_000_000_000);
-        let (hours, minutes) = (minutes / 60, minutes % 60);
+        let minutes = nanos / 60_000_000_000;
+        let within_minute = nanos % 60_000_000_000;
+        let hours = minutes / 60;
+        let minutes = minutes % 60;
         if hours > 0 {
             write!(f, "{hours}h")?;
         }

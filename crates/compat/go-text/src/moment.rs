@@ -8,7 +8,8 @@ const SECOND_NS: i64 = 1_000_000_000;
 
 /// Formats Unix nanoseconds in UTC, without trailing zeros in the fraction.
 pub fn format(unix_ns: i64) -> String {
-    let (seconds, ns) = (unix_ns.div_euclid(SECOND_NS), unix_ns.rem_euclid(SECOND_NS));
+    let seconds = unix_ns.div_euclid(SECOND_NS);
+    let ns = unix_ns.rem_euclid(SECOND_NS);
     let mut text = rfc3339(seconds, None).expect("64 bits of nanoseconds end in the year 2262");
     if ns != 0 {
         let digits = format!(".{ns:09}");

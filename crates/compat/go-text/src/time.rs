@@ -7,8 +7,11 @@ use chrono::{DateTime, Datelike as _, Timelike as _};
 pub fn rfc3339(seconds: i64, micros: Option<u32>) -> Option<String> {
     let time = DateTime::from_timestamp(seconds, 0)?.naive_utc();
     let year = Some(time.year()).filter(|year| (0..=9999).contains(year))?;
-    let (month, day) = (time.month(), time.day());
-    let (hour, minute, second) = (time.hour(), time.minute(), time.second());
+    let month = time.month();
+    let day = time.day();
+    let hour = time.hour();
+    let minute = time.minute();
+    let second = time.second();
     let fraction = micros.map(|micros| format!(".{micros:06}")).unwrap_or_default();
     Some(format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}{fraction}Z"))
 }

@@ -40,7 +40,8 @@ impl Parts {
             Some((rest, query)) => (rest, Some(query.to_string())),
             None => (rest, None),
         };
-        let (scheme, fragment) = (scheme.to_ascii_lowercase(), fragment.to_string());
+        let scheme = scheme.to_ascii_lowercase();
+        let fragment = fragment.to_string();
         let mut url = Parts { scheme, query, fragment, ..Parts::default() };
         if !rest.starts_with('/') {
             if !url.scheme.is_empty() {

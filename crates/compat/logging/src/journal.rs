@@ -31,7 +31,8 @@ impl Journal {
 
     /// Sends one line. `package` is the directory of the source file that logged it.
     pub(crate) fn send(&self, severity: Severity, package: &str, line: &str) -> io::Result<()> {
-        let (priority, line) = (priority(severity), line.trim_end_matches('\n'));
+        let priority = priority(severity);
+        let line = line.trim_end_matches('\n');
         let mut datagram = format!("PRIORITY={priority}\n").into_bytes();
         push(&mut datagram, "MESSAGE", line);
         push(&mut datagram, "PACKAGE", package);

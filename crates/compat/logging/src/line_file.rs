@@ -53,7 +53,8 @@ impl LineFile {
 
     /// Removes the bytes that were written last, unless another process has written after them.
     fn remove_last(&mut self, bytes: usize) -> io::Result<()> {
-        let (end, length) = (fs::tell(&self.file)?, self.stat()?.st_size as u64);
+        let end = fs::tell(&self.file)?;
+        let length = self.stat()?.st_size as u64;
         let start = end.checked_sub(bytes as u64).filter(|_| end == length);
         let start = start.ok_or(ErrorKind::Unsupported)?;
         rustix::io::retry_on_intr(|| fs::ftruncate(&self.file, start))?;

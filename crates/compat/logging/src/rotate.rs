@@ -55,7 +55,8 @@ impl Names {
             Some(dir) if !dir.as_os_str().is_empty() => dir.to_owned(),
             _ => PathBuf::from("."),
         };
-        let (prefix, extension) = (format!("{stem}-"), extension.to_owned());
+        let prefix = format!("{stem}-");
+        let extension = extension.to_owned();
         Names { path: path.to_owned(), dir, prefix, extension }
     }
 
@@ -191,7 +192,8 @@ impl Rotating {
         if !self.options.tidies() {
             return;
         }
-        let (names, options) = (Arc::clone(&self.names), self.options.clone());
+        let names = Arc::clone(&self.names);
+        let options = self.options.clone();
         let tidying = Arc::clone(&self.tidying);
         let work = move || {
             let _one = tidying.lock().unwrap_or_else(PoisonError::into_inner);
@@ -328,7 +330,8 @@ mod tests {
     #[test]
     fn a_file_that_was_moved_or_deleted_is_opened_again() {
         let dir = tempfile::tempdir().expect("a temporary directory");
-        let (path, moved) = (dir.path().join("log"), dir.path().join("moved"));
+        let path = dir.path().join("log");
+        let moved = dir.path().join("moved");
         let mut log = Rotating::open(&path, options("{}")).expect("a log");
         assert!(!log.reopen_if_moved().expect("the same file"));
         fs::rename(&path, &moved).expect("a move");
@@ -347,7 +350,8 @@ mod tests {
     #[test]
     fn a_failed_rotation_is_reported_and_loses_no_line() {
         let dir = tempfile::tempdir().expect("a temporary directory");
-        let (path, moved) = (dir.path().join("log"), dir.path().join("moved"));
+        let path = dir.path().join("log");
+        let moved = dir.path().join("moved");
         let mut log = Rotating::open(&path, options("{\"maxsize\": 1}")).expect("a log");
         log.write(&vec![b'\n'; MEBIBYTE as usize]).1.expect("free space");
         fs::rename(&path, &moved).expect("a move");

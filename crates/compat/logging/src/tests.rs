@@ -14,7 +14,8 @@ fn logged(level: &str, format: &str, emit: impl FnOnce()) -> Vec<String> {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let path = dir.path().join("log").display().to_string();
     let outputs = vec![path.clone()];
-    let (level, format) = (level.to_string(), format.to_string());
+    let level = level.to_string();
+    let format = format.to_string();
     let config = LogConfig { level, format, outputs, ..LogConfig::default() };
     let logger = Logger::open(&config).expect("a log in a file");
     tracing::subscriber::with_default(tracing_subscriber::registry().with(logger.layer()), emit);
@@ -159,7 +160,8 @@ fn notices_name_their_caller() {
 #[test]
 fn bad_settings_have_etcds_texts() {
     let open = |level: &str, format: &str| {
-        let (level, format) = (level.to_string(), format.to_string());
+        let level = level.to_string();
+        let format = format.to_string();
         Logger::open(&LogConfig { level, format, ..LogConfig::default() }).err()
     };
     assert_eq!(open("trace", "json").as_deref(), Some("unrecognized level: \"trace\""));

@@ -95,7 +95,8 @@ impl Applier {
         for entry in entries {
             self.cuts.add(entry.data.len());
             let payload = self.machine.decode(entry);
-            let (kind, context) = (payload.request_kind(), hooks.context(&payload));
+            let kind = payload.request_kind();
+            let context = hooks.context(&payload);
             let mut applied = self.machine.apply_decoded(entry, payload, context);
             hooks.observe(entry, kind, &applied);
             bytes += applied.ops.iter().map(|op| ROW_BYTES + op.bytes()).sum::<usize>();

@@ -110,8 +110,9 @@ mod tests {
 
     /// Writes a row every `period_ms` for 40 s, and returns the times of the first three commits.
     fn commits(rule: Rule, bucket: Bucket, bytes: usize, period_ms: u64) -> Vec<u64> {
-        let (window, backend, mut schedule) =
-            (Window::new(), MemBackend::new(), Schedule::default());
+        let window = Window::new();
+        let backend = MemBackend::new();
+        let mut schedule = Schedule::default();
         let put = Op::Put { bucket, key: "k".into(), value: Bytes::from(vec![0; bytes]) };
         let mut times = Vec::new();
         for now_ms in 0..40_000 {

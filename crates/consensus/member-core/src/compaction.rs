@@ -135,7 +135,8 @@ mod tests {
 
     #[test]
     fn a_compaction_hurries_while_a_request_waits_for_it() {
-        let (mut pace, took) = (Pace::new(1000, None), Duration::from_millis(2));
+        let mut pace = Pace::new(1000, None);
+        let took = Duration::from_millis(2);
         let step = Step { removed: 100, ..STEP };
         assert_eq!((pace.after(&step, took, STEP_BYTES, true), pace.deletions()), (took / 2, 1000));
         // The next compaction starts with small steps again.

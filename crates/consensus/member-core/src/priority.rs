@@ -133,7 +133,8 @@ impl Priority {
             return None;
         }
         // Proposals wait during a transfer, until the transferee has the whole log.
-        let (peers, mark) = (peers(), self.committed.0);
+        let peers = peers();
+        let mark = self.committed.0;
         let keeps_up = |peer: &PeerProgress| {
             !peer.learner && peer.state != ReplicationState::Snapshot && peer.matched >= mark
         };
@@ -175,7 +176,9 @@ mod tests {
     }
 
     const fn fit(priority: i32) -> Follower {
-        let (is_healthy, responds, is_learner) = (true, true, false);
+        let is_healthy = true;
+        let responds = true;
+        let is_learner = false;
         Follower { priority, is_healthy, responds, is_learner, log_lag: 1, apply_lag: 1 }
     }
 
@@ -183,10 +186,12 @@ mod tests {
     /// and the target of each attempt.
     fn attempts(own: i32, seconds: u64, at: impl Fn(u64) -> [Follower; 2]) -> Vec<(u64, u64)> {
         let new = |own| Priority { own, ..Priority::new(1_000) };
-        let (mut leader, mut others) = (new(own), at(0).map(|follower| new(follower.priority)));
+        let mut leader = new(own);
+        let mut others = at(0).map(|follower| new(follower.priority));
         let mut attempts = Vec::new();
         for tick in 0..seconds * 10 {
-            let (now_ms, index) = (tick * 100, |lag| RaftIndex(1_000 + tick - lag));
+            let now_ms = tick * 100;
+            let index = |lag| RaftIndex(1_000 + tick - lag);
             let positions =
                 Positions { committed: index(0), applied: index(0), ..Default::default() };
             let mut peers = Vec::new();

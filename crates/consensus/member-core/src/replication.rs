@@ -81,7 +81,8 @@ impl ReplicationTracker {
         now_ms: u64,
     ) -> Vec<ReplicationStatus> {
         if status.term != self.term || peers.is_empty() {
-            let (silence_ms, term) = (self.silence_ms, status.term);
+            let silence_ms = self.silence_ms;
+            let term = status.term;
             *self = ReplicationTracker {
                 silence_ms,
                 term,
@@ -115,7 +116,8 @@ impl ReplicationTracker {
         member: &Member,
         passed_ms: u64,
     ) -> ReplicationStatus {
-        let (leads, progress) = (peer.id == status.id, (peer.heartbeats, peer.matched));
+        let leads = peer.id == status.id;
+        let progress = (peer.heartbeats, peer.matched);
         let last = self.samples.get(&peer.id).copied();
         let unchanged = last.filter(|last| last.progress == progress && !leads);
         let silent_ms = unchanged.map_or(0, |last| last.silent_ms + passed_ms);

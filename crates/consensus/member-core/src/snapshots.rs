@@ -79,7 +79,9 @@ impl Cuts {
 
     /// Records that a snapshot exists at `at`.
     pub fn done(&mut self, at: RaftIndex) {
-        (self.last, self.bytes, self.at_once) = (at, 0, false);
+        self.last = at;
+        self.bytes = 0;
+        self.at_once = false;
     }
 }
 
@@ -211,8 +213,10 @@ impl Snapshots {
         let index = index_of(snapshot);
         let metadata = snapshot.metadata.clone().unwrap_or_default();
         self.members = (metadata.conf_state.unwrap_or_default(), index);
-        (self.offered, self.restored) = (index, index);
-        (self.cut, self.newest) = (None, None);
+        self.offered = index;
+        self.restored = index;
+        self.cut = None;
+        self.newest = None;
     }
 
     /// Accepts a new snapshot, and returns one that may be recorded in the WAL now.

@@ -110,7 +110,8 @@ mod tests {
 
     #[test]
     fn each_compaction_is_reported_finished_while_later_ones_are_queued() {
-        let (backend, window) = (Arc::new(MemBackend::new()), Window::new());
+        let backend = Arc::new(MemBackend::new());
+        let window = Window::new();
         let store = Store::open(backend.clone()).unwrap().store;
         let parts = Parts { store: &store, window: &window, backend: &*backend };
         let mut queued = vec![overwrite_and_compact(parts), overwrite_and_compact(parts)];

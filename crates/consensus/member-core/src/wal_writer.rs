@@ -165,7 +165,9 @@ impl Batch {
 impl<T> WalWriter<T> {
     /// Creates a writer without pending work. The directory `snap_dir` must exist.
     pub fn new(wal: Wal, fs: Arc<dyn Fs>, snap_dir: PathBuf, keep: Keep) -> WalWriter<T> {
-        let (batch, next, restoring) = (Batch::default(), None, None);
+        let batch = Batch::default();
+        let next = None;
+        let restoring = None;
         WalWriter { wal, fs, snap_dir, keep, is_shrunk: false, batch, next, restoring }
     }
 
@@ -273,8 +275,9 @@ impl<T> WalWriter<T> {
                 }
                 saved.attempt("failed to write a snapshot file")?;
                 let metadata = snapshot.metadata.unwrap_or_default();
-                let (index, term, conf_state) =
-                    (metadata.index, metadata.term, metadata.conf_state);
+                let index = metadata.index;
+                let term = metadata.term;
+                let conf_state = metadata.conf_state;
                 let record = walpb::Snapshot { index, term, conf_state };
                 self.next = Some(NextStep::Record(record, token));
                 Ok(WalStep::SnapshotFileWritten)

@@ -86,7 +86,9 @@ impl InFlight {
             let key = (crc32c::crc32c(payload(&proposal.entry)), self.count);
             // The wait grows with each attempt, in case the request to close overtakes a large message.
             let overdue_ms = now_ms + config.tick_ms + now_ms.saturating_sub(proposal.since_ms) / 2;
-            let (number, index_max, missing_ms) = (self.number, None, None);
+            let number = self.number;
+            let index_max = None;
+            let missing_ms = None;
             let sent = Sent { proposal, delivery, term, number, overdue_ms, index_max, missing_ms };
             self.sent.insert(key, sent);
         }
@@ -129,7 +131,8 @@ impl InFlight {
         if (term, number) <= self.closed {
             return;
         }
-        (self.closed, self.review_at_ms) = ((term, number), 0);
+        self.closed = (term, number);
+        self.review_at_ms = 0;
         // The leader remembers what this member asked for before a restart.
         self.number = self.number.max(number);
         for sent in self.sent.values_mut() {

@@ -239,7 +239,8 @@ mod tests {
     }
 
     fn log(entries: Vec<Entry>) -> Log {
-        let (hard_state, conf_state) = (HardState::default(), ConfState::default());
+        let hard_state = HardState::default();
+        let conf_state = ConfState::default();
         Log::new((0, 0), entries, hard_state, conf_state, 0, Pace::new(1_000_000))
     }
 

@@ -113,7 +113,8 @@ impl Cores {
             homes.iter().min_by_key(|home| load(home)).expect("the first thread has started");
         least.load.fetch_add(1, Ordering::Relaxed);
         let counted = Counted(least.load.clone());
-        let (home, away) = (least.core.runtime.clone(), least.away.clone());
+        let home = least.core.runtime.clone();
+        let away = least.away.clone();
         let task: MakeTask = Box::new(move || {
             // Without this box, the block below would hold the future twice.
             let work = Box::pin(make());

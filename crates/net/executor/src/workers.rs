@@ -59,7 +59,9 @@ impl Workers {
         let mut state = self.shared.state.lock();
         let is_idle_thread_left = state.busy + state.jobs.len() < state.threads;
         if !is_idle_thread_left && state.threads < self.threads_max {
-            let (shared, begin, keep_alive) = (self.shared.clone(), self.begin, self.keep_alive);
+            let shared = self.shared.clone();
+            let begin = self.begin;
+            let keep_alive = self.keep_alive;
             let started = spawn_thread(&format!("{}-{}", self.name, state.threads), move || {
                 begin();
                 shared.work(keep_alive);
@@ -125,9 +127,11 @@ mod tests {
     fn a_thread_starts_for_each_concurrent_job_up_to_the_limit() {
         let workers = workers(3, Duration::from_secs(3600));
         let (finished, all_finished) = mpsc::channel();
-        let (mut holds, mut threads) = (Vec::new(), vec![workers.shared.state.lock().threads]);
+        let mut holds = Vec::new();
+        let mut threads = vec![workers.shared.state.lock().threads];
         for _ in 0..5 {
-            let ((hold, held), finished) = (mpsc::channel::<()>(), finished.clone());
+            let (hold, held) = mpsc::channel::<()>();
+            let finished = finished.clone();
             workers.submit(Box::new(move || finished.send(held.recv()).unwrap()));
             holds.push(hold);
             threads.push(workers.shared.state.lock().threads);

@@ -62,7 +62,8 @@ impl<S> AuthorityFilter<S> {
         let mut rest = fresh;
         if self.partial.is_empty() {
             let (unchanged, replacement) = self.scanner.scan(fresh);
-            (kept, rest) = (unchanged, &fresh[unchanged..]);
+            kept = unchanged;
+            rest = &fresh[unchanged..];
             if let Some(Replacement { length, frames }) = replacement {
                 self.ready.extend_from_slice(&frames);
                 rest = &rest[length..];
@@ -224,7 +225,8 @@ fn fragment(flags: u8, mut payload: &[u8]) -> Option<&[u8]> {
 /// Splits a header block into frames. Padding and priority are left out; the library ignores both.
 fn into_frames(first: Head, block: &[u8]) -> Vec<u8> {
     let mut frames = Vec::with_capacity(HEAD_BYTES + block.len());
-    let (mut kind, mut flags) = (HEADERS, first.flags & END_STREAM);
+    let mut kind = HEADERS;
+    let mut flags = first.flags & END_STREAM;
     let mut pieces = block.chunks(PAYLOAD_MAX_BYTES).peekable();
     while let Some(piece) = pieces.next() {
         if pieces.peek().is_none() {
@@ -232,7 +234,8 @@ fn into_frames(first: Head, block: &[u8]) -> Vec<u8> {
         }
         frames.extend(Head { length: piece.len(), kind, flags, stream: first.stream }.encode());
         frames.extend_from_slice(piece);
-        (kind, flags) = (CONTINUATION, 0);
+        kind = CONTINUATION;
+        flags = 0;
     }
     frames
 }

@@ -44,7 +44,8 @@ impl Payload {
         match self {
             Payload::Whole(bytes) => bytes.split_to(count).into(),
             Payload::Parts { parts, remaining } => {
-                let (mut first, mut left) = (VecDeque::new(), count);
+                let mut first = VecDeque::new();
+                let mut left = count;
                 while let Some(part) = parts.pop_front_if(|part| part.len() <= left) {
                     left -= part.len();
                     first.push_back(part);

@@ -87,7 +87,10 @@ fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
 #[tokio::test]
 async fn calls_canceled_before_they_are_accepted_do_not_close_the_connection() {
     const CALLS: u32 = 5000;
-    let (headers_frame, reset, settings, go_away) = (1, 3, 4, 7);
+    let headers_frame = 1;
+    let reset = 3;
+    let settings = 4;
+    let go_away = 7;
     // POST / over http, from the static table.
     let headers = [0x83, 0x84, 0x86];
     let (mut near, far) = duplex(4 << 20);
@@ -118,7 +121,10 @@ async fn calls_canceled_before_they_are_accepted_do_not_close_the_connection() {
 
 #[tokio::test]
 async fn a_flood_of_tiny_frames_closes_the_connection_at_the_memory_limit() {
-    let (data, headers, settings, go_away) = (0, 1, 4, 7);
+    let data = 0;
+    let headers = 1;
+    let settings = 4;
+    let go_away = 7;
     let allowed = limits::SMALL_FRAMES_MAX_BYTES / (limits::FRAME_BYTES as usize - 1);
     assert!(allowed < limits::STREAM_WINDOW_BYTES as usize, "flow control would allow more");
     let (mut near, far) = duplex(16 << 20);

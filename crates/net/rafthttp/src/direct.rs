@@ -78,7 +78,8 @@ impl Drop for Owner {
 
 async fn run(work: Work) {
     let state = State { is_polled: false, is_woken: false, waker: Waker::noop().clone() };
-    let (work, state) = (Mutex::new(Some(work)), Mutex::new(state));
+    let work = Mutex::new(Some(work));
+    let state = Mutex::new(state);
     let owner = Owner(Arc::new(Task { work, state, runtime: Handle::current() }));
     poll_fn(|cx| {
         let mut state = owner.0.state.lock();

@@ -33,7 +33,8 @@ impl Inbound {
             return Ok(());
         }
         normalize(&mut message);
-        let (from, kind) = (MemberId(message.from), message.r#type());
+        let from = MemberId(message.from);
+        let kind = message.r#type();
         if !self.sink.message(message) {
             self.dropped(from, kind, 1);
         }
@@ -60,7 +61,8 @@ impl Inbound {
             true
         });
         let Some(first) = batch.first() else { return };
-        let (from, kind) = (MemberId(first.from), first.r#type());
+        let from = MemberId(first.from);
+        let kind = first.r#type();
         let dropped = self.sink.messages(batch);
         if dropped > 0 {
             self.dropped(from, kind, dropped);

@@ -220,7 +220,9 @@ impl StreamBody {
     fn new(outbox: Arc<Outbox>, generation: u64) -> StreamBody {
         let appends = MsgAppV2Encoder::new();
         let timer = Box::pin(tokio::time::sleep(outbox.pipe.config.timing.link_heartbeat));
-        let (out, batch, written) = (Output::new(), Vec::new(), Instant::now());
+        let out = Output::new();
+        let batch = Vec::new();
+        let written = Instant::now();
         StreamBody { outbox, generation, appends, out, batch, timer, written }
     }
 

@@ -35,7 +35,8 @@ impl Transport {
     /// The streams do not prove that: they outlive a new firewall rule or an expired certificate. The
     /// periodic probes are seconds old, and would blame a peer that has just restarted.
     pub async fn check_link(&self, id: MemberId) -> Option<Result<(), String>> {
-        let (pipe, mut checks) = (self.peer(id)?.pipe.clone(), JoinSet::new());
+        let pipe = self.peer(id)?.pipe.clone();
+        let mut checks = JoinSet::new();
         for url in pipe.picker.all() {
             let pipe = pipe.clone();
             let check = async move {
@@ -184,7 +185,8 @@ impl Prober {
 
     /// Sends a probe and returns the peer's time, or `None` if the response is not a healthy one.
     async fn request_time(&mut self) -> Result<Option<i128>, ExchangeError> {
-        let (config, url) = (&self.pipe.config, &self.urls[self.at]);
+        let config = &self.pipe.config;
+        let url = &self.urls[self.at];
         let request = request(Method::GET, url, PATH, http_stack::base::empty())?;
         let mut connection = match self.kept.take().filter(Connection::is_reusable) {
             Some(connection) => connection,

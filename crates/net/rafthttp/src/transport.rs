@@ -59,12 +59,14 @@ struct Members {
 
 impl Transport {
     pub fn new(config: Config, sink: Arc<dyn Sink>) -> Transport {
-        let (stats, log_limiter) = (Arc::default(), Arc::default());
+        let stats = Arc::default();
+        let log_limiter = Arc::default();
         let inbound = Inbound { member: config.member, sink, stats, log_limiter };
         let stream_bytes_max = Arc::new(config.stream_bytes_max.into());
         let config = Arc::new(config);
         let receiving = Arc::<SnapshotSlots>::default();
-        let (log_limiter, members) = (LogLimiter::default(), RwLock::default());
+        let log_limiter = LogLimiter::default();
+        let members = RwLock::default();
         Transport {
             shared: Arc::new(Shared {
                 config,

@@ -25,7 +25,9 @@ impl Version {
             let part = parts.next()?;
             part.bytes().all(|byte| byte.is_ascii_digit()).then(|| part.parse().ok())?
         };
-        let (major, minor, _patch) = (number()?, number()?, number()?);
+        let major = number()?;
+        let minor = number()?;
+        let _patch = number()?;
         parts.next().is_none().then(|| Version { major, minor, text: text.to_owned() })
     }
 

@@ -134,7 +134,8 @@ fn assert_no_duplicates<'a>(received: impl IntoIterator<Item = &'a Message>) {
 async fn a_posted_proposal_whose_response_is_lost_is_not_posted_again() {
     const BATCH: u64 = 20;
     // `b` does not know `a`, so it opens no stream and every message is posted.
-    let (a, b) = (flaky(1, 3000).await, Member::start(2).await);
+    let a = flaky(1, 3000).await;
+    let b = Member::start(2).await;
     a.knows(&b);
     let proposal = |number| message(MessageType::MsgProp, &a, &b, 1000 + number);
     let stats = a.transport.stats().peer(b.id);

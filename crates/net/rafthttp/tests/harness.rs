@@ -75,7 +75,8 @@ impl Sink for Recorder {
         _from: MemberId,
         index: RaftIndex,
     ) -> io::Result<Box<dyn SnapshotReceiver>> {
-        let (saved, discarded) = (self.saved.clone(), self.discarded.clone());
+        let saved = self.saved.clone();
+        let discarded = self.discarded.clone();
         let fails_after = self.disk_fails_after.lock().take();
         Ok(Box::new(File { index, bytes: Vec::new(), fails_after, saved, discarded, done: false }))
     }
@@ -224,7 +225,8 @@ impl Member {
             loop {
                 let (stream, _) = listener.accept().await.unwrap();
                 stream.set_nodelay(true).unwrap();
-                let (transport, acceptor) = (transport.clone(), acceptor.clone());
+                let transport = transport.clone();
+                let acceptor = acceptor.clone();
                 connections.spawn(async move {
                     let acceptor = acceptor.unwrap_or_else(tls::Acceptor::plain);
                     let Ok((stream, _)) = acceptor.accept(stream).await else { return };
@@ -258,7 +260,8 @@ impl Member {
 
 /// Starts two members that are peers of each other, and waits for their streams.
 pub async fn pair() -> (Member, Member) {
-    let (a, b) = (Member::start(1).await, Member::start(2).await);
+    let a = Member::start(1).await;
+    let b = Member::start(2).await;
     a.knows(&b);
     b.knows(&a);
     until("streams", || a.transport.has_streams(b.id) && b.transport.has_streams(a.id)).await;

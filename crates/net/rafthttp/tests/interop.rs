@@ -26,7 +26,9 @@ fn reply_to(message: &Message) -> Option<Message> {
         MsgSnap => (MsgAppResp, message.snapshot.as_ref()?.metadata.as_ref()?.index),
         _ => return None,
     };
-    let (to, from, term) = (message.from, message.to, message.term);
+    let to = message.from;
+    let from = message.to;
+    let term = message.term;
     let context = message.context.clone();
     let r#type = kind as i32;
     Some(Message { r#type, to, from, term, index, context, ..Message::default() })
@@ -38,7 +40,9 @@ fn reject_before(message: &Message, first: u64) -> Option<Message> {
     let is_append = message.r#type() == MessageType::MsgApp;
     let mut response = reply_to(message)?;
     if is_append && message.index < first {
-        (response.reject, response.reject_hint, response.index) = (true, 0, message.index);
+        response.reject = true;
+        response.reject_hint = 0;
+        response.index = message.index;
     }
     Some(response)
 }
@@ -136,7 +140,8 @@ async fn a_real_etcd_sends_its_database() {
     let json = format!(r#"{{"peerURLs":["http://{address}"],"isLearner":true}}"#);
     let added = etcd.call("/v3/cluster/member/add", &json).await;
     let id = |value: &serde_json::Value| value.as_str().unwrap().parse::<u64>().unwrap();
-    let (ours, cluster) = (id(&added["member"]["ID"]), id(&added["header"]["cluster_id"]));
+    let ours = id(&added["member"]["ID"]);
+    let cluster = id(&added["header"]["cluster_id"]);
     let real = MemberId(id(&added["header"]["member_id"]));
 
     let member = fake(MemberId(ours), ClusterId(cluster), address).await;

@@ -61,7 +61,8 @@ async fn large_entries_arrive_whole() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_that_does_not_know_the_sender_gets_posts_and_can_reply() {
-    let (a, b) = (Member::start(1).await, Member::start(2).await);
+    let a = Member::start(1).await;
+    let b = Member::start(2).await;
     a.knows(&b);
     a.transport.send(vec![message(MessageType::MsgHeartbeat, &a, &b, 5)]);
     until("the post", || b.received().len() == 1).await;
@@ -75,7 +76,8 @@ async fn a_member_that_does_not_know_the_sender_gets_posts_and_can_reply() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_peer_that_refuses_streams_but_accepts_posts_does_not_flap() {
-    let (a, b) = (Member::start(1).await, Member::start(2).await);
+    let a = Member::start(1).await;
+    let b = Member::start(2).await;
     a.knows(&b);
     let stats = a.transport.stats().peer(b.id);
     for index in 1..=5 {
@@ -160,7 +162,8 @@ async fn a_newer_stream_replaces_the_older() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_removed_member_is_rejected_on_streams_and_posts() {
-    let (a, b) = (Member::start(1).await, Member::start(2).await);
+    let a = Member::start(1).await;
+    let b = Member::start(2).await;
     b.sink.removed.lock().insert(a.id);
     a.knows(&b);
     until("410 to the stream", || a.sink.removed_calls.load(Relaxed) >= 2).await;
@@ -172,7 +175,8 @@ async fn a_removed_member_is_rejected_on_streams_and_posts() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_of_other_clusters_are_rejected() {
-    let (a, b) = (Member::start(1).await, Member::start_in(2, ClusterId(0xc2)).await);
+    let a = Member::start(1).await;
+    let b = Member::start_in(2, ClusterId(0xc2)).await;
     a.knows(&b);
     b.knows(&a);
     a.transport.send(vec![message(MessageType::MsgHeartbeat, &a, &b, 0)]);
@@ -236,7 +240,8 @@ async fn a_database_arrives_whole_before_its_message() {
     until("status", || *a.sink.statuses.lock() == [(b.id, true)]).await;
     assert_eq!(b.received(), [sent]);
     assert!(*b.sink.saved.lock() == [(RaftIndex(99), bytes)]);
-    let (sender, receiver) = (a.transport.stats().peer(b.id), b.transport.stats().peer(a.id));
+    let sender = a.transport.stats().peer(b.id);
+    let receiver = b.transport.stats().peer(a.id);
     assert_eq!((sender.snapshot_send_success.get(), sender.snapshot_send_inflight.get()), (1, 0));
     assert_eq!(receiver.snapshot_receive_success.get(), 1);
     assert_eq!(receiver.snapshot_receive_inflight.get(), 0);
@@ -312,7 +317,8 @@ async fn everything_works_over_tls() {
             with,
         )
     };
-    let (a, b) = (start(1).await, start(2).await);
+    let a = start(1).await;
+    let b = start(2).await;
     a.knows(&b);
     b.knows(&a);
     until("streams", || a.transport.has_streams(b.id) && b.transport.has_streams(a.id)).await;

@@ -224,7 +224,8 @@ async fn requests_from_known_and_removed_members_are_checked() {
         let r#type = kind as i32;
         Message { r#type, from, to: 1, ..Message::default() }.encode_to_vec()
     };
-    let (failed, reason) = ("error processing raft message\n", "from removed member");
+    let failed = "error processing raft message\n";
+    let reason = "from removed member";
     let saved = format!("failed to process raft message (cannot process message {reason})\n");
     let empty = "failed to process raft message (the message contains no snapshot)\n";
     for case in [

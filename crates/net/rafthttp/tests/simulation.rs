@@ -75,7 +75,8 @@ fn a_seed_always_gives_the_same_trace() {
     for seed in seeds.unwrap_or(0..4) {
         // Two threads have different random states in tokio, and interleave their task IDs.
         let other = std::thread::spawn(move || scenario::run(seed).0);
-        let (first, second) = (scenario::run(seed).0, other.join().unwrap());
+        let first = scenario::run(seed).0;
+        let second = other.join().unwrap();
         for (first, second) in first.iter().zip(&second) {
             assert_eq!(first, second, "seed {seed}");
         }

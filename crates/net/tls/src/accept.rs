@@ -101,7 +101,8 @@ impl Acceptor {
 
     /// Accepts only TLS connections. Fails if a file cannot be loaded.
     pub fn tls(options: ServerOptions) -> Result<Acceptor, Error> {
-        let (interval, handshakes_max) = (options.reload_interval, options.handshakes_max);
+        let interval = options.reload_interval;
+        let handshakes_max = options.handshakes_max;
         let handshake_timeout = options.handshake_timeout;
         let check_remote_address = options.check_remote_address;
         let tls = Tls {
@@ -238,7 +239,8 @@ fn identify(
     stream: &tokio_rustls::server::TlsStream<ReadAhead<Socket>>,
     verified: bool,
 ) -> Result<PeerIdentity, Error> {
-    let (socket, connection) = (stream.get_ref().0.socket(), stream.get_ref().1);
+    let socket = stream.get_ref().0.socket();
+    let connection = stream.get_ref().1;
     let leaf = connection.peer_certificates().and_then(|chain| chain.first());
     let certificate = match leaf.filter(|_| verified) {
         None => None,

@@ -62,7 +62,8 @@ impl Search<'_> {
         let roots = self.roots.named(child.issuer);
         let trusted = issuers(child, &roots).into_iter().map(|ca| (ca, true));
         let presented = issuers(child, self.intermediates).into_iter().map(|ca| (ca, false));
-        let (mut failure, mut hint) = (None, None);
+        let mut failure = None;
+        let mut hint = None;
         for (ca, is_trusted) in trusted.chain(presented) {
             self.candidates += 1;
             if self.candidates > CANDIDATES_MAX {

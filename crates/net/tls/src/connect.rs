@@ -233,7 +233,8 @@ impl Inner {
         if host.parse() == Ok(Ipv6Addr::UNSPECIFIED) {
             addresses.push((Ipv4Addr::UNSPECIFIED, port).into());
         }
-        let (mut last, mut is_refused) = (timed_out(), false);
+        let mut last = timed_out();
+        let mut is_refused = false;
         let count = addresses.len();
         for (at, resolved) in addresses.into_iter().enumerate() {
             // The remaining time is divided among the remaining addresses.

@@ -121,7 +121,8 @@ impl Clients {
         if certificate.not_after - certificate.not_before < SOON {
             return certificate;
         }
-        let (mut all, used) = (self.0.lock(), Instant::now());
+        let mut all = self.0.lock();
+        let used = Instant::now();
         let key = (certificate.not_after, certificate.serial.clone());
         let known = all.get(&key).filter(|known| known.certificate == certificate);
         let certificate = known.map_or(certificate, |known| known.certificate.clone());
@@ -171,7 +172,8 @@ mod tests {
     #[test]
     fn urgency_rises_at_30_and_7_days_or_later_for_short_lifetimes() {
         use Urgency::{Expired, Fine, Soon, Urgent};
-        let (file, common_name) = (String::new(), String::new());
+        let file = String::new();
+        let common_name = String::new();
         let year =
             Expiry { kind: Kind::Own, file, common_name, not_before: -365 * DAY, not_after: 0 };
         let at = [-30 * DAY, 1 - 30 * DAY, -7 * DAY, 1 - 7 * DAY, 0, 1];

@@ -99,7 +99,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn the_oldest_handshake_is_evicted_only_after_the_grace_period() {
         let handshakes = Arc::new(Handshakes::new(2, GRACE_PERIOD));
-        let (first, second) = (handshakes.enter().await, handshakes.enter().await);
+        let first = handshakes.enter().await;
+        let second = handshakes.enter().await;
         let before = Instant::now();
         let third = handshakes.enter().await;
         assert!(Instant::now() - before >= GRACE_PERIOD);

@@ -24,7 +24,8 @@ pub(crate) fn is_among(names: &[String], addresses: &[IpAddr], host: &str) -> bo
 
 /// Returns Go's error text for a certificate that is not valid for `host`.
 pub(crate) fn mismatch_error(certificate: &Certificate<'_>, host: &str) -> String {
-    let (addresses, names) = (&certificate.ip_addresses, &certificate.dns_names);
+    let addresses = &certificate.ip_addresses;
+    let names = &certificate.dns_names;
     if certificate.names_der.is_none() && matches(&certificate.common_name, host) {
         return "certificate relies on legacy Common Name field, use SANs instead".to_owned();
     }
@@ -54,8 +55,8 @@ fn matches(pattern: &str, host: &str) -> bool {
     }
     let pattern = pattern.strip_suffix('.').unwrap_or(pattern);
     let host = host.strip_suffix('.').unwrap_or(host);
-    let (patterns, labels): (Vec<_>, Vec<_>) =
-        (pattern.split('.').collect(), host.split('.').collect());
+    let patterns: Vec<_> = pattern.split('.').collect();
+    let labels: Vec<_> = host.split('.').collect();
     patterns.len() == labels.len()
         && patterns.iter().zip(&labels).enumerate().all(|(at, (pattern, label))| {
             (at == 0 && *pattern == "*") || pattern.eq_ignore_ascii_case(label)

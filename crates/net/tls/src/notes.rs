@@ -48,8 +48,8 @@ fn note(write: impl FnOnce(&mut Notes)) -> bool {
 
 /// Records the names in a certificate that is about to be rejected.
 pub(crate) fn names(certificate: &Certificate<'_>) {
-    let (ip_addresses, dns_names) =
-        (certificate.ip_addresses.clone(), certificate.dns_names.clone());
+    let ip_addresses = certificate.ip_addresses.clone();
+    let dns_names = certificate.dns_names.clone();
     note(|notes| notes.names = Some(CertificateNames { ip_addresses, dns_names }));
 }
 

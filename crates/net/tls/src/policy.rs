@@ -60,7 +60,8 @@ impl Policy {
     /// Builds a policy from the values of the flags. An empty list allows all suites, and an empty
     /// version imposes no bound.
     pub fn new(suites: &[String], min_version: &str, max_version: &str) -> Result<Policy, Error> {
-        let (min, max) = (version(min_version)?.unwrap_or(12), version(max_version)?.unwrap_or(13));
+        let min = version(min_version)?.unwrap_or(12);
+        let max = version(max_version)?.unwrap_or(13);
         if min > max {
             return Err(Error::Options(format!(
                 "min version ({min_version}) is greater than max version ({max_version})"

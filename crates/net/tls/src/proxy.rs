@@ -38,7 +38,8 @@ impl Server {
             let user = BASE64.encode(unescape(user, Part::User).ok()?);
             authorization = format!("Proxy-Authorization: Basic {user}\r\n");
         }
-        let (host, port) = (url.host_str()?.to_owned(), url.port().unwrap_or(80));
+        let host = url.host_str()?.to_owned();
+        let port = url.port().unwrap_or(80);
         Some(Server { host, port, authorization })
     }
 }
@@ -76,7 +77,8 @@ impl Proxy {
 
     /// Whether connections to this host go through the proxy. An empty host is this machine.
     pub(crate) fn serves(&self, host: &str, port: u16) -> bool {
-        let (host, port) = (host.trim_matches(['[', ']']).to_lowercase(), format!(":{port}"));
+        let host = host.trim_matches(['[', ']']).to_lowercase();
+        let port = format!(":{port}");
         let mut rules = self.exceptions.split(',').map(str::trim).filter(|rule| !rule.is_empty());
         let excepted = rules.any(|rule| {
             let name = rule.strip_suffix(&port).unwrap_or(rule).trim_matches(['[', ']', '*', '.']);

@@ -55,7 +55,8 @@ impl<S: AsyncRead + Unpin> AsyncRead for ReadAhead<S> {
             this.ahead.reserve_exact(AHEAD_BYTES);
             this.taken = 0;
             if pin!(this.socket.read_buf(&mut this.ahead)).poll(cx)?.is_pending() {
-                (this.ahead, this.is_busy) = (Vec::new(), false);
+                this.ahead = Vec::new();
+                this.is_busy = false;
                 return Poll::Pending;
             }
         }
@@ -79,7 +80,8 @@ mod tests {
     #[tokio::test]
     async fn bytes_come_in_order_and_a_waiting_connection_has_no_buffer() {
         let (near, mut far) = tokio::io::duplex(1 << 20);
-        let (mut near, mut piece) = (ReadAhead::new(near), [0; 4096]);
+        let mut near = ReadAhead::new(near);
+        let mut piece = [0; 4096];
         for bytes in [1, 4096, 4097, 200_000, 100] {
             let sent: Vec<u8> = (0..bytes).map(|at| (at % 251) as u8).collect();
             far.write_all(&sent).await.unwrap();

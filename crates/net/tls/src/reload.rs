@@ -98,8 +98,8 @@ impl<T> Part<T> {
 fn stamps(paths: &[PathBuf]) -> Vec<Stamp> {
     let stamp = |path: &PathBuf| {
         std::fs::metadata(path).ok().map(|meta| {
-            let (modified, changed) =
-                ((meta.mtime(), meta.mtime_nsec()), (meta.ctime(), meta.ctime_nsec()));
+            let modified = (meta.mtime(), meta.mtime_nsec());
+            let changed = (meta.ctime(), meta.ctime_nsec());
             (meta.dev(), meta.ino(), meta.size(), modified, changed)
         })
     };
@@ -141,7 +141,8 @@ impl<S: Source> Reloading<S> {
     pub(crate) async fn current(&self) -> Arc<S::Loaded> {
         let mut checked_at = self.checked_at.lock().await;
         if checked_at.elapsed() >= self.interval && !self.is_checking.swap(true, Ordering::AcqRel) {
-            let (source, loaded) = (self.source.clone(), self.loaded.clone());
+            let source = self.source.clone();
+            let loaded = self.loaded.clone();
             let is_checking = self.is_checking.clone();
             let check = tokio::task::spawn_blocking(move || {
                 let mut source = source.lock();

@@ -61,7 +61,8 @@ async fn has_name<F: Future<Output = Vec<IpAddr>> + Send + 'static>(
     let mut lookups = JoinSet::new();
     let turns = Arc::new(Semaphore::new(FORWARD_LOOKUPS_MAX));
     for name in names.iter().filter(|name| !name.starts_with("*.")) {
-        let (lookup, turns) = (forward(name.clone()), turns.clone());
+        let lookup = forward(name.clone());
+        let turns = turns.clone();
         lookups.spawn(async move {
             let _turn = turns.acquire().await;
             lookup.await.contains(&address)

@@ -62,7 +62,9 @@ impl Roots {
             .replace(" X509 CERTIFICATE-----", " CERTIFICATE-----")
             .into_bytes();
         let certificates = pem::certificates(&pem, path);
-        let (mut roots, mut malformed, path) = (Roots::default(), Vec::new(), path.display());
+        let mut roots = Roots::default();
+        let mut malformed = Vec::new();
+        let path = path.display();
         for (certificate, number) in certificates.into_iter().zip(1_usize..) {
             if let Err(Invalid(why)) = roots.add(certificate) {
                 malformed.push(Error::File(format!(

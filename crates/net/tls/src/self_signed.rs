@@ -55,7 +55,8 @@ pub fn open(dir: &Path, hosts: &[String], years: u64) -> Result<Files, Error> {
 impl Files {
     /// Replaces the pair with a new one. Logs the outcome, and returns whether it succeeded.
     pub fn renew(&self, hosts: &[String], years: u64) -> bool {
-        let (replaced, path) = (self.replace(hosts, years), self.cert.display());
+        let replaced = self.replace(hosts, years);
+        let path = self.cert.display();
         match &replaced {
             Ok(()) => tracing::info!(%path, "renewed the self-signed certificate"),
             Err(error) => {

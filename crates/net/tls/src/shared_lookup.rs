@@ -122,13 +122,15 @@ mod tests {
     impl Server {
         fn new() -> Server {
             let (respond, responses) = mpsc::channel();
-            let (responses, queries) = (Arc::new(Mutex::new(responses)), Arc::default());
+            let responses = Arc::new(Mutex::new(responses));
+            let queries = Arc::default();
             Server { lookups: SharedLookups::new(), respond, responses, queries }
         }
 
         /// One connection attempt, which gives up after a second of the paused clock.
         async fn attempt(&self) -> Option<Result<u32, String>> {
-            let (responses, queries) = (self.responses.clone(), self.queries.clone());
+            let responses = self.responses.clone();
+            let queries = self.queries.clone();
             let lookup = self.lookups.get("peer", move |_| {
                 queries.fetch_add(1, Ordering::Relaxed);
                 responses.lock().recv().unwrap_or(Err("the test is over".to_owned()))

@@ -196,7 +196,8 @@ impl ServerCertVerifier for ServerVerifier {
         let verified = Presented::parse(end_entity, intermediates).and_then(|presented| {
             let ServerVerifier::Verified(checks) = self else { return Ok(()) };
             checks.verify(&presented, now, Purpose::Server)?;
-            let (leaf, host) = (&presented.leaf, server_name.to_str());
+            let leaf = &presented.leaf;
+            let host = server_name.to_str();
             if names_host(leaf, &host) {
                 Ok(())
             } else {

@@ -115,7 +115,8 @@ impl<'a> Certificate<'a> {
         names::common_name(issuer).map_err(|_| Invalid("malformed issuer"))?;
         let mut validity = fields.inside(Tag::Sequence)?;
         let mut time = || read_time(&mut validity).ok_or(Invalid("malformed validity"));
-        let (not_before, not_after) = (time()?, time()?);
+        let not_before = time()?;
+        let not_after = time()?;
         let subject = fields.expect(Tag::Sequence)?;
         let mut read = Certificate {
             der,
@@ -192,7 +193,8 @@ fn read_time(fields: &mut Reader<'_>) -> Option<i64> {
         return Some(local);
     }
     let offset: i64 = zone.parse().ok()?;
-    let (hours, minutes) = (offset / 100, offset % 100);
+    let hours = offset / 100;
+    let minutes = offset % 100;
     let is_valid = zone.len() == 5 && offset != 0 && hours.abs() <= 24 && minutes.abs() < 60;
     is_valid.then(|| local - hours * 3600 - minutes * 60)
 }

@@ -44,7 +44,8 @@ pub(super) fn kill_at(step: usize, mut command: Command) -> bool {
     wait();
     let options = libc::PTRACE_O_TRACESYSGOOD | libc::PTRACE_O_EXITKILL;
     ptrace(libc::PTRACE_SETOPTIONS.into(), pid, 0, options as usize).unwrap();
-    let (mut syncs, mut signal) = (0, 0);
+    let mut syncs = 0;
+    let mut signal = 0;
     loop {
         ptrace(libc::PTRACE_SYSCALL.into(), pid, 0, signal).unwrap();
         let status = wait();

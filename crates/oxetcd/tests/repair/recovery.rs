@@ -30,7 +30,8 @@ fn confirm(member: &Process, output: &str, words: &str) -> String {
 #[test]
 fn writes_that_only_the_backup_has_are_offered_reported_and_kept() {
     let storage = tempfile::tempdir().unwrap();
-    let (backup, hidden) = (storage.path().join("backup"), storage.path().join("hidden"));
+    let backup = storage.path().join("backup");
+    let hidden = storage.path().join("hidden");
     fs::create_dir(&backup).unwrap();
     let url = format!("file://{}", backup.display());
     let [mut survivor, mut gone] = pair(&[&format!("--backup-url={url}")]);

@@ -75,7 +75,8 @@ fn a_recovery_requires_confirmation_of_a_plan_that_is_still_current() {
     for is_outdated in [true, false] {
         let mut tool = members[0].tool(recover);
         let tool = tool.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let (mut child, mut shown) = (tool.spawn().unwrap(), Vec::new());
+        let mut child = tool.spawn().unwrap();
+        let mut shown = Vec::new();
         while !shown.ends_with(b"to continue: ") {
             let mut byte = [0];
             child.stdout.as_mut().unwrap().read_exact(&mut byte).unwrap();
@@ -108,7 +109,8 @@ fn the_snapshot_of_a_rebuilt_member_is_verified_and_must_be_loaded_before_a_reco
     check(&member, rebuild, false, "it is unreachable): start another member");
     check(&member, RECOVER, false, "start oxetcd on it once");
 
-    let (verify, fault) = (format!("{CHECK} --wal-dir wal"), ".snap.db: ");
+    let verify = format!("{CHECK} --wal-dir wal");
+    let fault = ".snap.db: ";
     let (_, output) = attempt(&member, &verify);
     assert!(output.contains("snapshot files: ") && !output.contains(fault), "{output}");
     let mut files = files_below(&member.path("data/member/snap")).into_iter();
@@ -162,7 +164,8 @@ fn move_to_a_small_disk(member: &Process) {
 
 /// Writes a file that leaves 16 MiB of its disk free, which is too little for a takeover.
 fn fill_disk(path: &Path) {
-    let (mut file, chunk) = (fs::File::create(path).unwrap(), vec![1; 1 << 20]);
+    let mut file = fs::File::create(path).unwrap();
+    let chunk = vec![1; 1 << 20];
     assert!((0..256).any(|_| file.write_all(&chunk).is_err()), "the disk does not fill");
     file.set_len(file.metadata().unwrap().len() - (16 << 20)).unwrap();
 }
@@ -186,7 +189,8 @@ fn a_takeover_on_a_full_disk_removes_old_backends_but_never_the_database() {
         member.terminate();
 
         check(&member, export, true, "Exported");
-        let (ballast, db) = (member.path("data/ballast"), member.path("data/member/snap/db"));
+        let ballast = member.path("data/ballast");
+        let db = member.path("data/member/snap/db");
         fill_disk(&ballast);
         let before = fs::read(&db).unwrap();
         assert_start_fails(&mut member, "needs free space for a second copy");

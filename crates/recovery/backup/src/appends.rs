@@ -38,7 +38,8 @@ pub struct Appends {
 impl Appends {
     pub fn record(&mut self, entries: &[Entry], time_ms: u64) {
         for run in entries.chunk_by(|a, b| a.term == b.term) {
-            let (first, last) = (RaftIndex(run[0].index), RaftIndex(run[run.len() - 1].index));
+            let first = RaftIndex(run[0].index);
+            let last = RaftIndex(run[run.len() - 1].index);
             let term = Term(run[0].term);
             let is_waiting = self.taken < self.recent.len();
             match self.recent.back_mut().filter(|_| is_waiting) {

@@ -86,7 +86,8 @@ impl Info {
 
     /// Returns the settings with which the later entries must be applied.
     pub fn rules(&self) -> Rules {
-        let (max_learners, store_checkpoints) = (self.max_learners, self.store_checkpoints);
+        let max_learners = self.max_learners;
+        let store_checkpoints = self.store_checkpoints;
         Rules { max_learners, store_checkpoints }
     }
 }

@@ -202,7 +202,8 @@ mod tests {
 
     #[test]
     fn only_a_known_continuation_supersedes() {
-        let (old, new) = (timeline(1, 7), timeline(2, 8));
+        let old = timeline(1, 7);
+        let new = timeline(2, 8);
         for (kind, _) in &KINDS[1..] {
             let catalog =
                 catalog(&[full_backup(old, 5), full_backup(new, 9), origin(new, *kind, old)]);
@@ -228,7 +229,8 @@ mod tests {
         // The timeline ends with entry 9 of term 2, at revision 9.
         let catalog = catalog(&[full_backup(old, 9)]);
         let is_beyond = |term, index, committed, revision| {
-            let (index, committed) = (RaftIndex(index), RaftIndex(committed));
+            let index = RaftIndex(index);
+            let committed = RaftIndex(committed);
             let point = RecoveryPoint { index, term: Term(term), committed, revision };
             catalog.end_beyond(old, &point).is_some()
         };

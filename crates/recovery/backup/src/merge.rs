@@ -49,13 +49,15 @@ impl Policy {
 /// Chooses the oldest neighbours that are due to be merged. The segments are in order, each with its stored
 /// size, and none covers another.
 pub fn choose(segments: &[(Segment, u64)], policy: &Policy) -> Option<Range<usize>> {
-    let (mut start, mut bytes) = (0, 0);
+    let mut start = 0;
+    let mut bytes = 0;
     for (at, (segment, size)) in segments.iter().enumerate() {
         if policy.is_final(segments, at) {
             if at - start >= 2 {
                 return Some(start..at);
             }
-            (start, bytes) = (at + 1, 0);
+            start = at + 1;
+            bytes = 0;
             continue;
         }
         bytes += size;

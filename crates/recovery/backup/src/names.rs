@@ -98,7 +98,8 @@ impl Object {
     pub fn parse(name: &str) -> Option<Object> {
         let mut parts = name.strip_prefix(ROOT)?.split('/');
         let timeline = Timeline::parse(parts.next()?)?;
-        let (kind, rest) = (parts.next()?, parts.next()?);
+        let kind = parts.next()?;
+        let rest = parts.next()?;
         let file = parts.next();
         if parts.next().is_some() {
             return None;
@@ -197,7 +198,8 @@ impl Verification {
     fn parse(full_backup: &str, file: &str) -> Option<Verification> {
         let restored = file.strip_prefix("restored-");
         let mut fields = Fields(restored.or(file.strip_prefix("checked-")));
-        let (time_ms, full_backup) = (fields.next(12)?, FullBackup::parse(full_backup)?);
+        let time_ms = fields.next(12)?;
+        let full_backup = FullBackup::parse(full_backup)?;
         fields.end(Verification { time_ms, full_backup, is_restored: restored.is_some() })
     }
 }

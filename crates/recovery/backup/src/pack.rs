@@ -42,7 +42,8 @@ pub fn stored(name: &str, sealed: Bytes) -> Bytes {
 
 fn labelled(segment: Segment, mut sealed: Vec<u8>) -> Vec<u8> {
     let bytes = u32::try_from(sealed.len()).expect("pack: a segment is below 4 GiB");
-    let (first, last) = (segment.first.0.to_le_bytes(), segment.last.0.to_le_bytes());
+    let first = segment.first.0.to_le_bytes();
+    let last = segment.last.0.to_le_bytes();
     let label = [&MAGIC[..], &first, &last, &bytes.to_le_bytes()].concat();
     let crc = checksum(&label, &sealed);
     sealed.splice(..0, label.into_iter().chain(crc.to_le_bytes()));
@@ -79,14 +80,17 @@ impl<R: Read> Parts<R> {
         }
         if self.reached < name.first && BARE.iter().any(|magic| self.part.starts_with(magic)) {
             self.take(PART_BYTES_MAX)?;
-            (self.part, self.reached) = (labelled(name, std::mem::take(&mut self.part)), name.last);
+            self.part = labelled(name, std::mem::take(&mut self.part));
+            self.reached = name.last;
             return Ok(Some(&self.part[LABEL_BYTES..]));
         }
         let Some(mut label) = self.part.strip_prefix(&MAGIC) else {
             return corrupt("a part has no label");
         };
-        let (first, last) = (RaftIndex(label.get_u64_le()), RaftIndex(label.get_u64_le()));
-        let (bytes, crc) = (u64::from(label.get_u32_le()), label.get_u32_le());
+        let first = RaftIndex(label.get_u64_le());
+        let last = RaftIndex(label.get_u64_le());
+        let bytes = u64::from(label.get_u32_le());
+        let crc = label.get_u32_le();
         if bytes > PART_BYTES_MAX || !self.take(bytes)? {
             return corrupt("a part is truncated");
         }
@@ -125,7 +129,8 @@ pub fn merge<R: Read>(
     mut open: impl FnMut(Segment) -> io::Result<R>,
     target: &mut dyn Write,
 ) -> Result<(), PackError> {
-    let (mut written, mut part) = (RaftIndex(0), Vec::new());
+    let mut written = RaftIndex(0);
+    let mut part = Vec::new();
     for name in chain {
         let mut parts = Parts { part, ..Parts::new(*name, open(*name)?) };
         while parts.read()?.is_some() {
@@ -150,7 +155,8 @@ mod tests {
     const PACK_V1: &[u8] = include_bytes!("../testdata/pack-v1");
 
     fn name(first: u64, last: u64) -> Segment {
-        let (first, last) = (RaftIndex(first), RaftIndex(last));
+        let first = RaftIndex(first);
+        let last = RaftIndex(last);
         Segment { first, last, term: Term(1), crc: 0, revision: 1, time_ms: 0 }
     }
 

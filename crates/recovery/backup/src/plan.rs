@@ -81,7 +81,9 @@ impl Plan {
     }
 
     pub fn end_point(&self) -> Point {
-        let (index, revision, time_ms) = (self.end(), self.end_revision(), self.end_ms());
+        let index = self.end();
+        let revision = self.end_revision();
+        let time_ms = self.end_ms();
         Point { timeline: self.timeline, index, revision, time_ms }
     }
 }

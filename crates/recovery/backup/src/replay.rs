@@ -178,7 +178,8 @@ impl Replay {
         let shared = machine.shared();
         // Hashing a compaction reads every value, and nothing here uses the result.
         shared.store.hash_compactions(false);
-        let (index, term) = (full_backup.index, full_backup.term);
+        let index = full_backup.index;
+        let term = full_backup.term;
         let progress = Progress {
             index,
             term,
@@ -198,7 +199,8 @@ impl Replay {
             )),
             _ => None,
         };
-        let (window, at) = (Window::new(), Joint { index, term, crc: None });
+        let window = Window::new();
+        let at = Joint { index, term, crc: None };
         let end = (plan.end(), plan.idle_ms);
         let mut replay =
             Replay { machine, shared, window, backend, timeline, target, end, seek, at, progress };
@@ -219,7 +221,8 @@ impl Replay {
         segment: &Segment,
         observe: &mut dyn FnMut(&Change<'_>),
     ) -> Result<Progress, ReplayError> {
-        let (found, expected) = (segment.cluster, self.timeline.cluster);
+        let found = segment.cluster;
+        let expected = self.timeline.cluster;
         if found != expected {
             return Err(ReplayError::OtherCluster { found, expected });
         }
@@ -228,7 +231,8 @@ impl Replay {
         }
         let mut before = segment.before;
         if before.index > self.at.index {
-            let (from, to) = (self.at.index.next(), before.index);
+            let from = self.at.index.next();
+            let to = before.index;
             return Err(ReplayError::Missing { from, to });
         }
         let frames: Vec<Frame> = segment.frames().collect();
@@ -273,7 +277,8 @@ impl Replay {
         if let (Target::Time(time_ms), None) = (self.target, self.seek)
             && next.is_none_or(|next| next.time_ms > time_ms)
         {
-            (self.progress.is_reached, self.progress.time_ms) = (true, time_ms);
+            self.progress.is_reached = true;
+            self.progress.time_ms = time_ms;
         }
         self.progress.is_reached
     }
@@ -299,7 +304,8 @@ impl Replay {
             Some(Found::Coarse(before)) => self.progress.coarse_after = Some(before),
             Some(Found::Exact) => {}
         }
-        (self.progress.is_reached, self.progress.time_ms) = (true, target_ms);
+        self.progress.is_reached = true;
+        self.progress.time_ms = target_ms;
         Ok(())
     }
 

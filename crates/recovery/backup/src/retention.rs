@@ -114,8 +114,8 @@ pub fn expired(catalog: &Catalog, own: Timeline, now_ms: u64, keep: &Keep) -> Ve
         [false, true].map(|restored| newest_verification(catalog, among, restored, now_ms))
     };
     // The verification of an older timeline does not count for this one.
-    let (of_own, of_all) =
-        (newest_verifications(&BTreeSet::from([own])), newest_verifications(&lineage));
+    let of_own = newest_verifications(&BTreeSet::from([own]));
+    let of_all = newest_verifications(&lineage);
 
     let mut objects = Vec::new();
     // Timelines whose successor has a full backup from before the retention period.

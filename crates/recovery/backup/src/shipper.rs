@@ -173,7 +173,8 @@ impl Shipper {
                 for aspect in [Aspect::List, Aspect::Segment, Aspect::Read, Aspect::FullBackup] {
                     self.errors.hurry(aspect);
                 }
-                (self.wants_full_backup, self.list_at_ms) = (true, now_ms);
+                self.wants_full_backup = true;
+                self.list_at_ms = now_ms;
                 if accept && self.state.leads {
                     self.identity.accepts = true;
                     self.renew(now_ms);
@@ -230,11 +231,13 @@ impl Shipper {
         }
         if state.leads && (!before.leads || before.term != state.term) {
             // This member's knowledge of the end of the timeline is out of date.
-            (self.drain, self.led_ms) = (None, 0);
+            self.drain = None;
+            self.led_ms = 0;
             self.identity.doubts.clear();
             self.leave(now_ms);
         } else if before.leads && !state.leads {
-            (self.identity.accepts, self.safeguards.allows_unencrypted) = (false, false);
+            self.identity.accepts = false;
+            self.safeguards.allows_unencrypted = false;
             // A copy of a successor's entries would lack exact timestamps, and could displace the original.
             let to = self.notes.end_of(before.term).unwrap_or(state.committed);
             self.begin_drain(to.min(state.committed), true, now_ms);
@@ -272,7 +275,9 @@ impl Shipper {
 
     /// Stops writing the timeline, and lists the backup to find out how to continue.
     fn leave(&mut self, now_ms: u64) {
-        (self.active, self.review, self.list_at_ms) = (None, None, now_ms);
+        self.active = None;
+        self.review = None;
+        self.list_at_ms = now_ms;
         self.puts.clear();
         self.stored.clear();
         self.upkeep.leave();
@@ -335,7 +340,8 @@ impl Shipper {
         self.listing.update(after, objects);
         if gaps(self) > before {
             // The missing entries may have been merged into an object before the listed part.
-            (self.audit_at_ms, self.list_at_ms) = (now_ms, now_ms);
+            self.audit_at_ms = now_ms;
+            self.list_at_ms = now_ms;
             return;
         }
         if after.is_empty() {
@@ -427,7 +433,8 @@ impl Shipper {
         }
         self.status.failures += 1;
         self.status.last_error.clone_from(&error);
-        let (aspect, mut pauses) = (call.aspect(), self.settings.pause_ms);
+        let aspect = call.aspect();
+        let mut pauses = self.settings.pause_ms;
         match call {
             Call::List { .. } => {
                 self.upkeep.changed = Some(RaftIndex(0));

@@ -183,7 +183,8 @@ impl DataDir {
 
     /// Returns this member, if the roster shows which it is.
     fn own_peer(&self) -> Option<Peer> {
-        let (roster, owner) = (self.roster(), wal::Wal::owner(&vfs::os::OsFs, self.wal()).ok());
+        let roster = self.roster();
+        let owner = wal::Wal::owner(&vfs::os::OsFs, self.wal()).ok();
         let is_own = |id| roster.len() == 1 || owner.is_some_and(|owner| owner.node_id == id);
         roster.iter().find(|peer| is_own(peer.id)).cloned()
     }

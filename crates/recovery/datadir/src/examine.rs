@@ -16,7 +16,8 @@ impl Held {
     /// Keeps oxetcd and etcd from opening the backend until the result is dropped. Fails if either
     /// is running.
     pub fn lock_backend(&self) -> Result<Option<Lockable>, backend::Error> {
-        let (store, db) = (self.dir.store(), self.dir.snap().join(engine::DB_NAME));
+        let store = self.dir.store();
+        let db = self.dir.snap().join(engine::DB_NAME);
         let store = store.is_dir().then(|| engine::hold(&store)).transpose()?;
         // etcd cannot be running on a file that is missing or cannot be opened.
         match flock(&db, false) {
@@ -52,7 +53,8 @@ pub fn open_checked(store: &Path) -> Result<LmdbBackend> {
 }
 
 fn corrupt_page(store: &Path) -> Result<Option<String>> {
-    let (_lock, mut page) = (engine::hold(store)?, None);
+    let _lock = engine::hold(store)?;
+    let mut page = None;
     engine::check_pages(store, &mut |what| page = Some(what))?;
     Ok(page)
 }
@@ -60,7 +62,8 @@ fn corrupt_page(store: &Path) -> Result<Option<String>> {
 pub(crate) fn examine(wal: &Path, snap: &Path) -> Result<MemberReport> {
     let (mut report, log) = MemberReport::of_log(&OsFs, wal)
         .with_context(|| format!("{} does not contain a valid WAL", wal.display()))?;
-    let (store, first) = (snap.join(STORE_NAME), log.as_ref().map_or(0, |log| log.first));
+    let store = snap.join(STORE_NAME);
+    let first = log.as_ref().map_or(0, |log| log.first);
     let is_wal_intact = report.fault.is_none();
     if store.join(DATA_NAME).exists() {
         match open_store(&store)? {

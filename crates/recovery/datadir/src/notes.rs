@@ -115,7 +115,8 @@ pub(crate) fn write_json(path: &Path, value: &impl Serialize) -> Result<()> {
 fn write_json_with_mode(path: &Path, value: &impl Serialize, mode: u32) -> Result<()> {
     static WRITES: AtomicU64 = AtomicU64::new(0);
     let suffix = format!("{}-{}.tmp", std::process::id(), WRITES.fetch_add(1, Ordering::Relaxed));
-    let (temporary, json) = (with_suffix(path, &suffix), serde_json::to_vec(value)?);
+    let temporary = with_suffix(path, &suffix);
+    let json = serde_json::to_vec(value)?;
     // If a leftover cannot be removed, creating the file reports it.
     let _ = fs::remove_file(&temporary);
     let file = fs::File::options().write(true).create_new(true).mode(mode).open(&temporary);
@@ -135,7 +136,8 @@ mod tests {
     #[test]
     fn a_separate_wal_may_be_foreign_until_a_member_has_run_in_the_data_dir() {
         let top = tempfile::tempdir().unwrap();
-        let (root, wal) = (top.path().join("data"), top.path().join("wal"));
+        let root = top.path().join("data");
+        let wal = top.path().join("wal");
         let dir = DataDir::new(&root, Some(&wal));
         assert!(dir.may_have_foreign_wal() && !DataDir::new(&root, None).may_have_foreign_wal());
         fs::create_dir_all(dir.store()).unwrap();

@@ -129,7 +129,8 @@ impl Owner {
     fn act(self, kept: CapabilitySet) -> io::Result<Acting> {
         let groups = (!kept.contains(CapabilitySet::DAC_OVERRIDE)).then(|| self.groups());
         Acting::switch(|identity| {
-            (identity.uid, identity.gid) = (self.uid, self.gid);
+            identity.uid = self.uid;
+            identity.gid = self.gid;
             if let Some(groups) = groups {
                 identity.groups = groups;
             }
@@ -140,8 +141,10 @@ impl Owner {
 
     /// Returns the groups of the user's account, if this machine has one.
     fn groups(self) -> Vec<Gid> {
-        let (mut text, mut groups) = (vec![0; 16 << 10], vec![0; GROUPS_MAX]);
-        let (mut found, mut count) = (std::ptr::null_mut(), GROUPS_MAX as i32);
+        let mut text = vec![0; 16 << 10];
+        let mut groups = vec![0; GROUPS_MAX];
+        let mut found = std::ptr::null_mut();
+        let mut count = GROUPS_MAX as i32;
         // SAFETY: a `passwd` may be all zeros, each buffer is passed with its size, and the name points
         // into `text`, which outlives its use.
         let is_listed = unsafe {
@@ -298,7 +301,8 @@ mod tests {
     fn root_swaps_directories_in_its_own_parent_but_follows_no_link_with_its_permissions() {
         let top = tempfile::tempdir_in("/tmp").unwrap();
         fs::set_permissions(top.path(), fs::Permissions::from_mode(0o755)).unwrap();
-        let (wal, secret) = (top.path().join("wal"), top.path().join("secret"));
+        let wal = top.path().join("wal");
+        let secret = top.path().join("secret");
         let dir = DataDir::new(&top.path().join("data"), Some(&wal));
         fs::create_dir_all(dir.snap()).unwrap();
         fs::create_dir(&wal).unwrap();

@@ -37,7 +37,8 @@ pub(crate) fn absolute(path: &Path) -> PathBuf {
 impl DataDir {
     /// Takes the values of the server's `--data-dir` and `--wal-dir`.
     pub fn new(root: &Path, wal: Option<&Path>) -> DataDir {
-        let (root, is_wal_named) = (absolute(root), wal.is_some());
+        let root = absolute(root);
+        let is_wal_named = wal.is_some();
         DataDir { wal: wal.map_or_else(|| root.join(DEFAULT_WAL), absolute), root, is_wal_named }
     }
 

@@ -124,7 +124,8 @@ impl DataDir {
             dir.exists() && !is_accessible(dir, Access::WRITE_OK | Access::EXEC_OK)
         };
         let Some(dir) = changed.iter().find(is_denied) else { return Ok(()) };
-        let (path, uid) = (quoted(dir), self.user(caller().uid));
+        let path = quoted(dir);
+        let uid = self.user(caller().uid);
         if dir == parent(self.wal()) && !dir.starts_with(self.root()) {
             let words = if repair == Repair::Recover { "recover" } else { "rebuild --replace" };
             bail!(
@@ -221,7 +222,8 @@ mod tests {
     #[test]
     fn an_empty_data_dir_is_to_belong_to_the_user_that_starts_on_it() {
         let top = tempfile::tempdir().unwrap();
-        let (dir, owner) = (DataDir::new(top.path(), None), caller().uid);
+        let dir = DataDir::new(top.path(), None);
+        let owner = caller().uid;
         assert_eq!([dir.user(owner + 1), dir.user(0)], [owner + 1, owner]);
         fs::create_dir(dir.member()).unwrap();
         assert_eq!(dir.user(owner + 1), owner);

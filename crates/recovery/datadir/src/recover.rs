@@ -91,7 +91,8 @@ impl Held {
             "the recovery was cancelled, because another member has recovered the cluster"
         );
         let staged = self.prepare(Repair::Recover)?;
-        let (snap, wal) = (staged.snap(), staged.wal());
+        let snap = staged.snap();
+        let wal = staged.wal();
         let store = snap.join(STORE_NAME);
         fs::create_dir(&store).at("mkdir", &store)?;
         let data = store.join(DATA_NAME);

@@ -46,7 +46,8 @@ impl Note for Reversible {
 
 /// Formats the time of a mark and its age, as in `2026-11-21T08:25:35Z (1h5m0s ago)`.
 pub fn describe_mark(mark: Mark) -> String {
-    let (seconds, now) = (mark.unix_ms / 1000, UNIX_EPOCH.elapsed().unwrap_or_default().as_secs());
+    let seconds = mark.unix_ms / 1000;
+    let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
     let time = go_text::time::rfc3339(seconds as i64, None).unwrap_or_default();
     match now.checked_sub(seconds).map(Duration::from_secs) {
         Some(age) => format!("{time} ({} ago)", go_text::duration::format(age)),
@@ -57,7 +58,8 @@ pub fn describe_mark(mark: Mark) -> String {
 /// Gives a directory an empty database, so that both programs load the snapshot that a repair has put
 /// there. Without the file, etcd 3.5 would delete that snapshot.
 pub(crate) fn write_empty_database(snap: &Path) -> Result<()> {
-    let (empty, path) = (MemBackend::new(), snap.join("tmp-empty-db"));
+    let empty = MemBackend::new();
+    let path = snap.join("tmp-empty-db");
     // If a leftover cannot be removed, creating the file reports it.
     let _ = fs::remove_file(&path);
     let file = fs::File::options().write(true).create_new(true).mode(0o600).open(&path);

@@ -177,7 +177,8 @@ impl Staged {
     /// Puts the new directories, whose files are synced, in place. Returns where the old ones are now: their
     /// names end in `label`, followed by a number if that name is taken.
     pub fn swap(self, label: &str) -> Result<String> {
-        let (aside, dirs) = (self.decide(label)?, self.0.directories());
+        let aside = self.decide(label)?;
+        let dirs = self.0.directories();
         let moved =
             || dirs.iter().rev().map(|dir| with_suffix(dir, &aside)).filter(|dir| dir.exists());
         if let Err(error) = self.0.finish_swap() {
@@ -253,7 +254,8 @@ mod tests {
     #[test]
     fn a_wal_behind_a_link_is_refused_before_anything_changes() {
         let top = tempfile::tempdir().unwrap();
-        let (root, wal) = (top.path().join("data"), top.path().join("log"));
+        let root = top.path().join("data");
+        let wal = top.path().join("log");
         fill([&root.join("member/snap"), &wal], "old");
         std::os::unix::fs::symlink(&wal, root.join("member/wal")).unwrap();
         let dir = DataDir::new(&root, None);
@@ -265,7 +267,8 @@ mod tests {
     fn a_swap_that_stops_after_any_rename_is_finished_by_the_next_process() {
         for done in 0..=4 {
             let top = tempfile::tempdir().unwrap();
-            let (root, wal) = (top.path().join("data"), top.path().join("log/"));
+            let root = top.path().join("data");
+            let wal = top.path().join("log/");
             fill([&root.join("member/snap"), &wal], "old");
             fs::create_dir(root.join("member.was")).unwrap();
             let dir = DataDir::new(&root, Some(&wal));
@@ -309,7 +312,8 @@ mod tests {
     #[test]
     fn a_swap_whose_first_rename_fails_leaves_the_member_as_it_was() {
         let top = tempfile::tempdir().unwrap();
-        let (root, wal) = (top.path().join("data"), top.path().join("log"));
+        let root = top.path().join("data");
+        let wal = top.path().join("log");
         fill([&root.join("member/snap"), &wal], "old");
         let dir = DataDir::new(&root, Some(&wal));
         let held = dir.hold().unwrap();

@@ -211,7 +211,9 @@ impl Bucket {
             return file.complete().await;
         }
         let put = |store: Arc<dyn ObjectStore>| {
-            let (path, body, mode) = (path.clone(), body.clone(), mode.clone());
+            let path = path.clone();
+            let body = body.clone();
+            let mode = mode.clone();
             async move { store.put_opts(&path, body.into(), mode.into()).await.map(drop) }
         };
         self.upload(put).await
@@ -231,7 +233,9 @@ impl Bucket {
         }
         let limit = self.limit(0);
         let start = |store: Arc<dyn ObjectStore>| {
-            let (path, options, first) = (path.clone(), options.clone(), first.clone());
+            let path = path.clone();
+            let options = options.clone();
+            let first = first.clone();
             async move {
                 let mut parts = Parts::new(store.put_multipart_opts(&path, options).await?, limit);
                 parts.send(first).await.map(|()| parts)
@@ -321,7 +325,8 @@ impl Bucket {
             (name, end)
         };
         let mut ends = stream::iter(names.to_owned()).map(delete).buffered(DELETES_AT_ONCE);
-        let (mut deleted, mut failed) = (Deleted::default(), None);
+        let mut deleted = Deleted::default();
+        let mut failed = None;
         while let Some((name, end)) = ends.next().await {
             match end {
                 Ok(()) => deleted.gone.push(name),

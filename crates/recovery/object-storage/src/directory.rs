@@ -53,7 +53,8 @@ impl Upload {
 #[async_trait]
 impl MultipartUpload for Upload {
     fn put_part(&mut self, data: PutPayload) -> UploadPart {
-        let (staged, mut offset) = (self.staged.clone(), self.bytes);
+        let staged = self.staged.clone();
+        let mut offset = self.bytes;
         self.bytes += data.content_length() as u64;
         Box::pin(blocking(move || {
             let staged = staged.ok_or_else(closed)?;

@@ -40,14 +40,16 @@ impl Bucket {
     pub async fn list_after(&self, prefix: &str, after: &str) -> Result<Vec<Object>, Error> {
         let attempt = self.attempt("list", prefix);
         let parent = prefix.rsplit_once('/').map_or("", |(parent, _)| parent);
-        let (root, path) = (self.path(&attempt, "")?, self.path(&attempt, parent)?);
+        let root = self.path(&attempt, "")?;
+        let path = self.path(&attempt, parent)?;
         let offset = match attempt.place.provider {
             Provider::S3 | Provider::Google if after > prefix => Some(self.path(&attempt, after)?),
             _ => None,
         };
         let listing = async {
             if self.is_directory() {
-                let (root, parent) = (self.directory(), parent.to_owned());
+                let root = self.directory();
+                let parent = parent.to_owned();
                 let progress = Progress::current();
                 return blocking(move || files(&root, parent, &progress)).await;
             }

@@ -34,7 +34,8 @@ pub struct Reader {
 
 impl Reader {
     pub(crate) fn new(bucket: Bucket, name: String, result: GetResult) -> Reader {
-        let (meta, left) = (result.meta.clone(), result.meta.size);
+        let meta = result.meta.clone();
+        let left = result.meta.size;
         Reader { bucket, name, meta, stream: Some(body(result)), left, rest: Bytes::new() }
     }
 

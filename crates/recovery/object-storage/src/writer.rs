@@ -170,7 +170,8 @@ impl Writer {
         }
         let limit = self.bucket.limit(part.len() as u64);
         let sending = upload.parts.send(part);
-        let (bucket, name) = (self.bucket.clone(), self.name.clone());
+        let bucket = self.bucket.clone();
+        let name = self.name.clone();
         upload.count += 1;
         upload
             .sending

@@ -147,7 +147,8 @@ pub(crate) fn check_wanted(view: &View, urls: &[String]) -> Result<(), String> {
 }
 
 fn join(view: &View, request: &Request, was_removed: bool) -> Result<Next, String> {
-    let (members, id) = (&view.members, MemberId(request.member));
+    let members = &view.members;
+    let id = MemberId(request.member);
     // A stored list may be outdated, so it does not decide about a removed process.
     let has_list = view.wanted.is_some() && !(was_removed && view.is_wanted_stored);
     if has_list {

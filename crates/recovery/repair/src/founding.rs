@@ -156,7 +156,8 @@ pub fn start_empty<'a>(
         _ if seen.report.is_some() => Err("is starting, or lacks --auto-membership".to_owned()),
         _ => Err("cannot be reached, or does not run oxetcd".to_owned()),
     };
-    let (mut nonces, mut doubts) = (Vec::new(), Vec::new());
+    let mut nonces = Vec::new();
+    let mut doubts = Vec::new();
     for seen in others {
         match nonce(seen) {
             Ok(nonce) => nonces.push(nonce),

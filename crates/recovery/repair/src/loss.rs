@@ -189,7 +189,8 @@ pub fn assess(own: &MemberReport, log: Option<&Summary>, winner: &[Recovery]) ->
     let shared = Shared::of(own, log, winner);
     let lost = log.map(|log| shared.lost(log)).unwrap_or_default();
     let committed = lost.iter().filter(|index| **index <= own.commit).count();
-    let (writes, unconfirmed) = (committed as u64, (lost.len() - committed) as u64);
+    let writes = committed as u64;
+    let unconfirmed = (lost.len() - committed) as u64;
     // Whatever precedes the entries that were read exists only in the backend.
     let unread = log.map_or(own.applied, |log| log.first.index);
     match shared {

@@ -264,7 +264,8 @@ impl MemberReport {
                 "its WAL ends before index {applied}, which its backend has applied"
             )));
         }
-        let (mut next, mut rows) = (Some(scrub::Position::default()), 0);
+        let mut next = Some(scrub::Position::default());
+        let mut rows = 0;
         while let Some(at) = next {
             (next, rows) = match scrub::step(&*backend, &at, SCRUB_BYTES) {
                 Ok(step) => (step.next, rows + step.corrupt),
@@ -310,7 +311,8 @@ impl MemberReport {
 
     /// Adds the replicated state, which has the entries up to `applied`.
     pub fn read_state(&mut self, shared: &Shared, applied: u64) {
-        (self.applied, self.commit) = (applied, self.commit.max(applied));
+        self.applied = applied;
+        self.commit = self.commit.max(applied);
         self.revision = shared.store.revision();
         let own = self.member;
         if shared.alarms().list(AlarmType::Corrupt as i32).any(|alarm| alarm.member_id == own) {

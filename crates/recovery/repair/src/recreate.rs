@@ -64,7 +64,8 @@ pub fn recreate(
         return Err(Error::Moved(old.last));
     }
     let mut machine = tail::open(copy.clone(), old)?;
-    let (shared, applied) = (machine.shared(), machine.applied());
+    let shared = machine.shared();
+    let applied = machine.applied();
     let end = if is_on(Mutant::RecoveryDropsTail) { old.commit } else { old.last.index };
     tail::apply(&mut machine, old, Until::Index(end), Some(&*copy))?;
 
@@ -140,7 +141,8 @@ fn describe(
 }
 
 fn replace_members(order: &Order, shared: &Shared) -> Vec<Op> {
-    let (mut members, mut ops) = (shared.membership_mut(), Vec::new());
+    let mut members = shared.membership_mut();
+    let mut ops = Vec::new();
     let old: Vec<MemberId> = members.members().map(|member| member.id).collect();
     let client_urls =
         members.member(MemberId(order.survivor.id)).map(|own| own.client_urls.clone());

@@ -66,7 +66,8 @@ pub(crate) fn next(view: &View, urls: &[String]) -> Result<Next, String> {
     if let Some(other) =
         pending.iter().find(|one| members.member(MemberId(one.replacement)).is_some())
     {
-        let (name, id) = (other.peer.label(), MemberId(other.replacement));
+        let name = other.peer.label();
+        let id = MemberId(other.replacement);
         return Err(format!("{name} must finish rejoining first, as member {id}"));
     }
     let awaits_voter = pending.iter().any(|one| !one.peer.is_learner);

@@ -79,7 +79,8 @@ pub fn survey(backend: &dyn Backend) -> Result<Salvage, Error> {
     let newest = newest_rows(backend, lost.values(), &salvage.ops)?;
     for (row, name) in &lost {
         let (at, is_deletion) = key::decode(&row.key).ok_or(Error::Essential((*row).clone()))?;
-        let (shown, removed) = (name.escape_ascii(), key::delete(at, is_deletion));
+        let shown = name.escape_ascii();
+        let removed = key::delete(at, is_deletion);
         if is_deletion {
             salvage.add(row, "rebuilt without loss", tombstone(at, name));
         } else if newest[name] == row.key {
@@ -101,7 +102,8 @@ pub fn compare(
 ) -> Result<Result<u64, CorruptRow>, backend::Error> {
     let view = copy.read()?;
     let compacted = meta::read_scheduled_compact(&*view)?.unwrap_or(0);
-    let (mut equal, mut different) = (0, None);
+    let mut equal = 0;
+    let mut different = None;
     // The rows after an unreadable page are not counted.
     let _ = scan(corrupt, Bucket::Key, &mut |stored, value| match view.get(Bucket::Key, stored) {
         Ok(Some(other)) if *other == *value => equal += 1,
@@ -165,7 +167,8 @@ fn scan(
     bucket: Bucket,
     visit: &mut dyn FnMut(&[u8], &[u8]),
 ) -> Result<Vec<CorruptRow>, Error> {
-    let (mut corrupt, mut from) = (Vec::new(), Vec::new());
+    let mut corrupt = Vec::new();
+    let mut from = Vec::new();
     loop {
         let scanned = backend.read()?.scan(bucket, &from, &mut |key, value| {
             visit(key, value);

@@ -146,7 +146,9 @@ pub(crate) fn apply(
     backend: Option<&dyn Backend>,
 ) -> Result<(), Error> {
     check_overlap(machine.applied().0, log)?;
-    let (shared, window, own) = (machine.shared(), Window::new(), MemberId(log.owner.node_id));
+    let shared = machine.shared();
+    let window = Window::new();
+    let own = MemberId(log.owner.node_id);
     let parts = backend.map(|backend| Parts { store: &shared.store, window: &window, backend });
     for entry in log.entries(machine.applied().0) {
         let entry = entry?;

@@ -26,7 +26,8 @@ fn peer(id: u64) -> Peer {
 }
 
 fn at(member: u64, term: u64, index: u64) -> MemberReport {
-    let (last, members) = (Some(Position { term, index }), (1..=6).map(peer).collect());
+    let last = Some(Position { term, index });
+    let members = (1..=6).map(peer).collect();
     MemberReport { cluster: 9, member, last, commit: 5, members, ..MemberReport::default() }
 }
 
@@ -78,7 +79,8 @@ fn a_quorum_of_data_dirs_needs_force_and_a_serving_cluster_is_never_recovered() 
     let refusal = Refusal::QuorumFound { found: 3, voters: 5 };
     assert_eq!(plan(&found[..3], PlanOptions::default(), 1), Err(refusal));
     let force = PlanOptions { force: true, ..PlanOptions::default() };
-    let (one, other) = (plan(&found, force, 1).unwrap(), plan(&found, force, 2).unwrap());
+    let one = plan(&found, force, 1).unwrap();
+    let other = plan(&found, force, 2).unwrap();
     assert!(one.loses_nothing());
     assert_ne!(one.order.new_cluster, other.order.new_cluster);
     found[3].state = State::Serving;
@@ -208,7 +210,8 @@ fn the_replacement_of_a_corrupt_unpromoted_replacement_is_promoted() {
 
 #[test]
 fn the_plan_does_not_depend_on_the_order_of_the_reports() {
-    let (one, two) = (at(1, 2, 9), at(2, 2, 9));
+    let one = at(1, 2, 9);
+    let two = at(2, 2, 9);
     let from_one = plan(&[one.clone(), two.clone()], PlanOptions::default(), 1).unwrap();
     assert_eq!(plan(&[two.clone(), one.clone()], PlanOptions::default(), 1), Ok(from_one));
     let busy = MemberReport { activity: Activity::Recovering, ..one };

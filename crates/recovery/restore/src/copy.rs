@@ -48,7 +48,8 @@ pub trait Rows {
 
 impl<S: Source> Rows for Db<S> {
     fn buckets(&self) -> Result<BTreeSet<Vec<u8>>, Failure> {
-        let (mut root, mut names) = (self.root().cursor(), BTreeSet::new());
+        let mut root = self.root().cursor();
+        let mut names = BTreeSet::new();
         while let Some(entry) = root.next()? {
             if !entry.is_bucket {
                 return Err(Failure::error(
@@ -87,7 +88,9 @@ impl Rows for &dyn Backend {
     fn scan(&self, name: &[u8], visit: &mut Visit<'_>) -> Result<(), Failure> {
         let bucket = etcd_buckets().find(|bucket| bucket.name().as_bytes() == name);
         let Some(bucket) = bucket else { return Ok(()) };
-        let (view, mut result, mut seen) = (self.read()?, Ok(()), 0);
+        let view = self.read()?;
+        let mut result = Ok(());
+        let mut seen = 0;
         view.scan(bucket, b"", &mut |key, value| {
             result = visit(key, value);
             seen += key.len() + value.len();
@@ -101,7 +104,9 @@ impl Rows for &dyn Backend {
     }
 
     fn scan_with_digests(&self, visit: &mut VisitWithDigests<'_>) -> Result<(), Failure> {
-        let (view, mut result, mut seen) = (self.read()?, Ok(()), 0);
+        let view = self.read()?;
+        let mut result = Ok(());
+        let mut seen = 0;
         view.scan_with_digests(b"", &mut |key, value| {
             result = visit(key, value);
             seen += key.len() + value.bytes();
@@ -179,7 +184,8 @@ impl<'d> Copy<'d> {
         let file = open.map_err(|error| file_error("open", path, &error))?;
         let mut progress = (reporter.begin)("writing the database", self.bytes());
         let mut buffer = BufWriter::with_capacity(WriteBehind::STEP_BYTES, &file);
-        let (mut behind, mut end) = (WriteBehind::new(self.bytes()), 0);
+        let mut behind = WriteBehind::new(self.bytes());
+        let mut end = 0;
         let mut sink = |piece: &[u8]| {
             progress(piece.len() as u64);
             buffer.write_all(piece)?;

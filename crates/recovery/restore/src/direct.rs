@@ -110,7 +110,8 @@ pub(crate) fn write_snapshot(
 /// Replaces the backend of a restored member that has never run with etcd's database, which its
 /// start then takes over. After a crash, either of them is complete.
 pub fn convert_for_etcd(snap_dir: &Path) -> Result<(), Failure> {
-    let (store, unfinished) = (snap_dir.join(STORE_NAME), snap_dir.join("tmp-restored-db"));
+    let store = snap_dir.join(STORE_NAME);
+    let unfinished = snap_dir.join("tmp-restored-db");
     let backend = LmdbBackend::open(&store, LmdbOptions::default())?;
     // If a leftover cannot be removed, creating the file reports it.
     let _ = fs::remove_file(&unfinished);

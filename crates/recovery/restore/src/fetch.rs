@@ -100,7 +100,8 @@ impl Fetch {
         let keys = key_file.map(Keys::read).transpose().map_err(Failure::error)?;
         let mut builder = tokio::runtime::Builder::new_multi_thread();
         let runtime = builder.worker_threads(2).enable_all().build().map_err(Failure::error)?;
-        let (keys, has_found_corruption) = (keys.unwrap_or_default(), AtomicBool::new(false));
+        let keys = keys.unwrap_or_default();
+        let has_found_corruption = AtomicBool::new(false);
         Ok(Fetch {
             runtime,
             bucket,
@@ -219,7 +220,8 @@ impl Fetch {
         let failed = |error: io::Error| file_error("write", path, &error);
         let mut reader = self.runtime.block_on(self.bucket.read(name)).map_err(Failure::error)?;
         let mut file = File::create_new(path).map_err(failed)?;
-        let (mut behind, mut end) = (WriteBehind::new(reader.bytes()), 0);
+        let mut behind = WriteBehind::new(reader.bytes());
+        let mut end = 0;
         while let Some(chunk) = self.runtime.block_on(reader.chunk()).map_err(Failure::error)? {
             end += chunk.len() as u64;
             file.write_all(&chunk).and_then(|()| behind.wrote(&file, end)).map_err(failed)?;
@@ -286,7 +288,8 @@ impl Fetch {
         let save = |info: &Info, name: Object, reader: &mut dyn Read| -> Result<(), Fault> {
             let emptied = file.set_len(0).and_then(|()| file.rewind());
             emptied.map_err(|error| file_error("truncate", path, &error))?;
-            let (mut buffer, mut end) = (vec![0; WriteBehind::STEP_BYTES], 0);
+            let mut buffer = vec![0; WriteBehind::STEP_BYTES];
+            let mut end = 0;
             let mut behind = match self.cancel {
                 Some(_) => WriteBehind::paced(info.bytes),
                 None => WriteBehind::new(info.bytes),

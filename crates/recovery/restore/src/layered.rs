@@ -192,10 +192,12 @@ mod tests {
 
     #[test]
     fn a_layered_backend_reads_like_a_copy_without_storing_the_values_again() {
-        let (model, directory) = (MemBackend::new(), tempfile::tempdir().unwrap());
+        let model = MemBackend::new();
+        let directory = tempfile::tempdir().unwrap();
         model.commit(&Vec::from_iter((1..=ROWS).map(put))).unwrap();
         let path = directory.path().join("db");
-        let (view, mut file) = (model.read().unwrap(), fs::File::create(&path).unwrap());
+        let view = model.read().unwrap();
+        let mut file = fs::File::create(&path).unwrap();
         Image::plan(&*view).unwrap().write(&mut |chunk| file.write_all(&chunk)).unwrap();
         drop(view);
         let snapshot = || DbFile::open(&path).unwrap();
@@ -224,10 +226,12 @@ mod tests {
 
     #[test]
     fn a_hash_reads_no_value_again_and_other_reads_notice_a_changed_one() {
-        let (model, directory) = (MemBackend::new(), tempfile::tempdir().unwrap());
+        let model = MemBackend::new();
+        let directory = tempfile::tempdir().unwrap();
         model.commit(&Vec::from_iter((2..=ROWS).map(put))).unwrap();
         let path = directory.path().join("db");
-        let (view, mut file) = (model.read().unwrap(), fs::File::create(&path).unwrap());
+        let view = model.read().unwrap();
+        let mut file = fs::File::create(&path).unwrap();
         Image::plan(&*view).unwrap().write(&mut |chunk| file.write_all(&chunk)).unwrap();
         drop(view);
         image::restore(&model, &open_db(&path).unwrap()).unwrap();

@@ -41,7 +41,8 @@ impl Fetch {
 
 impl<'a> Route<'a> {
     pub(crate) fn new(fetch: &'a Fetch, plan: &Plan) -> Route<'a> {
-        let (plan, end) = (plan.clone(), plan.end());
+        let end = plan.end();
+        let plan = plan.clone();
         Route { fetch, plan, end, avoided: Vec::new(), corrupt: Vec::new() }
     }
 
@@ -62,7 +63,8 @@ impl<'a> Route<'a> {
             };
             match contents.full_backups.range(..self.plan.full_backup).next_back() {
                 Some((full_backup, bytes)) if self.revise(&contents, full_backup.index) => {
-                    (self.plan.full_backup, self.plan.snapshot_bytes) = (*full_backup, *bytes);
+                    self.plan.full_backup = *full_backup;
+                    self.plan.snapshot_bytes = *bytes;
                 }
                 older => {
                     let before = older.map(|(full_backup, _)| {
@@ -82,7 +84,8 @@ impl<'a> Route<'a> {
         replay: &mut Replay,
         observe: &mut dyn FnMut(&Change<'_>),
     ) -> Result<(), Failure> {
-        let (timeline, entries) = (self.plan.timeline, self.end.0 - self.plan.full_backup.index.0);
+        let timeline = self.plan.timeline;
+        let entries = self.end.0 - self.plan.full_backup.index.0;
         let mut progress = (self.fetch.reporter.begin)("replaying entries", entries);
         // The downloads of the first segments of the plan.
         let mut downloads: VecDeque<Option<Download>> = VecDeque::new();
@@ -92,7 +95,8 @@ impl<'a> Route<'a> {
                 downloads.push_back((*bytes <= DOWNLOAD_BYTES_MAX).then(download));
             }
             let (name, _) = self.plan.segments.remove(0);
-            let (download, after) = (downloads.pop_front().flatten(), replay.progress.index);
+            let download = downloads.pop_front().flatten();
+            let after = replay.progress.index;
             let applied = self.fetch.segment((timeline, name), download, after, |part| {
                 let before = replay.progress.entries;
                 let now = replay.apply(part, observe);
@@ -137,7 +141,8 @@ impl<'a> Route<'a> {
                 "\nIf the cluster is still running, run `etcdctl backup now` to take a new full backup."
             }
         };
-        let (is_alone, nearest) = (nearest == Nearest::default(), self.fetch.advise(&nearest));
+        let is_alone = nearest == Nearest::default();
+        let nearest = self.fetch.advise(&nearest);
         match is_alone {
             true => Failure::error(format!("{message}{advice}")),
             false => Failure::error(format!("{message}. {nearest}{advice}")),
@@ -192,7 +197,8 @@ mod tests {
         let put = |object: Object, body: Vec<u8>| {
             fetch.put(&object.to_string(), body.into()).unwrap();
         };
-        let (timeline, term) = (Timeline { start_ms: 1, cluster: ClusterId(7) }, Term(1));
+        let timeline = Timeline { start_ms: 1, cluster: ClusterId(7) };
+        let term = Term(1);
         let put_full_backup = |index: u64, metadata: Vec<u8>| {
             let full_backup =
                 FullBackup { index: RaftIndex(index), term, revision: 1, time_ms: index };
@@ -210,7 +216,8 @@ mod tests {
         let members = vec![info::Member { name: "m1".to_owned(), ..info::Member::default() }];
         let older = Info { version: info::VERSION, members, ..Info::default() };
         put_full_backup(10, older.write());
-        let (first, last) = (RaftIndex(11), RaftIndex(20));
+        let first = RaftIndex(11);
+        let last = RaftIndex(20);
         let segment = names::Segment { first, last, term, crc: 0, revision: 1, time_ms: 20 };
         put(Object::Segment(timeline, segment), b"segment".to_vec());
         assert_eq!(read(), Ok(older));

@@ -108,7 +108,8 @@ pub fn verified(
         file.read_at(database, &mut expected).map_err(read)?;
         let actual = hash(&file, database, reporter).map_err(read)?;
         if actual.as_ref() != expected {
-            let (expected, actual) = (go_bytes(&expected), go_bytes(actual.as_ref()));
+            let expected = go_bytes(&expected);
+            let actual = go_bytes(actual.as_ref());
             return Err(Failure::error(format!("expected sha256 {expected}, got {actual}")));
         }
     }

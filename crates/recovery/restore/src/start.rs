@@ -137,7 +137,8 @@ impl Start {
         bump: u64,
     ) -> Result<Start, Failure> {
         for _ in 0..ATTEMPTS {
-            let (newest, time_ms) = (Record::newest(fetch), now_ms());
+            let newest = Record::newest(fetch);
+            let time_ms = now_ms();
             let earlier = newest.as_ref().ok().and_then(Option::as_ref);
             let next = revisions::start(catalog, earlier.map(|record| record.start), time_ms);
             let own = match earlier {

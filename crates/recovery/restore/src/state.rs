@@ -49,7 +49,8 @@ struct Files {
 
 impl Files {
     fn create(directory: &Path) -> Result<Files, Failure> {
-        let (db, store) = (directory.join("db"), directory.join("store"));
+        let db = directory.join("db");
+        let store = directory.join("store");
         let snapshot =
             fs::File::create_new(&db).map_err(|error| file_error("create", &db, &error))?;
         fs::create_dir(&store).map_err(|error| file_error("mkdir", &store, &error))?;
@@ -144,7 +145,8 @@ impl State {
         let hash = replay.hash().map_err(failed)?;
         if (hash.hash, hash.revision) != (info.hash_kv, info.revision) {
             fetch.note_corruption(true);
-            let (found, expected) = (hash.hash, info.hash_kv);
+            let found = hash.hash;
+            let expected = info.hash_kv;
             let message = format!("the full backup has hash {found:08x}, expected {expected:08x}");
             return Err(Failure::error(message));
         }

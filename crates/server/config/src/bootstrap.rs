@@ -80,7 +80,8 @@ impl Config {
             .map(|url| own(&url))
             .collect();
         if !missing.is_empty() {
-            let (missing, advertised) = (missing.join(","), advertised.join(","));
+            let missing = missing.join(",");
+            let advertised = advertised.join(",");
             let flag = "--initial-advertise-peer-urls";
             return Err(format!(
                 "--initial-cluster has {missing} but missing from {flag}={advertised} ({why})"
@@ -192,7 +193,8 @@ pub fn same_addresses(ours: &[String], theirs: &[String], deadline: Instant) -> 
         all.sort();
         Ok::<_, String>(all)
     };
-    let (ours, theirs) = (resolve(ours)?, resolve(theirs)?);
+    let ours = resolve(ours)?;
+    let theirs = resolve(theirs)?;
     match ours.iter().zip(&theirs).find(|(our, their)| our != their) {
         Some((our, their)) => Err(format!("resolved urls: {} != {}", quote(our), quote(their))),
         None => Ok(()),
@@ -300,7 +302,8 @@ mod tests {
     #[test]
     fn retention_reads_hours_revisions_and_durations() {
         let read = |mode: &str, text: &str| {
-            let (mode, text) = (mode.to_string(), text.to_string());
+            let mode = mode.to_string();
+            let text = text.to_string();
             let config = Config {
                 auto_compaction_mode: mode,
                 auto_compaction_retention_text: text,

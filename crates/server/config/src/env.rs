@@ -148,7 +148,8 @@ mod tests {
     ) -> (Config, Vec<String>, Result<BTreeSet<&'static str>, Failure>) {
         let argv = Argv { given: given.iter().copied().collect(), ..Argv::default() };
         let env = Env(env.iter().map(|(k, v)| (k.to_string(), v.to_string())).collect());
-        let (mut config, mut notices) = (Config::default(), Vec::new());
+        let mut config = Config::default();
+        let mut notices = Vec::new();
         let result = apply(&env, &argv, &mut config, &mut notices);
         let shown = |notice: &Notice| {
             assert!(notice.early);

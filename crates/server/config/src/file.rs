@@ -66,7 +66,8 @@ pub(crate) fn read(
     if root.entries().iter().any(empty)
         && let Some(entry) = root.entries().iter().find(misplaced)
     {
-        let (key, line) = (&entry.key, entry.line);
+        let key = &entry.key;
+        let line = entry.line;
         return Err(Failure::Invalid(format!(
             "invalid peer-transport-security (the section is empty; indent {key} on line {line} \
              and the section's other keys)"

@@ -103,7 +103,8 @@ impl FeatureGates {
             let Some((name, value)) = item.split_once('=') else {
                 return Err(format!("missing bool value for {}", item.trim()));
             };
-            let (name, value) = (name.trim(), value.trim());
+            let name = name.trim();
+            let value = value.trim();
             let on = parse_bool(value)
                 .map_err(|why| format!("invalid value of {name}={value}, err: {why}"))?;
             requested.insert(name, on);

@@ -131,7 +131,8 @@ impl Config {
 
 /// Checks all of these lists.
 pub(crate) fn check(config: &Config, notices: &mut Vec<Notice>) -> Result<(), String> {
-    let (quotas, audit) = (config.prefix_quotas()?, config.audit.filters()?);
+    let quotas = config.prefix_quotas()?;
+    let audit = config.audit.filters()?;
     let quotas = quotas.iter().map(|quota| String::from_utf8_lossy(&quota.pattern).into_owned());
     let weights = WEIGHTS.list("client-weights", &config.client_weight_pairs)?;
     let lists = [

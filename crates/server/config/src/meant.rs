@@ -234,7 +234,9 @@ pub(crate) fn split(text: &str, is_entry: fn(&str) -> bool) -> Vec<&str> {
         let inner = bare(text).trim_end_matches(';');
         if inner == text { text } else { clean(inner) }
     }
-    let (text, mut start, mut entries) = (clean(text), 0, Vec::new());
+    let text = clean(text);
+    let mut start = 0;
+    let mut entries = Vec::new();
     for (at, separator) in text.match_indices(is_separator) {
         let next = at + separator.len();
         let word = text[next..].split(is_separator).next().unwrap_or_default();

@@ -117,7 +117,8 @@ pub fn parse(
 pub fn start(args: Vec<OsString>) -> Result<(Config, Logger), i32> {
     let parsed = parse(args.clone(), std::env::vars_os(), crate::host::default_host)
         .map_err(Exit::report)?;
-    let (config, notices) = (parsed.config, parsed.notices);
+    let config = parsed.config;
+    let notices = parsed.notices;
     let logger = match Logger::open(&config.log) {
         Ok(logger) => logger,
         Err(error) => return Err(log_open_failure(&args, error).report()),

@@ -107,7 +107,8 @@ fn gates() -> String {
          | Gate | Default | Stage | Description |\n|---|---|---|---|\n",
     );
     for gate in GATES {
-        let (name, help) = (gate.name, markdown(gate.help));
+        let name = gate.name;
+        let help = markdown(gate.help);
         text += &format!("| `{name}` | `{}` | {:?} | {help} |\n", gate.default, gate.stage);
     }
     text
@@ -126,7 +127,9 @@ fn sections() -> String {
 }
 
 fn older_names() -> String {
-    let (mut aliases, mut experimental, mut ignored) = (String::new(), String::new(), Vec::new());
+    let mut aliases = String::new();
+    let mut experimental = String::new();
+    let mut ignored = Vec::new();
     for flag in flags::all() {
         let row = |current: &str| format!("| `--{}` | `--{current}` |\n", flag.name);
         match (flag.kind, flag.status) {
@@ -139,7 +142,8 @@ fn older_names() -> String {
             _ => {}
         }
     }
-    let (title, ignored) = (Group::Older.title(), ignored.join(", "));
+    let title = Group::Older.title();
+    let ignored = ignored.join(", ");
     format!(
         "\n## {title}\n\n\
          These aliases work on the command line, in the environment and in the configuration file:\n\n\

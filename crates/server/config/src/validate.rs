@@ -97,7 +97,8 @@ fn check_backup(config: &Config, notices: &mut Vec<Notice>) -> Result<(), String
 /// Rejects an autopilot timeout that is too short to be safe.
 pub fn check_autopilot_time(name: &str, time: Duration) -> Result<(), String> {
     if time < AUTOPILOT_TIME_MIN {
-        let (least, time) = (GoDuration::from(AUTOPILOT_TIME_MIN), GoDuration::from(time));
+        let least = GoDuration::from(AUTOPILOT_TIME_MIN);
+        let time = GoDuration::from(time);
         return Err(format!("{name} must be at least {least} (set to {time})"));
     }
     Ok(())
@@ -249,7 +250,8 @@ fn check_cluster(config: &Config) -> Result<(), String> {
 }
 
 fn check_times(config: &Config) -> Result<(), String> {
-    let (tick, election) = (config.heartbeat_interval_ms, config.election_timeout_ms);
+    let tick = config.heartbeat_interval_ms;
+    let election = config.election_timeout_ms;
     if tick == 0 {
         return Err(format!("--heartbeat-interval must be >0 (set to {tick}ms)"));
     }
@@ -325,8 +327,10 @@ fn check_tls_versions(config: &Config) -> Result<(), String> {
             Err(format!("unexpected TLS version {other} (must be one of: TLS1.2, TLS1.3)"))
         }
     };
-    let (low, high) = (&config.tls_min_version, &config.tls_max_version);
-    let (min, max) = (number(low)?, number(high)?);
+    let low = &config.tls_min_version;
+    let high = &config.tls_max_version;
+    let min = number(low)?;
+    let max = number(high)?;
     if max != 0 && min > max {
         return Err(format!("min version ({low}) is greater than max version ({high})"));
     }

@@ -125,7 +125,8 @@ fn saved_peer_urls(dir: &Path, size: usize) -> Result<Option<Vec<String>>, Error
         Err(error) => return Err(file_error("read", &path, &error)),
     };
     if urls.len() != size {
-        let (dir, saved) = (dir.display(), urls.len());
+        let dir = dir.display();
+        let saved = urls.len();
         return Err(Error::Config(format!("{dir} holds a cluster of {saved} members, not {size}")));
     }
     Ok(Some(urls))

@@ -128,9 +128,15 @@ impl Supervisor {
     fn run_once(&self, is_restart: bool) -> Result<Cause, Error> {
         let span = self.span.clone();
         let domain = FaultDomain::new(is_restart, move || Box::new(span.clone().entered()));
-        let (Supervisor { config, fs, stop, state, .. }, own) = (self.clone(), domain.clone());
+        let Supervisor { config, fs, stop, state, .. } = self.clone();
+        let own = domain.clone();
         let main = move || {
-            let on_ready = |id| state.send_modify(|state| (state.id, state.is_ready) = (id, true));
+            let on_ready = |id| {
+                state.send_modify(|state| {
+                    state.id = id;
+                    state.is_ready = true;
+                })
+            };
             embedded::run(&own, &config, fs, stop, &on_ready);
         };
         let thread = thread::Builder::new().name("member".to_owned()).stack_size(STACK_BYTES);

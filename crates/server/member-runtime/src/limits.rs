@@ -276,7 +276,8 @@ impl Limits {
 }
 
 fn commit_rule(config: &Config, catchup_entries: u64) -> commits::Rule {
-    let (usual, interval) = (commits::Rule::default(), config.backend_commit_interval().to_std());
+    let usual = commits::Rule::default();
+    let interval = config.backend_commit_interval().to_std();
     let is_explicit = !config.backend_batch_interval().is_zero();
     let (full_bytes, full_ops) = if is_explicit || config.backend_batch_limit() > 0 {
         (usual.full_bytes, usize::try_from(config.backend_commit_ops()).unwrap_or(usual.full_ops))

@@ -35,8 +35,11 @@ use crate::{
 
 /// Returns the handle of a member in term 1 that knows no peers, and the directory of its files.
 fn member(change: impl FnOnce(&mut Limits)) -> (Handle, TempDir) {
-    let (member, cluster, config) = (MemberId(1), ClusterId(7), config::Config::default());
-    let (dir, fs) = (tempfile::tempdir().unwrap(), Arc::new(vfs::os::OsFs));
+    let member = MemberId(1);
+    let cluster = ClusterId(7);
+    let config = config::Config::default();
+    let dir = tempfile::tempdir().unwrap();
+    let fs = Arc::new(vfs::os::OsFs);
     let backend = Arc::new(backend::mem::MemBackend::default());
     let (machine, _) =
         StateMachine::open(backend.clone(), apply::Config::new(member, cluster)).unwrap();

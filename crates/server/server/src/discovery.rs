@@ -36,7 +36,8 @@ pub(crate) async fn discover(config: &Config, peer_urls: &[String]) -> Result<Op
 
 /// Members that register under the same token form one cluster.
 async fn discover_by_registry(config: &Config, peer_urls: &[String]) -> Result<Found> {
-    let (discovery, name) = (config.discovery(), config.name());
+    let discovery = config.discovery();
+    let name = config.name();
     tracing::info!("Bootstrapping cluster using v3 discovery.");
     let id = membership::member_id(peer_urls, &discovery.token, None);
     let own: Vec<String> = peer_urls.iter().map(|url| format!("{name}={url}")).collect();
@@ -53,7 +54,8 @@ async fn discover_by_registry(config: &Config, peer_urls: &[String]) -> Result<F
 }
 
 async fn discover_by_dns(config: &Config, peer_urls: &[String]) -> Result<Found> {
-    let (discovery, name) = (config.discovery(), config.name());
+    let discovery = config.discovery();
+    let name = config.name();
     let resolver =
         client::dns::Resolver::of_system().context("failed to read the DNS configuration")?;
     let found = srv::members(&resolver, &discovery.srv, &discovery.srv_name, name, peer_urls).await;

@@ -60,7 +60,8 @@ pub fn run(
         Err(error) => return domain.shut_down(failed(error)),
     };
     // This is a separate task because the member blocks this thread while it starts and stops.
-    let (killed, mut requests) = (domain.clone(), stop.clone());
+    let killed = domain.clone();
+    let mut requests = stop.clone();
     runtime.spawn(async move {
         drop(requests.wait_for(|stop| *stop == Some(Stop::Kill)).await);
         killed.shut_down(Cause::Stopped);

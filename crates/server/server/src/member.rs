@@ -123,7 +123,8 @@ impl Member {
         let expiring = handle.tasks().spawn(executor::guard_task(expiring));
         let mut tasks = tokio::task::JoinSet::new();
         for bound in listeners.clients {
-            let (access, cores) = (Access::new(&settings.config), listeners.cores.clone());
+            let access = Access::new(&settings.config);
+            let cores = listeners.cores.clone();
             tasks.spawn(http::connection::serve(
                 bound,
                 handle.clone(),

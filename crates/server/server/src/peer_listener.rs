@@ -78,10 +78,12 @@ async fn serve_connection(stream: tls::Socket, acceptor: Acceptor, server: Arc<P
         }
     };
     let sender = Arc::new(Sender { trust: server.local.trust.clone(), certificate });
-    let (stopping, stalled) = (server.handle.clone(), server.stalled);
+    let stopping = server.handle.clone();
+    let stalled = server.stalled;
     let member = server.handle.clone();
     let respond = move |request| {
-        let (server, sender) = (server.clone(), sender.clone());
+        let server = server.clone();
+        let sender = sender.clone();
         async move { route(&server, &sender, request).await }
     };
     let shutdown = async move { stopping.progress().wait_peers_stopping().await };

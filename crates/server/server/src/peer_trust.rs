@@ -97,8 +97,10 @@ mod tests {
 
     #[test]
     fn a_member_is_recognized_by_what_its_own_certificate_suggests() {
-        let (separate, listed) = ("peer-client-cert-file", "peer-cert-allowed-cn");
-        let (known, other) = ("https://127.0.0.1:2380", "https://192.0.2.1:2380");
+        let separate = "peer-client-cert-file";
+        let listed = "peer-cert-allowed-cn";
+        let known = "https://127.0.0.1:2380";
+        let other = "https://192.0.2.1:2380";
         for (flag, value, shown, url, expected) in [
             (separate, String::new(), "ec-server", known, [true, true, true]),
             (separate, String::new(), "ec-server", other, [true, false, false]),
@@ -111,7 +113,8 @@ mod tests {
             config.set("peer-cert-file", file("kubeadm-server")).unwrap();
             config.set(flag, &value).unwrap();
             let certificate = Some(Arc::new(tls::own_certificate(file(shown).as_ref()).unwrap()));
-            let (it, urls) = (Sender { trust: Trust::new(&config), certificate }, [url.to_owned()]);
+            let it = Sender { trust: Trust::new(&config), certificate };
+            let urls = [url.to_owned()];
             let found = [it.may_be_member(), it.may_be_at(&urls), it.is_at(&urls)];
             assert_eq!(found, expected, "{flag}={value}: {shown} at {url}");
         }

@@ -23,7 +23,8 @@ const ATTRIBUTES_REQUEST: Version = Version { major: 3, minor: 5, patch: 0 };
 pub(crate) async fn run(proposer: Arc<Proposer>, name: String, client_urls: Vec<String>) -> bool {
     // A joining member knows the cluster version once it has applied its own addition.
     let is_known = || {
-        let (members, own) = (proposer.status.shared.membership(), proposer.status.member);
+        let members = proposer.status.shared.membership();
+        let own = proposer.status.member;
         members.member(own).is_some() || members.is_removed(own)
     };
     let progress = &proposer.status.progress;

@@ -226,7 +226,8 @@ impl Side {
         let files = self_signed::open(&dir, &hosts, config.self_signed_cert_validity())
             .with_context(|| format!("failed to get {name} self-signed certs"))?;
         let text = |path: &PathBuf| path.to_string_lossy().into_owned();
-        let (cert, key) = (text(&files.cert), text(&files.key));
+        let cert = text(&files.cert);
+        let key = text(&files.key);
         let tls = TlsConfig {
             cert_file: cert.clone(),
             key_file: key.clone(),
@@ -390,7 +391,8 @@ impl Side {
     fn check_pairs(&self) -> Result<()> {
         let t = &self.tls;
         if t.key_file.is_empty() || t.cert_file.is_empty() {
-            let (key, cert) = (&t.key_file, &t.cert_file);
+            let key = &t.key_file;
+            let cert = &t.cert_file;
             bail!("KeyFile and CertFile must both be present[key: {key}, cert: {cert}]");
         }
         if t.client_key_file.is_empty() != t.client_cert_file.is_empty() {
@@ -408,7 +410,8 @@ impl Side {
     }
 
     fn allowed(&self) -> Result<Allowed> {
-        let (names, hosts) = (&self.tls.allowed_cn, &self.tls.allowed_hostname);
+        let names = &self.tls.allowed_cn;
+        let hosts = &self.tls.allowed_hostname;
         match (names.is_empty(), hosts.is_empty()) {
             (true, true) => Ok(Allowed::All),
             (false, true) => Ok(Allowed::CommonNames(names.clone())),

@@ -45,7 +45,8 @@ pub(crate) fn auth(
     }
     let auth = shared.auth();
     let response = if request.auth_status.is_some() {
-        let (enabled, auth_revision) = (auth.is_enabled(), auth.revision());
+        let enabled = auth.is_enabled();
+        let auth_revision = auth.revision();
         Ok(Response::AuthStatus(AuthStatusResponse { header, enabled, auth_revision }))
     } else if let Some(get) = &request.auth_user_get {
         let roles = auth.user_get(&get.name);
@@ -100,7 +101,8 @@ fn change(
     }
     // Tokens are updated under this lock, so that no request sees a token of a deleted user.
     let mut store = shared.auth_mut();
-    let (auth, ops) = (&mut *store, &mut out.ops);
+    let auth = &mut *store;
+    let ops = &mut out.ops;
     Some(if request.auth_enable.is_some() {
         auth.enable(ops).inspect(|()| shared.tokens().enable())
     } else if request.auth_disable.is_some() {

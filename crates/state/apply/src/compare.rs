@@ -124,7 +124,8 @@ impl<'a> Comparisons<'a> {
 /// Evaluates one comparison on its own. It holds for a range if it holds for each key in it.
 pub(crate) fn holds(compare: &Compare, before: &dyn Before) -> Result<bool, ReadError> {
     let range = KeyRange::new(compare.key.clone(), compare.range_end.clone());
-    let (target, mut is_empty) = (target_of(compare), true);
+    let target = target_of(compare);
+    let mut is_empty = true;
     let all = before.all_keys(&range, target, &mut |key| {
         is_empty = false;
         matches(compare, key)

@@ -67,7 +67,8 @@ impl Rewrite {
             && let Some(OpResponse::ResponseTxn(inner)) =
                 txn.responses.pop().and_then(|op| op.response)
         {
-            (txn.succeeded, txn.responses) = (inner.succeeded, inner.responses);
+            txn.succeeded = inner.succeeded;
+            txn.responses = inner.responses;
         }
         for &position in &self.ranges[usize::from(!txn.succeeded)] {
             let op = &mut txn.responses[position];
@@ -158,7 +159,8 @@ fn hidden_put(txn: &TxnRequest) -> Option<&PutRequest> {
 /// Returns whether, on some path, a put keeps the value or the lease of a key that the transaction has
 /// deleted. `deleted` holds the ranges that may have been deleted so far.
 fn keeps_deleted(txn: &TxnRequest, deleted: &mut Vec<KeyRange>) -> bool {
-    let (before, mut in_branches) = (deleted.len(), Vec::new());
+    let before = deleted.len();
+    let mut in_branches = Vec::new();
     for branch in [&txn.success, &txn.failure] {
         for op in branch {
             match &op.request {
@@ -212,7 +214,8 @@ mod tests {
             }
         }
         for (request, defers) in requests.iter().flat_map(|it| [(it, false), (it, true)]) {
-            let (mut plain, mut member) = (member(false), member(defers));
+            let mut plain = member(false);
+            let mut member = member(defers);
             let mut rewritten = txn_request(request.clone());
             assert!(is_ambiguous(&rewritten));
             let rewrite = Rewrite::apply(&mut rewritten).unwrap();
@@ -247,7 +250,8 @@ mod tests {
 
     #[test]
     fn only_a_deletion_on_the_same_path_counts_for_a_put_that_keeps_the_value() {
-        let (keep, delete) = (put_with("b", "", |put| put.ignore_value = true), del("a", "\0"));
+        let keep = put_with("b", "", |put| put.ignore_value = true);
+        let delete = del("a", "\0");
         for (success, failure, expected) in [
             (vec![delete.clone(), keep.clone()], vec![], true),
             (vec![], vec![only(delete.clone()), only(keep.clone())], true),

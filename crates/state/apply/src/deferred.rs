@@ -141,7 +141,9 @@ fn fill_txn(txn: &mut TxnResponse, next: &mut dyn FnMut() -> Option<RangeResult>
 
 fn fill_range(range: &mut RangeResponse, result: Option<RangeResult>) {
     if let Some(RangeResult { kvs, count, more, .. }) = result {
-        (range.kvs, range.count, range.more) = (kvs, count, more);
+        range.kvs = kvs;
+        range.count = count;
+        range.more = more;
     }
 }
 
@@ -233,7 +235,8 @@ mod tests {
     #[test]
     fn deferring_does_not_change_what_is_written() {
         for request in requests() {
-            let (mut eager, mut deferring) = (member(false), member(true));
+            let mut eager = member(false);
+            let mut deferring = member(true);
             eager.result(request.clone()).unwrap();
             deferring.result(request).unwrap();
             assert_eq!(eager.hash_kv(), deferring.hash_kv());

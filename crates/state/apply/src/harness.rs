@@ -144,7 +144,8 @@ fn op(request: Request) -> RequestOp {
 }
 
 pub(crate) fn put_with(key: &str, value: &str, edit: impl FnOnce(&mut PutRequest)) -> RequestOp {
-    let (key, value) = (key.to_owned().into(), value.to_owned().into());
+    let key = key.to_owned().into();
+    let value = value.to_owned().into();
     let mut put = PutRequest { key, value, ..PutRequest::default() };
     edit(&mut put);
     op(Request::RequestPut(put))
@@ -159,7 +160,8 @@ pub(crate) fn put_lease(key: &str, lease: i64) -> RequestOp {
 }
 
 pub(crate) fn get_with(key: &str, end: &str, edit: impl FnOnce(&mut RangeRequest)) -> RequestOp {
-    let (key, range_end) = (key.to_owned().into(), end.to_owned().into());
+    let key = key.to_owned().into();
+    let range_end = end.to_owned().into();
     let mut range = RangeRequest { key, range_end, ..RangeRequest::default() };
     edit(&mut range);
     op(Request::RequestRange(range))
@@ -174,7 +176,8 @@ pub(crate) fn get_at(key: &str, revision: i64) -> RequestOp {
 }
 
 pub(crate) fn del(key: &str, end: &str) -> RequestOp {
-    let (key, range_end) = (key.to_owned().into(), end.to_owned().into());
+    let key = key.to_owned().into();
+    let range_end = end.to_owned().into();
     op(Request::RequestDeleteRange(DeleteRangeRequest { key, range_end, prev_kv: true }))
 }
 
@@ -268,7 +271,8 @@ fn show_kv(kv: &RawKeyValue) -> String {
     let kv = kv.decode().unwrap();
     let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).unwrap();
     let lease = if kv.lease == 0 { String::new() } else { format!("L{}", kv.lease) };
-    let (key, value) = (text(&kv.key), text(&kv.value));
+    let key = text(&kv.key);
+    let value = text(&kv.value);
     format!("{key}={value}:{}/{}v{}{lease}", kv.create_revision, kv.mod_revision, kv.version)
 }
 

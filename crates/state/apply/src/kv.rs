@@ -69,7 +69,8 @@ pub(crate) fn compact(
     out: &mut Effects,
 ) -> Result<Response, ApplyError> {
     shared.store.compact(request.revision, &mut out.ops)?;
-    let (revision, physical) = (request.revision, request.physical);
+    let revision = request.revision;
+    let physical = request.physical;
     out.effects.push(Effect::Compact { revision, physical });
     let header = header(shared.store.revision());
     Ok(Response::Compaction(CompactionResponse { header }))

@@ -60,7 +60,8 @@ pub(crate) fn checkpoint(
     let persist = store_always || version >= Some(CHECKPOINTS_STORED_FROM);
     let mut lessor = shared.lessor.lock();
     for checkpoint in &request.checkpoints {
-        let (id, remaining) = (LeaseId(checkpoint.id), checkpoint.remaining_ttl);
+        let id = LeaseId(checkpoint.id);
+        let remaining = checkpoint.remaining_ttl;
         lessor.checkpoint(id, remaining, persist, &mut out.ops);
     }
     let header = header(shared.store.revision());

@@ -194,7 +194,8 @@ mod tests {
     #[test]
     fn v2_requests_are_distinguished_from_v3_requests() {
         for (method, path) in [("PUT", "/0/version"), ("SYNC", ""), ("QGET", "/1")] {
-            let (method, path) = (method.into(), path.into());
+            let method = method.into();
+            let path = path.into();
             let sent = V2Request { id: 7, method, path, val: "3.5.0".into(), ..Default::default() };
             let wrapped = WrappedV2 { v2: Some(sent.clone()) }.encode_to_vec();
             for data in [sent.to_entry(), wrapped] {

@@ -216,7 +216,8 @@ mod tests {
     use crate::harness::Member;
 
     fn request(method: &'static str, path: &'static str) -> V2Request {
-        let (method, path) = (method.into(), path.into());
+        let method = method.into();
+        let path = path.into();
         V2Request { id: 7, method, path, val: "3.5.0".into(), ..V2Request::default() }
     }
 
@@ -251,7 +252,8 @@ mod tests {
     #[test]
     fn an_entry_is_encoded_as_etcd_does() {
         let mut put = request("PUT", "/1/a");
-        (put.prev_exist, put.expiration) = (Some(true), 5);
+        put.prev_exist = Some(true);
+        put.expiration = 5;
         assert_eq!(
             put.to_entry(),
             b"\x08\x07\x12\x03PUT\x1a\x04/1/a\x22\x053.5.0\x28\x00\x32\x00\x38\x00\x40\x01\x48\x05\

@@ -59,7 +59,8 @@ impl AuthStore {
             false => stored_password(given, &request.name, at)?,
         };
         let name = Bytes::copy_from_slice(request.name.as_bytes());
-        let (roles, options) = (Vec::new(), Some(options));
+        let roles = Vec::new();
+        let options = Some(options);
         self.put_user(authpb::User { name, password, roles, options }, ops);
         self.commit_revision(ops);
         Ok(())
@@ -177,7 +178,8 @@ impl AuthStore {
     pub fn role_get(&self, name: &str) -> Result<Vec<Permission>, Error> {
         let role = self.known_role(name)?;
         if name == ROOT_ROLE {
-            let (key, range_end) = (Bytes::new(), Bytes::from_static(&[0]));
+            let key = Bytes::new();
+            let range_end = Bytes::from_static(&[0]);
             return Ok(vec![Permission { perm_type: Type::Readwrite as i32, key, range_end }]);
         }
         Ok(role.key_permission.clone())
@@ -248,7 +250,8 @@ fn check_name(name: &str, empty: ApiError) -> Result<(), Error> {
 
 /// A permission must cover one key, a range that ends after its start, or an open-ended range.
 fn is_valid(permission: &Permission) -> bool {
-    let (key, end) = (&permission.key, &permission.range_end);
+    let key = &permission.key;
+    let end = &permission.range_end;
     !key.is_empty() && (end.is_empty() || key < end || end[..] == [0])
 }
 

@@ -154,7 +154,8 @@ impl Intervals {
 
     fn insert(&mut self, interval: Interval) {
         let new = self.nodes.len();
-        let (mut parent, mut next) = (None, self.root);
+        let mut parent = None;
+        let mut next = self.root;
         while let Some(at) = next {
             parent = next;
             next = self.nodes[at].children[self.side_of(at, &interval)];
@@ -192,7 +193,8 @@ impl Intervals {
             let mut top = parent;
             if self.side_below(parent, at) != side {
                 self.rotate(parent, side);
-                (top, at) = (at, parent);
+                top = at;
+                at = parent;
             }
             self.nodes[top].is_red = false;
             self.nodes[above].is_red = true;

@@ -183,7 +183,8 @@ impl MergedPermissions {
             let given = permissions.clone().filter(move |given| access.is_granted_by(given));
             Ranges::union(given.map(key_range))
         };
-        let (read, write) = (of(Access::Read), of(Access::Write));
+        let read = of(Access::Read);
+        let write = of(Access::Write);
         let has_invalid_range =
             permissions.clone().any(|permission| span(key_range(permission)).is_none());
         MergedPermissions { read, write, has_invalid_range, trees: Trees::default() }

@@ -26,7 +26,8 @@ pub(crate) fn sort_by_key(permissions: &mut [Permission]) {
 }
 
 fn sort<T>(items: &mut [T], less: impl Fn(&T, &T) -> bool) {
-    let (length, bad_pivots) = (items.len(), bits(items.len()));
+    let length = items.len();
+    let bad_pivots = bits(items.len());
     Sorter { items, less }.quicksort(0, length, bad_pivots);
 }
 
@@ -47,7 +48,8 @@ impl<T, F: Fn(&T, &T) -> bool> Sorter<'_, T, F> {
     }
 
     fn quicksort(&mut self, mut from: usize, mut to: usize, mut bad_pivots: u32) {
-        let (mut balanced, mut untouched) = (true, true);
+        let mut balanced = true;
+        let mut untouched = true;
         loop {
             let length = to - from;
             if length <= INSERTION_SORT_MAX {
@@ -80,7 +82,8 @@ impl<T, F: Fn(&T, &T) -> bool> Sorter<'_, T, F> {
             let middle = greater - 1;
             self.items.swap(from, middle);
             untouched = in_place;
-            let (left, right) = (middle - from, to - middle);
+            let left = middle - from;
+            let right = to - middle;
             balanced = left.min(right) >= length / 8;
             if left < right {
                 self.quicksort(from, middle, bad_pivots);
@@ -108,7 +111,9 @@ impl<T, F: Fn(&T, &T) -> bool> Sorter<'_, T, F> {
         to: usize,
         is_left: impl Fn(&Self, usize) -> bool,
     ) -> (usize, bool) {
-        let (mut low, mut high, mut in_place) = (from + 1, to, true);
+        let mut low = from + 1;
+        let mut high = to;
+        let mut in_place = true;
         loop {
             while low < high && is_left(self, low) {
                 low += 1;
@@ -235,7 +240,8 @@ mod tests {
             let [bad_pivots, keys, expected] =
                 line.split(':').map(numbers).collect::<Vec<_>>().try_into().unwrap();
             let mut items: Vec<_> = keys.into_iter().zip(0..).collect();
-            let (length, less) = (items.len(), |a: &(usize, usize), b: &(usize, usize)| a.0 < b.0);
+            let length = items.len();
+            let less = |a: &(usize, usize), b: &(usize, usize)| a.0 < b.0;
             Sorter { items: &mut items, less }.quicksort(0, length, bad_pivots[0] as u32);
             let places: Vec<usize> = items.into_iter().map(|(_, place)| place).collect();
             assert_eq!(places, expected, "{line}");

@@ -8,7 +8,8 @@ use backend::{Backend, Op, mem::MemBackend};
 fn permission(word: &str) -> Permission {
     let (range, kind) = word.rsplit_once(':').unwrap();
     let (key, end) = range.split_once('-').unwrap();
-    let (key, range_end) = (key.to_owned().into(), end.to_owned().into());
+    let key = key.to_owned().into();
+    let range_end = end.to_owned().into();
     Permission { perm_type: kind.parse().unwrap(), key, range_end }
 }
 

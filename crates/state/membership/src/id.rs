@@ -49,10 +49,12 @@ mod tests {
 
     #[test]
     fn order_of_urls_and_members_does_not_matter_but_the_time_does() {
-        let (a, b) = ("http://a:1".to_string(), "http://b:2".to_string());
+        let a = "http://a:1".to_string();
+        let b = "http://b:2".to_string();
         let id = member_id(&[a.clone(), b.clone()], "t", None);
         assert_eq!(id, member_id(&[b, a.clone()], "t", None));
-        let (one, two) = (MemberId(1), MemberId(2));
+        let one = MemberId(1);
+        let two = MemberId(2);
         assert_eq!(cluster_id([one, two]), cluster_id([two, one]));
         let first = member_id(std::slice::from_ref(&a), "", Some(1_700_000_000));
         assert_ne!(first, member_id(&[a], "", Some(1_700_000_001)));

@@ -127,7 +127,8 @@ pub(crate) fn read_change_context(
     json: &[u8],
 ) -> Result<(Member, bool, Option<usize>), serde_json::Error> {
     let read: MemberJson = serde_json::from_slice(json)?;
-    let (is_promote, max_learners) = (read.is_promote.unwrap_or(false), read.max_learners);
+    let is_promote = read.is_promote.unwrap_or(false);
+    let max_learners = read.max_learners;
     Ok((read.member(), is_promote, max_learners))
 }
 

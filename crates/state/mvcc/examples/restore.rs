@@ -110,7 +110,8 @@ fn fill(dir: &std::path::Path, keys: u64, value_bytes: usize) -> Result<(), Box<
     let Opened { store, .. } = Store::open(backend.clone())?;
     let window = Window::new();
     let value = Bytes::from(vec![b'v'; value_bytes]);
-    let (begun, mut applying) = (Instant::now(), Duration::ZERO);
+    let begun = Instant::now();
+    let mut applying = Duration::ZERO;
     for number in 0..keys {
         let applied = Instant::now();
         put(&store, &window, number + 1, key(number), value.clone());
@@ -248,7 +249,8 @@ fn compact(
     report("compact", || -> Result<(), Box<dyn Error>> {
         loop {
             flush(store, window, backend)?;
-            let (mut ops, begun) = (Vec::new(), Instant::now());
+            let mut ops = Vec::new();
+            let begun = Instant::now();
             let state = store.compaction_step(10_000, &mut ops)?;
             longest = longest.max(begun.elapsed());
             window.append_background(ops);
@@ -262,7 +264,8 @@ fn compact(
 }
 
 fn report<T, E>(what: &str, run: impl FnOnce() -> Result<T, E>) -> Result<T, E> {
-    let (begun, used) = (Instant::now(), cpu_time());
+    let begun = Instant::now();
+    let used = cpu_time();
     let result = run();
     println!("{what}: {:.1?}, processor of this thread {:.1?}", begun.elapsed(), cpu_time() - used);
     result

@@ -158,7 +158,8 @@ impl Run {
 
     /// Returns the operation that stores the tombstones in one of their two buckets.
     pub(crate) fn op(self: &Arc<Run>, bucket: Bucket) -> Op {
-        let (run, count) = (self.clone(), self.keys.count);
+        let run = self.clone();
+        let count = self.keys.count;
         let generate = Box::new(move || {
             let rows = run.map(|key, revision, _| {
                 let value = match bucket {

@@ -20,7 +20,8 @@ pub(crate) struct Parts<'a> {
 impl Parts<'_> {
     /// Encodes the message with one allocation.
     pub(crate) fn encode(&self) -> RawKeyValue {
-        let (key, value) = (self.key.len(), self.value.len());
+        let key = self.key.len();
+        let value = self.value.len();
         let numbers = [
             key as i64,
             self.create_revision,
@@ -77,7 +78,8 @@ pub(crate) fn key(raw: &RawKeyValue) -> Option<Bytes> {
 
 /// Returns the length of the key and the value together, without decoding the message.
 pub fn key_and_value_bytes(raw: &RawKeyValue) -> usize {
-    let (mut rest, mut total) = (&raw.0[..], 0);
+    let mut rest = &raw.0[..];
+    let mut total = 0;
     // Each field is a tag of one byte and a number, which is a length for the key and the value.
     while let Some(tag) = rest.split_off_first()
         && let Ok(number) = decode_varint(&mut rest)

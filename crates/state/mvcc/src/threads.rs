@@ -29,7 +29,8 @@ impl Threads {
         if parts.size_hint().1.is_some_and(|most| most <= 1) {
             return parts.map(work).collect();
         }
-        let (parts, results) = (Mutex::new(parts.enumerate().fuse()), Mutex::new(Vec::new()));
+        let parts = Mutex::new(parts.enumerate().fuse());
+        let results = Mutex::new(Vec::new());
         let next = || parts.lock().next();
         self.0(&|| {
             while let Some((at, part)) = next() {

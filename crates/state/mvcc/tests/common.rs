@@ -56,7 +56,8 @@ impl Member {
     }
 
     pub fn put(&mut self, key: &str, value: &str) {
-        let (key, value) = (Bytes::copy_from_slice(key.as_bytes()), value.to_owned().into());
+        let key = Bytes::copy_from_slice(key.as_bytes());
+        let value = value.to_owned().into();
         self.write(|txn| txn.put(key, value, LeaseId(0)));
     }
 

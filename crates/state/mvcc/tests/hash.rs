@@ -171,7 +171,8 @@ fn a_read_transaction_is_hashed_while_its_snapshot_is_planned() {
         fill(&mut member);
         member.compact(compacted).unwrap();
         member.flush();
-        let (expected, backend) = (member.store.hash_kv(0).unwrap(), member.backend.clone());
+        let expected = member.store.hash_kv(0).unwrap();
+        let backend = member.backend.clone();
         let view = backend.read().unwrap();
         member.put("a", "later");
         let mut hasher = member.store.hasher(30, compacted).unwrap();

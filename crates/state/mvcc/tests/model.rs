@@ -71,7 +71,8 @@ impl Pair {
             let end = self.keys.get(start + width).cloned().unwrap_or(Bytes::from_static(b"\0"));
             return KeyRange::new(self.keys[start].clone(), end);
         }
-        let (start, end) = (self.key(), self.key());
+        let start = self.key();
+        let end = self.key();
         match self.random.below(6) {
             0 => KeyRange::From(start),
             1 => KeyRange::Single(start),
@@ -205,7 +206,8 @@ impl Pair {
             self.log.push(Entry::Txn(Vec::new()));
             assert_eq!(got, counted_as(&got, &query, self.model.range(&query)), "{query:?}");
         }
-        let (range, log) = (self.key_range(), &mut self.log);
+        let range = self.key_range();
+        let log = &mut self.log;
         log.push(Entry::Txn(Vec::new()));
         let (metas, _) = self.member.write(|txn| txn.metas(&range));
         let within = self.model.state(&range, self.model.revision);
@@ -234,7 +236,8 @@ impl Pair {
         let mut next = from;
         let mut got = Vec::new();
         loop {
-            let (revisions, bytes) = (1 + self.random.below(5), 1 + self.random.below(60));
+            let revisions = 1 + self.random.below(5);
+            let bytes = 1 + self.random.below(60);
             let piece = self.member.store.events(next, revisions, bytes).unwrap();
             assert!(piece.len() <= revisions);
             let Some(last) = piece.last() else { break };

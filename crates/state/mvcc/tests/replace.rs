@@ -26,9 +26,11 @@ fn member() -> Member {
 
 /// Returns a lagging member and its leader, which has compacted most of the member's revisions.
 fn laggard_and_leader() -> (Member, Member) {
-    let (mut laggard, mut leader) = (member(), member());
+    let mut laggard = member();
+    let mut leader = member();
     for i in 0..20 {
-        let (key, value) = (format!("k{}", i % 5), format!("v{i}"));
+        let key = format!("k{}", i % 5);
+        let value = format!("v{i}");
         laggard.put(&key, &value);
         leader.put(&key, &value);
     }
@@ -51,7 +53,8 @@ fn a_replaced_store_equals_the_leaders() {
     assert!(replaced.attachments.is_empty() && replaced.unfinished_compaction.is_none());
     assert_eq!(laggard.store.revision(), leader.store.revision());
     assert_eq!(laggard.store.compact_revision(), 40);
-    let (ours, theirs) = (laggard.store.range(&all()), leader.store.range(&all()));
+    let ours = laggard.store.range(&all());
+    let theirs = leader.store.range(&all());
     assert_eq!(ours.unwrap().kvs, theirs.unwrap().kvs);
     assert_eq!(laggard.store.hash_kv(0).unwrap(), leader.store.hash_kv(0).unwrap());
     let events = |member: &Member| member.store.events(41, 1000, 1 << 20).unwrap();
@@ -59,7 +62,8 @@ fn a_replaced_store_equals_the_leaders() {
     assert!(laggard.store.events(30, 10, 1000).is_err());
     laggard.applied = 1000;
     laggard.put("new", "after");
-    let (range, revision) = (KeyRange::Single("new".into()), leader.store.revision() + 1);
+    let range = KeyRange::Single("new".into());
+    let revision = leader.store.revision() + 1;
     let result = laggard.store.range(&RangeQuery::new(range)).unwrap();
     assert_eq!((result.kvs.len(), result.revision), (1, revision));
 }
@@ -68,7 +72,8 @@ fn a_replaced_store_equals_the_leaders() {
 fn readers_wait_for_the_index_swap() {
     let (laggard, leader) = laggard_and_leader();
     let ops = dump(&*leader.backend);
-    let (store, backend) = (Arc::new(laggard.store), laggard.backend.clone());
+    let store = Arc::new(laggard.store);
+    let backend = laggard.backend.clone();
     let mut readers = Vec::new();
     store
         .replace(ops.into_iter().map(Ok), |ops| {
@@ -100,7 +105,8 @@ fn readers_wait_for_the_index_swap() {
 #[test]
 fn a_cursor_continues_after_a_replacement_only_if_its_revision_is_still_there() {
     for is_compacted in [false, true] {
-        let (mut laggard, mut leader) = (member(), member());
+        let mut laggard = member();
+        let mut leader = member();
         for i in 0..20 {
             for member in [&mut leader].into_iter().chain((i < 10).then_some(&mut laggard)) {
                 member.put(&format!("k{}", i % 5), &format!("v{i}"));
@@ -111,7 +117,8 @@ fn a_cursor_continues_after_a_replacement_only_if_its_revision_is_still_there() 
         }
         leader.settle();
         laggard.flush();
-        let (store, meter) = (&laggard.store, &mut Meter::up_to(usize::MAX));
+        let store = &laggard.store;
+        let meter = &mut Meter::up_to(usize::MAX);
         let expected = store.range(&all()).unwrap().kvs.into_iter().map(Value::Plain);
         let _pin = store.pin(0).unwrap();
         let query = RangeQuery { pinned: true, ..all() };

@@ -209,7 +209,8 @@ mod tests {
     #[test]
     fn listings_nest() {
         let mut root = node("/1", None);
-        (root.modified_index, root.created_index) = (0, 0);
+        root.modified_index = 0;
+        root.created_index = 0;
         let mut event = Event::new(Action::Get, root, 3);
         assert_eq!(event.to_json("/1", true), r#"{"action":"get","node":{"dir":true}}"#);
         let small = |key: &str, dir: bool| NodeView { key: key.into(), dir, ..NodeView::default() };

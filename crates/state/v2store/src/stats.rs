@@ -81,7 +81,8 @@ impl Gets {
 
     pub(crate) fn reads(&self) -> [(&'static str, u64, u64); 2] {
         let load = |counter: &AtomicU64| counter.load(Relaxed);
-        let (success, fail) = (load(&self.recursive_success), load(&self.recursive_fail));
+        let success = load(&self.recursive_success);
+        let fail = load(&self.recursive_fail);
         let plain = |all: &AtomicU64, recursive: u64| load(all).saturating_sub(recursive);
         [
             ("get", plain(&self.success, success), plain(&self.fail, fail)),

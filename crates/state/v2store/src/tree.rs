@@ -153,7 +153,8 @@ impl Tree {
         let id = self.next;
         self.changed.insert(id);
         let name = name.to_owned();
-        let (created_index, modified_index) = (index, index);
+        let created_index = index;
+        let modified_index = index;
         self.put(id, Node { parent, name, created_index, modified_index, expire, content });
         id
     }
@@ -161,7 +162,9 @@ impl Tree {
     /// Inserts a node under its parent, which must be a directory without a child of that name.
     pub(crate) fn put(&mut self, id: NodeId, node: Node) {
         self.next = self.next.max(id + 1);
-        let (parent, name, expire) = (node.parent, node.name.clone(), node.expire);
+        let parent = node.parent;
+        let name = node.name.clone();
+        let expire = node.expire;
         self.nodes.insert(id, node);
         let parent = self.nodes.get_mut(&parent).expect("v2store: a node has a parent");
         let Content::Dir(children) = &mut parent.content else {
@@ -215,7 +218,8 @@ impl Tree {
     /// directory.
     pub(crate) fn remove(&mut self, id: NodeId) -> Vec<String> {
         let node = self.node(id);
-        let (parent, name) = (node.parent, node.name.clone());
+        let parent = node.parent;
+        let name = node.name.clone();
         let mut removed = Vec::new();
         let mut left = vec![(id, self.path(id))];
         while let Some((id, path)) = left.pop() {

@@ -124,7 +124,9 @@ impl<'a> Chunk<'a> {
         let most = sizes.bytes_max / size_of::<mvccpb::Event>();
         let mut built = Vec::with_capacity(positions.len().min(most));
         // `whole` is the number of events in the revisions before the current one.
-        let (mut bytes, mut replaced_bytes, mut whole) = (0, 0, 0);
+        let mut bytes = 0;
+        let mut replaced_bytes = 0;
+        let mut whole = 0;
         for (at, position) in positions.iter().enumerate() {
             let event = self.events[*position as usize];
             if event.revision.main != self.revision(positions[whole]) {
@@ -159,7 +161,8 @@ impl<'a> Chunk<'a> {
     }
 
     fn replaced(&mut self, position: u32) -> Result<Option<RawKeyValue>, HistoryError> {
-        let (event, history) = (self.events[position as usize], self.history);
+        let event = self.events[position as usize];
+        let history = self.history;
         Ok(match self.replaced.entry(position) {
             Entry::Occupied(known) => known.get().clone(),
             Entry::Vacant(place) => place.insert(replaced_by(event, history)?).clone(),

@@ -275,7 +275,8 @@ impl WatchHub {
 
     /// Makes a watcher synced or waiting, depending on its cursor.
     fn enlist(&mut self, slot: Slot) {
-        let (stream, cursor) = (self.watcher(slot).key.stream, self.watcher(slot).cursor);
+        let stream = self.watcher(slot).key.stream;
+        let cursor = self.watcher(slot).cursor;
         self.watcher_mut(slot).located.take_if(|located| located.matches.main < cursor);
         let state = if cursor > self.revision && cursor >= self.watcher(slot).compacted {
             self.synced.add(&self.watcher(slot).spec.range.clone(), slot);
@@ -331,7 +332,8 @@ impl WatchHub {
         } else {
             // What was loaded may be evicted before the client reads on.
             let watcher = self.watcher_mut(slot);
-            (watcher.events_loaded, watcher.values_loaded) = (None, None);
+            watcher.events_loaded = None;
+            watcher.values_loaded = None;
         }
         taken
     }
@@ -349,9 +351,10 @@ impl WatchHub {
         let sizes =
             Sizes { replaced_bytes: self.budget.max_bytes, bytes_max: self.delivery_bytes_max };
         while let Some(first) = positions.first() {
-            let (Watcher { key, spec, .. }, revision) =
-                (self.watcher(slot), chunk.revision(*first));
-            let (WatcherKey { stream, watch_id }, fragment) = (*key, spec.fragment);
+            let Watcher { key, spec, .. } = self.watcher(slot);
+            let revision = chunk.revision(*first);
+            let WatcherKey { stream, watch_id } = *key;
+            let fragment = spec.fragment;
             if self.scheduler.is_blocked(stream) {
                 return Err(revision);
             }

@@ -188,7 +188,8 @@ fn refresh<V>(node: &mut Node<V>) {
 
 /// Restores the invariants of a node whose children are valid and differ by at most two in height.
 fn balance<V>(mut node: Box<Node<V>>) -> Box<Node<V>> {
-    let (left, right) = (height(&node.left), height(&node.right));
+    let left = height(&node.left);
+    let right = height(&node.right);
     if left > right + 1 {
         let child = node.left.take().expect("a taller side is not empty");
         let inner_is_taller = height(&child.right) > height(&child.left);

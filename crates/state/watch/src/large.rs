@@ -67,7 +67,8 @@ impl Pieces {
         history: &dyn History,
         bytes: usize,
     ) -> Result<Vec<mvccpb::Event>, HistoryError> {
-        let (mut events, mut taken) = (Vec::new(), 0);
+        let mut events = Vec::new();
+        let mut taken = 0;
         while self.left > 0 && taken < bytes {
             let spec = &self.large.spec;
             let next = self.batch.as_slice().first().filter(|_| spec.prev_kv && taken > 0);

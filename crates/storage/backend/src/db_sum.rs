@@ -32,7 +32,8 @@ impl DbSum {
 
     pub fn of(fs: &dyn Fs, db: &Path) -> io::Result<DbSum> {
         let file = fs.open(db, OpenMode::Read)?;
-        let (mut sum, mut offset) = (DbSum::default(), 0);
+        let mut sum = DbSum::default();
+        let mut offset = 0;
         let mut part = vec![0; PART_BYTES];
         loop {
             let read = file.read_at(&mut part, offset)?;
@@ -64,7 +65,8 @@ impl DbSum {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
             text => text?,
         };
-        let (wanted, sum) = (String::from_utf8_lossy(&wanted), DbSum::of(fs, db)?);
+        let wanted = String::from_utf8_lossy(&wanted);
+        let sum = DbSum::of(fs, db)?;
         if u32::from_str_radix(wanted.trim_end(), 16) == Ok(sum.0) {
             return Ok(());
         }
@@ -100,7 +102,8 @@ mod tests {
 
     #[test]
     fn any_flipped_bit_or_truncation_fails_verification() {
-        let (fs, db) = (&MemFs::new(), Path::new("/0000000000000007.snap.db"));
+        let fs = &MemFs::new();
+        let db = Path::new("/0000000000000007.snap.db");
         let write = |path: &Path, bytes: &[u8]| {
             fs.open(path, OpenMode::Truncate).unwrap().write_at(bytes, 0).unwrap();
         };

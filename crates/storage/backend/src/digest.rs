@@ -5,7 +5,8 @@ const POLYNOMIAL: u32 = 0x82f6_3b78;
 
 /// Element n is the factor that moves a checksum past 2^n bytes.
 static SHIFTS: [u32; 32] = {
-    let (mut shifts, mut n) = ([1_u32 << (31 - 8); 32], 1);
+    let mut shifts = [1_u32 << (31 - 8); 32];
+    let mut n = 1;
     while n < 32 {
         shifts[n] = multiply(shifts[n - 1], shifts[n - 1]);
         n += 1;

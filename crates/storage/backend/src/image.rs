@@ -170,7 +170,8 @@ pub fn cluster_buckets<S: Source>(db: &crate::bbolt::Db<S>) -> Result<MemBackend
         let Some(found) = db.bucket(bucket.name().as_bytes())? else { continue };
         let mut cursor = found.cursor();
         while let Some(entry) = cursor.next()? {
-            let (key, value) = (entry.key.to_vec().into(), entry.value.to_vec().into());
+            let key = entry.key.to_vec().into();
+            let value = entry.value.to_vec().into();
             ops.push(Op::Put { bucket, key, value });
         }
     }

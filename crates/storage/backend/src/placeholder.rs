@@ -79,7 +79,8 @@ pub fn set_aside(fs: &dyn Fs, snap_dir: &Path, name: &str) -> io::Result<()> {
 }
 
 fn prepare(fs: &dyn Fs, snap_dir: &Path) -> io::Result<()> {
-    let (path, content) = (snap_dir.join(UNFINISHED_NAME), content().map_err(io::Error::other)?);
+    let path = snap_dir.join(UNFINISHED_NAME);
+    let content = content().map_err(io::Error::other)?;
     // If a leftover cannot be removed, creating the file reports it.
     let _ = fs.remove(&path);
     let file = fs.open(&path, OpenMode::CreateNew)?;
@@ -93,7 +94,8 @@ fn install(fs: &dyn Fs, snap_dir: &Path) -> io::Result<()> {
 }
 
 fn content() -> Result<Vec<u8>, Error> {
-    let (plan, mut file) = (fill(Writer::measure())?, Vec::new());
+    let plan = fill(Writer::measure())?;
+    let mut file = Vec::new();
     let mut append = |piece: &[u8]| io::Write::write_all(&mut file, piece);
     fill(Writer::stream(&plan, &mut append)?)?;
     Ok(file)

@@ -275,7 +275,8 @@ mod tests {
 
     #[test]
     fn flush_commits_in_order_with_the_index_of_the_last_entry() {
-        let (window, backend) = (Window::new(), MemBackend::new());
+        let window = Window::new();
+        let backend = MemBackend::new();
         assert_eq!(window.flush(&backend).unwrap(), None);
         window.append(vec![put("a", "1"), put("b", "1")], at(5), 2);
         window.append(vec![put("a", "22")], at(6), 3);
@@ -306,7 +307,8 @@ mod tests {
     #[test]
     fn a_put_counts_once() {
         let of = |bucket| Op::Put { bucket, key: "1".into(), value: "v".into() };
-        let (window, backend) = (Window::new(), MemBackend::new());
+        let window = Window::new();
+        let backend = MemBackend::new();
         window.append(vec![of(Bucket::Key), of(Bucket::Revision)], at(5), 2);
         assert_eq!((window.pending_ops(), window.pending_bytes()), (1, 4));
         window.append_background(vec![of(Bucket::Key), of(Bucket::Revision)]);
@@ -320,7 +322,8 @@ mod tests {
 
     #[test]
     fn replacing_the_store_drops_pending_changes() {
-        let (window, backend) = (Window::new(), MemBackend::new());
+        let window = Window::new();
+        let backend = MemBackend::new();
         window.append(vec![put("a", "1")], at(5), 2);
         window.replace(at(9), || Ok(((), 7))).unwrap();
         assert_eq!((window.pending_ops(), window.pending_bytes()), (0, 0));
@@ -335,7 +338,8 @@ mod tests {
     /// The storage version monitor can append while a snapshot from the leader is installed.
     #[test]
     fn background_changes_for_the_replaced_store_are_dropped() {
-        let (window, backend) = (Window::new(), MemBackend::new());
+        let window = Window::new();
+        let backend = MemBackend::new();
         let replaced = window.replace(at(9), || {
             window.append_background(vec![put("a", "1")]);
             Ok(((), 7))
@@ -365,7 +369,8 @@ mod tests {
 
     #[test]
     fn a_failed_flush_keeps_everything_pending() {
-        let (window, backend) = (Window::new(), MemBackend::new());
+        let window = Window::new();
+        let backend = MemBackend::new();
         window.append(vec![put("a", "1")], at(5), 2);
         assert!(window.flush(&Broken).is_err());
         assert_eq!((window.pending_ops(), window.pending_bytes()), (1, 2));
@@ -378,7 +383,8 @@ mod tests {
     #[test]
     fn queued_revisions_are_counted_as_the_backend_will_count_them() {
         let of = |bucket| Op::Put { bucket, key: "12".into(), value: "value".into() };
-        let (window, backend) = (Window::new(), MemBackend::new());
+        let window = Window::new();
+        let backend = MemBackend::new();
         window.append(vec![of(Bucket::Key), of(Bucket::Revision), of(Bucket::Lease)], at(5), 2);
         let queued = Queued { bytes: 21, ops: 2, has_metadata: false, growth: 16 + 7 };
         assert_eq!((window.queued(), window.taken_growth()), ((queued, 23), 0));

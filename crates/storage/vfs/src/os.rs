@@ -167,7 +167,8 @@ impl File for OsFile {
 impl OsFile {
     fn has_ext4_journal(&self) -> Option<bool> {
         let device = self.0.metadata().ok()?.dev();
-        let (major, minor) = (rustix::fs::major(device), rustix::fs::minor(device));
+        let major = rustix::fs::major(device);
+        let minor = rustix::fs::minor(device);
         let device = fs::read_link(format!("/sys/dev/block/{major}:{minor}")).ok()?;
         let task = Path::new("/sys/fs/ext4").join(device.file_name()?).join("journal_task");
         Some(fs::read_to_string(task).ok()?.trim() != "<none>")

@@ -57,7 +57,8 @@ pub struct Follower {
 impl Follower {
     /// Starts reading the WAL in `dir` at index `from`, which must not be 0.
     pub fn new(fs: Arc<dyn Fs>, dir: &Path, from: RaftIndex) -> Follower {
-        let (dir, read) = (dir.to_owned(), VecDeque::new());
+        let dir = dir.to_owned();
+        let read = VecDeque::new();
         Follower { fs, dir, next: from, position: None, read, committed: 0, committed_bytes: 0 }
     }
 

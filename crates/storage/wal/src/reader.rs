@@ -124,7 +124,9 @@ impl<'a> Reader<'a> {
                 return Ok(None);
             }
             self.segments = &self.segments[1..];
-            (self.offset, self.length, self.window) = (0, None, Window::default());
+            self.offset = 0;
+            self.length = None;
+            self.window = Window::default();
         }
     }
 
@@ -150,7 +152,8 @@ impl<'a> Reader<'a> {
             Err(error @ Error::Io { .. }) => return Err(error),
             other => match self.with_one_bit_flipped(word, length)? {
                 Some((corrected, found)) => {
-                    let (segment, position) = (self.segments[0].name, self.offset);
+                    let segment = self.segments[0].name;
+                    let position = self.offset;
                     self.flipped.push(FlippedBit { segment, position, word: corrected });
                     found
                 }

@@ -77,7 +77,8 @@ impl<'a> Collector<'a> {
     pub(crate) fn read(&mut self, reader: &mut Reader<'_>) -> Result<(), Error> {
         // A save writes entries and then other records, and nothing follows unless its sync has
         // succeeded. So each run of entries shows that the previous run is on the disk.
-        let (mut entries_end, mut is_in_run) = (None, false);
+        let mut entries_end = None;
+        let mut is_in_run = false;
         while let Some((kind, record)) = reader.next()? {
             if kind == Kind::Entry {
                 let previous = entries_end.replace(reader.record_end());
@@ -305,7 +306,8 @@ impl Wal {
 /// Returns all snapshot records, the last commit index, and the error that stopped reading, if any.
 pub(crate) fn snapshots(segments: &[Segment]) -> (Vec<Snapshot>, Option<u64>, Result<(), Error>) {
     let mut reader = Reader::new(segments);
-    let (mut snapshots, mut commit) = (Vec::new(), None);
+    let mut snapshots = Vec::new();
+    let mut commit = None;
     let end = loop {
         let decoded = match reader.next() {
             Ok(None) => break Ok(()),

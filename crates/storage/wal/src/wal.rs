@@ -212,7 +212,8 @@ impl Wal {
         let mut reader = Reader::new(&segments);
         collector.read(&mut reader)?;
         let looked_back = collector.look_back(&*fs, dir)?;
-        let (crc, offset) = (reader.crc, reader.offset);
+        let crc = reader.crc;
+        let offset = reader.offset;
         let last_index = collector.last_index;
         let synced = collector.synced.take().filter(|at| Some(&at.segment) == names.last());
         repair::correct_length_words(&segments, dir, &collector.flipped)?;
@@ -425,7 +426,8 @@ impl Wal {
         self.has_tried_preparation = true;
         let token = Arc::new(());
         self.preparation_token = Arc::downgrade(&token);
-        let (fs, dir) = (Arc::clone(&self.fs), self.dir.clone());
+        let fs = Arc::clone(&self.fs);
+        let dir = self.dir.clone();
         Some(Preparation { fs, dir, options: self.options.clone(), token })
     }
 

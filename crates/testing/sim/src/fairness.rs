@@ -100,7 +100,8 @@ pub fn queuing(seed: u64) -> Result<(), String> {
     let is_narrowed = seed % 2 == 1;
     let load = Load { window, running: [0; 3], has_waiting: false, is_narrowed };
     let (ahead, busy_tenths) = if is_narrowed { (window / 3, 6) } else { (window + window / 4, 9) };
-    let (queue, running) = (FairQueue::default(), VecDeque::new());
+    let queue = FairQueue::default();
+    let running = VecDeque::new();
     let mut member = Member { now: 0, latency, busy_until: 0, load, queue, running, connections };
     for number in 1..member.connections.len() {
         let depth = 2 * window / member.connections[number].cost + rng.random_range(2..50);
@@ -148,7 +149,8 @@ pub fn memory(seed: u64) -> Result<(), String> {
         connection: held[connection],
     };
     for _ in 0..1000 {
-        let (connection, bytes) = (rng.random_range(0..held.len()), 1 << rng.random_range(17..26));
+        let connection = rng.random_range(0..held.len());
+        let bytes = 1 << rng.random_range(17..26);
         if usage(&held, connection).allows(bytes, Need::Ordinary) {
             held[connection] += bytes;
         }
@@ -157,7 +159,8 @@ pub fn memory(seed: u64) -> Result<(), String> {
         return Err(format!("connections hold more than {limit} bytes: {held:?}"));
     }
     held.push(0);
-    let (waiting, bytes) = (held.len() - 1, response_max(limit));
+    let waiting = held.len() - 1;
+    let bytes = response_max(limit);
     while !usage(&held, waiting).allows(bytes, Need::Ordinary) {
         let closed =
             to_close(limit, held.iter().copied().zip(0..).collect::<Vec<(usize, usize)>>());

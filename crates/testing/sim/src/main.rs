@@ -95,7 +95,8 @@ fn with_mutants(options: &Options) -> Result<bool, String> {
     use sim::mutant_table;
 
     let asked = options.mutant.as_deref().map_or(Ok(Mutant::ALL.to_vec()), mutant_table::named)?;
-    let (queue, rows) = (Mutex::new(asked.iter()), Mutex::new(Vec::new()));
+    let queue = Mutex::new(asked.iter());
+    let rows = Mutex::new(Vec::new());
     std::thread::scope(|scope| {
         for _ in 0..options.threads {
             scope.spawn(|| {

@@ -95,7 +95,8 @@ pub fn table(rows: &[Row], seeds: u64) -> String {
             Some((count, _)) => count.to_string(),
             None => "**not caught**".to_owned(),
         };
-        let (name, origin) = (mutant.name(), mutant.origin());
+        let name = mutant.name();
+        let origin = mutant.origin();
         let check = mutant.check();
         text.push_str(&format!("| `{name}` | {origin} | {count} | {check} |\n"));
     }

@@ -135,7 +135,8 @@ pub fn setup(rng: &mut StdRng, shape: &Shape) -> Vec<InternalRaftRequest> {
 /// A transaction that puts a small value in each of these keys.
 fn put_all(rng: &mut StdRng, keys: &[Bytes]) -> TxnRequest {
     let put = |key: &Bytes| {
-        let (key, value) = (key.clone(), shape::small_value(rng));
+        let key = key.clone();
+        let value = shape::small_value(rng);
         let put = PutRequest { key, value, ..PutRequest::default() };
         RequestOp { request: Some(Request::RequestPut(put)) }
     };

@@ -117,7 +117,9 @@ async fn measure(program: &Program, args: &CapacityArgs) -> Result<Capacity> {
 
 /// Returns the highest rate up to `most` that `holds`, or the lowest rate if none does.
 async fn search(most: f64, mut holds: impl AsyncFnMut(f64) -> Result<bool>) -> Result<f64> {
-    let (mut held, mut failed, mut rate) = (LOWEST_RATE, f64::INFINITY, FIRST_RATE.min(most));
+    let mut held = LOWEST_RATE;
+    let mut failed = f64::INFINITY;
+    let mut rate = FIRST_RATE.min(most);
     while held < most && failed > held * RESOLUTION {
         if holds(rate.round()).await? {
             held = rate;

@@ -87,7 +87,8 @@ impl<'a> Store<'a> {
         let space = KeySpace::new(PREFIX, KEY_BYTES, args.keys.last().copied().unwrap_or(0))?;
         let program = program.with(&FLAGS);
         let server = Server::start(&program, &args.host).await?;
-        let (value_bytes, empty_bytes) = (args.values.values(0).next().len(), private(&server)?);
+        let value_bytes = args.values.values(0).next().len();
+        let empty_bytes = private(&server)?;
         Ok(Self { args, program, server, space, keys: 0, value_bytes, empty_bytes })
     }
 
@@ -123,7 +124,8 @@ impl<'a> Store<'a> {
     }
 
     async fn fill(&mut self, keys: u64, figures: &mut Figures) -> Result<()> {
-        let (begun, added) = (Instant::now(), keys - self.keys);
+        let begun = Instant::now();
+        let added = keys - self.keys;
         let filling = Filling { targets: &[self.server.target()], connections: 4, stall: STALL };
         let most = (TXN_BYTES_MAX / self.value_bytes.max(1)).clamp(1, TXN_OPS_MAX) as u64;
         for (ops, clients, end) in [(most, 16, keys.saturating_sub(SINGLE_PUTS)), (1, 128, keys)] {
@@ -161,7 +163,8 @@ impl<'a> Store<'a> {
 
     /// Lists all keys by `RangeStream`. A server without that method gets no figures.
     async fn list(&self, figures: &mut Figures) -> Result<()> {
-        let (key, range_end) = (self.space.key(0), self.space.key(self.keys));
+        let key = self.space.key(0);
+        let range_end = self.space.key(self.keys);
         let request = framed(&RangeRequest { key, range_end, ..RangeRequest::default() });
         let idle = private(&self.server)?;
         let mut channel = self.server.connect().await?;
@@ -169,7 +172,10 @@ impl<'a> Store<'a> {
         let (mut sender, mut receiver) = channel.open(Method::RangeStream).await?;
         sender.send(request)?;
         sender.close()?;
-        let (mut first, mut last, mut peak, mut bytes) = (None, begun, idle, 0);
+        let mut first = None;
+        let mut last = begun;
+        let mut peak = idle;
+        let mut bytes = 0;
         loop {
             match timeout(SAMPLE_INTERVAL, receiver.next()).await {
                 Ok(Ok(Some(response))) => {
@@ -211,7 +217,8 @@ impl<'a> Store<'a> {
         // during the other server's turn.
         sleep(SETTLE).await;
         let before = [self.cpu_us()?, first.cpu_us()?];
-        let (mut ops, mut seconds) = ([0.0; 2], [0.0; 2]);
+        let mut ops = [0.0; 2];
+        let mut seconds = [0.0; 2];
         for turn in 0..TURNS {
             for (at, store) in stores.iter().enumerate() {
                 let outcome = store.load(verb, turn, self.args.duration / TURNS).await?;
@@ -248,7 +255,8 @@ impl<'a> Store<'a> {
         ))?;
         let load = verb.load_mut();
         load.endpoints = vec![self.server.endpoint.clone()];
-        (load.warmup, load.duration) = (Duration::ZERO, Some(duration));
+        load.warmup = Duration::ZERO;
+        load.duration = Some(duration);
         let report = verbs::run(&verb).await?;
         if let Some(error) = report.outcome.errors.first() {
             bail!("{error}");

@@ -187,7 +187,8 @@ pub(crate) async fn reconnect(
 ) -> Result<Figures> {
     ensure!(clients > 0, "--reconnect-clients must be greater than zero");
     test_ports::raise_open_files().context("failed to raise the open file limit")?;
-    let (ports, tls) = (Ports::free()?, MutualTls::new()?);
+    let ports = Ports::free()?;
+    let tls = MutualTls::new()?;
     let mut program = program.clone();
     let endpoint = tls.serve(&mut program, ports)?;
     let target = open_targets(&[endpoint], &tls.security()).await?.remove(0);
@@ -198,10 +199,14 @@ pub(crate) async fn reconnect(
     server.kill()?;
     server.restart().await?;
     let own_cpu = || procfs::cpu_time(std::process::id()).context("failed to read the CPU time");
-    let (serving, theirs, ours) = (Instant::now(), server.cpu_time()?, own_cpu()?);
-    let (mut tasks, outcomes) = (JoinSet::new(), Rc::new(RefCell::new(Vec::new())));
+    let serving = Instant::now();
+    let theirs = server.cpu_time()?;
+    let ours = own_cpu()?;
+    let mut tasks = JoinSet::new();
+    let outcomes = Rc::new(RefCell::new(Vec::new()));
     for _ in 0..clients {
-        let (target, outcomes) = (target.clone(), Rc::clone(&outcomes));
+        let target = target.clone();
+        let outcomes = Rc::clone(&outcomes);
         tasks.spawn_local(async move {
             let outcome = read_once(&target).await;
             outcomes.borrow_mut().push(outcome);

@@ -238,7 +238,8 @@ impl Secure {
 fn endpoints(flags: &Flags) -> Result<Vec<String>, Failure> {
     let domain = flags.text("discovery-srv");
     if !domain.is_empty() {
-        let (name, insecure) = (flags.text("discovery-srv-name"), flags.bool("insecure-discovery"));
+        let name = flags.text("discovery-srv-name");
+        let insecure = flags.bool("insecure-discovery");
         let found = discovery::endpoints_for_tools(domain, name, insecure);
         let found = found.map_err(Failure::error)?;
         if !found.is_empty() {

@@ -98,7 +98,8 @@ impl Session {
                 Err(error) => why = why.or(Some(error.to_string())),
             }
         }
-        let (urls, why) = (member.client_urls.join(","), why.unwrap_or_default());
+        let urls = member.client_urls.join(",");
+        let why = why.unwrap_or_default();
         Err(Failure::error(format!("{} at {urls} did not respond: {why}", member.name)))
     }
 

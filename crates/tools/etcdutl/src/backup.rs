@@ -268,7 +268,8 @@ fn write_log(
     if at.index > 0 {
         log.save_snapshot(at)?;
     }
-    let (mut batch, mut bytes) = (Vec::new(), 0);
+    let mut batch = Vec::new();
+    let mut bytes = 0;
     for entry in entries {
         let entry = entry?;
         bytes += size_of::<Entry>() + entry.data.len();

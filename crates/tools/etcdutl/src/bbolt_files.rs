@@ -163,7 +163,8 @@ fn compact(file: &File, invocation: &Invocation, out: &mut dyn Write) -> Result<
     }
     let copy = Copy::plan(Some(file), BTreeMap::new())?;
     copy.write(Path::new(target), REPORTER)?;
-    let (before, after) = (file.size(), copy.bytes());
+    let before = file.size();
+    let after = copy.bytes();
     let gain = before as f64 / after as f64;
     line(out, &format!("{before} -> {after} bytes (gain={gain:.2}x)"))
 }

@@ -65,7 +65,8 @@ pub(crate) fn check(dir: &DataDir) -> Result<String, Failure> {
     let has_snapshot = pending.is_some_and(|path| check_snap_db(&path).is_ok());
     let start = Start { log: log.as_ref(), has_snapshot };
 
-    let (other_faults, has_backend) = (findings.faults, dir.has_current_backend());
+    let other_faults = findings.faults;
+    let has_backend = dir.has_current_backend();
     if has_backend {
         check_store(dir, start, &mut findings)?;
     } else if dir.has_database() {
@@ -167,7 +168,8 @@ fn check_database(snap_dir: &Path, start: Start, findings: &mut Findings) -> Res
 /// Compares the key-values that are both in `db` and in the intact backend.
 fn compare_database(snap_dir: &Path, findings: &mut Findings) -> Result<(), backend::Error> {
     let store = LmdbBackend::open(&snap_dir.join(STORE_NAME), LmdbOptions::default())?;
-    let (view, db) = (store.read()?, engine::open_db(&snap_dir.join(DB_NAME))?);
+    let view = store.read()?;
+    let db = engine::open_db(&snap_dir.join(DB_NAME))?;
     for op in backend::image::import(&db) {
         if let Op::Put { bucket: Bucket::Key, key, value } = op?
             && view.get(Bucket::Key, &key)?.is_some_and(|ours| ours[..] != value[..])
@@ -261,7 +263,8 @@ fn check_backend(
     findings: &mut Findings,
 ) -> Result<(), Failure> {
     let view = store.read()?;
-    let (mut rows, before) = (0_u64, findings.faults);
+    let mut rows = 0_u64;
+    let before = findings.faults;
     for bucket in Bucket::ALL {
         rows += check_bucket(&*view, bucket, findings)?;
     }
@@ -291,7 +294,8 @@ fn check_bucket(
     bucket: Bucket,
     findings: &mut Findings,
 ) -> Result<u64, Failure> {
-    let (mut rows, mut from) = (0, Vec::new());
+    let mut rows = 0;
+    let mut from = Vec::new();
     loop {
         let scanned = view.scan(bucket, &from, &mut |key, value| {
             rows += 1;

@@ -209,7 +209,8 @@ fn shared_revision(own: &MemberReport, fence: &Fence) -> Option<i64> {
 /// Adds the changes after a revision that compaction has left in the backend.
 fn history(dir: &DataDir, after: i64, writes: &mut Vec<Write>) -> Result<()> {
     let backend = LmdbBackend::open(&dir.snap().join(STORE_NAME), LmdbOptions::default())?;
-    let (from, mut failure) = (after.saturating_add(1).to_be_bytes(), Ok(()));
+    let from = after.saturating_add(1).to_be_bytes();
+    let mut failure = Ok(());
     backend.read()?.scan(Bucket::Key, &from, &mut |stored, value| {
         match key_value(stored, &Bytes::copy_from_slice(value)) {
             Ok((revision, is_deletion, kv)) => writes.push(Write {

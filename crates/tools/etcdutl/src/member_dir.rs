@@ -26,7 +26,8 @@ pub(crate) struct MemberDir<'a> {
 impl MemberDir<'_> {
     /// Waits for the lock, and completes an interrupted repair.
     pub(crate) fn hold(dir: &DataDir, timeout: Timeout) -> Result<MemberDir<'_>> {
-        let (owner, root) = (dir.act_as_owner()?, dir.root().display());
+        let owner = dir.act_as_owner()?;
+        let root = dir.root().display();
         let _step = Step::begin(format!("Waiting for another process to release {root}"));
         let began = Instant::now();
         loop {

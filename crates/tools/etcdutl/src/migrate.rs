@@ -176,7 +176,8 @@ fn steps(
     needed: Option<Version>,
 ) -> Result<Vec<Version>, Failure> {
     let no_plan = |why: String| Failure::error(format!("cannot create migration plan: {why}"));
-    let (current, target) = (current.minor_only(), target.minor_only());
+    let current = current.minor_only();
+    let target = target.minor_only();
     if current.major != target.major {
         return Err(no_plan("changing major storage version is not supported".into()));
     }
@@ -256,7 +257,8 @@ mod tests {
             [(&[][..], Some(6)), (&[1], Some(6)), (&[2], None), (&[1, 3], None), (&[1, 2], None)]
         {
             let dir = tempfile::tempdir().unwrap();
-            let (wal_dir, metadata) = (dir.path().join("member/wal"), walpb::Metadata::default());
+            let wal_dir = dir.path().join("member/wal");
+            let metadata = walpb::Metadata::default();
             let options = wal::Options { zero_fill: false, ..wal::Options::default() };
             let mut log = Wal::create(Arc::new(OsFs), &wal_dir, &metadata, options).unwrap();
             let entry = |index| {

@@ -69,12 +69,14 @@ pub(crate) struct Rebuild {
 
 /// Rebuilds the backend, and returns the output.
 pub(crate) fn rebuild(config: &Rebuild) -> Result<String> {
-    let (dir, snap) = (&config.dir, config.dir.snap());
+    let dir = &config.dir;
+    let snap = config.dir.snap();
     let dialer = Dialer::new(config, "rebuild")?;
     let member = MemberDir::hold(dir, config.timeout)?;
     let stopped = member.stopped()?;
     let ids = member.ids()?;
-    let (cluster, id) = (ClusterId(ids.cluster_id), MemberId(ids.node_id));
+    let cluster = ClusterId(ids.cluster_id);
+    let id = MemberId(ids.node_id);
     let replace =
         format!("to rejoin as a new member, run `{}`", dialer.advice.command_with("--replace"));
     ensure!(
@@ -222,7 +224,8 @@ fn kept(aside: Option<PathBuf>) -> String {
 
 /// Renames the backend, if there is one, and returns its new path.
 fn set_backend_aside(dir: &DataDir) -> Result<Option<PathBuf>> {
-    let (snap, backend) = (dir.snap(), dir.snap().join(STORE_NAME));
+    let snap = dir.snap();
+    let backend = dir.snap().join(STORE_NAME);
     if !backend.is_dir() {
         return Ok(None);
     }

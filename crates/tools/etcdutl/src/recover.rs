@@ -78,7 +78,8 @@ pub(crate) fn recover(config: &Recover) -> Result<String> {
     let salt = crate::backup::random_id().map_err(|failure| anyhow!(failure.to_string()))?;
     let mut proposal = Proposal::new(&found, config, salt)?;
     print!("{}", report::plan(&found, &proposal));
-    let (id, name) = (proposal.plan.order.survivor.id, proposal.plan.order.survivor.label());
+    let id = proposal.plan.order.survivor.id;
+    let name = proposal.plan.order.survivor.label();
     let survivor = found.state_of(id).expect("the survivor was found");
     let dir = found.dirs.get(&id);
     if let Some(dir) = dir {
@@ -186,7 +187,8 @@ fn check_responses(found: &Found, config: &Recover) -> Result<()> {
 fn fence_all(old: &[(DataDir, MemberReport)], fence: &Fence, config: &Recover) -> Result<String> {
     let mut text = String::new();
     for (dir, own) in old {
-        let (member, root) = (MemberDir::hold(dir, config.timeout)?, dir.root().display());
+        let member = MemberDir::hold(dir, config.timeout)?;
+        let root = dir.root().display();
         // A member with --self-heal may have rejoined since its data dir was read.
         if member.ids()?.cluster_id != own.cluster {
             continue;

@@ -34,7 +34,8 @@ pub(crate) struct Resize {
 }
 
 pub(crate) fn resize(config: &Resize) -> Result<String> {
-    let (list, peers) = (&config.list, PeerQuery::new(&config.certificates, None)?);
+    let list = &config.list;
+    let peers = PeerQuery::new(&config.certificates, None)?;
     let mut urls: Vec<String> = list.iter().flat_map(|(_, urls)| urls.to_vec()).collect();
     urls.extend_from_slice(&config.unlisted);
     let (reports, silent) = collect(config, &peers, &urls)?;
@@ -57,7 +58,8 @@ pub(crate) fn resize(config: &Resize) -> Result<String> {
     urls.dedup();
     // Members keep the list of a real request, which must not happen if it is refused at once.
     let mut request = Request { cluster, list: list.to_string(), dry_run: !surplus.is_empty() };
-    let (mut needs_leader, mut since) = (request.dry_run, Instant::now());
+    let mut needs_leader = request.dry_run;
+    let mut since = Instant::now();
     loop {
         let progress = ask_leader(&peers, &urls, &request);
         needs_leader |= progress.is_ok();
@@ -79,7 +81,8 @@ pub(crate) fn resize(config: &Resize) -> Result<String> {
                 continue;
             }
             Ok(Progress::Proceed) if request.dry_run => {
-                (request.dry_run, since) = (false, Instant::now());
+                request.dry_run = false;
+                since = Instant::now();
                 continue;
             }
             Ok(Progress::Proceed) => "leadership has not stayed with a listed member".to_owned(),
@@ -125,7 +128,9 @@ fn collect(
     urls: &[String],
 ) -> Result<(Vec<MemberReport>, Vec<String>)> {
     let mut silent = Vec::new();
-    let (mut reports, mut clusters, mut unclear) = (Vec::new(), Vec::new(), Vec::new());
+    let mut reports = Vec::new();
+    let mut clusters = Vec::new();
+    let mut unclear = Vec::new();
     for (url, reply) in urls.iter().zip(peers.ask(urls)) {
         let stays = is_listed(&config.list, std::slice::from_ref(url));
         let may_want_tls = matches!(reply, Reply::Failed(_)) && url.starts_with("http:");

@@ -46,7 +46,8 @@ pub(crate) fn run(flags: &Flags, timeout: Timeout) -> Result<String, Failure> {
     let given = |name| Some(flags.text(name)).filter(|text| !text.is_empty());
     let release = given("target-version").map(parse_target).transpose()?;
     let target = Target { release, all_stopped: flags.bool("all-stopped") };
-    let (root, wal) = (Path::new(flags.text("data-dir")), given("wal-dir").map(Path::new));
+    let root = Path::new(flags.text("data-dir"));
+    let wal = given("wal-dir").map(Path::new);
     let dir = DataDir::locate(root, wal).map_err(chain)?;
     open::exists(root)?;
     let _member = MemberDir::hold(&dir, timeout).map_err(chain)?;
@@ -118,8 +119,8 @@ fn write(dir: &DataDir, backend: Arc<dyn Backend>, target: Target) -> Result<Str
     let owner = owner.map_err(|error| explain(dir, error.into()))?;
     let mut warning = fencing_warning(owner.cluster_id, &*view)?;
     drop(view);
-    let (files, mut progress) =
-        (Files::new(Arc::new(OsFs), dir.snap(), dir.wal().to_owned()), None);
+    let files = Files::new(Arc::new(OsFs), dir.snap(), dir.wal().to_owned());
+    let mut progress = None;
     let done = repair::export::export(&files, backend, target, &mut |bytes, total| {
         step = None;
         progress.get_or_insert_with(|| Progress::new("writing the database", total)).add(bytes);

@@ -18,7 +18,9 @@ const CONVERSIONS: &[u8] = b"aAbBCdDeFgGhHIjmMnpRStTuUVwWyYzZ%";
 const SECONDS_MAX: u64 = 253_402_214_400;
 
 pub(crate) fn date(invocation: &Invocation<Parsed>) -> Parsed {
-    let (mut utc, mut format, mut time) = (false, None, None);
+    let mut utc = false;
+    let mut format = None;
+    let mut time = None;
     let mut words = invocation.args.iter().map(Vec::as_slice);
     while let Some(word) = words.next() {
         let chosen: &[u8] = match word {
@@ -87,7 +89,8 @@ fn calendar(time: Duration, utc: bool) -> Option<libc::tm> {
 }
 
 fn convert(letter: u8, calendar: &libc::tm) -> String {
-    let (format, mut text) = ([b'%', letter, 0], [0_u8; 64]);
+    let format = [b'%', letter, 0];
+    let mut text = [0_u8; 64];
     // SAFETY: the format ends with a zero byte, `calendar` was filled in by libc, and `strftime`
     // writes at most `text.len()` bytes.
     let length = unsafe {

@@ -46,14 +46,16 @@ pub(crate) fn grep(invocation: &Invocation<Parsed>) -> Parsed {
         pattern = format!(r"\b{{start-half}}(?:{pattern})\b{{end-half}}");
     }
     let pattern = RegexBuilder::new(&pattern).case_insensitive(flags.bool("ignore-case")).build();
-    let (pattern, file) = (pattern.map_err(|why| unsupported(&why.to_string()))?, file.to_vec());
+    let pattern = pattern.map_err(|why| unsupported(&why.to_string()))?;
+    let file = file.to_vec();
     job(move || search(&pattern, &flags, &file))
 }
 
 fn search(pattern: &Regex, flags: &Flags, file: &[Vec<u8>]) -> Outcome {
     let on = |name| flags.bool(name);
     let [invert, quiet, counts, only] = ["invert-match", "quiet", "count", "only-matching"].map(on);
-    let (mut out, mut count) = (stdout().lock(), 0_u64);
+    let mut out = stdout().lock();
+    let mut count = 0_u64;
     each_line(file, |line| {
         let line = line.strip_suffix(b"\n").unwrap_or(line);
         let text = shown(line);
@@ -82,7 +84,9 @@ fn search(pattern: &Regex, flags: &Flags, file: &[Vec<u8>]) -> Outcome {
 /// a backslash. Inside brackets a backslash is literal. Fails where the library would match other text.
 fn translated(pattern: &str, extended: bool) -> Result<String, String> {
     let swapped = |c: char| !extended && "(){}|+?".contains(c);
-    let (mut out, mut chars, mut brackets) = (String::new(), pattern.chars().peekable(), 0);
+    let mut out = String::new();
+    let mut chars = pattern.chars().peekable();
+    let mut brackets = 0;
     while let Some(c) = chars.next() {
         match c {
             '[' if brackets == 0 || chars.peek() == Some(&':') => {

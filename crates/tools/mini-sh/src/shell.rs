@@ -454,7 +454,8 @@ impl Shell {
     /// Runs the script of a `$(...)`, and returns its output without trailing newlines.
     fn output(&mut self, script: &[Pipeline], streams: &Streams) -> Result<Vec<u8>, Stop> {
         let (mut reader, writer) = io::pipe()?;
-        let (mut subshell, mut streams) = (self.subshell(), streams.try_clone()?);
+        let mut subshell = self.subshell();
+        let mut streams = streams.try_clone()?;
         streams.set(1, writer);
         let mut output = Vec::new();
         self.substituted = thread::scope(|scope| {

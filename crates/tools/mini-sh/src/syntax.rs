@@ -131,7 +131,8 @@ impl<'a> Reader<'a> {
 
     /// Parses pipelines up to the byte `end`, which is not consumed.
     fn script(&mut self, end: Option<u8>) -> Result<Vec<Pipeline>, SyntaxError> {
-        let (mut script, mut when) = (Vec::new(), When::Always);
+        let mut script = Vec::new();
+        let mut when = When::Always;
         loop {
             self.skip(true);
             if self.peek() == end && when == When::Always {
@@ -162,7 +163,8 @@ impl<'a> Reader<'a> {
         if let Some(word) = RESERVED.iter().find(|word| word.as_bytes() == first) {
             return unsupported(&format!("`{word}`"));
         }
-        let (mut command, length) = (Simple::default(), self.rest.len());
+        let mut command = Simple::default();
+        let length = self.rest.len();
         loop {
             self.skip(false);
             let name = name_length(self.rest);

@@ -91,7 +91,8 @@ pub(crate) fn run(name: &[u8], words: &[Vec<u8>]) -> ExitCode {
 }
 
 pub(crate) fn parse(tool: &'static Tool, words: &[Vec<u8>]) -> Parsed {
-    let (name, usage) = (tool.name(), tool.usage);
+    let name = tool.name();
+    let usage = tool.usage;
     if words == [b"--help"] && !["echo", "test"].contains(&name) {
         return job(move || Ok(writeln!(stdout(), "Usage: {usage}")?));
     }
@@ -216,7 +217,8 @@ fn tail(invocation: &Invocation<Parsed>) -> Parsed {
     let (count, file) = line_count(invocation)?;
     let from_start = invocation.flags.text("lines").starts_with('+');
     job(move || {
-        let (mut last, mut number) = (VecDeque::new(), 0);
+        let mut last = VecDeque::new();
+        let mut number = 0;
         each_line(&file, |line| {
             number += 1;
             if !from_start {
@@ -281,7 +283,8 @@ fn listing(path: &Path, all: bool, long: bool) -> io::Result<Vec<String>> {
         if !long {
             return name;
         }
-        let (mode, slash) = (file.mode() & 0o7777, if file.is_dir() { "/" } else { "" });
+        let mode = file.mode() & 0o7777;
+        let slash = if file.is_dir() { "/" } else { "" };
         format!("{mode:04o} {:5} {:5} {:12} {name}{slash}", file.uid(), file.gid(), file.len())
     };
     Ok(files.into_iter().map(line).collect())

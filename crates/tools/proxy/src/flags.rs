@@ -42,7 +42,8 @@ pub(crate) fn parse(
     table: &'static [Flag],
     args: &[String],
 ) -> Result<Option<(Flags, Vec<Notice>)>, String> {
-    let (mut flags, mut notices) = (Flags::of(&[table]), Vec::new());
+    let mut flags = Flags::of(&[table]);
+    let mut notices = Vec::new();
     let mut args = args.iter();
     while let Some(arg) = args.next() {
         if arg == "--" {

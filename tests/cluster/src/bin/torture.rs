@@ -118,8 +118,11 @@ fn main() -> Result<ExitCode> {
         if arguments.dry_run {
             return Ok(ExitCode::SUCCESS);
         }
-        let (oxetcd, etcd, directory) = (oxetcd.clone(), etcd.clone(), directory(&out, seed)?);
-        let (rate, shortcuts) = (arguments.rate, arguments.shortcuts.clone());
+        let oxetcd = oxetcd.clone();
+        let etcd = etcd.clone();
+        let directory = directory(&out, seed)?;
+        let rate = arguments.rate;
+        let shortcuts = arguments.shortcuts.clone();
         let has_namespaces = facilities.namespaces;
         let scenario =
             Scenario { seed, config, oxetcd, etcd, has_namespaces, rate, shortcuts, directory };

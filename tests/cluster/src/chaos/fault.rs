@@ -228,8 +228,8 @@ mod tests {
     fn the_faults_of_a_seed_are_stable_for_several_members() {
         for &faults in LISTS.iter().chain(&[OPERATOR]) {
             for members in [2, 3, 5] {
-                let (mut drawn, mut chosen) =
-                    (SmallRng::seed_from_u64(44), SmallRng::seed_from_u64(44));
+                let mut drawn = SmallRng::seed_from_u64(44);
+                let mut chosen = SmallRng::seed_from_u64(44);
                 for _ in 0..100 {
                     assert_eq!(
                         draw(faults, members, &mut drawn),

@@ -71,7 +71,8 @@ impl Nemesis<'_> {
         cluster: &mut Cluster,
         change: Change,
     ) -> Result<()> {
-        let (deadline, mut attempt) = (Instant::now() + CHANGE_LIMIT, 0);
+        let deadline = Instant::now() + CHANGE_LIMIT;
+        let mut attempt = 0;
         loop {
             if attempt == TRIES_UNDER_FAULTS {
                 self.heal_network(cluster)?;

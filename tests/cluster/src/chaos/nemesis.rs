@@ -74,7 +74,8 @@ fn longest(cluster: &Cluster, of_several: u64) -> u64 {
 impl<'a> Nemesis<'a> {
     pub(crate) fn new(plan: &'a Plan, clock: Clock) -> Nemesis<'a> {
         let mut rng = SmallRng::seed_from_u64(plan.seed);
-        let (process, network) = (Schedule::new(&mut rng), Schedule::new(&mut rng));
+        let process = Schedule::new(&mut rng);
+        let network = Schedule::new(&mut rng);
         let operator = soon(&mut rng);
         let mut defragmentations = SmallRng::seed_from_u64(plan.seed ^ DEFRAGMENTATION_SEED);
         let due = soon(&mut defragmentations);

@@ -214,7 +214,8 @@ fn early_expiry(history: &mut History, rng: &mut SmallRng) -> bool {
         if record.actions.iter().any(|action| action.kind == lease::Kind::Revoked) {
             continue;
         }
-        let (invoked, returned) = (expiry.seen - 500_000_000, expiry.seen - 400_000_000);
+        let invoked = expiry.seen - 500_000_000;
+        let returned = expiry.seen - 400_000_000;
         let kind = lease::Kind::Lives { ttl: 2_000_000_000 };
         record.actions.push(lease::Action { invoked, returned, kind });
         return true;

@@ -210,7 +210,8 @@ impl Member {
         let disk = self.volatile()?;
         disk.fill(full);
         disk.fail(!full);
-        (self.has_disk_fault, self.had_disk_fault) = (true, true);
+        self.has_disk_fault = true;
+        self.had_disk_fault = true;
         Ok(())
     }
 
@@ -255,7 +256,8 @@ impl Member {
         }
         self.generation += 1;
         self.joined = None;
-        (self.leaving, self.is_removed) = (false, false);
+        self.leaving = false;
+        self.is_removed = false;
         Ok(())
     }
 

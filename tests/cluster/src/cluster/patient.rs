@@ -14,7 +14,8 @@ impl Cluster {
             return Ok(revision);
         }
         // The put may have taken effect, and tests count revisions, so it is repeated only if it has not.
-        let (key, value) = (Bytes::from(key.to_owned()), Bytes::from(value.to_owned()));
+        let key = Bytes::from(key.to_owned());
+        let value = Bytes::from(value.to_owned());
         let has_value = pb::Compare {
             key: key.clone(),
             target: pb::compare::CompareTarget::Value.into(),

@@ -104,7 +104,8 @@ fn explain<M: Model>(model: &M, operations: &[Timed<'_, M::Op>], limits: Limits)
     let mut returns: Vec<u64> = operations.iter().filter_map(|op| op.returned).collect();
     returns.sort_unstable();
     returns.dedup();
-    let (mut good, mut bad) = (0, returns.len() - 1);
+    let mut good = 0;
+    let mut bad = returns.len() - 1;
     while good < bad {
         let middle = (good + bad) / 2;
         match search::run(model, operations, returns[middle], limits, false).outcome {

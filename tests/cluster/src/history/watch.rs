@@ -154,7 +154,8 @@ impl Stream<'_> {
             return;
         }
         if revision < self.next || revision < self.last_sent {
-            let (next, last) = (self.next, self.last_sent);
+            let next = self.next;
+            let last = self.last_sent;
             let message = format!("revision {revision} came after {last}, {next} was due");
             self.fail("ordered", at, message);
             return;

@@ -109,7 +109,8 @@ async fn fill(shared: &Shared, client: &mut Client) -> bool {
 
 /// Deletes the keys under a reader and a watcher, through the member that took the last put.
 async fn read_and_delete(shared: &Shared, client: &mut Client) {
-    let (server, rng) = (&shared.servers[client.endpoint], &mut client.rng);
+    let server = &shared.servers[client.endpoint];
+    let rng = &mut client.rng;
     let paces = [Pace::Prompt, Pace::BytesPerSecond(500_000), Pace::Paused];
     let throttles = [(); 3].map(|()| Throttle::new(*paces.choose(rng).expect("there are paces")));
     let [reader, deleter, watcher] = throttles.each_ref().map(|throttle| {
@@ -152,7 +153,8 @@ async fn send(shared: &Shared, connection: Connection, call: Call) -> History {
         request.success.push(Step::Delete { key: START.into(), end: END.into() });
     }
     let client = shared.next_client.fetch_add(1, Ordering::Relaxed) as u32;
-    let (invoked, mut history) = (shared.clock.now(), History::default());
+    let invoked = shared.clock.now();
+    let mut history = History::default();
     let result = timeout(CALL_LIMIT, response(connection, call)).await.context("no response");
     let result = result.flatten().map_err(|error| {
         error.downcast::<Status>().unwrap_or_else(|error| Status::unknown(error.to_string()))

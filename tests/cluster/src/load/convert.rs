@@ -61,7 +61,8 @@ fn range(key: &Bytes, end: &Bytes, consistency: Consistency) -> pb::RangeRequest
 }
 
 fn put(key: &Bytes, value: &Bytes, lease: i64, prev_kv: bool) -> pb::PutRequest {
-    let (key, value) = (key.clone(), value.clone());
+    let key = key.clone();
+    let value = value.clone();
     pb::PutRequest { key, value, lease, prev_kv, ..Default::default() }
 }
 

@@ -209,7 +209,8 @@ impl Client {
     /// Returns a transaction that writes two keys of a group, sometimes with a comparison.
     fn write_group(&mut self, value: Bytes) -> Request {
         let (group, _) = self.group();
-        let (first, mut second) = (self.member(&group), self.member(&group));
+        let first = self.member(&group);
+        let mut second = self.member(&group);
         while second == first {
             second = self.member(&group);
         }

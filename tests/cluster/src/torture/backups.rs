@@ -74,7 +74,8 @@ impl Run<'_> {
         if self.members_of(Kind::Oxetcd).is_empty() {
             self.take_over(0).await?;
         }
-        let (ours, deadline) = (self.members_of(Kind::Oxetcd), Instant::now() + PATIENCE);
+        let ours = self.members_of(Kind::Oxetcd);
+        let deadline = Instant::now() + PATIENCE;
         let mut status = Value::Null;
         while Instant::now() < deadline {
             match self.cluster.leader().await {
@@ -113,7 +114,8 @@ impl Run<'_> {
     }
 
     fn draw_target(&mut self, point: &Point) -> Target {
-        let (origin, now) = (self.plan.origin, self.clock.now());
+        let origin = self.plan.origin;
+        let now = self.clock.now();
         if point.revision > origin && self.chance(0.5) {
             return Target::Revision(self.nemesis.rng.random_range(origin + 1..=point.revision));
         }
@@ -166,7 +168,8 @@ impl Run<'_> {
             Target::At(_) => None,
         };
         if let Some(claim) = refuted {
-            let (status, restore) = (&point.transcript, &output.transcript);
+            let status = &point.transcript;
+            let restore = &output.transcript;
             return Err(anyhow!("the restore reached revision {revision}:\n{status}{restore}")
                 .context(claim));
         }

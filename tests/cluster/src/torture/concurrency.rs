@@ -31,7 +31,8 @@ impl Run<'_> {
         let slots = self.cluster.configured();
         let mut learner = None;
         if slots.len() == 1 || self.chance(0.4) {
-            let (slot, through) = (self.cluster.spare()[0], self.pick(&slots));
+            let slot = self.cluster.spare()[0];
+            let through = self.pick(&slots);
             let addition = self.addition(slot);
             self.change(&addition, through).await?;
             learner = Some(self.start_learner(slot).await?);
@@ -77,7 +78,8 @@ impl Run<'_> {
                 is_learner,
             })
         };
-        let (mut changes, mut removals) = (vec![add(true)?], voters.len());
+        let mut changes = vec![add(true)?];
+        let mut removals = voters.len();
         // A single voter accepts a second one that does not run, as in etcd, and thereby loses its quorum. So
         // two voters stay if voters are added.
         if voters.len() > 1 && self.chance(0.5) {
@@ -130,7 +132,8 @@ impl Run<'_> {
                 let _ = maintenance.move_leader(request).await;
             }
         };
-        let (slot, physical) = (self.pick(&self.cluster.configured()), self.chance(0.5));
+        let slot = self.pick(&self.cluster.configured());
+        let physical = self.chance(0.5);
         self.nemesis.defragment(self.cluster);
         let mut calls = JoinSet::new();
         for (change, connection) in connected {
@@ -185,7 +188,8 @@ mod tests {
             let outcome = (Change::Remove(3), result.map_err(Status::unavailable));
             check(&voters(&[1, 2, 3]), &[outcome], &voters(after)).is_ok()
         };
-        let (refused, unknown) = (Error::UnhealthyCluster.message(), Error::Timeout.message());
+        let refused = Error::UnhealthyCluster.message();
+        let unknown = Error::Timeout.message();
         assert!(fits(Ok(()), &[1, 2]) && !fits(Ok(()), &[1, 2, 3]));
         assert!(fits(Err(refused), &[1, 2, 3]) && !fits(Err(refused), &[1, 2]));
         assert!(fits(Err(unknown), &[1, 2, 3]) && fits(Err(unknown), &[1, 2]));

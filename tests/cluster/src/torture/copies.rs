@@ -120,7 +120,8 @@ impl Run<'_> {
         if !self.claims(slot).await? {
             return Ok(None);
         }
-        let (own, other) = (self.cluster.connection(slot), self.cluster.connection(reference));
+        let own = self.cluster.connection(slot);
+        let other = self.cluster.connection(reference);
         // A copy that has reached this revision has replayed all earlier membership changes.
         let revision = self.load().put(reference, "probe", "").await?;
         let expected = state_of_cluster(&other, revision).await?;
@@ -129,7 +130,8 @@ impl Run<'_> {
             pad(&own, 0).await?;
         }
         let member = self.cluster.member(slot);
-        let (pid, files) = (member.pid().context("no process")?, member.data_dir().join("member"));
+        let pid = member.pid().context("no process")?;
+        let files = member.data_dir().join("member");
         let wal = member.wal_dir().unwrap_or_else(|| files.join("wal"));
         member.pause()?;
         let copied = copy_files(pid, &files.join("snap"), &wal, copy).await;
@@ -164,7 +166,8 @@ async fn copy_files(pid: u32, snap: &Path, wal: &Path, copy: &Path) -> Result<()
 
 /// Starts etcd on a copy, and waits until it has the expected state.
 async fn compare(etcd: &Path, copy: &Path, revision: i64, expected: &State) -> Result<()> {
-    let (mut command, log) = (process::command(etcd), copy.join("etcd.log"));
+    let mut command = process::command(etcd);
+    let log = copy.join("etcd.log");
     command.arg("--data-dir").arg(copy).arg(format!("--listen-peer-urls=http://{PEER}"));
     let mut process = Process::start(command, &log)?;
     let look = async || {
@@ -213,7 +216,8 @@ async fn ask(line: &str, body: &str) -> Result<Value> {
 fn raft_configuration(log: &str, listed: &[u64]) -> [Vec<u64>; 2] {
     // etcd 3.5 prints decimal IDs, and 3.7 hexadecimal ones.
     let parse = |id: &str| {
-        let (decimal, hex) = (id.parse::<u64>().ok(), u64::from_str_radix(id, 16).ok());
+        let decimal = id.parse::<u64>().ok();
+        let hex = u64::from_str_radix(id, 16).ok();
         hex.filter(|id| listed.contains(id)).or(decimal).or(hex)
     };
     let line = log.lines().rfind(|it| it.contains("switched to configuration")).unwrap_or_default();

@@ -74,7 +74,8 @@ impl Run<'_> {
     /// Writes through every member and compares their hashes. Returns what prevented that, and fails if the
     /// hashes differ.
     pub(super) async fn use_every_endpoint(&mut self) -> Result<Option<anyhow::Error>> {
-        let (slots, mut revision) = (self.cluster.configured(), 0);
+        let slots = self.cluster.configured();
+        let mut revision = 0;
         for &slot in &slots {
             match self.load().put(slot, "probe", "").await {
                 Ok(written) => revision = written,

@@ -13,7 +13,8 @@ impl Run<'_> {
     /// Crashes members right after a put, and then reads the key from every member.
     pub(super) async fn crash_after_write(&mut self) -> Result<()> {
         let slots = self.cluster.configured();
-        let (through, key) = (self.pick(&slots), format!("acknowledged/{}", self.clock.now()));
+        let through = self.pick(&slots);
+        let key = format!("acknowledged/{}", self.clock.now());
         until(async || self.load().put(through, &key, "").await.map(drop), PATIENCE).await?;
         self.crash_from(through)?;
         self.settle().await.context(Claim::Durability)?;
@@ -29,7 +30,8 @@ impl Run<'_> {
     /// Adds a learner, promotes it and removes a voter, with crashes right after the acknowledgements.
     pub(super) async fn crash_after_changes(&mut self) -> Result<()> {
         self.take_over(0).await?;
-        let (voters, newcomer) = (self.cluster.configured(), self.cluster.spare()[0]);
+        let voters = self.cluster.configured();
+        let newcomer = self.cluster.spare()[0];
         let addition = self.addition(newcomer);
         self.change_and_crash(&addition, &voters, None).await?;
         let id = self.start_learner(newcomer).await?;

@@ -80,12 +80,14 @@ impl Run<'_> {
                     continue;
                 };
                 let mut connection = self.cluster.connection(slot);
-                let (id, peer_urls) = (member.id, member.peer_urls.clone());
+                let id = member.id;
+                let peer_urls = member.peer_urls.clone();
                 let update = pb::MemberUpdateRequest { id, peer_urls };
                 let updated = connection.cluster.member_update(update).await;
                 updated.with_context(|| format!("slot {slot} commits no change"))?;
                 let own = connection.members().await?;
-                let (own, other) = (outline(&own), outline(&agreed));
+                let own = outline(&own);
+                let other = outline(&agreed);
                 ensure!(own == other, "slot {slot} lists {own:x?}, but another member {other:x?}");
             }
             Ok(agreed)
@@ -119,7 +121,8 @@ impl Run<'_> {
     pub(super) async fn restore_size(&mut self) -> Result<()> {
         loop {
             let members = self.agreed_members().await?;
-            let (mut voters, mut learner) = (Vec::new(), None);
+            let mut voters = Vec::new();
+            let mut learner = None;
             let mut unstarted: Vec<u64> = members.iter().map(|member| member.id).collect();
             for slot in self.cluster.configured() {
                 let Some(member) = self.cluster.find(&members, slot) else {
@@ -133,7 +136,8 @@ impl Run<'_> {
                 }
             }
             let slots: Vec<usize> = voters.iter().map(|(slot, _)| *slot).collect();
-            let (through, size) = (self.pick(&slots), self.scenario.config.members);
+            let through = self.pick(&slots);
+            let size = self.scenario.config.members;
             if let Some(&id) = unstarted.first() {
                 self.change(&Change::Remove(id), through).await?;
             } else if let Some(id) = learner {

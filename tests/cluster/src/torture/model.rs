@@ -147,7 +147,8 @@ impl Model {
         let revision = self.renumbered(observed.revision);
         for write in &history.operations {
             let Some(response) = write.response().filter(|it| it.wrote()) else { continue };
-            let (at, is_included) = (response.revision, response.revision <= revision);
+            let at = response.revision;
+            let is_included = response.revision <= revision;
             if !is_included && write.returned + TIME_PRECISION < moment {
                 let early = (moment - write.returned) / 1_000_000;
                 bail!(
@@ -232,7 +233,9 @@ mod tests {
         let check = |revision, keys: &[Kv]| {
             model.check(&Observed { revision, keys: keys.to_vec(), moment: None }).is_ok()
         };
-        let (old, new, b) = (kv("a", 2, 2, 1), kv("a", 2, 1001, 2), kv("b", 3, 3, 1));
+        let old = kv("a", 2, 2, 1);
+        let new = kv("a", 2, 1001, 2);
+        let b = kv("b", 3, 3, 1);
         assert!(check(1000, &[old.clone(), b.clone()]) && check(1001, &[new.clone(), b.clone()]));
         assert!(!check(1001, &[old, b.clone()]), "a stale key");
         assert!(!check(1001, std::slice::from_ref(&new)), "a missing key");

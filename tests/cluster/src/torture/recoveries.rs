@@ -51,7 +51,8 @@ impl Run<'_> {
         let leader = self.cluster.wait_leader(PATIENCE).await?;
         let survivor =
             slots.iter().copied().find(|&slot| slot != leader).expect("there are followers");
-        let (term, before) = (self.term_of_leader(leader).await, self.revision(survivor).await?);
+        let term = self.term_of_leader(leader).await;
+        let before = self.revision(survivor).await?;
         self.crash(survivor)?;
         self.idle(0..3000).await;
         let (_, last) = self.close_epoch().await?;
@@ -73,7 +74,8 @@ impl Run<'_> {
         }
         let bump = if self.chance(0.5) { BUMP } else { 0 };
         let words = format!("etcdutl recover --yes --bump-revision={bump}");
-        let (flags, mut start) = ([self.cluster.data_dir_flag(survivor)], None);
+        let flags = [self.cluster.data_dir_flag(survivor)];
+        let mut start = None;
         let deadline = Instant::now() + PATIENCE;
         while start.is_none() {
             let output = self.tool(&words, &flags).await?;
@@ -110,7 +112,8 @@ impl Run<'_> {
         let (count, transcript) = loop {
             let (first, second) =
                 tokio::join!(self.tool(words, &flags[0]), self.tool(words, &flags[1]));
-            let (first, second) = (first?, second?);
+            let first = first?;
+            let second = second?;
             let count = recovered_at(&first)?.into_iter().chain(recovered_at(&second)?).count();
             let transcript = first.transcript + &second.transcript;
             if count > 0 {
@@ -171,7 +174,8 @@ impl Run<'_> {
     /// Makes every member run oxetcd. Returns the members in random order, and the ID of each.
     async fn prepare_recovery(&mut self) -> Result<(Vec<usize>, Vec<u64>)> {
         self.take_over(0).await?;
-        let (mut slots, mut ids) = (self.cluster.configured(), Vec::new());
+        let mut slots = self.cluster.configured();
+        let mut ids = Vec::new();
         slots.shuffle(&mut self.nemesis.rng);
         for &slot in &slots {
             ids.push(until(async || self.cluster.id_of(slot).await, PATIENCE).await?);

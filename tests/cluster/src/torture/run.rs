@@ -176,7 +176,8 @@ impl<'a> Run<'a> {
         }
         match drill {
             Drill::Compact => {
-                let (slot, physical) = (self.pick(&self.cluster.configured()), self.chance(0.5));
+                let slot = self.pick(&self.cluster.configured());
+                let physical = self.chance(0.5);
                 if self.load().compact(slot, physical).await.is_err() {
                     self.tally.note("a compaction was refused or got no response");
                 }
@@ -261,7 +262,8 @@ impl<'a> Run<'a> {
 
     /// Starts the load on a cluster that was at this revision when it began to serve.
     pub(super) fn open_epoch(&mut self, origin: i64) {
-        (self.plan.origin, self.opened) = (origin, self.clock.now());
+        self.plan.origin = origin;
+        self.opened = self.clock.now();
         self.plan.seed = self.plan.seed.wrapping_add(self.plan.epoch.into());
         let servers = self.cluster.servers()[..self.scenario.scratch()].to_vec();
         self.load = Some(Load::start(servers, self.plan, self.clock));

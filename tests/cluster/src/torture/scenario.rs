@@ -70,10 +70,11 @@ impl Scenario {
         deadline: Option<Instant>,
         tally: &mut Tally,
     ) -> Result<(), Failure> {
-        let (plan, mut begun) = (self.plan(), 0);
+        let plan = self.plan();
+        let mut begun = 0;
         // The last slot is the machine for test restores, which clients do not use.
-        let (wal_dirs, memory_limit) =
-            (self.config.wal_dir, self.config.memory_mib.map(|mib| mib << 20));
+        let wal_dirs = self.config.wal_dir;
+        let memory_limit = self.config.memory_mib.map(|mib| mib << 20);
         let options = Options { wal_dirs, memory_limit, ..plan.options().spare(2) };
         let bucket = self.bucket(0);
         let prepare = |cluster: &mut Cluster| {
@@ -122,7 +123,8 @@ impl Scenario {
         plan: &chaos::Plan,
         tally: &mut Tally,
     ) -> Result<()> {
-        let (members, configured) = (self.config.members, cluster.configured());
+        let members = self.config.members;
+        let configured = cluster.configured();
         // The member of a test restore does not count, because it gets no load.
         for slot in 0..self.scratch() {
             let member = cluster.member(slot);

@@ -62,7 +62,8 @@ impl Run<'_> {
 
     /// Swaps a member to etcd while it renews `db`, and tries again if the renewal has finished first.
     pub(super) async fn swap_in_renewal(&mut self) -> Result<()> {
-        let (mut slots, hits) = (self.cluster.configured(), self.tally.checks(Claim::Renewal));
+        let mut slots = self.cluster.configured();
+        let hits = self.tally.checks(Claim::Renewal);
         let slot = self.pick(&slots);
         slots.retain(|&other| other != slot);
         // The renewing member is the first to stop.
@@ -72,7 +73,8 @@ impl Run<'_> {
             if self.cluster.member(slot).binary.kind == Kind::Etcd {
                 self.swap(&[slot], None).await?;
             }
-            let (connection, file) = (self.cluster.connection(slot), self.snap_file(slot, RENEWAL));
+            let connection = self.cluster.connection(slot);
+            let file = self.snap_file(slot, RENEWAL);
             let bytes = self.padding_bytes(slot);
             let write = async {
                 loop {
@@ -116,7 +118,8 @@ impl Run<'_> {
             // A hash commits the backend, after which the Raft log is trimmed.
             let _ = leader.maintenance.clone().hash(pb::HashRequest {}).await;
         }
-        let (connection, member) = (self.cluster.connection(slot), self.cluster.member(slot));
+        let connection = self.cluster.connection(slot);
+        let member = self.cluster.member(slot);
         let from = member.log().len();
         member.start()?;
         let installs = async {
@@ -136,8 +139,10 @@ impl Run<'_> {
 
     /// Adds a learner that runs oxetcd, swaps it, and returns to the size of the cluster.
     pub(super) async fn swap_joiner(&mut self) -> Result<()> {
-        let (slot, through) = (self.cluster.spare()[0], self.pick(&self.cluster.configured()));
-        let (addition, from) = (self.addition(slot), self.cluster.member(slot).log().len());
+        let slot = self.cluster.spare()[0];
+        let through = self.pick(&self.cluster.configured());
+        let addition = self.addition(slot);
+        let from = self.cluster.member(slot).log().len();
         self.change(&addition, through).await?;
         self.start_learner(slot).await?;
         until(async || self.cluster.promote(slot, Duration::from_secs(10)).await, PATIENCE).await?;
@@ -156,7 +161,8 @@ impl Run<'_> {
     /// all members. etcd judges the changes that it replays by its own rules.
     pub(super) async fn swap_after_changes(&mut self) -> Result<()> {
         self.take_over(0).await?;
-        let (slot, through) = (self.cluster.spare()[0], self.pick(&self.cluster.configured()));
+        let slot = self.cluster.spare()[0];
+        let through = self.pick(&self.cluster.configured());
         let wrong = self.scenario.scratch();
         let addition = self.addition(wrong);
         self.change(&addition, through).await?;
@@ -191,7 +197,8 @@ impl Run<'_> {
         self.settle().await?;
         let intact = self.cluster.follower(slot)?;
         // With a short log, this is more than twice the WAL at which a renewal is due.
-        let (connection, bytes) = (self.cluster.connection(intact), self.padding_bytes(slot));
+        let connection = self.cluster.connection(intact);
+        let bytes = self.padding_bytes(slot);
         for _ in 0..50 {
             let write = || pad(&connection, bytes);
             let five = async || tokio::try_join!(write(), write(), write(), write(), write());

@@ -23,7 +23,8 @@ impl Content {
         let mut at = offset;
         let mut rest = data;
         while !rest.is_empty() {
-            let (page, within) = (at / PAGE as u64, (at % PAGE as u64) as usize);
+            let page = at / PAGE as u64;
+            let within = (at % PAGE as u64) as usize;
             let (piece, after) = rest.split_at(rest.len().min(PAGE - within));
             if !is_zero(piece) || self.pages.contains_key(&page) {
                 let bytes = self.pages.entry(page).or_insert_with(|| Arc::new([0; PAGE]));

@@ -60,7 +60,8 @@ impl Mounted {
     fn attr(tree: &Tree, ino: u64) -> Result<FileAttr, Number> {
         let node = tree.node(ino)?;
         let is_dir = matches!(node.kind, Kind::Dir(_));
-        let (size, time) = (node.size(), node.created);
+        let size = node.size();
+        let time = node.created;
         Ok(FileAttr {
             ino: INodeNo(ino),
             size,
@@ -184,7 +185,8 @@ impl Filesystem for Mounted {
             return reply.error(Errno::EINVAL);
         }
         let replace = !flags.contains(RenameFlags::RENAME_NOREPLACE);
-        let (from, to) = ((parent.0, name), (new_parent.0, new_name));
+        let from = (parent.0, name);
+        let to = (new_parent.0, new_name);
         // The kernel reports a closed file asynchronously.
         for _ in (0..200).take_while(|_| self.with(|tree| tree.is_busy(from) || tree.is_busy(to))) {
             std::thread::sleep(Duration::from_millis(1));

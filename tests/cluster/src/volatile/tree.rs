@@ -251,7 +251,8 @@ impl Tree {
             },
             Err(_) => {}
         }
-        let (gone, come) = ((from.1.to_owned(), None), (to.1.to_owned(), Some(ino)));
+        let gone = (from.1.to_owned(), None);
+        let come = (to.1.to_owned(), Some(ino));
         if from.0 == to.0 {
             return self.change(from.0, vec![gone, come]);
         }
@@ -267,7 +268,9 @@ impl Tree {
         data: &[u8],
         sync: bool,
     ) -> Result<(), Errno> {
-        let (full, failing, strict) = (self.full, self.failing, self.strict);
+        let full = self.full;
+        let failing = self.failing;
+        let strict = self.strict;
         let file = self.file_mut(ino)?;
         let end = offset + data.len() as u64;
         if full && (strict || end > file.now.size) {
@@ -342,7 +345,8 @@ impl Tree {
     pub(super) fn lose_power(&mut self, rng: &mut SmallRng) -> Lost {
         let mut lost = Lost::default();
         for node in self.nodes.values_mut() {
-            (node.lookups, node.handles) = (0, 0);
+            node.lookups = 0;
+            node.handles = 0;
             match &mut node.kind {
                 Kind::File(file) => lose_writes(file, rng, &mut lost),
                 Kind::Dir(dir) => lose_names(dir, rng, &mut lost),

@@ -56,7 +56,8 @@ fn printed_commands_lead_from_a_lost_quorum_to_three_voters_without_a_password()
         enable_auth_without_passwords(cluster).await?;
         spread(cluster, "key", VALUE).await?;
         // A printed command must also work in a shell that lacks the operator's variables.
-        let (shell, bare) = (operator(cluster)?, Shell::new()?);
+        let shell = operator(cluster)?;
+        let bare = Shell::new()?;
         let mut dirs = Vec::new();
         for slot in [1, 2] {
             let dir = cluster.member(slot).data_dir();
@@ -90,7 +91,8 @@ fn printed_commands_lead_from_a_lost_quorum_to_three_voters_without_a_password()
         // The second member has no record of its certificates, so the tool cannot use the peer
         // ports.
         let member = cluster.member(2);
-        let (record, wal) = (member.data_dir().join("member/oxetcd.config"), member.wal_dir());
+        let record = member.data_dir().join("member/oxetcd.config");
+        let wal = member.wal_dir();
         fs::remove_file(record)?;
         let replace = format!(
             "etcdutl rebuild --replace {} {} --endpoints={} --cacert=\"$ETCDCTL_CACERT\"",
@@ -131,7 +133,8 @@ fn the_printed_commands_overcome_wrong_owners_and_modes() -> Result<()> {
     Cluster::with(Options { user: Some(65534), ..options }, async |cluster| {
         cluster.member(0).terminate().await?;
         cluster.member(1).kill();
-        let (shell, dir) = (Shell::new()?, cluster.member(0).data_dir());
+        let shell = Shell::new()?;
+        let dir = cluster.member(0).data_dir();
         chown(dir.join("member/snap"), Some(0), Some(0))?;
         fs::set_permissions(dir.join("member/snap"), fs::Permissions::from_mode(0o555))?;
         let export = format!("etcdutl export {}", quoted("data-dir", &dir));
@@ -152,7 +155,8 @@ fn the_printed_commands_overcome_wrong_owners_and_modes() -> Result<()> {
 #[test]
 #[ignore = "needs etcd"]
 fn peers_that_run_etcd_3_5_are_refused_before_anything_changes() -> Result<()> {
-    let (ours, theirs) = (Binary::under_test()?, Binary::reference_3_5()?);
+    let ours = Binary::under_test()?;
+    let theirs = Binary::reference_3_5()?;
     let options = Options::of(ours.clone(), 3).flag("--strict-reconfig-check=false");
     let binaries = vec![ours, theirs.clone(), theirs];
     Cluster::with(Options { binaries, ..options }, async |cluster| {

@@ -144,8 +144,11 @@ fn of_two_running_survivors_of_five_with_tls_the_better_is_recovered_and_the_oth
         cluster.member(1).start()?;
 
         let pki = cluster.certificates().context("no certificates")?;
-        let (ca, pair) = (pki.ca("peer"), pki.pair("peer"));
-        let (ca, cert, key) = (ca.display(), pair.cert.display(), pair.key.display());
+        let ca = pki.ca("peer");
+        let pair = pki.pair("peer");
+        let ca = ca.display();
+        let cert = pair.cert.display();
+        let key = pair.key.display();
         let recover = format!("recover --yes --cacert={ca} --cert={cert} --key={key}");
         // Without this file, the tool cannot find the member's certificates.
         std::fs::remove_file(cluster.member(0).data_dir().join("member/oxetcd.config"))?;

@@ -91,8 +91,8 @@ fn healing_and_rejoining_continue_after_a_kill_at_each_step() -> Result<()> {
         let old = cluster.id_of(2).await?;
         cluster.member(2).terminate().await?;
         corrupt_backend(&cluster.member(2).data_dir(), VALUE)?;
-        let (removed, moved) =
-            (r#""change":"ConfChangeRemoveNode""#, r#""change":"ConfChangeUpdateNode""#);
+        let removed = r#""change":"ConfChangeRemoveNode""#;
+        let moved = r#""change":"ConfChangeUpdateNode""#;
         let steps = ["data is corrupt", STAGED, ADDED, removed, moved, LATER[0], LATER[1]];
         kill_at_each(cluster, 2, &steps).await?;
         let is_replaced = async || {
@@ -238,10 +238,12 @@ fn a_member_that_cannot_heal_keeps_serving_and_one_that_waits_blocks_no_recovery
     Cluster::with(healing()?, async |cluster| {
         spread(cluster, "key", VALUE).await?;
         spread(cluster, "later", "1").await?;
-        let (old, dir) = (cluster.id_of(2).await?, cluster.member(2).data_dir());
+        let old = cluster.id_of(2).await?;
+        let dir = cluster.member(2).data_dir();
         cluster.member(2).terminate().await?;
         corrupt_backend(&dir, VALUE)?;
-        let (wal, elsewhere) = (dir.join("member/wal"), dir.join("elsewhere"));
+        let wal = dir.join("member/wal");
+        let elsewhere = dir.join("elsewhere");
         std::fs::rename(&wal, &elsewhere)?;
         std::os::unix::fs::symlink(&elsewhere, &wal)?;
         cluster.member(2).start()?;

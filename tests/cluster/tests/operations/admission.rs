@@ -127,7 +127,8 @@ fn a_member_that_is_behind_does_not_check_writes_against_its_old_sizes() -> Resu
     options.flags.extend(Binary::under_test()?.short_log_flags(5, 1));
     Cluster::with(options, async |cluster| {
         let leader = cluster.wait_leader(READY_LIMIT).await?;
-        let (behind, mut c) = ((leader + 1) % 3, cluster.connection(leader));
+        let behind = (leader + 1) % 3;
+        let mut c = cluster.connection(leader);
         let late = cluster.connection(behind);
         cluster.member(behind).kill();
         create_keys(&mut c, thresholds::LOG_TRIM_ENTRIES + 10).await?;
@@ -164,13 +165,15 @@ async fn update(c: &mut Connection, key: &str, revision: i64, value: &str) -> Re
 #[test]
 fn a_full_prefix_accepts_the_updates_of_a_deletion_within_a_reserve() -> Result<()> {
     Cluster::with(options(1)?, async |cluster| {
-        let (c, body) = (&mut cluster.connection(0), "v".repeat(1_000_000));
+        let c = &mut cluster.connection(0);
+        let body = "v".repeat(1_000_000);
         let mut revision = c.put("/r/large", &body).await?;
         let small = c.put("/r/small", "{}").await?;
         let quota = Some(Quota { pattern: "/r/".into(), limit: 1000 });
         let request = SetQuotaRequest { quota, remove: false };
         UsageClient::new(channel(cluster, 0)?).set_quota(request).await?;
-        let (marked, encrypted) = (format!("deletionTimestamp{body}"), format!("k8s:enc:{body}"));
+        let marked = format!("deletionTimestamp{body}");
+        let encrypted = format!("k8s:enc:{body}");
         for (why, key, revision, value) in [
             ("an ordinary update", "/r/large", revision, &body),
             ("a creation", "/r/new", 0, &marked),

@@ -40,9 +40,10 @@ fn no_value_password_or_token_is_logged_through_grpc_the_gateway_or_v2() -> Resu
         .flags
         .extend(["--audit-log-methods=all", "--bcrypt-cost=4", "--enable-v2"].map(Into::into));
     Cluster::with(options, async |cluster| {
-        let (ctl, address) = (Ctl::at(cluster, 0)?, cluster.server(0).address);
-        let (mut c, mut election) =
-            (cluster.connection(0), ElectionClient::new(channel(cluster, 0)?));
+        let ctl = Ctl::at(cluster, 0)?;
+        let address = cluster.server(0).address;
+        let mut c = cluster.connection(0);
+        let mut election = ElectionClient::new(channel(cluster, 0)?);
         let form = [("Content-Type", "application/x-www-form-urlencoded")];
         let line = format!("PUT /v2/keys/old?prevValue={SECRET}");
         http::ask(&address, &line, &form, &format!("value={SECRET}")).await?;
@@ -117,7 +118,8 @@ fn no_value_password_or_token_is_logged_through_grpc_the_gateway_or_v2() -> Resu
         let leader = Some(LeaderKey { name: "/e".into(), key: "/e/1a".into(), rev: 7, lease: 26 });
         let proclaim = ProclaimRequest { leader, value: SECRET.into() };
         both!(election, proclaim, "/v3electionpb.Election/Proclaim", "election/proclaim", proclaim, {"code": "OK"});
-        let (name, password) = ("u".to_owned(), SECRET.to_owned());
+        let name = "u".to_owned();
+        let password = SECRET.to_owned();
         let add = pb::AuthUserAddRequest {
             name: name.clone(),
             password: password.clone(),
@@ -151,7 +153,8 @@ fn no_value_password_or_token_is_logged_through_grpc_the_gateway_or_v2() -> Resu
 
         // A member that stops writes its last records.
         cluster.member(0).terminate().await?;
-        let (records, text) = (records(&path)?, fs::read_to_string(&path)?);
+        let records = records(&path)?;
+        let text = fs::read_to_string(&path)?;
         for fields in expected {
             ensure!(count(&records, &fields) >= 2, "two records must have {fields}:\n{text}");
         }
@@ -175,7 +178,8 @@ fn filters_select_records_and_rotation_loses_none() -> Result<()> {
         ["prefixes=/a/", "exclude-prefixes=/a/quiet/", r#"rotation-config-json={"maxsize":1}"#];
     options.flags.extend(flags.map(|flag| format!("--audit-log-{flag}")));
     Cluster::with(options.flag("--enable-v2"), async |cluster| {
-        let (c, mut revisions) = (cluster.connection(0), Vec::new());
+        let c = cluster.connection(0);
+        let mut revisions = Vec::new();
         let put = |number| {
             let key = [format!("/a/{number}").as_bytes(), &[0xff; 1000]].concat().into();
             put_op(PutRequest { key, ..Default::default() })
@@ -193,7 +197,8 @@ fn filters_select_records_and_rotation_loses_none() -> Result<()> {
         c.put("/b", "").await?;
         c.get("/a/k", false).await?;
         cluster.member(0).terminate().await?;
-        let (mut logged, mut files) = (Vec::new(), 0);
+        let mut logged = Vec::new();
+        let mut files = 0;
         for file in fs::read_dir(dir.path())? {
             logged.extend(
                 records(&file?.path())?.iter().map(|it| it["revision"].as_i64().unwrap_or(0)),
@@ -218,7 +223,8 @@ fn a_log_that_cannot_be_written_rejects_audited_requests_only_if_that_is_the_pol
             .flag(&format!("--audit-log-path={}", path.display()));
         let options = options.flag(&format!("--audit-log-on-failure={policy}"));
         Cluster::with(options, async |cluster| {
-            let (ctl, c) = (Ctl::at(cluster, 0)?, cluster.connection(0));
+            let ctl = Ctl::at(cluster, 0)?;
+            let c = cluster.connection(0);
             patiently(async || Ok(c.put("k", "first").await.map(drop)?)).await?;
             measured(&[cluster.server(0).address], &["oxetcd_audit_failing 1"]).await?;
             let rejected =

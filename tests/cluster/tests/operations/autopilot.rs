@@ -16,7 +16,8 @@ fn addresses(cluster: &Cluster) -> Vec<String> {
 
 /// Kills the third member, starts a learner, and waits until the learner has replaced it.
 async fn replace_the_third(cluster: &mut Cluster) -> Result<()> {
-    let (ctl, dead) = (Ctl::at(cluster, 0)?, cluster.id_of(2).await?);
+    let ctl = Ctl::at(cluster, 0)?;
+    let dead = cluster.id_of(2).await?;
     cluster.put_patiently(0, "key", "value").await?;
     cluster.member(2).kill();
     let silent = format!("oxetcd_member_state{{member_id=\"{dead:x}\",state=\"silent\"}} 1");
@@ -62,7 +63,8 @@ fn etcd_members_tolerate_the_settings_and_are_replaced() -> Result<()> {
 #[test]
 fn settings_made_at_run_time_last_and_decide_about_learners() -> Result<()> {
     Cluster::with(options(1)?.spare(2), async |cluster| {
-        let (ctl, name) = (Ctl::at(cluster, 0)?, cluster.member(2).name());
+        let ctl = Ctl::at(cluster, 0)?;
+        let name = cluster.member(2).name();
         ctl.prints("autopilot status", 0, &["is off: dead after 5m0s"]).await?;
         ctl.prints("autopilot enable --dead-after=1s", 1, &["at least 5s"]).await?;
         add_learner(cluster, 1).await?;
@@ -76,7 +78,8 @@ fn settings_made_at_run_time_last_and_decide_about_learners() -> Result<()> {
 
         add_learner(cluster, 2).await?;
         cluster.member(2).start()?;
-        let (learner, status) = (Ctl::at(cluster, 2)?, "endpoint status --replication -w table");
+        let learner = Ctl::at(cluster, 2)?;
+        let status = "endpoint status --replication -w table";
         learner.prints(status, 0, &["in_sync", "no, because it is a permanent learner"]).await?;
         measured(&[cluster.server(2).address], &["oxetcd_autopilot_enabled 1"]).await?;
         ctl.prints("autopilot reset", 0, &["is off", "none"]).await?;

@@ -23,7 +23,8 @@ fn a_member_without_the_key_is_reported_and_uploads_only_with_consent() -> Resul
     Cluster::with(
         options.flag(&format!("--backup-encryption-key={KEYS}/key.txt")),
         async |cluster| {
-            let (ctl, verify) = (Ctl::at(cluster, 0)?, format!("backup verify --from={url}"));
+            let ctl = Ctl::at(cluster, 0)?;
+            let verify = format!("backup verify --from={url}");
             ctl.prints("backup status --cluster --check", 0, &[]).await?;
             cluster.member(1).once = vec![
                 format!("--backup-encryption-key={KEYS}/other.txt"),
@@ -123,7 +124,8 @@ fn a_verification_that_fails_elsewhere_is_reported_until_one_succeeds() -> Resul
     let bucket = tempfile::tempdir()?;
     let url = format!("file://{}", bucket.path().display());
     Cluster::with(options(1)?.flag(&format!("--backup-url={url}")), async |cluster| {
-        let (ctl, verify) = (Ctl::at(cluster, 0)?, format!("backup verify --from={url}"));
+        let ctl = Ctl::at(cluster, 0)?;
+        let verify = format!("backup verify --from={url}");
         ctl.prints("backup status --check", 0, &[]).await?;
         cluster.member(0).terminate().await?;
         ctl.prints(&format!("{verify} --max-age=1h"), 0, &[]).await?;

@@ -11,7 +11,8 @@ fn a_snapshot_that_the_quorum_needs_is_not_paced_and_closes_no_connection() -> R
         options(3)?.steady().flag("--snapshot-count=20").flag("--snapshot-catchup-entries=5");
     Cluster::with(options, async |cluster| {
         let leader = cluster.wait_leader(READY_LIMIT).await?;
-        let (behind, other) = ((leader + 1) % 3, (leader + 2) % 3);
+        let behind = (leader + 1) % 3;
+        let other = (leader + 2) % 3;
         cluster.member(behind).kill();
         for _ in 0..150 {
             cluster.put_patiently(leader, "key", &"x".repeat(100_000)).await?;

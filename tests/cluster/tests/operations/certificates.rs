@@ -43,7 +43,9 @@ fn issue(by: &CertifiedIssuer<'_, KeyPair>, pair: &Pair, name: &str, days: u32) 
 fn expiring_certificates_are_reported_until_the_file_is_replaced() -> Result<()> {
     Cluster::with(options(1)?.spare(1).tls(), async |cluster| {
         let all = cluster.certificates().expect("the cluster has TLS").clone();
-        let (ctl, issuer, metrics) = (Ctl::at(cluster, 0)?, new_ca(25)?, cluster.server(1).address);
+        let ctl = Ctl::at(cluster, 0)?;
+        let issuer = new_ca(25)?;
+        let metrics = cluster.server(1).address;
         cluster.member(0).terminate().await?;
         fs::write(all.ca("client"), issuer.pem())?;
         issue(&issuer, &all.pair("server"), "server", 3)?;

@@ -26,7 +26,8 @@ async fn cut_off(cluster: &mut Cluster, slot: usize) -> Result<()> {
 #[test]
 fn a_member_names_its_own_version_and_etcds_clients_read_that_of_etcd() -> Result<()> {
     Cluster::with(options(1)?, async |cluster| {
-        let (ctl, version) = (Ctl::at(cluster, 0)?, env!("CARGO_PKG_VERSION"));
+        let ctl = Ctl::at(cluster, 0)?;
+        let version = env!("CARGO_PKG_VERSION");
         ctl.prints("doctor", 0, &[&format!("with oxetcd {version} (commit ")]).await?;
         logged(cluster, &[&format!(r#""oxetcd-version":"{version}""#)]).await?;
         let series = ["oxetcd_build_info{commit=", &format!(r#",version="{version}"}} 1"#)];
@@ -39,7 +40,8 @@ fn a_member_names_its_own_version_and_etcds_clients_read_that_of_etcd() -> Resul
 #[test]
 fn lost_members_are_reported_until_the_printed_recovery_restores_quorum() -> Result<()> {
     Cluster::with(options(3)?.tls(), async |cluster| {
-        let (ctl, third) = (Ctl::at(cluster, 0)?, cluster.member(2).name());
+        let ctl = Ctl::at(cluster, 0)?;
+        let third = cluster.member(2).name();
         ctl.prints("doctor", 0, &["healthy: 3 of 3 voting members", "failure tolerance is 1"])
             .await?;
         cluster.member(2).terminate().await?;
@@ -60,7 +62,8 @@ fn lost_members_are_reported_until_the_printed_recovery_restores_quorum() -> Res
 #[test]
 fn a_removed_member_among_the_endpoints_is_reported_and_rejoins_as_printed() -> Result<()> {
     Cluster::with(options(3)?.tls(), async |cluster| {
-        let (ctl, third) = (Ctl::at(cluster, 0)?, Ctl::at(cluster, 2)?);
+        let ctl = Ctl::at(cluster, 0)?;
+        let third = Ctl::at(cluster, 2)?;
         cluster.member(2).terminate().await?;
         ctl.remedy("down").await?.follow("").await?;
         ctl.prints("doctor", 0, &["healthy: 2 of 2"]).await?;
@@ -80,7 +83,8 @@ fn a_removed_member_among_the_endpoints_is_reported_and_rejoins_as_printed() -> 
 #[test]
 fn a_peer_url_that_is_closed_or_leads_to_another_member_is_reported() -> Result<()> {
     Cluster::with(options(3)?, async |cluster| {
-        let (ctl, console) = (Ctl::at(cluster, 0)?, test_ports::reserve()?.to_string());
+        let ctl = Ctl::at(cluster, 0)?;
+        let console = test_ports::reserve()?.to_string();
         cluster.member(2).once = vec![
             format!("--listen-peer-urls=http://{}", test_ports::reserve()?),
             format!("--listen-console-urls=http://{console}"),
@@ -110,7 +114,8 @@ fn a_peer_url_that_is_closed_or_leads_to_another_member_is_reported() -> Result<
 fn a_suspended_member_is_not_reported_as_down_and_the_wait_is_announced() -> Result<()> {
     Cluster::with(options(3)?, async |cluster| {
         let leader = cluster.wait_leader(READY_LIMIT).await?;
-        let (ctl, follower) = (Ctl::at(cluster, leader)?, cluster.member((leader + 1) % 3));
+        let ctl = Ctl::at(cluster, leader)?;
+        let follower = cluster.member((leader + 1) % 3);
         follower.pause()?;
         let waiting = format!("waiting for a response from {}", follower.client_url());
         let texts = ["accepts connections but does not respond", &waiting];
@@ -125,7 +130,8 @@ fn a_suspended_member_is_not_reported_as_down_and_the_wait_is_announced() -> Res
 fn a_stalled_disk_is_never_reported_as_a_dead_member() -> Result<()> {
     Cluster::with(Options::under_test(3)?.disks(), async |cluster| {
         let leader = cluster.wait_leader(READY_LIMIT).await?;
-        let (ctl, follower) = (Ctl::at(cluster, leader)?, (leader + 1) % 3);
+        let ctl = Ctl::at(cluster, leader)?;
+        let follower = (leader + 1) % 3;
         cluster.member(follower).freeze_disk()?;
         cluster.put_patiently(leader, "key", "value").await?;
         ctl.prints("doctor", 20, &["has not answered for", "is running, but its disk is stalled"])
@@ -146,12 +152,14 @@ fn the_commands_for_alarms_the_quota_and_learners_work_as_printed() -> Result<()
     let options =
         options(1)?.spare(1).flag("--quota-backend-bytes=2000000").flag("--bcrypt-cost=4");
     Cluster::with(options, async |cluster| {
-        let (ctl, mut connection) = (Ctl::at(cluster, 0)?, cluster.connection(0));
+        let ctl = Ctl::at(cluster, 0)?;
+        let mut connection = cluster.connection(0);
         add_learner(cluster, 1).await?;
         ctl.remedy("unstarted").await?.follow("").await?;
         ctl.prints("doctor", 0, &["healthy: 1 of 1"]).await?;
 
-        let (action, alarm) = (AlarmAction::Activate.into(), AlarmType::Corrupt.into());
+        let action = AlarmAction::Activate.into();
+        let alarm = AlarmType::Corrupt.into();
         let member_id = cluster.id_of(0).await?;
         connection.maintenance.alarm(AlarmRequest { action, member_id, alarm }).await?;
         ctl.remedy("corrupt").await?.follow("").await?;

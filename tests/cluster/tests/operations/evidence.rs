@@ -95,7 +95,8 @@ fn a_write_whose_client_has_left_is_attributed_when_it_is_applied() -> Result<()
     let path = dir.path().join("audit.log");
     Cluster::with(audited(2, &path)?.steady().flag("--enable-v2"), async |cluster| {
         let leader = cluster.wait_leader(READY_LIMIT).await?;
-        let (c, address) = (cluster.connection(leader), cluster.server(leader).address);
+        let c = cluster.connection(leader);
+        let address = cluster.server(leader).address;
         cluster.member(1 - leader).pause()?;
         let addresses = [address];
         tokio::select! {
@@ -124,7 +125,8 @@ fn unauthenticated_calls_are_counted_and_add_few_audit_records() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let path = dir.path().join("audit.log");
     Cluster::with(audited(1, &path)?.flag("--bcrypt-cost=4"), async |cluster| {
-        let (ctl, mut c) = (Ctl::at(cluster, 0)?, cluster.connection(0));
+        let ctl = Ctl::at(cluster, 0)?;
+        let mut c = cluster.connection(0);
         for line in ["user add root:pw", "user grant-role root root", "auth enable"] {
             ctl.prints(line, 0, &[]).await?;
         }
@@ -134,7 +136,8 @@ fn unauthenticated_calls_are_counted_and_add_few_audit_records() -> Result<()> {
         }
         ctl.prints("put /after v --user=root:pw", 0, &[]).await?;
         cluster.member(0).terminate().await?;
-        let (all, bytes) = (records(&path)?, fs::metadata(&path)?.len());
+        let all = records(&path)?;
+        let bytes = fs::metadata(&path)?.len();
         ensure!(bytes < 128 << 10, "the log has {bytes} bytes");
         let counts = all.iter().filter(|it| it["request"] == "KV/Txn");
         let suppressed: u64 = counts.filter_map(|it| it["suppressed"].as_u64()).sum();
@@ -150,7 +153,8 @@ const HOLE: u64 = 1 << 30;
 
 /// Returns the lines after the hole. Each must be complete JSON.
 fn whole_lines(path: &Path) -> Result<Vec<Value>> {
-    let (mut file, mut text) = (File::open(path)?, String::new());
+    let mut file = File::open(path)?;
+    let mut text = String::new();
     file.seek(SeekFrom::Start(HOLE))?;
     file.read_to_string(&mut text)?;
     let parse = |line| serde_json::from_str(line).with_context(|| format!("a broken line: {line}"));

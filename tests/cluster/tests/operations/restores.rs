@@ -47,7 +47,8 @@ fn a_member_that_was_restored_from_another_snapshot_is_found_and_rebuilt_as_prin
         let first = cluster.member(0).name();
         ctl.prints("doctor", 20, &[&format!("critical: {first}"), "only revision 2"]).await?;
         let mut save = ctl.remedy("data-differs").await?;
-        let (_recover, rebuild) = (save.split_last()?, save.split_last()?);
+        let _recover = save.split_last()?;
+        let rebuild = save.split_last()?;
         save.follow(PASSWORD).await?;
         cluster.member(0).terminate().await?;
         rebuild.follow(PASSWORD).await?;
@@ -82,7 +83,8 @@ fn data_that_only_the_minority_has_is_kept_as_printed() -> Result<()> {
 fn members_that_were_restored_without_cluster_flags_are_found_and_joined_as_printed() -> Result<()>
 {
     Cluster::with(options(2)?, async |cluster| {
-        let (ctl, file) = (Ctl::at(cluster, 0)?, cluster.directory.join("snapshot"));
+        let ctl = Ctl::at(cluster, 0)?;
+        let file = cluster.directory.join("snapshot");
         ctl.prints(&format!("snapshot save {}", file.display()), 0, &[]).await?;
         (0..2).try_for_each(|slot| restore(cluster, slot, &file, false))?;
         (0..2).try_for_each(|slot| cluster.member(slot).start())?;
@@ -124,9 +126,10 @@ fn endpoints_of_clusters_with_different_ids_are_distinguished() -> Result<()> {
 #[test]
 fn an_old_wal_dir_does_not_undo_a_restore() -> Result<()> {
     Cluster::with(options(1)?, async |cluster| {
-        let (ctl, file) = (Ctl::at(cluster, 0)?, cluster.directory.join("snapshot"));
-        let (wal_dir, own) =
-            (cluster.directory.join("wal"), cluster.member(0).data_dir().join("member/wal"));
+        let ctl = Ctl::at(cluster, 0)?;
+        let file = cluster.directory.join("snapshot");
+        let wal_dir = cluster.directory.join("wal");
+        let own = cluster.member(0).data_dir().join("member/wal");
         let start = |cluster: &mut Cluster| {
             cluster.member(0).once = vec![format!("--wal-dir={}", wal_dir.display())];
             cluster.member(0).start()

@@ -43,7 +43,8 @@ async fn wait_voters(cluster: &Cluster, size: usize) -> Result<()> {
 
 /// Runs the command, and then kills or starts processes. They keep their data.
 async fn scale(cluster: &mut Cluster, size: usize) -> Result<()> {
-    let (list, running) = (list(cluster, size), cluster.running().len());
+    let list = list(cluster, size);
+    let running = cluster.running().len();
     resize(cluster, &list, "--timeout=60s").await?.success()?;
     (size..running).for_each(|slot| cluster.member(slot).kill());
     for slot in running..size {
@@ -56,7 +57,8 @@ async fn scale(cluster: &mut Cluster, size: usize) -> Result<()> {
 
 fn scale_under_writes(options: Options) -> Result<()> {
     Cluster::with(options.spare(4).flag("--auto-membership"), async |cluster| {
-        let (connection, is_done) = (cluster.connection(0), Cell::new(false));
+        let connection = cluster.connection(0);
+        let is_done = Cell::new(false);
         let write = async {
             let mut written = 0;
             while !is_done.get() {
@@ -102,7 +104,8 @@ fn a_reversible_cluster_with_the_autopilot_grows_and_shrinks_under_writes() -> R
 fn shrinking_needs_the_staying_members_and_is_undone_by_the_former_list() -> Result<()> {
     Cluster::with(options(3)?.flag("--auto-membership"), async |cluster| {
         wait_voters(cluster, 3).await?;
-        let (one, three) = (list(cluster, 1), list(cluster, 3));
+        let one = list(cluster, 1);
+        let three = list(cluster, 3);
         let words =
             format!("--if-running --timeout=1ms --peer-urls={}", cluster.member(1).peer_url());
         cluster.member(0).terminate().await?;
@@ -134,7 +137,8 @@ fn shrinking_needs_the_staying_members_and_is_undone_by_the_former_list() -> Res
 #[test]
 fn only_a_quorum_can_tell_that_a_silent_host_is_no_member() -> Result<()> {
     Cluster::with(options(2)?.spare(1).flag("--auto-membership"), async |cluster| {
-        let (two, words) = (list(cluster, 2), "--if-running --timeout=1ms");
+        let two = list(cluster, 2);
+        let words = "--if-running --timeout=1ms";
         let shrink = format!("{words} --peer-urls={}", cluster.member(2).peer_url());
         patiently(async || resize(cluster, &two, &shrink).await?.success()).await?;
         cluster.member(1).kill();
@@ -166,7 +170,8 @@ fn a_missed_list_blocks_no_replacement_and_a_permanent_learner_needs_no_listing(
         let follower = cluster.member(1).peer_url().replace("http://", "");
         let response = cluster::http::ask(&follower, "POST /oxetcd/resize", &[], &old).await?;
         ensure!(response.body.contains("not leader"), "{}", response.body);
-        let (three, four) = (list(cluster, 3), list(cluster, 4));
+        let three = list(cluster, 3);
+        let four = list(cluster, 4);
         cluster.member(2).join_as(&three, "existing");
         cluster.start(2).await?;
         wait_voters(cluster, 3).await?;
@@ -185,7 +190,8 @@ fn a_missed_list_blocks_no_replacement_and_a_permanent_learner_needs_no_listing(
 
 fn passes_only_if_nothing_is_to_be_removed(options: Options) -> Result<()> {
     Cluster::with(options, async |cluster| {
-        let (one, two) = (list(cluster, 1), list(cluster, 2));
+        let one = list(cluster, 1);
+        let two = list(cluster, 2);
         let words = "--if-running --timeout=1ms";
         resize(cluster, &two, words).await?.success()?;
         refused(cluster, &one, words, "not all members run with --auto-membership").await?;

@@ -31,7 +31,8 @@ fn behind_a_balancer(
     };
     let options = options(3)?.steady().flag("--reversible-to=3.5");
     Cluster::with_prepared(options, prepare, async |cluster| {
-        let (listener, servers) = (TcpListener::bind(&address).await?, cluster.servers());
+        let listener = TcpListener::bind(&address).await?;
+        let servers = cluster.servers();
         let used = Arc::new(AtomicUsize::new(1));
         let count = used.clone();
         tokio::spawn(async move {

@@ -55,7 +55,8 @@ fn txn(op: RequestOp) -> TxnRequest {
 #[test]
 fn a_full_prefix_rejects_only_its_own_puts_until_it_is_compacted() -> Result<()> {
     Cluster::with(options(1)?.flag("--quota-prefixes=/t/*/=5kB,/t/big/=20kB"), async |cluster| {
-        let (ctl, mut c) = (Ctl::at(cluster, 0)?, cluster.connection(0));
+        let ctl = Ctl::at(cluster, 0)?;
+        let mut c = cluster.connection(0);
         ctl.prints("quota list", 0, &["/t/*/ uses 0 B of 5.0 kB (0%): ok, set by flag"]).await?;
         let filled =
             [fill(&c, "/t/a/k").await?, fill(&c, "/t/b/k").await?, fill(&c, "/t/big/k").await?];
@@ -110,7 +111,8 @@ fn a_quota_set_at_run_time_counts_existing_data_and_survives_restarts_and_snapsh
     let mut options = options(1)?.spare(1);
     options.flags.extend(Binary::under_test()?.short_log_flags(5, 1));
     Cluster::with(options, async |cluster| {
-        let (ctl, c) = (Ctl::at(cluster, 0)?, cluster.connection(0));
+        let ctl = Ctl::at(cluster, 0)?;
+        let c = cluster.connection(0);
         for _ in 0..9 {
             c.put("/events/k", &"v".repeat(990)).await?;
         }
@@ -160,7 +162,8 @@ fn members_that_run_etcd_ignore_quotas_and_are_listed_as_such() -> Result<()> {
 fn top_attributes_load_watchers_leases_and_writes_and_requires_root() -> Result<()> {
     let options = options(1)?.flag("--warning-unary-request-duration=1ns").flag("--bcrypt-cost=4");
     Cluster::with(options, async |cluster| {
-        let (ctl, mut c) = (Ctl::at(cluster, 0)?, cluster.connection(0));
+        let ctl = Ctl::at(cluster, 0)?;
+        let mut c = cluster.connection(0);
         let mut usage = UsageClient::new(channel(cluster, 0)?);
         let create = WatchCreateRequest { key: "/registry/pods/a".into(), ..Default::default() };
         let mut events =
@@ -183,7 +186,8 @@ fn top_attributes_load_watchers_leases_and_writes_and_requires_root() -> Result<
             let top = usage.top(TopRequest {}).await?.into_inner();
             let of =
                 |name: &str| top.prefixes.iter().find(|it| it.name == name).context("a prefix");
-            let (load, pods) = (of(&prefix)?, of("/registry/pods/")?);
+            let load = of(&prefix)?;
+            let pods = of("/registry/pods/")?;
             ensure!(load.requests == 20 && (10_000..12_000).contains(&load.bytes), "{load:?}");
             ensure!((pods.watchers, pods.leases) == (1, 1), "{pods:?}");
             let client = &top.clients[0];

@@ -76,7 +76,8 @@ impl Target {
                 self.prefix_quota(bytes, value_bytes).await?
             }
             Case::GatewayList => {
-                let (address, all) = (&self.server.address, r#"{"key":"aw==","range_end":"bA=="}"#);
+                let address = &self.server.address;
+                let all = r#"{"key":"aw==","range_end":"bA=="}"#;
                 let response = http::ask(address, "POST /v3/kv/range", &[], all).await?;
                 ensure!(response.status == 200, "{}", response.body);
                 let keys = memchr::memmem::find_iter(response.body.as_bytes(), "\"mod_revision\"");
@@ -106,7 +107,8 @@ impl Target {
     }
 
     async fn sorted_list(&self, target: SortTarget) -> Result<()> {
-        let (sort_target, sort_order) = (target.into(), SortOrder::Descend.into());
+        let sort_target = target.into();
+        let sort_order = SortOrder::Descend.into();
         let request = pb::RangeRequest { sort_target, sort_order, ..Dataset::range() };
         let mut kvs = self.connect()?.kv.range(request).await?.into_inner().kvs;
         let decoded: Result<Vec<_>, _> = kvs.iter().map(|kv| kv.decode()).collect();
@@ -121,10 +123,12 @@ impl Target {
 
     async fn burst(&self, Burst { puts, value_bytes, connections }: Burst) -> Result<()> {
         let connections = (0..connections).map(|_| self.connect()).collect::<Result<Vec<_>>>()?;
-        let (value, mut tasks) = (noise(value_bytes), JoinSet::new());
+        let value = noise(value_bytes);
+        let mut tasks = JoinSet::new();
         let keys = Vec::from_iter((0..puts).map(|number| format!("burst/{number}")));
         for (key, connection) in keys.iter().zip(connections.iter().cycle()) {
-            let (mut kv, put) = (connection.kv.clone(), put_request(key, value.clone()));
+            let mut kv = connection.kv.clone();
+            let put = put_request(key, value.clone());
             tasks.spawn(async move { Ok(kv.put(put).await.map(drop)?) });
         }
         join(tasks).await?;
@@ -136,13 +140,15 @@ impl Target {
     }
 
     async fn broadcast(&self, streams: usize, watchers: usize, value_bytes: usize) -> Result<()> {
-        let (mut connection, mut tasks) = (self.connect()?, JoinSet::new());
+        let mut connection = self.connect()?;
+        let mut tasks = JoinSet::new();
         let put = put_request("other", noise(value_bytes));
         let create = pb::WatchCreateRequest { key: put.key.clone(), ..Default::default() };
         for number in 0..streams {
             let stream = watch(&connection, create.clone(), watchers).await;
             let mut stream = stream.with_context(|| format!("open stream {number}"))?;
-            let (value, mut served) = (put.value.clone(), HashSet::new());
+            let value = put.value.clone();
+            let mut served = HashSet::new();
             tasks.spawn(async move {
                 while served.len() < watchers {
                     let pb::WatchResponse { watch_id, events, .. } =
@@ -168,7 +174,8 @@ impl Target {
         for &(reader, pace) in &churn.readers {
             let throttle = Throttle::new(pace);
             let connection = Connection::throttled(&self.server, CALL_LIMIT, &throttle)?;
-            let (data, after) = (self.data.clone(), after.clone());
+            let data = self.data.clone();
+            let after = after.clone();
             let task = match reader {
                 Reader::RangeStream if self.kind == Kind::Oxetcd => tokio::spawn(async move {
                     data.check_list(&connection.range_stream(Dataset::range()).await?.kvs)
@@ -256,7 +263,8 @@ async fn list(mut connection: Connection, data: Dataset) -> Result<()> {
 /// Checks that a snapshot has the size that it announces, which must suffice for the values.
 async fn snapshot(mut connection: Connection, data: Dataset) -> Result<()> {
     let mut stream = connection.maintenance.snapshot(pb::SnapshotRequest {}).await?.into_inner();
-    let (mut announced, mut bytes) = (None, 0);
+    let mut announced = None;
+    let mut bytes = 0;
     while let Some(part) = stream.message().await? {
         bytes += part.blob.len() as u64;
         announced.get_or_insert(bytes + part.remaining_bytes + CHECKSUM_BYTES);

@@ -222,7 +222,8 @@ fn txns() -> Vec<Row> {
 
 fn watches() -> Vec<Row> {
     let create = |key: &str, range_end: &str| {
-        let (key, range_end) = (key.to_owned().into(), range_end.to_owned().into());
+        let key = key.to_owned().into();
+        let range_end = range_end.to_owned().into();
         watch_request(pb::WatchCreateRequest { key, range_end, ..Default::default() })
     };
     vec![

@@ -271,7 +271,8 @@ mod tests {
 
     #[test]
     fn the_same_seed_gives_the_same_sequence() {
-        let (mut a, mut b) = (Generator::new(7, LATEST), Generator::new(7, LATEST));
+        let mut a = Generator::new(7, LATEST);
+        let mut b = Generator::new(7, LATEST);
         for _ in 0..2000 {
             assert_eq!(a.next_op(), b.next_op());
         }

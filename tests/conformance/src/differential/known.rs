@@ -62,10 +62,12 @@ pub fn compare(
     if left == right {
         return Ok(Vec::new());
     }
-    let (mut left, mut right) = (left.clone(), right.clone());
+    let mut left = left.clone();
+    let mut right = right.clone();
     let mut met = Vec::new();
     for known in KNOWN {
-        let (older, newer) = (versions.0.min(versions.1), versions.0.max(versions.1));
+        let older = versions.0.min(versions.1);
+        let newer = versions.0.max(versions.1);
         if older >= known.since || newer < known.since {
             continue;
         }

@@ -71,8 +71,10 @@ pub fn brief(op: &Op) -> String {
 /// Formats a step and the lines in which its two responses differ.
 pub fn difference(number: usize, op: &Op, left: &Outcome, right: &Outcome) -> String {
     let mut text = format!("step {number}: {}\n", cut(&format!("{op:#?}")));
-    let (left, right) = (format!("{left:#?}"), format!("{right:#?}"));
-    let (left, right): (Vec<&str>, Vec<&str>) = (left.lines().collect(), right.lines().collect());
+    let left = format!("{left:#?}");
+    let right = format!("{right:#?}");
+    let left: Vec<&str> = left.lines().collect();
+    let right: Vec<&str> = right.lines().collect();
     let start = left.iter().zip(&right).take_while(|(left, right)| left == right).count();
     let end = left[start..]
         .iter()

@@ -49,7 +49,8 @@ async fn drive(left: &Member, right: &Member, config: &Config) -> Result<Summary
             let op = brief(&op);
             move || format!("seed {}, step {number}, server {side}: {op}", config.seed)
         };
-        let (left, right) = (left.with_context(at("a"))?, right.with_context(at("b"))?);
+        let left = left.with_context(at("a"))?;
+        let right = right.with_context(at("b"))?;
         generator.observe(&op, &left);
         match known::compare(&op, versions, &left, &right) {
             Ok(met) => {

@@ -47,7 +47,9 @@ impl Target {
             raft_term: header.raft_term,
         };
         let streams_ranges = version >= (3, 7);
-        let (url, followers, renewals) = (url.to_owned(), BTreeMap::new(), BTreeMap::new());
+        let url = url.to_owned();
+        let followers = BTreeMap::new();
+        let renewals = BTreeMap::new();
         Ok(Target { url, client, identity, followers, renewals, streams_ranges })
     }
 
@@ -197,7 +199,8 @@ impl Target {
         let client = Client::connect(&self.url).await?;
         let (stream, created) = WatchStream::create(&client, request.clone()).await?;
         if !created.canceled {
-            let (id, start) = (created.watch_id, request.start_revision);
+            let id = created.watch_id;
+            let start = request.start_revision;
             self.followers.insert(slot, Follower { stream, id, start });
         }
         Ok(Outcome::Watched(Watched { created: Some(created), ..Watched::default() }))

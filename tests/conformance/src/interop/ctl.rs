@@ -114,7 +114,8 @@ pub(super) fn compare(script: Script, ours: &Side<'_>, theirs: &Side<'_>) -> Res
         } else {
             // Both run concurrently, because some commands take seconds.
             let began = Instant::now();
-            let (first, second) = (start(ours)?, start(theirs)?);
+            let first = start(ours)?;
+            let second = start(theirs)?;
             let finished = (step, first.finish()?, second.finish()?);
             durations.push(began.elapsed());
             finished
@@ -122,7 +123,8 @@ pub(super) fn compare(script: Script, ours: &Side<'_>, theirs: &Side<'_>) -> Res
         compared.commands += 1;
         compared.differing += usize::from(step.reason.is_some());
         if let Some(why) = transcript.fault(step, &first, &second) {
-            let (line, environment) = (&step.line, &step.environment);
+            let line = &step.line;
+            let environment = &step.environment;
             wrong += &format!("etcdctl {line} {environment:?}: {why}\n--- ours\n{first:#?}\n");
             wrong += &format!("--- theirs\n{second:#?}\n");
         }
@@ -218,7 +220,8 @@ impl Step {
         ];
         for (mark, is_set) in marks {
             if let Some(rest) = line.strip_prefix(mark) {
-                (*is_set, line) = (true, rest);
+                *is_set = true;
+                line = rest;
             }
         }
         self.line = line.to_owned();

@@ -42,7 +42,8 @@ impl Call {
         method: &'static str,
         message: &(impl Message + fmt::Debug),
     ) -> Call {
-        let (body, shown) = (message.encode_to_vec().into(), format!("{message:?}"));
+        let body = message.encode_to_vec().into();
+        let shown = format!("{message:?}");
         Call { user, method, body, shown }
     }
 
@@ -177,7 +178,8 @@ impl Generator {
     }
 
     fn give_role(&mut self, user: &str, role: &str) {
-        let (user, role) = (user.to_owned(), role.to_owned());
+        let user = user.to_owned();
+        let role = role.to_owned();
         self.by_root("Auth/UserGrantRole", &pb::AuthUserGrantRoleRequest { user, role });
     }
 
@@ -332,7 +334,8 @@ impl Generator {
 }
 
 fn log_in(user: &'static str) -> Call {
-    let (name, password) = (user.to_owned(), user.to_owned());
+    let name = user.to_owned();
+    let password = user.to_owned();
     Call::new(user, "Auth/Authenticate", &pb::AuthenticateRequest { name, password })
 }
 

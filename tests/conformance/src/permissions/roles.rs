@@ -61,9 +61,11 @@ pub async fn record(member: &Member) -> Result<String> {
 /// Reads random ranges, most of which end before they start. Returns the allowed and the refused
 /// ones.
 async fn questions(client: &mut Client, rng: &mut StdRng, token: &str) -> Result<(String, String)> {
-    let (mut allowed, mut refused) = (String::new(), String::new());
+    let mut allowed = String::new();
+    let mut refused = String::new();
     for _ in 0..QUESTIONS {
-        let (one, other) = (letter(rng), letter(rng));
+        let one = letter(rng);
+        let other = letter(rng);
         let backwards = rng.random_bool(0.8);
         let (key, end) = if backwards { (one.max(other), one.min(other)) } else { (one, other) };
         let text = format!(" {key}-{end}");
@@ -93,6 +95,7 @@ fn permission(rng: &mut StdRng) -> Permission {
 
 fn shown(permission: &Permission) -> String {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    let (key, end) = (text(&permission.key), text(&permission.range_end));
+    let key = text(&permission.key);
+    let end = text(&permission.range_end);
     format!("{key}-{end}:{}", permission.perm_type)
 }

@@ -22,7 +22,8 @@ async fn a_namespace_is_restored_from_before_its_mark_in_an_earlier_full_backup(
         |words: &[&str]| shipped.any(&[&["backup"], words, &["--from", &shipped.url]].concat());
     // A listing with this event does not fit into a pipe.
     let event = format!("/registry/events/shop/web.{}", "1".repeat(100_000));
-    let (pod, event) = ("/registry/pods/shop/web", event.as_str());
+    let pod = "/registry/pods/shop/web";
+    let event = event.as_str();
     for (key, value) in [
         ("/registry/namespaces/default", "{}"),
         (NAMESPACE, ACTIVE),

@@ -36,7 +36,8 @@ impl Shipped {
 
     /// Stores a Kubernetes object, and returns the revision.
     fn store(&self, path: &str, uid: &str, mut object: Value) -> Result<i64> {
-        (object["apiVersion"], object["kind"]) = ("v1".into(), "Any".into());
+        object["apiVersion"] = "v1".into();
+        object["kind"] = "Any".into();
         object["metadata"]["name"] = path.rsplit('/').next().into();
         object["metadata"]["uid"] = uid.into();
         let words = ["put", &format!("/registry/{path}"), "-w", "json"];
@@ -153,7 +154,8 @@ async fn a_deleted_definition_is_restored_from_before_its_mark() -> Result<()> {
 #[tokio::test]
 async fn quotas_and_alarms_are_named_before_the_first_write() -> Result<()> {
     let flags = ["--quota-prefixes=/registry/secrets/*/=3kB", "--quota-backend-bytes=1500000"];
-    let (shipped, shell) = (Shipped::with_shop(&flags).await?, Shell::new()?);
+    let shipped = Shipped::with_shop(&flags).await?;
+    let shell = Shell::new()?;
     shipped.store("configmaps/shop/large", "large", json!({"data": "x".repeat(900_000)}))?;
     let revision = shipped.store(SECRET, "secret", json!({"data": "x".repeat(2000)}))?;
     shipped.delete(&[SHOP, SECRET, "configmaps"]).await?;
@@ -171,7 +173,8 @@ async fn quotas_and_alarms_are_named_before_the_first_write() -> Result<()> {
 
     let client = client_of(&shipped.member).await?;
     let member_id = client.status(Default::default()).await?.header.context("no header")?.member_id;
-    let (action, alarm) = (AlarmAction::Activate as i32, AlarmType::Nospace as i32);
+    let action = AlarmAction::Activate as i32;
+    let alarm = AlarmType::Nospace as i32;
     client.alarm(AlarmRequest { action, member_id, alarm }).await?;
     let line = "restore-namespace shop --exclude /registry/configmaps";
     let refused = shipped.backup(&format!("{line} --dry-run"))?;

@@ -170,7 +170,8 @@ fn a_revision_that_may_fall_is_reported() -> Result<()> {
     let directory = tempfile::tempdir()?;
     let from = old_backup(directory.path())?;
     let snapshot = |flags: &str| {
-        let (mut command, data_dir) = (Command::new(oxetcd()?), tempfile::tempdir()?);
+        let mut command = Command::new(oxetcd()?);
+        let data_dir = tempfile::tempdir()?;
         command.args(["utl", "snapshot", "restore", ETCD_3_7, "--data-dir"]).arg(data_dir.path());
         anyhow::Ok(printed(&command.args(flags.split_whitespace()).output()?))
     };

@@ -82,7 +82,8 @@ fn config(level: &str) -> (String, Vec<u8>) {
 }
 
 fn secret() -> (String, Vec<u8>) {
-    let (user, password) = (entry(2, "user", "shop"), entry(2, "password", "correct horse"));
+    let user = entry(2, "user", "shop");
+    let password = entry(2, "password", "correct horse");
     let value =
         object("v1", "Secret", &[metadata("db", "shop", &[]), user, password, bytes(3, "Opaque")]);
     ("/registry/secrets/shop/db".to_owned(), value)

@@ -27,7 +27,8 @@ impl Node {
     }
 
     fn take(der: &mut &[u8]) -> Option<Node> {
-        let (tag, length) = (*der.split_off_first()?, *der.split_off_first()?);
+        let tag = *der.split_off_first()?;
+        let length = *der.split_off_first()?;
         let length = match length {
             0..=0x7f => usize::from(length),
             0x81 | 0x82 => {

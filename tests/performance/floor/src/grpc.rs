@@ -26,7 +26,8 @@ const GRPC_STATUS_OK: &[u8] = b"\0\x0bgrpc-status\x010";
 /// Serves clients until the process exits, and returns the address.
 pub(crate) fn serve(leader: Leader) -> io::Result<SocketAddr> {
     let listener = TcpListener::bind("127.0.0.1:0")?;
-    let (address, leader) = (listener.local_addr()?, Arc::new(Mutex::new(leader)));
+    let address = listener.local_addr()?;
+    let leader = Arc::new(Mutex::new(leader));
     std::thread::spawn(move || {
         for stream in listener.incoming().flatten() {
             let leader = Arc::clone(&leader);
@@ -40,7 +41,9 @@ pub(crate) fn serve(leader: Leader) -> io::Result<SocketAddr> {
 fn respond(mut stream: &TcpStream, leader: &Mutex<Leader>) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let mut reader = BufReader::new(stream);
-    let (mut preface, mut head, mut buffer) = ([0; 24], [0; 9], [0; 1 << 16]);
+    let mut preface = [0; 24];
+    let mut head = [0; 9];
+    let mut buffer = [0; 1 << 16];
     reader.read_exact(&mut preface)?;
     if !preface.starts_with(b"PRI ") {
         // The load generator asks for metrics over HTTP/1, and continues without them.

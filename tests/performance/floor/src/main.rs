@@ -108,7 +108,9 @@ fn main() -> Result<()> {
                 let value = report.pointer(place).and_then(Value::as_f64);
                 value.with_context(|| format!("\"{name}\" could not be measured"))
             });
-            let (floor, oxetcd, etcd) = (floor?, oxetcd?, etcd?);
+            let floor = floor?;
+            let oxetcd = oxetcd?;
+            let etcd = etcd?;
             let multiples =
                 [oxetcd, etcd].map(|value| format!("{value:.0} ({:.1}×)", value / floor));
             let ratios = [oxetcd, floor].map(|value| format!("{:.2}", value / etcd));

@@ -73,7 +73,8 @@ impl Peer {
 fn follow(mut stream: &TcpStream, mut wal: Wal) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let mut reader = BufReader::new(stream);
-    let (mut length, mut buffer) = ([0; size_of::<usize>()], [0; BLOCK_BYTES]);
+    let mut length = [0; size_of::<usize>()];
+    let mut buffer = [0; BLOCK_BYTES];
     loop {
         reader.read_exact(&mut length)?;
         let entry = &mut buffer[..usize::from_ne_bytes(length)];

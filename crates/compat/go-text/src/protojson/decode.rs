@@ -149,7 +149,8 @@ fn read_value(
         Some(Scalar::Unknown) => {}
         None => {
             let raw = String::from_utf8_lossy(token.raw);
-            let (kind, name) = (field.kind.name(), field.json_name);
+            let kind = field.kind.name();
+            let name = field.json_name;
             let text = format!("invalid value for {kind} field {name}: {raw}");
             return Err(tokens.error(token.at, &text));
         }

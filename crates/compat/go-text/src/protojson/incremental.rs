@@ -91,7 +91,8 @@ impl Encoder {
         let Ok(((number, wire), value)) = head else {
             return if bytes.len() < HEAD_BYTES_MAX { Ok(None) } else { Err(malformed()) };
         };
-        let (head, is_deep) = (bytes.len() - rest.len(), self.open.len() >= DEPTH_MAX as usize);
+        let head = bytes.len() - rest.len();
+        let is_deep = self.open.len() >= DEPTH_MAX as usize;
         let length = match wire {
             WireType::Varint => 0,
             WireType::LengthDelimited => u32::try_from(value).map_err(|_| malformed())? as usize,
@@ -139,7 +140,8 @@ mod tests {
     fn pieces_of_any_size_give_the_json_of_the_whole_message() {
         let (schema, message) = response();
         for size in 1..=message.len() {
-            let (mut encoder, mut json) = (Encoder::new(schema), String::new());
+            let mut encoder = Encoder::new(schema);
+            let mut json = String::new();
             message.chunks(size).for_each(|piece| encoder.push(piece, &mut json).unwrap());
             encoder.finish(&mut json).unwrap();
             assert_eq!(
@@ -154,7 +156,8 @@ mod tests {
     fn a_message_that_ends_within_a_field_is_an_error() {
         let (schema, message) = response();
         for length in 0..message.len() {
-            let (mut encoder, mut json) = (Encoder::new(schema), String::new());
+            let mut encoder = Encoder::new(schema);
+            let mut json = String::new();
             encoder.push(&message[..length], &mut json).unwrap();
             let whole = crate::protojson::encode(schema, &message[..length]);
             assert_eq!(encoder.finish(&mut json).is_ok(), whole.is_ok(), "{length} bytes");

@@ -137,7 +137,9 @@ impl Splitter {
 
     fn cut(&mut self, length: usize) -> Bytes {
         let value = self.buffer.split_to(length).freeze();
-        (self.seen, self.begun, self.state) = (0, false, State::Value);
+        self.seen = 0;
+        self.begun = false;
+        self.state = State::Value;
         self.open.clear();
         value
     }

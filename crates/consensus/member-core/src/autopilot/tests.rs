@@ -67,7 +67,8 @@ impl Rig {
         for (member, peer) in self.members.iter_mut().filter(|m| !self.down.contains(&m.0.id.0)) {
             peer.heartbeats += 1;
             if !self.stuck.contains(&peer.id.0) {
-                (member.name, peer.matched) = (format!("m{}", peer.id), committed);
+                member.name = format!("m{}", peer.id);
+                peer.matched = committed;
             }
         }
         let status = fixtures::leader(self.term, Positions { committed, ..Positions::default() });

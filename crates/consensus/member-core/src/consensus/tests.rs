@@ -101,7 +101,8 @@ fn a_member_that_has_not_joined_yet_does_not_run_inline() {
 
 #[test]
 fn other_threads_may_settle_only_when_no_job_can_run_inline() {
-    let (mut alone, mut with_peers) = (member(&[1]), member(&[1, 2, 3]));
+    let mut alone = member(&[1]);
+    let mut with_peers = member(&[1, 2, 3]);
     assert!(!with_peers.is_threaded_for_peers(), "the workers start inline");
     settle(&mut alone);
     settle(&mut with_peers);

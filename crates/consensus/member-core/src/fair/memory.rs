@@ -53,8 +53,8 @@ impl Usage {
         let limit = self.limit.saturating_sub(self.lasting).max(least);
         // Whatever its size, a request is granted once nothing else is in use.
         let bytes = bytes.min(response_max(limit));
-        let (connection, free) =
-            (self.connection + bytes, limit.saturating_sub(self.total + bytes));
+        let connection = self.connection + bytes;
+        let free = limit.saturating_sub(self.total + bytes);
         match need {
             // There can be any number of connections, so their guarantees must not add up for good.
             Need::Lasting if self.lasting > self.limit + least => false,

@@ -71,8 +71,12 @@ pub struct Receiver {
 impl Receiver {
     pub fn create(fs: &Arc<dyn Fs>, snap_dir: &Path, index: RaftIndex) -> io::Result<Receiver> {
         let (file, temporary) = create_unique(&**fs, snap_dir)?;
-        let (fs, snap_dir) = (fs.clone(), snap_dir.to_owned());
-        let (finished, written, behind, sum) = (false, 0, WriteBehind::new(0), DbSum::default());
+        let fs = fs.clone();
+        let snap_dir = snap_dir.to_owned();
+        let finished = false;
+        let written = 0;
+        let behind = WriteBehind::new(0);
+        let sum = DbSum::default();
         Ok(Receiver {
             fs,
             file: Some(file),

@@ -49,12 +49,22 @@ fn a_voter_that_is_silent_or_stops_syncing_counts_for_two_heartbeats() {
 fn a_learner_neither_makes_a_quorum_nor_is_needed_for_one() {
     assert_eq!(urgent(3, |_, _, peers| peers[2].learner = true).len(), 6);
     assert!(
-        urgent(3, |_, _, peers| (peers[1].learner, peers[2].heartbeats) = (true, 0)).is_empty()
+        urgent(3, |_, _, peers| {
+            peers[1].learner = true;
+            peers[2].heartbeats = 0;
+        })
+        .is_empty()
     );
 }
 
 #[test]
 fn a_transfer_is_urgent_for_a_transferee_and_without_a_leader() {
     assert_eq!(urgent(3, |beat, status, _| status.transferee = Some(MemberId(beat))), [2]);
-    assert_eq!(urgent(3, |beat, status, peers| (status.leader.0, *peers) = (beat, vec![])), [0]);
+    assert_eq!(
+        urgent(3, |beat, status, peers| {
+            status.leader.0 = beat;
+            *peers = vec![];
+        }),
+        [0]
+    );
 }

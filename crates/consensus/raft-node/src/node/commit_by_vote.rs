@@ -34,7 +34,8 @@ impl Node {
         if !matches!(message.msg_type, MsgRequestVoteResponse | MsgRequestPreVoteResponse) {
             return;
         }
-        let (commit, term) = (message.commit, std::mem::take(&mut message.log_term));
+        let commit = message.commit;
+        let term = std::mem::take(&mut message.log_term);
         if term == 0 || self.leads() || self.restoring.is_some() {
             return;
         }

@@ -44,7 +44,8 @@ impl Node {
         if !is_local || appends || raft.pending_read_count() == 0 || raft.msgs.len() <= queued + 1 {
             return;
         }
-        let (prs, last) = (raft.prs(), raft.raft_log.last_index());
+        let prs = raft.prs();
+        let last = raft.raft_log.last_index();
         let is_voter = |id: u64| prs.conf().voters().contains(id);
         let needed = prs.iter().filter(|(id, _)| is_voter(**id)).count() / 2;
         let is_idle = |id: &u64| is_voter(*id) && prs.get(*id).is_some_and(|p| p.matched == last);

@@ -120,7 +120,8 @@ impl Node {
         let entries = proposals.iter().map(|proposal| proposal.entry.clone()).collect();
         let mut message = convert::local_message(MessageType::MsgPropose, entries);
         message.from = self.raw.raft.id;
-        let (term, leads) = (self.raw.raft.term, self.leads());
+        let term = self.raw.raft.term;
+        let leads = self.leads();
         if !leads || self.has_other_members() {
             let number = self.in_flight.send(proposals, delivery, term, &self.config, self.now_ms);
             if !leads && delivery != Delivery::Unfenced {
@@ -133,7 +134,9 @@ impl Node {
 
     /// Removes the entries of a forwarded proposal that Raft must not get now.
     pub(super) fn screen_proposal(&mut self, message: &mut Message) {
-        let (can_propose, leads, raft) = (self.can_propose(), self.leads(), &self.raw.raft);
+        let can_propose = self.can_propose();
+        let leads = self.leads();
+        let raft = &self.raw.raft;
         let term = std::mem::take(&mut message.term);
         let is_fenced = term != 0 && (term == raft.term || !is_on(Mutant::FenceIgnored));
         let is_open =
@@ -167,7 +170,8 @@ impl Node {
             match message.msg_type {
                 MessageType::MsgHeartbeat => {
                     if let closed @ 1.. = self.fences.closed(message.to, raft.term) {
-                        (message.log_term, message.index) = (closed, raft.raft_log.last_index());
+                        message.log_term = closed;
+                        message.index = raft.raft_log.last_index();
                     }
                 }
                 MessageType::MsgHeartbeatResponse if self.leader_accepts_fenced() => {

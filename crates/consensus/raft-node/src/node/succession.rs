@@ -125,10 +125,13 @@ impl Node {
 
     /// Notes what a message means for the contest, and returns whether Raft may get it.
     pub(super) fn follow_contest(&mut self, message: &Message) -> bool {
-        let (term, state) = (self.raw.raft.term, self.raw.raft.state);
+        let term = self.raw.raft.term;
+        let state = self.raw.raft.state;
         match message.msg_type {
             _ if convert::is_from_leader(message) && message.term >= term => {
-                let (leader, term, heard_ms) = (message.from, message.term, self.now_ms);
+                let leader = message.from;
+                let term = message.term;
+                let heard_ms = self.now_ms;
                 self.succession = Succession { leader, term, heard_ms, ..Succession::default() };
             }
             MessageType::MsgRequestPreVote if message.term - 1 == term => {

@@ -293,7 +293,8 @@ impl Member {
             conf_state: metadata.conf_state.clone().expect("a snapshot names its members"),
             removed,
         };
-        (self.flushed, self.before_ahead) = (None, None);
+        self.flushed = None;
+        self.before_ahead = None;
         self.disk.entries.clear();
         self.disk.start = (RaftIndex(metadata.index), Term(metadata.term));
     }

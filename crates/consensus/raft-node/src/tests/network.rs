@@ -71,7 +71,8 @@ impl Network {
 
     /// Like [`Network::arrive`], but the caller decides whether the message is lost.
     pub(crate) fn arrive_or_not(&mut self, message: Message, delivered: bool) {
-        let (from, to) = (message.from, message.to);
+        let from = message.from;
+        let to = message.to;
         let is_snapshot = message.r#type() == MessageType::MsgSnap;
         if delivered && let Some(receiver) = self.members.get_mut(&to) {
             receiver.step(Input::Message(message));

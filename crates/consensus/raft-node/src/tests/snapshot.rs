@@ -168,7 +168,8 @@ fn entries_that_are_retained_for_a_follower_have_a_limit_in_bytes() {
         network.propose(1, "x");
     }
     let member = network.member(1);
-    let (index, term) = (RaftIndex(member.machine.applied), member.node.status().term);
+    let index = RaftIndex(member.machine.applied);
+    let term = member.node.status().term;
     // No compaction is requested while a follower installs a snapshot.
     member.step(Input::SnapshotTaken {
         index,

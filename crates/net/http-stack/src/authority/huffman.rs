@@ -23,7 +23,9 @@ const SYMBOLS: [&[u8]; 13] = [
 pub(super) fn decode_uri_text<'a>(encoded: &[u8], buffer: &'a mut [u8]) -> Option<&'a [u8]> {
     let mut length = 0;
     // The bits of the current symbol, their number, and the first code with that many bits.
-    let (mut code, mut bits, mut first) = (0, 0, 0);
+    let mut code = 0;
+    let mut bits = 0;
+    let mut first = 0;
     for bit in encoded.iter().flat_map(|byte| (0..8).rev().map(move |at| (byte >> at) & 1)) {
         let symbols = SYMBOLS.get(bits)?;
         code = (code << 1) | usize::from(bit);
@@ -31,7 +33,9 @@ pub(super) fn decode_uri_text<'a>(encoded: &[u8], buffer: &'a mut [u8]) -> Optio
         if let Some(symbol) = symbols.get(code - first) {
             *buffer.get_mut(length)? = *symbol;
             length += 1;
-            (code, bits, first) = (0, 0, 0);
+            code = 0;
+            bits = 0;
+            first = 0;
         } else {
             first = (first + symbols.len()) << 1;
         }

@@ -91,7 +91,8 @@ impl Client {
     }
 
     fn encode(&mut self, fields: Vec<Field>) -> Vec<u8> {
-        let (rng, mut block) = (&mut self.rng, Vec::new());
+        let rng = &mut self.rng;
+        let mut block = Vec::new();
         if rng.random_ratio(1, 60) {
             let size = *[0, 100, 700, 4096, 4096, 4096].choose(rng).unwrap();
             self.encoder.update_max_dynamic_size(size, &mut block).unwrap();
@@ -110,11 +111,13 @@ impl Client {
     fn frames(&mut self, stream: u32, mut block: &[u8]) -> Vec<u8> {
         let rng = &mut self.rng;
         let has_body: bool = rng.random();
-        let (mut frames, mut kind) = (Vec::new(), HEADERS);
+        let mut frames = Vec::new();
+        let mut kind = HEADERS;
         loop {
             let most = block.len().min(PAYLOAD_MAX_BYTES - 300);
             let length = if rng.random() { most } else { rng.random_range(0..=most) };
-            let (mut payload, mut flags) = (block[..length].to_vec(), 0);
+            let mut payload = block[..length].to_vec();
+            let mut flags = 0;
             block = &block[length..];
             if kind == HEADERS {
                 flags = rng.random::<u8>() & (PADDED | PRIORITY) | u8::from(!has_body);
@@ -147,7 +150,8 @@ async fn filtered(bytes: &[u8], rng: &mut StdRng) -> Vec<u8> {
     let (mut near, far) = tokio::io::duplex(*[1, 7, 100, 1 << 20].choose(rng).unwrap());
     let write = async move { near.write_all(bytes).await.unwrap() };
     let read = async {
-        let (mut filter, mut output) = (AuthorityFilter::new(far), Vec::new());
+        let mut filter = AuthorityFilter::new(far);
+        let mut output = Vec::new();
         loop {
             let mut piece = vec![0; *[1, 9, 500, 9000].choose(rng).unwrap()];
             match filter.read(&mut piece).await.unwrap() {

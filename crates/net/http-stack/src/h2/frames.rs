@@ -89,7 +89,8 @@ impl Frames {
                 return;
             }
             let head = Head::parse(&self.head);
-            (self.have, self.skip) = (0, head.length);
+            self.have = 0;
+            self.skip = head.length;
             begun(head, &bytes[..head.length.min(bytes.len())]);
         }
     }
@@ -122,7 +123,8 @@ mod tests {
             Head { length: 256, kind: HEADERS, flags: 4, stream: 5 },
         ];
         for size in [1, 2, 3, 7, 9, 10, 64, bytes.len()] {
-            let (mut frames, mut seen) = (Frames::after(7), Vec::new());
+            let mut frames = Frames::after(7);
+            let mut seen = Vec::new();
             for piece in bytes.chunks(size) {
                 frames.follow(piece, |head, _| seen.push(head));
             }

@@ -30,7 +30,8 @@ pub(super) struct KeepAlive {
 impl KeepAlive {
     /// Sends a ping whenever nothing has been received for `interval`.
     pub(super) fn new(pings: PingPong, interval: Duration, timeout: Duration) -> KeepAlive {
-        let (timer, received_at) = (Box::pin(sleep(interval)), Instant::now());
+        let timer = Box::pin(sleep(interval));
+        let received_at = Instant::now();
         KeepAlive { pings, interval, timeout, timer, received_at, is_waiting: false }
     }
 

@@ -69,7 +69,8 @@ mod tests {
 
     #[test]
     fn a_response_resets_the_strikes() {
-        let (mut limit, now) = (limit(), Instant::now());
+        let mut limit = limit();
+        let now = Instant::now();
         for _ in 0..20 {
             for _ in 0..2 {
                 assert!(!limit.count(now, false, true));
@@ -83,7 +84,8 @@ mod tests {
 
     #[test]
     fn strikes_do_not_expire() {
-        let (mut limit, now) = (limit(), Instant::now());
+        let mut limit = limit();
+        let now = Instant::now();
         for at in [0, 1, 100, 101, 200] {
             assert!(!limit.count(now + Duration::from_secs(at), false, true), "{at}");
         }

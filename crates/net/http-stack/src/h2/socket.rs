@@ -77,7 +77,8 @@ impl<S: AsyncWrite + Unpin> Outgoing<S> {
     /// Wraps an unread `stream`. The second result is for the task that flushes it.
     pub(super) fn new(stream: S, limit: Option<PingLimit>) -> (Socket<S>, Arc<Mutex<Outgoing<S>>>) {
         let pings = limit.map(Pings::new);
-        let (buffer, read_budget) = (BytesMut::new(), TURN_BYTES);
+        let buffer = BytesMut::new();
+        let read_budget = TURN_BYTES;
         let outgoing = Outgoing {
             stream,
             buffer,
@@ -159,7 +160,8 @@ impl<S: AsyncWrite + Unpin> Outgoing<S> {
     /// Makes this the server's end, which logs the streams that the library rejects and follows the data
     /// that arrives. Must be called before anything is read or written.
     pub(super) fn serve(&mut self, remote: Option<SocketAddr>) {
-        (self.resets, self.arrivals) = (Some(Resets::new(remote)), Some(Arrivals::new()));
+        self.resets = Some(Resets::new(remote));
+        self.arrivals = Some(Arrivals::new());
     }
 
     /// Returns the number of streams that the library has refused since the last call.
@@ -321,7 +323,8 @@ mod tests {
         far.write_all(&vec![1; 2 * TURN_BYTES + 1]).await.unwrap();
         let (mut socket, outgoing) = Outgoing::new(near, None);
         let mut turn = || {
-            let (mut cx, mut count) = (Context::from_waker(Waker::noop()), 0);
+            let mut cx = Context::from_waker(Waker::noop());
+            let mut count = 0;
             loop {
                 let mut bytes = vec![0; TURN_BYTES / 4];
                 let mut buf = ReadBuf::new(&mut bytes);
@@ -364,7 +367,8 @@ mod tests {
         let (near, mut far) = tokio::io::duplex(1024);
         let (mut socket, _outgoing) = Outgoing::new(near, None);
         assert!(socket.is_write_vectored());
-        let (one, two) = (vec![1; BUFFERED_MAX_BYTES - 1], [2; 3]);
+        let one = vec![1; BUFFERED_MAX_BYTES - 1];
+        let two = [2; 3];
         let parts = [&one[..], &two, &[3]].map(IoSlice::new);
         let mut cx = Context::from_waker(Waker::noop());
         let taken = Pin::new(&mut socket).poll_write_vectored(&mut cx, &parts);

@@ -145,7 +145,8 @@ mod tests {
 
     #[test]
     fn frames_count_from_their_arrival_until_they_are_read_or_their_stream_is_dropped() {
-        let (unread, mut arrivals) = (Unread::default(), Arrivals::new());
+        let unread = Unread::default();
+        let mut arrivals = Arrivals::new();
         let total = || unread.streams.lock().total;
         arrivals.received(PREFACE);
         for (stream, flags, payload) in

@@ -16,7 +16,8 @@ use crate::{
 
 #[test]
 fn lines_are_limited_by_client_and_cause_and_in_total() {
-    let (mut limit, now) = (Limit { recent: Vec::new(), suppressed: 0 }, Instant::now());
+    let mut limit = Limit { recent: Vec::new(), suppressed: 0 };
+    let now = Instant::now();
     let ip = |number| Some(IpAddr::from([192, 0, 2, number]));
     assert_eq!(limit.admit(now, ip(0), "a"), Some(0));
     assert_eq!(limit.admit(now, ip(0), "a"), None);

@@ -30,7 +30,8 @@ fn entries(term: u64, first: u64, data: &[&str]) -> Vec<Entry> {
 }
 
 fn app(term: u64, log_term: u64, index: u64, commit: u64, entries: Vec<Entry>) -> Message {
-    let (from, to) = (REMOTE.0, LOCAL.0);
+    let from = REMOTE.0;
+    let to = LOCAL.0;
     let r#type = MessageType::MsgApp as i32;
     Message { r#type, from, to, term, log_term, index, commit, entries, ..Message::default() }
 }

@@ -53,7 +53,8 @@ impl Etcd {
     /// URLs.
     pub fn start(binary: &Path, others: &[(&str, String)], flags: &[&str]) -> Etcd {
         let dir = tempfile::tempdir().unwrap();
-        let (client, peer) = (test_ports::reserve().unwrap(), test_ports::reserve().unwrap());
+        let client = test_ports::reserve().unwrap();
+        let peer = test_ports::reserve().unwrap();
         let mut cluster = format!("real=http://{peer}");
         for (name, url) in others {
             cluster.push_str(&format!(",{name}={url}"));

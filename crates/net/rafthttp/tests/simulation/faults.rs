@@ -33,8 +33,10 @@ impl Faults {
     /// Injects one fault.
     pub(crate) fn inject(&mut self, cluster: &mut Cluster, traffic: &mut Traffic) {
         let mut world = cluster.world.lock();
-        let (link, end) = (world.any_link(), world.fault_end());
-        let (choice, variant) = (world.rng.random_range(0..32), world.rng.random::<bool>());
+        let link = world.any_link();
+        let end = world.fault_end();
+        let choice = world.rng.random_range(0..32);
+        let variant = world.rng.random::<bool>();
         drop(world);
         let (from, to) = link;
         let kind = match choice {

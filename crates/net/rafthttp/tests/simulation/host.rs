@@ -105,7 +105,8 @@ pub(crate) async fn run(id: u64, world: Shared, host: Rc<Host>) -> turmoil::Resu
 
 async fn serve(world: Shared, transport: Transport, link: Link, socket: Socket) {
     let respond = |request: http::Request<_>| {
-        let (world, transport) = (world.clone(), transport.clone());
+        let world = world.clone();
+        let transport = transport.clone();
         async move {
             let path = request.uri().path().to_owned();
             let Served::Response(mut response) = transport.serve(request).await else {
@@ -159,7 +160,8 @@ impl Sink for Member {
     }
 
     fn unreachable(&self, peer: MemberId) {
-        let (mut world, link) = (self.world.lock(), (self.id, peer.0));
+        let mut world = self.world.lock();
+        let link = (self.id, peer.0);
         if !world.down.contains(&self.id) {
             *world.unreachable.entry(link).or_default() += 1;
             world.note("unreachable", link);
@@ -167,7 +169,8 @@ impl Sink for Member {
     }
 
     fn snapshot_status(&self, peer: MemberId, ok: bool) {
-        let (mut world, link) = (self.world.lock(), (self.id, peer.0));
+        let mut world = self.world.lock();
+        let link = (self.id, peer.0);
         if !world.down.contains(&self.id) {
             let checked = world.ledger.status(link, ok).map(|kind| world.note(kind, link));
             world.check(checked);
@@ -188,7 +191,8 @@ impl Sink for Member {
         index: RaftIndex,
     ) -> io::Result<Box<dyn SnapshotReceiver>> {
         self.world.lock().open_files += 1;
-        let (world, link) = (self.world.clone(), (from.0, self.id));
+        let world = self.world.clone();
+        let link = (from.0, self.id);
         let file = File { world, link, index: index.0, bytes: Vec::new(), saved: false };
         file.access_disk(0.05)?;
         Ok(Box::new(file))

@@ -66,7 +66,8 @@ impl Ledger {
 
     /// Checks a message that has arrived at `member`.
     pub(crate) fn deliver(&mut self, member: u64, message: &Message) -> Result<(), String> {
-        let (id, kind) = (message.commit, message.r#type());
+        let id = message.commit;
+        let kind = message.r#type();
         let sent = self.sent.get_mut(&id).ok_or_else(|| format!("{kind:?} {id} was never sent"))?;
         ensure!(sent.message == *message, "{kind:?} {id} differs from what was sent");
         ensure!(message.to == member, "{kind:?} {id} was delivered to the wrong member");
@@ -88,7 +89,8 @@ impl Ledger {
         let database = sent.and_then(|sent| sent.unsaved.take());
         let database =
             database.ok_or_else(|| format!("snapshot {id} is unknown or was saved twice"))?;
-        let (saved, size) = (file.len(), database.len());
+        let saved = file.len();
+        let size = database.len();
         ensure!(database == file, "snapshot {id} was saved corrupt, with {saved} of {size} bytes");
         Ok(())
     }

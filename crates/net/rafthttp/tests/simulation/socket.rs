@@ -68,7 +68,8 @@ impl Socket {
                 effect: pick(rng, &[Effect::Reset, Effect::Close, Effect::Stall]),
             }
         });
-        let (world, number) = (shared.clone(), world.sockets_opened);
+        let number = world.sockets_opened;
+        let world = shared.clone();
         Socket { world, number, link, stream: Ok(stream), fault, stalls: [None, None] }
     }
 

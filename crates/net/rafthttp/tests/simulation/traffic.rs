@@ -67,7 +67,8 @@ impl Traffic {
             1 => *last = last.saturating_sub(rng.random_range(1..5)),
             _ => {}
         }
-        let (term, index) = (*term, *last);
+        let term = *term;
+        let index = *last;
         *last += data.len() as u64;
         let entry = |(data, index)| Entry { term, index, data, ..Entry::default() };
         let entries = data.into_iter().zip(index + 1..).map(entry).collect();
@@ -124,7 +125,8 @@ pub(crate) fn send(cluster: &Cluster, link: Link, mut messages: Vec<Message>) {
 pub(crate) fn send_snapshot(cluster: &Cluster, link: Link) {
     let Some(transport) = cluster.transport(link.0) else { return };
     let mut world = cluster.world.lock();
-    let (id, is_broken) = (world.ledger.next_id(), world.fault(0.15));
+    let id = world.ledger.next_id();
+    let is_broken = world.fault(0.15);
     let rng = &mut world.rng;
     let size = 4096 * (1 + any_magnitude(rng, 10));
     let database = payload(rng, size);

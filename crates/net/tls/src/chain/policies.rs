@@ -15,10 +15,13 @@ pub(super) fn are_satisfied(path: &[&Certificate<'_>]) -> bool {
     let [leaf, intermediates @ .., _trusted] = path else { return true };
     let mut held = BTreeSet::from([ANY]);
     // How many more certificates may go without a policy, map policies, and use `ANY`.
-    let (mut optional, mut mapping, mut any) = (usize::MAX, usize::MAX, usize::MAX);
+    let mut optional = usize::MAX;
+    let mut mapping = usize::MAX;
+    let mut any = usize::MAX;
     let mut all_state_policies = true;
     for ca in intermediates.iter().rev() {
-        let (policies, is_self_issued) = (&ca.policies, ca.subject == ca.issuer);
+        let policies = &ca.policies;
+        let is_self_issued = ca.subject == ca.issuer;
         held = narrow(&held, &policies.stated, any > 0 || is_self_issued);
         all_state_policies &= !policies.stated.is_empty();
 

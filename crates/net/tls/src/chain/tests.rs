@@ -46,7 +46,8 @@ fn is_client(roots: &Roots, leaf: &CertificateDer<'_>) -> bool {
 #[test]
 fn a_certificate_in_the_ca_file_is_accepted_while_it_is_valid() {
     let pair = testdata_pair("etcd-auto");
-    let (own, roots) = (certificate(&pair.cert), roots(&pair.cert));
+    let own = certificate(&pair.cert);
+    let roots = roots(&pair.cert);
     assert!(roots.verify(&own, &[], at(NOW), Purpose::Server).is_ok());
     assert!(roots.verify(&own, &[], at(NOW), Purpose::Client).is_err());
     assert!(roots.verify(&own, &[], at(1_000), Purpose::Server).is_err());
@@ -173,7 +174,8 @@ fn a_constraint_of_an_unknown_kind_only_requires_well_formed_names() {
 #[test]
 fn a_renewed_root_is_trusted_wherever_its_old_copy_is_in_the_file() {
     let [root_key, middle_key, leaf_key] = [(); 3].map(|()| KeyPair::generate().unwrap());
-    let (mut expired, mut short) = (ca_params("root"), ca_params("root"));
+    let mut expired = ca_params("root");
+    let mut short = ca_params("root");
     expired.not_after = date_time_ymd(2029, 1, 1);
     short.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     let [expired, short, renewed] =

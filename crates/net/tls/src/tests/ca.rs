@@ -95,7 +95,8 @@ impl Ca {
 
     /// Creates a root CA that is valid between these years.
     pub(crate) fn valid_in(name: &'static str, years: (i32, i32)) -> Ca {
-        let (params, key) = (ca_params_for(name, years), KeyPair::generate().unwrap());
+        let params = ca_params_for(name, years);
+        let key = KeyPair::generate().unwrap();
         let pem = params.self_signed(&key).unwrap().pem();
         Ca { issuer: Issuer::new(params, key), pem, dir: TempDir::new().unwrap() }
     }

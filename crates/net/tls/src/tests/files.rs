@@ -28,7 +28,8 @@ fn replace(old: &Pair, new: &Pair) {
 
 #[tokio::test]
 async fn certificates_are_reloaded_without_closing_connections() {
-    let (first, second) = (Ca::new("first"), Ca::new("second"));
+    let first = Ca::new("first");
+    let second = Ca::new("second");
     let pair = first.issue(&Leaf::default());
     let port = listen(Acceptor::tls(server(&pair)).unwrap()).await;
     let mut old = open(client(&first, None), port).await.unwrap();
@@ -53,12 +54,15 @@ async fn certificates_are_reloaded_without_closing_connections() {
 
 #[tokio::test]
 async fn cas_are_reloaded_without_closing_connections() {
-    let (first, second) = (Ca::new("first"), Ca::new("second"));
+    let first = Ca::new("first");
+    let second = Ca::new("second");
     let options = strict_server(&first);
     let file = options.trusted_ca_file.clone().unwrap();
     let port = listen(Acceptor::tls(options).unwrap()).await;
-    let (one, two) = (first.issue(&Leaf::named("one")), second.issue(&Leaf::named("two")));
-    let (one, two) = (client(&first, Some(&one)), client(&first, Some(&two)));
+    let one = first.issue(&Leaf::named("one"));
+    let two = second.issue(&Leaf::named("two"));
+    let one = client(&first, Some(&one));
+    let two = client(&first, Some(&two));
     // The clients need their own copy of the CA file, because the server's is about to change.
     let trusted_ca_file = Some(first.write("of-clients.crt", first.pem.as_bytes()));
     let one = ClientOptions { trusted_ca_file: trusted_ca_file.clone(), ..one };
@@ -101,7 +105,8 @@ async fn revocations_are_reloaded_without_closing_connections() {
 
 #[tokio::test]
 async fn clients_reload_their_files() {
-    let (first, second) = (Ca::new("first"), Ca::new("second"));
+    let first = Ca::new("first");
+    let second = Ca::new("second");
     let port = listen(Acceptor::tls(strict_server(&first)).unwrap()).await;
     let pair = second.issue(&Leaf::named("alice"));
     let trusted = second.write("trusted.crt", second.pem.as_bytes());
@@ -118,7 +123,8 @@ async fn clients_reload_their_files() {
 #[test]
 fn invalid_files_are_rejected_at_startup() {
     let ca = Ca::new("ca");
-    let (one, two) = (ca.issue(&Leaf::default()), ca.issue(&Leaf::default()));
+    let one = ca.issue(&Leaf::default());
+    let two = ca.issue(&Leaf::default());
     let error = |options: ServerOptions| Acceptor::tls(options).err().unwrap().to_string();
     let missing = std::path::PathBuf::from("/nowhere/x");
     let text = ca.write("text", b"no certificate");

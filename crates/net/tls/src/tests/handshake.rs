@@ -178,7 +178,8 @@ async fn clients_verify_the_server() {
 async fn versions_and_protocols_are_agreed_on() {
     let ca = Ca::new("ca");
     let policy = |min, max| Policy::new(&[], min, max).unwrap();
-    let (old, new) = (policy("", "TLS1.2"), policy("TLS1.3", ""));
+    let old = policy("", "TLS1.2");
+    let new = policy("TLS1.3", "");
     let own = ca.issue(&Leaf::default());
     let pair = ca.issue(&Leaf::named("alice"));
     for (ours, theirs, agree) in [

@@ -45,7 +45,8 @@ fn a_handshake_signature_must_fit_the_message_and_the_tls_version() {
         let length = u16::try_from(signature.len()).unwrap();
         let encoded = [scheme.get_encoding(), length.get_encoding(), signature].concat();
         let signed = DigitallySignedStruct::read_bytes(&encoded).unwrap();
-        let (verifier, cert) = (ServerVerifier::Unverified, &pair.cert[0]);
+        let verifier = ServerVerifier::Unverified;
+        let cert = &pair.cert[0];
         let verdicts = |message: &[u8]| {
             [
                 verifier.verify_tls12_signature(message, cert, &signed).is_ok(),

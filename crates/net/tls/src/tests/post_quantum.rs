@@ -26,7 +26,8 @@ async fn the_default_key_exchange_is_post_quantum_and_tls_1_2_still_works() {
 async fn a_ca_and_certificates_with_ml_dsa_keys_authenticate_both_sides() {
     let directory = Ca::new("unused");
     for algorithm in [&rcgen::PKCS_ML_DSA_44, &rcgen::PKCS_ML_DSA_65, &rcgen::PKCS_ML_DSA_87] {
-        let (params, key) = (ca_params("ca"), KeyPair::generate_for(algorithm).unwrap());
+        let params = ca_params("ca");
+        let key = KeyPair::generate_for(algorithm).unwrap();
         let ca = directory.write("ca.crt", params.self_signed(&key).unwrap().pem().as_bytes());
         let issuer = Issuer::new(params, key);
         let key = KeyPair::generate_for(algorithm).unwrap();

@@ -27,7 +27,9 @@ impl<'a> Constraints<'a> {
         let mut outer = Reader::new(value)?;
         let mut fields = outer.inside(Tag::Sequence)?;
         outer.end()?;
-        let (mut permitted, mut excluded, mut has_unknown) = (Vec::new(), Vec::new(), false);
+        let mut permitted = Vec::new();
+        let mut excluded = Vec::new();
+        let mut has_unknown = false;
         for (number, names) in [(0, &mut permitted), (1, &mut excluded)] {
             let subtrees = fields.optional(context(TagNumber(number), true))?;
             let mut subtrees = Reader::new(subtrees.unwrap_or_default())?;
@@ -151,7 +153,8 @@ fn prefix_length(network: &[u8]) -> Option<u32> {
     if !matches!(network.len(), 8 | 32) {
         return None;
     }
-    let (half, mut mask) = (network.len() / 2, [0; 16]);
+    let half = network.len() / 2;
+    let mut mask = [0; 16];
     mask[..half].copy_from_slice(&network[half..]);
     let mask = u128::from_be_bytes(mask);
     (mask.leading_ones() == mask.count_ones()).then_some(mask.count_ones())

@@ -33,7 +33,8 @@ pub(crate) struct Policies<'a> {
 
 impl<'a> Certificate<'a> {
     pub(super) fn read_extensions(&mut self, list: &'a [u8]) -> Result<(), Invalid> {
-        let (mut list, mut seen) = (Reader::sequence(list)?, BTreeSet::new());
+        let mut list = Reader::sequence(list)?;
+        let mut seen = BTreeSet::new();
         while !list.is_empty() {
             let mut extension = list.inside(Tag::Sequence)?;
             let kind = extension.oid().map_err(|_| Invalid("malformed extension OID field"))?;

@@ -17,7 +17,8 @@ pub(super) fn common_name(name: &[u8]) -> Result<String, Malformed> {
         let mut set = sets.inside(Tag::Set)?;
         while !set.is_empty() {
             let mut attribute = set.inside(Tag::Sequence)?;
-            let (kind, (tag, value)) = (attribute.oid()?, attribute.element()?);
+            let kind = attribute.oid()?;
+            let (tag, value) = attribute.element()?;
             let text = read_text(tag, value)?;
             if kind == COMMON_NAME {
                 common_name = text;
@@ -110,7 +111,8 @@ pub(super) fn is_domain(text: &str) -> bool {
 /// Splits an email address (RFC 5321) into its unquoted local part and its domain.
 pub(super) fn mailbox(address: &str) -> Option<(String, &str)> {
     let quoted = address.strip_prefix('"');
-    let (is_quoted, mut letters) = (quoted.is_some(), quoted.unwrap_or(address).chars());
+    let is_quoted = quoted.is_some();
+    let mut letters = quoted.unwrap_or(address).chars();
     let mut local = String::new();
     let domain = loop {
         match letters.next()? {

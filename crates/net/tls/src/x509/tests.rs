@@ -199,8 +199,10 @@ fn the_fields_of_a_certificate_are_read() {
 
 #[test]
 fn cas_and_version_1_certificates_may_issue() {
-    let (ca, old) = (der("ca-rsa.crt"), der("v1-client.crt"));
-    let (ca, old) = (Certificate::parse(&ca).unwrap(), Certificate::parse(&old).unwrap());
+    let ca = der("ca-rsa.crt");
+    let old = der("v1-client.crt");
+    let ca = Certificate::parse(&ca).unwrap();
+    let old = Certificate::parse(&old).unwrap();
     assert!(ca.may_issue());
     assert!(!old.is_v3 && old.may_issue());
     assert!(ca.check_signature_from(&ca).is_ok() && old.check_signature_from(&ca).is_ok());
@@ -221,7 +223,8 @@ fn a_changed_byte_breaks_the_signature() {
         ("ca-p384.crt", "ca-p384.crt"),
         ("ca-rsa.crt", "v1-client.crt"),
     ] {
-        let (ca, leaf) = (der(ca), der(leaf));
+        let ca = der(ca);
+        let leaf = der(leaf);
         let ca = Certificate::parse(&ca).unwrap();
         for at in [leaf.len() / 3, leaf.len() - 5] {
             let mut changed = leaf.to_vec();

@@ -5,7 +5,8 @@ use api::ids::{RaftIndex, Term};
 use super::*;
 
 fn segment(at: u64, time_ms: u64) -> Segment {
-    let (first, last) = (RaftIndex(at), RaftIndex(at));
+    let first = RaftIndex(at);
+    let last = RaftIndex(at);
     Segment { first, last, term: Term(1), crc: 0, revision: 1, time_ms }
 }
 
@@ -26,7 +27,8 @@ fn merge_all(chain: &mut Vec<(Segment, u64)>, policy: &Policy) -> u64 {
 fn each_byte_is_merged_once_at_any_rate() {
     let policy = Policy::default();
     for (every_ms, bytes) in [(10_000, 1_000), (10_000, 4 << 20), (500, 1 << 20), (900_000, 100)] {
-        let (mut chain, mut copied) = (Vec::new(), 0);
+        let mut chain = Vec::new();
+        let mut copied = 0;
         for at in 1..=1000 {
             chain.push((segment(at, at * every_ms), bytes));
             copied += merge_all(&mut chain, &policy);

@@ -76,7 +76,8 @@ proptest! {
     #[test]
     fn names_sort_in_the_order_of_their_values(a in (1..u64::MAX, 0u64..), b in (1..u64::MAX, 0u64..)) {
         let segment = |(first, more): (u64, u64)| segment(first, first.saturating_add(more).min(u64::MAX - 1));
-        let (a, b) = (segment(a), segment(b));
+        let a = segment(a);
+        let b = segment(b);
         prop_assert_eq!(a.cmp(&b), a.to_string().cmp(&b.to_string()));
         prop_assert_eq!(Segment::parse(&a.to_string()), Some(a));
     }

@@ -58,7 +58,8 @@ impl Catalog {
                 if selection.live_revision != Some(plan.end_revision()) {
                     return unreachable(Reason::TooLate);
                 }
-                (plan.idle_ms, plan.is_reached) = (now_ms, true);
+                plan.idle_ms = now_ms;
+                plan.is_reached = true;
             }
             Target::Index(_) if !plan.is_reached => return unreachable(Reason::TooLate),
             // Names give only a lower bound for the revision, so the replay decides.
@@ -145,9 +146,11 @@ impl Catalog {
 
     /// Fails if an older timeline of the same lineage has a different state for the target.
     fn check_rivals(&self, plan: &Plan, spans: &[Span], now_ms: u64) -> Result<(), PlanError> {
-        let (target, same_log) = (plan.target, self.same_log(plan.timeline));
+        let target = plan.target;
+        let same_log = self.same_log(plan.timeline);
         let is_rival = |span: &&Span| {
-            let (timeline, end) = (span.plan.timeline, span.plan.end_point());
+            let timeline = span.plan.timeline;
+            let end = span.plan.end_point();
             let has_begun = timeline < plan.timeline && target.is_at_or_after(&span.first());
             has_begun
                 && match target {
@@ -191,7 +194,8 @@ impl Catalog {
     ) -> PlanError {
         let describe = |timeline: Timeline| {
             let spans = self.spans_of(&[timeline]);
-            let (first, last) = (spans.first()?.first(), spans.last()?.plan.end_point());
+            let first = spans.first()?.first();
+            let last = spans.last()?.plan.end_point();
             let origin = self.origins(timeline).pop().filter(|origin| origin.kind != Kind::First);
             Some(format!(
                 "{timeline}  (cluster {}, revisions {} to {}, {} to {}{})",

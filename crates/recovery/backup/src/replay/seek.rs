@@ -70,7 +70,8 @@ impl Seek {
         if late_ms <= TOLERANCE_MS {
             self.has_doubt = false;
         } else if self.has_doubt && mark.sampled && (is_next_sample || late_ms <= SAMPLING_MS) {
-            (self.has_doubt, self.is_coarse) = (false, true);
+            self.has_doubt = false;
+            self.is_coarse = true;
         }
         if late_ms == 0 {
             self.before = here;

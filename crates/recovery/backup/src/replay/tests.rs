@@ -59,7 +59,8 @@ impl Original {
     }
 
     fn full_backup(&self, after: usize) -> FullBackup {
-        let (index, revision) = (RaftIndex(after as u64), self.states[after].1);
+        let index = RaftIndex(after as u64);
+        let revision = self.states[after].1;
         let term = Term(after.checked_sub(1).map_or(0, |last| self.entries[last].term));
         FullBackup { index, term, revision, time_ms: after as u64 * 1000 }
     }
@@ -117,7 +118,8 @@ fn request() -> impl Strategy<Value = InternalRaftRequest> {
 
 fn plan(full_backup: FullBackup, target: Target, segments: &[Segment]) -> Plan {
     let name = |segment: &Segment| {
-        let (first, Joint { index: last, term, .. }) = (segment.first(), segment.last);
+        let first = segment.first();
+        let Joint { index: last, term, .. } = segment.last;
         (names::Segment { first, last, term, crc: 0, revision: 0, time_ms: 0 }, 0)
     };
     Plan {
@@ -348,7 +350,8 @@ fn invalid_segments_are_rejected_with_the_reason() {
         let restored = restored(&original, full_backup, Target::Latest, segments);
         restored.err().unwrap().to_string()
     };
-    let (first, gap) = (original.segment(0, 3), original.segment(5, 9));
+    let first = original.segment(0, 3);
+    let gap = original.segment(5, 9);
     assert_eq!(replay(0, &[first, gap.clone()]), "entries 4 to 5 are missing");
     assert_eq!(replay(2, &[gap]), "entries 3 to 5 are missing");
 

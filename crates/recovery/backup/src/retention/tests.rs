@@ -47,8 +47,8 @@ fn names(objects: &[Object]) -> Vec<String> {
 
 #[test]
 fn a_full_backup_that_is_listed_twice_is_not_abandoned() {
-    let (image, info) =
-        (Object::Snapshot(timeline(1), full_backup(1)), Object::Info(timeline(1), full_backup(1)));
+    let image = Object::Snapshot(timeline(1), full_backup(1));
+    let info = Object::Info(timeline(1), full_backup(1));
     let catalog = Catalog::read([image, info, image, info].map(|object| (object.to_string(), 9)));
     assert_eq!(expired(&catalog, timeline(1), 2 * DAY_MS, &Keep::default()), []);
 }
@@ -103,7 +103,8 @@ fn link(catalog: &mut Catalog, timeline: Timeline, kind: Kind, predecessor: Time
 
 #[test]
 fn a_clock_that_jumps_by_a_year_expires_nothing() {
-    let (today_ms, keep) = (440 * DAY_MS + 2 * HOUR_MS, Keep::default());
+    let today_ms = 440 * DAY_MS + 2 * HOUR_MS;
+    let keep = Keep::default();
     for jump_ms in [365 * DAY_MS as i64, -365 * DAY_MS as i64] {
         let mut catalog = Catalog::default();
         days(&mut catalog, timeline(1), 400..441);

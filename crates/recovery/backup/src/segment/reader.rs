@@ -54,7 +54,9 @@ impl Segment {
         }
         let mut rest = bytes.slice(HEADER_BYTES..bytes.len() - CRC_BYTES);
         let whole = rest.clone();
-        let (mut last, mut entries, mut time_ms) = (before, 0, None);
+        let mut last = before;
+        let mut entries = 0;
+        let mut time_ms = None;
         loop {
             let offset = whole.len() - rest.len();
             let wrong = |what| SegmentError::Content { at: HEADER_BYTES + offset, what };
@@ -112,7 +114,8 @@ fn read_header(bytes: &Bytes) -> Result<(ClusterId, Joint), SegmentError> {
     }
     let has_crc = header.get_u32_le() & 1 != 0;
     let cluster = ClusterId(header.get_u64_le());
-    let (index, term) = (RaftIndex(header.get_u64_le()), Term(header.get_u64_le()));
+    let index = RaftIndex(header.get_u64_le());
+    let term = Term(header.get_u64_le());
     let crc = header.get_u32_le();
     Ok((cluster, Joint { index, term, crc: has_crc.then_some(crc) }))
 }
@@ -128,7 +131,8 @@ fn read_frame(rest: &mut Bytes) -> Result<Read, String> {
     if rest.len() < FRAME_HEADER_BYTES {
         return Err("the end frame is missing".to_owned());
     }
-    let (kind, bytes) = (rest.get_u8(), rest.get_u32_le() as usize);
+    let kind = rest.get_u8();
+    let bytes = rest.get_u32_le() as usize;
     if bytes > rest.len() {
         return Err(format!("a frame declares {bytes} bytes, but only {} remain", rest.len()));
     }
@@ -139,11 +143,13 @@ fn read_frame(rest: &mut Bytes) -> Result<Read, String> {
             Frame::Entry(entry.map_err(|error| format!("cannot decode an entry: {error}"))?)
         }
         (kind::MARK, 9) => {
-            let (time_ms, flags) = (content.get_u64_le(), content.get_u8());
+            let time_ms = content.get_u64_le();
+            let flags = content.get_u8();
             Frame::Mark(Mark { time_ms, exact: flags & 1 != 0, sampled: flags & 2 == 0 })
         }
         (kind::HASH, 20) => {
-            let (revision, compact_revision) = (content.get_i64_le(), content.get_i64_le());
+            let revision = content.get_i64_le();
+            let compact_revision = content.get_i64_le();
             Frame::Hash(HashKv { hash: content.get_u32_le(), compact_revision, revision })
         }
         (kind::END, 8) => return Ok(Read::End(content.get_u64_le())),

@@ -182,7 +182,10 @@ proptest! {
     fn any_frames_survive_a_round_trip(first in 1..u64::MAX / 2, crc: Option<u32>, steps in steps()) {
         let before = Joint { index: RaftIndex(first - 1), term: Term(1), crc };
         let mut writer = Writer::new(CLUSTER, before);
-        let (mut index, mut term, mut time_ms, mut frames) = (first, 1, 0, Vec::new());
+        let mut index = first;
+        let mut term = 1;
+        let mut time_ms = 0;
+        let mut frames = Vec::new();
         let last = Step::Entry { later: 0, data: Vec::new() };
         for step in steps.into_iter().chain([last]) {
             match step {

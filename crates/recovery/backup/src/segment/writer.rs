@@ -52,7 +52,8 @@ impl Writer {
     /// # Panics
     /// If it does not follow the last one, or is larger than 4 GiB.
     pub fn entry(&mut self, entry: &Entry) {
-        let (index, last) = (RaftIndex(entry.index), self.last);
+        let index = RaftIndex(entry.index);
+        let last = self.last;
         assert!(index == last.index.next(), "segment: entry {index} does not follow {last}");
         assert!(entry.term >= last.term.0, "segment: entry {index} has a lower term than {last}");
         let data = without_secrets(&entry.data);

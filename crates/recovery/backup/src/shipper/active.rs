@@ -100,8 +100,11 @@ impl ActiveTimeline {
         let markers = catalog.markers_of(timeline);
         let markers = markers.filter(|marker| !matches!(marker.fact, Fact::VerifyFailed(_)));
         let mut active = ActiveTimeline::new(timeline, end.last, markers.collect());
-        (active.start, active.next) = (joint_of(end), joint_of(end));
-        (active.time_ms, active.revision, active.is_open) = (end.time_ms, end.revision, true);
+        active.start = joint_of(end);
+        active.next = joint_of(end);
+        active.time_ms = end.time_ms;
+        active.revision = end.revision;
+        active.is_open = true;
         let segments =
             catalog.timelines.get(&timeline).into_iter().flat_map(|it| it.segments.keys());
         for segment in segments.filter(|segment| segment.last <= end.last) {
@@ -183,7 +186,8 @@ impl Shipper {
         let has_expired = |end: &names::Segment| {
             let next = contents.segments.keys().find(|next| next.first > end.last);
             next.is_some_and(|next| {
-                let (catalog, keep) = (&self.listing.catalog, &self.settings.keep);
+                let catalog = &self.listing.catalog;
+                let keep = &self.settings.keep;
                 next.first
                     <= retention::expired_through(catalog, timeline, self.time_ms(), keep).next()
             })
@@ -264,7 +268,8 @@ impl Shipper {
             // A listing has changed the position since these entries were requested.
             return;
         }
-        let (next, mut term) = (active.next.index.0 + 1, active.next.term.0);
+        let next = active.next.index.0 + 1;
+        let mut term = active.next.term.0;
         let follows = entries.iter().enumerate().all(|(at, entry)| {
             let before = std::mem::replace(&mut term, entry.term);
             entry.index == next + at as u64 && entry.term >= before
@@ -383,7 +388,8 @@ impl Shipper {
         active.due = seen.index;
         // Once a gap is filled, the segments after it need not be uploaded again.
         if is_missing || active.next.index < seen.index {
-            (active.next, active.cut_ms) = (seen, 0);
+            active.next = seen;
+            active.cut_ms = 0;
             let earlier = contents.segments.keys().filter(|segment| segment.last <= seen.index);
             active.time_ms = earlier.map(|segment| segment.time_ms).max().unwrap_or(0);
             active.revision = end.map_or(0, |end| end.revision);

@@ -40,7 +40,8 @@ impl Shipper {
         if self.is_stopping || self.calls.has(Aspect::MergeNewest) {
             return false;
         }
-        let (mut packs, mut bytes) = (recent.iter().map(|(_, pack)| &pack[..]), Vec::new());
+        let mut packs = recent.iter().map(|(_, pack)| &pack[..]);
+        let mut bytes = Vec::new();
         if pack::merge(&parts, |_| Ok(packs.next().unwrap_or_default()), &mut bytes).is_err() {
             return false;
         }
@@ -155,7 +156,8 @@ impl Shipper {
         let read_to = active.read.last().map_or(RaftIndex(0), |it| it.last);
         let (new, old): (Vec<_>, Vec<_>) = unread.partition(|(it, _)| it.last > read_to);
         // Older ones have their own requests, so that a large merge does not delay the restore point.
-        let (new, old) = (self.batch(new.into_iter()), self.batch(old.into_iter()));
+        let new = self.batch(new.into_iter());
+        let old = self.batch(old.into_iter());
         let has_full_backup = contents.is_some_and(|contents| !contents.full_backups.is_empty());
         let has_recent = !active.recent.is_empty();
 

@@ -41,7 +41,8 @@ impl Shipper {
                 idling.confirmed = confirmed;
             }
             other => {
-                let (since_ms, stored) = (confirmed.time_ms, other.and_then(|of| of.stored));
+                let since_ms = confirmed.time_ms;
+                let stored = other.and_then(|of| of.stored);
                 *other = Some(Idling { confirmed, since_ms, sent_ms: None, stored });
             }
         }
@@ -49,7 +50,8 @@ impl Shipper {
 
     /// Uploads a marker if one is due and the backup has all entries before it.
     pub(super) fn mark_idle(&mut self, now_ms: u64, out: &mut Vec<Request>) {
-        let (shipped, is_busy) = (self.shipped(), self.is_marking_idle());
+        let shipped = self.shipped();
+        let is_busy = self.is_marking_idle();
         let (Some(active), Some(idling)) = (&self.active, &mut self.idling) else { return };
         let Some(contents) = self.listing.catalog.timelines.get(&active.timeline) else { return };
         let Idle { index, time_ms } = idling.confirmed;

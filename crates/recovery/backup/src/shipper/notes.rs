@@ -140,7 +140,8 @@ impl Notes {
                 if (back.last.next(), back.term) == (stamp.first, stamp.term)
                     && (back.until_ms..=back.since_ms + width_ms).contains(&stamp.until_ms) =>
             {
-                (back.last, back.until_ms) = (stamp.last, stamp.until_ms);
+                back.last = stamp.last;
+                back.until_ms = stamp.until_ms;
             }
             _ => self.stamps.push_back(stamp),
         }
@@ -228,7 +229,9 @@ mod tests {
 
     /// Appends entries and lets the shipper's next tick see them.
     fn append(notes: &mut Notes, (first, last): (u64, u64), term: u64, time_ms: u64, leads: bool) {
-        let (first, last, term) = (RaftIndex(first), RaftIndex(last), Term(term));
+        let first = RaftIndex(first);
+        let last = RaftIndex(last);
+        let term = Term(term);
         notes.appended(vec![Append { first, last, term, time_ms }]);
         let revision = last.0 as i64;
         let state = LogState { time_ms, term, leads, revision, ..LogState::default() };
@@ -246,7 +249,9 @@ mod tests {
 
     #[test]
     fn a_revision_from_the_middle_of_a_batch_is_not_credited_to_earlier_entries() {
-        let (mut notes, applied, committed) = (Notes::default(), RaftIndex(10), RaftIndex(50));
+        let mut notes = Notes::default();
+        let applied = RaftIndex(10);
+        let committed = RaftIndex(50);
         notes.note(&LogState { applied, committed, revision: 30, ..LogState::default() });
         assert_eq!([applied, committed].map(|at| notes.revision_at(at)), [None, Some(30)]);
     }

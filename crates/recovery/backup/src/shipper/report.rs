@@ -66,7 +66,8 @@ impl Shipper {
         // A write can wait for the next segment and then for the next listing.
         let allowed_ms = self.settings.lag_max_ms + self.settings.cut_ms;
         if is_restorable && behind_ms > allowed_ms {
-            let (revision, lag) = (self.status.revision, seconds(behind_ms));
+            let revision = self.status.revision;
+            let lag = seconds(behind_ms);
             add(
                 Aspect::Lag,
                 &format!("the backup ends at revision {revision} and is {lag} behind"),

@@ -66,7 +66,8 @@ impl Shipper {
 
     /// Updates the safeguards for the timeline that has the restore point.
     pub(super) fn note_restore_point(&mut self, timeline: Option<Timeline>) {
-        let (catalog, guards) = (&self.listing.catalog, &mut self.safeguards);
+        let catalog = &self.listing.catalog;
+        let guards = &mut self.safeguards;
         if std::mem::replace(&mut guards.has_point, timeline.is_some()) != timeline.is_some() {
             guards.steady_since_ms = self.tick_ms;
         }

@@ -105,8 +105,10 @@ impl Bench {
     }
 
     fn commit(&mut self, count: usize) {
-        let (first, term) = (RaftIndex(self.log.len() as u64 + 1), Term(self.term));
-        let (last, time_ms) = (RaftIndex(first.0 + count as u64 - 1), self.wall_ms());
+        let first = RaftIndex(self.log.len() as u64 + 1);
+        let term = Term(self.term);
+        let last = RaftIndex(first.0 + count as u64 - 1);
+        let time_ms = self.wall_ms();
         self.send(Event::Appended(vec![crate::appends::Append { first, last, term, time_ms }]));
         for _ in 0..count {
             let index = self.log.len() as u64 + 1;
@@ -283,7 +285,8 @@ impl Bench {
             }
             Work::FullBackup { timeline, clock_ahead_ms } => {
                 let index = RaftIndex(self.log.len() as u64);
-                let (term, revision) = (Term(self.term), index.0 as i64);
+                let term = Term(self.term);
+                let revision = index.0 as i64;
                 let time_ms = self.wall_ms().saturating_add_signed(-clock_ahead_ms);
                 let full_backup = FullBackup { index, term, revision, time_ms };
                 self.store(

@@ -222,7 +222,8 @@ impl Shipper {
     /// Verifies the latest state if that is due. Each verification leaves a marker, so the schedule survives
     /// restarts and leader changes.
     fn verify(&mut self, timeline: Timeline, now_ms: u64, out: &mut Vec<Request>) {
-        let (catalog, every_ms) = (&self.listing.catalog, self.settings.verify_every_ms);
+        let catalog = &self.listing.catalog;
+        let every_ms = self.settings.verify_every_ms;
         if every_ms == 0
             || now_ms < self.upkeep.verify_at_ms
             || self.calls.has(Aspect::Verify)
@@ -230,7 +231,8 @@ impl Shipper {
         {
             return;
         }
-        let (own, time_ms) = (BTreeSet::from([timeline]), self.state.time_ms + TOLERANCE_MS);
+        let own = BTreeSet::from([timeline]);
+        let time_ms = self.state.time_ms + TOLERANCE_MS;
         let (since_ms, wait_ms) =
             match retention::newest_verification(catalog, &own, false, time_ms) {
                 Some(verification) => (verification.time_ms, every_ms),
@@ -255,7 +257,8 @@ impl Shipper {
 
     pub(super) fn verified(&mut self, has_passed: bool, now_ms: u64) {
         self.upkeep.pinned.clear();
-        (self.upkeep.changed, self.list_at_ms) = (Some(RaftIndex(0)), now_ms);
+        self.upkeep.changed = Some(RaftIndex(0));
+        self.list_at_ms = now_ms;
         if has_passed {
             self.upkeep.verify_at_ms = now_ms.saturating_add(self.settings.verify_every_ms);
         } else {
@@ -277,6 +280,7 @@ impl Shipper {
         if checked_ms > self.status.checked_ms {
             self.errors.clear(Aspect::Verify);
         }
-        (self.status.checked_ms, self.status.restored_ms) = (checked_ms, restored_ms);
+        self.status.checked_ms = checked_ms;
+        self.status.restored_ms = restored_ms;
     }
 }

@@ -104,7 +104,8 @@ fn an_empty_start_at_new_addresses_does_not_hide_the_lost_cluster() {
     let refusal = bucket.latest_of("moved").unwrap_err();
     assert!(refusal.to_string().contains(&format!("--timeline {lost}")), "{refusal}");
     assert!(format!("{refusal:#}").contains(&format!("@{lost}")), "{refusal:#}");
-    let (survey, advised) = (bucket.seen_by(at("moved")), latest(Some(lost)));
+    let survey = bucket.seen_by(at("moved"));
+    let advised = latest(Some(lost));
     assert_eq!(survey.select(&advised).unwrap().timeline, lost);
     assert_eq!(survey.check_unspent(&advised, &[]), Ok(()));
 

@@ -66,7 +66,8 @@ impl GoogleKeys {
         let source = source.ok_or_else(|| {
             format!("no credentials are configured; {ADVICE}; {}", super::OF_MACHINE)
         })?;
-        let (client, kept) = (client.clone(), Renewed::default());
+        let client = client.clone();
+        let kept = Renewed::default();
         Ok(GoogleKeys { source, client, options: options.clone(), kept, signer: Mutex::default() })
     }
 

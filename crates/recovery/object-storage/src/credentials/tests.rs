@@ -308,7 +308,8 @@ async fn every_source_retries_transient_failures_only() {
     const TOKEN: &str = r#"{"access_token":"t","expires_in":3599}"#;
     const ROLES: &str = "GET /latest/meta-data/iam/security-credentials/";
     let check = async |url: &str, variables: &[(&str, &str)], request: &'static str, response| {
-        let (server, directory) = (Server::start().await, tempfile::tempdir().unwrap());
+        let server = Server::start().await;
+        let directory = tempfile::tempdir().unwrap();
         let host = server.address.to_string();
         let token = file(&directory, "token", "a.b-c");
         let account = serde_json::json!({

@@ -38,8 +38,12 @@ impl Listing {
         reader.config_mut().expand_empty_elements = true;
         // For each open element, the offsets of its start tag and of its contents.
         let mut open = Vec::new();
-        let (mut kept, mut copied) = (Vec::with_capacity(page.len()), 0);
-        let (mut truncated, mut token, mut marker, mut name) = (None, None, None, None);
+        let mut kept = Vec::with_capacity(page.len());
+        let mut copied = 0;
+        let mut truncated = None;
+        let mut token = None;
+        let mut marker = None;
+        let mut name = None;
         loop {
             let before = reader.buffer_position() as usize;
             let event = reader.read_event();

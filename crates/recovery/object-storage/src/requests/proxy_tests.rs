@@ -15,11 +15,13 @@ use crate::{
 /// would fail.
 #[tokio::test]
 async fn requests_go_through_the_tunnel_with_the_right_password() {
-    let (server, directory) = (Server::start().await, tempfile::tempdir().unwrap());
+    let server = Server::start().await;
+    let directory = tempfile::tempdir().unwrap();
     let files = tls::self_signed::open(directory.path(), &["127.0.0.1".to_owned()], 1).unwrap();
     let acceptor = tls::Acceptor::tls(tls::ServerOptions::new(files.cert, files.key)).unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let (proxy, behind) = (listener.local_addr().unwrap(), server.address);
+    let proxy = listener.local_addr().unwrap();
+    let behind = server.address;
     tokio::spawn(async move {
         while let Ok((mut socket, _)) = listener.accept().await {
             let mut head = String::new();

@@ -77,7 +77,8 @@ async fn threads_read_and_write_through_the_envelope() {
     let data = pattern(3 << 20);
     let keys = crate::envelope::Keys::default();
     let mut writer = Blocking::new(bucket.write("db").await);
-    let (sent, its_keys) = (data.clone(), keys.clone());
+    let sent = data.clone();
+    let its_keys = keys.clone();
     let writer = tokio::task::spawn_blocking(move || {
         let mut sealer = crate::envelope::Sealer::new(&its_keys, 1, &mut writer).unwrap();
         sealer.write_all(&sent).unwrap();

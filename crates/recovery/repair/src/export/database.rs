@@ -42,7 +42,8 @@ pub(crate) fn write_marked(
     mark: Mark,
     progress: &mut Progress<'_>,
 ) -> Result<u64, Error> {
-    let (path, mark) = (snap_dir.join(UNFINISHED_DB), Some(mark));
+    let path = snap_dir.join(UNFINISHED_DB);
+    let mark = Some(mark);
     write_file(fs, &path, view, changes, mark, progress).inspect_err(|_| drop(fs.remove(&path)))
 }
 
@@ -81,7 +82,8 @@ fn write_file(
     progress(0, image.bytes()).map_err(failed("write", path))?;
     let file = fs.open(path, OpenMode::Truncate).map_err(failed("open", path))?;
     file.preallocate(image.bytes()).map_err(failed("allocate disk space for", path))?;
-    let (mut written, mut behind) = (0, WriteBehind::paced(image.bytes()));
+    let mut written = 0;
+    let mut behind = WriteBehind::paced(image.bytes());
     let mut checksum = Checksum::default();
     image.write(&mut |chunk| {
         checksum.add(&chunk);

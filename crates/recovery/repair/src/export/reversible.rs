@@ -195,7 +195,8 @@ impl Mirror {
     /// the first snapshot that the leader sends.
     pub fn create_empty(&mut self, view: &dyn ReadTx, unix_ms: u64) -> Result<(), Error> {
         if self.status.database.is_err() {
-            let (Files { fs, snap_dir, .. }, mark) = (&self.files, Mark { unix_ms });
+            let Files { fs, snap_dir, .. } = &self.files;
+            let mark = Mark { unix_ms };
             let bytes =
                 database::write_marked(&**fs, snap_dir, view, &[], mark, &mut |_, _| Ok(()))?;
             self.install(Database { index: RaftIndex(0), bytes, release: OLDEST }, unix_ms)?;
@@ -335,7 +336,8 @@ impl Mirror {
         member: &mut dyn Member,
         is_closing: bool,
     ) -> Result<Option<(Snapshot, RaftIndex)>, Error> {
-        let (fs, snap_dir) = (self.files.fs.clone(), self.files.snap_dir.clone());
+        let fs = self.files.fs.clone();
+        let snap_dir = self.files.snap_dir.clone();
         let refused = |error| Error::File("renew", snap_dir.join(DB_NAME), error);
         let refuse_if = |condition: bool, reason: &str| match condition {
             true => Err(io::Error::other(reason)),
@@ -382,7 +384,8 @@ impl Mirror {
             .and_then(|()| self.install(Database { index, bytes, release }, facts.unix_ms))
             .inspect_err(|_| drop(fs.remove(&snap_dir.join(UNFINISHED_DB))))?;
         member.remove_received(index);
-        (self.status.seen, self.status.wal_start) = (seen, (index, seen.bytes));
+        self.status.seen = seen;
+        self.status.wal_start = (index, seen.bytes);
         self.status.renewals += 1;
 
         // etcd drops entries that a later leader has overwritten only if it reads a newer entry
@@ -399,7 +402,8 @@ impl Mirror {
         rename(&*self.files.fs, &self.files.snap_dir, UNFINISHED_DB, DB_NAME)?;
         self.verification = Verification::default();
         let status = &mut self.status;
-        (self.head, status.database) = (Some(head), Ok(database));
+        self.head = Some(head);
+        status.database = Ok(database);
         [status.written_ms, status.had_writes_ms, status.had_logins_ms] = [unix_ms; 3];
         Ok(())
     }

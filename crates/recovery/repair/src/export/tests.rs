@@ -34,7 +34,8 @@ fn files(fs: impl Fs + 'static) -> Files {
 impl Stopped {
     /// `unapplied` is the data of the entries after the backend's last one.
     fn new(members: u64, unapplied: &[Vec<u8>]) -> Stopped {
-        let (disk, store) = (MemFs::new(), Arc::new(MemBackend::new()));
+        let disk = MemFs::new();
+        let store = Arc::new(MemBackend::new());
         let Files { fs, snap_dir, wal_dir, wal_options } = files(disk.clone());
         fs.create_dir_all(&snap_dir.join(STORE_NAME)).unwrap();
         fs.sync_dir(&snap_dir).unwrap();
@@ -71,7 +72,8 @@ impl Stopped {
     /// Returns the indexes of the entries that it replays.
     fn open_as_oldest(&self, applied: u64) -> Vec<u64> {
         let Files { fs, snap_dir, wal_dir, .. } = files(self.disk.clone());
-        let (file, db) = (fs.read(&snap_dir.join(DB_NAME)).unwrap(), MemBackend::new());
+        let file = fs.read(&snap_dir.join(DB_NAME)).unwrap();
+        let db = MemBackend::new();
         backend::image::restore(&db, &backend::bbolt::Db::open(&file[..]).unwrap()).unwrap();
         let view = db.read().unwrap();
         assert_eq!(meta::read_storage_version(&*view).unwrap(), None);
@@ -103,7 +105,8 @@ fn an_error_and_a_power_loss_at_any_step_leave_the_backend_or_a_complete_export(
             faulty.fail(operation, nth, Fault::ShortWrite(5));
             let done = member.export_on(faulty.clone(), ALL_TO_OLDEST).is_ok();
             for seed in 0..8 {
-                let (disk, store) = (member.disk.crash_clone(seed), Arc::new(member.store.fork()));
+                let disk = member.disk.crash_clone(seed);
+                let store = Arc::new(member.store.fork());
                 let after = Stopped { disk, store };
                 if after.has(DB_NAME) {
                     after.open_as_oldest(applied);
@@ -212,7 +215,8 @@ fn a_lease_checkpoint_is_left_to_etcd_if_a_feature_gate_decides_its_result() {
     let unapplied = [vec![], checkpoint.encode_to_vec()];
     assert_eq!(Stopped::new(1, &unapplied).export(Target::default()).unwrap().tail.applied, 5);
 
-    let (member, mut ops) = (Stopped::new(1, &unapplied), vec![meta::delete_storage_version()]);
+    let member = Stopped::new(1, &unapplied);
+    let mut ops = vec![meta::delete_storage_version()];
     Membership::new(ClusterId(9), 1).set_version(OLDEST, &mut ops);
     member.store.commit(&ops).unwrap();
     assert!(member.export(Target::default()).unwrap().tail.has_committed);
@@ -221,7 +225,8 @@ fn a_lease_checkpoint_is_left_to_etcd_if_a_feature_gate_decides_its_result() {
 
 #[test]
 fn a_wal_from_another_history_is_refused_before_any_of_it_is_applied() {
-    let (member, position) = (Stopped::new(1, &[vec![]]), (RaftIndex(APPLIED), Term(5)));
+    let member = Stopped::new(1, &[vec![]]);
+    let position = (RaftIndex(APPLIED), Term(5));
     member.store.commit(&meta::put_consistent(position.0, position.1)).unwrap();
     assert!(matches!(member.export(TO_OLDEST), Err(Error::Tail(tail::Error::OtherHistory(_)))));
     assert_eq!(meta::read_consistent(&*member.store.read().unwrap()).unwrap(), Some(position));
@@ -238,7 +243,8 @@ fn the_tail_of_a_database_of_etcd_stays_in_the_wal() {
 #[test]
 fn v2_keys_are_exported_only_for_3_5() {
     let member = Stopped::new(1, &[]);
-    let (mut v2, mut ops) = (v2store::Store::new(), Vec::new());
+    let mut v2 = v2store::Store::new();
+    let mut ops = Vec::new();
     v2.set("/1/old", false, "kept", v2store::Ttl { expire: None, refresh: false, now: 0 }).unwrap();
     v2.take_ops(&mut ops);
     member.store.commit(&ops).unwrap();

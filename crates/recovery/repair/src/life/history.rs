@@ -35,7 +35,8 @@ pub async fn check_before_raft(
     own: MemberReport,
     members: &Membership,
 ) -> Result<(), Stop> {
-    let (cluster, member) = (ClusterId(own.cluster), MemberId(own.member));
+    let cluster = ClusterId(own.cluster);
+    let member = MemberId(own.member);
     if host.flags().is_forced || !outdated::is_sole_voter(members, member) {
         return Ok(());
     }

@@ -182,7 +182,8 @@ async fn request(
     member: MemberId,
     dry_run: bool,
 ) -> LeaderResponse {
-    let (mut urls, mut others) = (Vec::new(), Vec::new());
+    let mut urls = Vec::new();
+    let mut others = Vec::new();
     for peer in view.peers() {
         if peer.id == view.member.0 { &mut urls } else { &mut others }.extend(peer.urls);
     }

@@ -230,7 +230,8 @@ mod tests {
 
     #[test]
     fn a_fenced_member_is_never_opened_or_taken_for_empty() {
-        let (plain, fenced) = (flags(false, false), Notes { is_fenced: true, ..Notes::default() });
+        let plain = flags(false, false);
+        let fenced = Notes { is_fenced: true, ..Notes::default() };
         assert!(matches!(by_notes(&plain, fenced.clone()), Ok(State::Inspecting(_))));
         for files in [Files::None, Files::BackendOnly, Files::ForeignWal, Files::Wal, Files::Other]
         {

@@ -35,7 +35,8 @@ pub(super) fn silent(id: u64) -> Seen {
 
 /// A running member of cluster 7, in which the first `voters` members vote.
 pub(super) fn running(member: u64, voters: u64, stage: Stage) -> MemberReport {
-    let (members, state) = ((1..=voters).map(peer).collect(), State::Running);
+    let members = (1..=voters).map(peer).collect();
+    let state = State::Running;
     MemberReport { cluster: 7, member, members, state, stage, ..MemberReport::default() }
 }
 
@@ -119,7 +120,8 @@ fn a_learner_that_the_others_did_not_wait_for_seals_its_data_before_it_votes() {
 
 #[test]
 fn a_listed_member_that_serves_a_recovery_fences_the_old_cluster() {
-    let (own, third) = (running(1, 2, Stage::Formed), running(3, 3, Stage::Formed));
+    let own = running(1, 2, Stage::Formed);
+    let third = running(3, 3, Stage::Formed);
     let new = MemberReport { cluster: 8, removed: vec![7], service: Service::Serving, ..third };
     let decided = review(&own, "m1", &[], &[seen(3, new)]);
     assert!(matches!(decided, Review::Fence(mark) if mark.by == 8));
@@ -144,7 +146,8 @@ fn an_empty_voter_does_not_leave_its_leaderless_cluster_for_a_stranger() {
 
 #[test]
 fn a_removed_member_joins_only_its_own_cluster() {
-    let (own, urls) = (running(3, 3, Stage::Formed), peer(3).urls);
+    let own = running(3, 3, Stage::Formed);
+    let urls = peer(3).urls;
     let ours = [seen(1, MemberReport { removed: vec![3], ..running(1, 1, Stage::Formed) })];
     assert_eq!(review(&own, "m3", &[], &ours), Review::Leave(Hold::Removed));
     assert!(matches!(start_removed(&own, &urls, &ours), Start::Join(..)));

@@ -30,7 +30,8 @@ fn serving(report: MemberReport) -> MemberReport {
 
 #[test]
 fn only_a_twin_or_a_recovery_from_a_removed_member_may_be_a_leftover() {
-    let (first, second) = (recovered(20, 1, &[1]), recovered(30, 2, &[2, 3]));
+    let first = recovered(20, 1, &[1]);
+    let second = recovered(30, 2, &[2, 3]);
     assert!(may_be_leftover(&first, &second) && !may_be_leftover(&second, &first));
     let old = MemberReport { cluster: 9, ..MemberReport::default() };
     assert!(!may_be_leftover(&first, &old));

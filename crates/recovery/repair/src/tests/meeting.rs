@@ -37,7 +37,8 @@ fn yields_to(name: &str) -> Review {
 
 #[test]
 fn a_lone_founder_stops_for_the_cluster_that_calls_it_and_not_the_reverse() {
-    let (lone, real) = (serving(1, 9, &[1], &[1]), serving(2, 7, &[1, 2, 3], &[1, 2, 3]));
+    let lone = serving(1, 9, &[1], &[1]);
+    let real = serving(2, 7, &[1, 2, 3], &[1, 2, 3]);
     let electing = MemberReport { service: Service::None, ..real.clone() };
     let restarted = starting(serving(3, 7, &[1, 2, 3], &[1, 2, 3]), Service::None);
     assert_eq!(decide(&real, &[&lone]), Review::Serve);
@@ -88,7 +89,8 @@ fn a_cluster_that_has_not_served_waits_for_one_that_clients_may_take_for_it() {
 
     assert!(held_by(&own, "m1", &[silent(1)]).is_some());
     assert_eq!((held_by(&own, "m1", &[empty(1)]), held_by(&own, "m1", &[])), (None, None));
-    let (rival, ours) = (serving(1, 1, &[1], &[1]), serving(3, 7, &[2, 3], &[1, 2, 3, 4]));
+    let rival = serving(1, 1, &[1], &[1]);
+    let ours = serving(3, 7, &[2, 3], &[1, 2, 3, 4]);
     assert!(held_by(&own, "m1", &[seen(1, rival.clone())]).is_some());
     assert_eq!(held_by(&own, "m1", &[seen(1, rival), seen(3, ours)]), None);
 }
@@ -103,7 +105,8 @@ fn is_outdated(members: &Membership, other: MemberReport) -> bool {
 
 #[test]
 fn a_sole_voter_is_outdated_if_its_cluster_has_gone_on_without_it() {
-    let (alone, grown) = (membership(&[1]), serving(2, 7, &[1, 2, 3], &[]));
+    let alone = membership(&[1]);
+    let grown = serving(2, 7, &[1, 2, 3], &[]);
     assert!(is_outdated(&alone, grown.clone()));
     assert!(is_outdated(&alone, MemberReport { removed: vec![1], ..serving(2, 7, &[2], &[]) }));
     assert!(!is_outdated(&alone, MemberReport { cluster: 8, ..grown.clone() }));

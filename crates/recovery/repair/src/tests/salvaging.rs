@@ -27,7 +27,8 @@ fn open(backend: &MemBackend) -> Store {
 
 /// Returns a backend with the history, and the row key of each change.
 fn written() -> (MemBackend, Vec<Vec<u8>>) {
-    let (backend, mut rows) = (MemBackend::new(), Vec::new());
+    let backend = MemBackend::new();
+    let mut rows = Vec::new();
     let store = open(&backend);
     for (key, value) in HISTORY {
         let mut ops = Vec::new();
@@ -78,7 +79,8 @@ fn any_one_or_two_corrupt_rows_cost_only_the_values_in_them() {
         backend.commit(&salvage.ops).unwrap();
         assert!(survey(&backend).unwrap().rows.is_empty(), "{corrupt:?}");
 
-        let (report, mut expected) = (salvage.rows.join("\n"), BTreeMap::new());
+        let report = salvage.rows.join("\n");
+        let mut expected = BTreeMap::new();
         for (at, (key, value)) in HISTORY.into_iter().enumerate() {
             let is_lost = corrupt.contains(&(Bucket::Key, at));
             if is_lost && corrupt.contains(&(Bucket::Revision, at)) {

@@ -131,7 +131,9 @@ fn every_resize_is_refused_at_once_or_keeps_a_quorum_to_its_end() {
     };
     for intact in (1..64).step_by(2).map(subset).filter(|it| has_quorum(&cluster(6, 1), it)) {
         for listed in (1..128).map(subset) {
-            let (mut members, mut leader, list) = (cluster(6, 1), MemberId(1), list(&listed));
+            let mut members = cluster(6, 1);
+            let mut leader = MemberId(1);
+            let list = list(&listed);
             let staying = listed.iter().filter(|id| **id <= 5 && intact.contains(id)).count();
             loop {
                 match resize::next_step(&View { leader, ..view(&members, &intact) }, &list) {

@@ -84,7 +84,9 @@ impl<'a> Decoder<'a> {
 
     fn mismatch(&mut self, field: &Field, node: &Node, mismatch: Mismatch, wanted: &str) {
         let Mismatch(json, go_type) = mismatch;
-        let (structure, path, line) = (field.structure, field.path, node.line);
+        let structure = field.structure;
+        let path = field.path;
+        let line = node.line;
         let place = format!("Go struct field {structure}.{path} of type {go_type}");
         self.fail(format!("cannot unmarshal {json} into {place} (line {line}: expected {wanted})"));
     }
@@ -195,7 +197,8 @@ impl<'a> Decoder<'a> {
 
     /// Parses a value like the corresponding flag, and returns whether it was valid.
     fn text(&mut self, field: &Field, kind: Kind, node: &Node, text: &str) -> bool {
-        let (key, line) = (field.path, node.line);
+        let key = field.path;
+        let line = node.line;
         match kind {
             Kind::Urls(field, _) => {
                 self.urls.push(Text { key, line, field, text: text.to_string() });

@@ -52,7 +52,8 @@ pub(crate) fn flat(name: &str) -> Option<Field> {
     }
     let as_text = TEXT_KEYS.contains(&name);
     let structure = if as_text { "configYAML.configJSON" } else { "configYAML.Config" };
-    let (path, kind) = (flag.name, Some(flag.kind));
+    let path = flag.name;
+    let kind = Some(flag.kind);
     Some(Field { path, structure, kind, go_type: "", one_text: as_text })
 }
 

@@ -8,7 +8,8 @@ fn load(text: &str) -> Result<Config, Failure> {
 
 /// Loads a file, and returns the configuration and the log lines.
 fn load_with_warnings(file: &[u8]) -> Result<(Config, Vec<String>), Failure> {
-    let (mut config, mut notices) = (Config::default(), Vec::new());
+    let mut config = Config::default();
+    let mut notices = Vec::new();
     read(file, &mut config, &mut notices)?;
     let line = |notice: &Notice| {
         let fields = notice.fields.iter().map(|(name, value)| match value {

@@ -14,7 +14,8 @@ fn join_surrogates(text: &str) -> String {
         let digits = text.strip_prefix("\\u")?.get(..4)?;
         u16::from_str_radix(digits, 16).ok().filter(|half| (0xd800..0xe000).contains(half))
     };
-    let (mut whole, mut rest) = (String::with_capacity(text.len()), text);
+    let mut whole = String::with_capacity(text.len());
+    let mut rest = text;
     while let Some(at) = rest.find('\\') {
         whole.push_str(&rest[..at]);
         rest = &rest[at..];

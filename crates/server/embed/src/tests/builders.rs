@@ -129,7 +129,8 @@ async fn watches_are_streams_that_resume_after_a_crash_and_report_compaction() {
     eventually(async || kv.delete("a1").await.is_ok()).await;
     let seen =
         events.take(3).map(Result::unwrap).map(|it| (it.kind, it.kv.key, it.prev_kv.is_some()));
-    let (put, delete) = (EventType::Put, EventType::Delete);
+    let put = EventType::Put;
+    let delete = EventType::Delete;
     let expected =
         [(put, "a1".into(), false), (put, "a2".into(), false), (delete, "a1".into(), true)];
     assert_eq!(soon(seen.collect::<Vec<_>>()).await, expected);

@@ -24,7 +24,8 @@ fn the_manual_shows_the_tested_program() {
 async fn the_watch_example_prints_the_keys_and_then_their_changes() {
     let member = Member::start().await.unwrap();
     let client = member.client().await.unwrap();
-    let (kv, lines) = (client.kv(), RefCell::new(Vec::new()));
+    let kv = client.kv();
+    let lines = RefCell::new(Vec::new());
     kv.put("/config/a", "1").await.unwrap();
     let change = async {
         eventually(async || !lines.borrow().is_empty()).await;
@@ -55,7 +56,8 @@ async fn the_election_example_has_one_leader_at_a_time() {
     let leader = async || client::election::leader(&client, "/elections/scheduler").await.unwrap();
     let terms = RefCell::new(Vec::new());
     let candidates = ["a", "b", "c"].map(|name| {
-        let (leader, terms) = (&leader, &terms);
+        let leader = &leader;
+        let terms = &terms;
         election::lead(&client, name, async move {
             terms.borrow_mut().push(name);
             assert_eq!(leader().await.unwrap().value, name);

@@ -98,7 +98,8 @@ async fn fail_puts_until(kv: &Kv, has_stopped: impl Fn() -> bool) {
 
 #[tokio::test]
 async fn a_failed_wal_sync_or_a_panic_stops_that_member_alone() {
-    let (disk, bystander) = (Disk::default(), Member::start().await.unwrap());
+    let disk = Disk::default();
+    let bystander = Member::start().await.unwrap();
     let mut member = disk.builder().start().await.unwrap();
     for (mode, expected) in [(FAILS, "Input/output error"), (PANICS, "an invariant is violated")] {
         let kv = kv(&member).await;

@@ -7,7 +7,9 @@ use super::*;
 #[tokio::test]
 async fn a_member_keeps_its_data_and_ports_across_stops_and_kills() {
     let mut member = Member::start().await.unwrap();
-    let (kv, id, dir) = (kv(&member).await, member.id().unwrap(), member.data_dir().to_owned());
+    let kv = kv(&member).await;
+    let id = member.id().unwrap();
+    let dir = member.data_dir().to_owned();
     put(&kv, "a", "1").await;
     member.stop().await.unwrap();
     assert!(!member.is_running() && !listens(&member));
@@ -125,7 +127,8 @@ async fn a_client_connects_with_tls_and_a_password() {
     let options = TlsOptions { insecure_skip_verify: true, ..TlsOptions::default() };
     let config = Config::from_endpoints(member.endpoints()).with_tls(options).unwrap();
     let anonymous = Client::new(config.clone()).await.unwrap();
-    let (name, password) = (String::from("root"), String::from("secret"));
+    let name = String::from("root");
+    let password = String::from("secret");
     let user = proto::AuthUserAddRequest { name: name.clone(), password, ..Default::default() };
     soon(anonymous.user_add(user)).await.unwrap();
     let grant = proto::AuthUserGrantRoleRequest { user: name.clone(), role: name };

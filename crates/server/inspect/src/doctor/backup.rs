@@ -22,14 +22,16 @@ const FAILURES: u64 = 3;
 pub(super) fn findings(visits: &Visits) -> Vec<Finding> {
     let mut members: Vec<_> = visits.of_members().collect();
     members.sort_by_key(|visit| visit.id != visit.status.leader);
-    let (mut findings, mut kinds) = (Vec::new(), Vec::new());
+    let mut findings = Vec::new();
+    let mut kinds = Vec::new();
     let uploader = visits.leader().filter(|leader| {
         let lacks_point =
             leader.inspection.backup_problems.iter().any(|it| it.kind == UNRESTORABLE);
         leader.serves && has_backup(&leader.inspection) && !lacks_point
     });
     for visit in members {
-        let (name, inspection) = (visits.name(visit.id), &visit.inspection);
+        let name = visits.name(visit.id);
+        let inspection = &visit.inspection;
         for problem in &inspection.backup_problems {
             // A follower may not have seen the leader's restore point yet. That is normal until the
             // follower has settled, and points to different storage only if the leader has settled

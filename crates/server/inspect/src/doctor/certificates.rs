@@ -16,9 +16,11 @@ use super::{
 
 /// Returns the findings of all members. A client's certificate is reported once.
 pub(super) fn findings(visits: &Visits) -> Vec<Finding> {
-    let (mut findings, mut clients) = (Vec::new(), Vec::new());
+    let mut findings = Vec::new();
+    let mut clients = Vec::new();
     for visit in visits.of_members() {
-        let (name, all) = (visits.name(visit.id), &visit.inspection.certificates);
+        let name = visits.name(visit.id);
+        let all = &visit.inspection.certificates;
         for one in all {
             if !clients.contains(&one) {
                 findings.extend(certificate(one, all, &name).map(|it| it.about(visit.id)));
@@ -30,13 +32,15 @@ pub(super) fn findings(visits: &Visits) -> Vec<Finding> {
 }
 
 fn certificate(one: &Certificate, all: &[Certificate], name: &str) -> Option<Finding> {
-    let (end, days) = (go_text::time::rfc3339(one.not_after, None)?, one.days_left);
+    let end = go_text::time::rfc3339(one.not_after, None)?;
+    let days = one.days_left;
     let when = match one.urgency() {
         Urgency::Fine => return None,
         Urgency::Expired => format!("expired at {end}"),
         _ => format!("expires at {end} ({days} days left)"),
     };
-    let (file, subject) = (&one.file, quote(&one.common_name));
+    let file = &one.file;
+    let subject = quote(&one.common_name);
     let replace = "replace the file, which the member reloads without a restart";
     let (what, remedy, is_vital) = match one.kind() {
         Kind::Own => (format!("certificate {file} of {name}"), replace, true),

@@ -110,7 +110,8 @@ fn absent(visits: &Visits) -> Option<Finding> {
         list(absent.iter().map(|member| member.name.clone()))
     );
     let Member { name, peer_urls, .. } = &absent[0];
-    let (word, urls) = (shell_word(name), shell_word(&peer_urls.join(",")));
+    let word = shell_word(name);
+    let urls = shell_word(&peer_urls.join(","));
     let remedy = format!(
         "correct the flag if they are not meant to be members. If they have ever served together \
          with {own} and nobody has restored it since, they have the real data: stop {own}, keep \
@@ -168,7 +169,9 @@ fn clocks(visits: &Visits) -> Option<Finding> {
     let (ahead_ms, fast) = clocks.clone().map(|((least, _), id)| (least, id)).max()?;
     let (behind_ms, slow) = clocks.map(|((_, most), id)| (most, id)).min()?;
     let apart_ms = Some(ahead_ms.saturating_sub(behind_ms)).filter(|ms| *ms > CLOCKS_MS)?;
-    let (fast, slow, apart) = (visits.name(fast), visits.name(slow), seconds(apart_ms as u64));
+    let fast = visits.name(fast);
+    let slow = visits.name(slow);
+    let apart = seconds(apart_ms as u64);
     let problem = format!("the clock of {fast} is {apart} ahead of the clock of {slow}");
     Some(Warning.of("clocks-differ", problem, "check time synchronization (NTP) on both hosts"))
 }
@@ -180,7 +183,8 @@ fn strays(visits: &Visits) -> Option<Finding> {
         && absent(visits).is_none();
     let given = visits.failed.iter().find(|it| visits.commands.endpoints.contains(&it.endpoint));
     let failure = given.filter(|_| is_complete)?;
-    let (endpoint, why) = (&failure.endpoint, cause(&failure.error));
+    let endpoint = &failure.endpoint;
+    let why = cause(&failure.error);
     let problem = format!("every member responds, but the endpoint {endpoint} does not ({why})");
     Some(Note.of("stray-endpoint", problem, "remove it from the endpoint lists of your clients"))
 }

@@ -96,8 +96,10 @@ pub(super) fn run(querier: &Querier, visits: &Visits, hashes: bool) -> Result<Co
         // For the revision of a compaction, a member returns a stored hash without reading any row.
         let revision = if members.len() == 1 || Some(revision) <= compacted { 0 } else { revision };
         let calls = members.iter().map(|&visit| {
-            let (client, visit) = (querier.client(visit), visit.clone());
-            let (revision, limit) = (hashes.then_some(revision), querier.access.timeout);
+            let client = querier.client(visit);
+            let visit = visit.clone();
+            let revision = hashes.then_some(revision);
+            let limit = querier.access.timeout;
             let endpoint = visit.endpoint.clone();
             (endpoint, async move {
                 if is_confirmation {
@@ -118,7 +120,8 @@ fn settle(
     mut mark: Mark,
     mut attempt: impl FnMut(Mark, i64, bool) -> Result<Vec<Sample>, Failure>,
 ) -> Result<Comparison, Failure> {
-    let (mut revision, mut previous) = (mark.revision, Vec::new());
+    let mut revision = mark.revision;
+    let mut previous = Vec::new();
     let mut suspected: Option<Vec<Vec<u64>>> = None;
     for _ in 0..ATTEMPTS {
         let samples = attempt(mark, revision, suspected.is_some())?;
@@ -147,7 +150,8 @@ fn settle(
         // An idle cluster may be compacted up to its current revision. Depending on its version, a
         // member then rejects that revision or returns the compaction's hash, but all accept 0.
         revision = if raised.revision == mark.revision { 0 } else { raised.revision };
-        (mark, previous) = (raised, samples);
+        mark = raised;
+        previous = samples;
     }
     let why = Skipped::Failed("the key space was compacted during every attempt".to_owned());
     let skipped = previous.iter().map(|sample| (sample.id, why.clone())).collect();

@@ -151,7 +151,8 @@ fn corrupt_alarm(visits: &Visits) -> Option<Finding> {
         "requests are rejected because the data of {names} was found to be inconsistent with \
          the other members (alarm CORRUPT)"
     );
-    let (comparison, disarm) = (&visits.comparison, visits.etcdctl("alarm disarm"));
+    let comparison = &visits.comparison;
+    let disarm = visits.etcdctl("alarm disarm");
     let is_complete = comparison.skipped.is_empty()
         && visits.members().iter().all(|member| {
             visits.of(member.id).is_some_and(|visit| visit.serves || member.is_learner)

@@ -42,8 +42,9 @@ fn peer_urls(visits: &Visits, member: &Member) -> Option<Finding> {
     if advertised.is_empty() || BTreeSet::from_iter(advertised) == BTreeSet::from_iter(stored) {
         return None;
     }
-    let (name, advertised, stored) =
-        (visits.name(member.id), advertised.join(","), stored.join(","));
+    let name = visits.name(member.id);
+    let advertised = advertised.join(",");
+    let stored = stored.join(",");
     let problem = format!(
         "{name} advertises the peer URLs {advertised}, but other members contact it at {stored}"
     );
@@ -65,8 +66,10 @@ fn self_healing(visits: &Visits, member: &Member) -> Option<Finding> {
 }
 
 fn participation(visits: &Visits, member: &Member) -> Option<Finding> {
-    let (name, peers) = (visits.name(member.id), member.peer_urls.join(", "));
-    let (visit, failure) = (visits.of(member.id), visits.failure(member));
+    let name = visits.name(member.id);
+    let peers = member.peer_urls.join(", ");
+    let visit = visits.of(member.id);
+    let failure = visits.failure(member);
     if visit.is_none() && failure.is_some_and(|failure| failure.is_unresponsive) {
         let problem = format!(
             "{name} accepts connections but does not respond, so its process exists: its disk may \
@@ -148,7 +151,8 @@ fn participation(visits: &Visits, member: &Member) -> Option<Finding> {
 }
 
 fn lag(name: &str, seen: &Replication) -> String {
-    let (entries, time) = (seen.entries_behind, seconds(seen.behind_ms));
+    let entries = seen.entries_behind;
+    let time = seconds(seen.behind_ms);
     format!("{name} is {entries} entries and {time} behind the leader")
 }
 
@@ -181,7 +185,8 @@ fn automatic_remedy(visits: &Visits, member: &Member) -> Option<String> {
 }
 
 fn unstarted(visits: &Visits, member: &Member) -> Finding {
-    let (name, peers) = (visits.name(member.id), member.peer_urls.join(", "));
+    let name = visits.name(member.id);
+    let peers = member.peer_urls.join(", ");
     if visits
         .responded
         .first()
@@ -254,7 +259,8 @@ fn down(visits: &Visits, member: &Member, why: &str) -> Finding {
 }
 
 fn learner(visits: &Visits, member: &Member) -> Option<Finding> {
-    let (id, name) = (member.id, visits.name(member.id));
+    let id = member.id;
+    let name = visits.name(member.id);
     let obstacle = &visits.replication(id)?.obstacle;
     if !obstacle.is_empty() {
         let problem = format!("learner {name} is not ready for promotion because {obstacle}");

@@ -28,7 +28,8 @@ pub(super) fn findings(visits: &Visits) -> Vec<Finding> {
          member/snap/db and the WAL may be the only intact copy",
     );
     for (visit, state) in &blocked {
-        let (name, release) = (visits.name(visit.id), &state.release);
+        let name = visits.name(visit.id);
+        let release = &state.release;
         let problem = format!(
             "etcd {release} cannot start on the data directory of {name} now: {}",
             state.obstacle

@@ -119,7 +119,8 @@ impl Querier<'_> {
                 || visit.status.is_learner && votes(visit.id)
         };
         let calls = visits.responded.iter().filter(is_outdated).map(|old| {
-            let (endpoint, client) = (old.endpoint.clone(), self.client(old));
+            let endpoint = old.endpoint.clone();
+            let client = self.client(old);
             let limit = self.access.timeout;
             (endpoint.clone(), async move { visit(endpoint, &client, limit).await })
         });
@@ -141,7 +142,8 @@ impl Querier<'_> {
         let calls = visits.of_members().filter(|visit| visit.is_inspected()).map(|visit| {
             let limit = self.access.timeout + LINK_TIMEOUT;
             let client = self.client(visit).with_timeout(limit);
-            let (id, request) = (visit.id, request.clone());
+            let id = visit.id;
+            let request = request.clone();
             (visit.endpoint.clone(), async move { (id, client.inspect_with(request).await) })
         });
         for (id, response) in self.wait_for("a check of the links", calls.collect())? {
@@ -161,7 +163,8 @@ impl Querier<'_> {
         let spawn = |(endpoint, call)| (endpoint, self.access.runtime.spawn(call));
         let mut tasks: Vec<_> = calls.into_iter().map(spawn).collect();
         self.access.runtime.block_on(async {
-            let (mut results, mut report_at) = (Vec::new(), Instant::now() + FIRST_REPORT);
+            let mut results = Vec::new();
+            let mut report_at = Instant::now() + FIRST_REPORT;
             while let Some((_, task)) = tasks.get_mut(results.len()) {
                 if let Ok(result) = timeout_at(report_at, task).await {
                     results.push(result.map_err(Failure::error)?);
@@ -180,7 +183,8 @@ impl Querier<'_> {
 
 /// Returns the endpoints of the next round, each with the member that must respond, or 0 for any.
 fn remaining(visits: &Visits, tried: &[(String, u64)]) -> Vec<(String, u64)> {
-    let (mut new, mut again) = (Vec::new(), Vec::new());
+    let mut new = Vec::new();
+    let mut again = Vec::new();
     for member in visits.members() {
         let urls = match visits.of(member.id) {
             None => member.client_urls.clone(),

@@ -30,7 +30,8 @@ impl Commands {
         let joined = endpoints.join(",");
         let is_implicit = self.has_implicit_endpoints && endpoints == self.endpoints;
         let endpoints = (!is_implicit).then_some(("endpoints", joined.as_str()));
-        let (mut variables, mut flags) = (String::new(), String::new());
+        let mut variables = String::new();
+        let mut flags = String::new();
         for &(name, value) in extra.iter().chain(&endpoints) {
             let value = shell_word(value);
             match self.from_environment.get(name) {

@@ -58,7 +58,8 @@ fn autopilot(visits: &Visits) -> Option<Finding> {
     }))?;
     let (settings, ids) = groups.last_key_value()?;
     let ((dead_after_ms, start_within_ms), learners) = (*settings)?;
-    let (one, other) = (visits.name(*ids.first()?), visits.name(*groups.values().next()?.first()?));
+    let one = visits.name(*ids.first()?);
+    let other = visits.name(*groups.values().next()?.first()?);
     let problem = format!(
         "{one} and {other} have different autopilot settings, so the behavior depends on \
          which member is the leader"

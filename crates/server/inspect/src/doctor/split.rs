@@ -81,7 +81,8 @@ fn histories(visits: &Visits, serving: &Visit, other: &Visit) -> (String, String
         describe(serving),
         describe(other)
     );
-    let (a, b) = (visits.name(serving.id), visits.name(other.id));
+    let a = visits.name(serving.id);
+    let b = visits.name(other.id);
     let lost_writes = serving.etcdutl("lost-writes", "").unwrap_or("etcdutl lost-writes".into());
     let remedy = format!(
         "either may hold the only copy of some writes, so keep every data directory, stop all \
@@ -97,7 +98,8 @@ fn histories(visits: &Visits, serving: &Visit, other: &Visit) -> (String, String
 
 /// Describes two clusters. If only one of them serves, it is the first.
 fn clusters(visits: &Visits, one: &Visit, other: &Visit) -> (String, String) {
-    let (a, b) = (&one.endpoint, &other.endpoint);
+    let a = &one.endpoint;
+    let b = &other.endpoint;
     let facts = match one.cluster == other.cluster {
         true => format!(
             "{a} and {b} are separate servers that both run as member {:x} of cluster {:x}",

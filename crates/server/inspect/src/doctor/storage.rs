@@ -126,7 +126,8 @@ fn quota(visits: &Visits, visit: &Visit) -> Option<Finding> {
     if percent < QUOTA_PERCENT || visits.alarmed(AlarmType::Nospace).is_some() {
         return None;
     }
-    let (name, quota) = (visits.name(visit.id), bytes(status.db_size_quota.unsigned_abs()));
+    let name = visits.name(visit.id);
+    let quota = bytes(status.db_size_quota.unsigned_abs());
     let largest = largest_prefix(visits);
     let problem = format!("the backend of {name} uses {percent}% of its {quota} quota{largest}");
     // Only etcd counts free pages against the quota.

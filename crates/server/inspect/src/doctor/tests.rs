@@ -25,7 +25,8 @@ fn started(id: u64) -> Member {
 /// Returns the responses of three healthy members, of which the first is the leader.
 fn healthy() -> Visits {
     let visit = |id| {
-        let (endpoint, clock_ahead_ms) = (format!("m{id}:2379"), Some((0, 9)));
+        let endpoint = format!("m{id}:2379");
+        let clock_ahead_ms = Some((0, 9));
         let mut visit = Visit { id, endpoint, serves: true, clock_ahead_ms, ..Visit::default() };
         visit.status.leader = 1;
         visit.inspection.members = (1..=3).map(started).collect();
@@ -72,7 +73,10 @@ fn each_fault_gives_one_finding() {
     check("disk-full", 20, |all| all[1].status.errors.push("no space left on device".into()));
     let stall = "the disk of the log has not answered for 12s";
     check("disk-hangs", 20, |all| all[1].status.errors.push(stall.into()));
-    check("disk-hangs", 20, |all| (all[1].serves, all[1].inspection.stalled_ms) = (false, 2_000));
+    check("disk-hangs", 20, |all| {
+        all[1].serves = false;
+        all[1].inspection.stalled_ms = 2_000;
+    });
     check("disk-low", 10, |all| all[1].inspection.room_bytes = Some(100_000_000));
     check("disk-slow", 10, |all| all[1].inspection.sync_ms = 150);
     check("backup-fails", 10, |all| all[0].inspection.backup_failures = 3);
@@ -82,7 +86,10 @@ fn each_fault_gives_one_finding() {
             all.iter_mut().for_each(|visit| visit.inspection.backup_problems.push(problem.clone()));
         });
     }
-    check("quota-near", 10, |all| (all[1].status.db_size, all[1].status.db_size_quota) = (8, 10));
+    check("quota-near", 10, |all| {
+        all[1].status.db_size = 8;
+        all[1].status.db_size_quota = 10;
+    });
     check("members-expected", 10, |all| all[0].inspection.expected.push("m4".into()));
     check("twin-cluster", 10, |all| {
         all[0].inspection.twins.push("cluster 7 was recovered too".into())
@@ -97,7 +104,8 @@ fn each_fault_gives_one_finding() {
 fn a_leader_that_does_not_report_is_named_and_counted() {
     let under_etcd = |visits: &mut Visits| {
         visits.responded.remove(0);
-        (visits.unreported, visits.is_from_peers) = (vec![1], true);
+        visits.unreported = vec![1];
+        visits.is_from_peers = true;
     };
     let text =
         check_all(&["partly-checked", "mixed-versions", "unchecked", "unchecked"], 0, under_etcd);
@@ -118,7 +126,8 @@ fn a_leader_that_does_not_report_is_named_and_counted() {
 #[test]
 fn each_direction_of_each_link_is_reported_as_broken_or_unchecked() {
     for (from, at) in (0..3).flat_map(|from| [(from, 0), (from, 1)]) {
-        let (a, b) = (from + 1, healthy().responded[from].inspection.links[at].target);
+        let a = from + 1;
+        let b = healthy().responded[from].inspection.links[at].target;
         let text =
             check("peer-link", 10, |all| all[from].inspection.links[at].error = "refused".into());
         assert!(text.contains(&format!(": m{a} ({a}) cannot connect to m{b} ({b})")), "{text}");
@@ -544,7 +553,8 @@ fn the_client_or_prefix_that_causes_trouble_is_named() {
     check("healthy", 0, |all| all[1].inspection.busy_client = busy(9_000_000, 1));
     check("healthy", 0, |all| all[1].inspection.busy_client = busy(90_000, 20));
     let text = check("quota-near", 10, |all| {
-        (all[1].status.db_size, all[1].status.db_size_quota) = (8, 10);
+        all[1].status.db_size = 8;
+        all[1].status.db_size_quota = 10;
         let largest = PrefixSize { prefix: "/e/".into(), bytes: 7, ..PrefixSize::default() };
         all[1].inspection.largest_prefix = Some(largest);
     });

@@ -52,7 +52,9 @@ fn quotas(visits: &Visits) -> Vec<Finding> {
     let mut worst: Vec<_> = worst.into_values().collect();
     worst.sort_by_key(|used| std::cmp::Reverse(severity(used)));
     let finding = |used: &QuotaUse| {
-        let (prefix, quota, percent) = (escape(&used.prefix), bytes(limit(used)), percent(used));
+        let prefix = escape(&used.prefix);
+        let quota = bytes(limit(used));
+        let percent = percent(used);
         let larger = limit(used).max(used.bytes).saturating_mul(2);
         let raise = format!("quota set {} {larger}", shell_word(&prefix));
         let compaction =

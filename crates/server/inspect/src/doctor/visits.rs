@@ -45,7 +45,8 @@ impl Visit {
         let clock_ahead_ms = round_trip.map(|(sent, received)| (ahead(received), ahead(sent)));
         let status = inspection.status.take().unwrap_or_default();
         let header = status.header.unwrap_or_default();
-        let (id, cluster) = (header.member_id, header.cluster_id);
+        let id = header.member_id;
+        let cluster = header.cluster_id;
         Visit { endpoint, id, cluster, status, inspection, serves: false, clock_ahead_ms }
     }
 
@@ -284,7 +285,8 @@ impl Visits {
 
     /// Returns an endpoint that leads only to this member, if one is known.
     fn own_endpoint(&self, visit: &Visit) -> Option<String> {
-        let (members, endpoint) = (&visit.inspection.members, &visit.endpoint);
+        let members = &visit.inspection.members;
+        let endpoint = &visit.endpoint;
         let member = members.iter().find(|it| it.id == visit.id);
         let mut own = member.map(|it| own_urls(it, members)).unwrap_or_default();
         own.retain(|url| self.failed.iter().all(|failure| failure.endpoint != *url));

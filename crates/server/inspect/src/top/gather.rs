@@ -26,7 +26,8 @@ impl Gatherer {
 
     /// Returns a sample for each member, and for each endpoint that failed without a known member.
     pub async fn gather(&mut self) -> Vec<Sample> {
-        let (mut samples, mut next) = (Vec::<Sample>::new(), self.endpoints.clone());
+        let mut samples = Vec::<Sample>::new();
+        let mut next = self.endpoints.clone();
         while !next.is_empty() {
             next.sort();
             next.dedup();
@@ -63,7 +64,8 @@ impl Gatherer {
 
     async fn query(&mut self, targets: Vec<(String, u64)>) -> Vec<Sample> {
         let spawn = |target: &(String, u64)| {
-            let (known, mut config) = (self.clients.remove(target), self.config.clone());
+            let known = self.clients.remove(target);
+            let mut config = self.config.clone();
             config.endpoints = vec![Endpoint::parse(&target.0)];
             tokio::spawn(query(target.clone(), known, config, self.timeout))
         };

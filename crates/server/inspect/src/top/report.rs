@@ -248,7 +248,8 @@ fn member(sample: &Sample) -> MemberRow {
         Err(Absence::Denied(why)) => ("denied", why.as_str()),
         Err(Absence::Unreachable(why)) => ("unreachable", why.as_str()),
     };
-    let (mut own, mut window_ms) = (Rate::default(), 0);
+    let mut own = Rate::default();
+    let mut window_ms = 0;
     if let Ok(top) = &sample.outcome {
         window_ms = top.window_ms;
         own.add(&top.total.clone().unwrap_or_default(), window_ms, false);

@@ -83,7 +83,8 @@ impl Demand {
         who: &Identity,
         may_wait: bool,
     ) -> Result<Demand, Failure> {
-        let (demand, passes) = (Demand::default(), Vec::new());
+        let demand = Demand::default();
+        let passes = Vec::new();
         let mut estimate =
             Estimate { member, may_wait, demand, passes, lookups: 0, lookup_bytes: 0 };
         match write {
@@ -100,7 +101,8 @@ impl Demand {
                 estimate.add_txn(txn);
                 if let Err(refusal) = estimate.count_passes() {
                     // A user who may not use these ranges learns nothing about their size.
-                    let (auth, lessor) = (member.shared.auth(), &member.shared.lessor);
+                    let auth = member.shared.auth();
+                    let lessor = &member.shared.lessor;
                     if auth.is_enabled() {
                         Permit { auth: &auth, lessor, who }.txn(txn)?;
                     }
@@ -248,8 +250,8 @@ impl Estimate<'_> {
     }
 
     fn look_up(&mut self, key: &Bytes) -> usize {
-        let (query, mut meter) =
-            (RangeQuery::new(KeyRange::Single(key.clone())), Meter::measure(usize::MAX));
+        let query = RangeQuery::new(KeyRange::Single(key.clone()));
+        let mut meter = Meter::measure(usize::MAX);
         if !self.may_wait {
             meter = meter.without_waiting();
         }
@@ -267,7 +269,9 @@ impl Estimate<'_> {
         }
         let store = &self.member.shared.store;
         let is_repetitive = overlap(self.passes.iter().map(|(range, _)| range)) > OVERLAP_MAX;
-        let (mut visits, mut values, mut deleted) = (0, 0, 0);
+        let mut visits = 0;
+        let mut values = 0;
+        let mut deleted = 0;
         for (range, pass) in &self.passes {
             visits += store.entries_in(range) as u64;
             if is_repetitive && visits > VISITS_MAX {

@@ -192,7 +192,8 @@ impl Admission {
         mut who: Identity,
         write: &Proposal,
     ) -> Result<Identity, Failure> {
-        let (shared, request) = (&self.status.shared, write.to_request());
+        let shared = &self.status.shared;
+        let request = write.to_request();
         if compat::check(shared, &who, &request).is_err() {
             // This member may be behind.
             self.reader.linearizable().await?;
@@ -210,7 +211,8 @@ pub(crate) async fn propose_v2(
     bytes: usize,
     through_raft: impl Future<Output = Outcome>,
 ) -> Outcome {
-    let (proposer, demand) = (&store.proposer, Demand::of_bytes(bytes));
+    let proposer = &store.proposer;
+    let demand = Demand::of_bytes(bytes);
     let admitted = async {
         store.check_quota(bytes as u64).await?;
         proposer.check_pressure()?;

@@ -321,7 +321,8 @@ impl PrefixQuotas {
 
     fn note_rejection(&self, charge: &Charge<'_>) {
         self.rejections.fetch_add(1, Relaxed);
-        let (mut rejected, prefix) = (self.rejected.lock(), shortened(charge.prefix));
+        let mut rejected = self.rejected.lock();
+        let prefix = shortened(charge.prefix);
         if rejected.len() < PREFIXES_MAX || rejected.contains_key(&prefix) {
             rejected.insert(prefix, (self.status.clock.now_ms(), charge.bytes));
         }
@@ -366,7 +367,8 @@ impl PrefixQuotas {
     pub(crate) fn uses(&self) -> Vec<QuotaUse> {
         let rules = self.rules();
         let mut uses = rules.uses(&self.status.shared.store.sizes());
-        let (mut rejected, now_ms) = (self.rejected.lock(), self.status.clock.now_ms());
+        let mut rejected = self.rejected.lock();
+        let now_ms = self.status.clock.now_ms();
         rejected.retain(|_, (at_ms, _)| now_ms < *at_ms + REJECTING_MS);
         for used in &mut uses {
             // A rejection is obsolete once its write would fit.

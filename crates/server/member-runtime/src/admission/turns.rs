@@ -33,7 +33,8 @@ pub(super) struct WriteTurn {
 impl Proposer {
     /// Waits until the current call's write may be proposed.
     pub(super) async fn take_turn(&self, demand: &Demand) -> Result<WriteTurn, Failure> {
-        let (cost, is_long) = (demand.cost(), demand.is_long());
+        let cost = demand.cost();
+        let is_long = demand.is_long();
         let queue = if is_long { Queue::LongWrite } else { Queue::Write };
         let request =
             || calls::note(|call| Turn::request(&call.connection, queue, cost, demand.is_urgent));

@@ -235,13 +235,15 @@ mod tests {
         let stored = hash("secret");
         let mut guesses = tokio::task::JoinSet::new();
         for guess in 0..=PASSWORDS_WAITING_OF_USER_MAX {
-            let (passwords, stored) = (passwords.clone(), stored.clone());
+            let passwords = passwords.clone();
+            let stored = stored.clone();
             let guess = async move { passwords.matches("alice", stored, guess.to_string()).await };
             guesses.spawn(guess);
         }
         let refused = guesses.join_next().await.unwrap().unwrap().unwrap_err();
         assert_eq!(refused.message(), Error::TooManyRequests.message());
-        let (others, theirs) = (passwords.clone(), stored.clone());
+        let others = passwords.clone();
+        let theirs = stored.clone();
         let bob = tokio::spawn(async move { others.matches("bob", theirs, "secret".into()).await });
         drop(turn);
         assert!(bob.await.unwrap().unwrap());
@@ -257,7 +259,8 @@ mod tests {
         let turn = passwords.inner.turns.acquire().await.unwrap();
         let waiting: Vec<_> = (0..100)
             .map(|_| {
-                let (passwords, stored) = (passwords.clone(), hash("secret"));
+                let passwords = passwords.clone();
+                let stored = hash("secret");
                 tokio::spawn(
                     async move { passwords.matches("a", stored, "secret".to_owned()).await },
                 )

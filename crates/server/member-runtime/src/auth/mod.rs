@@ -285,7 +285,8 @@ impl Authenticator {
             }
             (user.password_hash(), auth.revision())
         };
-        let (name, password) = (&request.name, request.password.clone());
+        let name = &request.name;
+        let password = request.password.clone();
         if self.passwords.matches(name, hash, password).await? {
             return Ok(revision);
         }

@@ -32,7 +32,8 @@ impl Hashes {
     pub(super) fn is_due(&mut self, revision: i64, now: Instant) -> bool {
         let is_due = self.next <= now && revision != self.revision;
         if is_due {
-            (self.next, self.revision) = (now + self.every, revision);
+            self.next = now + self.every;
+            self.revision = revision;
         }
         is_due
     }

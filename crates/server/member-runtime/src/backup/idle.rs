@@ -37,7 +37,9 @@ impl IdleProbe {
             return;
         }
         self.due = Instant::now() + INTERVAL;
-        let (member, to, state) = (handle.clone(), to.clone(), *state);
+        let member = handle.clone();
+        let to = to.clone();
+        let state = *state;
         handle.tasks().spawn(async move {
             let progress = member.progress();
             if member.reader.is_confirmed_leader().await

@@ -37,7 +37,8 @@ impl LogOnDisk {
         let progress = self.handle.progress();
         // Read the clock first: entries committed by this time are then covered by the reads below.
         let time_ms = unix_ms();
-        let (term, leader) = (progress.term(), progress.leader());
+        let term = progress.term();
+        let leader = progress.leader();
         let revision = self.handle.shared().store.revision();
         let applied = progress.applied();
         let committed = progress.committed();

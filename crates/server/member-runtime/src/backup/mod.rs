@@ -318,9 +318,10 @@ impl Shipping {
     fn begin(&self, number: u64, deadline_ms: u64, work: Work) {
         let time =
             Duration::from_millis(deadline_ms.saturating_sub(self.handle.status.clock.now_ms()));
-        let (handle, base_info) = (self.handle.clone(), self.base_info.clone());
-        let (objects, verifier) =
-            (self.objects.until(Instant::now() + time), self.verifier.clone());
+        let handle = self.handle.clone();
+        let base_info = self.base_info.clone();
+        let objects = self.objects.until(Instant::now() + time);
+        let verifier = self.verifier.clone();
         let messages = self.messages.clone();
         let begun = self.spawn_work(move || {
             // File systems can be mounted and unmounted while the member runs, and the check may

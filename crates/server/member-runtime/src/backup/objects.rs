@@ -128,8 +128,8 @@ impl Objects {
         let mut nowhere = io::sink();
         let target = writer.as_mut().map_or(&mut nowhere as &mut dyn Write, |writer| writer);
         let mut requests = chain.iter().map(|segment| {
-            let (bucket, name) =
-                (self.bucket.clone(), Object::Segment(history, *segment).to_string());
+            let bucket = self.bucket.clone();
+            let name = Object::Segment(history, *segment).to_string();
             self.threads.spawn(async move { bucket.read(&name).await })
         });
         let mut ahead = VecDeque::new();

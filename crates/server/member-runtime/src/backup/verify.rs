@@ -135,7 +135,8 @@ impl Verifier {
         created.with_context(|| format!("failed to create {}", self.directory.display()))?;
         let cancel = Arc::new(AtomicBool::new(false));
         *last = Arc::downgrade(&cancel);
-        let (verifier, flag) = (self.clone(), cancel.clone());
+        let verifier = self.clone();
+        let flag = cancel.clone();
         let work = move || verifier.restore(timeline, flag).context("the test restore failed");
         let result = executor::spawn_isolated("backup-verify", work);
         let result = result.context("failed to start the test restore");
@@ -150,7 +151,8 @@ impl Verifier {
     fn restore(&self, timeline: Timeline, cancel: Arc<AtomicBool>) -> Result<Attempt> {
         let failed = |failure| anyhow!("{failure}");
         let fetch = Fetch::open(&self.url, self.key_file.as_deref(), Reporter::SILENT);
-        let (fetch, began_ms) = (fetch.map_err(failed)?.in_background(cancel), unix_ms());
+        let fetch = fetch.map_err(failed)?.in_background(cancel);
+        let began_ms = unix_ms();
         let latest =
             Selection { timeline: Some(timeline), ..Selection::new(Target::Latest, began_ms) };
         let catalog = fetch.catalog().map_err(failed)?;

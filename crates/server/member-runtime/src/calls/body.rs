@@ -36,7 +36,9 @@ impl Connection {
         B: Body<Data = Bytes>,
         B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
     {
-        let (mut body, mut whole, mut memory) = (pin!(body), Vec::new(), self.hold_unsent(0));
+        let mut body = pin!(body);
+        let mut whole = Vec::new();
+        let mut memory = self.hold_unsent(0);
         while let Some(frame) = body.frame().await {
             let frame = frame.map_err(|error| BodyError::Broken(error.into().to_string()))?;
             let Ok(data) = frame.into_data() else { continue };
@@ -66,7 +68,9 @@ impl Connection {
 
 /// Counts the commas outside of strings.
 fn json_elements(json: &[u8]) -> usize {
-    let (mut commas, mut is_in_string, mut bytes) = (0, false, json.iter());
+    let mut commas = 0;
+    let mut is_in_string = false;
+    let mut bytes = json.iter();
     while let Some(byte) = bytes.next() {
         match byte {
             b'"' => is_in_string = !is_in_string,

@@ -162,8 +162,11 @@ impl Turn {
         if self.has_started() {
             return self;
         }
-        let (connection, queue, began) = (self.connection.clone(), self.queue, Instant::now());
-        let (gate, metrics) = (gate(&connection, queue), &connection.clients.metrics);
+        let connection = self.connection.clone();
+        let queue = self.queue;
+        let began = Instant::now();
+        let gate = gate(&connection, queue);
+        let metrics = &connection.clients.metrics;
         let from = Sender { client: client.id, weight: client.weight, connection: connection.id };
         let (sender, receiver) = oneshot::channel();
         metrics.waiting[queue as usize].inc();
@@ -205,7 +208,8 @@ impl Turn {
     /// flood or a long write has delayed must not widen the window, because that would delay all others.
     pub(crate) fn observe_write(&self, took: Duration) {
         let Some(gates) = &self.connection.clients.gates else { return };
-        let (gate, took) = (&gates[self.queue as usize], took.as_micros() as u64);
+        let gate = &gates[self.queue as usize];
+        let took = took.as_micros() as u64;
         let is_still_alone = || {
             let load = gate.load();
             let others = load.running.iter().sum::<u64>().saturating_sub(self.cost);
@@ -255,7 +259,8 @@ mod tests {
     #[test]
     fn a_second_client_waits_for_at_most_one_queued_request_of_the_first() {
         let clients = Arc::new(Clients::default());
-        let (greedy, modest) = (connect(&clients, "greedy"), connect(&clients, "modest"));
+        let greedy = connect(&clients, "greedy");
+        let modest = connect(&clients, "modest");
         let running = enter(&greedy, LARGE).now_or_never().unwrap();
         let mut backlog: Vec<_> = (0..10).map(|_| Box::pin(enter(&greedy, LARGE))).collect();
         assert!(backlog.iter_mut().all(|waiting| waiting.now_or_never().is_none()));
@@ -288,7 +293,8 @@ mod tests {
     #[test]
     fn a_flood_has_fewer_writes_in_flight_while_a_light_connection_writes() {
         let clients = Arc::new(Clients::default());
-        let (greedy, modest) = (connect(&clients, "greedy"), connect(&clients, "modest"));
+        let greedy = connect(&clients, "greedy");
+        let modest = connect(&clients, "modest");
         let write = || drop(enter(&modest, 10).now_or_never().unwrap());
         assert_eq!(flood(&greedy, 1000, || {}), 600);
         assert_eq!(flood(&greedy, 1000, write), 200);
@@ -298,7 +304,8 @@ mod tests {
     #[test]
     fn only_writes_that_nothing_has_delayed_widen_the_window() {
         let clients = Arc::new(Clients::default());
-        let (connection, slow) = (connect(&clients, "a"), Duration::from_millis(20));
+        let connection = connect(&clients, "a");
+        let slow = Duration::from_millis(20);
         let window = || gate(&connection, Queue::Write).load().window;
         let usual = window();
         for queue in [Queue::Write, Queue::LongWrite] {

@@ -177,7 +177,8 @@ impl Connection {
 
     /// Refuses something, such as "the request", that needs more `bytes` than waiting can provide.
     pub fn check_fits(&self, what: &str, bytes: usize) -> Result<(), Failure> {
-        let (most, limit) = (self.response_max(), self.clients.budget.limit.load(Relaxed));
+        let most = self.response_max();
+        let limit = self.clients.budget.limit.load(Relaxed);
         if bytes <= most {
             return Ok(());
         }
@@ -204,7 +205,8 @@ impl Connection {
 
     /// Returns whether the connection could take `more` after others have taken `promised`.
     pub fn could_take(&self, more: usize, promised: usize, need: Need) -> bool {
-        let (budget, account) = (&self.clients.budget, &self.account);
+        let budget = &self.clients.budget;
+        let account = &self.account;
         // Connections and streams take more than they reserve, and can fill the memory between two sweeps.
         if budget.reserved() > budget.measured_at.load(Relaxed) + budget.limits.memory_bytes() / 128
         {

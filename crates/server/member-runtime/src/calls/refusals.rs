@@ -116,7 +116,8 @@ impl Connection {
 
     /// Reports that `limit` has refused a request of `client` with `error`.
     pub fn report_refusal(&self, client: &Client, limit: Limit, error: &str) {
-        let (client, error) = (shortened(&client.name), shortened(error));
+        let client = shortened(&client.name);
+        let error = shortened(error);
         let logged = self.clients.refusals.lock().add(Instant::now(), client, limit, error);
         let (Some(count), (limit, remedy)) = (logged, limit.describe()) else { return };
         let remote = self.ends.remote.map(|address| address.to_string());
@@ -200,7 +201,8 @@ mod tests {
 
     #[test]
     fn log_lines_rows_and_series_are_bounded_and_expire() {
-        let (clients, now) = (Clients::default(), Instant::now());
+        let clients = Clients::default();
+        let now = Instant::now();
         let mut recent = clients.refusals.lock();
         let mut logs = |at, client: &str| recent.add(at, client, Limit::Memory, "");
         assert_eq!([logs(now, "a"), logs(now, "a")], [Some(1), None]);

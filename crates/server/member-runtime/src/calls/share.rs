@@ -56,6 +56,7 @@ impl Share {
 
     /// Lets other reads proceed, because the client is not reading. The memory stays reserved.
     pub fn stalled(&mut self) {
-        (self.turn, self.long) = (None, None);
+        self.turn = None;
+        self.long = None;
     }
 }

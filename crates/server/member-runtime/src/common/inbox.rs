@@ -81,7 +81,9 @@ pub struct Full;
 impl<T> Inbox<T> {
     /// Creates an empty inbox in which `push` queues at most `limit` items.
     pub fn new(limit: usize) -> Inbox<T> {
-        let (queue, urgent, quiet) = (Vec::new(), Vec::new(), Vec::new());
+        let queue = Vec::new();
+        let urgent = Vec::new();
+        let quiet = Vec::new();
         let state = State {
             queue,
             since: None,

@@ -12,7 +12,8 @@ const LAYERED: [&str; 3] = ["overlay", "fuse.fuse-overlayfs", "aufs"];
 /// either, the member is a temporary one, and nothing is reported.
 pub(crate) fn risk(path: &Path, data_dir: &Path) -> Option<String> {
     let read = |file| String::from_utf8_lossy(&fs::read(file).unwrap_or_default()).into_owned();
-    let (mountinfo, fstab) = (read("/proc/self/mountinfo"), read("/etc/fstab"));
+    let mountinfo = read("/proc/self/mountinfo");
+    let fstab = read("/etc/fstab");
     // On a host, process 1 is the init system.
     let mounts = Mounts { mountinfo: &mountinfo, fstab: &fstab, is_init: std::process::id() == 1 };
     mounts.risk(&resolved(path), &resolved(data_dir))

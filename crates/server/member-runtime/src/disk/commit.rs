@@ -24,7 +24,8 @@ pub(crate) fn parts(handle: &StoreHandle) -> Parts<'_> {
 /// this, and so do other threads that need an up-to-date backend, for example to hash it.
 pub fn flush(handle: &StoreHandle) {
     handle.status.progress.disarm_flush();
-    let (began, bytes) = (Cell::new(Instant::now()), handle.window.pending_bytes());
+    let began = Cell::new(Instant::now());
+    let bytes = handle.window.pending_bytes();
     let wait = |index| began.set(began.get() + await_wal(handle, index));
     match space::keeper::while_full(handle, || parts(handle).flush(wait)) {
         Ok(None) => {}

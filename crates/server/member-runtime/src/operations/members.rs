@@ -95,10 +95,11 @@ pub async fn update(
     // etcd 3.5 overwrites the learner flag with the one in this entry.
     let role = || handle.shared().membership().member(id).is_some_and(|member| member.is_learner);
     loop {
-        let (peer_urls, is_learner) = (peer_urls.clone(), role());
+        let peer_urls = peer_urls.clone();
+        let is_learner = role();
         let member = Member { id, peer_urls, is_learner, ..Member::default() };
-        let (kind, context) =
-            (ConfChangeType::ConfChangeUpdateNode, membership::member_to_json(&member));
+        let kind = ConfChangeType::ConfChangeUpdateNode;
+        let context = membership::member_to_json(&member);
         let check =
             || if role() == is_learner { Ok(()) } else { Err(Error::MemberNotLearner.into()) };
         match propose(handle, change(kind, id, context), check).await {
@@ -151,7 +152,8 @@ async fn promote_with_leader(
 ) -> Result<Vec<Member>, Failure> {
     let deadline = Deadline::now() + handle.limits().request_timeout;
     let is_learner = || handle.shared().membership().member(id).map(|member| member.is_learner);
-    let (was_learner, mut is_retry) = (is_learner() == Some(true), false);
+    let was_learner = is_learner() == Some(true);
+    let mut is_retry = false;
     while Deadline::now() < deadline {
         let leader = handle.status.wait_leader(deadline).await?;
         // An attempt whose response was lost may have succeeded.
@@ -258,7 +260,8 @@ async fn leader_discards(handle: &Handle) -> bool {
 }
 
 fn change(kind: ConfChangeType, id: MemberId, context: Vec<u8>) -> ConfChange {
-    let (r#type, context) = (kind as i32, context.into());
+    let r#type = kind as i32;
+    let context = context.into();
     ConfChange { r#type, node_id: id.0, context, ..ConfChange::default() }
 }
 

@@ -55,12 +55,14 @@ impl Urgency<'_> {
                     "lifted the rate limit of a snapshot, because writes depend on its recipient"
                 );
             }
-            (self.asked, self.is_urgent) = (None, is_urgent);
+            self.asked = None;
+            self.is_urgent = is_urgent;
         }
         if self.asked.is_none() && self.ask_at_ms <= now_ms {
             let (sender, asked) = oneshot::channel();
             self.handle.node_inbox.push_always(NodeEvent::Inspect(sender));
-            (self.asked, self.ask_at_ms) = (Some(asked), now_ms + SAMPLE_MS);
+            self.asked = Some(asked);
+            self.ask_at_ms = now_ms + SAMPLE_MS;
         }
         self.is_urgent || self.handle.progress().stopping()
     }

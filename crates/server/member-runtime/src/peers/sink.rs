@@ -102,7 +102,8 @@ impl Sink for MemberSink {
     }
 
     fn is_founding(&self) -> bool {
-        let (progress, members) = (self.0.progress(), self.0.shared().membership());
+        let progress = self.0.progress();
+        let members = self.0.shared().membership();
         // The first entries of a Raft log add the founding members, one per entry.
         progress.leader().0 == 0 && progress.applied().0 <= members.members().count() as u64
     }

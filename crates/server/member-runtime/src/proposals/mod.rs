@@ -94,8 +94,9 @@ impl Proposer {
         node_inbox: Arc<Inbox<NodeEvent>>,
     ) -> Proposer {
         let ids = RequestIds::new(status.member, clock::unix_ms());
-        let (waiters, pending, has_reads) =
-            (Waiters::new(), AtomicUsize::new(0), AtomicBool::new(false));
+        let waiters = Waiters::new();
+        let pending = AtomicUsize::new(0);
+        let has_reads = AtomicBool::new(false);
         Proposer { status, observers, ids, waiters, pending, has_reads, node_inbox, window }
     }
 
@@ -179,7 +180,8 @@ impl Proposer {
             Proposal::Txn(txn) => Rewrite::apply(txn).map(Box::new),
             _ => None,
         };
-        let (id, kind) = (self.next_id(), proposal.kind());
+        let id = self.next_id();
+        let kind = proposal.kind();
         self.observers.audit.proposed(id, &proposal);
         let header = RequestHeader { id, username: who.user, auth_revision: who.revision };
         let data = proposal.encode(header, self.status.limits.request_bytes_max);
@@ -199,7 +201,8 @@ impl Proposer {
         data: Bytes,
         as_leader_of: Option<Term>,
     ) -> Result<Sent<'_>, Failure> {
-        let (sent, size) = (self.wait_for(id), data.len());
+        let sent = self.wait_for(id);
+        let size = data.len();
         self.status.progress.add_unsynced(size);
         let event = NodeEvent::Propose { id, data, as_leader_of };
         let is_light = self.pending() <= STAND_IN_PENDING_MAX;

@@ -49,7 +49,8 @@ impl Proposer {
             // The index is read first, so that the check sees at least this state.
             let checked_at = progress.applied();
             check()?;
-            let (id, change) = (change.id, change.clone());
+            let id = change.id;
+            let change = change.clone();
             self.node_inbox.push_always(NodeEvent::ProposeConfChange { change, checked_at });
             let is_discarded = async {
                 progress.wait_members_changed(checked_at).await;
@@ -72,7 +73,9 @@ impl Proposer {
     ) -> Result<Vec<Member>, Failure> {
         change.id = self.next_id();
         let proposed = (change.r#type(), change.node_id);
-        let (sent, term, members_at) = (self.wait_for(change.id), seen.term, seen.members_at);
+        let sent = self.wait_for(change.id);
+        let term = seen.term;
+        let members_at = seen.members_at;
         self.node_inbox.push_always(NodeEvent::ChangeAsLeader { change, term, members_at });
         self.conclude(proposed, self.outcome(sent).await)
     }

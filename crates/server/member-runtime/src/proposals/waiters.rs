@@ -166,7 +166,8 @@ mod tests {
     #[tokio::test]
     async fn waits_expire_at_their_deadline() {
         let waiters = Waiters::<()>::new();
-        let (mut early, mut late) = (waiters.register(1, 100), waiters.register(2, 101));
+        let mut early = waiters.register(1, 100);
+        let mut late = waiters.register(2, 101);
         assert_eq!(waiters.expire(100), Some(101));
         assert_eq!(early.result().await, Ended::Expired);
         assert!(!waiters.waits(1) && waiters.waits(2));

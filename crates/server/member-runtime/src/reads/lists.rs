@@ -52,10 +52,13 @@ impl Lists {
 
     /// Takes the key-values out of complete results.
     pub fn take_from(results: &mut [RangeResult], memory: Option<Reservation>) -> Lists {
-        let (mut sizes, mut kept) = (Vec::new(), VecDeque::new());
+        let mut sizes = Vec::new();
+        let mut kept = VecDeque::new();
         for result in results {
             let kvs = std::mem::take(&mut result.kvs);
-            let (mut size, mut page, mut page_end) = (ListSize::default(), Vec::new(), PAGE_BYTES);
+            let mut size = ListSize::default();
+            let mut page = Vec::new();
+            let mut page_end = PAGE_BYTES;
             for kv in kvs {
                 size.add(kv.0.len());
                 page.push(Value::Plain(kv));

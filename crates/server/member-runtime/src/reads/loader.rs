@@ -43,9 +43,11 @@ impl Loader {
 
     /// Reads something into the page cache. The read that follows reports any error.
     async fn run(&self, queue: &Arc<Semaphore>, store: &Arc<Store>, load: Load) {
-        let (permit, store) = (queue.clone().acquire_owned().await, store.clone());
+        let permit = queue.clone().acquire_owned().await;
+        let store = store.clone();
         let work = move || {
-            let (_permit, Budget { max_revisions, max_bytes, .. }) = (permit, Budget::ETCD);
+            let _permit = permit;
+            let Budget { max_revisions, max_bytes, .. } = Budget::ETCD;
             match load {
                 Load::Values(revisions) => store.load(&revisions),
                 Load::Events(from) => drop(store.events(from, max_revisions, max_bytes)),

@@ -225,7 +225,8 @@ impl RangeReaders {
             let keys = store.keys_in(&KeyRange::new(key.clone(), end.clone()));
             calls::note(|call| call.visited(keys as u64));
             let cost = fair::cost(0, 0, 4 * keys as u64);
-            let (turn, store) = (take_turn(Payer::current().as_ref(), cost).await, store.clone());
+            let turn = take_turn(Payer::current().as_ref(), cost).await;
+            let store = store.clone();
             let holds = self.run(move || {
                 let _turn = turn;
                 ReadOnly::at(&store, revision).all_hold(&same)

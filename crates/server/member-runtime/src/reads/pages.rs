@@ -147,7 +147,8 @@ impl Pager {
             count += 1;
             let memory = self.reserve(count, &mut source).await.map_err(Abort::Memory)?;
             if checked.elapsed() > RECHECK {
-                (meter.is_current, checked) = (false, Instant::now());
+                meter.is_current = false;
+                checked = Instant::now();
             }
             let page;
             (page, bytes) = loop {

@@ -89,7 +89,8 @@ async fn complete(
     let Some(mut lists) = lists else { return Ok(results) };
     let mut sizes = lists.sizes.clone().into_iter();
     for result in &mut results {
-        let (measured, mut size) = (sizes.next().unwrap(), mvcc::ListSize::default());
+        let measured = sizes.next().unwrap();
+        let mut size = mvcc::ListSize::default();
         while size.keys < measured.keys {
             for value in lists.next_page().await? {
                 size.add(value.length());
@@ -104,8 +105,10 @@ async fn complete(
 
 #[tokio::test]
 async fn two_passes_return_what_one_read_returns() {
-    let (connection, store) = (connect(BUDGET), store(KEYS));
-    let (revision, mut second_passes) = (store.revision(), 0);
+    let connection = connect(BUDGET);
+    let store = store(KEYS);
+    let revision = store.revision();
+    let mut second_passes = 0;
     let mut queries = Vec::new();
     for range in [all().range, KeyRange::Span(key(10), key(20)), KeyRange::Single(key(3))] {
         for limit in [0, 1, 250, 9000, KEYS as i64] {
@@ -138,7 +141,8 @@ async fn two_passes_return_what_one_read_returns() {
 
 #[tokio::test]
 async fn values_that_exceed_the_budget_are_sorted_by_value() {
-    let (connection, store) = (connect(4 * BUDGET), store(0));
+    let connection = connect(4 * BUDGET);
+    let store = store(0);
     for number in 0..45 {
         put(&store, key(number), [vec![7; 400_000], vec![(number * 7 % 15) as u8]].concat());
     }
@@ -158,7 +162,8 @@ async fn values_that_exceed_the_budget_are_sorted_by_value() {
 #[tokio::test]
 async fn only_a_sort_whose_keys_exceed_the_budget_is_refused() {
     let sorted = RangeQuery { target: SortTarget::Mod, order: SortOrder::Ascend, ..all() };
-    let (connection, store) = (connect(2 * BUDGET), store(KEYS));
+    let connection = connect(2 * BUDGET);
+    let store = store(KEYS);
     assert!(begin(&connection, &store, &vec![sorted.clone(); 2]).await.is_ok());
     let refusal = begin(&connection, &store, &vec![sorted; 3]).await.err().unwrap();
     assert!(refusal.message().contains("--client-memory-bytes"), "{refusal:?}");
@@ -166,7 +171,8 @@ async fn only_a_sort_whose_keys_exceed_the_budget_is_refused() {
 
 #[tokio::test]
 async fn sorted_lists_whose_keys_together_exceed_the_budget_are_all_served() {
-    let (connection, store) = (connect(BUDGET), store(3500));
+    let connection = connect(BUDGET);
+    let store = store(3500);
     let sorted = [RangeQuery { target: SortTarget::Mod, order: SortOrder::Descend, ..all() }];
     let expected = [store.range(&sorted[0]).unwrap()];
     let list = async || {
@@ -180,7 +186,8 @@ async fn sorted_lists_whose_keys_together_exceed_the_budget_are_all_served() {
 
 #[tokio::test(start_paused = true)]
 async fn while_memory_is_scarce_chunks_are_small_and_are_not_read_ahead() {
-    let (connection, store) = (connect(16 * BUDGET), store(0));
+    let connection = connect(16 * BUDGET);
+    let store = store(0);
     for number in 0..10 {
         put(&store, key(number), vec![7; PAGE_BYTES]);
     }
@@ -288,7 +295,8 @@ async fn occupied(lists: &RangeReaders) -> Vec<mpsc::Sender<()>> {
 
 #[tokio::test]
 async fn the_calling_thread_serves_only_short_reads() {
-    let (lists, store) = (readers(), store(3000));
+    let lists = readers();
+    let store = store(3000);
     let held = occupied(&lists).await;
     let short = RangeQuery { range: KeyRange::Span(key(0), key(200)), ..all() };
     let mut short = pin!(lists.range(&store, short));
@@ -365,7 +373,8 @@ impl backend::Backend for Cold {
 #[tokio::test]
 async fn only_loaders_wait_for_the_disk_and_reads_end_although_nothing_stays_in_memory() {
     let backend = Arc::new(Cold(Arc::new(MemBackend::new()), AtomicUsize::new(0)));
-    let (warm, readers) = (store_in(backend.0.clone(), KEYS), readers());
+    let warm = store_in(backend.0.clone(), KEYS);
+    let readers = readers();
     let cold = Arc::new(Store::open(backend.clone()).unwrap().store);
     for range in [KeyRange::Single(key(3)), KeyRange::Span(key(0), key(20)), all().range] {
         let queries = [RangeQuery::new(range.clone()), RangeQuery::new(range)];

@@ -47,7 +47,8 @@ impl MemberStatus {
         limits: Limits,
     ) -> MemberStatus {
         let events = MemberEvents::new(TICKS_MISSED_MAX * limits.heartbeat);
-        let (clock, network) = (Clock::start(), Connections::default());
+        let clock = Clock::start();
+        let network = Connections::default();
         MemberStatus { member, cluster, progress, shared, limits, events, clock, network }
     }
 

@@ -100,7 +100,8 @@ fn others(request: &InternalRaftRequest) -> String {
         );
     }
     if let Some(request) = &request.downgrade_info_set {
-        let (enabled, ver) = (request.enabled, &request.ver);
+        let enabled = request.enabled;
+        let ver = &request.ver;
         return format!("downgrade_info_set:{{enabled:{enabled} ver:{ver:?}}}");
     }
     String::new()
@@ -155,7 +156,8 @@ pub fn put(put: &PutRequest) -> String {
 pub fn txn(txn: &TxnRequest) -> String {
     let all = |ops: &[RequestOp]| ops.iter().map(op).collect::<Vec<_>>().join(" ");
     let compared: Vec<String> = txn.compare.iter().map(compare).collect();
-    let (success, failure) = (all(&txn.success), all(&txn.failure));
+    let success = all(&txn.success);
+    let failure = all(&txn.failure);
     format!("compare:<{}> success:<{success}> failure:<{failure}>", compared.join(" "))
 }
 

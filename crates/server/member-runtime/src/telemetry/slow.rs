@@ -29,7 +29,9 @@ pub fn log_call(call: &Record, limit: Duration) {
     if took <= limit && !tracing::enabled!(tracing::Level::DEBUG) {
         return;
     }
-    let (path, ends, response) = (&*call.method, call.connection.ends, call.response);
+    let path = &*call.method;
+    let ends = call.connection.ends;
+    let response = call.response;
     let figures = call.request().and_then(|request| figures(request, response.as_ref()));
     let counted = figures.is_some();
     let Figures { count, bytes, content } =

@@ -55,7 +55,8 @@ impl Traffic {
 
     /// Returns the messages per second and the bytes per second.
     fn rates(&self, now: Instant) -> Option<(f64, f64)> {
-        let (first, last) = (self.recent.front()?.0, self.recent.back()?.0);
+        let first = self.recent.front()?.0;
+        let last = self.recent.back()?.0;
         let seconds = (last - first).as_secs_f64();
         if now - last > QUIET || seconds == 0.0 {
             return None;
@@ -112,7 +113,8 @@ impl Follower {
 
 impl V2Stats {
     pub fn new(name: &str, enabled: bool) -> V2Stats {
-        let (name, state) = (name.to_owned(), Mutex::default());
+        let name = name.to_owned();
+        let state = Mutex::default();
         V2Stats { name, enabled, started_ns: clock::unix_ns(), state }
     }
 

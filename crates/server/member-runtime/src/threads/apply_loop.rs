@@ -220,7 +220,8 @@ impl ApplyHooks for MemberHooks<'_> {
 
     fn set_applied(&mut self, index: RaftIndex) {
         self.handle.progress().set_applied(index);
-        let (inbox, event) = (&self.handle.node_inbox, NodeEvent::Applied { index });
+        let inbox = &self.handle.node_inbox;
+        let event = NodeEvent::Applied { index };
         // Without a leader, this may be what allows a single member to campaign.
         match self.handle.progress().leader().0 {
             0 => inbox.push_always(event),
@@ -230,7 +231,8 @@ impl ApplyHooks for MemberHooks<'_> {
 
     fn notify_watchers(&mut self, changes: Vec<Changes>) {
         let handle = self.handle;
-        let (backlog, inbox) = (&handle.watch_backlog, &handle.watch);
+        let backlog = &handle.watch_backlog;
+        let inbox = &handle.watch;
         if !backlog.try_deliver(inbox, &changes, &handle.shared().store, &handle.watch_stats) {
             backlog.hand_over(inbox, changes, handle.limits().recent().bytes);
         }
@@ -266,7 +268,8 @@ struct BatchTime {
 
 impl BatchTime {
     fn now(handle: &Handle) -> BatchTime {
-        let (now_ms, unix_ns) = (handle.status.clock.now_ms(), clock::unix_ns());
+        let now_ms = handle.status.clock.now_ms();
+        let unix_ns = clock::unix_ns();
         BatchTime { now_ms, unix_ns, last: Instant::now() }
     }
 

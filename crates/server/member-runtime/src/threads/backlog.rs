@@ -161,7 +161,8 @@ mod tests {
     /// Creates a stream with one watcher of the key `k` and its previous values.
     fn watch(backlog: &Backlog, outlet: Arc<Outlet>) {
         let mut watchers = backlog.lock();
-        let (Watchers { hub, outlets }, stream) = (watchers.as_mut().unwrap(), StreamId(1));
+        let Watchers { hub, outlets } = watchers.as_mut().unwrap();
+        let stream = StreamId(1);
         outlets.open.insert(stream, outlet);
         hub.open_stream(stream);
         let create =
@@ -199,8 +200,9 @@ mod tests {
     #[test]
     fn light_changes_are_delivered_without_the_watch_thread_while_it_is_idle() {
         let store = Store::open(Arc::new(MemBackend::new())).unwrap().store;
-        let (inbox, backlog, stats) =
-            (Inbox::new(0), Backlog::default(), parking_lot::Mutex::default());
+        let inbox = Inbox::new(0);
+        let backlog = Backlog::default();
+        let stats = parking_lot::Mutex::default();
         let (outlet, items) = Outlet::new(8);
         backlog.open(store.revision(), usize::MAX);
         watch(&backlog, outlet);
@@ -237,7 +239,8 @@ mod tests {
             backlog.open(store.revision(), usize::MAX);
             watch(backlog, outlet);
             let watch_thread = interleave::thread::spawn(move || {
-                let ((store, inbox, backlog), mut batch) = (&*shared, Vec::new());
+                let (store, inbox, backlog) = &*shared;
+                let mut batch = Vec::new();
                 loop {
                     inbox.drain(None, &mut batch);
                     let mut watchers = backlog.lock();

@@ -93,7 +93,8 @@ async fn revoke_all(handle: Handle, ids: Vec<LeaseId>, term: Term, permits: Arc<
         if handle.progress().stopping() {
             return;
         }
-        let (tasks, handle) = (handle.tasks().clone(), handle.clone());
+        let tasks = handle.tasks().clone();
+        let handle = handle.clone();
         tasks.spawn(executor::guard_task(async move {
             revoke(&handle, id, term).await;
             drop(permit);

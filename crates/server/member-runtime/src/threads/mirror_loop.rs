@@ -45,7 +45,8 @@ pub fn finalize(handle: &Handle) -> Result<bool> {
     let mut state = reversible.state.lock();
     reversible.is_finalizing.store(false, Ordering::SeqCst);
     let Some(Start { dir, mirror, .. }) = &mut *state else { return Ok(false) };
-    let (backend, mut host) = (&handle.store.backend, Host::new(handle));
+    let backend = &handle.store.backend;
+    let mut host = Host::new(handle);
     ensure!(
         !mirror.is_fallback(facts(handle), &**backend),
         "the backend is corrupt, so etcd's database may be the only intact copy of its data; {}",
@@ -69,7 +70,8 @@ pub(crate) fn run(handle: &Handle, ended: &mpsc::Receiver<()>) {
     loop {
         let mut state = reversible.state.lock();
         let Some(Start { mirror, .. }) = &mut *state else { return };
-        let (before, began) = (facts(handle), Instant::now());
+        let before = facts(handle);
+        let began = Instant::now();
         mirror.status.limits.bytes_min = handle.limits().raft_log_bytes_max() as u64;
         mirror.inspect(before);
         publish(handle, mirror, before);

@@ -116,7 +116,8 @@ impl NodeLoop {
     fn tick(&mut self, handle: &Handle, now: Instant, now_ms: u64) {
         // This comes first, because the tick may make a late leader step down.
         self.warn_of_late_heartbeats(handle, now);
-        let (status, store) = (&handle.status, &handle.store);
+        let status = &handle.status;
+        let store = &handle.store;
         let is_serving = status.progress.is_ready() && !status.progress.stopping();
         let works = is_serving && store.disks.is_usable() && store.corrupt_rows.reason().is_none();
         self.consensus.set_health(works, |member| status.active_since(member).is_some());
@@ -260,7 +261,8 @@ impl JobRunner for Workers {
             Job::SyncCommit => self.submit_to_wal(WalJob::SyncCommit),
             Job::RecordSnapshot(snapshot) => {
                 if let Some(metadata) = &snapshot.metadata {
-                    let (index, term) = (metadata.index, metadata.term);
+                    let index = metadata.index;
+                    let term = metadata.term;
                     tracing::info!(index, term, "recorded a Raft snapshot");
                 }
                 self.submit_to_wal(WalJob::RecordSnapshot(snapshot));
@@ -383,7 +385,8 @@ fn leader_changed(handle: &Handle, leader: MemberId) {
 
 /// Logs a leader change with the messages of etcd's Raft library.
 fn log_leader_change(handle: &Handle, before: MemberId, leader: MemberId) {
-    let (member, term) = (handle.member(), handle.progress().term().0);
+    let member = handle.member();
+    let term = handle.progress().term().0;
     if leader == member {
         tracing::info!(target: "logger:raft", "{member} became leader at term {term}");
     }

@@ -52,9 +52,11 @@ impl Outlet {
     /// call.
     pub fn new(limit: usize) -> (Arc<Outlet>, mpsc::Receiver<Item>) {
         let (queue, receiver) = mpsc::channel(limit);
-        let (bytes, full) = (AtomicUsize::new(0), AtomicBool::new(false));
+        let bytes = AtomicUsize::new(0);
+        let full = AtomicBool::new(false);
         let connection = calls::note(|call| call.connection.clone());
-        let (charged, wanted) = (AtomicUsize::new(0), AtomicUsize::new(0));
+        let charged = AtomicUsize::new(0);
+        let wanted = AtomicUsize::new(0);
         (Arc::new(Outlet { queue, bytes, full, connection, charged, wanted }), receiver)
     }
 

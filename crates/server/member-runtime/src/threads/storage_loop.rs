@@ -63,8 +63,10 @@ pub(crate) fn request_commit(handle: &Handle, inbox: &Inbox<StorageEvent>, urgen
 
 /// Runs until [`StorageEvent::Stop`].
 pub(crate) fn run(handle: &Handle, inbox: &Arc<Inbox<StorageEvent>>) {
-    let (rule, now_ms) = (&handle.limits().commits, || handle.status.clock.now_ms());
-    let (mut batch, mut schedule) = (Vec::new(), Schedule::default());
+    let rule = &handle.limits().commits;
+    let now_ms = || handle.status.clock.now_ms();
+    let mut batch = Vec::new();
+    let mut schedule = Schedule::default();
     let mut step_at = first_step(handle);
     let mut pace = Pace::new(handle.limits().compaction_batch, handle.limits().compaction_pause);
     let mut waiting = Waiting::default();
@@ -257,7 +259,8 @@ mod tests {
     fn scattered_deletions_are_seen_to_write_more_than_adjacent_ones() {
         let dir = tempfile::tempdir().unwrap();
         let backend = LmdbBackend::open(dir.path(), Default::default()).unwrap();
-        let (bucket, key) = (Bucket::Key, |number: u32| number.to_be_bytes().to_vec().into());
+        let bucket = Bucket::Key;
+        let key = |number: u32| number.to_be_bytes().to_vec().into();
         let put = |number| Op::Put { bucket, key: key(number), value: vec![7; 300].into() };
         backend.commit(&Vec::from_iter((0..3000).map(put))).unwrap();
         let [adjacent, scattered] = [1, 30].map(|stride| {

@@ -70,7 +70,8 @@ pub(crate) fn run(handle: &Handle) {
     let _close = Close(handle);
     let mut timers =
         Timers { ticks: BTreeSet::new(), tick_of: BTreeMap::new(), retry_at: Instant::now() };
-    let (mut batch, mut deadline) = (Vec::new(), None);
+    let mut batch = Vec::new();
+    let mut deadline = None;
     loop {
         handle.watch.drain(deadline, &mut batch);
         let mut watchers = handle.watch_backlog.lock();
@@ -146,7 +147,8 @@ impl WatchLoop<'_> {
             return;
         }
         self.timers.retry_at = now + MEMORY_RETRY;
-        let (Outlets { open, starved }, mut promised) = (&mut *self.outlets, 0);
+        let Outlets { open, starved } = &mut *self.outlets;
+        let mut promised = 0;
         starved.retain(|stream| {
             let Some(outlet) = open.get(stream) else { return false };
             let resumes = outlet.has_memory(&mut promised);

@@ -170,7 +170,8 @@ async fn a_learner_serves_few_requests_until_it_is_promoted() {
 #[tokio::test(flavor = "multi_thread")]
 async fn move_leader_transfers_leadership_to_the_target() {
     let rig = Rig::serving(3).launch().await;
-    let (leader, follower) = (rig.leader().await, rig.follower().await);
+    let leader = rig.leader().await;
+    let follower = rig.follower().await;
     let target_id = rig.handle(follower).member().0;
     let ask = |number, target_id| {
         let client = rig.client(number);
@@ -268,7 +269,8 @@ async fn auto_compaction_removes_old_revisions() {
 #[tokio::test(flavor = "multi_thread")]
 async fn peer_routes_respond_as_in_etcd() {
     let rig = Rig::new(1).launch().await;
-    let (get, post) = (Method::GET, Method::POST);
+    let get = Method::GET;
+    let post = Method::POST;
     let own = format!("/members/promote/{}", rig.handle(1).member().0);
     let cases: &[(&Method, &str, &[u8], u16, &str)] = &[
         (&post, "/members", b"", 405, "Method Not Allowed\n"),
@@ -329,7 +331,8 @@ async fn members_with_the_same_discovery_token_form_a_cluster() {
     assert_eq!(error, "failed to join discovery cluster (discovery: size key not found)");
 
     registry.put(1, "/_etcd/registry/t/_config/size", "2").await;
-    let (mut first, mut second) = (settings(1), settings(2));
+    let mut first = settings(1);
+    let mut second = settings(2);
     let (one, other) =
         tokio::join!(bootstrap::discover(&mut first), bootstrap::discover(&mut second));
     one.unwrap();

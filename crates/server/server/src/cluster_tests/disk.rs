@@ -135,7 +135,8 @@ async fn a_leader_with_a_stalled_disk_is_replaced() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_with_a_stalled_disk_does_not_block_writes() {
     let (rig, switches) = with_switches(&[3]).await;
-    let (leader, stuck) = (1, 3);
+    let leader = 1;
+    let stuck = 3;
     rig.make_leader(leader).await;
     let term = rig.handle(leader).progress().term();
     switches[stuck - 1].store(true, Ordering::SeqCst);
@@ -155,7 +156,8 @@ async fn a_follower_with_a_stalled_disk_does_not_block_writes() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_with_a_stalled_disk_has_a_bounded_backlog() {
     let (rig, switches) = with_switches(&[]).await;
-    let (leader, stuck) = (rig.leader().await, rig.follower().await);
+    let leader = rig.leader().await;
+    let stuck = rig.follower().await;
     switches[stuck - 1].store(true, Ordering::SeqCst);
     let value = "v".repeat(64 << 10);
     for _ in 0..128 {
@@ -185,7 +187,8 @@ async fn a_member_serves_ahead_of_its_wal_but_its_backend_waits() {
         rig.put(slow, "k", "ahead").await;
         let handle = rig.handle(slow);
         handle.reader.linearizable().await.unwrap();
-        let (applied, store) = (handle.progress().applied(), handle.store.clone());
+        let applied = handle.progress().applied();
+        let store = handle.store.clone();
         let stored = || {
             let view = handle.store.backend.read().unwrap();
             backend::schema::read_consistent(&*view).unwrap().unwrap_or_default().0

@@ -43,7 +43,8 @@ async fn a_returning_follower_does_not_cause_an_election() {
 #[tokio::test(flavor = "multi_thread")]
 async fn leadership_is_transferred_to_the_target() {
     let rig = Rig::new(3).launch().await;
-    let (leader, follower) = (rig.leader().await, rig.follower().await);
+    let leader = rig.leader().await;
+    let follower = rig.follower().await;
     let target = rig.handle(follower).member();
     rig.handle(leader).proposer.transfer_leader(target, TIMEOUT).await.unwrap();
     assert_eq!(rig.leader().await, follower);

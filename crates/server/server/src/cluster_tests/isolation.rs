@@ -63,7 +63,8 @@ async fn watchers_that_together_exceed_the_budget_receive_every_event() {
     for _ in 0..20 {
         let mut body = stalled(rig.client_ports[0], "Watch/Watch", &request).await.into_body();
         readers.spawn(async move {
-            let (mut decoder, mut revisions) = (Decoder::default(), Vec::new());
+            let mut decoder = Decoder::default();
+            let mut revisions = Vec::new();
             while revisions.len() < KEYS {
                 let data = body.data().await.unwrap().unwrap();
                 body.flow_control().release_capacity(data.len()).unwrap();

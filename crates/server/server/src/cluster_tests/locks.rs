@@ -21,7 +21,8 @@ impl<'a> Door<'a> {
     fn call(&self, lease: i64) -> BoxFuture<'a, ()> {
         let Door { member, is_election, .. } = *self;
         Box::pin(async move {
-            let (caller, name) = (Caller::default(), "door".into());
+            let caller = Caller::default();
+            let name = "door".into();
             if is_election {
                 let request = CampaignRequest { name, lease, value: "v".into() };
                 election::campaign(member, &caller, request).await.unwrap();
@@ -116,7 +117,8 @@ async fn a_cancelled_call_does_not_release_what_its_retry_holds() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cancelled_call_does_not_take_the_place_of_its_waiting_retry() {
     check(true, async |door| {
-        let (first, retry) = (door.waiting().await, door.waiting().await);
+        let first = door.waiting().await;
+        let retry = door.waiting().await;
         drop(first);
         door.settle().await;
         door.release().await;
@@ -128,7 +130,8 @@ async fn a_cancelled_call_does_not_take_the_place_of_its_waiting_retry() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cancelled_retry_does_not_release_what_the_first_call_holds() {
     check(true, async |door| {
-        let (first, _retry) = (door.waiting().await, door.waiting().await);
+        let first = door.waiting().await;
+        let _retry = door.waiting().await;
         door.release().await;
         first.await;
     })
@@ -148,7 +151,8 @@ async fn a_cancelled_call_of_the_holder_releases_nothing() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_call_keeps_waiting_when_the_leader_is_lost_during_its_read() {
     check(true, async |door| {
-        let (rig, follower) = (door.rig, door.rig.follower().await);
+        let rig = door.rig;
+        let follower = door.rig.follower().await;
         let mut call = door.call(2);
         assert!(call.as_mut().now_or_never().is_none());
         door.settle().await;

@@ -102,7 +102,8 @@ async fn retry<T, F: Future<Output = Result<T, member_runtime::common::Failure>>
 }
 
 fn put_request(key: &str, value: &str) -> InternalRaftRequest {
-    let (key, value) = (key.to_owned().into(), value.to_owned().into());
+    let key = key.to_owned().into();
+    let value = value.to_owned().into();
     let put = Some(PutRequest { key, value, ..PutRequest::default() });
     InternalRaftRequest { put, ..InternalRaftRequest::default() }
 }

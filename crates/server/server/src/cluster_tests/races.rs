@@ -46,7 +46,8 @@ async fn with_quick_leases() -> (Rig, usize) {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_event_that_hands_over_a_lock_does_not_stay_pending() {
     let rig = Rig::new(1).launch().await;
-    let (handle, caller) = (rig.handle(1), member_runtime::auth::Caller::default());
+    let handle = rig.handle(1);
+    let caller = member_runtime::auth::Caller::default();
     let lock = || lock::lock(handle, &caller, LockRequest { name: "door".into(), lease: 0 });
     let key = lock().await.unwrap().key;
     let mut waiting = Box::pin(lock());
@@ -65,7 +66,8 @@ async fn the_event_that_hands_over_a_lock_does_not_stay_pending() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_expiry_does_not_revoke_a_later_lease_with_the_same_id() {
     let (rig, leader) = with_quick_leases().await;
-    let (handle, proposer) = (rig.handle(leader), &rig.handle(leader).proposer);
+    let handle = rig.handle(leader);
+    let proposer = &rig.handle(leader).proposer;
     proposer.propose(grant(7, 1)).await.unwrap();
     // The lease expires while the entries that replace it cannot be committed.
     rig.isolate(leader);

@@ -37,7 +37,8 @@ async fn burst(port: u16, ids: &[i64]) -> Vec<LeaseKeepAliveResponse> {
 #[tokio::test(flavor = "multi_thread")]
 async fn bursts_of_renewals_get_ordered_responses_from_any_member() {
     let rig = Rig::serving(3).launch().await;
-    let (leader, follower) = (rig.leader().await, rig.follower().await);
+    let leader = rig.leader().await;
+    let follower = rig.follower().await;
     for id in 1..=GRANTED {
         let grant = LeaseGrantRequest { id, ttl: 600 + id };
         rig.client(leader).await.lease_grant(grant).await.unwrap();
@@ -76,7 +77,8 @@ async fn streams_whose_renewals_are_batched_get_their_own_responses() {
 #[tokio::test(flavor = "multi_thread")]
 async fn only_the_leader_renews_many_leases_at_once() {
     let rig = Rig::new(3).launch().await;
-    let (leader, follower) = (rig.leader().await, rig.follower().await);
+    let leader = rig.leader().await;
+    let follower = rig.follower().await;
     // The packed IDs 77 and 78, neither of which exists.
     let body = b"\x0a\x02\x4d\x4e";
     let response = rig.ask(leader, Method::POST, RENEWALS, body).await;

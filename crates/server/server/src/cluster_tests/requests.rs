@@ -29,7 +29,8 @@ impl Rig {
         path: &str,
         body: &[u8],
     ) -> PeerResponse {
-        let (url, body) = (self.peer_url(number), Bytes::copy_from_slice(body));
+        let url = self.peer_url(number);
+        let body = Bytes::copy_from_slice(body);
         let request = PeerRequest { body, ..PeerRequest::new(method, &url, path, TIMEOUT) };
         self.handle(number).peers.send(request).await.unwrap()
     }
@@ -74,7 +75,8 @@ pub(super) async fn stalled(port: u16, method: &str, message: &impl Message) -> 
 
 /// Returns the body of a response, or `None` if it does not end with the status OK.
 pub(super) async fn finish(response: Response) -> Option<Bytes> {
-    let (mut body, mut all) = (response.into_body(), Vec::new());
+    let mut body = response.into_body();
+    let mut all = Vec::new();
     while let Some(data) = body.data().await {
         let data = data.ok()?;
         let _closed = body.flow_control().release_capacity(data.len());

@@ -49,7 +49,8 @@ async fn member() -> (Rig, Client) {
 
 /// Sends a compressed request, and returns once the response has begun.
 async fn ask_with_gzip(rig: &Rig, request: RangeRequest) -> Response {
-    let (port, settings) = (rig.client_ports[0], h2::client::Builder::new());
+    let port = rig.client_ports[0];
+    let settings = h2::client::Builder::new();
     let (response, mut body) = begin_call(port, "KV/Range", &settings, Some("gzip")).await;
     let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
     encoder.write_all(&request.encode_to_vec()).unwrap();
@@ -62,7 +63,8 @@ async fn ask_with_gzip(rig: &Rig, request: RangeRequest) -> Response {
 /// Returns whether the response to a compressed request was compressed, and its message.
 async fn range_with_gzip(rig: &Rig, request: RangeRequest) -> Option<(bool, RangeResponse)> {
     let mut message = finish(ask_with_gzip(rig, request).await).await?;
-    let (is_compressed, length) = (message.get_u8() == 1, message.get_u32());
+    let is_compressed = message.get_u8() == 1;
+    let length = message.get_u32();
     assert_eq!(length as usize, message.len());
     if is_compressed {
         let mut plain = Vec::new();
@@ -77,7 +79,8 @@ async fn open(rig: &Rig, line: &str, rest: &str) -> (u16, BufReader<TcpStream>) 
     let mut socket = TcpStream::connect(("127.0.0.1", rig.client_ports[0])).await.unwrap();
     let request = format!("{line} HTTP/1.1\r\nHost: localhost\r\n{rest}");
     socket.write_all(request.as_bytes()).await.unwrap();
-    let (mut socket, mut head) = (BufReader::new(socket), String::new());
+    let mut socket = BufReader::new(socket);
+    let mut head = String::new();
     while !head.ends_with("\r\n\r\n") {
         assert_ne!(socket.read_line(&mut head).await.unwrap(), 0, "{head}");
     }

@@ -67,7 +67,8 @@ async fn a_member_that_is_far_behind_gets_a_snapshot() {
     rig.stop(follower).await;
     rig.start_ready(follower).await;
     rig.assert_equal().await;
-    let (leader, target) = (rig.leader().await, rig.handle(follower).member());
+    let leader = rig.leader().await;
+    let target = rig.handle(follower).member();
     rig.handle(leader).proposer.transfer_leader(target, TIMEOUT).await.unwrap();
     rig.put(follower, "new", "2").await;
     rig.assert_equal().await;
@@ -118,7 +119,8 @@ async fn a_start_installs_a_snapshot_that_a_crash_interrupted() {
     let follower_id = rig.handle(follower).member();
     rig.stop(follower).await;
     fill(&rig, rig.leader().await).await;
-    let (leader, term) = (rig.leader().await, rig.handle(rig.leader().await).progress().term());
+    let leader = rig.leader().await;
+    let term = rig.handle(rig.leader().await).progress().term();
     let handle = rig.handle(leader).clone();
     disk::flush(&handle.store);
     let (index, conf_state) = write_image(&handle, &rig.data_dir(follower).join("member/snap"));

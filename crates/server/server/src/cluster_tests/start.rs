@@ -146,7 +146,8 @@ async fn force_new_cluster_leaves_one_member() {
     let mut rig = Rig::new(3).launch().await;
     rig.put(1, "a", "1").await;
     rig.assert_equal().await;
-    let (id, cluster) = (rig.handle(2).member(), rig.handle(2).cluster());
+    let id = rig.handle(2).member();
+    let cluster = rig.handle(2).cluster();
     for number in 1..=3 {
         rig.stop(number).await;
     }

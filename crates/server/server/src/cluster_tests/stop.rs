@@ -123,7 +123,8 @@ async fn streams_of_the_gateway_do_not_end_as_if_they_had_finished() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_removed_member_fails_its_writes_instead_of_waiting_for_them() {
     let rig = Rig::serving(3).with("strict-reconfig-check", false).launch().await;
-    let (leader, gone) = (rig.leader().await, rig.follower().await);
+    let leader = rig.leader().await;
+    let gone = rig.follower().await;
     let kv = KvClient::new(connect(&rig, gone).await);
     // The writes are large enough for some to wait in the fair queue.
     let put =

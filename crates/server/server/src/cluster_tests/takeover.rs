@@ -37,7 +37,8 @@ const CASES: [&str; 7] = [
 
 /// Returns the contents of all files below a directory, by relative path.
 fn files(root: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
-    let (mut found, mut left) = (BTreeMap::new(), vec![root.to_owned()]);
+    let mut found = BTreeMap::new();
+    let mut left = vec![root.to_owned()];
     while let Some(path) = left.pop() {
         if path.is_dir() {
             left.extend(fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path()));
@@ -62,14 +63,16 @@ struct Case {
 
 impl Case {
     fn unpack(name: &'static str) -> Case {
-        let (rig, mut members) = (Rig::new(1), String::new());
+        let rig = Rig::new(1);
+        let mut members = String::new();
         let packed = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/takeover").join(name);
         for (path, bytes) in files(&packed) {
             if path == Path::new("members") {
                 members = String::from_utf8(bytes).unwrap();
                 continue;
             }
-            let (path, mut plain) = (rig.data_dir(1).join(path.with_extension("")), Vec::new());
+            let path = rig.data_dir(1).join(path.with_extension(""));
+            let mut plain = Vec::new();
             flate2::read::GzDecoder::new(&bytes[..]).read_to_end(&mut plain).unwrap();
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             fs::write(path, plain).unwrap();
@@ -83,7 +86,8 @@ impl Case {
 
     /// Rewrites `db` with the changes that `edit` returns.
     fn edit_db(&self, edit: impl FnOnce(&dyn ReadTx) -> Vec<Op>) {
-        let (backend, mut file) = (MemBackend::new(), Vec::new());
+        let backend = MemBackend::new();
+        let mut file = Vec::new();
         image::restore(&backend, &engine::open_db(&self.snap("db")).unwrap()).unwrap();
         let ops = edit(&*backend.read().unwrap());
         backend.commit(&ops).unwrap();
@@ -131,7 +135,8 @@ impl Case {
         let lines = members.members().map(|member| {
             let ::membership::Member { id, name, is_learner, peer_urls, client_urls } = member;
             let state = if member.is_started() { "started" } else { "unstarted" };
-            let (peers, clients) = (peer_urls.join(","), client_urls.join(","));
+            let peers = peer_urls.join(",");
+            let clients = client_urls.join(",");
             format!("{id}, {state}, {name}, {peers}, {clients}, {is_learner}\n")
         });
         assert_eq!(lines.collect::<String>(), self.members, "{}", self.name);
@@ -250,7 +255,8 @@ async fn a_refused_takeover_changes_no_file() {
 
     let mut case = Case::unpack("grown-3.7");
     case.edit_db(|view| {
-        let (mut members, mut ops) = (members_of(view), Vec::new());
+        let mut members = members_of(view);
+        let mut ops = Vec::new();
         members.apply(&Change::Remove(members.member_by_name("m1").unwrap().id), &mut ops);
         ops
     });
@@ -270,7 +276,8 @@ async fn a_start_that_fails_after_the_takeover_reverts_it() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backend_from_an_interrupted_takeover_is_never_used() {
     for was_db_renamed in [false, true] {
-        let (earlier, case) = (Case::unpack("grown-3.5"), Case::unpack("forced-3.5"));
+        let earlier = Case::unpack("grown-3.5");
+        let case = Case::unpack("forced-3.5");
         // The import of an earlier state of the member, after which etcd ran again.
         let adoption = Adoption::begin(&earlier.snap("")).unwrap().unwrap();
         let (backend, _) = adoption.import(LmdbOptions::default(), &mut |_, _| {}).unwrap();

@@ -39,7 +39,8 @@ async fn a_forced_member_keeps_exactly_the_committed_and_the_applied_entries() {
         rig.stop(1).await;
         rig.stop(2).await;
         let (mut wal, log) = open_wal(&rig);
-        let (term, last) = (log.hard_state.term, log.entries.last().unwrap().index);
+        let term = log.hard_state.term;
+        let last = log.entries.last().unwrap().index;
         let tail = [put_entry(term, last + 1, "next"), put_entry(term, last + 2, "uncommitted")];
         let commit = if is_commit_behind { 2 } else { last + 1 };
         wal.save(Some(&HardState { commit, ..log.hard_state }), &tail).unwrap();
@@ -62,7 +63,8 @@ async fn a_forced_sole_voter_keeps_the_write_after_its_commit_index() {
     let mut rig = Rig::new(1).launch().await;
     rig.stop(1).await;
     let (mut wal, log) = open_wal(&rig);
-    let (term, last) = (log.hard_state.term, log.entries.last().unwrap().index);
+    let term = log.hard_state.term;
+    let last = log.entries.last().unwrap().index;
     wal.save(None, &[put_entry(term, last + 1, "acknowledged")]).unwrap();
     wal.close().unwrap();
     rig.config.set("force-new-cluster", true).unwrap();

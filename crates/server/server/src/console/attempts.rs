@@ -78,7 +78,8 @@ mod tests {
 
     #[test]
     fn failures_are_limited_by_network_and_by_user_until_the_window_ends() {
-        let (mut attempts, now) = (Attempts::default(), Instant::now());
+        let mut attempts = Attempts::default();
+        let now = Instant::now();
         let mut allowed = |address: String, user: String, now| {
             attempts.begin(address.parse().ok(), &user, now).is_ok()
         };
@@ -91,7 +92,8 @@ mod tests {
 
     #[test]
     fn a_successful_login_is_not_counted_and_erases_no_failure() {
-        let (mut attempts, now) = (Attempts::default(), Instant::now());
+        let mut attempts = Attempts::default();
+        let now = Instant::now();
         for _ in 0..OF_ADDRESS_MAX {
             attempts.begin(None, "own", now).unwrap();
             attempts.cancel(None, "own");

@@ -54,7 +54,8 @@ impl Peers {
         wanted: ReportRequest,
         token: Option<&str>,
     ) -> Vec<(Member, Result<Report, Absence>)> {
-        let (members, wanted) = (self.members(), ReportRequest { is_for_admin: true, ..wanted });
+        let members = self.members();
+        let wanted = ReportRequest { is_for_admin: true, ..wanted };
         let reports = join_all(members.iter().map(|it| self.ask(it, wanted.clone(), token))).await;
         let complete = |report: Report| {
             report.withheld.clone().map_or(Ok(report), |why| Err(Absence::Denied(why)))
@@ -93,7 +94,8 @@ impl Peers {
         wanted: ReportRequest,
         token: Option<&str>,
     ) -> Result<Report, Absence> {
-        let (cluster, auth_revision) = (self.handle.cluster().0, self.own.auth_revision());
+        let cluster = self.handle.cluster().0;
+        let auth_revision = self.own.auth_revision();
         let wanted = ReportRequest { cluster, member: member.id, auth_revision, ..wanted };
         let asking = async {
             if member.id == self.handle.member().0 {
@@ -121,8 +123,10 @@ impl Peers {
         if let Some(token) = token.filter(|_| wanted.is_for_admin).and_then(|it| it.parse().ok()) {
             headers.insert("token", token);
         }
-        let (method, body) = (Method::POST, wanted.encode_to_vec().into());
-        let (limit, response_bytes_max) = (2 * ASK_TIMEOUT, REPORT_BYTES_MAX);
+        let method = Method::POST;
+        let body = wanted.encode_to_vec().into();
+        let limit = 2 * ASK_TIMEOUT;
+        let response_bytes_max = REPORT_BYTES_MAX;
         let request =
             PeerRequest { method, url, path: PEER_PATH, headers, body, limit, response_bytes_max };
         let response = self
@@ -251,7 +255,8 @@ impl Cluster {
         for member in members {
             let known = all.entry(member.id).or_default();
             if !known.is_asking && known.queried_at.is_none_or(|at| at.elapsed() >= REFRESH) {
-                (known.is_asking, known.queried_at) = (true, Some(Instant::now()));
+                known.is_asking = true;
+                known.queried_at = Some(Instant::now());
                 executor::spawn(self.clone().ask(member.clone(), token.map(str::to_owned)));
                 if known.current(now).is_none() {
                     known.links = None;
@@ -268,7 +273,8 @@ impl Cluster {
         let wanted = ReportRequest { link_targets, ..ReportRequest::default() };
         let report = self.peers.ask_once(&member, wanted, None).await.unwrap_or_default();
         if let Some(known) = self.known.lock().get_mut(&member.id) {
-            (known.links, known.is_checking_links) = (Some(report.links), false);
+            known.links = Some(report.links);
+            known.is_checking_links = false;
         }
         self.generation.send_modify(|generation| *generation += 1);
     }
@@ -285,7 +291,8 @@ impl Cluster {
             let round_trip = (asked_ms, unix_ms());
             let stored =
                 result.map(|report| known.latest = Some(Arc::new(Received { report, round_trip })));
-            (known.outcome, known.is_asking) = (Some((Instant::now(), stored.err())), false);
+            known.outcome = Some((Instant::now(), stored.err()));
+            known.is_asking = false;
         }
         self.generation.send_modify(|generation| *generation += 1);
     }
@@ -310,8 +317,8 @@ mod tests {
 
     #[test]
     fn an_old_report_is_kept_but_is_not_current() {
-        let (now, received) =
-            (Instant::now(), Received { report: Report::default(), round_trip: (0, 0) });
+        let now = Instant::now();
+        let received = Received { report: Report::default(), round_trip: (0, 0) };
         let known = Known {
             latest: Some(Arc::new(received)),
             outcome: Some((now, None)),

@@ -54,7 +54,8 @@ pub(crate) fn spawn(
     if listeners.is_empty() {
         return;
     }
-    let (urls, edits) = (config.listen_console_urls().texts(), config.console_allow_edits());
+    let urls = config.listen_console_urls().texts();
+    let edits = config.console_allow_edits();
     tracing::info!(urls = %logging::strings(&urls), "allow-edits" = edits, "serving the web console");
     let console = Arc::new(State::new(handle, config, reporter));
     tasks.spawn(async move {
@@ -134,7 +135,9 @@ impl State {
         };
         let client = self.handle.clients.connect(link.ends, identity.common_name());
         let service = service_fn(|request| {
-            let (state, link, client) = (self.clone(), link.clone(), client.clone());
+            let state = self.clone();
+            let link = link.clone();
+            let client = client.clone();
             async move { Ok::<_, Infallible>(routes::respond(&state, &link, &client, request).await) }
         });
         let mut builder = http1::Builder::new();

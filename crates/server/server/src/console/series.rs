@@ -78,8 +78,10 @@ impl Series {
 /// The percentile is interpolated within its bucket. In the first bucket, it is the upper bound.
 fn latency(old: &Latency, new: &Latency) -> Option<(f64, f64)> {
     let count = new.count.checked_sub(old.count).filter(|count| *count > 0)? as f64;
-    let (rank, mean) = (count * 0.99, (new.seconds - old.seconds) / count);
-    let (mut p99, mut below) = (0.0, 0.0);
+    let rank = count * 0.99;
+    let mean = (new.seconds - old.seconds) / count;
+    let mut p99 = 0.0;
+    let mut below = 0.0;
     for (index, &(bound, total)) in new.buckets.iter().enumerate() {
         let through = total.saturating_sub(old.buckets.get(index).map_or(0, |it| it.1)) as f64;
         if through >= rank {
@@ -87,7 +89,8 @@ fn latency(old: &Latency, new: &Latency) -> Option<(f64, f64)> {
             p99 += (bound - p99) * share;
             break;
         }
-        (p99, below) = (bound, through);
+        p99 = bound;
+        below = through;
     }
     // Beyond the last bucket, the mean may be the better estimate.
     let is_beyond = new.buckets.last().is_some_and(|(bound, _)| p99 >= *bound);
@@ -118,7 +121,8 @@ mod tests {
 
     #[test]
     fn one_hour_is_kept() {
-        let (mut series, start) = (Series::default(), Instant::now());
+        let mut series = Series::default();
+        let start = Instant::now();
         for step in 0..1000u32 {
             let totals = Totals { changes: u64::from(step) * 10, ..Totals::default() };
             series.add(start + STEP * step, u64::from(step), totals);

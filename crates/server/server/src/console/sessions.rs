@@ -99,7 +99,8 @@ mod tests {
 
     #[test]
     fn a_session_expires_when_it_is_idle_or_old() {
-        let (sessions, start) = (Sessions::new(), Instant::now());
+        let sessions = Sessions::new();
+        let start = Instant::now();
         let [idle, busy] = ["a", "b"].map(|it| sessions.open(it.to_owned(), it.to_owned(), start));
         assert_eq!(sessions.token(&idle, start + IDLE), None);
         let mut now = start;
@@ -113,7 +114,8 @@ mod tests {
 
     #[test]
     fn sessions_are_bounded_and_one_user_cannot_displace_the_others() {
-        let (sessions, now) = (Sessions::new(), Instant::now());
+        let sessions = Sessions::new();
+        let now = Instant::now();
         let root = sessions.open("root".to_owned(), String::new(), now);
         for _ in 0..2 * SESSIONS_MAX {
             sessions.open("greedy".to_owned(), String::new(), now + IDLE / 2);

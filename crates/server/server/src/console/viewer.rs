@@ -64,7 +64,8 @@ impl Credentials {
     }
 
     pub(crate) fn caller(&self) -> Caller {
-        let (mut headers, mut extensions) = (HeaderMap::new(), Extensions::new());
+        let mut headers = HeaderMap::new();
+        let mut extensions = Extensions::new();
         self.attach(&mut headers, &mut extensions);
         Caller::new(&MetadataMap::from_headers(headers), &extensions)
     }
@@ -75,12 +76,16 @@ impl Credentials {
         state: &State,
         connection: &Arc<Connection>,
     ) -> Result<Client, ApiError> {
-        let (credentials, connection) = (self.clone(), connection.clone());
-        let (status, grpc) = (state.handle.status.clone(), state.grpc.clone());
+        let credentials = self.clone();
+        let connection = connection.clone();
+        let status = state.handle.status.clone();
+        let grpc = state.grpc.clone();
         let client = Client::in_process(Arc::new(move |request: http::Request<Body>| {
             let (mut head, body) = request.into_parts();
             credentials.attach(&mut head.headers, &mut head.extensions);
-            let (status, grpc, connection) = (status.clone(), grpc.clone(), connection.clone());
+            let status = status.clone();
+            let grpc = grpc.clone();
+            let connection = connection.clone();
             Box::pin(async move {
                 // On a client listener, the call would wait instead.
                 if !status.progress.is_ready() {
@@ -129,7 +134,8 @@ impl Viewer {
             // The details for administrators include the names of keys.
             !credentials.hides_keys && auth.check_admin(&who.clone().unwrap_or_default()).is_ok()
         };
-        let (client, user) = (credentials.client(state, connection)?, who.map(|who| who.user));
+        let client = credentials.client(state, connection)?;
+        let user = who.map(|who| who.user);
         Ok(Viewer {
             credentials: credentials.clone(),
             user,

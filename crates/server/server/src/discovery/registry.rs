@@ -263,7 +263,8 @@ impl Retries {
 
 /// Returns a TLS connector if the flags name a certificate file or a server name, or require TLS.
 fn client_tls(config: &DiscoveryConfig) -> Result<Option<tls::Connector>, String> {
-    let (cert, key) = (path(&config.cert), path(&config.key));
+    let cert = path(&config.cert);
+    let key = path(&config.key);
     let trusted_ca_file = path(&config.cacert);
     let server_name = (!config.server_name.is_empty()).then(|| config.server_name.clone());
     let named = cert.is_some() || key.is_some() || trusted_ca_file.is_some();
@@ -271,7 +272,8 @@ fn client_tls(config: &DiscoveryConfig) -> Result<Option<tls::Connector>, String
         return Ok(None);
     }
     if cert.is_some() != key.is_some() {
-        let (key, cert) = (&config.key, &config.cert);
+        let key = &config.key;
+        let cert = &config.cert;
         return Err(format!("KeyFile and CertFile must both be present[key: {key}, cert: {cert}]"));
     }
     let connector = client::config::connector(tls::ClientOptions {
@@ -290,7 +292,8 @@ fn client_config(config: &DiscoveryConfig) -> Result<ClientConfig, String> {
     client.dial_timeout = Some(config.dial_timeout.to_std());
     client.keepalive_time = Some(config.keepalive_time.to_std());
     client.keepalive_timeout = config.keepalive_timeout.to_std();
-    let (name, password) = (config.user.clone(), config.password.clone());
+    let name = config.user.clone();
+    let password = config.password.clone();
     if !config.auth_token.is_empty() {
         client.credentials = Some(Credentials::Token(config.auth_token.clone()));
     } else if !name.is_empty() && !password.is_empty() {

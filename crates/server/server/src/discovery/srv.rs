@@ -144,7 +144,8 @@ mod tests {
 
     fn record(target: &str, address: &str) -> (SrvRecord, io::Result<SocketAddr>) {
         let address: SocketAddr = address.parse().unwrap();
-        let (target, port) = (target.to_owned(), address.port());
+        let target = target.to_owned();
+        let port = address.port();
         (SrvRecord { priority: 0, weight: 0, port, target }, Ok(address))
     }
 

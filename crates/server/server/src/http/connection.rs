@@ -55,10 +55,13 @@ pub(crate) async fn serve(
                 continue;
             }
         };
-        let (acceptor, router) = (acceptor.clone(), router.clone());
-        let (mut cut, alive) = (cut.clone(), alive.clone());
+        let acceptor = acceptor.clone();
+        let router = router.clone();
+        let mut cut = cut.clone();
+        let alive = alive.clone();
         cores.spawn(move || async move {
-            let (_permit, _alive) = (permit, alive);
+            let _permit = permit;
+            let _alive = alive;
             let socket = match socket.register() {
                 Ok(socket) => socket,
                 Err(error) => {
@@ -115,7 +118,8 @@ fn announce(handle: Handle, surface: Surface, acceptor: &Acceptor, address: Stri
             return;
         }
     };
-    let (plain, encrypted) = (acceptor.is_plain(), acceptor.is_tls());
+    let plain = acceptor.is_plain();
+    let encrypted = acceptor.is_tls();
     let tasks = handle.tasks().clone();
     tasks.spawn(async move {
         tokio::select! {

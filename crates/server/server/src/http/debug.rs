@@ -112,7 +112,8 @@ fn variables(handle: &StoreHandle) -> String {
 /// Returns those of Go's memory statistics that have an equivalent here.
 fn memory() -> Value {
     let memory = Memory::now();
-    let (in_use, private) = (memory.in_use, memory.private);
+    let in_use = memory.in_use;
+    let private = memory.private;
     json!({"Alloc": in_use, "HeapAlloc": in_use, "HeapInuse": in_use, "HeapIdle": memory.idle(),
            "HeapSys": private, "Sys": private})
 }

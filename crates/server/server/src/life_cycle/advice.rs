@@ -27,7 +27,8 @@ const ADD_AGAIN: &str = "if its volume is not mounted, mount it; otherwise remov
 
 /// Returns the reason, followed by the remedy and by the errors.
 pub(super) fn text(advice: &Advice, local: &Local) -> String {
-    let (reason, dir) = (&advice.reason, &local.dir);
+    let reason = &advice.reason;
+    let dir = &local.dir;
     let text = match &advice.remedy {
         Remedy::None | Remedy::AsLeaderSays => reason.clone(),
         Remedy::Recover => format!("{reason}; {RECOVER}"),

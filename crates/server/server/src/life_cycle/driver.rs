@@ -179,7 +179,8 @@ pub(crate) async fn before_raft(settings: &Settings, client: &PeerClient, parts:
     let applied = parts.machine.shared().membership().clone();
     let log = &parts.recovered;
     let members = outdated::at_end_of_log(&applied, log.applied.0, &log.entries);
-    let (cluster, member) = (parts.cluster.0, parts.member.0);
+    let cluster = parts.cluster.0;
+    let member = parts.member.0;
     // A corrupt row is reported by the scrub, and leaves the record empty.
     let recoveries = parts.backend.read().and_then(|tx| repair::record::load(&*tx, cluster));
     let recoveries = recoveries.unwrap_or_default();

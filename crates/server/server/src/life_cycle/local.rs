@@ -62,7 +62,8 @@ fn flags(settings: &Settings) -> Flags {
 
 impl Local {
     pub(crate) fn new(settings: &Settings) -> Local {
-        let (flags, dir) = (flags(settings), settings.dir());
+        let flags = flags(settings);
+        let dir = settings.dir();
         let wanted = if flags.auto { Wanted::load(&dir, &flags.list) } else { Wanted::None };
         Local {
             flags: Arc::new(flags),

@@ -8,7 +8,8 @@ use crate::{settings::Settings, tls_setup::path};
 /// Writes the record. A member can run without it, so a failure is only logged.
 pub(crate) fn write(settings: &Settings) {
     let dir = settings.dir();
-    let (peer, client) = (settings.config.peer_tls(), settings.config.client_tls());
+    let peer = settings.config.peer_tls();
+    let client = settings.config.client_tls();
     // An invalid URL may contain credentials.
     let backup = settings.backup.clone().filter(|backup| backup.has_valid_url());
     let backup = backup.map(|it| BackupLocation { url: it.url, key_file: it.key_file });

@@ -93,8 +93,9 @@ pub(super) async fn report(handle: &Handle, local: &Local) -> Result<MemberRepor
     {
         own.admits = list.iter().flat_map(|(_, urls)| urls.to_vec()).collect();
     }
-    let (backend, shared, local) =
-        (handle.store.backend.clone(), handle.shared().clone(), local.clone());
+    let backend = handle.store.backend.clone();
+    let shared = handle.shared().clone();
+    let local = local.clone();
     let read = move || {
         own.read_state(&shared, status.positions.applied.0);
         // A corrupt row is reported by the scrub, and leaves the record empty.
@@ -136,7 +137,8 @@ async fn accept_fence(
     else {
         return Ok(go_error(StatusCode::BAD_REQUEST, "error unmarshalling request"));
     };
-    let (own, claimed) = (report(handle, local).await?, Fence::of(&other));
+    let own = report(handle, local).await?;
+    let claimed = Fence::of(&other);
     let is_proven = sender.certificate.is_some() && sender.may_be_at(&claimed.peer_urls);
     let mark = if !fence::yields_to(&own, &other) {
         None

@@ -50,14 +50,16 @@ pub(crate) fn record(dir: &DataDir, value: &str) -> Result<()> {
 
 /// Fails if the member would serve its old data although another restore was asked for.
 pub(crate) fn check(settings: &Settings) -> Result<()> {
-    let (dir, config) = (settings.dir(), &settings.config);
+    let dir = settings.dir();
+    let config = &settings.config;
     let has_data = || Wal::exists(&*settings.fs, dir.wal()).context("failed to look for the WAL");
     if source(settings)?.is_none() {
         // The note stays with the data, because a rollback brings the value back.
         return if recorded(&dir).is_empty() || has_data()? { Ok(()) } else { record(&dir, "") };
     }
     ensure!(config.auto_membership(), "--restore-from requires --auto-membership");
-    let (value, root) = (logging::redact::value("restore-from", config.restore_from()), dir.root());
+    let value = logging::redact::value("restore-from", config.restore_from());
+    let root = dir.root();
     if !has_data()? {
         let created = fs::DirBuilder::new().recursive(true).mode(0o700).create(root);
         created.with_context(|| format!("failed to create {}", root.display()))?;
@@ -110,7 +112,9 @@ pub(crate) async fn seed(
     staged: &Staged,
     waiting: impl Fn(&str),
 ) -> Result<bool> {
-    let (founder, source, began) = (founder(settings, staged)?, source(settings)?, Instant::now());
+    let founder = founder(settings, staged)?;
+    let source = source(settings)?;
+    let began = Instant::now();
     let mut attempt = pin!(executor::blocking(move || founder.seed(source.as_ref())));
     let seeded = match timeout(SLOW, &mut attempt).await {
         Ok(seeded) => seeded,
@@ -135,7 +139,8 @@ pub(crate) async fn seed(
 }
 
 fn founder(settings: &Settings, staged: &Staged) -> Result<Founder> {
-    let (name, urls) = (settings.config.name(), &settings.peer_urls);
+    let name = settings.config.name();
+    let urls = &settings.peer_urls;
     let alone = Vec::from_iter(urls.iter().map(|url| format!("{name}={url}"))).join(",");
     // The IDs are derived from the token.
     let mut token = [0; 16];

@@ -92,7 +92,8 @@ impl Standby {
             tokio::select! {
                 accepted = listener.accept(), if connections.len() < CONNECTIONS_MAX => match accepted {
                     Ok(socket) => {
-                        let (standby, acceptor) = (self.clone(), acceptor.clone());
+                        let standby = self.clone();
+                        let acceptor = acceptor.clone();
                         match port {
                             Port::Peer => connections.spawn(standby.converse(socket, acceptor)),
                             Port::Metrics => connections.spawn(standby.probes(socket, acceptor)),

@@ -66,7 +66,8 @@ impl Wanted {
     }
 
     pub(super) async fn receive(&mut self, list: &InitialCluster, dir: &DataDir, listed: &[Peer]) {
-        let (dir, note) = (dir.clone(), Resized { list: list.to_string(), listed: urls(listed) });
+        let dir = dir.clone();
+        let note = Resized { list: list.to_string(), listed: urls(listed) };
         if self.received().map(ToString::to_string).as_ref() != Some(&note.list) {
             update(move || dir.write(&note)).await;
             *self = Wanted::Received(list.clone());

@@ -26,8 +26,9 @@ const LOG_INTERVAL: Duration = Duration::from_millis(STABLE_MS);
 pub(crate) async fn run(handle: Handle, auto_membership: bool) {
     let began = Instant::now();
     let mut tracker = ReplicationTracker::new(handle.limits().election_timeout.as_millis() as u64);
-    let (mut pilot, mut logged, mut running_step) =
-        (Autopilot::default(), Logged::default(), JoinSet::new());
+    let mut pilot = Autopilot::default();
+    let mut logged = Logged::default();
+    let mut running_step = JoinSet::new();
     loop {
         if !handle.status.leads() {
             handle.monitoring.note(|findings| findings.replication.clear());
@@ -36,7 +37,8 @@ pub(crate) async fn run(handle: Handle, auto_membership: bool) {
         }
         let Some(seen) = handle.inspect_raft().await else { return };
         let (view, policy) = {
-            let (members, now_ms) = (handle.shared().membership(), began.elapsed().as_millis());
+            let members = handle.shared().membership();
+            let now_ms = began.elapsed().as_millis();
             let view = tracker.sample(&seen.status, &seen.peers, &members, now_ms as u64);
             (view, handle.monitoring.policy(&members))
         };
@@ -47,7 +49,8 @@ pub(crate) async fn run(handle: Handle, auto_membership: bool) {
             && let Some(step) = pilot.step(&view, &policy)
             && let Some(status) = view.into_iter().find(|it| it.member.id == step.member())
         {
-            let (handle, seen) = (handle.clone(), seen.status);
+            let handle = handle.clone();
+            let seen = seen.status;
             let must_ask = auto_membership && matches!(step, Step::Promote(_));
             running_step.spawn(async move {
                 if !must_ask || crate::life_cycle::keeps_data(&handle, step.member()).await {

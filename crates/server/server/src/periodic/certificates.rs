@@ -23,7 +23,8 @@ pub(crate) async fn watch(handle: Handle, security: Security) {
     let mut warned: BTreeMap<(Expiry, Urgency), Instant> = BTreeMap::new();
     let mut failed: Option<Instant> = None;
     loop {
-        let (all, now) = (security.expiries().await, (unix_ms() / 1000).cast_signed());
+        let all = security.expiries().await;
+        let now = (unix_ms() / 1000).cast_signed();
         let certificates = all.iter().map(|expiry| to_proto(expiry, now)).collect();
         handle.monitoring.note(|findings| findings.certificates = certificates);
         warned.retain(|_, at| at.elapsed() < REMIND);

@@ -115,8 +115,11 @@ pub(crate) async fn scrub(handle: Handle, period: Duration) {
 
 /// Runs one scrub. Returns false if the member stops.
 async fn walk(handle: &Handle, path: &Path, from: Position) -> bool {
-    let (mut at, mut steps) = (from, 0_u64);
-    let (mut rows, mut bytes, mut corrupt) = (0, 0, 0);
+    let mut at = from;
+    let mut steps = 0_u64;
+    let mut rows = 0;
+    let mut bytes = 0;
+    let mut corrupt = 0;
     loop {
         let backend = handle.store.backend.clone();
         let step = executor::blocking(move || scrub::step(&*backend, &at, STEP_BYTES));
@@ -128,7 +131,9 @@ async fn walk(handle: &Handle, path: &Path, from: Position) -> bool {
             }
             Err(error) => fatal("failed to read the backend", &error),
         };
-        (rows, bytes, corrupt) = (rows + step.rows, bytes + step.bytes, corrupt + step.corrupt);
+        rows += step.rows;
+        bytes += step.bytes;
+        corrupt += step.corrupt;
         steps += 1;
         let Some(next) = step.next else { break };
         if steps.is_multiple_of(STEPS_PER_SAVE) {

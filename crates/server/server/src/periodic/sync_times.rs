@@ -18,9 +18,13 @@ pub(crate) async fn watch(handle: Handle) {
         let now = handle.observers().metrics.log_syncs();
         let then = readings.pop_front().unwrap_or(now);
         readings.push_back(now);
-        let (syncs, seconds) = (now.0.saturating_sub(then.0), now.1 - then.1);
+        let syncs = now.0.saturating_sub(then.0);
+        let seconds = now.1 - then.1;
         let sync_ms = if syncs < SYNCS_MIN { 0 } else { (seconds * 1000.0) as u64 / syncs };
         let sync_us = ((seconds * 1e6) as u64).checked_div(syncs);
-        handle.monitoring.note(|it| (it.sync_ms, it.sync_us) = (sync_ms, sync_us));
+        handle.monitoring.note(|it| {
+            it.sync_ms = sync_ms;
+            it.sync_us = sync_us;
+        });
     }
 }

@@ -186,7 +186,8 @@ pub(crate) async fn compact(
     caller: &Caller,
     request: CompactionRequest,
 ) -> Result<CompactionResponse> {
-    let (physical, revision) = (request.physical, request.revision);
+    let physical = request.physical;
+    let revision = request.revision;
     let span = trace::child("compact", || trace::compaction(&request));
     let compaction = Some(request);
     let request = InternalRaftRequest { compaction, ..Default::default() };

@@ -137,7 +137,8 @@ pub(crate) async fn downgrade(
 }
 
 pub(super) async fn hash_history(store: &StoreHandle, revision: i64) -> Result<HashKvResponse> {
-    let (handle, began) = (store.clone(), Instant::now());
+    let handle = store.clone();
+    let began = Instant::now();
     let hash = blocking(move || Ok(handle.status.shared.store.hash_kv(revision)?)).await?;
     store.observers.metrics.store.hash_rev.observe(began.elapsed().as_secs_f64());
     Ok(HashKvResponse {

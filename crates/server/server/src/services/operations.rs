@@ -127,7 +127,8 @@ pub(crate) async fn set_autopilot(
     }
     // etcd exits on an entry without a request that it knows. It takes this one for a listing of
     // alarms, which changes nothing.
-    let (alarm, set_autopilot) = (Some(AlarmRequest::default()), Some(request));
+    let alarm = Some(AlarmRequest::default());
+    let set_autopilot = Some(request);
     let request = InternalRaftRequest { alarm, set_autopilot, ..Default::default() };
     member.admission.propose(caller, request).await?;
     let policy = member.monitoring.policy(&member.status.shared.membership());
@@ -138,6 +139,7 @@ pub(crate) async fn set_autopilot(
         "permanent-learners" = policy.permanent_learners,
         "changed autopilot settings"
     );
-    let (header, settings) = (Some(member.status.header(0)), Some(policy.to_proto()));
+    let header = Some(member.status.header(0));
+    let settings = Some(policy.to_proto());
     Ok(SetAutopilotResponse { header, settings })
 }

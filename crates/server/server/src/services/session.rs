@@ -251,7 +251,8 @@ impl Contender {
                 }
                 other => unreachable!("a range resulted in {other:?}"),
             });
-            let (created, written) = (own.create_revision, own.mod_revision);
+            let created = own.create_revision;
+            let written = own.mod_revision;
             Ok(Place { header, created, written, is_oldest: oldest.create_revision == created })
         };
         Contender {
@@ -294,7 +295,9 @@ impl Drop for Contender {
             return;
         }
         let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
-        let (session, key, entry) = (self.session.clone(), self.key.clone(), self.entry.clone());
+        let session = self.session.clone();
+        let key = self.key.clone();
+        let entry = self.entry.clone();
         runtime.spawn(async move {
             let Ok(Place { created, written, is_oldest, .. }) = entry.await else { return };
             if is_oldest && created != written {

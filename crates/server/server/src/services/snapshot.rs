@@ -58,7 +58,8 @@ pub(crate) async fn stream(handle: &StoreHandle, with_v2: bool) -> Messages {
     let handle = handle.clone();
     let abort_reason = AbortReason::default();
     let work = {
-        let (sender, abort_reason) = (sender.clone(), abort_reason.clone());
+        let sender = sender.clone();
+        let abort_reason = abort_reason.clone();
         move || {
             let _permit = permit;
             send(&handle, &sender, &abort_reason, with_v2);
@@ -179,7 +180,8 @@ fn send_view(
     let is_in_the_way =
         || handle.snapshots.available_permits() == 0 || space::defrag::is_requested(handle);
     let post = |remaining_bytes: u64, blob: Bytes| -> io::Result<()> {
-        let (header, version) = (handle.status.optional_header(), version.clone());
+        let header = handle.status.optional_header();
+        let version = version.clone();
         let mut message = Ok(SnapshotResponse { header, remaining_bytes, blob, version });
         let began = Instant::now();
         let why = loop {

@@ -93,10 +93,12 @@ pub(crate) async fn set_quota(
     }
     member.reader.linearizable().await?;
     check(member, &request)?;
-    let (quota, removed) = (request.quota.clone().unwrap_or_default(), request.remove);
+    let quota = request.quota.clone().unwrap_or_default();
+    let removed = request.remove;
     // etcd exits on an entry without a request that it knows. It takes this one for a listing of
     // alarms, which changes nothing.
-    let (alarm, set_quota) = (Some(AlarmRequest::default()), Some(request));
+    let alarm = Some(AlarmRequest::default());
+    let set_quota = Some(request);
     let request = InternalRaftRequest { alarm, set_quota, ..Default::default() };
     member.admission.propose(caller, request).await?;
     let prefix = &*escape(&quota.pattern);

@@ -57,7 +57,8 @@ pub(crate) async fn watch(
     let subscription = Subscription::open(member);
     let commands = subscription.commands.clone();
     let account = WatchStream::new(member.observers().clone(), commands.stream);
-    let (caller, memory) = (caller.clone(), WatcherMemory::new(payer.connection.clone()));
+    let caller = caller.clone();
+    let memory = WatcherMemory::new(payer.connection.clone());
     let (end, ended) = oneshot::channel();
     // The task runs until the client disconnects or the member stops.
     executor::spawn(trace::within(trace::current(), async move {
@@ -291,7 +292,8 @@ impl Stream for Responses {
                     let large = events.clone();
                     let empty =
                         this.complete(response::response(Delivery::Large { watch_id, events }));
-                    let (member, payer) = (this.member.clone(), this.payer.clone());
+                    let member = this.member.clone();
+                    let payer = this.payer.clone();
                     this.large = Some(Sending { member, payer, large, empty }.parts());
                 }
                 Item::Delivery(delivery) => break this.unpack(delivery),

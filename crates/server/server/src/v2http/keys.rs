@@ -72,9 +72,14 @@ fn parse(method: &Method, below: &[u8], form: &Form, now: i64) -> Result<KeyRequ
     let number =
         |key: &str| form.number(key).ok_or_else(|| error(Code::IndexNotANumber, &named(key)));
     let bool = |key: &str| form.bool(key).ok_or_else(|| error(Code::InvalidField, &named(key)));
-    let (prev_index, since) = (number("prevIndex")?, number("waitIndex")?);
-    let (recursive, sorted, wait) = (bool("recursive")?, bool("sorted")?, bool("wait")?);
-    let (dir, quorum, stream) = (bool("dir")?, bool("quorum")?, bool("stream")?);
+    let prev_index = number("prevIndex")?;
+    let since = number("waitIndex")?;
+    let recursive = bool("recursive")?;
+    let sorted = bool("sorted")?;
+    let wait = bool("wait")?;
+    let dir = bool("dir")?;
+    let quorum = bool("quorum")?;
+    let stream = bool("stream")?;
     if wait && method != Method::GET {
         let text = "\"wait\" can only be used with GET requests";
         return Err(error(Code::InvalidField, text));
@@ -95,7 +100,8 @@ fn parse(method: &Method, below: &[u8], form: &Form, now: i64) -> Result<KeyRequ
             form.bool(key).map(Some).ok_or_else(|| error(Code::InvalidField, &text))
         }
     };
-    let (prev_exist, refresh) = (optional("prevExist")?, optional("refresh")?);
+    let prev_exist = optional("prevExist")?;
+    let refresh = optional("refresh")?;
     if refresh == Some(true) {
         if !form.value("value").is_empty() {
             return Err(error(Code::RefreshValue, "A value was provided on a refresh"));

@@ -113,7 +113,8 @@ impl V2 {
 
     /// Serves the statistics of this member, its followers or its v2 store.
     fn stats(&self, path: &str) -> Response<Body> {
-        let (handle, stats) = (&self.handle, &self.handle.observers().v2_stats);
+        let handle = &self.handle;
+        let stats = &self.handle.observers().v2_stats;
         let body = match path {
             "/v2/stats/self" => stats.own(handle.member(), handle.progress().leader()),
             "/v2/stats/store" => handle.shared().v2().stats().to_json(),

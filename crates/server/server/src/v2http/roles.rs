@@ -65,8 +65,8 @@ impl ReadWrite {
             }
             Ok(Some(all.into_iter().collect()))
         };
-        let (read, write) =
-            (add(&self.read, &more.read, "read")?, add(&self.write, &more.write, "write")?);
+        let read = add(&self.read, &more.read, "read")?;
+        let write = add(&self.write, &more.write, "write")?;
         Ok(ReadWrite { read, write })
     }
 

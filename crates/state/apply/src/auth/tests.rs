@@ -21,7 +21,8 @@ struct Guarded {
 }
 
 fn permission(kind: Type, key: &str, end: &str) -> Option<Permission> {
-    let (key, range_end) = (key.to_owned().into(), end.to_owned().into());
+    let key = key.to_owned().into();
+    let range_end = end.to_owned().into();
     Some(Permission { perm_type: kind as i32, key, range_end })
 }
 
@@ -391,7 +392,8 @@ fn a_snapshot_replaces_the_users() {
     let other = Member::new();
     let view = backend::Backend::read(&guarded.member.backend).unwrap();
     other.shared.replace_auth(auth::AuthStore::load(&*view).unwrap());
-    let (mine, theirs) = (other.shared.auth(), guarded.member.shared.auth());
+    let mine = other.shared.auth();
+    let theirs = guarded.member.shared.auth();
     assert_eq!(*mine, *theirs);
     let who = auth::Identity { user: "alice".into(), revision: mine.revision() };
     mine.check_read(&who, &KeyRange::Single("r1".into())).unwrap();

@@ -201,8 +201,9 @@ fn checkpoints_are_stored_once_the_cluster_is_new_enough() {
 #[test]
 fn alarms_are_listed_raised_and_disarmed() {
     let mut member = Member::new();
-    let (get, activate, deactivate) =
-        (AlarmAction::Get as i32, AlarmAction::Activate as i32, AlarmAction::Deactivate as i32);
+    let get = AlarmAction::Get as i32;
+    let activate = AlarmAction::Activate as i32;
+    let deactivate = AlarmAction::Deactivate as i32;
     let of = |member_id, alarm| AlarmMember { member_id, alarm };
     assert_eq!(alarm(&mut member, get, 0, 0), []);
     assert_eq!(alarm(&mut member, activate, 1, 0), []);

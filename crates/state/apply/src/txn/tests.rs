@@ -322,7 +322,8 @@ fn kinds_of_transactions() {
 
 #[test]
 fn the_writes_are_the_same_without_a_waiter() {
-    let (mut here, mut there) = (member(), member());
+    let mut here = member();
+    let mut there = member();
     there.context.has_waiter = false;
     let request = || then(vec![get("a", "z"), put("a", "9"), get("b", "")]);
     assert_eq!(
@@ -351,7 +352,8 @@ fn a_write_takes_effect_even_if_its_response_needs_a_corrupt_row() {
     let before = member();
     before.flush();
     for write in writes {
-        let (mut intact, mut corrupt) = (before.crash(), before.crash());
+        let mut intact = before.crash();
+        let mut corrupt = before.crash();
         let row = RevisionKey::new(Revision { main: 2, sub: 0 }, false);
         assert!(corrupt.backend.corrupt_row(Bucket::Key, &row));
         intact.result(write.clone()).unwrap();

@@ -58,15 +58,20 @@ fn puts_and_deletes() {
     assert_eq!(put(|p| p.ignore_value = true), Err(Error::EmptyKey));
     assert_eq!(
         put(|p| {
-            (p.key, p.value, p.lease) = ("k".into(), "v".into(), 1);
-            (p.ignore_value, p.ignore_lease) = (true, true);
+            p.key = "k".into();
+            p.value = "v".into();
+            p.lease = 1;
+            p.ignore_value = true;
+            p.ignore_lease = true;
         }),
         Err(Error::ValueProvided)
     );
     assert_eq!(
         put(|p| {
-            (p.key, p.lease) = ("k".into(), 1);
-            (p.ignore_value, p.ignore_lease) = (true, true);
+            p.key = "k".into();
+            p.lease = 1;
+            p.ignore_value = true;
+            p.ignore_lease = true;
         }),
         Err(Error::LeaseProvided)
     );

@@ -60,7 +60,8 @@ impl Stored {
 }
 
 fn permission(kind: Type, key: &str, end: &str) -> Permission {
-    let (key, range_end) = (key.to_owned().into(), end.to_owned().into());
+    let key = key.to_owned().into();
+    let range_end = end.to_owned().into();
     Permission { perm_type: kind as i32, key, range_end }
 }
 

@@ -181,7 +181,8 @@ fn many_leases_expire_gradually_after_a_leader_change() {
         grant(&mut lessor, id, 10, 0);
     }
     lessor.promote(Term(1), S, 0);
-    let (mut now, mut gone) = (0, 0);
+    let mut now = 0;
+    let mut gone = 0;
     while gone < count {
         now += 500;
         let ids = revoked(&mut lessor, now);

@@ -24,7 +24,8 @@ impl Membership {
     pub fn at_snapshot(&self, snapshot: &Snapshot) -> Membership {
         let mut derived = self.clone();
         if let Some((members, removed)) = v2store::read(&snapshot.data) {
-            (derived.members, derived.removed) = (members, removed);
+            derived.members = members;
+            derived.removed = removed;
         }
         let conf = snapshot.metadata.as_ref().and_then(|metadata| metadata.conf_state.as_ref());
         if let Some(conf) = conf.filter(|conf| !conf.voters.is_empty()) {
@@ -143,7 +144,8 @@ mod tests {
     use super::*;
 
     fn member(id: u64, is_learner: bool) -> Member {
-        let (name, peer_urls) = (format!("m{id}"), vec![format!("http://m{id}:2380")]);
+        let name = format!("m{id}");
+        let peer_urls = vec![format!("http://m{id}:2380")];
         Member { id: MemberId(id), name, peer_urls, is_learner, client_urls: Vec::new() }
     }
 
@@ -163,7 +165,8 @@ mod tests {
     fn corrections_turn_stale_buckets_into_the_members_of_the_snapshot() {
         let stale = cluster(&[(1, false), (2, true), (7, false)], &[3, 8]);
         let actual = cluster(&[(1, false), (2, false), (3, true)], &[9]);
-        let (backend, mut ops) = (MemBackend::new(), Vec::new());
+        let backend = MemBackend::new();
+        let mut ops = Vec::new();
         stale.store_all(&mut ops);
         let snapshot = snapshot(&actual, actual.to_v2_store());
         ops.extend(stale.at_snapshot(&snapshot).corrections(&stale));

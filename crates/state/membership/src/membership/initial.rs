@@ -110,7 +110,8 @@ impl InitialCluster {
         let mut members: BTreeMap<_, Member> = BTreeMap::new();
         for (name, peer_urls) in &self.0 {
             let id = member_id(peer_urls, token, None);
-            let (name, peer_urls) = (name.clone(), peer_urls.clone());
+            let name = name.clone();
+            let peer_urls = peer_urls.clone();
             let member = Member { id, peer_urls, name, ..Member::default() };
             if members.insert(id, member).is_some() {
                 return Err(BootstrapError::IdenticalId(id));
@@ -178,7 +179,8 @@ fn match_advertised(
     own: &[String],
     advertised: &[String],
 ) -> Result<(), BootstrapError> {
-    let (own, advertised) = (sorted(own), sorted(advertised));
+    let own = sorted(own);
+    let advertised = sorted(advertised);
     if own == advertised {
         return Ok(());
     }

@@ -21,7 +21,8 @@ const RECORD_REMOVALS_MAX: usize = thresholds::CHECKPOINT_REMOVALS_MAX;
 /// `compaction`.
 pub(crate) fn record(compaction: i64, removed: &[Revision]) -> impl Iterator<Item = Op> {
     removed.chunks(RECORD_REMOVALS_MAX).map(move |removed| {
-        let (mut value, mut main) = (Vec::new(), 0);
+        let mut value = Vec::new();
+        let mut main = 0;
         for revision in removed {
             encode_varint((revision.main - main) as u64, &mut value);
             encode_varint(revision.sub as u64, &mut value);
@@ -37,7 +38,8 @@ pub(crate) fn record(compaction: i64, removed: &[Revision]) -> impl Iterator<Ite
 pub(crate) fn forget(tx: &dyn ReadTx, up_to: i64) -> Result<Vec<Op>, Error> {
     let delete =
         |key: &[u8]| Op::Delete { bucket: Bucket::Checkpoint, key: Bytes::copy_from_slice(key) };
-    let (mut ops, mut from) = (Vec::new(), Vec::new());
+    let mut ops = Vec::new();
+    let mut from = Vec::new();
     loop {
         let scanned = tx.scan(Bucket::Checkpoint, &from, &mut |key, _| {
             if key.first_chunk().is_none_or(|compaction| i64::from_be_bytes(*compaction) <= up_to) {

@@ -41,7 +41,8 @@ impl Seal {
         if next()? != FORMAT {
             return Err(CheckpointError::Mismatch);
         }
-        let (is_second, revision) = (next()? != 0, next()? as i64);
+        let is_second = next()? != 0;
+        let revision = next()? as i64;
         Ok(Some(Seal { is_second, revision, bytes: next()?, checksum: next()? as u32 }))
     }
 }

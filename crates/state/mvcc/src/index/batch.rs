@@ -57,7 +57,8 @@ impl Batch {
         let mut done = Vec::with_capacity(ahead.len());
         ahead.reverse();
         done.extend(ahead.pop());
-        let (mut group, mut keys) = (Vec::new(), Vec::new());
+        let mut group = Vec::new();
+        let mut keys = Vec::new();
         for positions in self.sorted(positions).chunks(FETCHED) {
             let records = positions.iter().map(|(_, at)| &self.records[*at]);
             group.extend(records.map(|one| (&self.keys[one.key.clone()], one.version, one.lease)));
@@ -80,7 +81,8 @@ impl Batch {
         let mut order: Vec<(u64, usize)> = positions.into_iter().map(|at| (0, at)).collect();
         let mut open = vec![(0..order.len(), 0)];
         while let Some((range, depth)) = open.pop() {
-            let (mut from, run) = (range.start, &mut order[range]);
+            let mut from = range.start;
+            let run = &mut order[range];
             if depth > DEPTH_MAX {
                 run.sort_unstable_by_key(|(_, at)| (key(*at), *at));
                 continue;

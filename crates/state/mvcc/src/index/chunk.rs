@@ -65,7 +65,9 @@ impl Clone for Chunk {
     fn clone(&self) -> Chunk {
         #[cfg(test)]
         COPIES.set(COPIES.get() + 1);
-        let (hints, rows, text) = (self.hints.clone(), self.rows.clone(), self.text.clone());
+        let hints = self.hints.clone();
+        let rows = self.rows.clone();
+        let text = self.text.clone();
         Chunk { hints, rows, text, common: self.common, older: self.older.clone() }
     }
 }
@@ -168,7 +170,9 @@ fn pack(version: Version) -> [u64; 4] {
 
 #[inline]
 fn unpack([main, sub, create, version]: [u64; 4]) -> Version {
-    let (main, create, version) = (main as i64, create as i64, version as i64);
+    let main = main as i64;
+    let create = create as i64;
+    let version = version as i64;
     Version { main, create, version, sub: (sub >> 1) as u32, deleted: sub & 1 == 1 }
 }
 
@@ -189,7 +193,8 @@ impl Chunk {
     /// `one` and `other`.
     fn between(one: &[u8], other: &[u8], keys: usize, widths: [u8; COLUMNS]) -> Chunk {
         let common = one.iter().zip(other).take_while(|(a, b)| a == b).count();
-        let (hints, rows) = (Vec::with_capacity(keys), Table::new(widths, keys));
+        let hints = Vec::with_capacity(keys);
+        let rows = Table::new(widths, keys);
         Chunk { hints, rows, text: one[..common].to_vec(), common, older: Vec::new() }
     }
 
@@ -281,7 +286,8 @@ impl Chunk {
         }
         let mut row = with_head([0; COLUMNS], head, lease);
         let rest = &key[self.common..];
-        (row[TAIL], row[LENGTH]) = (self.text.len() as u64, rest.len() as u64);
+        row[TAIL] = self.text.len() as u64;
+        row[LENGTH] = rest.len() as u64;
         if let Some(tail) = rest.get(HINT_BYTES..) {
             reserve_gradually(&mut self.text, tail.len());
             self.text.extend_from_slice(tail);
@@ -292,7 +298,8 @@ impl Chunk {
     }
 
     pub(super) fn push(&mut self, slot: usize, head: Version, lease: i64) {
-        let (mut row, before) = (self.rows.row(slot), self.entry(slot).head());
+        let mut row = self.rows.row(slot);
+        let before = self.entry(slot).head();
         debug_assert!(head.revision() > before.revision(), "versions of a key ascend");
         if row[OLDER] == 0 {
             self.older.push(vec![before]);
@@ -311,7 +318,8 @@ impl Chunk {
         self.rows.extend(&from.rows, slots.clone());
         let mut key = Vec::new();
         for slot in slots {
-            let (entry, at) = (from.entry(slot), self.len());
+            let entry = from.entry(slot);
+            let at = self.len();
             self.rows.set_one(at, TAIL, self.text.len() as u64);
             if self.common == from.common {
                 self.hints.push(from.hints[slot]);
@@ -340,7 +348,8 @@ impl Chunk {
 
     /// Moves some keys into a new chunk. They must not be read from this one afterwards.
     pub(super) fn extract(&mut self, slots: Range<usize>) -> Chunk {
-        let (first, last) = (self.entry(slots.start).key(), self.entry(slots.end - 1).key());
+        let first = self.entry(slots.start).key();
+        let last = self.entry(slots.end - 1).key();
         let mut part =
             Chunk::between(&first, &last, slots.len() + slots.len() / SPARE, self.rows.widths());
         part.take(slots, self);
@@ -368,7 +377,8 @@ impl Chunk {
 
     /// Drops the `count(entry)` oldest versions of each key, and the keys that have none left.
     pub(super) fn prune(&mut self, mut count: impl FnMut(&Entry<'_>) -> usize) {
-        let (mut removed, mut emptied) = (Vec::new(), false);
+        let mut removed = Vec::new();
+        let mut emptied = false;
         for slot in 0..self.len() {
             let entry = self.entry(slot);
             let count = count(&entry);

@@ -21,7 +21,8 @@ impl Index {
     /// Counts keys within the bounds at main revision `main`. It stops once about `walk_max` keys
     /// would have to be walked.
     pub(crate) fn count(&self, bounds: &Bounds, main: i64, walk_max: usize) -> Count {
-        let (from, to) = (self.seek(&bounds.start), self.seek_end(bounds));
+        let from = self.seek(&bounds.start);
+        let to = self.seek_end(bounds);
         let mut count = Count::default();
         let mut to_walk = 0;
         let mut at = from;
@@ -49,7 +50,8 @@ impl Index {
     /// Counts entries of the bounds, including those of deleted keys. Also returns the part of the bounds
     /// that is still to be counted.
     pub(crate) fn entries(&self, bounds: &Bounds) -> (usize, Option<Bounds>) {
-        let (from, to) = (self.seek(&bounds.start), self.seek_end(bounds));
+        let from = self.seek(&bounds.start);
+        let to = self.seek_end(bounds);
         if from >= to {
             return (0, None);
         }

@@ -224,7 +224,8 @@ impl Index {
 
     /// Returns the position of a key, or as an error the position at which to insert it.
     fn find(&self, key: &[u8]) -> Result<Position, Position> {
-        let (mut low, mut high) = (0, self.firsts.len());
+        let mut low = 0;
+        let mut high = self.firsts.len();
         while low < high {
             let middle = low.midpoint(high);
             if self.firsts[middle].is_at_or_before(key, &self.chunks[middle]) {
@@ -273,7 +274,8 @@ impl Index {
             Some((true, keys)) => {
                 self.split(chunk);
                 if slot > keys / 2 {
-                    (chunk, slot) = (chunk + 1, slot - keys / 2);
+                    chunk += 1;
+                    slot -= keys / 2;
                 }
             }
             Some(_) => {}

@@ -28,12 +28,14 @@ impl Index {
     /// Returns the first entries within the bounds. It takes chunks until it has at least `max`
     /// entries.
     pub(crate) fn piece(&self, bounds: &Bounds, max: usize) -> Piece {
-        let (from, to) = (self.seek(&bounds.start), self.seek_end(bounds));
+        let from = self.seek(&bounds.start);
+        let to = self.seek_end(bounds);
         if from >= to {
             return Piece::default();
         }
         let mut piece = Piece { from: from.slot, ..Piece::default() };
-        let (mut entries, mut at) = (0, from);
+        let mut entries = 0;
+        let mut at = from;
         while at < to && (entries < max || entries == 0) {
             let chunk = &self.chunks[at.chunk];
             piece.to = if at.chunk == to.chunk { to.slot } else { chunk.len() };
@@ -50,7 +52,8 @@ impl Index {
 
     /// Works like [`Index::piece`], but returns the last entries.
     pub(crate) fn piece_back(&self, bounds: &Bounds, max: usize) -> Piece {
-        let (from, to) = (self.seek(&bounds.start), self.seek_end(bounds));
+        let from = self.seek(&bounds.start);
+        let to = self.seek_end(bounds);
         if from >= to {
             return Piece::default();
         }
@@ -85,7 +88,8 @@ impl Piece {
     /// Encodes an ascending piece in chunks of at most `keys_max` keys. Returns its number of
     /// versions and its highest main revision.
     pub(crate) fn encode(&self, keys_max: usize, out: &mut Vec<u8>) -> (u64, i64) {
-        let (mut versions, mut newest) = (0, 0);
+        let mut versions = 0;
+        let mut newest = 0;
         let mut encode = |chunk: &Chunk| {
             chunk.encode(out);
             versions += chunk.versions();

@@ -48,7 +48,9 @@ impl Run {
 
     /// Builds an index from the chunks, and lists the live keys that have a lease.
     fn finish(self) -> (Index, Vec<(i64, Bytes)>) {
-        let (mut index, mut attached, mut key) = (Index::default(), Vec::new(), Vec::new());
+        let mut index = Index::default();
+        let mut attached = Vec::new();
+        let mut key = Vec::new();
         for chunk in self.0 {
             if chunk.may_have_leases() {
                 for entry in chunk.entries().filter(|one| one.lease() != 0 && !one.is_deleted()) {
@@ -126,7 +128,8 @@ impl Loader {
     pub(crate) fn finish(mut self) -> (Index, Vec<(i64, Bytes)>) {
         self.merge();
         drop(mem::take(&mut self.batch));
-        let (mut whole, mut all_attached) = (Index::default(), Vec::new());
+        let mut whole = Index::default();
+        let mut all_attached = Vec::new();
         for (index, attached) in self.threads.map(self.take_runs().into_iter(), Run::finish) {
             whole.chunks.extend(index.chunks);
             whole.firsts.extend(index.firsts);

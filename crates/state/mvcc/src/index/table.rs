@@ -15,7 +15,8 @@ pub(super) type Row = [u64; COLUMNS];
 
 /// The largest number of each width. There are sixteen, so that a lookup needs no bounds check.
 static MASKS: [u64; 16] = {
-    let (mut masks, mut width) = ([u64::MAX; 16], 0);
+    let mut masks = [u64::MAX; 16];
+    let mut width = 0;
     while width < 8 {
         masks[width] = (1 << (8 * width)) - 1;
         width += 1;
@@ -34,7 +35,8 @@ pub(super) struct Table {
 
 impl Table {
     pub(super) fn new(widths: [u8; COLUMNS], rows: usize) -> Table {
-        let (mut offsets, mut stride) = ([0; COLUMNS], 0);
+        let mut offsets = [0; COLUMNS];
+        let mut stride = 0;
         for (offset, width) in offsets.iter_mut().zip(widths) {
             *offset = stride as u8;
             stride += usize::from(width);
@@ -84,7 +86,8 @@ impl Table {
     }
 
     pub(super) fn insert(&mut self, at: usize, row: &Row) {
-        let (from, end) = (at * self.stride, self.bytes.len() - PADDING);
+        let from = at * self.stride;
+        let end = self.bytes.len() - PADDING;
         reserve_gradually(&mut self.bytes, self.stride);
         self.bytes.resize(end + self.stride + PADDING, 0);
         self.bytes.copy_within(from..end, from + self.stride);
@@ -98,8 +101,8 @@ impl Table {
             row[column] = number;
             self.widen(&row);
         }
-        let (from, others) =
-            (at * self.stride + usize::from(self.offsets[column]), !self.largest(column));
+        let from = at * self.stride + usize::from(self.offsets[column]);
+        let others = !self.largest(column);
         let bytes = self.bytes[from..].first_chunk_mut().expect("padding follows the last row");
         *bytes = (u64::from_le_bytes(*bytes) & others | number).to_le_bytes();
     }

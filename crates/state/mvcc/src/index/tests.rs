@@ -73,7 +73,8 @@ fn walked(index: &Index, bounds: &Bounds, main: i64, max: usize, back: bool) -> 
 }
 
 fn counted(index: &Index, bounds: &Bounds, main: i64, walk_max: usize) -> usize {
-    let (mut total, mut rest) = (0, Some(bounds.clone()));
+    let mut total = 0;
+    let mut rest = Some(bounds.clone());
     while let Some(bounds) = rest {
         let count = index.count(&bounds, main, walk_max);
         total += count.finish(main);
@@ -91,7 +92,8 @@ fn check(index: &Index, model: &Model, random: &mut Random, oldest: i64, newest:
     assert!(entries.clone().is_sorted_by(|a, b| a.key() < b.key()));
     assert_eq!(index.keys, entries.filter(|entry| !entry.head().deleted).count());
     for _ in 0..20 {
-        let (start, end) = (key(random.below(5000)), key(random.below(5000)));
+        let start = key(random.below(5000));
+        let end = key(random.below(5000));
         let range = match random.below(4) {
             0 => KeyRange::From(start.into()),
             1 => KeyRange::Single(start.into()),
@@ -113,8 +115,10 @@ fn check(index: &Index, model: &Model, random: &mut Random, oldest: i64, newest:
 #[test]
 fn agrees_with_a_plain_map() {
     let mut random = Random(42);
-    let (mut index, mut model) = (Index::default(), Model::new());
-    let (mut main, mut oldest) = (1, 1);
+    let mut index = Index::default();
+    let mut model = Model::new();
+    let mut main = 1;
+    let mut oldest = 1;
     for round in 0..30 {
         for _ in 0..400 {
             main += 1;
@@ -153,7 +157,8 @@ fn load(index: &Index) -> (Index, Vec<(i64, Bytes)>) {
     versions.sort_by_key(|(version, ..)| version.revision());
     let mut loader = Loader::new([], Threads::three());
     for (version, lease, entry) in versions {
-        let (key, create_revision) = (&entry.key()[..], version.create);
+        let key = &entry.key()[..];
+        let create_revision = version.create;
         let record = Record { key, create_revision, version: version.version, lease };
         loader.add(version.revision(), version.deleted, &record);
     }
@@ -175,7 +180,8 @@ fn a_loaded_index_is_the_same() {
     let mut random = Random(7);
     let mut index = Index::default();
     for main in 2..12_000 {
-        let (key, revision) = (key(random.below(5000)), Revision { main, sub: 0 });
+        let key = key(random.below(5000));
+        let revision = Revision { main, sub: 0 };
         match random.below(4) {
             0 => drop(index.delete(&key, revision)),
             _ => drop(index.put(&key, revision, random.below(2) as i64)),
@@ -213,7 +219,8 @@ fn ascending_keys_leave_full_chunks() {
 /// Makes a random change to the index and the model at revision `main`, or sometimes compacts at
 /// `oldest`.
 fn change(index: &mut Index, model: &mut Model, random: &mut Random, main: i64, oldest: i64) {
-    let (key, revision) = (key(random.below(5000)), Revision { main, sub: 0 });
+    let key = key(random.below(5000));
+    let revision = Revision { main, sub: 0 };
     match random.below(100) {
         0 => drop(index.compact(&key, oldest, |_, _| {})),
         1..40 => {
@@ -231,7 +238,8 @@ fn change(index: &mut Index, model: &mut Model, random: &mut Random, main: i64, 
 #[test]
 fn a_piece_is_not_affected_by_later_changes() {
     let mut random = Random(2026);
-    let (mut index, mut model) = (Index::default(), Model::new());
+    let mut index = Index::default();
+    let mut model = Model::new();
     let mut main = 1;
     for _ in 0..4000 {
         main += 1;
@@ -240,12 +248,15 @@ fn a_piece_is_not_affected_by_later_changes() {
     let mut copies = 0;
     for round in 0..60 {
         let at = main - random.below(50) as i64;
-        let (back, max) = (round % 2 == 0, 1 + random.below(900));
+        let back = round % 2 == 0;
+        let max = 1 + random.below(900);
         let start = key(random.below(5000)).into();
         let bounds = if round % 3 == 0 { Bounds::all() } else { Bounds { start, end: None } };
         let expected = expected(&model, &bounds, at);
-        let (mut found, mut counted) = (Vec::new(), 0);
-        let (mut rest, mut to_count) = (Some(bounds.clone()), Some(bounds));
+        let mut found = Vec::new();
+        let mut counted = 0;
+        let mut rest = Some(bounds.clone());
+        let mut to_count = Some(bounds);
         while rest.is_some() || to_count.is_some() {
             let piece = rest.take().map(|bounds| match back {
                 true => index.piece_back(&bounds, max),
@@ -334,7 +345,8 @@ fn keys_that_descend_towards_a_full_chunk_share_chunks() {
 
 #[test]
 fn numbers_of_every_width_and_keys_of_every_length_are_kept() {
-    let (mut index, mut model) = (Index::default(), BTreeMap::new());
+    let mut index = Index::default();
+    let mut model = BTreeMap::new();
     for shift in 1..63 {
         let key = vec![(shift % 3) as u8; [0, 1, 7, 8, 9, 300, 70_000][shift % 7]];
         let revision = Revision { main: 1 << shift, sub: (1 << (shift / 2 + 1)) - 1 };
@@ -371,7 +383,9 @@ fn long_keys_get_small_chunks_when_put_merged_and_loaded() {
 
 #[test]
 fn keys_of_32_bytes_are_packed_into_less_than_32_with_their_numbers() {
-    let (mut random, mut index, mut stored) = (Random(5), Index::default(), Vec::new());
+    let mut random = Random(5);
+    let mut index = Index::default();
+    let mut stored = Vec::new();
     for main in 1_000_000_000..1_000_010_000 {
         let key = format!("/registry/pods/a{:016x}", random.below(usize::MAX));
         index.put(key.as_bytes(), Revision { main, sub: 0 }, 0);
@@ -382,7 +396,9 @@ fn keys_of_32_bytes_are_packed_into_less_than_32_with_their_numbers() {
 
 #[test]
 fn malformed_chunks_are_rejected_or_decode_in_order() {
-    let (mut random, mut index, mut stored) = (Random(9), Index::default(), Vec::new());
+    let mut random = Random(9);
+    let mut index = Index::default();
+    let mut stored = Vec::new();
     for main in 2..30 {
         index.put(&key(random.below(12)), Revision { main, sub: 0 }, main % 2);
     }

@@ -125,7 +125,8 @@ impl Sizes {
             ledger.literals.retain(|pattern, _| patterns.contains(pattern));
             ledger.wildcards.retain(|pattern, _| patterns.contains(pattern));
         }
-        (self.patterns, self.table_bytes) = (patterns, table_bytes);
+        self.patterns = patterns;
+        self.table_bytes = table_bytes;
         if !is_covered {
             self.recount(revision);
         }

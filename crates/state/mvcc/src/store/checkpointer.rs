@@ -100,7 +100,8 @@ type StepResult = Result<CheckpointStep, CheckpointError>;
 impl Checkpointer {
     /// Continues from the checkpoint from which the store was opened, if any.
     pub fn new(store: &Store, dir: CheckpointDir, rules: CheckpointRules) -> Checkpointer {
-        let ((sealed, begun_at), phase) = (store.opened_from.unzip(), Phase::Idle);
+        let (sealed, begun_at) = store.opened_from.unzip();
+        let phase = Phase::Idle;
         Checkpointer {
             dir,
             rules,
@@ -128,7 +129,8 @@ impl Checkpointer {
             self.abandon(store);
         }
         let index = store.index.read();
-        let (versions, changes) = (index.versions(), index.changes());
+        let versions = index.versions();
+        let changes = index.changes();
         drop(index);
         let is_short = free_bytes < rules::FREE_BYTES_MIN;
         if is_short && store.records_removals.load(Ordering::Acquire) {
@@ -221,7 +223,8 @@ impl Checkpointer {
     }
 
     fn abandon(&mut self, store: &Store) {
-        (self.sealed, self.phase) = (None, Phase::Idle);
+        self.sealed = None;
+        self.phase = Phase::Idle;
         store.records_removals.store(false, Ordering::Release);
     }
 

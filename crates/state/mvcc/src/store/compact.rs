@@ -347,7 +347,8 @@ impl Store {
     ) -> Result<Option<Bytes>, Error> {
         let enough = removed.len().saturating_add(limit);
         let mut next = Bytes::copy_from_slice(from);
-        let (is_sized, mut sized) = (self.sizes.lock().is_tracked(), Vec::new());
+        let is_sized = self.sizes.lock().is_tracked();
+        let mut sized = Vec::new();
         for _ in 0..LOCKS_MAX {
             let mut index = self.index.write();
             let after = index.compact(&next, main, |entry, version| {

@@ -155,7 +155,8 @@ impl Store {
         from: Revision,
         entries_max: usize,
     ) -> Result<Option<Revision>, Error> {
-        let (mut entries, mut bytes) = (0, 0);
+        let mut entries = 0;
+        let mut bytes = 0;
         let tx = self.backend.read()?;
         let newest = Store::scan(&*tx, hasher, from, &mut |entry_bytes| {
             entries += 1;

@@ -50,7 +50,8 @@ impl Store {
     /// Returns the main revisions up to `through` that changed a key, newest first and at most `limit`.
     /// Only the index is read. The list ends with the version that the last compaction kept.
     pub fn revisions_of(&self, key: &[u8], through: i64, limit: usize) -> Vec<i64> {
-        let (through, compacted) = (through.min(self.revision()), self.compact_revision());
+        let through = through.min(self.revision());
+        let compacted = self.compact_revision();
         let index = self.index.read();
         let Some(entry) = index.get(key) else { return Vec::new() };
         let mut revisions = Vec::new();
@@ -123,7 +124,8 @@ impl Store {
         mut from: Revision,
         max_bytes: usize,
     ) -> Result<Vec<Event>, ReadError> {
-        let (mut events, mut bytes) = (Vec::new(), 0);
+        let mut events = Vec::new();
+        let mut bytes = 0;
         let mut add = |event: Event| {
             bytes += size_of::<Event>() + event.kv.0.len();
             events.push(event);

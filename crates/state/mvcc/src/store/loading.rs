@@ -46,7 +46,8 @@ impl Store {
         revision: fn(&T) -> Revision,
     ) -> impl ExactSizeIterator<Item = T> {
         const BATCH: usize = 250;
-        let (mut items, mut ready) = (items.into_iter(), 0);
+        let mut items = items.into_iter();
+        let mut ready = 0;
         (0..items.len()).map(move |position| {
             if position == ready {
                 let next = items.as_slice().iter().take(BATCH).map(revision);

@@ -33,13 +33,15 @@ pub(super) struct Pins {
 
 impl Pins {
     pub(super) fn new(oldest: i64) -> Pins {
-        let (watched, overridden) = (i64::MAX.into(), (-1).into());
+        let watched = i64::MAX.into();
+        let overridden = (-1).into();
         Pins { counts: Mutex::default(), watched, overridden, oldest: oldest.into() }
     }
 
     /// Returns whether a compaction at `revision` has to wait.
     pub(super) fn block(&self, revision: i64) -> bool {
-        let (counts, oldest) = (self.counts.lock(), self.oldest.load(SeqCst));
+        let counts = self.counts.lock();
+        let oldest = self.oldest.load(SeqCst);
         let pinned = counts.range(oldest..).next().map_or(i64::MAX, |(at, _)| *at);
         let pinned = if is_on(Mutant::PinsIgnored) { i64::MAX } else { pinned };
         pinned.min(self.watched.load(SeqCst).max(oldest)) < revision

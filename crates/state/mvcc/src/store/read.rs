@@ -46,7 +46,8 @@ impl Store {
         read: impl Fn(&View<'_>, i64, &mut Meter) -> Result<T, Stop>,
     ) -> Result<Option<T>, ReadError> {
         loop {
-            let (generation, held) = (self.generations.now(), meter.bytes);
+            let generation = self.generations.now();
+            let held = meter.bytes;
             let view = View { store: self, current: self.revision(), own: &[] };
             match view.checked(query, |at| read(&view, at, meter)) {
                 // The revision that was current has been compacted meanwhile, so this retries at
@@ -67,7 +68,8 @@ impl Store {
 
     /// Returns the number of keys that a range has now. It visits only the two ends of the range.
     pub fn keys_in(&self, range: &KeyRange) -> usize {
-        let (mut total, mut rest) = (0, Some(Bounds::from(range)));
+        let mut total = 0;
+        let mut rest = Some(Bounds::from(range));
         while let Some(bounds) = rest {
             let count = self.index.read().count(&bounds, i64::MAX, PIECE_KEYS);
             total += count.finish(i64::MAX);
@@ -163,7 +165,8 @@ impl View<'_> {
 
     /// Counts the keys of the range that exist at main revision `at`.
     fn count(&self, query: &RangeQuery, at: i64, meter: &mut Meter) -> Result<i64, Stop> {
-        let (mut total, mut rest) = (0, Some(Bounds::from(&query.range)));
+        let mut total = 0;
+        let mut rest = Some(Bounds::from(&query.range));
         while let Some(bounds) = rest {
             if query.changes_visible.is_some() {
                 // The index has no counts for the middle of a transaction.
@@ -196,14 +199,17 @@ impl View<'_> {
         let enough = if query.is_cut_by_key() { needed } else { usize::MAX };
         let keys_from_index = query.keys_only && query.target != SortTarget::Value;
         let back = query.target == SortTarget::Key && query.order == SortOrder::Descend;
-        let (mut chosen, mut exist, mut buffer) = (Vec::new(), 0, Vec::new());
+        let mut chosen = Vec::new();
+        let mut exist = 0;
+        let mut buffer = Vec::new();
         let single = match &query.range {
             KeyRange::Single(key) => Some(key),
             _ => None,
         };
         let mut rest = single.is_none().then(|| Bounds::from(&query.range));
         loop {
-            let (before, mut visited) = (chosen.len(), 0);
+            let before = chosen.len();
+            let mut visited = 0;
             let mut visit = |entry: &Entry| {
                 visited += 1;
                 let Some(version) = visible(entry, query, at) else {

@@ -116,7 +116,8 @@ fn resume(tx: &dyn ReadTx, dir: &CheckpointDir) -> Result<Option<Resumed>, Check
         return Err(CheckpointError::Mismatch);
     }
     let added = load_rows(tx, seal.revision.saturating_add(1), &mut loader)?;
-    let (versions, rows) = (loader.versions(), tx.count_revisions()?);
+    let versions = loader.versions();
+    let rows = tx.count_revisions()?;
     if versions != rows {
         return Err(CheckpointError::Outdated { versions, rows });
     }
@@ -125,7 +126,8 @@ fn resume(tx: &dyn ReadTx, dir: &CheckpointDir) -> Result<Option<Resumed>, Check
 
 /// Loads the rows from main revision `from` on, and returns their number.
 fn load_rows(tx: &dyn ReadTx, from: i64, loader: &mut Loader) -> Result<u64, Error> {
-    let (mut rows, mut intact) = (0, true);
+    let mut rows = 0;
+    let mut intact = true;
     tx.scan_revisions(Bucket::Revision, from, &mut |stored, value| {
         let Some(((revision, deleted), record)) = key::decode(stored).zip(revision::decode(value))
         else {
@@ -152,7 +154,8 @@ const SEARCH_REVISIONS: i64 = 1000;
 pub fn revision_of(view: &dyn ReadTx, near: i64) -> Result<i64, Error> {
     let scheduled = meta::read_scheduled_compact(view)?.unwrap_or(-1);
     let compacted = meta::read_finished_compact(view)?.unwrap_or(-1).max(scheduled);
-    let (mut newest, mut back) = (None, SEARCH_REVISIONS);
+    let mut newest = None;
+    let mut back = SEARCH_REVISIONS;
     while newest.is_none() {
         let main = near.saturating_sub(back).max(0);
         let from = RevisionKey::new(Revision { main, sub: 0 }, false).to_bytes();

@@ -51,7 +51,8 @@ impl Store {
     /// Returns the number of keys that a pass over a range visits. It includes the keys that have been
     /// deleted but not compacted.
     pub fn entries_in(&self, range: &KeyRange) -> usize {
-        let (mut total, mut rest) = (0, Some(Bounds::from(range)));
+        let mut total = 0;
+        let mut rest = Some(Bounds::from(range));
         while let Some(bounds) = rest {
             let entries;
             (entries, rest) = self.index.read().entries(&bounds);
@@ -96,7 +97,8 @@ impl Store {
         }
         let tx = self.backend.read()?;
         let (versions, mut next) = read_versions(&*tx, cursor, through, batch.max(1))?;
-        let (mut counted, mut bytes) = (Vec::new(), 0);
+        let mut counted = Vec::new();
+        let mut bytes = 0;
         let pruned = self.pruned.load(Ordering::Acquire);
         for version in self.loading(versions, Access::Scan, |version| version.revision) {
             if bytes >= STEP_BYTES_MAX as u64 {
@@ -179,7 +181,10 @@ fn read_versions(
     through: i64,
     limit: usize,
 ) -> Result<(Vec<Stored>, Option<Revision>), Error> {
-    let (mut versions, mut next, mut bytes, mut intact) = (Vec::new(), None, 0, true);
+    let mut versions = Vec::new();
+    let mut next = None;
+    let mut bytes = 0;
+    let mut intact = true;
     tx.scan(Bucket::Revision, &RevisionKey::new(from, false), &mut |stored, value| {
         let Some(((revision, deleted), record)) = key::decode(stored).zip(revision::decode(value))
         else {

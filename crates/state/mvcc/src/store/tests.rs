@@ -107,7 +107,8 @@ fn revisions_in_a_transaction_are_checked_as_etcd_does() {
 fn a_compaction_waits_until_its_scheduled_revision_is_committed() {
     let backend = MemBackend::new();
     let Opened { store, .. } = open(&backend);
-    let (window, mut ops) = (Window::new(), Vec::new());
+    let window = Window::new();
+    let mut ops = Vec::new();
     put(&store, &mut ops, "a", "1");
     put(&store, &mut ops, "a", "2");
     store.compact(3, &mut ops).unwrap();
@@ -233,7 +234,8 @@ fn a_compaction_in_the_middle_of_a_read_is_noticed() {
     let backend = Arc::new(Interrupted { inner: inner.clone(), before_read: Mutex::default() });
     let nothing = RecentLimits { bytes: 0, revisions: 0 };
     let Opened { store, .. } = Store::open_with(backend.clone(), nothing).unwrap();
-    let (store, window) = (Arc::new(store), Arc::new(Window::new()));
+    let store = Arc::new(store);
+    let window = Arc::new(Window::new());
     let write = |store: &Store, window: &Window, inner: &MemBackend| {
         let mut ops = Vec::new();
         put(store, &mut ops, "a", "value");
@@ -244,7 +246,9 @@ fn a_compaction_in_the_middle_of_a_read_is_noticed() {
     };
     let interrupt = || {
         write(&store, &window, &inner);
-        let (store, window, inner) = (store.clone(), window.clone(), inner.clone());
+        let store = store.clone();
+        let window = window.clone();
+        let inner = inner.clone();
         *backend.before_read.lock() = Some(Box::new(move || {
             write(&store, &window, &inner);
             let mut ops = Vec::new();
@@ -279,7 +283,8 @@ fn concurrent_readers_see_whole_transactions() {
     let backend = MemBackend::new();
     let few = RecentLimits { bytes: usize::MAX, revisions: 1 };
     let Opened { store, .. } = Store::open_with(Arc::new(backend.clone()), few).unwrap();
-    let (window, done) = (Window::new(), std::sync::atomic::AtomicBool::new(false));
+    let window = Window::new();
+    let done = std::sync::atomic::AtomicBool::new(false);
     let check = |revision: i64| {
         let query = RangeQuery { revision, ..all() };
         match store.range(&query) {
@@ -364,8 +369,8 @@ fn the_revision_of_a_read_transaction_is_found() {
 #[test]
 fn extreme_numbers_on_the_disk_do_not_overflow() {
     let with = |main, sub, version| {
-        let (backend, stored) =
-            (MemBackend::new(), key::RevisionKey::new(Revision { main, sub }, false));
+        let backend = MemBackend::new();
+        let stored = key::RevisionKey::new(Revision { main, sub }, false);
         let record = revision::Record { key: b"k", create_revision: 2, version, lease: 0 };
         backend.commit(&[revision::put(&stored.to_bytes(), &record)]).unwrap();
         Store::open(Arc::new(backend))
@@ -385,8 +390,11 @@ fn extreme_numbers_on_the_disk_do_not_overflow() {
 #[test]
 fn a_key_that_is_recreated_at_the_compact_revision_is_hashed_alike_before_and_after_pruning() {
     for is_deleted_later in [false, true] {
-        let (backend, window, mut ops) = (MemBackend::new(), Window::new(), Vec::new());
-        let (store, key) = (open(&backend).store, KeyRange::Single("a".into()));
+        let backend = MemBackend::new();
+        let window = Window::new();
+        let mut ops = Vec::new();
+        let store = open(&backend).store;
+        let key = KeyRange::Single("a".into());
         put(&store, &mut ops, "a", "1");
         let mut txn = store.write(&mut ops);
         txn.delete_range(&key);
@@ -413,7 +421,8 @@ fn a_large_deletion_generates_the_rows_and_events_of_keys_of_any_length() {
     for (count, common) in
         [(40_000_u32, vec![b'k']), (1500, vec![b'k'; 2044]), (50, vec![0xff; 100_000])]
     {
-        let (backend, mut ops) = (MemBackend::new(), Vec::new());
+        let backend = MemBackend::new();
+        let mut ops = Vec::new();
         let store = open(&backend).store;
         let keys: Vec<Bytes> =
             (0..count).map(|at| [&common[..], &at.to_be_bytes()].concat().into()).collect();

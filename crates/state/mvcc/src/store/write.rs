@@ -121,7 +121,8 @@ impl WriteTxn<'_> {
         if let KeyRange::Single(key) = range {
             return self.key_meta(key).is_none_or(test);
         }
-        let (mut rest, mut passed) = (Some(Bounds::from(range)), true);
+        let mut rest = Some(Bounds::from(range));
+        let mut passed = true;
         while let Some(bounds) = rest {
             let piece = self.store.index.read().piece(&bounds, PIECE_KEYS);
             rest = piece.walk(|entry| {
@@ -187,7 +188,9 @@ impl WriteTxn<'_> {
         if let KeyRange::Single(key) = range {
             return self.delete(key).inspect(|meta| deleted(key, *meta)).is_some().into();
         }
-        let (mut rest, mut buffer, before) = (Some(Bounds::from(range)), Vec::new(), self.count);
+        let mut rest = Some(Bounds::from(range));
+        let mut buffer = Vec::new();
+        let before = self.count;
         while let Some(bounds) = rest {
             // The piece keeps the old state of one chunk, which the first deletion copies.
             let piece = self.store.index.read().piece(&bounds, 1);
@@ -219,8 +222,8 @@ impl WriteTxn<'_> {
         }
         self.end_run();
         self.count = 0;
-        let (events, unlisted) =
-            (std::mem::take(&mut self.events).into(), self.listing.unlisted.take());
+        let events = std::mem::take(&mut self.events).into();
+        let unlisted = self.listing.unlisted.take();
         let changes = Changes { revision: self.main, events, unlisted };
         self.store.recent.write().push(changes.clone(), self.runs.clone());
         self.store.publish(&changes, &self.runs);

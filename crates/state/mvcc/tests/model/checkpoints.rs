@@ -136,7 +136,8 @@ impl Node {
 fn run(seed: u64, backend: Arc<dyn Backend>) -> usize {
     let mut random = Random::new(seed);
     let (keys, chunk_keys) = [(10, 2), (60, 5), (200, 30), (1500, usize::MAX)][seed as usize % 4];
-    let (mut node, mut updated_starts) = (Node::open(backend, MemFs::new(), chunk_keys), 0);
+    let mut node = Node::open(backend, MemFs::new(), chunk_keys);
+    let mut updated_starts = 0;
     for turn in 0..800 {
         match random.below(200) {
             0..70 => node.change(&mut random, keys),
@@ -212,7 +213,8 @@ fn a_compaction_that_recorded_no_removals_is_detected() {
 
 #[test]
 fn a_corrupt_truncated_or_missing_file_is_rejected() {
-    let (node, path) = (Node::sealed(MemBackend::new(), "a"), Path::new("/index.0"));
+    let node = Node::sealed(MemBackend::new(), "a");
+    let path = Path::new("/index.0");
     let whole = node.fs.read(path).unwrap();
     for at in 0..whole.len() {
         let mut flipped = whole.clone();

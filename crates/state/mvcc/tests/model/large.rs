@@ -72,7 +72,8 @@ fn lmdb(dir: &TempDir) -> Arc<LmdbBackend> {
 /// checkpoint. Some are prefixes of others, or differ only at their end.
 fn keys(random: &mut Random, text: &Bytes, lengths: RangeInclusive<usize>) -> Vec<Bytes> {
     let stems = [0, 1, 2, 3].map(|_| around(random, Kind::KeyBytes, *lengths.start()) / 2);
-    let (mut keys, mut bytes) = (Vec::<Bytes>::new(), 0);
+    let mut keys = Vec::<Bytes>::new();
+    let mut bytes = 0;
     while keys.len() < KEYS_MAX && bytes < 6 * CHECKPOINT_STEP_BYTES {
         let key = match keys.last() {
             Some(last) if random.chance(10) => {
@@ -110,14 +111,16 @@ struct Case {
 
 impl Case {
     fn new(seed: u64, key_lengths: RangeInclusive<usize>) -> Case {
-        let (dir, fs, mut random) =
-            (tempfile::tempdir().unwrap(), MemFs::new(), Random::new(!seed));
+        let dir = tempfile::tempdir().unwrap();
+        let fs = MemFs::new();
+        let mut random = Random::new(!seed);
         // As after a restore that bumps the revision. A column of the index widens a few revisions later.
         let start = (1 << random.pick(&[8, 16, 24, 32, 40])) - 1 - random.below(100) as i64;
         let backend = lmdb(&dir);
         backend.commit(&[meta::put_scheduled_compact(start)]).unwrap();
         let mut pair = pair(Member::open(backend), seed, RecentLimits::default());
-        (pair.model.revision, pair.model.compacted) = (start, start);
+        pair.model.revision = start;
+        pair.model.compacted = start;
         let mut text: Vec<u8> = (0..1 << 18).map(|_| random.below(256) as u8).collect();
         text.resize(1 << 19, b'v');
         let text = Bytes::from(text);
@@ -156,13 +159,15 @@ impl Case {
 
     /// Returns the positions of a run of at least half of the keys.
     fn most_keys(&mut self) -> Vec<usize> {
-        let (count, random) = (self.pair.keys.len(), &mut self.pair.random);
+        let count = self.pair.keys.len();
+        let random = &mut self.pair.random;
         (random.below(count / 4)..count - random.below(count / 4)).collect()
     }
 
     /// Puts most keys, in ascending, descending or random order.
     fn fill(&mut self) {
-        let (mut keys, random) = (self.most_keys(), &mut self.pair.random);
+        let mut keys = self.most_keys();
+        let random = &mut self.pair.random;
         match random.below(3) {
             0 => {}
             1 => keys.reverse(),
@@ -181,7 +186,8 @@ impl Case {
 
     /// Deletes most keys, and leaves some at regular distances.
     fn thin_out(&mut self) {
-        let (run, distance) = (self.most_keys(), self.pair.random.pick(&[3, 10, 40, 400]));
+        let run = self.most_keys();
+        let distance = self.pair.random.pick(&[3, 10, 40, 400]);
         let key = |at: &usize| self.pair.keys[*at].clone();
         let spans =
             run.chunks(distance).map(|run| KeyRange::Span(key(&run[0]), key(&run[run.len() - 1])));
@@ -276,7 +282,8 @@ impl Case {
         }
         let tx = backend.read().unwrap();
         assert_eq!(tx.count_revisions().unwrap(), self.pair.model.kept_versions());
-        let (size, bbolt) = (backend.size().unwrap(), Image::plan(&*tx).unwrap().bytes());
+        let size = backend.size().unwrap();
+        let bbolt = Image::plan(&*tx).unwrap().bytes();
         assert!(size.counted() <= bbolt, "{size:?} exceeds bbolt's {bbolt}");
         drop(tx);
 
@@ -317,13 +324,15 @@ fn very_long_keys_match_the_model() {
 fn a_start_on_threads_finds_every_key_of_a_large_index() {
     const KEYS: usize = 210_000;
     const ROWS: usize = (1 << 18) + 8000;
-    let (dir, mut random) = (tempfile::tempdir().unwrap(), Random::new(seed()));
+    let dir = tempfile::tempdir().unwrap();
+    let mut random = Random::new(seed());
     let name = |key: usize| (key as u32 * 16_411).to_be_bytes();
     // The model: the number of puts of each key, and the revision and the lease of its last one.
     let mut model = vec![(0, 0, 0); KEYS];
     let row = |number: usize| {
         let key = if number < KEYS { number } else { random.below(KEYS) };
-        let (main, lease) = (number as i64 + 2, i64::from(random.chance(100)));
+        let main = number as i64 + 2;
+        let lease = i64::from(random.chance(100));
         model[key] = (model[key].0 + 1, main, lease);
         let record = Record {
             key: &name(key),

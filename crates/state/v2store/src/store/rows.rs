@@ -93,7 +93,8 @@ impl Store {
                 Some(node) => put(key(NODE, id), row(node).encode_to_vec()),
             });
         }
-        let (start, last) = (self.history.start(), self.history.last());
+        let start = self.history.start();
+        let last = self.history.last();
         let mut first_new = start;
         if let Some((old_start, old_last)) = self.stored.events {
             ops.extend((old_start..start.min(old_last + 1)).map(|index| delete(key(EVENT, index))));
@@ -105,7 +106,8 @@ impl Store {
         self.stored.events = (last != 0).then_some((start, last));
         // Read counters differ between members, so they are not stored.
         let stats = Stats { get_success: 0, get_fail: 0, watchers: 0, ..self.stats.clone() };
-        let (index, next) = (self.index, self.tree.next);
+        let index = self.index;
+        let next = self.tree.next;
         let state = StateRow { index, next, stats: stats.to_json() };
         ops.push(put(Bytes::from_static(&[STATE]), state.encode_to_vec()));
         self.stored.index = Some(self.index);

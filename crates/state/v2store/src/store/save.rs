@@ -119,7 +119,8 @@ impl EventJson {
         let node = NodeView::from(self.node?);
         let index = node.modified_index;
         let mut event = Event::new(self.action, node, index);
-        (event.prev, event.refresh) = (self.prev.map(Into::into), self.refresh);
+        event.prev = self.prev.map(Into::into);
+        event.refresh = self.refresh;
         Some(event)
     }
 }
@@ -152,8 +153,10 @@ impl Store {
         }
         out.push_str(&"null,".repeat(HISTORY_MAX - size));
         out.pop();
-        let (back, capacity) = (size % HISTORY_MAX, HISTORY_MAX);
-        let (start, last) = (self.history.start(), self.history.last());
+        let back = size % HISTORY_MAX;
+        let capacity = HISTORY_MAX;
+        let start = self.history.start();
+        let last = self.history.last();
         out.push_str(&format!(
             "],\"Size\":{size},\"Front\":0,\"Back\":{back},\"Capacity\":{capacity}}},\
              \"StartIndex\":{start},\"LastIndex\":{last}}}}},\"CurrentIndex\":{},\"Stats\":{},\
@@ -222,7 +225,8 @@ impl Store {
                 true => Content::Dir(BTreeMap::new()),
                 false => Content::File(node.value),
             };
-            let (created_index, modified_index) = (node.created_index, node.modified_index);
+            let created_index = node.created_index;
+            let modified_index = node.modified_index;
             let expire = text::parse_time(&node.expire_time);
             let made = Node { parent, name, created_index, modified_index, expire, content };
             store.tree.changed.insert(id);

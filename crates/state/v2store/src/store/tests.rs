@@ -249,7 +249,8 @@ fn a_store_round_trips_through_backend_rows() {
 fn broken_rows_are_refused() {
     let bad = |key: &'static [u8], value: &'static [u8]| {
         let backend = MemBackend::new();
-        let (key, value) = (key.into(), value.into());
+        let key = key.into();
+        let value = value.into();
         backend.commit(&[Op::Put { bucket: backend::Bucket::V2, key, value }]).unwrap();
         let view = backend.read().unwrap();
         assert!(Store::load(&*view).is_err(), "{key:?}", key = &backend.size());

@@ -72,7 +72,8 @@ impl WatchHub {
         sink: &mut dyn Sink,
     ) -> Result<(), HistoryError> {
         let Budget { max_revisions, max_bytes, .. } = self.budget;
-        let (mut revisions, mut bytes) = (0, 0);
+        let mut revisions = 0;
+        let mut bytes = 0;
         while let Some(turn) = turns.front()
             && revisions < max_revisions
             && bytes < max_bytes

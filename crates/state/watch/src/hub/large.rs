@@ -157,7 +157,8 @@ impl WatchHub {
             return None;
         }
         let mut events = Vec::new();
-        let (mut next, mut bytes) = (0, 0);
+        let mut next = 0;
+        let mut bytes = 0;
         while let Some(page) = matches.read(&mut next, &self.watcher(slot).spec, history).ok()? {
             bytes += page.iter().map(|event| event.kv.0.len()).sum::<usize>();
             if bytes > PAGE_BYTES {

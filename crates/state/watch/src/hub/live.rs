@@ -47,7 +47,8 @@ impl WatchHub {
         if !self.has_watchers() {
             return true;
         }
-        let (mut work, mut bytes) = (0, 0);
+        let mut work = 0;
+        let mut bytes = 0;
         changes.iter().flat_map(|change| change.events.iter()).all(|event| {
             work += 1 + self.synced.count(&event.key);
             bytes += event.kv.0.len();
@@ -73,7 +74,8 @@ impl WatchHub {
     pub fn lagged(&mut self, revision: i64) {
         self.behind |= revision > self.revision;
         if is_on(Mutant::WatchBack) {
-            (self.behind, self.revision) = (true, (self.revision - 3).max(1));
+            self.behind = true;
+            self.revision = (self.revision - 3).max(1);
         }
     }
 
@@ -149,7 +151,8 @@ impl WatchHub {
     fn dispatch_run(&mut self, run: &[Changes], history: &dyn History, sink: &mut dyn Sink) {
         let last = run.last().expect("a run is not empty").revision;
         let mut chunk = Chunk::new(run, history);
-        let (mut hits, mut has_more) = (Vec::<(Slot, u32)>::new(), Vec::new());
+        let mut hits = Vec::<(Slot, u32)>::new();
+        let mut has_more = Vec::new();
         for (position, event) in chunk.events.iter().enumerate() {
             self.synced.matching(&event.key, |slot| {
                 let watcher = self.watcher(slot);

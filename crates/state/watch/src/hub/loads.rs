@@ -64,7 +64,8 @@ impl WatchHub {
 
     /// Blocks a waiting watcher's stream if its next events are not in memory, and returns whether it did.
     pub(super) fn waits_for_events(&mut self, slot: Slot, history: &dyn History) -> bool {
-        let (cursor, loaded) = (self.watcher(slot).cursor, self.watcher(slot).events_loaded);
+        let cursor = self.watcher(slot).cursor;
+        let loaded = self.watcher(slot).events_loaded;
         let next = (cursor.max(1)..=history.revision())
             .take(self.loads.fitting.unwrap_or(self.budget.max_revisions));
         let mut next = next.map(|main| Revision { main, sub: 0 });

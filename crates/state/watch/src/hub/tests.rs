@@ -463,7 +463,8 @@ fn a_client_that_never_reads_buffers_nothing_and_delays_no_other() {
 fn previous_values_count_for_the_size_of_a_delivery_and_a_larger_revision_is_only_described() {
     let mut world = World::new(1, 100);
     world.hub.limit_deliveries(2500);
-    let (keys, value) = (["a", "b", "c", "d", "e", "f", "x"], "v".repeat(1000));
+    let keys = ["a", "b", "c", "d", "e", "f", "x"];
+    let value = "v".repeat(1000);
     world.write(&keys.map(|key| (key, Some(&*value))));
     keys[..3].iter().for_each(|key| world.write(&[(*key, None)]));
     world.write(&[("d", None), ("x", None), ("e", None), ("f", None)]);

@@ -57,7 +57,10 @@ fn a_watcher_is_announced_and_then_created() {
     check(&mut state, create(|_| ()), "reply 0 @9 created\ncreate 0 Single(b\"k\") After(9)");
     check(
         &mut state,
-        create(|r| (r.start_revision, r.range_end) = (4, "l".into())),
+        create(|r| {
+            r.start_revision = 4;
+            r.range_end = "l".into();
+        }),
         "reply 1 @9 created\ncreate 1 Span(b\"k\", b\"l\") At(4)",
     );
 }
@@ -72,7 +75,10 @@ fn an_empty_key_is_the_smallest_key() {
     );
     check(
         &mut state,
-        create(|r| (r.key, r.range_end) = (Bytes::new(), "\0".into())),
+        create(|r| {
+            r.key = Bytes::new();
+            r.range_end = "\0".into();
+        }),
         "reply 1 @9 created\ncreate 1 From(b\"\\0\") After(9)",
     );
 }
@@ -115,8 +121,12 @@ fn an_invalid_watcher_is_created_and_canceled_in_one_response() {
 #[test]
 fn refusals_are_checked_in_order() {
     let mut state = StreamState::new();
-    let bad =
-        |start_revision| create(|r| (r.start_revision, r.range_end) = (start_revision, "a".into()));
+    let bad = |start_revision| {
+        create(|r| {
+            r.start_revision = start_revision;
+            r.range_end = "a".into();
+        })
+    };
     let deny = |_: &KeyRange| Err(Error::PermissionDenied);
     let actions = state.handle(bad(-1), 9, deny);
     assert!(shown(&actions).ends_with("has been compacted"));

@@ -168,7 +168,8 @@ impl<S: Source> Walk<'_, S> {
 
     /// Checks that a page's keys are sorted and in `min..max`.
     fn keys(&mut self, node: &Node, min: Option<&[u8]>, max: Option<&[u8]>) {
-        let (id, kind) = (node.id, if node.is_leaf { "leaf" } else { "branch" });
+        let id = node.id;
+        let kind = if node.is_leaf { "leaf" } else { "branch" };
         let mut before = min;
         for index in 0..node.count {
             let key = node.key(index);

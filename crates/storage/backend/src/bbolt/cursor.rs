@@ -37,7 +37,9 @@ pub struct Entry<'c> {
 
 impl<'d, S: Source> Cursor<'d, S> {
     pub(crate) fn new(db: &'d Db<S>, root: Root) -> Cursor<'d, S> {
-        let (stack, last, spare) = (Vec::new(), Vec::new(), Node::default());
+        let stack = Vec::new();
+        let last = Vec::new();
+        let spare = Node::default();
         Cursor { db, root, stack, fresh: true, last, spare }
     }
 
@@ -73,7 +75,8 @@ impl<'d, S: Source> Cursor<'d, S> {
             return Err(corrupt(node.id, "keys do not ascend"));
         }
         *at += 1;
-        let (value, is_bucket) = (node.value(index), node.is_bucket(index));
+        let value = node.value(index);
+        let is_bucket = node.is_bucket(index);
         Ok(Some(Entry { key, value, is_bucket, page: node.id }))
     }
 

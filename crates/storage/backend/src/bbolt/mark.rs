@@ -87,7 +87,8 @@ mod tests {
 
     #[test]
     fn a_stored_mark_is_read_unless_it_is_corrupt_or_bbolt_has_committed() {
-        let (empty, mut file) = (MemBackend::new(), Vec::<u8>::new());
+        let empty = MemBackend::new();
+        let mut file = Vec::<u8>::new();
         let mut append = |chunk: bytes::Bytes| std::io::Write::write_all(&mut file, &chunk);
         Image::plan(&*empty.read().unwrap()).unwrap().write(&mut append).unwrap();
         assert_eq!(Db::open(&file).unwrap().mark(), None);

@@ -140,7 +140,8 @@ impl Node {
 
     /// Returns the number of leading elements whose keys satisfy `is_before`, by binary search.
     pub(crate) fn partition(&self, is_before: impl Fn(&[u8]) -> bool) -> usize {
-        let (mut low, mut high) = (0, self.count);
+        let mut low = 0;
+        let mut high = self.count;
         while low < high {
             let middle = low + (high - low) / 2;
             if is_before(self.key(middle)) { low = middle + 1 } else { high = middle }

@@ -62,10 +62,12 @@ impl Copy {
         budget: usize,
     ) -> Result<usize, Error> {
         let view = source.view()?;
-        let (mut tables, mut copied) = (Vec::new(), 0);
+        let mut tables = Vec::new();
+        let mut copied = 0;
         let step = |txn: &mut RwTxn<'_>| {
             // This closure runs again if the map was full, so it starts from the saved marks.
-            (tables, copied) = (self.tables.clone(), 0);
+            tables = self.tables.clone();
+            copied = 0;
             for (bucket, key) in changed {
                 if long::is_long(key) {
                     let lmdb_key = long::lmdb_key(*bucket, key);

@@ -69,7 +69,8 @@ pub(super) fn decompress(compressed: &[u8]) -> Option<Vec<u8>> {
 /// Works like `decompress`, but appends the value to `out`, which must have reserved its [`length`].
 /// After a failure, `out` is unchanged.
 pub(crate) fn append_decompressed(compressed: &[u8], out: &mut impl BufMut) -> Option<()> {
-    let (length, block) = (length(compressed)?, &compressed[LENGTH_BYTES..]);
+    let length = length(compressed)?;
+    let block = &compressed[LENGTH_BYTES..];
     let [block_bytes, capacity, dictionary_bytes] =
         [block.len(), length, DICTIONARY.len()].map(|bytes| c_int::try_from(bytes).ok());
     // SAFETY: Each pointer is valid for the length that is passed with it, and LZ4's safe decoder
@@ -142,7 +143,8 @@ mod tests {
 
         #[test]
         fn each_value_is_restored_without_those_before_it(values in vec(value(), 1..6)) {
-            let (mut compressor, mut out) = (Compressor::new(), Vec::new());
+            let mut compressor = Compressor::new();
+            let mut out = Vec::new();
             for value in values.iter().flat_map(|value| [value, value]) {
                 compressor.compress(value, &mut out).unwrap();
                 prop_assert_eq!(&decompress(&out).unwrap(), value);

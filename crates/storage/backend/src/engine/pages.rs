@@ -99,7 +99,8 @@ struct Set(Vec<u64>);
 impl Set {
     /// Adds a page, and returns false if it was already present.
     fn add(&mut self, page: u64) -> bool {
-        let (word, bit) = (&mut self.0[(page / 64) as usize], 1 << (page % 64));
+        let word = &mut self.0[(page / 64) as usize];
+        let bit = 1 << (page % 64);
         let is_new = *word & bit == 0;
         *word |= bit;
         is_new
@@ -159,7 +160,8 @@ impl Pages {
         let databases = Tree::read("the list of buckets", &meta[DATABASES..]);
         let count = known.min(bytes / page_bytes as u64);
         let none = || Set(vec![0; (count / 64 + 1) as usize]);
-        let (mut used, unused) = (none(), none());
+        let mut used = none();
+        let unused = none();
         used.add(0);
         used.add(1);
         Ok(Pages { file, page_bytes, count, known, used, unused, free_list, databases })
@@ -270,7 +272,8 @@ impl Walk<'_> {
             return fault(format!("page type is {kind:#x}, expected {expected:#x}"));
         }
         self.pages[usize::from(kind == LEAF)] += 1;
-        let (lower, upper) = (usize::from(u16_at(&bytes, 12)), usize::from(u16_at(&bytes, 14)));
+        let lower = usize::from(u16_at(&bytes, 12));
+        let upper = usize::from(u16_at(&bytes, 14));
         if lower < HEADER || lower % 2 != 0 || lower > upper || upper > bytes.len() {
             return fault(format!("invalid free space range {lower}..{upper}"));
         }
@@ -337,7 +340,8 @@ impl Walk<'_> {
         key: &[u8],
         found: &mut Vec<Tree>,
     ) -> Result<(), Fault> {
-        let (bytes, flags) = (u32_at(entry, 0) as usize, u16_at(entry, 4));
+        let bytes = u32_at(entry, 0) as usize;
+        let flags = u16_at(entry, 4);
         let lists_databases = self.tree.name == pages.databases.name;
         let allowed = if lists_databases { IS_DATABASE } else { flags & IS_OVERFLOW };
         let held = if flags == IS_OVERFLOW { 8 } else { bytes };

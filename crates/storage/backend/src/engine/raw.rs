@@ -30,7 +30,8 @@ pub(super) fn freed_by_last_commit(file: &File, page_bytes: usize) -> Option<Fre
         match page.u16(KIND)? & (BRANCH | LEAF) {
             BRANCH => page = Page::read(file, page_bytes, page.child(node)?)?,
             LEAF => {
-                let (flags, key_bytes) = (page.u16(node + 4)?, usize::from(page.u16(node + 6)?));
+                let flags = page.u16(node + 4)?;
+                let key_bytes = usize::from(page.u16(node + 6)?);
                 if page.u64(node + ENTRY)? != commit {
                     return nothing;
                 }

@@ -135,7 +135,8 @@ mod tests {
         let file = tempfile::tempfile().unwrap();
         // SAFETY: This is deliberately unsound. It causes the fault under test, in a child process.
         unsafe {
-            let (length, descriptor) = (4096, file.as_raw_fd());
+            let length = 4096;
+            let descriptor = file.as_raw_fd();
             let shared = libc::MAP_SHARED;
             let map = libc::mmap(ptr::null_mut(), length, libc::PROT_READ, shared, descriptor, 0);
             if how != "behind the end" {

@@ -34,7 +34,8 @@ pub(super) fn delete(bucket: Bucket, key: &[u8]) -> Op {
 }
 
 pub(super) fn put(bucket: Bucket, key: &[u8], value: &[u8]) -> Op {
-    let (key, value) = (Bytes::copy_from_slice(key), Bytes::copy_from_slice(value));
+    let key = Bytes::copy_from_slice(key);
+    let value = Bytes::copy_from_slice(value);
     Op::Put { bucket, key, value }
 }
 
@@ -235,7 +236,8 @@ const ETCD_3_5: &[u8] = include_bytes!("../bbolt/testdata/etcd-3.5.snap");
 #[test]
 fn etcds_database_is_adopted_once() {
     let dir = tempfile::tempdir().unwrap();
-    let (snap, options) = (dir.path(), options());
+    let snap = dir.path();
+    let options = options();
     let mut quiet = |_, _| {};
     assert_eq!(adopt(snap, options, &mut quiet).unwrap(), None);
 

@@ -52,7 +52,8 @@ impl<S: Source> Iterator for Import<'_, S> {
         }
         let next = self.step();
         if next.is_err() {
-            (self.left, self.open) = (Vec::new(), None);
+            self.left = Vec::new();
+            self.open = None;
         }
         next.transpose()
     }
@@ -76,8 +77,8 @@ impl<S: Source> Import<'_, S> {
                 let what = "unexpected nested bucket";
                 return Err(Error::Corrupt { bucket: bucket.name(), what });
             }
-            let (key, value) =
-                (Bytes::copy_from_slice(entry.key), Bytes::copy_from_slice(entry.value));
+            let key = Bytes::copy_from_slice(entry.key);
+            let value = Bytes::copy_from_slice(entry.value);
             if bucket == Bucket::Key {
                 self.pending = Some(revision_row(&mut self.newest, &key, &value)?);
             }

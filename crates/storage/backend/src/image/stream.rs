@@ -101,7 +101,8 @@ impl<R: Read> Stream<R> {
 
     /// Reads the next page with its overflow pages.
     fn page(&mut self) -> Result<(), bbolt::Error> {
-        let (id, mut bytes) = (self.at, Vec::with_capacity(PAGE_BYTES));
+        let id = self.at;
+        let mut bytes = Vec::with_capacity(PAGE_BYTES);
         self.read(1, &mut bytes)?;
         let overflow = Node::overflow_of(id, &bytes).ok_or(bbolt::Error::Layout)?;
         self.read(overflow, &mut bytes)?;
@@ -216,7 +217,8 @@ mod tests {
 
     /// Returns a hash, and the number of rows that only our backend has.
     fn imported(ops: &mut dyn Iterator<Item = Result<Op, Error>>) -> Result<(u32, usize), Error> {
-        let (backend, ops) = (MemBackend::new(), ops.collect::<Result<Vec<_>, _>>()?);
+        let backend = MemBackend::new();
+        let ops = ops.collect::<Result<Vec<_>, _>>()?;
         backend.commit(&ops)?;
         let hash = hash_all(&*backend.read()?)?;
         Ok((hash, ops.iter().filter(|op| !op.bucket().is_of_etcd()).count()))

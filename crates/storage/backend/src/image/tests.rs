@@ -68,7 +68,8 @@ fn an_image_restores_every_bucket() {
         read.commit(&entry(99, "old", 3)).unwrap();
         restore(&read, &db).unwrap();
         assert_eq!(all(&read), all(&written));
-        let (a, b) = (written.read().unwrap(), read.read().unwrap());
+        let a = written.read().unwrap();
+        let b = read.read().unwrap();
         assert_eq!(hash_all(&*a).unwrap(), hash_all(&*b).unwrap());
     }
 }
@@ -123,8 +124,8 @@ fn the_v2_bucket_is_included_only_on_request() {
     backend.commit(std::slice::from_ref(&v2)).unwrap();
     let view = backend.read().unwrap();
     let file = |image: Image<'_>| crate::bbolt::Db::open(to_vec(&image)).unwrap();
-    let (plain, whole) =
-        (file(Image::plan(&*view).unwrap()), file(Image::plan_with_v2(&*view).unwrap()));
+    let plain = file(Image::plan(&*view).unwrap());
+    let whole = file(Image::plan_with_v2(&*view).unwrap());
     assert!(import_v2(&plain).unwrap().is_none());
     let ops: Vec<Op> = import_v2(&whole).unwrap().unwrap().collect::<Result<_, _>>().unwrap();
     assert_eq!(ops, [v2]);

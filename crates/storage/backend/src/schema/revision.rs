@@ -95,7 +95,9 @@ mod tests {
 
     #[test]
     fn rows_in_shared_buffers_equal_those_built_separately() {
-        let (mut builder, mut shared, mut separate) = (RowBuilder::default(), vec![], vec![]);
+        let mut builder = RowBuilder::default();
+        let mut shared = vec![];
+        let mut separate = vec![];
         for (main, bytes) in (1..).zip([0, 5, 3000, 3000, 3000, 3 * SHARED_BYTES, 1]) {
             let key = vec![main as u8; bytes];
             let record = Record { key: &key, create_revision: -1, version: -main, lease: i64::MIN };

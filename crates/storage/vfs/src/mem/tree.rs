@@ -200,7 +200,8 @@ impl Tree {
 
     pub(super) fn rename(&mut self, from: &Path, to: &Path) -> io::Result<()> {
         let moved = self.node(from)?;
-        let (from_entry, to_entry) = (self.parent(from)?, self.parent(to)?);
+        let from_entry = self.parent(from)?;
+        let to_entry = self.parent(to)?;
         if from_entry == to_entry {
             return Ok(());
         }

@@ -42,12 +42,14 @@ impl WriteBehind {
     /// later sync does not report it again.
     pub fn wrote(&mut self, file: &File, end: u64) -> io::Result<()> {
         // A partly written page would be written twice.
-        let (from, end) = (self.begun, end - end % Self::STEP_BYTES as u64);
+        let from = self.begun;
+        let end = end - end % Self::STEP_BYTES as u64;
         if end <= from {
             return Ok(());
         }
         self.begun = end;
-        let (began, size) = (Instant::now(), self.expected.max(end));
+        let began = Instant::now();
+        let size = self.expected.max(end);
         if let Err(error) = sync_range(file, from, end - from, libc::SYNC_FILE_RANGE_WRITE) {
             // Pipes and some sandboxes lack the call. Without waiting, it has consumed no error of a write.
             let lacking = [libc::ENOSYS, libc::EPERM, libc::EINVAL, libc::ESPIPE, libc::EOPNOTSUPP];
@@ -100,7 +102,8 @@ mod tests {
 
     #[test]
     fn only_a_large_file_is_waited_for() {
-        let (file, mut behind) = (tempfile::tempfile().unwrap(), WriteBehind::paced(0));
+        let file = tempfile::tempfile().unwrap();
+        let mut behind = WriteBehind::paced(0);
         for end in [1 << 20, SMALL_FILE_BYTES, 7, 2 * SMALL_FILE_BYTES] {
             behind.wrote(&file, end).unwrap();
             assert_eq!(behind.first_wait.is_some(), end > SMALL_FILE_BYTES);

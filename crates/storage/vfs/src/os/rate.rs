@@ -41,7 +41,9 @@ impl Rate {
             };
             // Stalls that persist far below a rate that the disk has sustained have another cause.
             self.limit = limit.map(|it| it.clamp(self.best * 0.65, self.best * 1.5).max(RATE_MIN));
-            (self.began, self.bytes, self.stalls) = (now, 0, 0);
+            self.began = now;
+            self.bytes = 0;
+            self.stalls = 0;
         }
         let Some(limit) = self.limit else { return Duration::ZERO };
         let share = Duration::from_secs_f64(bytes as f64 / limit);
@@ -57,17 +59,23 @@ mod tests {
     /// Writes for 100 s to a disk of 1,000 MB/s that admits a tenth of `limit` MB every 100 ms, and
     /// delays every 30th write by `noise_ms`. Returns the MB/s and the number of waits above 25 ms.
     fn run(limit: u64, noise_ms: u64) -> (u64, u32) {
-        let (mut rate, mut now) = (Rate::default(), Duration::ZERO);
-        let (mut writes, mut long, mut period, mut used) = (0_u64, 0, 0, 0);
+        let mut rate = Rate::default();
+        let mut now = Duration::ZERO;
+        let mut writes = 0_u64;
+        let mut long = 0;
+        let mut period = 0;
+        let mut used = 0;
         while now.as_secs() < 100 {
             let began = now;
             if used == limit / 5 {
                 now = now.max(Duration::from_millis((period + 1) * 100));
             }
             if now.as_millis() as u64 / 100 > period {
-                (period, used) = (now.as_millis() as u64 / 100, 0);
+                period = now.as_millis() as u64 / 100;
+                used = 0;
             }
-            (writes, used) = (writes + 1, used + 1);
+            writes += 1;
+            used += 1;
             now += Duration::from_micros(500);
             if writes.is_multiple_of(30) {
                 now += Duration::from_millis(noise_ms);

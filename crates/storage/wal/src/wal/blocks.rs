@@ -42,7 +42,8 @@ impl Wal {
 
     /// Extends the buffered records to the end of a block, if that is likely to save writing one.
     pub(super) fn pad(&mut self) {
-        let (blocks, bytes) = (&mut self.blocks, self.encoder.buffer.len() as u64);
+        let blocks = &mut self.blocks;
+        let bytes = self.encoder.buffer.len() as u64;
         blocks.expected_bytes = bytes.clamp(blocks.expected_bytes * 31 / 32, BLOCK_BYTES);
         let end = (self.offset + bytes).next_multiple_of(BLOCK_BYTES);
         let rest = end - self.offset - bytes;

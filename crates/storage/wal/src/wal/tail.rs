@@ -98,7 +98,8 @@ impl Wal {
             Err(error) if is_full(&error) => return Err(error).attempt("rename to", to),
             renamed => renamed.is_ok(),
         };
-        let (name, path) = (self.tail().name, self.tail_path());
+        let name = self.tail().name;
+        let path = self.tail_path();
         self.segments.pop();
         if !is_renamed {
             self.fs.rename(from, to).attempt("rename to", to)?;
@@ -215,7 +216,8 @@ impl Wal {
     fn nonzero_end(&self, length: u64) -> io::Result<u64> {
         let mut part = vec![0; length.saturating_sub(self.offset).min(256 << 10) as usize];
         let zeros = vec![0; part.len()];
-        let (mut at, mut end) = (self.offset, 0);
+        let mut at = self.offset;
+        let mut end = 0;
         while at < length {
             let read = self.file().read_at(&mut part, at)?;
             if read == 0 {

@@ -75,7 +75,8 @@ impl Live {
         let keep = Keep::for_restart(consistent_index(&*backend)?, tuning.raft.max_log_bytes);
         let (mut wal, log) =
             Wal::open_keeping(fs.clone(), &wal_dir(), &snapshot, tuning.wal.clone(), keep)?;
-        let (mut hard_state, mut entries) = (log.hard_state, log.entries);
+        let mut hard_state = log.hard_state;
+        let mut entries = log.entries;
         let is_first = log.outline.last().0 == RaftIndex(0) && hard_state.term == 0;
         if is_first && !identity.founders.is_empty() {
             (hard_state, entries) = bootstrap_entries(&identity.founders);

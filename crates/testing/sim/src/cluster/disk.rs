@@ -124,7 +124,8 @@ impl Disk {
     /// Returns a copy of the disk as a power loss would leave it.
     pub(super) fn fork(&self, seed: u64) -> Disk {
         let index = self.index.crash_clone(seed);
-        let (fs, store) = (self.fs.crash_clone(seed), self.store.after_crash());
+        let fs = self.fs.crash_clone(seed);
+        let store = self.store.after_crash();
         Disk { fs, index, store, replaced: self.replaced, is_swappable: self.is_swappable }
     }
 
@@ -144,7 +145,8 @@ impl Disk {
         let mut rng = StdRng::seed_from_u64(seed);
         let Ok(names) = self.fs.list(dir) else { return false };
         // The end is preferred, because a restart reads and applies it.
-        let (any, last) = (rng.random_range(0..names.len().max(1)), names.len().saturating_sub(1));
+        let any = rng.random_range(0..names.len().max(1));
+        let last = names.len().saturating_sub(1);
         let near_end = rng.random_bool(0.7);
         let Some(name) = names.get(if near_end { last } else { any }) else { return false };
         let path = dir.join(name);

@@ -213,7 +213,8 @@ impl History {
     /// Returns the bounds for the index of a state at `at_us`: the last write that was acknowledged
     /// by then, and the last entry before any write that was requested later.
     pub(super) fn moment(&self, positions: &BTreeMap<usize, u64>, at_us: u64) -> (u64, u64) {
-        let (mut least, mut most) = (0, u64::MAX);
+        let mut least = 0;
+        let mut most = u64::MAX;
         for (at, index) in positions {
             let operation = &self.operations[*at];
             if !matches!(operation.call, Call::Change(_)) {

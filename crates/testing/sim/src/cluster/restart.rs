@@ -40,7 +40,8 @@ pub fn kill_then_lose_power() -> Result<(), Failure> {
     leader.handle(Input::Propose { ticket: 1, data: request.encode_to_vec().into() }, 0)?;
     deliver(&mut leader, &mut follower)?;
     follower.tear(None, 0);
-    let (id, index) = (follower.workers.env.identity.member.0, last(&leader));
+    let id = follower.workers.env.identity.member.0;
+    let index = last(&leader);
     let follower = start(id, follower.crash(None))?;
     assert!(last(&follower) == index && leader.applied() < index, "the entry is only written");
 

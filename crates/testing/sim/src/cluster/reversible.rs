@@ -33,10 +33,12 @@ pub(super) fn open(
     if !tuning.is_reversible {
         return Ok(None);
     }
-    let (entries_min, bytes_min) = (tuning.snapshot_count, tuning.raft.max_log_bytes);
+    let entries_min = tuning.snapshot_count;
+    let bytes_min = tuning.raft.max_log_bytes;
     let limits =
         Limits { entries_min, bytes_min, quota: None, token_ttl_ms: None, retry_ms: 1_000 };
-    let (files, view) = (Files::new(fs, snap_dir(), wal_dir()), backend.read()?);
+    let files = Files::new(fs, snap_dir(), wal_dir());
+    let view = backend.read()?;
     let applied = schema::read_consistent(&*view)?.map(|(index, _)| index);
     let mut mirror = Mirror::open(files, log, applied.unwrap_or_default(), 0, limits)?;
     if applied.is_none() {
@@ -51,7 +53,8 @@ pub(super) fn check_swap(identity: &Identity, disk: &Disk, own: &StateMachine) -
     if !disk.is_swappable {
         return Ok(());
     }
-    let (fs, backend) = (&disk.fs, Arc::new(MemBackend::new()));
+    let fs = &disk.fs;
+    let backend = Arc::new(MemBackend::new());
     let record = Wal::valid_snapshots(fs, &wal_dir())?.pop().unwrap_or_default();
     let load = |path: std::path::PathBuf| -> Checked<StateMachine> {
         image::restore(&*backend, &received::open_unverified(fs, &path)?)?;
@@ -68,13 +71,14 @@ pub(super) fn check_swap(identity: &Identity, disk: &Disk, own: &StateMachine) -
     }
     let state = |machine: &StateMachine| -> Checked<_> {
         let shared = machine.shared();
-        let (members, mut leases) =
-            (shared.membership().conf_state(), shared.lessor.lock().leases());
+        let members = shared.membership().conf_state();
+        let mut leases = shared.lessor.lock().leases();
         leases.sort();
         let keys = shared.store.range(&RangeQuery::new(KeyRange::From("\0".into())))?;
         Ok((machine.applied(), keys, shared.store.compact_revision(), members, leases))
     };
-    let (theirs, ours) = (state(&etcd)?, state(own)?);
+    let theirs = state(&etcd)?;
+    let ours = state(own)?;
     if theirs != ours {
         return Err(format!("it reaches {theirs:?} instead of {ours:?}").into());
     }

@@ -31,7 +31,8 @@ impl Environment {
         if received::announced(&message).is_none() {
             return Ok(Some(Packet { message, database: None }));
         }
-        let (backend, mut flushed) = (self.backend.clone(), Ok(()));
+        let backend = self.backend.clone();
+        let mut flushed = Ok(());
         let outgoing = Outgoing::open(&*backend, self.identity.cluster, || flushed = self.flush());
         flushed?;
         let chunks = outgoing.and_then(|outgoing| {

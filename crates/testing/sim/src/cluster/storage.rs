@@ -142,7 +142,8 @@ impl Live {
     /// etcd's file would take. The documented exception is a file whose pages are mostly empty.
     pub(super) fn check_size(&self) -> Result<(), Failure> {
         let backend = &*self.workers.env.backend;
-        let (size, view) = (backend.size()?, view(backend));
+        let size = backend.size()?;
+        let view = view(backend);
         let mut rows = 0;
         for bucket in Bucket::ALL.into_iter().filter(|it| it.is_of_etcd() || *it == Bucket::V2) {
             view.scan(bucket, b"", &mut |key, value| {

@@ -116,7 +116,8 @@ fn automatic_members_found_join_leave_and_return() {
 #[test]
 fn the_same_seed_gives_the_same_run() {
     let seed = seeds(|_, swarm| swarm.tuning.lmdb && swarm.quota_bytes.is_some()).next().unwrap();
-    let (one, other) = (run_clean(seed), run_clean(seed));
+    let one = run_clean(seed);
+    let other = run_clean(seed);
     assert!(one.entries > 10 && one.completed > 20, "{one:?}");
     assert_eq!(format!("{one:?}"), format!("{other:?}"));
 }

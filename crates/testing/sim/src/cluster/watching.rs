@@ -184,7 +184,8 @@ impl Watching {
                 Err(error) => return fail(Check::Storage, error),
             }
             if pieces.is_done() {
-                let (header_revision, events) = (large.header_revision, events[..].into());
+                let header_revision = large.header_revision;
+                let events = events[..].into();
                 taken.push(Delivery::Events {
                     watch_id: 0,
                     header_revision,

@@ -297,7 +297,8 @@ impl Auth {
     /// As in etcd, only the first permission on a key is considered for an update.
     fn grant_permission(&mut self, role: &str, given: Option<&Permission>) -> Result<bool, Error> {
         let given = given.ok_or(Error::PermissionNotGiven)?;
-        let (key, end) = (&given.key, &given.range_end);
+        let key = &given.key;
+        let end = &given.range_end;
         if key.is_empty() || !(end.is_empty() || key < end || end[..] == [0]) {
             return Err(Error::InvalidAuthManagement);
         }

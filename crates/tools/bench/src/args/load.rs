@@ -216,7 +216,8 @@ pub(crate) struct PutArgs {
 
 impl PutArgs {
     pub(crate) fn source(&self) -> Result<Source> {
-        let (space, seed) = (self.keys.space()?, self.load.seed);
+        let space = self.keys.space()?;
+        let seed = self.load.seed;
         Ok(Source { space, picker: self.keys.picker(seed), values: self.values.values(seed) })
     }
 }

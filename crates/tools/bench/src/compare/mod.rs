@@ -67,7 +67,8 @@ pub(crate) async fn run(args: &CompareArgs) -> Result<bool> {
     let cores = std::thread::available_parallelism().map_or(0, |cores| cores.get());
     let versions = servers.iter().map(Program::version).collect();
     let machine = machine::describe(&args.host.dir);
-    let (rounds, seconds) = (args.rounds, args.duration.as_secs_f64());
+    let rounds = args.rounds;
+    let seconds = args.duration.as_secs_f64();
     let comparison =
         Comparison { servers: names, cores, machine, versions, rounds, seconds, runs, medians };
     text.extend(comparison.notes().iter().map(|note| format!("note: {note}\n")));

@@ -228,7 +228,10 @@ fn workload(name: &str, line: &str) -> Result<Workload> {
             while let Some((word, rest)) = line.split_once(' ') {
                 match word {
                     "cluster" => layout.cluster = true,
-                    "follower" => (layout.cluster, layout.follower) = (true, true),
+                    "follower" => {
+                        layout.cluster = true;
+                        layout.follower = true;
+                    }
                     "tls" => layout.tls = true,
                     _ => break,
                 }

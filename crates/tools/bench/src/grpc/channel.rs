@@ -45,7 +45,8 @@ pub(crate) struct Channel {
 impl Channel {
     /// Connects to a member. Must be called within a `LocalSet`.
     pub(crate) async fn connect(target: &Target) -> Result<Self> {
-        let (endpoint, scheme) = (&target.endpoint, target.scheme);
+        let endpoint = &target.endpoint;
+        let scheme = target.scheme;
         let authority = &endpoint.authority;
         let name = if scheme == tls::Scheme::Tls { "https" } else { "http" };
         let heads = Heads::new(name, authority, target.token.as_ref())

@@ -115,7 +115,8 @@ impl Greedy {
                 load.gateway(16, "kv/range", body).await?;
             }
             Greedy::RangesInWrite => {
-                let (sort_order, sort_target) = (SortOrder::Descend.into(), SortTarget::Mod.into());
+                let sort_order = SortOrder::Descend.into();
+                let sort_target = SortTarget::Mod.into();
                 let newest = RangeRequest { limit: 1, sort_order, sort_target, ..all() };
                 let success = [vec![write], vec![op(Op::RequestRange(newest)); 20]].concat();
                 let txn = framed(&TxnRequest { success, ..TxnRequest::default() });
@@ -182,7 +183,8 @@ impl Load<'_> {
         }
         for at in 0..at_once {
             let mut channel = channels[at % connections].clone();
-            let (request, counts) = (request(at), self.counts.clone());
+            let request = request(at);
+            let counts = self.counts.clone();
             self.tasks.spawn_local(async move {
                 loop {
                     let succeeded =
@@ -202,7 +204,8 @@ impl Load<'_> {
         for _ in 0..connections {
             let mut socket = TcpStream::connect(&self.endpoint.authority).await?;
             socket.set_nodelay(true)?;
-            let (request, counts) = (self.post(path, body), self.counts.clone());
+            let request = self.post(path, body);
+            let counts = self.counts.clone();
             self.tasks.spawn_local(async move {
                 while let Ok(succeeded) = exchange(&mut socket, &request).await {
                     counts.add(succeeded);
@@ -214,7 +217,8 @@ impl Load<'_> {
     }
 
     fn post(&self, path: &str, body: &str) -> String {
-        let (host, length) = (&self.endpoint.authority, body.len());
+        let host = &self.endpoint.authority;
+        let length = body.len();
         format!(
             "POST /v3/{path} HTTP/1.1\r\nHost: {host}\r\nContent-Length: {length}\r\n\r\n{body}"
         )

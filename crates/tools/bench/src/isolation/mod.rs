@@ -62,7 +62,8 @@ impl Member {
         let channel = self.server.connect().await?;
         let mut tasks = JoinSet::new();
         for some in requests.chunks(requests.len().div_ceil(at_once).max(1)) {
-            let (mut channel, some) = (channel.clone(), some.to_vec());
+            let mut channel = channel.clone();
+            let some = some.to_vec();
             tasks.spawn_local(async move {
                 for request in some {
                     let sent = channel.unary(method, request, Keep::Nothing).await;
@@ -94,7 +95,8 @@ impl Member {
         greedy: Option<Greedy>,
         args: &IsolationArgs,
     ) -> Result<(Seen, Arc<Counts>, u64)> {
-        let (endpoint, counts) = (&self.server.endpoint, Arc::new(Counts::default()));
+        let endpoint = &self.server.endpoint;
+        let counts = Arc::new(Counts::default());
         let mut tasks = JoinSet::new();
         if let Some(greedy) = greedy {
             tasks = greedy.start(endpoint, args.watchers, &counts).await?;
@@ -103,7 +105,8 @@ impl Member {
         // One of these transactions and the pause after it take several seconds.
         let duration = args.duration * if greedy == Some(Greedy::Comparisons) { 3 } else { 1 };
         let seen = modest::start(endpoint.clone(), duration, counts.clone());
-        let (began, mut memory_kib) = (Instant::now(), 0);
+        let began = Instant::now();
+        let mut memory_kib = 0;
         while began.elapsed() < duration {
             let memory = self.server.memory().unwrap_or_default();
             memory_kib = memory_kib.max(memory.rss_anon_kib);
@@ -119,7 +122,8 @@ impl Member {
         let counts = Arc::new(Counts::default());
         let mut tasks = greedy.start(&self.server.endpoint, 0, &counts).await?;
         let next_response = async || {
-            let (before, began) = (counts.done.load(Relaxed), Instant::now());
+            let before = counts.done.load(Relaxed);
+            let began = Instant::now();
             while counts.done.load(Relaxed) == before && began.elapsed() < SETTLE_MAX {
                 sleep(Duration::from_millis(1)).await;
             }
@@ -135,7 +139,8 @@ impl Member {
 
     /// Returns the server's CPU time for each of these requests, in microseconds.
     async fn cpu_per_operation(&self, method: Method, requests: Vec<Bytes>) -> Result<f64> {
-        let (before, count) = (self.server.cpu_time()?, requests.len());
+        let before = self.server.cpu_time()?;
+        let count = requests.len();
         self.send(method, requests, CPU_AT_ONCE).await?;
         // The backend and the audit log are written behind the responses.
         sleep(WARM_UP).await;
@@ -150,7 +155,8 @@ pub(crate) async fn run(args: &IsolationArgs) -> Result<bool> {
         path.as_deref().map(|path| Program::new(name, path, &args.host)).transpose()
     };
     let oxetcd = Program::new("oxetcd", &args.oxetcd, &args.host)?;
-    let (etcd, baseline) = (program("etcd", &args.etcd)?, program("baseline", &args.baseline)?);
+    let etcd = program("etcd", &args.etcd)?;
+    let baseline = program("baseline", &args.baseline)?;
     let wants = |table| args.tables.iter().any(|wanted| wanted == table);
     if wants("latency") {
         for program in [&oxetcd].into_iter().chain(&etcd) {

@@ -52,13 +52,16 @@ async fn run(endpoint: Endpoint, duration: Duration, greedy: Arc<Counts>) -> Res
     let get = RangeRequest { key: "m/key".into(), ..RangeRequest::default() };
     let requests =
         [(Method::Put, framed(&put("m/key".into(), 256))), (Method::Range, framed(&get))];
-    let (mut ticks, mut calls) = (tokio::time::interval(INTERVAL), JoinSet::new());
+    let mut ticks = tokio::time::interval(INTERVAL);
+    let mut calls = JoinSet::new();
     let count = (duration.as_micros() / INTERVAL.as_micros()) as usize;
     for (method, request) in requests.into_iter().cycle().take(count) {
         ticks.tick().await;
-        let (mut channel, greedy) = (channel.clone(), greedy.clone());
+        let mut channel = channel.clone();
+        let greedy = greedy.clone();
         calls.spawn_local(async move {
-            let (began, before) = (Instant::now(), greedy.done.load(Relaxed));
+            let began = Instant::now();
+            let before = greedy.done.load(Relaxed);
             let outcome = timeout(TIMEOUT, channel.unary(method, request, Keep::Nothing)).await;
             (
                 method,

@@ -95,7 +95,8 @@ pub(crate) struct MutualTls {
 impl MutualTls {
     pub(crate) fn new() -> Result<Self> {
         let dir = tempfile::tempdir().context("failed to create a directory for certificates")?;
-        let (cert, key) = (dir.path().join("cert.pem"), dir.path().join("key.pem"));
+        let cert = dir.path().join("cert.pem");
+        let key = dir.path().join("key.pem");
         let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()])?;
         fs::write(&cert, made.cert.pem())?;
         fs::write(&key, made.signing_key.serialize_pem())?;
@@ -124,7 +125,8 @@ impl MutualTls {
 
     /// Returns the options of a client.
     pub(crate) fn security(&self) -> SecurityArgs {
-        let (cert, key) = (Some(self.cert.clone()), Some(self.key.clone()));
+        let cert = Some(self.cert.clone());
+        let key = Some(self.key.clone());
         SecurityArgs { cacert: cert.clone(), cert, key, ..SecurityArgs::default() }
     }
 }

@@ -203,7 +203,8 @@ impl Server {
         let started = Instant::now();
         let child = spawn(&mut command)?;
         let port = ports[index].client;
-        let (host, authority) = ("127.0.0.1".to_owned(), format!("127.0.0.1:{port}"));
+        let host = "127.0.0.1".to_owned();
+        let authority = format!("127.0.0.1:{port}");
         let endpoint = Endpoint { authority, host, port, security: Security::Plain };
         Ok(Self { command, child, started, endpoint, dir })
     }

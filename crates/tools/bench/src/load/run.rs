@@ -75,7 +75,8 @@ pub(crate) async fn drive(
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     tick.tick().await;
     let mut advanced = (0, Instant::now());
-    let (shows_progress, mut shown) = (stderr().is_terminal(), 0);
+    let shows_progress = stderr().is_terminal();
+    let mut shown = 0;
     loop {
         tokio::select! {
             ended = clients.join_next() => match ended {

@@ -137,7 +137,8 @@ mod tests {
         let woken = Rc::new(RefCell::new(Vec::new()));
         let tasks: Vec<_> = (0..20u32)
             .map(|i| {
-                let (timer, woken) = (Rc::clone(&timer), Rc::clone(&woken));
+                let timer = Rc::clone(&timer);
+                let woken = Rc::clone(&woken);
                 tokio::task::spawn_local(async move {
                     let at = base + Duration::from_micros(300) * i;
                     // A task that starts after its time does not queue, and overtakes the others.

@@ -22,7 +22,8 @@ pub(super) fn draw(title: &str, bars: &[(&str, f64)]) -> String {
         escape(title)
     );
     for (row, (label, ratio)) in bars.iter().enumerate() {
-        let (y, length) = (TOP + ROW_HEIGHT * row as f64, full * ratio);
+        let y = TOP + ROW_HEIGHT * row as f64;
+        let length = full * ratio;
         let _ = writeln!(
             svg,
             "<text x='16' y='{text}'>{}</text>\

@@ -123,7 +123,8 @@ pub(super) fn bars(steps: &[Step]) -> Option<String> {
     };
     let bars: Vec<_> =
         ROWS.iter().filter(|(_, figure, _)| !figure.contains("switches")).filter_map(bar).collect();
-    let (rate, version) = (rate(step.rate), step.comparison.versions.last()?.rsplit(' ').next()?);
+    let rate = rate(step.rate);
+    let version = step.comparison.versions.last()?.rsplit(' ').next()?;
     let title =
         format!("Kubernetes at {rate} requests/s, as a share of etcd {version} (lower is better)");
     (!bars.is_empty()).then(|| super::bars::draw(&title, &bars))
@@ -137,7 +138,8 @@ fn rate(rate: f64) -> String {
 pub(super) fn charts(steps: &[Step]) -> Vec<(&'static str, Chart)> {
     let Some(first) = steps.first() else { return Vec::new() };
     let chart = |(series, title): (&'static str, &str)| {
-        let (mut lines, mut marks) = (Vec::new(), Vec::new());
+        let mut lines = Vec::new();
+        let mut marks = Vec::new();
         for server in &first.comparison.servers {
             for quantile in ["p50", "p99"] {
                 let mut points = Vec::new();

@@ -81,7 +81,8 @@ fn placed(before: &str, generated: &str) -> String {
 fn generated(comparisons: &[Comparison]) -> String {
     let steps = kubernetes::steps(comparisons);
     let mut out = kubernetes::section(&steps);
-    let (mut loads, mut others) = (Vec::new(), String::new());
+    let mut loads = Vec::new();
+    let mut others = String::new();
     for comparison in comparisons {
         for workload in workloads(&comparison.runs) {
             if comparison.row(workload, THROUGHPUT).is_none() {

@@ -57,7 +57,8 @@ impl Scale {
         }
         let (mut low, mut high) = if span.0 > span.1 { (0.1, 1.0) } else { span };
         if axis.logarithmic {
-            (low, high) = (10_f64.powf(low.log10().floor()), 10_f64.powf(high.log10().ceil()));
+            low = 10_f64.powf(low.log10().floor());
+            high = 10_f64.powf(high.log10().ceil());
         } else {
             low = low.min(0.0);
         }
@@ -130,7 +131,8 @@ impl Chart {
             text(WIDTH - RIGHT + 34.0, at + 4.0, "", &line.name);
         }
         for tick in y.ticks() {
-            let (at, end) = (py(tick), WIDTH - RIGHT);
+            let at = py(tick);
+            let end = WIDTH - RIGHT;
             let _ = writeln!(
                 out,
                 "<line x1=\"{LEFT}\" y1=\"{at:.1}\" x2=\"{end}\" y2=\"{at:.1}\" stroke=\"#ddd\"/>"
@@ -142,13 +144,16 @@ impl Chart {
             let path = path.collect::<Vec<_>>().join(" ");
             let stroke = format!("fill=\"none\" stroke=\"{colour}\" stroke-width=\"2\"");
             let _ = writeln!(out, "<polyline points=\"{path}\" {stroke}/>");
-            let (from, at) = (WIDTH - RIGHT + 10.0, TOP + 8.0 + 18.0 * index as f64);
+            let from = WIDTH - RIGHT + 10.0;
+            let at = TOP + 8.0 + 18.0 * index as f64;
             let to = from + 18.0;
             let _ =
                 writeln!(out, "<line x1=\"{from}\" y1=\"{at}\" x2=\"{to}\" y2=\"{at}\" {stroke}/>");
         }
         for mark in &self.marks {
-            let (x, y, colour) = (px(mark.at.0), py(mark.at.1), self.colour(mark.line));
+            let x = px(mark.at.0);
+            let y = py(mark.at.1);
+            let colour = self.colour(mark.line);
             let fill = if mark.filled { colour } else { "white" };
             let _ = writeln!(
                 out,
@@ -161,7 +166,8 @@ impl Chart {
     }
 
     fn colour(&self, line: usize) -> &'static str {
-        let (server, within) = (line / self.lines_per_server, line % self.lines_per_server);
+        let server = line / self.lines_per_server;
+        let within = line % self.lines_per_server;
         COLOURS[(server * COLOURS.len() / 2 + within) % COLOURS.len()]
     }
 }

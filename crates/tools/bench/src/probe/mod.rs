@@ -76,7 +76,8 @@ impl Probe {
     /// Runs `work`, and returns the mean of the private memory during it in KiB. A single reading
     /// would depend on the time since the last garbage collection or backend commit.
     pub(crate) async fn mean_private_kib(&self, work: impl Future<Output = ()>) -> Option<u64> {
-        let (mut work, mut samples) = (std::pin::pin!(work), Vec::new());
+        let mut work = std::pin::pin!(work);
+        let mut samples = Vec::new();
         loop {
             let finished = timeout(MEMORY_INTERVAL, &mut work).await.is_ok();
             samples.extend(self.memory().map(|memory| memory.rss_anon_kib));
@@ -88,7 +89,8 @@ impl Probe {
 
     /// Takes the reading before a load, and resets the peak memory usage.
     pub(crate) async fn before(&self) -> Reading {
-        let (metrics, roles) = (self.scrape().await, self.roles().await);
+        let metrics = self.scrape().await;
+        let roles = self.roles().await;
         let disk_bytes = self.disks.as_ref().and_then(Disks::written);
         for pid in &self.pids {
             // Without permission for this, the peak is that since the process started.
@@ -100,7 +102,8 @@ impl Probe {
     pub(crate) async fn after(&self) -> Reading {
         let reading = self.processes();
         let disk_bytes = self.disks.as_ref().and_then(Disks::written);
-        let (metrics, roles) = (self.scrape().await, self.roles().await);
+        let metrics = self.scrape().await;
+        let roles = self.roles().await;
         Reading { metrics, roles, disk_bytes, ..reading }
     }
 

@@ -99,7 +99,8 @@ impl Threads {
     pub(crate) fn since(&self, earlier: &Self, ops: f64, role: Role) -> MemberCosts {
         let micros = |cpu: Duration| ratio(cpu.as_secs_f64() * 1e6, ops);
         let switches = |now: u64, then: u64| ratio(now.saturating_sub(then) as f64, ops);
-        let (mut kinds, new) = (BTreeMap::<&str, KindCosts>::new(), Thread::default());
+        let mut kinds = BTreeMap::<&str, KindCosts>::new();
+        let new = Thread::default();
         for (id, now) in &self.by_id {
             let then = earlier.by_id.get(id).unwrap_or(&new);
             let name = now.name.trim_end_matches(|c: char| c == '-' || c.is_ascii_digit());

@@ -26,7 +26,8 @@ pub(crate) struct RunResult {
 
 impl RunResult {
     pub(crate) fn new(workload: &str, server: &str, round: usize) -> Self {
-        let (workload, server) = (workload.to_owned(), server.to_owned());
+        let workload = workload.to_owned();
+        let server = server.to_owned();
         Self { workload, server, round, figures: Figures::default(), report: None, error: None }
     }
 
@@ -104,7 +105,8 @@ impl Cell {
     /// Returns `None` if there are no values.
     fn of(mut values: Vec<f64>) -> Option<Self> {
         values.sort_by(f64::total_cmp);
-        let (min, max) = (*values.first()?, *values.last()?);
+        let min = *values.first()?;
+        let max = *values.last()?;
         let median = values[(values.len() - 1) / 2].midpoint(values[values.len() / 2]);
         Some(Self { median, min, max })
     }

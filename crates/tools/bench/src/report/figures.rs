@@ -84,7 +84,8 @@ impl Figures {
     }
 
     pub(crate) fn of_report(report: &Report) -> Self {
-        let (outcome, costs) = (&report.outcome, &report.costs);
+        let outcome = &report.outcome;
+        let costs = &report.costs;
         let mut figures = Self::default();
         figures.push("ops/s", outcome.ops_per_second, Better::Higher);
         figures.push("p50, us", outcome.latency.p50_us, Better::Lower);

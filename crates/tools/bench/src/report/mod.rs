@@ -45,14 +45,16 @@ impl Report {
 
     /// Returns a warning if this is an open loop that did not reach its rate.
     pub(crate) fn shortfall(&self) -> Option<String> {
-        let (rate, ops) = (self.rate?, self.outcome.ops_per_second);
+        let rate = self.rate?;
+        let ops = self.outcome.ops_per_second;
         (!reached(ops, rate))
             .then(|| format!("the rate was not reached: {ops:.0} of {rate} requests/s"))
     }
 
     /// Returns a warning if the round was too short for a steady state, or lacked periodic work.
     pub(crate) fn unsteady(&self) -> Option<String> {
-        let (seconds, mut reasons) = (self.outcome.seconds, Vec::new());
+        let seconds = self.outcome.seconds;
+        let mut reasons = Vec::new();
         if seconds.ceil() < STEADY_SECONDS {
             reasons.push(format!("lasted {seconds:.1} s instead of at least {STEADY_SECONDS} s"));
         }

@@ -107,7 +107,8 @@ fn cost_lines(out: &mut String, costs: &Costs) {
 }
 
 fn member_lines(out: &mut String, member: &MemberCosts, ops_per_write: Option<f64>) {
-    let (role, cpu) = (member.role.name(), member.cpu_us_per_op());
+    let role = member.role.name();
+    let cpu = member.cpu_us_per_op();
     let switches = member.switches_per_op();
     let _ = write!(out, "  {role:<12} CPU {cpu:.1} us/op, {switches:.2} context switches/op");
     if let Some(ops) = ops_per_write {
@@ -183,7 +184,8 @@ mod tests {
         assert!(text.contains("CPU 20.0 ms/1000 ops (0.50 cores)"), "{text}");
         assert!(text.contains("other processes used 0.10 cores"), "{text}");
 
-        (value.rate, value.outcome.ops_per_second) = (Some(2000.0), 1990.0);
+        value.rate = Some(2000.0);
+        value.outcome.ops_per_second = 1990.0;
         assert_eq!(value.shortfall(), None);
         value.outcome.ops_per_second = 1500.0;
         assert!(report(&value).contains("the rate was not reached: 1500 of 2000 requests/s"));

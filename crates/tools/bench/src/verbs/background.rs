@@ -96,8 +96,9 @@ impl Activity {
             let count = space.len().div_ceil(FILL_OPS);
             filling.run(puts, FILL_CLIENTS, count).await?;
         }
-        let (watchers, leases, ttl) =
-            (args.background_watchers, args.background_keys, args.background_ttl);
+        let watchers = args.background_watchers;
+        let leases = args.background_keys;
+        let ttl = args.background_ttl;
         Ok(Self { kind, space, targets: targets.to_vec(), from, watchers, leases, ttl })
     }
 

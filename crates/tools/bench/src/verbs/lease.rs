@@ -58,7 +58,8 @@ impl Load for KeepAliveLoad {
 
     fn spawn(&mut self, fleet: &Fleet, run: &Rc<Run>, clients: &mut JoinSet<()>) {
         for (index, &lease) in self.leases.iter().enumerate() {
-            let (channel, run) = (fleet.channel(index), Rc::clone(run));
+            let channel = fleet.channel(index);
+            let run = Rc::clone(run);
             clients.spawn_local(async move {
                 if let Err(failure) = keep_alive(channel, lease, &run).await {
                     run.failed(failure);

@@ -59,7 +59,8 @@ impl StmLoad {
             rng: SmallRng::seed_from_u64(seed),
             writes: args.txn_wr_ratio,
         };
-        let (plan, choices) = (Rc::new(plan), Rc::new(RefCell::new(choices)));
+        let plan = Rc::new(plan);
+        let choices = Rc::new(RefCell::new(choices));
         Ok(Self { clients: args.load.clients, plan, choices })
     }
 }
@@ -67,8 +68,10 @@ impl StmLoad {
 impl Load for StmLoad {
     fn spawn(&mut self, fleet: &Fleet, run: &Rc<Run>, clients: &mut JoinSet<()>) {
         for index in 0..self.clients {
-            let (mut channel, run) = (fleet.channel(index), Rc::clone(run));
-            let (plan, choices) = (Rc::clone(&self.plan), Rc::clone(&self.choices));
+            let mut channel = fleet.channel(index);
+            let run = Rc::clone(run);
+            let plan = Rc::clone(&self.plan);
+            let choices = Rc::clone(&self.choices);
             clients.spawn_local(async move {
                 while let Some(start) = run.pacer.next_start().await {
                     match transact(&mut channel, &plan, &choices, &run).await {

@@ -259,7 +259,8 @@ impl Putter {
 
     fn put(&self, start: Instant) -> Bytes {
         let Source { space, picker, values } = &mut *self.source.borrow_mut();
-        let (key, value) = (space.key(picker.pick()), values.stamped(self.deliveries.stamp(start)));
+        let key = space.key(picker.pick());
+        let value = values.stamped(self.deliveries.stamp(start));
         framed(&PutRequest { key, value, ..PutRequest::default() })
     }
 }

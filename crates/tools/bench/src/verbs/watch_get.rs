@@ -48,7 +48,8 @@ impl Load for CatchUps {
     async fn prepare(&mut self, fleet: &Fleet, stall: Duration) -> Result<()> {
         let mut channel = fleet.channel(0);
         for number in 0..self.events {
-            let (key, value) = (Bytes::from_static(KEY), self.values.next());
+            let key = Bytes::from_static(KEY);
+            let value = self.values.next();
             let message = framed(&PutRequest { key, value, ..PutRequest::default() });
             let put = channel.unary(Method::Put, message, Keep::Message);
             let response = timeout(stall, put).await.context("a put timed out")?.context("put")?;
@@ -63,15 +64,19 @@ impl Load for CatchUps {
 
     fn spawn(&mut self, fleet: &Fleet, run: &Rc<Run>, clients: &mut JoinSet<()>) {
         for index in 0..self.clients {
-            let (channel, run) = (fleet.channel(index), Rc::clone(run));
-            let (from, events) = (self.from, self.events);
+            let channel = fleet.channel(index);
+            let run = Rc::clone(run);
+            let from = self.from;
+            let events = self.events;
             clients.spawn_local(async move {
                 if let Err(failure) = watch(channel, from, events, &run).await {
                     run.failed(failure);
                 }
             });
         }
-        let (channel, run, interval) = (fleet.channel(0), Rc::clone(run), self.get_interval);
+        let channel = fleet.channel(0);
+        let run = Rc::clone(run);
+        let interval = self.get_interval;
         // This task is not in `clients`, because it must not keep the load running.
         tokio::task::spawn_local(async move {
             if let Err(failure) = get(channel, interval, &run).await {
@@ -92,7 +97,8 @@ async fn watch(mut channel: Channel, from: i64, events: u64, run: &Run) -> Resul
     while let Some(start) = run.pacer.next_start().await {
         let (mut sender, mut receiver) = channel.open(Method::Watch).await?;
         sender.send(message.clone())?;
-        let (mut seen, mut bytes) = (0, 0);
+        let mut seen = 0;
+        let mut bytes = 0;
         while seen < events {
             let message = receiver.require("watch: the stream was closed").await?;
             bytes += message.len() + http_stack::grpc::PREFIX_BYTES;

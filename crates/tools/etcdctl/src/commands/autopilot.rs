@@ -112,7 +112,8 @@ fn set(invocation: &Invocation, request: SetAutopilotRequest) -> Outcome {
 
 fn print(session: &Session, settings: &AutopilotSettings) -> Outcome {
     let state = if settings.enabled() { "on" } else { "off" };
-    let (dead_ms, start_ms) = (settings.dead_after_ms(), settings.start_within_ms());
+    let dead_ms = settings.dead_after_ms();
+    let start_ms = settings.start_within_ms();
     let permanent = settings.permanent_learners();
     let columns = vec![
         ("autopilot", Value::Text(state.to_owned())),

@@ -57,7 +57,8 @@ fn run(invocation: &Invocation) -> Outcome {
 /// Describes how the commands in remedies reach the cluster. `given` are the flags on the command line,
 /// without those from the environment.
 pub(super) fn commands(given: &Flags, session: &Session) -> Commands {
-    let (all, spec) = (&session.flags, &session.spec);
+    let all = &session.flags;
+    let spec = &session.spec;
     let set = CONNECTION_FLAGS.into_iter().filter(|name| all.changed(name));
     let mut flags: Vec<_> = set.map(|name| (name, shell_word(&all.shown(name)))).collect();
     match &spec.credentials {

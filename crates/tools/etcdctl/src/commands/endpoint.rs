@@ -131,7 +131,8 @@ fn query_each<T>(
     what: &str,
     query: impl AsyncFn(Client) -> Result<T, Error>,
 ) -> Result<(Vec<Reply<T>>, Option<Error>), Failure> {
-    let (mut list, mut failure) = (Vec::new(), None);
+    let mut list = Vec::new();
+    let mut failure = None;
     for (endpoint, member) in endpoints(session)? {
         let client = session.client_at(&endpoint)?.with_timeout(session.timeout());
         match session.run(async { query(client.reach(member).await?).await }) {
@@ -155,7 +156,8 @@ pub(super) fn endpoints(session: &Session) -> Result<Vec<(String, u64)>, Failure
             .collect());
     }
     let mut spec = session.spec.clone();
-    (spec.max_request_bytes, spec.max_recv_bytes) = (0, 0);
+    spec.max_request_bytes = 0;
+    spec.max_recv_bytes = 0;
     let client = session.client_of(&spec).map_err(|failure| failure.with_code(1))?;
     let client = client.with_timeout(session.timeout());
     let request = MemberListRequest { linearizable: true };

@@ -138,8 +138,10 @@ pub(crate) fn request(flags: &Flags, args: &[Vec<u8>]) -> Result<RangeRequest, F
     let (key, range_end) = range(flags, key, rest)?;
     let sort_order = order(flags.text("order"))?;
     let sort_target = target(flags.text("sort-by"))?;
-    let (min_create, max_create) = (flags.int("min-create-rev"), flags.int("max-create-rev"));
-    let (min_mod, max_mod) = (flags.int("min-mod-rev"), flags.int("max-mod-rev"));
+    let min_create = flags.int("min-create-rev");
+    let max_create = flags.int("max-create-rev");
+    let min_mod = flags.int("min-mod-rev");
+    let max_mod = flags.int("max-mod-rev");
     for (what, min, max) in [("Create", min_create, max_create), ("Mod", min_mod, max_mod)] {
         if max > 0 && min > max {
             return Err(Failure::bad_feature(format!(
@@ -177,7 +179,8 @@ pub(crate) fn range(
     key: &[u8],
     rest: &[Vec<u8>],
 ) -> Result<(Bytes, Bytes), Failure> {
-    let (prefix, from_key) = (flags.bool("prefix"), flags.bool("from-key"));
+    let prefix = flags.bool("prefix");
+    let from_key = flags.bool("from-key");
     if let Some(end) = rest.first() {
         if prefix || from_key {
             return Err(Failure::bad_args(

@@ -198,7 +198,8 @@ impl Mirror {
                 for raw in chunk {
                     let kv = raw.decode().map_err(|_| Error::Recipe("malformed key-value"))?;
                     last = kv.key.clone();
-                    let (to, put) = (self.to.clone(), self.put(&kv.key, kv.value));
+                    let to = self.to.clone();
+                    let put = self.put(&kv.key, kv.value);
                     puts.spawn(async move { to.put(put).await });
                 }
                 while let Some(done) = puts.join_next().await {

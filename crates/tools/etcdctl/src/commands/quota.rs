@@ -101,13 +101,17 @@ fn warn_of_other_members(session: &Session) -> Outcome {
 }
 
 fn print(session: &Session, uses: &[QuotaUse], if_none: &str) -> Outcome {
-    let (mut records, mut text) = (Vec::new(), String::new());
+    let mut records = Vec::new();
+    let mut text = String::new();
     for row in uses.iter().map(QuotaRow::from) {
-        let (state, source) = (row.state(), if row.run_time { "etcdctl" } else { "flag" });
+        let state = row.state();
+        let source = if row.run_time { "etcdctl" } else { "flag" };
         let of = row.percent().map(|percent| format!(" of {} ({percent}%)", bytes(row.limit)));
         let by =
             if row.pattern == row.prefix { String::new() } else { format!(" for {}", row.pattern) };
-        let (prefix, size, of) = (&row.prefix, bytes(row.bytes), of.unwrap_or_default());
+        let prefix = &row.prefix;
+        let size = bytes(row.bytes);
+        let of = of.unwrap_or_default();
         text += &format!("{prefix} uses {size}{of}: {state}, set by {source}{by}\n");
         let columns = vec![
             ("prefix", Value::Text(row.prefix)),

@@ -50,7 +50,8 @@ pub(super) fn of_endpoints(session: &Session, statuses: &[Status]) -> Outcome {
 
 /// Finds the leader through the endpoints, and returns its response to `Inspect`.
 pub(super) fn ask_leader(session: &Session) -> Result<InspectResponse, Failure> {
-    let (client, began) = (session.client()?, Instant::now());
+    let client = session.client()?;
+    let began = Instant::now();
     loop {
         let state = session.run(client.with_timeout(session.timeout()).inspect());
         let mut state = state.map_err(|error| failure("the endpoint", &error))?;

@@ -135,7 +135,8 @@ fn revoke(invocation: &Invocation) -> Outcome {
 /// Returns the key and the range end of a permission. The empty key stands for the lowest possible
 /// key.
 fn range(flags: &Flags, keys: &[Vec<u8>]) -> Result<(Bytes, Bytes), Failure> {
-    let (prefix, from_key) = (flags.bool("prefix"), flags.bool("from-key"));
+    let prefix = flags.bool("prefix");
+    let from_key = flags.bool("from-key");
     let everything = Bytes::from_static(&[0]);
     let end = keys.get(1);
     let both = prefix && from_key && (end.is_none() || keys[0].is_empty());

@@ -201,7 +201,8 @@ impl Part {
     /// Renames the file, and syncs its directory.
     fn finish(self, path: &Path) -> Result<(), String> {
         OsFs.rename(&self.path, path).map_err(|error| {
-            let (from, to) = (self.path.display(), path.display());
+            let from = self.path.display();
+            let to = path.display();
             format!("could not rename {from} to {to} ({error})")
         })?;
         sync_parent(path).map_err(|error| format!("could not fsync snapshot: {error}"))

@@ -62,7 +62,8 @@ struct Plan {
 
 fn run(invocation: &Invocation) -> Outcome {
     let variable = |name: &str| std::env::var_os(name).unwrap_or_default().into_vec();
-    let (key, range_end) = (variable("ETCDCTL_WATCH_KEY"), variable("ETCDCTL_WATCH_RANGE_END"));
+    let key = variable("ETCDCTL_WATCH_KEY");
+    let range_end = variable("ETCDCTL_WATCH_RANGE_END");
     if key.is_empty() && !range_end.is_empty() {
         let end = quote(&range_end);
         return Err(Failure::bad_args(format!(

@@ -185,7 +185,9 @@ fn time_to_live(
     keys: bool,
     out: &mut dyn Write,
 ) -> io::Result<()> {
-    let (id, granted, ttl) = (response.id, response.granted_ttl, response.ttl);
+    let id = response.id;
+    let granted = response.granted_ttl;
+    let ttl = response.ttl;
     if granted == 0 && ttl == -1 {
         return writeln!(out, "lease {id:016x} already expired");
     }
@@ -216,7 +218,8 @@ fn role_get(role: &str, response: &pb::AuthRoleGetResponse, out: &mut dyn Write)
 }
 
 fn permission(perm: &Permission, out: &mut dyn Write) -> io::Result<()> {
-    let (key, end) = (&perm.key[..], &perm.range_end[..]);
+    let key = &perm.key[..];
+    let end = &perm.range_end[..];
     if end.is_empty() {
         return out.write_all(&[b"\t", key, b"\n"].concat());
     }

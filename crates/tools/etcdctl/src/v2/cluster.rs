@@ -61,7 +61,9 @@ pub(crate) struct Request {
 
 impl Request {
     pub(crate) fn new(method: Method, target: Target) -> Request {
-        let (query, content_type, body) = (Vec::new(), "", None);
+        let query = Vec::new();
+        let content_type = "";
+        let body = None;
         Request { method, target, query, content_type, body, once: false, waits: false }
     }
 
@@ -140,7 +142,8 @@ impl Cluster {
         deadline: Option<Instant>,
     ) -> Result<HttpResponse, Error> {
         let endpoints = self.endpoints.borrow();
-        let (count, pinned) = (endpoints.len(), self.pinned.get());
+        let count = endpoints.len();
+        let pinned = self.pinned.get();
         if count == 0 {
             return Err(Error::NoEndpoints);
         }

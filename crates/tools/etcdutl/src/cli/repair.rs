@@ -112,7 +112,8 @@ fn recover(invocation: &Invocation) -> Result<String, CommandError> {
     if peers.is_empty() {
         require(invocation, &["data-dir"])?;
     }
-    let (roots, wals) = (flags.list("data-dir"), flags.list("wal-dir"));
+    let roots = flags.list("data-dir");
+    let wals = flags.list("wal-dir");
     if !wals.is_empty() && wals.len() != roots.len() {
         return Err(Failure::bad_args("specify one --wal-dir for each --data-dir, or none").into());
     }
@@ -154,7 +155,8 @@ pub(super) fn data_dir(invocation: &Invocation) -> Result<DataDir, Failure> {
 }
 
 fn certificates(invocation: &Invocation) -> Result<Certificates, Failure> {
-    let (cert, key) = (some_path(invocation, "cert"), some_path(invocation, "key"));
+    let cert = some_path(invocation, "cert");
+    let key = some_path(invocation, "key");
     if cert.is_some() != key.is_some() {
         return Err(Failure::bad_args("specify both --cert and --key, or neither"));
     }
@@ -242,7 +244,8 @@ pub(super) static LOST_WRITES: Command = Command::new(
     "Lists the writes that a stopped member has and its recovered cluster lacks, or all of an outdated one",
     |invocation| {
         require(invocation, &["data-dir"])?;
-        let (dir, certificates) = (data_dir(invocation)?, certificates(invocation)?);
+        let dir = data_dir(invocation)?;
+        let certificates = certificates(invocation)?;
         let as_json = match format(invocation)? {
             Format::Json => true,
             Format::Simple => false,

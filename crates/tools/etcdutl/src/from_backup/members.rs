@@ -76,7 +76,8 @@ pub(super) fn adopt(
         .iter()
         .flat_map(|voter| voter.peer_urls.iter().map(|url| format!("{}={url}", voter.name)));
     member.initial_cluster = Vec::from_iter(BTreeSet::from_iter(entries)).join(",");
-    (member.name, member.peer_urls) = (own.name.clone(), own.peer_urls.join(","));
+    member.name = own.name.clone();
+    member.peer_urls = own.peer_urls.join(",");
     snapshot::cluster(member).map(drop)
 }
 

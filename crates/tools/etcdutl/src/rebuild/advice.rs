@@ -41,7 +41,8 @@ impl<'a> Advice<'a> {
     /// Returns the remedy for a request that was denied. Only root may ask whether a user has a password,
     /// so it covers both ways to authenticate.
     pub(super) fn as_root(&self) -> String {
-        let (command, certificates) = (&self.command, &self.config.certificates);
+        let command = &self.command;
+        let certificates = &self.config.certificates;
         format!(
             "authentication is enabled, and this command needs the root role. To authenticate with \
              root's client certificate, set ETCDCTL_CERT and ETCDCTL_KEY to its files, and run \
@@ -60,7 +61,8 @@ impl Etcdctl {
     /// Returns a command line. etcdctl rejects a flag whose environment variable is set, so the line
     /// overrides such a variable instead.
     pub(super) fn command(&self, words: &str) -> String {
-        let (mut variables, mut flags) = (String::new(), String::new());
+        let mut variables = String::new();
+        let mut flags = String::new();
         for (name, value) in &self.0 {
             let variable = format!("ETCDCTL_{}", name.to_uppercase().replace('-', "_"));
             match std::env::var_os(&variable) {

@@ -53,7 +53,8 @@ pub(super) struct Source<'a> {
 impl<'a> Dialer<'a> {
     /// `words` is the subcommand with its flags, for messages.
     pub(super) fn new(config: &'a Rebuild, words: &str) -> Result<Dialer<'a>> {
-        let (given, dir) = (&config.certificates, &config.dir);
+        let given = &config.certificates;
+        let dir = &config.dir;
         let mut choices = Vec::new();
         if let Some(record) = dir.record().filter(|record| record.client_tls != TlsFiles::default())
         {
@@ -95,7 +96,8 @@ impl<'a> Dialer<'a> {
         queried.extend_from_slice(former);
         queried.sort_unstable();
         queried.dedup();
-        let (mut reports, mut failures) = (Vec::new(), Vec::new());
+        let mut reports = Vec::new();
+        let mut failures = Vec::new();
         for (reply, url) in self.peer_ports.ask(&queried).into_iter().zip(&queried) {
             let why = match reply {
                 Reply::Reported(one) if one.state == State::Stopped => "it has not started".into(),
@@ -320,7 +322,8 @@ impl Source<'_> {
         let mut file = File::create_new(path).with_context(failed)?;
         let mut step = Some(Step::begin("Waiting for the peer to send a snapshot"));
         let client = self.client.with_v2_keys();
-        let (mut chunks, mut progress) = (self.call(client.snapshot())?, None);
+        let mut chunks = self.call(client.snapshot())?;
+        let mut progress = None;
         loop {
             // The peer reads its whole backend before it sends the first chunk.
             let limit = if step.is_some() { Duration::from_secs(3600) } else { 6 * RESPONSE_LIMIT };

@@ -87,7 +87,9 @@ impl Received {
 
     /// Writes the `.snap` file, the snapshot's WAL record, and a Raft state that covers it.
     pub(super) fn record(&self, wal: &mut Wal, snap_dir: &Path, state: &HardState) -> Result<()> {
-        let (index, term, conf_state) = (self.index, self.term, Some(self.members.conf_state()));
+        let index = self.index;
+        let term = self.term;
+        let conf_state = Some(self.members.conf_state());
         let metadata = Some(SnapshotMetadata { conf_state, index, term });
         let data = match &self.v2 {
             Some(v2) => v2.save(&self.members.to_v2_node()).into(),

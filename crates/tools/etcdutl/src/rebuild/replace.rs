@@ -39,7 +39,8 @@ const HEALTHY_LIMIT: Duration = Duration::from_secs(15);
 
 /// Replaces the member, and returns the output.
 pub(crate) fn replace(config: &Rebuild) -> Result<String> {
-    let (dir, discards) = (&config.dir, config.discard_writes);
+    let dir = &config.dir;
+    let discards = config.discard_writes;
     let words = if discards { "rebuild --replace --discard-writes" } else { "rebuild --replace" };
     let dialer = Dialer::new(config, words)?;
     let member = MemberDir::hold(dir, config.timeout)?;
@@ -83,7 +84,8 @@ fn next_step(source: &Source, new: &Peer) -> String {
 
 impl Replacement<'_> {
     fn run(&self, source: &Source) -> Result<String> {
-        let (dir, old) = (self.member.dir, MemberId(self.ids.node_id));
+        let dir = self.member.dir;
+        let old = MemberId(self.ids.node_id);
         let client = source.client.with_timeout(RESPONSE_LIMIT);
         let list = source.call(client.member_list(MemberListRequest { linearizable: true }))?;
         let members: Vec<Peer> = (list.members.into_iter())
@@ -157,7 +159,8 @@ impl Replacement<'_> {
                 Some(added) => added.clone(),
                 None => self.add(source, new, &members)?,
             };
-            let (snap, path) = (staged.snap(), staged.snap().join("tmp-rebuild"));
+            let snap = staged.snap();
+            let path = staged.snap().join("tmp-rebuild");
             source.download(&path)?;
             let snapshot = Received::check(&path, source.cluster)?;
             ensure!(
@@ -198,7 +201,8 @@ impl Replacement<'_> {
         let urls =
             members.iter().flat_map(|peer| peer.urls.iter().map(|url| (peer.id, url.clone())));
         let (ids, urls): (Vec<u64>, Vec<String>) = urls.unzip();
-        let (mut running, mut reports) = (Vec::new(), Vec::new());
+        let mut running = Vec::new();
+        let mut reports = Vec::new();
         for (reply, id) in self.dialer.peer_ports.ask(&urls).into_iter().zip(ids) {
             match &reply {
                 Reply::Reported(one) if one.member == id && one.state == State::Serving => {

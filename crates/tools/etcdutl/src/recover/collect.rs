@@ -98,7 +98,8 @@ impl Found {
         if let Some(old) = self.states.iter_mut().find(|old| is_same(old))
             && new.state == State::Stopped
         {
-            (old.activity, old.self_heal) = (new.activity, new.self_heal);
+            old.activity = new.activity;
+            old.self_heal = new.self_heal;
             return;
         }
         self.states.retain(|old| !is_same(old));
@@ -135,10 +136,14 @@ impl Found {
 }
 
 pub(super) fn collect(config: &Recover, peers: &PeerQuery) -> Result<Found> {
-    let (mut found, mut local, mut urls) = (Found::default(), Vec::new(), config.peers.clone());
+    let mut found = Found::default();
+    let mut local = Vec::new();
+    let mut urls = config.peers.clone();
     for dir in &config.dirs {
         let member = MemberDir::hold(dir, config.timeout)?;
-        let (ids, read, mark) = (member.ids()?, found.examine(&member)?, dir.read::<Fence>()?);
+        let ids = member.ids()?;
+        let read = found.examine(&member)?;
+        let mark = dir.read::<Fence>()?;
         ensure!(
             read.is_some() || dir.snap().join(STORE_NAME).is_dir(),
             "etcd is running on {}: stop it, start oxetcd with the same flags, which does not \
@@ -170,7 +175,8 @@ pub(super) fn collect(config: &Recover, peers: &PeerQuery) -> Result<Found> {
 
     let all = std::mem::take(&mut found.states);
     let report = |ids: &api::walpb::Metadata| {
-        let (cluster, member) = (ids.cluster_id, ids.node_id);
+        let cluster = ids.cluster_id;
+        let member = ids.node_id;
         let own = all.iter().find(|one| (one.cluster, one.member) == (cluster, member));
         own.cloned().unwrap_or(MemberReport { cluster, member, ..MemberReport::default() })
     };
@@ -183,12 +189,15 @@ pub(super) fn collect(config: &Recover, peers: &PeerQuery) -> Result<Found> {
     found.states = all.iter().filter(|one| one.cluster == cluster).cloned().collect();
 
     for (dir, ids, is_in_use, mark) in local {
-        let (path, id, own) = (dir.root().display(), MemberId(ids.node_id), report(&ids));
+        let path = dir.root().display();
+        let id = MemberId(ids.node_id);
+        let own = report(&ids);
         if found.states.iter().any(|other| yields_to(&own, other)) {
             found.superseded.push((dir.clone(), own));
             continue;
         }
-        let (actual, wanted) = (ClusterId(ids.cluster_id), ClusterId(cluster));
+        let actual = ClusterId(ids.cluster_id);
+        let wanted = ClusterId(cluster);
         ensure!(actual == wanted, "{path} belongs to cluster {actual}, not to {wanted}");
         if let Some(mark @ Fence { by, .. }) = mark {
             ensure!(

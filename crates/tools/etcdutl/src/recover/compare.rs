@@ -65,7 +65,8 @@ impl Comparison {
             Ok(listed) => listed,
             Err(why) => return unknown(why),
         };
-        let (highest, cluster) = (revisions::highest(&catalog), ClusterId(plan.order.cluster));
+        let highest = revisions::highest(&catalog);
+        let cluster = ClusterId(plan.order.cluster);
         let restorable = catalog.timelines.iter().filter(|(_, it)| !it.full_backups.is_empty());
         let timelines: Vec<Timeline> = restorable.map(|(timeline, _)| *timeline).collect();
         let own = Vec::from_iter(timelines.iter().copied().filter(|it| it.cluster == cluster));
@@ -156,7 +157,8 @@ impl Comparison {
 /// Returns those of the sorted timelines that none of the others supersedes. There are several if members have
 /// started without their data, and formed another cluster under the same ID.
 fn heads_among(catalog: &Catalog, timelines: &[Timeline]) -> Vec<Timeline> {
-    let (mut heads, mut superseded) = (Vec::new(), BTreeSet::new());
+    let mut heads = Vec::new();
+    let mut superseded = BTreeSet::new();
     for timeline in timelines.iter().rev() {
         if !superseded.contains(timeline) {
             heads.push(*timeline);

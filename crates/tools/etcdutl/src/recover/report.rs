@@ -93,7 +93,8 @@ fn listed(rows: &[String]) -> String {
 /// Describes what would be done, kept and lost.
 pub(super) fn plan(found: &Found, proposal: &Proposal) -> String {
     let Proposal { plan, backup, start, .. } = proposal;
-    let (name, last) = (plan.order.survivor.label(), plan.order.last.index);
+    let name = plan.order.survivor.label();
+    let last = plan.order.last.index;
     let mut text = format!(
         "Plan: {name} becomes the only member of a new cluster, which rejects all other \
          members of cluster {}.\nKept: its entire Raft log, up to entry {last}.\n",
@@ -242,7 +243,8 @@ pub(super) fn rejoining(
     own: &MemberReport,
     fence: &Fence,
 ) -> String {
-    let (loss, root) = (lost_writes::assess(dir, own, fence), dir.root().display());
+    let loss = lost_writes::assess(dir, own, fence);
+    let root = dir.root().display();
     if loss.is_none() {
         return format!(
             "The member in {root} {loss}.\n  To rejoin, stop it and run: {}\n",

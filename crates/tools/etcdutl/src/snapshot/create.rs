@@ -207,7 +207,8 @@ impl Creation {
     /// Puts the staged files in place. The rename fails rather than replace a `member` that has
     /// files.
     pub(super) fn commit(&self) -> Result<(), Failure> {
-        let (staged, data_dir) = (self.staged(), &self.places.data_dir);
+        let staged = self.staged();
+        let data_dir = &self.places.data_dir;
         self.scratch.clear(Some(&staged))?;
         for dir in [&staged.join("snap"), &staged, data_dir.parent().unwrap_or(Path::new(""))] {
             sync_dir(dir)?;

@@ -37,7 +37,8 @@ impl Scratch {
         if path.is_symlink() {
             return Err(Failure::error(format!("{} is a link: remove it", path.display())));
         }
-        let (is_data_dir_new, was_left) = (!data_dir.exists(), path.exists());
+        let is_data_dir_new = !data_dir.exists();
+        let was_left = path.exists();
         // The directory holds decrypted data.
         make_dir(&path)?;
         let lock = Lockable::new(File::open(&path).map_err(|error| io("open", &path, &error))?);

@@ -92,7 +92,8 @@ pub(crate) fn status(path: &Path, timeout: Timeout) -> Result<Status, Failure> {
 }
 
 fn check(db: &Db<DbFile>) -> Result<(), Failure> {
-    let (mut faults, mut count) = (Vec::new(), 0_u64);
+    let mut faults = Vec::new();
+    let mut count = 0_u64;
     db.check(&mut |fault| {
         count += 1;
         if faults.len() < FAULTS_MAX {

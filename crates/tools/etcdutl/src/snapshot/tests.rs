@@ -95,7 +95,8 @@ fn a_bump_starts_from_the_current_revision_even_if_no_row_has_it() {
     for (mark, current) in [(None, 1), (Some(1_000_000_002), 1_000_000_002)] {
         let store = backend::mem::MemBackend::new();
         store.commit(&Vec::from_iter(mark.map(meta::put_scheduled_compact))).unwrap();
-        let (view, mut file) = (store.read().unwrap(), Vec::new());
+        let view = store.read().unwrap();
+        let mut file = Vec::new();
         let mut append = |chunk: bytes::Bytes| {
             file.extend_from_slice(&chunk);
             Ok(())
@@ -439,7 +440,8 @@ fn new_directories_get_the_owner_of_their_nearest_parent() {
 
     let dir = given(ETCD_3_7);
     chown(dir.path(), Some(12_345), Some(12_345)).unwrap();
-    let (data_dir, wal_dir) = (dir.path().join("new/data"), dir.path().join("log"));
+    let data_dir = dir.path().join("new/data");
+    let wal_dir = dir.path().join("log");
     let config = Restore { data_dir, wal_dir: Some(wal_dir), ..config(dir.path()) };
     let acting = act_as_owner(&config);
     restore(&config).unwrap();

@@ -211,7 +211,8 @@ mod tests {
     use super::*;
 
     fn read(key: &str, end: &str) -> RangeRequest {
-        let (key, range_end) = (key.to_owned().into(), end.to_owned().into());
+        let key = key.to_owned().into();
+        let range_end = end.to_owned().into();
         RangeRequest { key, range_end, serializable: true, ..RangeRequest::default() }
     }
 
@@ -262,8 +263,8 @@ mod tests {
     #[test]
     fn a_response_that_raced_with_a_write_is_not_cached() {
         let cache = Cache::default();
-        let (touched, other) =
-            (cache.begin(Bytes::new(), read("a", "")), cache.begin(Bytes::new(), read("b", "")));
+        let touched = cache.begin(Bytes::new(), read("a", ""));
+        let other = cache.begin(Bytes::new(), read("b", ""));
         cache.invalidate(&"a".into(), &Bytes::new());
         touched.finish(&response(1));
         other.finish(&response(2));

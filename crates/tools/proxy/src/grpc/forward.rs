@@ -60,7 +60,8 @@ pub(crate) async fn forward(
     let collected = body.collect().await?;
     let trailers: Option<HeaderMap> = collected.trailers().cloned();
     let data = collected.to_bytes();
-    let (size, max) = (data.len().saturating_sub(PREFIX_BYTES), limits.receive_max);
+    let size = data.len().saturating_sub(PREFIX_BYTES);
+    let max = limits.receive_max;
     if size > max {
         return Err(Status::resource_exhausted(grpc::too_large(size, max)));
     }

@@ -62,7 +62,8 @@ pub(crate) async fn serve(listener: Listener, proxy: Arc<Proxy>, surface: Surfac
         };
         // A connection also works if this option cannot be set.
         let _ = stream.set_nodelay(true);
-        let (acceptor, proxy) = (acceptor.clone(), proxy.clone());
+        let acceptor = acceptor.clone();
+        let proxy = proxy.clone();
         tokio::spawn(serve_connection(stream, acceptor, proxy, surface));
     }
 }

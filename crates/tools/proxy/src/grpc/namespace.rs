@@ -109,7 +109,8 @@ mod tests {
     use super::*;
 
     fn with_prefix(prefix: &str, key: &'static str, end: &'static [u8]) -> (Bytes, Bytes) {
-        let (mut key, mut end) = (Bytes::from(key), Bytes::from(end));
+        let mut key = Bytes::from(key);
+        let mut end = Bytes::from(end);
         Namespace::new(prefix).add_prefix(&mut key, &mut end);
         (key, end)
     }

@@ -212,7 +212,8 @@ impl Options {
 
 /// Rejects invalid combinations of flags, with etcd's error texts.
 fn check(flags: &Flags) -> Result<(), Failure> {
-    let (prefix, ttl) = (flags.text("resolver-prefix"), flags.int("resolver-ttl"));
+    let prefix = flags.text("resolver-prefix");
+    let ttl = flags.int("resolver-ttl");
     if !prefix.is_empty() && ttl < 1 {
         return Err(Failure::of(format!("invalid resolver-ttl {ttl}")));
     }

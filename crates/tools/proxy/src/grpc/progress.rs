@@ -92,8 +92,10 @@ impl Progress {
                     self.state = State::Reading(Box::pin(read));
                 }
                 State::Reading(read) => {
-                    let (wanted, now) = (read.await, Instant::now());
-                    let (ask_at, deadline) = (now + RETRY, now + TIMEOUT);
+                    let wanted = read.await;
+                    let now = Instant::now();
+                    let ask_at = now + RETRY;
+                    let deadline = now + TIMEOUT;
                     self.state = State::Waiting { wanted, ask_at, deadline };
                     return Attempt { wanted, ask_members: true };
                 }

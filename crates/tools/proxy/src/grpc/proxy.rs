@@ -70,7 +70,8 @@ impl Proxy {
         options: &Options,
         server_tls: &ServerTls,
     ) -> Result<Proxy, Failure> {
-        let (cache, metrics) = (Arc::new(Cache::default()), Arc::new(Metrics::new()));
+        let cache = Arc::new(Cache::default());
+        let metrics = Arc::new(Metrics::new());
         let leader = Leader::new(upstream.clone());
         let kv =
             KvProxy { upstream: upstream.clone(), cache: cache.clone(), metrics: metrics.clone() };
@@ -209,7 +210,8 @@ impl Proxy {
         self.metrics.started.with_label_values(&labels).inc();
         let proxy = self.clone();
         Outcome::new(move |code: Code| {
-            let ([kind, service, method], code) = (labels, client::error::code_name(code));
+            let [kind, service, method] = labels;
+            let code = client::error::code_name(code);
             proxy.metrics.handled.with_label_values(&[kind, service, method, code]).inc();
             if proxy.log_calls {
                 tracing::info!(

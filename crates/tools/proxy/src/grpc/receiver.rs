@@ -40,7 +40,8 @@ impl Outlet {
     pub(crate) fn new(stream: u64) -> (Arc<Outlet>, mpsc::Receiver<Waiting>) {
         let (queue, responses) = mpsc::channel(QUEUE);
         let capacity = Arc::new(Semaphore::new(QUEUE_BYTES));
-        let (overrun, advanced) = (Notify::new(), Notify::new());
+        let overrun = Notify::new();
+        let advanced = Notify::new();
         (Arc::new(Outlet { stream, queue, capacity, overrun, advanced }), responses)
     }
 

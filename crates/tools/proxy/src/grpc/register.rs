@@ -108,7 +108,8 @@ async fn follow_once(
     proxies: &Proxies,
 ) -> Result<(), client::error::Error> {
     let caller = Caller::default();
-    let (key, range_end) = (key.clone(), prefix_end(key));
+    let range_end = prefix_end(key);
+    let key = key.clone();
     let request = RangeRequest {
         key: key.clone(),
         range_end: range_end.clone(),
@@ -178,7 +179,8 @@ impl ProxyList {
     /// `MemberList` is to be forwarded to the cluster.
     pub(crate) fn begin(upstream: &Arc<Upstream>, options: &Options) -> Option<ProxyList> {
         let proxies = Proxies::default();
-        let (prefix, advertise) = (&options.resolver_prefix, &options.advertise);
+        let prefix = &options.resolver_prefix;
+        let advertise = &options.advertise;
         if !prefix.is_empty() {
             let ttl = options.resolver_ttl;
             tokio::spawn(register(upstream.clone(), prefix.clone(), advertise.clone(), ttl));
@@ -213,7 +215,8 @@ mod tests {
     #[test]
     fn registrations_are_read_as_etcd_writes_them() {
         let value = br#"{"Op":0,"Addr":"a:1","Metadata":"{\"name\":\"host\"}"}"#;
-        let (address, name) = ("a:1".to_owned(), "host".to_owned());
+        let address = "a:1".to_owned();
+        let name = "host".to_owned();
         assert_eq!(read(value), Some(Registered { address: address.clone(), name }));
         let bare = br#"{"Addr":"a:1","Metadata":null}"#;
         assert_eq!(read(bare), Some(Registered { address, name: String::new() }));

@@ -79,7 +79,8 @@ impl Served {
     /// Serves the stream until its client disconnects or stops reading, or until a leader that it
     /// requires is lost.
     async fn run(mut self, requests: Streaming<WatchRequest>, mut end: oneshot::Sender<Status>) {
-        let (leader, outlet) = (self.proxy.leader.clone(), self.outlet.clone());
+        let leader = self.proxy.leader.clone();
+        let outlet = self.outlet.clone();
         let requires_leader = self.caller.requires_leader;
         let status = tokio::select! {
             status = self.requests(requests) => Some(status),
@@ -150,7 +151,8 @@ impl Served {
         if let Err(error) = self.permit(&request).await {
             return self.refuse(error.to_string()).await;
         }
-        let (key, end) = (request.key.clone(), request.range_end.clone());
+        let key = request.key.clone();
+        let end = request.range_end.clone();
         if !end.is_empty() && end <= key && end.as_ref() != b"\0" {
             return self.refuse(String::new()).await;
         }

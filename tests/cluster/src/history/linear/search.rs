@@ -172,7 +172,8 @@ impl<'a, M: Model> Search<'a, M> {
             }
             let Some(candidate) = self.candidate(cursor) else {
                 let Some((earlier, then)) = self.backtrack() else { return Outcome::None };
-                (state, cursor) = (earlier, then);
+                state = earlier;
+                cursor = then;
                 continue;
             };
             self.try_step(&state, candidate, &mut next);
@@ -345,7 +346,8 @@ impl Bits {
     }
 
     fn set(&mut self, slot: usize, on: bool) {
-        let (word, bit) = (slot / 64, 1 << (slot % 64));
+        let word = slot / 64;
+        let bit = 1 << (slot % 64);
         if on {
             self.words[word] |= bit;
             while self.words.get(self.full) == Some(&u64::MAX) {

@@ -88,7 +88,8 @@ fn placed(history: &History, fates: &[(usize, Fate)]) -> Vec<Placed> {
     for (operation, op) in history.operations.iter().enumerate() {
         let Some(response) = op.response() else { continue };
         if linearizable(op) {
-            let (revision, wrote) = (response.revision, response.wrote());
+            let revision = response.revision;
+            let wrote = response.wrote();
             placed.push(Placed { invoked: op.invoked, revision, wrote, operation });
         }
     }

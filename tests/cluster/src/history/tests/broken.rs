@@ -108,7 +108,8 @@ fn half_a_transaction_fails() {
         succeeded: true,
         results: vec![StepResult::Range(a.to_vec()), StepResult::Range(b.to_vec())],
     };
-    let (a, b) = (kv("a", "1", 2, 2, 1), kv("b", "1", 2, 2, 1));
+    let a = kv("a", "1", 2, 2, 1);
+    let b = kv("b", "1", 2, 2, 1);
     Builder::default()
         .done(0, 1, put_both("a", "b", "1"), both_ok(2))
         .done(2, 3, both.clone(), response(std::slice::from_ref(&a), &[b]))

@@ -14,7 +14,8 @@ fn run(seed: u64, count: u64, keys: u32) -> History {
     let mut events: Vec<Event> = Vec::new();
     for i in 0..count {
         let moment = i * 10;
-        let (before, after) = (rng.random_range(0..200), rng.random_range(1..200));
+        let before = rng.random_range(0..200);
+        let after = rng.random_range(1..200);
         let request = request(&mut rng, &store, i, keys);
         let plan = store.plan(&request);
         let pending = rng.random_bool(0.05);

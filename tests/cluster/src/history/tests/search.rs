@@ -105,7 +105,8 @@ fn long_histories_are_cheap_to_check() {
     let mut value = 0;
     for i in 0..30_000_u64 {
         let at = i * 10;
-        let (from, to) = (at - rng.random_range(0..20).min(at), at + rng.random_range(1..20));
+        let from = at - rng.random_range(0..20).min(at);
+        let to = at + rng.random_range(1..20);
         if rng.random_bool(0.3) {
             value = rng.random_range(0..250);
             ops.push((from, Some(to), Op::Write(value)));

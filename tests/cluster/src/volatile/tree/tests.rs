@@ -15,7 +15,9 @@ fn content(tree: &Tree, at: &str) -> Option<Vec<u8>> {
 
 #[test]
 fn synced_data_survives_and_unsynced_data_may_be_lost() {
-    let (mut all, mut none, mut torn) = (0, 0, 0);
+    let mut all = 0;
+    let mut none = 0;
+    let mut torn = 0;
     for seed in 0..200 {
         let mut tree = Tree::new();
         let file = tree.create(ROOT, name("a"), false, 0o600).unwrap();
@@ -42,7 +44,8 @@ fn synced_data_survives_and_unsynced_data_may_be_lost() {
 
 #[test]
 fn names_and_contents_are_synced_separately() {
-    let (mut with, mut without) = (0, 0);
+    let mut with = 0;
+    let mut without = 0;
     for seed in 0..60 {
         let mut tree = Tree::new();
         let old = tree.create(ROOT, name("file"), false, 0o600).unwrap();

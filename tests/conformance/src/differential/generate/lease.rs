@@ -23,7 +23,8 @@ impl Generator {
             10..13 => Op::LeaseKeepAlive(pb::LeaseKeepAliveRequest { id: self.lease_or_not() }),
             13 => Op::LeaseLeases,
             _ => {
-                let (id, keys) = (self.lease_or_not(), self.rng.random());
+                let id = self.lease_or_not();
+                let keys = self.rng.random();
                 Op::LeaseTimeToLive(pb::LeaseTimeToLiveRequest { id, keys })
             }
         }

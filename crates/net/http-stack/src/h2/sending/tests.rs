@@ -64,7 +64,8 @@ async fn busy(stream_window: u32, connection_window: u32) -> DuplexStream {
 /// Reads until `stream` has had `bytes`, and returns the bytes of the other streams. With `grants`,
 /// it gives the connection's window back.
 async fn read_until(client: &mut DuplexStream, stream: u32, bytes: usize, grants: bool) -> usize {
-    let (mut own, mut others) = (0, 0);
+    let mut own = 0;
+    let mut others = 0;
     while own < bytes {
         let next = tokio::time::timeout(10 * ASIDE_MAX, read_frame(client)).await;
         let (head, _) = next.expect("the server sends on").unwrap();

@@ -17,11 +17,13 @@ fn traffic(cut_ms: u64, every_ms: u64, bytes: usize, duration_ms: u64) -> Traffi
         bench.commit(1);
         bench.run(every_ms);
     }
-    let (status, traffic) = (bench.shipper.status(), bench.traffic);
+    let status = bench.shipper.status();
+    let traffic = bench.traffic;
     assert_eq!((status.failures, bench.problems()), (0, vec![]));
     assert!(status.restored_ms > 0 && status.entries_behind * every_ms <= 2 * cut_ms + 30_000);
     let times = |bytes: u64| bytes as f64 / traffic.log as f64;
-    let (up, down) = (times(traffic.uploaded), times(traffic.downloaded));
+    let up = times(traffic.uploaded);
+    let down = times(traffic.downloaded);
     let objects = bench.bucket.len();
     println!("every {cut_ms} ms: {traffic:?}, {up:.3}x up, {down:.3}x down, {objects} objects");
     assert!(up <= 4.0 && down <= 4.0 && objects < 300, "{up} {down} {objects}");

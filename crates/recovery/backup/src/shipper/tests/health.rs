@@ -148,7 +148,8 @@ fn a_leader_that_is_deposed_before_it_has_read_the_segments_reports_the_listed_p
     let listed = next.end().0;
     next.run(300);
     assert!(next.shipper.status().index.0 < listed, "nothing has been read back yet");
-    (next.leads, next.term) = (false, next.term + 1);
+    next.leads = false;
+    next.term += 1;
     next.stalls = |_| true;
     next.run(100);
     assert_eq!(next.shipper.status().index.0, listed);

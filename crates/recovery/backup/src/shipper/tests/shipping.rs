@@ -121,7 +121,8 @@ fn a_follower_uploads_nothing_and_retains_its_wal() {
     assert_eq!(follower.shipper.status().doing, Doing::Following);
     assert_eq!(follower.asked, "lr");
     // It becomes the leader.
-    (follower.leads, follower.term) = (true, 4);
+    follower.leads = true;
+    follower.term = 4;
     follower.commit(1);
     follower.run(1000);
     assert_eq!(follower.end(), (11, 1100));
@@ -245,7 +246,8 @@ fn a_leader_that_hands_over_uploads_what_it_has_committed() {
     bench.commit(3);
     bench.run(1000);
     assert_eq!(bench.end().0, 5);
-    (bench.leads, bench.term) = (false, 3);
+    bench.leads = false;
+    bench.term = 3;
     bench.run(100);
     assert_eq!(bench.end().0, 8);
     // The next leader uploads the rest, unless this member stops before it has uploaded anything.
@@ -368,7 +370,8 @@ fn a_deposed_leader_leaves_the_entries_of_its_successor_to_the_successor() {
     bench.commit(2);
     let own = bench.log.len() as u64;
     // It was paused, and learns of the election together with the new entries.
-    (bench.leads, bench.term) = (false, bench.term + 1);
+    bench.leads = false;
+    bench.term += 1;
     bench.commit(5);
     bench.run(3000);
     assert_eq!(bench.end().0, own);

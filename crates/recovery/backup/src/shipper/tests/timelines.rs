@@ -15,7 +15,8 @@ fn timeline(bench: &Bench) -> Timeline {
 
 /// A cluster with the same ID and the same storage, but its own Raft log.
 fn stranger(other: &Bench, entries: usize) -> Bench {
-    let (bucket, now_ms) = (other.bucket.clone(), other.now_ms);
+    let bucket = other.bucket.clone();
+    let now_ms = other.now_ms;
     let mut bench =
         Bench { bucket, now_ms, data: "other".into(), ..Bench::new(Settings::default()) };
     bench.commit(entries);
@@ -235,16 +236,19 @@ fn a_restored_cluster_does_not_displace_one_that_still_runs() {
         let settings = Settings { keep, audit_ms: 1000, ..quick() };
         let mut other = restored(&mut live, source, 8, settings);
         live.load(before_ms);
-        (other.bucket, other.now_ms) = (live.bucket.clone(), live.now_ms);
+        other.bucket = live.bucket.clone();
+        other.now_ms = live.now_ms;
         other.load(10_000);
         assert_eq!(objects_of(&other, source), objects_of(&live, source));
         assert_eq!(other.catalog().heads().contains(&source), before_ms > 0);
 
-        (live.bucket, live.now_ms) = (other.bucket.clone(), other.now_ms);
+        live.bucket = other.bucket.clone();
+        live.now_ms = other.now_ms;
         live.load(after_ms);
         live.run(35_000);
         assert!(live.catalog().heads().contains(&timeline(&live)));
-        (other.bucket, other.now_ms) = (live.bucket.clone(), live.now_ms);
+        other.bucket = live.bucket.clone();
+        other.now_ms = live.now_ms;
         age(&mut other, 40);
         assert_eq!(objects_of(&other, source), objects_of(&live, source));
         assert_eq!([live.problems(), other.problems()], [["conflict"]; 2]);
@@ -296,7 +300,9 @@ fn a_follower_that_was_rolled_back_does_not_supersede_the_timeline_that_it_remem
     }
     // It takes over when its WAL no longer has the entry that the old timeline ends with.
     follower.bucket = leader.bucket.clone();
-    (follower.leads, follower.term, follower.first) = (true, 3, 90);
+    follower.leads = true;
+    follower.term = 3;
+    follower.first = 90;
     follower.load(30_000);
     assert_eq!(follower.catalog().heads(), [timeline(&old), timeline(&leader)]);
     assert_eq!(follower.problems(), ["conflict"]);

@@ -97,7 +97,8 @@ fn retention_keeps_the_last_verified_state() {
     });
     bench.load(10 * MINUTE_MS);
     let plan = |ms| bench.catalog().plan(Target::Time(CLOCK_MS + ms), None);
-    let (verified, later) = (plan(90_000).unwrap(), plan(4 * MINUTE_MS).unwrap());
+    let verified = plan(90_000).unwrap();
+    let later = plan(4 * MINUTE_MS).unwrap();
     assert!(verified.is_reached && later.is_reached && later.full_backup == verified.full_backup);
     assert!(plan(30_000).is_err());
     assert_eq!(bench.shipper.status().lost, 0);
@@ -114,7 +115,8 @@ fn a_segment_that_outlives_its_expired_neighbours_is_not_followed_by_a_loss() {
     });
     bench.load(20_000);
     let (name, bytes) = bench.bucket.iter().find(|(name, _)| name.contains("/log/")).unwrap();
-    let (name, bytes) = (name.clone(), bytes.clone());
+    let name = name.clone();
+    let bytes = bytes.clone();
     bench.load(5 * MINUTE_MS);
     assert!(bench.bucket.insert(name.clone(), bytes).is_none());
     bench.load(2 * MINUTE_MS);

@@ -118,9 +118,11 @@ impl Status {
             Ok(database) => database,
             Err(reason) => return Reversibility { obstacle: reason.clone(), ..common },
         };
-        let (needed, free) = (self.space_needed(database, facts), facts.free_bytes);
+        let needed = self.space_needed(database, facts);
+        let free = facts.free_bytes;
         let obstacle = if needed > free {
-            let (needed, free) = (needed.div_ceil(1 << 20), free >> 20);
+            let needed = needed.div_ceil(1 << 20);
+            let free = free >> 20;
             format!(
                 "replaying the WAL may need {needed} MiB of disk space, but {free} MiB are free"
             )
@@ -158,7 +160,9 @@ impl Status {
 
     pub(super) fn is_due(&self, facts: Facts) -> bool {
         let Ok(database) = &self.database else { return true };
-        let (totals, limits, bytes) = (self.activity.totals(), self.limits, self.wal_bytes());
+        let totals = self.activity.totals();
+        let limits = self.limits;
+        let bytes = self.wal_bytes();
         let has_changed =
             totals.changes != self.seen.changes || self.lacks(self.activity.cluster.get());
 

@@ -68,7 +68,8 @@ fn membership_change(index: u64) -> Entry {
 
 impl Case {
     fn new() -> Case {
-        let (fs, backend) = (MemFs::new(), MemBackend::new());
+        let fs = MemFs::new();
+        let backend = MemBackend::new();
         let mut mirror = open(&fs, &LogOutline::default(), RaftIndex(0));
         mirror.create_empty(&*backend.read().unwrap(), 0).unwrap();
         let facts = Facts {
@@ -178,9 +179,11 @@ fn without_space_the_old_file_stays_until_the_wal_needs_the_space() {
     assert_eq!(case.member.0, [None]);
 
     // The space that the removal has freed is not enough to resume.
-    (case.facts.now_ms, case.facts.free_bytes) = (1000, 100 * MIB);
+    case.facts.now_ms = 1000;
+    case.facts.free_bytes = 100 * MIB;
     assert!(matches!(case.write(0), Some(Step::Failed(_))));
-    (case.facts.now_ms, case.facts.free_bytes) = (2000, 300 * MIB);
+    case.facts.now_ms = 2000;
+    case.facts.free_bytes = 300 * MIB;
     assert!(matches!(case.write(0), Some(Step::Renewed)));
     assert_eq!(case.member.0, [None, Some(u64::MAX), Some(1920)]);
     assert!(case.has_file() && case.can_swap());
@@ -209,7 +212,8 @@ fn a_file_that_was_deleted_or_changed_is_written_again() {
 #[test]
 fn a_corrupt_value_in_the_file_is_found_also_after_a_restart() {
     let mut case = Case::new();
-    let (key, value) = (b"large".to_vec().into(), vec![7; 3 << 20].into());
+    let key = b"large".to_vec().into();
+    let value = vec![7; 3 << 20].into();
     case.backend.commit(&[Op::Put { bucket: Bucket::Meta, key, value }]).unwrap();
     case.log(&[membership_change(1)]);
     case.apply(membership_change(1), None, true);
@@ -230,7 +234,8 @@ fn a_corrupt_backend_neither_replaces_nor_removes_the_file() {
     case.facts.is_corrupt = true;
     assert!(matches!(case.write(100), Some(Step::Failed(_))));
     assert!(case.can_swap() && case.report().renewal_error.contains(CORRUPT));
-    (case.facts.is_disk_low, case.facts.is_disk_full) = (true, true);
+    case.facts.is_disk_low = true;
+    case.facts.is_disk_full = true;
     assert!(case.write(1).is_none() && matches!(case.close(), Some(Step::Failed(_))));
     assert!(case.has_file() && case.member.0.is_empty());
 }
@@ -254,7 +259,8 @@ fn a_backend_of_any_size_is_read_before_the_file_is_removed() {
         }
     }
     let mut case = Case::new();
-    (case.facts.size, case.facts.is_disk_full) = (8192 * MIB, true);
+    case.facts.size = 8192 * MIB;
+    case.facts.is_disk_full = true;
     case.mirror.step(case.facts, &Unreadable, &mut case.member);
     assert!(case.has_file() && case.mirror.is_fallback(case.facts, &Unreadable));
 }
@@ -331,7 +337,8 @@ fn a_membership_change_ends_the_claim_until_a_record_covers_it() {
 #[test]
 fn a_record_never_leaves_etcd_an_overwritten_entry() {
     let entries = [1, 2, 1].map(membership_change);
-    let [mut running, mut restarted] = [Case::new(), Case::new()];
+    let mut running = Case::new();
+    let mut restarted = Case::new();
     for entry in &entries {
         running.mirror.status.activity.add_job(&WalJob::<()>::Persist(PersistRequest {
             ready: 0,

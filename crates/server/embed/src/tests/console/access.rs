@@ -88,7 +88,8 @@ async fn every_change_needs_the_csrf_token_of_its_own_session() {
     root.login("root", "root").await;
     alice.login("alice", "alice").await;
     stranger.load().await;
-    let (edit, put) = ("edit?key=/a&mod_revision=0", json!({ "action": "put", "value": "x" }));
+    let edit = "edit?key=/a&mod_revision=0";
+    let put = json!({ "action": "put", "value": "x" });
     for token in [String::new(), alice.csrf_token, stranger.csrf_token] {
         let mut forged = root.clone();
         forged.csrf_token = token;

@@ -153,7 +153,8 @@ pub(super) fn builder() -> Builder {
 /// Adds `root`, `alice` who may read `/team/`, and `nobody`. A user's password is their name.
 pub(super) async fn add_users(client: &Client) {
     for name in ["root", "alice", "nobody"] {
-        let (name, password) = (name.to_owned(), name.to_owned());
+        let password = name.to_owned();
+        let name = name.to_owned();
         client.user_add(AuthUserAddRequest { name, password, ..Default::default() }).await.unwrap();
     }
     client.role_add(AuthRoleAddRequest { name: "team".into() }).await.unwrap();

@@ -35,8 +35,8 @@ async fn secrets_are_hidden_everywhere_and_each_reveal_is_audited() {
     ] {
         assert!(!browser.read(path).await.to_string().contains("hunter"), "{path}");
     }
-    let (preview, restore) =
-        ("edit/preview?key=/s&mod_revision=3", json!({ "action": "restore", "revision": "2" }));
+    let preview = "edit/preview?key=/s&mod_revision=3";
+    let restore = json!({ "action": "restore", "revision": "2" });
     let hidden = browser.post(preview, restore.clone()).await.body;
     assert!(hidden.contains("(hidden, 7 bytes)") && !hidden.contains("hunter"), "{hidden}");
 
@@ -59,7 +59,8 @@ async fn secrets_are_hidden_everywhere_and_each_reveal_is_audited() {
 #[tokio::test]
 async fn the_history_has_deletions_writers_and_the_version_that_a_compaction_kept() {
     let member = builder().start().await.unwrap();
-    let (client, browser) = (member.client().await.unwrap(), Browser::of(&member));
+    let client = member.client().await.unwrap();
+    let browser = Browser::of(&member);
     for (key, value) in [("/k", "one"), ("/k", "two"), ("/other", ""), ("/k", "three")] {
         client.kv().put(key, value).await.unwrap();
     }
@@ -178,7 +179,8 @@ async fn the_history_names_the_field_manager_of_each_version() {
     let member = builder().start().await.unwrap();
     let client = member.client().await.unwrap();
     // The last write changes no entry, like one that only sets a deletion timestamp.
-    let [first, second] = [("kubectl", 5), ("kubelet", 5)];
+    let first = ("kubectl", 5);
+    let second = ("kubelet", 5);
     for entries in
         [&[first][..], &[first, second], &[("kubectl", 9), second], &[("kubectl", 9), second]]
     {
@@ -228,7 +230,8 @@ async fn an_edit_is_conditional_and_keeps_a_lease_whose_id_needs_all_64_bits() {
 #[tokio::test]
 async fn any_bytes_name_a_key_and_bad_parameters_are_errors() {
     let member = builder().start().await.unwrap();
-    let (kv, browser) = (kv(&member).await, Browser::of(&member));
+    let kv = kv(&member).await;
+    let browser = Browser::of(&member);
     for key in
         [&b"/d/"[..], b"/d/\x00", b"/d/a+b &=%", b"/d/a/1", b"/d/a/2", b"/d/\xff", b"/d/\xff/\xff"]
     {

@@ -16,10 +16,8 @@ fn write_certificates(dir: &Path) {
     let ca = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
     std::fs::write(dir.join("ca"), ca.pem()).unwrap();
     for name in ["member", "root", "alice"] {
-        let (mut params, key) = (
-            CertificateParams::new(["127.0.0.1".to_owned()]).unwrap(),
-            KeyPair::generate().unwrap(),
-        );
+        let mut params = CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
+        let key = KeyPair::generate().unwrap();
         params.distinguished_name.push(DnType::CommonName, name);
         std::fs::write(dir.join(name), params.signed_by(&key, &ca).unwrap().pem()).unwrap();
         std::fs::write(dir.join(name).with_extension("key"), key.serialize_pem()).unwrap();

@@ -45,7 +45,10 @@ fn a_member_that_was_removed_or_has_just_joined_is_no_second_history() {
         diagnose(&visits)[0].code == "two-clusters"
     };
     assert!(!is_split(|_| ()), "it follows the same leader");
-    assert!(!is_split(|all| (all[2].serves, all[2].status.leader) = (false, 0)));
+    assert!(!is_split(|all| {
+        all[2].serves = false;
+        all[2].status.leader = 0;
+    }));
     assert!(is_split(|all| all[2].status.leader = 3));
 }
 

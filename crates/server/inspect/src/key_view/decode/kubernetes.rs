@@ -28,7 +28,8 @@ pub(super) fn enveloped(value: &[u8], depth: usize) -> Option<(Node, Option<Stri
     let type_meta = part(message, 1).unwrap_or_default();
     let raw = part(message, 2).unwrap_or_default();
     let word = |number| part(type_meta, number).map(text).unwrap_or_default();
-    let (api_version, kind) = (word(1), word(2));
+    let api_version = word(1);
+    let kind = word(2);
     let encoding = part(message, 3).map(text).unwrap_or_default();
     let content = part(message, 4).map(text).unwrap_or_default();
     let mut all = Vec::new();
@@ -91,7 +92,9 @@ pub(super) fn encrypted(value: &[u8]) -> Option<String> {
     let rest = value.strip_prefix(ENCRYPTED)?;
     let mut words = rest.splitn(4, |byte| *byte == b':');
     let mut word = || words.next().map(|word| super::text::key(word).into_owned());
-    let (provider, version, key) = (word()?, word()?, word()?);
+    let provider = word()?;
+    let version = word()?;
+    let key = word()?;
     let left = words.next().map_or(0, <[u8]>::len);
     Some(format!("encrypted by {provider} {version}, key {key}: {left} bytes"))
 }

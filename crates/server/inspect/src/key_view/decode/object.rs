@@ -88,7 +88,8 @@ fn value(field: &Field, wire: Wire<'_>, depth: usize) -> Option<Node> {
         }
         (Shape::List, wire) => Some(Node::List(vec![single(&field.kind, wire, depth)?])),
         (Shape::Map, Wire::Bytes(entry)) => {
-            let (mut key, mut value) = (String::new(), None);
+            let mut key = String::new();
+            let mut value = None;
             for part in fields(entry) {
                 match part.ok()? {
                     (1, Wire::Bytes(bytes)) => key = text(bytes),
@@ -181,7 +182,8 @@ fn timestamp(bytes: &[u8], micros: bool) -> Option<Node> {
     if bytes.is_empty() {
         return Some(Node::Null);
     }
-    let (seconds, nanos) = (integer(bytes, 1), integer(bytes, 2));
+    let seconds = integer(bytes, 1);
+    let nanos = integer(bytes, 2);
     Some(time(seconds, nanos, micros).map_or(Node::Int(seconds), Node::Text))
 }
 

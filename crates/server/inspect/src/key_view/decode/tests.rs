@@ -226,7 +226,8 @@ fn compressed_values_decode_like_plain_ones_and_hide_secrets() {
 #[test]
 fn invalid_compression_frames_are_reported_without_their_contents() {
     let secret = br#"{"apiVersion":"v1","kind":"Secret","stringData":{"p":"hunter2"}}"#;
-    let (whole, large) = (deflated(secret, secret.len()), vec![b'a'; 2 << 20]);
+    let whole = deflated(secret, secret.len());
+    let large = vec![b'a'; 2 << 20];
     for (frame, why) in [
         (deflated(&large, large.len()), "2 MiB or more"),
         (deflated(&large, 10), "declared length of 10 bytes"),
@@ -436,7 +437,8 @@ proptest! {
         value in prop::collection::vec(any::<u8>(), 0..200),
         encoding in 0_usize..3,
     ) {
-        let (pod, cbor) = (object("v1", "Pod", &value), [cbor::MAGIC, &value].concat());
+        let pod = object("v1", "Pod", &value);
+        let cbor = [cbor::MAGIC, &value].concat();
         let value = [value, pod, cbor][encoding].clone();
         for style in [Style::Yaml, Style::Json] {
             let text = decode(&value, Show::default()).render(style, Paint::OFF);

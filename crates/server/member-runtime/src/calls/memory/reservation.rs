@@ -78,7 +78,8 @@ impl Reservation {
 
     /// Changes the size without asking the budget.
     pub fn resize(&mut self, bytes: usize) {
-        let (connection, change) = (&self.connection, bytes.wrapping_sub(self.bytes));
+        let connection = &self.connection;
+        let change = bytes.wrapping_sub(self.bytes);
         if self.is_unsent {
             self.count_unsent(self.bytes, bytes);
         }

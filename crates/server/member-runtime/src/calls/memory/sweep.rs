@@ -48,14 +48,17 @@ impl Clients {
         self.metrics.memory_limit.set(limit as i64);
         self.refusals.lock().expire(std::time::Instant::now());
 
-        let (mut since, is_over) = (this.short_since.lock(), reserved > limit + limit / 8);
+        let mut since = this.short_since.lock();
+        let is_over = reserved > limit + limit / 8;
         let waited = since.map_or(u64::MAX, |since| now_ms - since);
         if (this.lacks.swap(false, Relaxed) || is_over) && waited >= STALLED_MS {
             *since = Some(now_ms);
-            let (mut stalled, mut is_needed) = (Vec::new(), is_over);
+            let mut stalled = Vec::new();
+            let mut is_needed = is_over;
             for open in self.connections() {
                 let Account { sent, unsent, unsent_before, lacks, .. } = &open.account;
-                let (unsent, lacks) = (unsent.load(Relaxed), lacks.swap(false, Relaxed));
+                let unsent = unsent.load(Relaxed);
+                let lacks = lacks.swap(false, Relaxed);
                 // A client that has waited for memory has had no time to read what it just got.
                 let before = unsent_before.swap(unsent, Relaxed);
                 let unsent = if is_over { unsent } else { unsent.min(before) };

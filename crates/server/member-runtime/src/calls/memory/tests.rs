@@ -126,7 +126,8 @@ fn small_calls_of_a_modest_client_are_served_after_others_have_exceeded_the_budg
 #[tokio::test(start_paused = true)]
 async fn requests_wait_while_others_finish_and_are_refused_when_none_does() {
     let [greedy, modest] = connections();
-    let (mut burst, began) = (tokio::task::JoinSet::new(), Instant::now());
+    let mut burst = tokio::task::JoinSet::new();
+    let began = Instant::now();
     for greedy in std::iter::repeat_n(greedy.clone(), 500) {
         burst.spawn(async move {
             let _memory = greedy.clone().wait_to_receive(MIB).await.unwrap();

@@ -87,7 +87,8 @@ fn spare(handle: &StoreHandle, usual: u64) -> u64 {
 
 /// Serves requests and checks the file size until the member stops.
 pub async fn run(handle: Handle, config: Config) {
-    let (percent, delay) = (config.auto_defrag_percent(), config.auto_defrag_delay().to_std());
+    let percent = config.auto_defrag_percent();
+    let delay = config.auto_defrag_delay().to_std();
     let at_start_bytes = config.bootstrap_defrag_threshold_megabytes().saturating_mul(1 << 20);
     let mut trigger = Trigger::new(handle.member(), percent, delay.as_millis() as u64);
     let (allocated, in_use) = handle.progress().db_size();
@@ -151,7 +152,8 @@ async fn defragment(handle: &Handle, cause: &'static str, spare: u64) {
         "current-db-size-in-use-bytes" = in_use,
         "defragmenting"
     );
-    let (began, metrics) = (Instant::now(), &handle.observers().metrics.store);
+    let began = Instant::now();
+    let metrics = &handle.observers().metrics.store;
     metrics.defragmenting.set(1);
     let outcome = run_on_thread(handle.clone(), in_use, spare).await;
     metrics.defragmenting.set(0);

@@ -124,7 +124,8 @@ fn fill_if_sparse(file: &File) -> io::Result<()> {
     if file.metadata()?.blocks() >= RESERVE_BYTES / 512 {
         return Ok(());
     }
-    let (random, mut chunk) = (RandomState::new(), Vec::new());
+    let random = RandomState::new();
+    let mut chunk = Vec::new();
     for offset in (0..RESERVE_BYTES).step_by(FILL_BYTES as usize) {
         chunk.clear();
         let words = (offset..offset + FILL_BYTES).step_by(size_of::<u64>());

@@ -106,7 +106,8 @@ async fn send_batch(handle: &Handle, ids: &[LeaseId]) -> Option<Vec<Renewed>> {
 async fn send_to_leader(handle: &Handle, leader: &Member, ids: &[LeaseId]) -> Option<Vec<Renewed>> {
     let limit = handle.limits().request_timeout / TRIES;
     let deadline = Instant::now() + limit;
-    let (forwards, term) = (&handle.forwards, handle.progress().term());
+    let forwards = &handle.forwards;
+    let term = handle.progress().term();
     for url in &leader.peer_urls {
         if ids.len() > 1 && !forwards.is_single(leader.id, term) {
             match handle.peers.renew_all(url, ids, limit).await {

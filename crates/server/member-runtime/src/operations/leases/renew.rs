@@ -59,7 +59,8 @@ pub async fn renew(
 /// The fast path, which most renewals take. It applies if this member leads, has applied all
 /// committed entries, needs no confirmation from a quorum, and authentication is disabled.
 pub fn renew_at_once(handle: &Handle, ids: &[LeaseId]) -> Option<Vec<Renewed>> {
-    let (progress, now_ms) = (&handle.progress(), handle.status.clock.now_ms());
+    let progress = &handle.progress();
+    let now_ms = handle.status.clock.now_ms();
     let is_ready = handle.status.leads()
         && !handle.status.events.is_tick_late(now_ms)
         && progress.applied() >= progress.committed()
@@ -135,7 +136,9 @@ fn permitted(
 /// Renews leases locally and returns the result for each. Fails unless this member is the primary
 /// lessor. The caller must have waited until the committed entries are applied.
 pub async fn renew_here(handle: &Handle, ids: &[LeaseId]) -> Result<Vec<Renewed>, LeaseFailure> {
-    let (renewals, shared, clock) = (&handle.renewals, &handle.shared(), &handle.status.clock);
+    let renewals = &handle.renewals;
+    let shared = &handle.shared();
+    let clock = &handle.status.clock;
     let mut all = Vec::with_capacity(ids.len());
     for step in ids.chunks(STEP) {
         if !all.is_empty() {

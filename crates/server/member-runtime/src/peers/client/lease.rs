@@ -135,7 +135,8 @@ impl PeerClient {
     ) -> Result<PeerResponse, LeaseError> {
         let mut headers = HeaderMap::new();
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/protobuf"));
-        let (method, body) = (Method::POST, request.encode_to_vec().into());
+        let method = Method::POST;
+        let body = request.encode_to_vec().into();
         let response_bytes_max = RESPONSE_BYTES_MAX;
         let response = self
             .send(PeerRequest { method, url, path, headers, body, limit, response_bytes_max })

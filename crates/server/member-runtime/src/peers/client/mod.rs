@@ -114,7 +114,8 @@ impl PeerClient {
     /// Opens a connection whose socket and task belong to `tasks` rather than to the caller's
     /// runtime. Dropping the future cancels the attempt.
     async fn open(&self, url: &PeerUrl) -> Result<Sender, PeerError> {
-        let (dial, url) = (self.dial.clone(), url.clone());
+        let dial = self.dial.clone();
+        let url = url.clone();
         let mut opening = JoinSet::new();
         let open = async move {
             let io = dial.dial(&url).await?;

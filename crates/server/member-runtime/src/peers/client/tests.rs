@@ -73,7 +73,8 @@ async fn a_connection_outlives_the_runtime_of_its_first_caller() {
     let (url, connections) = member(ok("hello"), usize::MAX).await;
     let client = Arc::new(client());
     for _ in 0..2 {
-        let (client, url) = (client.clone(), url.clone());
+        let client = client.clone();
+        let url = url.clone();
         let caller = std::thread::spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
             runtime.unwrap().block_on(client.send(request(&url, TIMEOUT))).unwrap();

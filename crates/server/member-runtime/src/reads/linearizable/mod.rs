@@ -50,7 +50,8 @@ impl Reader {
     ) -> Reader {
         let ids = RequestIds::new(status.member, clock::unix_ms());
         let timeout = status.limits.request_timeout;
-        let (timeout_ms, retry_ms) = (timeout.as_millis() as u64, RETRY.as_millis() as u64);
+        let timeout_ms = timeout.as_millis() as u64;
+        let retry_ms = RETRY.as_millis() as u64;
         let reads = Mutex::new(Reads::new(Limits { timeout_ms, retry_ms, hurry_ms: HURRY_MS }));
         Reader { status, observers, node_inbox, ids, reads, notices: Mutex::new(None) }
     }

@@ -86,11 +86,15 @@ mod tests {
 
     #[test]
     fn a_flood_from_many_addresses_adds_little_in_a_day_and_every_call_is_accounted_for() {
-        let (mut anonymous, mut bytes, mut calls) = (Anonymous::default(), 0, 0);
+        let mut anonymous = Anonymous::default();
+        let mut bytes = 0;
+        let mut calls = 0;
         for second in 0..=86_400 {
-            let (client, now_ms) = (format!("addr:{second}"), second * 1000);
+            let client = format!("addr:{second}");
+            let now_ms = second * 1000;
             if anonymous.admit([&client, "KV/Put", "Unauthenticated"], 200, now_ms) {
-                (bytes, calls) = (bytes + 200, calls + 1);
+                bytes += 200;
+                calls += 1;
             }
             let counts = anonymous.take_counts(if second == 86_400 { u64::MAX } else { now_ms });
             bytes += 200 * counts.len();

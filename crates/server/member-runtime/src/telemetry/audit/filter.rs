@@ -58,7 +58,8 @@ impl Filter {
         let mut methods = config.methods.clone();
         methods.retain(|word| !word.is_empty());
         let has = |class| methods.iter().any(|word| word == class || word == "all");
-        let (writes, reads) = (has("writes"), has("reads"));
+        let writes = has("writes");
+        let reads = has("reads");
         if methods.is_empty() {
             return Err("--audit-log-methods is empty, so nothing would be audited".to_owned());
         }

@@ -186,7 +186,9 @@ impl Line<'_> {
     }
 
     fn write_keys(&self, out: &mut String) {
-        let (is_short, bytes_max, mut listed) = (!self.may_have_effect(), self.text_bytes_max(), 0);
+        let is_short = !self.may_have_effect();
+        let bytes_max = self.text_bytes_max();
+        let mut listed = 0;
         for used in self.keys {
             if is_short && (listed == FAILED_KEYS_MAX || out.len() >= FAILED_LINE_BYTES) {
                 break;

@@ -73,8 +73,10 @@ impl Log {
             clock: Clock::start(),
             anonymous: Arc::default(),
         };
-        let (queue, anonymous) = (log.queue.clone(), log.anonymous.clone());
-        let (member, clock) = (member.to_owned(), log.clock);
+        let queue = log.queue.clone();
+        let anonymous = log.anonymous.clone();
+        let member = member.to_owned();
+        let clock = log.clock;
         executor::spawn_thread("audit", move || {
             queue.run(
                 |lines| writer::write_file(&mut file, lines),

@@ -83,7 +83,8 @@ impl Audit {
         snap_dir: &Path,
         has_served: bool,
     ) -> anyhow::Result<()> {
-        let (config, note) = (config.audit(), Note::of(snap_dir));
+        let config = config.audit();
+        let note = Note::of(snap_dir);
         // A run without an audit log removes the note too, so that the next log begins with a gap.
         let lost = note.take().context("failed to read the state of the audit log")?;
         if config.path.is_empty() {

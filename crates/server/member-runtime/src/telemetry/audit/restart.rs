@@ -52,7 +52,8 @@ pub(super) fn remove_partial_record(log: &Path) -> io::Result<bool> {
     }
     let file = OpenOptions::new().read(true).write(true).open(log)?;
     let length = file.metadata()?.len();
-    let (mut whole, mut block) = (length, [0; 4096]);
+    let mut whole = length;
+    let mut block = [0; 4096];
     while whole > 0 {
         let block = &mut block[..whole.min(4096) as usize];
         whole -= block.len() as u64;

@@ -39,8 +39,10 @@ impl Audit {
             if is_awaited {
                 call.details_mut().pending.push(id);
             }
-            let (client, connection) = (call.client().name.clone(), &call.connection);
-            let (origin, remote) = (connection.anonymous.name.clone(), connection.ends.remote);
+            let client = call.client().name.clone();
+            let connection = &call.connection;
+            let origin = connection.anonymous.name.clone();
+            let remote = connection.ends.remote;
             Write { client, origin, remote, kind, lease, is_awaited }
         });
         let write = of_call.unwrap_or_else(|| {

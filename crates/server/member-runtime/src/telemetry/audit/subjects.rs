@@ -73,7 +73,8 @@ pub(crate) fn of_changes(changes: &Changes, details: &mut Details) {
         details.keys.push(key_use(op, &event.key, &Bytes::new()));
     }
     if let Some(rest) = &changes.unlisted {
-        let (key, end) = (rest.lowest.clone().into(), [&rest.highest[..], &[0]].concat().into());
+        let key = rest.lowest.clone().into();
+        let end = [&rest.highest[..], &[0]].concat().into();
         details.deleted += rest.count as i64;
         details.keys.push(KeyUse {
             deleted: Some(rest.count as i64),

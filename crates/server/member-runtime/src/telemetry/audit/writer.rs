@@ -146,7 +146,8 @@ impl Queue {
         gap_line: impl Fn(Gap) -> String,
         periodic: impl Fn(),
     ) {
-        let (mut lines, mut gap) = (Vec::new(), Gap::default());
+        let mut lines = Vec::new();
+        let mut gap = Gap::default();
         loop {
             periodic();
             let mut state = self.state.lock();
@@ -160,7 +161,8 @@ impl Queue {
                 self.changed.wait_while_for(&mut state, |it| !it.closed, GATHER);
                 lines.shrink_to(WRITE_BYTES);
                 std::mem::swap(&mut lines, &mut state.lines);
-                (state.taken, state.taken_records) = (lines.len(), count_lines(&lines));
+                state.taken = lines.len();
+                state.taken_records = count_lines(&lines);
                 gap = state.gap;
             }
             drop(state);
@@ -170,7 +172,8 @@ impl Queue {
             }
             let error = written.err().map(|it| it.to_string());
             let mut state = self.state.lock();
-            (state.taken, state.taken_records) = (lines.len(), count_lines(&lines));
+            state.taken = lines.len();
+            state.taken_records = count_lines(&lines);
             if error.is_none() {
                 let records = state.gap.records - std::mem::take(&mut gap).records;
                 state.gap = Gap { records, is_lower_bound: false };
@@ -199,7 +202,8 @@ impl Queue {
         lines: &mut Vec<u8>,
         write: &mut impl FnMut(&[u8]) -> (usize, io::Result<()>),
     ) -> io::Result<()> {
-        let (mut done, mut result) = (0, Ok(()));
+        let mut done = 0;
+        let mut result = Ok(());
         while done < lines.len() && result.is_ok() {
             let rest = &lines[done..];
             let end = rest.iter().skip(WRITE_BYTES).position(|byte| *byte == b'\n');
@@ -231,8 +235,10 @@ mod tests {
 
     /// Pushes 20 lines of 1 MiB while the file fails, and returns the file after it has recovered.
     fn after_a_failure(may_drop: bool) -> (String, u64) {
-        let (queue, file) = (Arc::new(Queue::default()), Arc::new(Mutex::new(None::<Vec<u8>>)));
-        let (own, target) = (queue.clone(), file.clone());
+        let queue = Arc::new(Queue::default());
+        let file = Arc::new(Mutex::new(None::<Vec<u8>>));
+        let own = queue.clone();
+        let target = file.clone();
         let write = move |lines: &[u8]| match &mut *target.lock() {
             None => (3, Err(io::ErrorKind::StorageFull.into())),
             Some(file) => {
@@ -258,7 +264,8 @@ mod tests {
     #[test]
     fn closing_waits_only_until_a_write_fails_and_counts_what_is_lost() {
         let queue = Arc::new(Queue::after(Gap { records: 5, is_lower_bound: false }));
-        let (own, write) = (queue.clone(), |_: &[u8]| (0, Err(io::ErrorKind::StorageFull.into())));
+        let own = queue.clone();
+        let write = |_: &[u8]| (0, Err(io::ErrorKind::StorageFull.into()));
         let thread = thread::spawn(move || own.run(write, |_| "gap\n".into(), || ()));
         queue.push("record\n", false);
         assert_eq!(queue.close(Duration::from_secs(3600)).records, 6);

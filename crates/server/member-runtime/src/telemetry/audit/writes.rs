@@ -100,8 +100,8 @@ mod tests {
 
     #[test]
     fn the_changes_of_an_abandoned_write_are_reported_once_in_either_order() {
-        let (writes, changes) =
-            (Writes::default(), Changes { revision: 2, events: [].into(), unlisted: None });
+        let writes = Writes::default();
+        let changes = Changes { revision: 2, events: [].into(), unlisted: None };
         for id in [1, 2, 3] {
             let write = Write {
                 client: "user:a".into(),

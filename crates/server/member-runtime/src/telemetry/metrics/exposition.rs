@@ -23,7 +23,8 @@ pub fn text(handle: &Handle) -> Vec<u8> {
         families.extend(ranges_of_3_5(&families));
     }
     families.extend(cluster_metrics(handle));
-    let (quotas, audit) = (&handle.admission.quotas, handle.observers().audit.stats());
+    let quotas = &handle.admission.quotas;
+    let audit = handle.observers().audit.stats();
     families.extend(scraped::usage(&quotas.uses(), quotas.rejections(), audit));
     TextEncoder::new().encode(&families, &mut text).expect("writing to a vector cannot fail");
     text.extend_from_slice(network_metrics(handle).as_bytes());
@@ -41,7 +42,8 @@ fn ranges_of_3_5(families: &[MetricFamily]) -> Option<MetricFamily> {
 }
 
 fn refresh_gauges(handle: &Handle) {
-    let (gauges, progress) = (&handle.observers().metrics.state, handle.progress());
+    let gauges = &handle.observers().metrics.state;
+    let progress = handle.progress();
     let (allocated, in_use) = progress.db_size();
     let store = &handle.shared().store;
     gauges.has_leader.set(i64::from(progress.leader().0 != 0));

@@ -97,7 +97,8 @@ impl Metrics {
         }
         let Some(changes) = changes else { return };
         let puts = changes.events.iter().filter(|event| event.kind == EventKind::Put);
-        let (mut count, mut bytes) = (0, 0);
+        let mut count = 0;
+        let mut bytes = 0;
         for put in puts {
             count += 1;
             bytes += mvcc::key_and_value_bytes(&put.kv);

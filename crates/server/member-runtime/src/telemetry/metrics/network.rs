@@ -49,7 +49,8 @@ impl Page {
         }
         self.head(name, kind, help);
         for (member, stats) in peers {
-            let (labels, value) = (self.labels(label, *member), value(stats));
+            let labels = self.labels(label, *member);
+            let value = value(stats);
             self.text += &format!("{name}{{{labels}}} {value}\n");
         }
         if let Some((labels, value)) = more {

@@ -28,10 +28,8 @@ pub(super) fn text(tasks: &tokio::runtime::Handle) -> String {
     times_and_memory(&mut page);
     network(&mut page);
     runtime(&mut page, tasks);
-    let (name, help) = (
-        "oxetcd_log_lines_lost_total",
-        "Log lines dropped because a log output was blocked or failed.",
-    );
+    let name = "oxetcd_log_lines_lost_total";
+    let help = "Log lines dropped because a log output was blocked or failed.";
     page.add(name, "counter", help, Some(logging::lines_lost()));
     page.0
 }
@@ -93,7 +91,8 @@ fn times_and_memory(page: &mut Page) {
 fn network(page: &mut Page) {
     let netstat = fs::read_to_string("/proc/self/net/netstat").unwrap_or_default();
     let mut lines = netstat.lines().filter_map(|line| line.strip_prefix("IpExt:"));
-    let (names, values) = (lines.next().unwrap_or_default(), lines.next().unwrap_or_default());
+    let names = lines.next().unwrap_or_default();
+    let values = lines.next().unwrap_or_default();
     let value = |name: &str| {
         let mut pairs = names.split_whitespace().zip(values.split_whitespace());
         pairs.find(|(found, _)| *found == name)?.1.parse::<u64>().ok()

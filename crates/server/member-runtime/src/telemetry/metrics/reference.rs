@@ -86,7 +86,8 @@ fn catalog() -> Catalog {
     let mut catalog = REGISTERED.take();
 
     // These metrics are rendered directly as text.
-    let (stats, peer) = (Stats::default(), MemberId(2));
+    let stats = Stats::default();
+    let peer = MemberId(2);
     stats.peer(peer);
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     let text = network::page(MemberId(1), &[peer], &stats) + &process::text(runtime.handle());
@@ -150,7 +151,8 @@ fn unknown_names(catalog: &Catalog, expression: &str) -> Vec<String> {
 
 #[test]
 fn the_page_is_fresh() {
-    let (file, page) = ("docs/reference/metrics.md", page(catalog()));
+    let file = "docs/reference/metrics.md";
+    let page = page(catalog());
     if std::env::var_os("UPDATE").is_some() {
         std::fs::write(path(file), &page).expect(file);
     }
@@ -173,7 +175,8 @@ fn misspelled_metrics_and_labels_are_detected() {
 
 #[test]
 fn alerting_rules_use_existing_metrics_and_are_documented() {
-    let (catalog, manual) = (catalog(), read("docs/operate/monitoring.md"));
+    let catalog = catalog();
+    let manual = read("docs/operate/monitoring.md");
     let rules = read("packaging/monitoring/rules.yml");
     let alerts: Vec<_> = rules.split("- alert: ").skip(1).collect();
     assert!(!alerts.is_empty());

@@ -21,7 +21,8 @@ pub struct SentEvents {
 
 impl SentEvents {
     pub fn new(metrics: &Metrics) -> SentEvents {
-        let (per_response, per_event) = (metrics.sends.events.local(), metrics.sends.event.local());
+        let per_response = metrics.sends.events.local();
+        let per_event = metrics.sends.event.local();
         SentEvents { began: None, responses: 0, events: 0, per_response, per_event }
     }
 
@@ -48,6 +49,7 @@ impl SentEvents {
         self.per_event.flush();
         metrics.watch_events.inc_by(self.events);
         metrics.events_taken.inc_by(self.events);
-        (self.responses, self.events) = (0, 0);
+        self.responses = 0;
+        self.events = 0;
     }
 }

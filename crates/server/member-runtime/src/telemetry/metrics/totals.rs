@@ -20,7 +20,8 @@ pub struct Latency {
 impl Latency {
     /// Adds up the series of a histogram that `keep` accepts.
     fn sum(histogram: &impl Collector, keep: impl Fn(&Metric) -> bool) -> Latency {
-        let (families, mut sum) = (histogram.collect(), Latency::default());
+        let families = histogram.collect();
+        let mut sum = Latency::default();
         for series in families.iter().flat_map(|family| family.get_metric()).filter(|it| keep(it)) {
             let series = series.get_histogram();
             sum.count += series.get_sample_count();

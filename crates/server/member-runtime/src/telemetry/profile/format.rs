@@ -157,7 +157,8 @@ impl Profile {
     }
 
     fn function(&mut self, symbol: &Symbol) -> u64 {
-        let (name, filename) = (self.string(&symbol.name), self.string(&symbol.file));
+        let name = self.string(&symbol.name);
+        let filename = self.string(&symbol.file);
         let functions = &mut self.encoded.function;
         *self.functions.entry((name, filename)).or_insert_with(|| {
             let id = functions.len() as u64 + 1;

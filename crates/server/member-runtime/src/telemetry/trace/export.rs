@@ -110,7 +110,8 @@ impl Collector {
             };
             let wait = failure.retry_after.map(|least| pause.max(least));
             let Some(wait) = wait.filter(|wait| Instant::now() + *wait <= end) else {
-                let (error, address) = (format!("{:#}", failure.error), &self.to.address);
+                let error = format!("{:#}", failure.error);
+                let address = &self.to.address;
                 tracing::warn!(address, error, spans = batch.len(), "failed to export traces");
                 return;
             };

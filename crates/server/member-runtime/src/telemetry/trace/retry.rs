@@ -56,7 +56,8 @@ fn delay(details: &str) -> Option<Duration> {
     let details = Status::decode(&bytes[..]).ok()?.details;
     let info = details.iter().find(|any| any.type_url.ends_with("/google.rpc.RetryInfo"))?;
     let delay = RetryInfo::decode(&info.value[..]).ok()?.retry_delay.unwrap_or_default();
-    let (seconds, nanos) = (u64::try_from(delay.seconds), u32::try_from(delay.nanos));
+    let seconds = u64::try_from(delay.seconds);
+    let nanos = u32::try_from(delay.nanos);
     Some(Duration::new(seconds.unwrap_or(0), nanos.unwrap_or(0).min(999_999_999)))
 }
 

@@ -27,7 +27,8 @@ async fn the_callers_decision_comes_before_the_rate() {
         sampling_rate,
         ..TracingConfig::default()
     };
-    let (never, always) = (Tracer::start(&nowhere(0)), Tracer::start(&nowhere(1_000_000)));
+    let never = Tracer::start(&nowhere(0));
+    let always = Tracer::start(&nowhere(1_000_000));
     let off = Tracer::start(&TracingConfig::default());
     let none = HeaderMap::new();
     let begins = |tracer: &Tracer, headers: &HeaderMap| tracer.call("/s/m", headers).is_some();

@@ -143,10 +143,12 @@ mod tests {
 
     #[test]
     fn a_window_has_the_recent_calls_of_all_threads() {
-        let (meter, client) = (Meter::default(), Arc::from("user:a"));
+        let meter = Meter::default();
+        let client = Arc::from("user:a");
         std::thread::scope(|scope| {
             for at_ms in [100, 5100, 10_100, 15_100] {
-                let (meter, client) = (&meter, &client);
+                let meter = &meter;
+                let client = &client;
                 scope
                     .spawn(move || meter.add(at_ms, Some((client, "Put")), Some(b"/a/"), ONE))
                     .join()
@@ -163,7 +165,8 @@ mod tests {
 
     #[test]
     fn one_percent_of_the_load_is_found_among_clients_and_prefixes_that_never_repeat() {
-        let (meter, steady) = (Meter::default(), Arc::from("user:steady"));
+        let meter = Meter::default();
+        let steady = Arc::from("user:steady");
         for number in 0..45_000_u64 {
             let (client, prefix) = match number % 100 {
                 0 => (Arc::clone(&steady), "/steady/".to_owned()),

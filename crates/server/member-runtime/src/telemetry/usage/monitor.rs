@@ -35,9 +35,11 @@ pub(super) const LEASES_AT_ONCE: usize = 1000;
 
 /// Runs until it is cancelled.
 pub async fn run(handle: Handle) {
-    let (usage, store) = (&handle.observers().usage, &handle.shared().store);
+    let usage = &handle.observers().usage;
+    let store = &handle.shared().store;
     let quotas = &handle.admission.quotas;
-    let (mut warned, mut refined) = (BTreeSet::new(), None::<Instant>);
+    let mut warned = BTreeSet::new();
+    let mut refined = None::<Instant>;
     loop {
         warn(&quotas.uses(), &mut warned);
         sample(usage, handle.shared());
@@ -56,9 +58,11 @@ pub async fn run(handle: Handle) {
 
 /// Counts sizes for up to one interval, with half of one CPU at most unless writes wait for them.
 async fn count(handle: &Handle) {
-    let (quotas, began) = (&handle.admission.quotas, Instant::now());
+    let quotas = &handle.admission.quotas;
+    let began = Instant::now();
     while began.elapsed() < INTERVAL {
-        let (store, turn) = (handle.shared().store.clone(), Instant::now());
+        let store = handle.shared().store.clone();
+        let turn = Instant::now();
         let backend = handle.store.clone();
         let steps = move || loop {
             match store.count_sizes(BATCH) {
@@ -95,7 +99,8 @@ fn warn(uses: &[QuotaUse], warned: &mut BTreeSet<(Bytes, bool)>) {
         if before.contains(&(used.prefix.clone(), used.rejecting)) {
             continue;
         }
-        let (prefix, bytes) = (&*escape(&used.prefix), used.bytes);
+        let prefix = &*escape(&used.prefix);
+        let bytes = used.bytes;
         let limit = used.quota.as_ref().map_or(0, |quota| quota.limit);
         if used.rejecting {
             tracing::warn!(prefix, bytes, limit, "rejecting writes that exceed a prefix quota");
@@ -106,7 +111,8 @@ fn warn(uses: &[QuotaUse], warned: &mut BTreeSet<(Bytes, bool)>) {
 }
 
 fn sample(usage: &Usage, shared: &Shared) {
-    let (at_ms, mut samples) = (usage.clock.now_ms(), usage.samples.lock());
+    let at_ms = usage.clock.now_ms();
+    let mut samples = usage.samples.lock();
     let sizes = shared.store.sizes();
     if !sizes.is_complete(None) || samples.back().is_some_and(|it| at_ms < it.at_ms + SAMPLE_MS) {
         return;

@@ -76,14 +76,16 @@ impl Loads {
 pub async fn top(handle: &Handle) -> TopResponse {
     handle.admission.quotas.want_sizes();
     wait_for(handle, |sizes| sizes.is_complete(None)).await;
-    let (watchers, own) = (survey(handle).await, handle.clone());
+    let watchers = survey(handle).await;
+    let own = handle.clone();
     executor::blocking(move || assemble(&own, &watchers)).await.unwrap_or_default()
 }
 
 /// Lists up to `limit` watchers, starting with those that are furthest behind.
 pub async fn watchers(handle: &Handle, limit: u32) -> WatchersResponse {
     let mut all = survey(handle).await;
-    let (total, revision) = (all.len() as u64, handle.shared().store.revision());
+    let total = all.len() as u64;
+    let revision = handle.shared().store.revision();
     let limit = if limit == 0 { WATCHERS_DEFAULT } else { limit } as usize;
     let order = |it: &Surveyed| (Reverse((it.behind, it.backlog_bytes)), it.key);
     if all.len() > limit {
@@ -246,7 +248,8 @@ fn assemble(handle: &Handle, watchers: &[Surveyed]) -> TopResponse {
 
 /// Attributes the leases to clients and prefixes, and returns their number.
 fn count_leases(handle: &Handle, clients: &mut Loads, prefixes: &mut Loads) -> u64 {
-    let (mut from, mut count) = (Some(LeaseId(i64::MIN)), 0);
+    let mut from = Some(LeaseId(i64::MIN));
+    let mut count = 0;
     while let Some(first) = from {
         let lessor = handle.shared().lessor.lock();
         let leases = lessor.first_keys(first).take(LEASES_AT_ONCE + 1);
@@ -270,7 +273,8 @@ fn count_leases(handle: &Handle, clients: &mut Loads, prefixes: &mut Loads) -> u
 fn sizes(handle: &Handle, limit: usize) -> Sizes {
     let samples = handle.observers().usage.samples.lock();
     let sizes = handle.shared().store.sizes();
-    let (listing, counting) = (sizes.groups(limit), !sizes.is_complete(None));
+    let listing = sizes.groups(limit);
+    let counting = !sizes.is_complete(None);
     drop(sizes);
     let now_ms = handle.observers().usage.clock.now_ms();
     let oldest = samples.front().filter(|it| !counting && now_ms >= it.at_ms + 1000);

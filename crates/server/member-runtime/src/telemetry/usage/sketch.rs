@@ -89,7 +89,8 @@ mod tests {
 
     /// Checks the bounds on memory and error for 60,000 pairs of a name and a size.
     fn check(mut call: impl FnMut(u64) -> (u64, u64)) {
-        let (mut sketch, mut total) = (Sketch::default(), Counts::default());
+        let mut sketch = Sketch::default();
+        let mut total = Counts::default();
         let mut exact = HashMap::<u64, Counts>::new();
         for number in 0..60_000 {
             let (name, bytes) = call(number);

@@ -77,7 +77,8 @@ impl Usage {
     }
 
     pub(crate) fn finished(&self, call: &Record) {
-        let (cost, method) = (call.cost, short_method(&call.method));
+        let cost = call.cost;
+        let method = short_method(&call.method);
         let bytes = cost.bytes_in + cost.bytes_out;
         let has_failed = call.code != Code::Ok && !(call.is_stream && call.code == Code::Cancelled);
         self.count(

@@ -27,11 +27,13 @@ impl WatchStream {
     /// Records a watch request by `user`, and the error if it was denied.
     pub fn watches(&self, user: &str, range: &KeyRange, denied: Option<Error>) {
         let Some(connection) = &self.connection else { return };
-        let (client, usage) = (connection.client_of(user), &self.observers.usage);
+        let client = connection.client_of(user);
+        let usage = &self.observers.usage;
         usage.streams.lock().insert(self.stream, client.name.clone());
         let cost = Cost::default().micros();
         let counts = Counts { requests: 1, bytes: 0, cost, errors: denied.is_some().into() };
-        let (who, prefix) = ((&client.name, "Watch/Watch"), prefix::group(range.start()));
+        let who = (&client.name, "Watch/Watch");
+        let prefix = prefix::group(range.start());
         usage.meter.add(usage.clock.now_ms(), Some(who), Some(prefix), counts);
         self.observers.audit.watcher((connection, &client.name), range, denied);
     }

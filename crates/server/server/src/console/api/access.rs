@@ -16,7 +16,8 @@ const PAGE: usize = 50;
 
 /// Lists one `page` of all users and roles for an administrator. Other users get only their own.
 pub(crate) async fn access(call: &Call<'_>) -> Reply {
-    let (client, viewer) = (call.quorum()?, &call.viewer);
+    let client = call.quorum()?;
+    let viewer = &call.viewer;
     let (users, roles) = if viewer.is_admin {
         let users = client.user_list(AuthUserListRequest {}).await?.users;
         (users, client.role_list(AuthRoleListRequest {}).await?.roles)

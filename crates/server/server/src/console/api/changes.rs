@@ -44,7 +44,9 @@ async fn replay(call: &Call<'_>) -> Reply {
     let mut watcher = call.viewer.client.watch(request).await;
     // A refused watch has no header, and its only response is the reason.
     let mut is_done = after == end && watcher.header().revision != 0;
-    let (mut changes, mut bytes, mut has_skipped) = (VecDeque::new(), 0, after > wanted);
+    let mut changes = VecDeque::new();
+    let mut bytes = 0;
+    let mut has_skipped = after > wanted;
     let mut replayed = 0;
     while !is_done {
         if replayed > REPLAYED_BYTES_MAX {

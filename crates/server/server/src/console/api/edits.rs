@@ -78,8 +78,8 @@ pub(crate) async fn preview(call: &Call<'_>, edit: Edit) -> Reply {
     if current.as_ref().map_or(0, |kv| kv.mod_revision) != seen {
         return Err(conflict(seen));
     }
-    let (show, own_key) =
-        (Show { secrets: call.query.flag("reveal"), managed_fields: true }, key.clone());
+    let show = Show { secrets: call.query.flag("reveal"), managed_fields: true };
+    let own_key = key.clone();
     let work = move || {
         compare_sources(
             &own_key,

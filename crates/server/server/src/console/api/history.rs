@@ -44,7 +44,8 @@ pub(crate) async fn history(call: &Call<'_>) -> Reply {
     let mut revisions = store.revisions_of(&key, through, VERSIONS_MAX + 1);
     let has_more = revisions.len() > VERSIONS_MAX;
     // The version after the page is read too, as the predecessor of the last one.
-    let (mut versions, mut all_managers) = (Vec::new(), Vec::new());
+    let mut versions = Vec::new();
+    let mut all_managers = Vec::new();
     for &revision in &revisions {
         let kv = match read(call, &key, revision).await {
             Err(error) if error.is(Etcd::Compacted) => break,

@@ -33,13 +33,15 @@ fn show(call: &Call<'_>, reveals: bool) -> Show {
 
 /// Responds with the value of `key` at `revision`.
 pub(crate) async fn key(call: &Call<'_>, reveals: bool) -> Reply {
-    let (key, revision) = (call.query.key()?, call.query.number("revision")?.unwrap_or(0));
+    let key = call.query.key()?;
+    let revision = call.query.number("revision")?.unwrap_or(0);
     let kv = read(call, &key, revision).await?.ok_or_else(|| match revision {
         0 => ApiError::not_found("This key does not exist."),
         _ => ApiError::not_found(format!("This key did not exist at revision {revision}.")),
     })?;
-    let (show, is_whole, is_editable) =
-        (show(call, reveals), call.query.flag("whole"), call.state.allows_edits);
+    let show = show(call, reveals);
+    let is_whole = call.query.flag("whole");
+    let is_editable = call.state.allows_edits;
     let revision = kv.mod_revision;
     let describe = move || {
         let shown = Shown::new(&kv.key, &kv.value, show);
@@ -73,7 +75,8 @@ pub(crate) async fn diff(call: &Call<'_>, reveals: bool) -> Reply {
     let is_new = after.as_ref().is_some_and(|kv| kv.create_revision == to && from == to - 1);
     let before = if is_new { None } else { read(call, &key, from).await? };
     let revisions = [&before, &after].map(|kv| kv.as_ref().map(|kv| kv.mod_revision));
-    let (show, own_key) = (show(call, reveals), key.clone());
+    let show = show(call, reveals);
+    let own_key = key.clone();
     let work = move || {
         compare(&own_key, [&before, &after].map(|kv| kv.as_ref().map(|kv| &kv.value[..])), show)
     };

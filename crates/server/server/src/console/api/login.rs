@@ -109,8 +109,8 @@ pub(crate) fn logout(state: &State, link: &Link, credentials: &Credentials) -> R
 
 /// `is_https` is true if the browser uses TLS, even if a proxy terminates it.
 fn with_cookie(state: &State, link: &Link, is_https: bool, value: &str) -> Reply {
-    let (name, secure) =
-        (cookie_name(state, link), if link.is_tls || is_https { "; Secure" } else { "" });
+    let name = cookie_name(state, link);
+    let secure = if link.is_tls || is_https { "; Secure" } else { "" };
     let cookie = format!("{name}={value}; Path=/; HttpOnly; SameSite=Strict{secure}");
     let mut response = ok(&json!({}))?;
     response.headers_mut().insert(header::SET_COOKIE, cookie.parse().expect("the cookie is ASCII"));

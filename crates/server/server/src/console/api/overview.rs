@@ -22,7 +22,8 @@ const TOP_ROWS: usize = 40;
 
 /// Responds with the overview. With `partial=true` it does not wait for members that are slow to respond.
 pub(crate) async fn overview(call: &Call<'_>) -> Reply {
-    let (state, is_admin) = (call.state, call.viewer.is_admin);
+    let state = call.state;
+    let is_admin = call.viewer.is_admin;
     let cluster = if is_admin { &state.detailed_cluster } else { &state.cluster };
     let snapshot = cluster.poll(call.token(), !call.query.flag("partial")).await;
     let user = call.viewer.user.as_deref().filter(|_| call.token().is_some());

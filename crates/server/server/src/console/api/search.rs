@@ -52,7 +52,8 @@ fn readable(call: &Call<'_>, prefix: &[u8]) -> Vec<Span> {
         |it: &Permission| [Type::Read as i32, Type::Readwrite as i32].contains(&it.perm_type);
     let within_prefix = |permission: Permission| {
         let (from, to) = span(permission.key, permission.range_end);
-        let (from, to) = (from.max(start.clone()), to.into_iter().chain(end.clone()).min());
+        let from = from.max(start.clone());
+        let to = to.into_iter().chain(end.clone()).min();
         to.as_ref().is_none_or(|to| from < *to).then_some((from, to))
     };
     let mut spans: Vec<_> = permissions.filter(reads).filter_map(within_prefix).collect();
@@ -72,8 +73,12 @@ pub(crate) async fn search(call: &Call<'_>) -> Reply {
         return Err(Failure::from(Etcd::PermissionDenied).into());
     }
     let mut from = Bytes::from(call.query.bytes("from").unwrap_or_default());
-    let (mut matches, mut searched, mut next) = (Vec::new(), 0, None);
-    let (mut reads, mut read_bytes, mut match_bytes) = (0, 0, 0);
+    let mut matches = Vec::new();
+    let mut searched = 0;
+    let mut next = None;
+    let mut reads = 0;
+    let mut read_bytes = 0;
+    let mut match_bytes = 0;
     'spans: for (start, end) in spans {
         from = from.max(start);
         while end.as_ref().is_none_or(|end| from < *end) {
@@ -95,7 +100,8 @@ pub(crate) async fn search(call: &Call<'_>) -> Reply {
                     next = Some(key(&kv.key));
                     break 'spans;
                 }
-                (from, searched) = (successor(&kv.key), searched + 1);
+                from = successor(&kv.key);
+                searched += 1;
                 read_bytes += kv.key.len();
                 if lowercase(&kv.key).contains(&text) {
                     match_bytes += kv.key.len();

@@ -24,7 +24,9 @@ pub(crate) async fn tree(call: &Call<'_>) -> Reply {
     if let Some(after) = call.query.bytes("after") {
         children = children.behind(&after);
     }
-    let (mut listed, mut bytes, mut has_more) = (Vec::new(), 0, false);
+    let mut listed = Vec::new();
+    let mut bytes = 0;
+    let mut has_more = false;
     while let Some(child) = children.next().await? {
         has_more = listed.len() == CHILDREN_MAX || bytes > KEY_BYTES_MAX;
         if has_more {
@@ -45,7 +47,8 @@ pub(crate) async fn tree(call: &Call<'_>) -> Reply {
         }
         listed.push(entry);
     }
-    let (revision, total) = (children.revision(), count(call, &prefix, 0).await?);
+    let revision = children.revision();
+    let total = count(call, &prefix, 0).await?;
     ok(
         &json!({ "revision": int(revision), "count": total, "children": listed, "has_more": has_more }),
     )

@@ -77,7 +77,8 @@ impl Shown {
     /// `secret` or `secrets` is hidden entirely, and so is a Secret that was not fully understood.
     pub(super) fn new(key: &[u8], value: &[u8], show: Show) -> Shown {
         let mut decoded = decode(value, show);
-        let (mut form, is_object) = (decoded.form(), decoded.kind() == Some("Secret"));
+        let mut form = decoded.form();
+        let is_object = decoded.kind() == Some("Secret");
         let is_secret = (is_object || is_named_secret(key)) && form != Form::Opaque;
         let is_hidden = is_secret && !show.secrets;
         let is_blank = is_hidden && (!is_object || decoded.note().is_some());
@@ -146,7 +147,8 @@ fn compare_as(key: &[u8], values: [Option<&[u8]>; 2], show: Show, as_source: boo
     let all = if is_truncated { Vec::new() } else { hunks(before, after) };
     let same = before.bytes().zip(after.bytes()).take_while(|(a, b)| a == b).count();
     let column = before.as_bytes()[..same].iter().rev().take_while(|byte| **byte != b'\n').count();
-    let (mut lines, mut bytes) = (Vec::new(), 0);
+    let mut lines = Vec::new();
+    let mut bytes = 0;
     for (hunk, line) in
         all.iter().enumerate().flat_map(|(at, it)| it.iter().map(move |line| (at, line)))
     {

@@ -19,7 +19,9 @@ pub(crate) async fn watchers(call: &Call<'_>) -> Reply {
         return Err(Failure::from(Etcd::PermissionDenied).into());
     }
     let wanted = ReportRequest { wants_watchers: true, ..ReportRequest::default() };
-    let (mut count, mut all, mut gaps) = (0, Vec::new(), Vec::new());
+    let mut count = 0;
+    let mut all = Vec::new();
+    let mut gaps = Vec::new();
     for (member, report) in call.state.peers.ask_all(wanted, call.token()).await {
         match report.map(|report| report.watchers.unwrap_or_default()) {
             Ok(response) => {

@@ -64,7 +64,8 @@ pub(super) struct Values {
 
 impl Values {
     pub(super) fn new(body: Body, limit: usize, connection: &Arc<Connection>) -> Values {
-        let (splitter, memory) = (Splitter::default(), connection.hold(0));
+        let splitter = Splitter::default();
+        let memory = connection.hold(0);
         Values { body, splitter, limit, connection: connection.clone(), memory, is_broken: false }
     }
 

@@ -113,7 +113,8 @@ impl Gateway {
     /// Converts the gRPC body of a long response to JSON while it is sent. If the call fails meanwhile,
     /// neither the JSON nor the HTTP body is completed.
     fn pieces(&self, method: &'static Method, body: Body) -> Body {
-        let (connection, mut prefix) = (self.connection.clone(), PREFIX_BYTES);
+        let connection = self.connection.clone();
+        let mut prefix = PREFIX_BYTES;
         let mut encoder = Some(Encoder::new(method.output));
         let convert = move |frame: Result<Frame<Bytes>, Status>| {
             let mut json = String::new();

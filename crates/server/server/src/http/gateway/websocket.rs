@@ -140,7 +140,8 @@ async fn serve(gateway: Gateway, upgrade: OnUpgrade, uri: http::Uri, headers: He
     };
     let body = ReceiverStream::new(body).map(|data| Ok::<_, Status>(Frame::data(data)));
     let mut request = Request::new(Body::new(StreamBody::new(body)));
-    (*request.method_mut(), *request.uri_mut()) = (Method::POST, uri);
+    *request.method_mut() = Method::POST;
+    *request.uri_mut() = uri;
     *request.headers_mut() = headers;
     let write = async {
         let (head, mut body) = gateway.serve_json(request).await.into_parts();

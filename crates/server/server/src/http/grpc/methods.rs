@@ -256,7 +256,9 @@ mod tests {
             let entries = fs::read_dir(path).unwrap();
             return entries.flat_map(|entry| declared(&entry.unwrap().path())).collect();
         }
-        let (mut package, mut service, mut methods) = ("", "", Vec::new());
+        let mut package = "";
+        let mut service = "";
+        let mut methods = Vec::new();
         let text = fs::read_to_string(path).unwrap();
         for line in text.lines() {
             let mut words = line.trim().split([' ', ';', '(']);

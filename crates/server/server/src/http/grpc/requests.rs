@@ -209,7 +209,8 @@ impl Requests {
         memory.resize(message.len());
         if self.is_stream && length > BUFFER_BYTES / 4 {
             // The stream may last forever, so it must not keep the buffer or delay other requests.
-            (*memory, self.buffer) = (self.connection.hold(0), self.buffer[..].into());
+            *memory = self.connection.hold(0);
+            self.buffer = self.buffer[..].into();
         }
         Poll::Ready(Ok(Some(message)))
     }
@@ -262,7 +263,8 @@ impl Requests {
 
     /// Decompresses a message, which may have several gzip members (RFC 1952, section 2.2).
     fn inflate(&self, compressed: &[u8]) -> Result<Bytes, Failure> {
-        let (mut message, limit) = (Vec::new(), self.limit);
+        let mut message = Vec::new();
+        let limit = self.limit;
         MultiGzDecoder::new(compressed)
             .take((limit as u64).saturating_add(1))
             .read_to_end(&mut message)

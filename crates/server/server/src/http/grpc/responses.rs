@@ -61,7 +61,8 @@ pub(super) trait IntoOutput {
 
 impl<M: Message> IntoOutput for M {
     fn into_output(self) -> Result<Output, Failure> {
-        let (length, mut encoded) = (self.encoded_len(), BytesMut::new());
+        let length = self.encoded_len();
+        let mut encoded = BytesMut::new();
         check_length(length)?;
         append(&self, length, &mut encoded);
         Ok(Output::Message(encoded))
@@ -167,7 +168,8 @@ impl Encoder {
     }
 
     fn take_frame(&mut self) -> Bytes {
-        (self.messages, self.bytes) = (0, 0);
+        self.messages = 0;
+        self.bytes = 0;
         std::mem::take(&mut self.buffer).freeze()
     }
 }
@@ -220,7 +222,8 @@ fn large(
     let internal = |error: Failure| error.with_code(Code::Internal);
     if is_gzip && pieces.lists.is_in_memory() {
         return Box::pin(stream::once(async move {
-            let (mut gzip, mut prefix) = (Gzip::new(), PREFIX_BYTES);
+            let mut gzip = Gzip::new();
+            let mut prefix = PREFIX_BYTES;
             while let Some(piece) = pieces.next().await.map_err(internal)? {
                 gzip.write(&contiguous(piece)[std::mem::take(&mut prefix)..]);
                 let _compressed = connection.hold(gzip.0.get_ref().len());
@@ -232,7 +235,8 @@ fn large(
     let left = PREFIX_BYTES + pieces.length;
     Box::pin(stream::try_unfold((pieces, left), move |(mut pieces, left)| async move {
         let Some(piece) = pieces.next().await.map_err(internal)? else { return Ok(None) };
-        let (left, data) = (left - piece.remaining(), contiguous(piece));
+        let left = left - piece.remaining();
+        let data = contiguous(piece);
         Ok(Some((Part::<()>::Piece { data, is_last: left == 0 }, (pieces, left))))
     }))
 }
@@ -332,7 +336,8 @@ impl Responses {
     }
 
     fn trailers(&mut self, failure: Option<Failure>) -> Result<Frame<Bytes>, Status> {
-        (self.source, self.is_finished) = (None, true);
+        self.source = None;
+        self.is_finished = true;
         let status = failure.map_or_else(|| Status::ok(""), Status::from);
         if let Some(mut record) = self.record.take() {
             record.transferred(self.received.lock().take_bytes(), 0);
@@ -366,7 +371,8 @@ impl HttpBody for Responses {
             && let Poll::Ready(next) = source.as_mut().poll_encode(cx, &mut this.encoder)
         {
             if next != Some(Ok(())) {
-                (this.source, this.failure) = (None, next.and_then(Result::err));
+                this.source = None;
+                this.failure = next.and_then(Result::err);
             }
         }
         if !this.encoder.buffer.is_empty() {

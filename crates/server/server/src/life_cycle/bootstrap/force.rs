@@ -37,7 +37,8 @@ pub(super) fn make_alone(
     entries: &mut Vec<Entry>,
     wal: &mut Wal,
 ) -> Result<()> {
-    let (mut commit, mut members) = (hard_state.commit, members.clone());
+    let mut commit = hard_state.commit;
+    let mut members = members.clone();
     for entry in entries.iter().filter(|entry| entry.index > applied.0) {
         if !repair::tail::is_committed(entry.index, commit, &members, own) {
             break;

@@ -51,7 +51,8 @@ async fn find_self(
     client: &PeerClient,
     local: Membership,
 ) -> Result<(Membership, Vec<Member>)> {
-    let (mut failure, mut deadline) = (None, None);
+    let mut failure = None;
+    let mut deadline = None;
     for url in urls_of_others(local.members(), settings.config.name()) {
         let Some((cluster, remotes)) = client.cluster_of(&[url], FETCH).await else { continue };
         let existing = Membership::from_members(cluster, settings.learners_max, remotes.clone());
@@ -80,8 +81,11 @@ fn describe(cluster: &Membership) -> String {
     let members: Vec<String> = cluster
         .members()
         .map(|member| {
-            let (id, name, learner) = (member.id, &member.name, member.is_learner);
-            let (peers, clients) = (member.peer_urls.join(" "), member.client_urls.join(" "));
+            let id = member.id;
+            let name = &member.name;
+            let learner = member.is_learner;
+            let peers = member.peer_urls.join(" ");
+            let clients = member.client_urls.join(" ");
             format!(
                 "&{{ID:{id} RaftAttributes:{{PeerURLs:[{peers}] IsLearner:{learner}}} \
                  Attributes:{{Name:{name} ClientURLs:[{clients}]}}}}"

@@ -227,7 +227,8 @@ fn private_dir(dir: &Path) -> Result<()> {
 fn make_dir(dir: &Path) -> Result<()> {
     use std::os::unix::fs::DirBuilderExt;
     fs::DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(|error| {
-        let (dir, error) = (dir.display(), go_text::error::system(&error));
+        let dir = dir.display();
+        let error = go_text::error::system(&error);
         anyhow!("cannot access data directory: mkdir {dir}: {error}")
     })?;
     let parent = dir.parent().filter(|parent| !parent.as_os_str().is_empty());

@@ -55,7 +55,8 @@ pub(super) fn check(settings: &Settings, snap_dir: &Path, pair: Pair<'_>) -> Res
         false => Restore::default(),
     };
     let Some(evidence) = conflict(pair, restore) else { return Ok(()) };
-    let (wal_dir, own) = (settings.wal_dir.display(), settings.data_dir.join("member/wal"));
+    let wal_dir = settings.wal_dir.display();
+    let own = settings.data_dir.join("member/wal");
     let remedy = match restore.has_unused_wal {
         true => format!(
             "The restore wrote the matching WAL to {}: start without --wal-dir, or move {wal_dir} \
@@ -74,7 +75,8 @@ pub(super) fn check(settings: &Settings, snap_dir: &Path, pair: Pair<'_>) -> Res
 }
 
 fn has_unused_wal(settings: &Settings, applied: u64) -> bool {
-    let (fs, own) = (&*settings.fs, settings.data_dir.join("member/wal"));
+    let fs = &*settings.fs;
+    let own = settings.data_dir.join("member/wal");
     let is_in_use = own.canonicalize().ok() == settings.wal_dir.canonicalize().ok();
     // The operator may have copied the WAL to `--wal-dir` and left the original behind.
     let has_run = !datadir::DataDir::new(&settings.data_dir, None).roster().is_empty();

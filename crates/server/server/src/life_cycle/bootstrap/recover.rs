@@ -55,14 +55,16 @@ pub(super) fn recover(
             "repaired a flipped bit in the length of a WAL record; the disk may be failing"
         );
     }
-    let (mut hard_state, mut entries) = (log.hard_state, log.entries);
+    let mut hard_state = log.hard_state;
+    let mut entries = log.entries;
     if log.outline.last().0 == RaftIndex(0)
         && let Some(first) = initial::first_entries(settings, &log.metadata)?
     {
         (hard_state, entries) = first;
         wal.save(Some(&hard_state), &entries).context("failed to write the WAL")?;
     }
-    let (member, cluster) = (MemberId(log.metadata.node_id), ClusterId(log.metadata.cluster_id));
+    let member = MemberId(log.metadata.node_id);
+    let cluster = ClusterId(log.metadata.cluster_id);
     if !is_reversible {
         takeover::repair_members(settings, &snap_dir, &*backend, &at, &log.outline)
             .context("failed to check the members in the backend")?;
@@ -246,7 +248,8 @@ fn newest_covered(
     let applied = applied(backend)?;
     let newest = records.iter().map(|snapshot| snapshot.index).max().unwrap_or(0);
     if newest > applied {
-        let (path, remedy) = (dir.snap().join("oxetcd"), dir.rebuild_advice());
+        let path = dir.snap().join("oxetcd");
+        let remedy = dir.rebuild_advice();
         if applied == 0 {
             bail!("database file ({}) of the backend is missing; {remedy}", path.display());
         }

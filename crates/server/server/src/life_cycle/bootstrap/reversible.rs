@@ -112,12 +112,14 @@ pub(super) fn own_settings(settings: &Settings, applied: RaftIndex) -> Vec<Op> {
         let former = datadir::open_checked(&path)?;
         let view = former.read()?;
         let (known, _) = meta::read_consistent(&*view)?.unwrap_or_default();
-        let [quotas, autopilot] = [cluster::read_quotas(&*view)?, cluster::read_autopilot(&*view)?];
+        let quotas = cluster::read_quotas(&*view)?;
+        let autopilot = cluster::read_autopilot(&*view)?;
         has_settings = quotas.is_some() || autopilot.is_some();
         rows.push(cluster::set_quotas(quotas.unwrap_or_default()));
         rows.push(cluster::set_autopilot(autopilot.unwrap_or_default()));
         let mut members = Membership::load(&*view, Default::default(), 0)?;
-        let (fs, wal_dir) = (&*settings.fs, &settings.wal_dir);
+        let fs = &*settings.fs;
+        let wal_dir = &settings.wal_dir;
         let records = Wal::valid_snapshots(fs, wal_dir)?.into_iter();
         let start = records.filter(|at| at.index <= known.0).max_by_key(|at| at.index);
         let start = start.context("etcd has purged that part of the WAL")?;

@@ -154,7 +154,8 @@ pub(super) fn run(
 /// Records a database that is ahead of the WAL as if the leader had sent it. That is safe because etcd
 /// applies only committed entries, and has synced every vote and every entry that it acknowledged.
 fn record(settings: &Settings, snap_dir: &Path, snapshot: &Snapshot) -> Result<()> {
-    let (fs, at) = (&settings.fs, snapshot.metadata.clone().unwrap_or_default());
+    let fs = &settings.fs;
+    let at = snapshot.metadata.clone().unwrap_or_default();
     tracing::warn!(
         "consistent-index" = at.index,
         "etcd was stopped before the WAL had all applied entries; continuing from its database"

@@ -190,7 +190,8 @@ impl Starting for Driver<Stopped<'_>> {
     }
 
     async fn verify(&self) -> Result<Verified, String> {
-        let (local, fs) = (self.local.clone(), self.phase.settings.fs.clone());
+        let local = self.local.clone();
+        let fs = self.phase.settings.fs.clone();
         let (verified, version) = blocking(move || {
             let held = local.dir.hold()?;
             let mut own = held.examine()?.context("another process has locked the backend")?;
@@ -205,7 +206,8 @@ impl Starting for Driver<Stopped<'_>> {
     }
 
     async fn stage(&self, is_founder: bool) -> Result<Option<(Staged, Held)>, String> {
-        let (dir, version) = (self.local.dir.clone(), *self.phase.version.lock());
+        let dir = self.local.dir.clone();
+        let version = *self.phase.version.lock();
         blocking(move || staging::stage(&dir, version, is_founder)).await
     }
 
@@ -247,7 +249,8 @@ impl Starting for Driver<Stopped<'_>> {
     }
 
     async fn recover(&self, lock: &Arc<Held>, order: &Order) -> Result<Recovered, String> {
-        let (held, order) = (lock.clone(), order.clone());
+        let held = lock.clone();
+        let order = order.clone();
         blocking(move || held.recover(&order)).await
     }
 

@@ -31,7 +31,8 @@ pub(crate) async fn range_stream(
         member.reader.linearizable().await?;
     }
     let who = member.auth.permitted(caller, |permit| permit.range(&request)).await?;
-    let (store, target) = (&member.shared().store, member.limits().request_bytes_max);
+    let store = &member.shared().store;
+    let target = member.limits().request_bytes_max;
     let query = old_release::query(member.shared(), &request);
     let chunks = member.lists.chunks(store, query, target)?;
     let state = (chunks, false, (member.clone(), who, span));

@@ -103,8 +103,8 @@ impl Sending {
         let mut head = [&[0], &length.to_be_bytes()[..], &self.empty.encode_to_vec()].concat();
         let pieces = self.pages().map(move |page| {
             let (page, is_last) = page.map(|(events, is_last)| (only(events), is_last))?;
-            let (bytes, mut data) =
-                (page.encoded_len(), BytesMut::from(&std::mem::take(&mut head)[..]));
+            let bytes = page.encoded_len();
+            let mut data = BytesMut::from(&std::mem::take(&mut head)[..]);
             // A compaction may have had to remove previous values since they were measured.
             left = left
                 .checked_sub(bytes)

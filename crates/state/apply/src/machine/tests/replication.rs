@@ -15,7 +15,8 @@ fn busy_log(seed: u64) -> Vec<Entry> {
         (state >> 33) % below
     };
     for step in 0..400_i64 {
-        let (key, other) = (format!("k{}", draw(20)), format!("k{}", draw(20)));
+        let key = format!("k{}", draw(20));
+        let other = format!("k{}", draw(20));
         let lease = 1 + draw(4) as i64;
         match draw(12) {
             0 => drop(member.request(lease_grant(lease, 60))),

@@ -89,8 +89,8 @@ fn malformed_changes_are_reported_as_malformed() {
 fn the_proposers_learner_limit_applies_on_every_member() {
     let limited = |max_learners| Membership { max_learners, ..cluster() };
     let second = member(4, "http://z:1", true);
-    let (accepted, refused) =
-        (Ok(Change::Add(second.clone())), Err(Invalid::Refused(Error::TooManyLearners)));
+    let accepted = Ok(Change::Add(second.clone()));
+    let refused = Err(Invalid::Refused(Error::TooManyLearners));
     assert_eq!(limited(1).validate(&limited(2).addition(&second)), accepted);
     assert_eq!(limited(2).validate(&limited(1).addition(&second)), refused);
 

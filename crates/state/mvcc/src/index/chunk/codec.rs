@@ -34,8 +34,10 @@ impl Chunk {
 
     /// Decodes a chunk from the start of `input`. Returns `None` if it violates any invariant.
     pub(in crate::index) fn decode(input: &mut &[u8]) -> Option<Chunk> {
-        let (keys, common) = (count(input)?, count(input)?);
-        let (text_bytes, histories) = (count(input)?, count(input)?);
+        let keys = count(input)?;
+        let common = count(input)?;
+        let text_bytes = count(input)?;
+        let histories = count(input)?;
         if !(1..=CHUNK_KEYS_MAX).contains(&keys) || common > text_bytes || histories > keys {
             return None;
         }
@@ -49,7 +51,8 @@ impl Chunk {
         let mut older = Vec::with_capacity(histories);
         for _ in 0..histories {
             let count = count(input)?;
-            let (mut versions, mut last) = (Vec::with_capacity(count), [0; 4]);
+            let mut versions = Vec::with_capacity(count);
+            let mut last = [0; 4];
             for _ in 0..count {
                 for number in &mut last {
                     *number ^= decode_varint(input).ok()?;
@@ -69,10 +72,12 @@ impl Chunk {
 
     /// Returns whether keys and versions ascend, and each list of older versions belongs to one key.
     fn is_consistent(&self) -> bool {
-        let (mut is_owned, mut owned) = ([false; CHUNK_KEYS_MAX + 1], 0);
+        let mut is_owned = [false; CHUNK_KEYS_MAX + 1];
+        let mut owned = 0;
         let order = |slot| (self.entry(slot).tail(), self.entry(slot).get(LENGTH));
         let is_valid = |entry: Entry<'_>| {
-            let (slot, length) = (entry.slot, entry.get(LENGTH));
+            let slot = entry.slot;
+            let length = entry.get(LENGTH);
             let hint = self.hints[slot];
             let is_padded = length >= HINT_BYTES as u64 || hint << (8 * length) == 0;
             let follows = slot == 0

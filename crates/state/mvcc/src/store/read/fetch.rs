@@ -93,7 +93,8 @@ impl<'a> Values<'a> {
         if value.is_none() {
             // A read transaction that is opened after this has everything that the ring has
             // evicted.
-            (self.oldest, self.tx) = (ring.first().unwrap_or(i64::MAX), None);
+            self.oldest = ring.first().unwrap_or(i64::MAX);
+            self.tx = None;
         }
         value
     }

@@ -64,8 +64,8 @@ impl ByValue<'_> {
         if meter.is_trial() && store.first_uncached(all.iter().map(Chosen::revision)).is_some() {
             return Err(Stop::Exceeded);
         }
-        let (mut all, mut runs) =
-            (store.loading(all, Access::Lookup, Chosen::revision), Vec::new());
+        let mut all = store.loading(all, Access::Lookup, Chosen::revision);
+        let mut runs = Vec::new();
         while all.len() > 0 {
             runs.push(self.next_run(&mut all, meter)?);
         }
@@ -88,12 +88,14 @@ impl ByValue<'_> {
         all: &mut impl Iterator<Item = Chosen>,
         meter: &mut Meter,
     ) -> Result<Vec<Chosen>, Stop> {
-        let (mut run, mut bytes) = (Vec::new(), 0);
+        let mut run = Vec::new();
+        let mut bytes = 0;
         while bytes < RUN_BYTES
             && let Some(mut chosen) = all.next()
         {
             let mut kv = self.read(&chosen)?;
-            let (length, value) = (kv.key.len() + kv.value.len(), std::mem::take(&mut kv.value));
+            let length = kv.key.len() + kv.value.len();
+            let value = std::mem::take(&mut kv.value);
             bytes += length + size_of::<(Bytes, Chosen)>();
             if meter.is_trial() {
                 meter.add(0, length)?;

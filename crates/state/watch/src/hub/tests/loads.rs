@@ -47,7 +47,8 @@ fn a_previous_value_delays_only_its_stream_and_its_progress_request_is_kept() {
 
 #[test]
 fn a_stream_reads_the_revision_itself_if_one_load_was_not_enough() {
-    let (mut world, keys) = (World::new(1, 100), ["a", "b", "c", "d", "e"]);
+    let mut world = World::new(1, 100);
+    let keys = ["a", "b", "c", "d", "e"];
     world.write(&keys.map(|key| (key, Some("1"))));
     world.store.cached_from = 3;
     world.watch(0, 0, WatcherSpec { prev_kv: true, ..spec("a", "z", Start::After(2)) });

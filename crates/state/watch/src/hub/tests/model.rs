@@ -247,8 +247,8 @@ impl Model {
     /// Records the watchers to which new stream-wide progress notifications apply.
     fn note_notices(&mut self) {
         for (&StreamId(stream), queue) in &self.world.sink.queues {
-            let (queued, ids) =
-                (queue.iter().filter(|it| it.watch_id() == NO_WATCH_ID), self.ids(stream));
+            let queued = queue.iter().filter(|it| it.watch_id() == NO_WATCH_ID);
+            let ids = self.ids(stream);
             let notices = self.notices.entry(stream).or_default();
             if queued.count() > notices.len() && self.asked.remove(&stream) {
                 notices.push_back(ids);
@@ -373,7 +373,8 @@ impl Model {
                 break;
             }
         }
-        let (current, open) = (self.world.store.revision(), self.clients.values());
+        let current = self.world.store.revision();
+        let open = self.clients.values();
         assert_eq!(self.world.hub.revision(), current);
         let open: Vec<&Client> = open.filter(|client| !client.compacted).collect();
         assert_eq!(self.world.hub.stats().watchers, open.len());

@@ -152,7 +152,8 @@ fn the_check_finds_a_wrong_branch_key_that_iteration_misses() {
     // Changes a branch key so that it does not match its child, whose keys a seek would then miss.
     let db = Db::open(&good).unwrap();
     assert!(faults(&db).is_empty());
-    let (mut found, pages) = (0, good.len() / PAGE_BYTES);
+    let mut found = 0;
+    let pages = good.len() / PAGE_BYTES;
     for page in 2..pages {
         let at = page * PAGE_BYTES;
         if Header::decode(&good[at..]).flags != crate::bbolt::page::BRANCH {

@@ -161,14 +161,17 @@ impl Tree {
         open.data.clear();
         // Releases the memory that a large value needed.
         open.data.shrink_to(NODE_BYTES_FULL);
-        (open.count, open.bytes) = (0, HEADER_BYTES);
+        open.count = 0;
+        open.bytes = HEADER_BYTES;
         Ok(id)
     }
 }
 
 impl Open {
     fn new() -> Open {
-        let (elements, data, first_key) = (Vec::new(), Vec::new(), Vec::new());
+        let elements = Vec::new();
+        let data = Vec::new();
+        let first_key = Vec::new();
         Open { elements, count: 0, data, bytes: HEADER_BYTES, first_key }
     }
 

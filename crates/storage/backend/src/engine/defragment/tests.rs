@@ -58,7 +58,8 @@ fn the_file_shrinks_and_the_old_file_stays_readable() {
     let (dir, backend) = thinned();
     let before = backend.size().unwrap().allocated;
     let content = fs::read(dir.path().join(DATA_NAME)).unwrap();
-    let (mut old, mut copied) = (File::open(dir.path().join(DATA_NAME)).unwrap(), Vec::new());
+    let mut old = File::open(dir.path().join(DATA_NAME)).unwrap();
+    let mut copied = Vec::new();
     run_until(&backend, Defragmented::Done);
     old.read_to_end(&mut copied).unwrap();
     assert!(copied == content, "{} of {} bytes are left", copied.len(), content.len());

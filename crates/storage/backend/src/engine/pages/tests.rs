@@ -67,7 +67,8 @@ fn a_file_that_passes_the_check_can_be_read() {
         seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (seed >> 33) % below
     };
-    let (mut found, mut passed) = (0, 0);
+    let mut found = 0;
+    let mut passed = 0;
     for _ in 0..400 {
         let page = pages[random(pages.len())] * 4096;
         let lower = usize::from(u16_at(&intact, page + 12));

@@ -102,12 +102,17 @@ fn an_incremental_scrub_finds_every_corrupt_row() {
         flip(dir.path(), &value(number), 1);
     }
     let backend = open(dir.path());
-    let (mut at, mut rows, mut corrupt, mut pieces) = (Some(scrub::Position::default()), 0, 0, 0);
+    let mut at = Some(scrub::Position::default());
+    let mut rows = 0;
+    let mut corrupt = 0;
+    let mut pieces = 0;
     while let Some(from) = at {
         let from = scrub::Position::from_bytes(&from.to_bytes());
         let step = scrub::step(&backend, &from, 500).unwrap();
-        (at, rows, corrupt, pieces) =
-            (step.next, rows + step.rows, corrupt + step.corrupt, pieces + 1);
+        at = step.next;
+        rows += step.rows;
+        corrupt += step.corrupt;
+        pieces += 1;
     }
     assert_eq!((rows, corrupt), (2 * 99 - 4, 4));
     assert!(pieces > 5, "{pieces}");

@@ -72,7 +72,9 @@ impl<'t> Ahead<'t> {
         // Leaves are a batch further ahead, because they say where the values are.
         let leaves = 4 * std::mem::take(&mut self.batch_leaves);
         self.request_leaves(tree, leaves.min(2 * BATCH_BYTES / file.page_bytes));
-        let (mut first, mut values, mut bytes) = (None, Vec::new(), 0);
+        let mut first = None;
+        let mut values = Vec::new();
+        let mut bytes = 0;
         while bytes < self.batch_bytes.max(2 * file.page_bytes) {
             if let Some(entry) = self.leaf.next() {
                 first.get_or_insert(entry.key);

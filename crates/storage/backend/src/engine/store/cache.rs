@@ -97,7 +97,8 @@ impl DataFile {
 
     /// Records the length of the file after a commit.
     pub(super) fn note_length(&self) {
-        let (before, bytes) = (self.cache.file_bytes(), self.measure());
+        let before = self.cache.file_bytes();
+        let bytes = self.measure();
         if self.cache.is_review_due() || before / REVIEW_BYTES != bytes / REVIEW_BYTES {
             self.review_cache();
         }
@@ -161,7 +162,8 @@ impl DataFile {
 
     fn drop_later(&self, extent: Extent) {
         let mut scanned = self.cache.scanned.lock();
-        let ((extents, bytes), mut oldest) = (&mut *scanned, Vec::new());
+        let (extents, bytes) = &mut *scanned;
+        let mut oldest = Vec::new();
         *bytes += extent.len();
         extents.push_back(extent);
         while let Some(extent) = extents.pop_front_if(|_| *bytes > SCANNED_BYTES) {

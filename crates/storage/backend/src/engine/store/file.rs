@@ -101,7 +101,8 @@ impl DataFile {
         &self,
         options: LmdbOptions,
     ) -> impl FnOnce() -> Result<Arc<DataFile>, Error> + use<> {
-        let (path, corruption) = (self.data_file.clone(), self.corruption.clone());
+        let path = self.data_file.clone();
+        let corruption = self.corruption.clone();
         let is_locked = self.locked_bytes.lock().is_some();
         move || {
             let used = fs::metadata(&path).map_err(io("stat", &path))?.len() as usize;

@@ -98,7 +98,8 @@ impl DataFile {
         size: u64,
     ) -> Result<(), heed::Error> {
         let record = [&size.to_le_bytes()[..], &self.stamp(txn, generation)?].concat();
-        let (key, mut row) = (KEYS[generation], Vec::new());
+        let key = KEYS[generation];
+        let mut row = Vec::new();
         self.seals.seal(Bucket::Key, key, &record, &mut row);
         self.state.put(txn, key, &row)
     }
@@ -143,7 +144,8 @@ impl DataFile {
 
 impl LmdbRead {
     fn add_up_rows(&self) -> Result<u64, heed::Error> {
-        let (mut size, mut forgotten) = (0, 0);
+        let mut size = 0;
+        let mut forgotten = 0;
         for bucket in Bucket::ALL.into_iter().filter(|bucket| is_counted(*bucket)) {
             let mut ahead = self.ahead(bucket as usize);
             for entry in self.bucket(bucket).iter(&self.txn)? {

@@ -49,7 +49,8 @@ impl DataFile {
         to: usize,
         op: &Op,
     ) -> Result<u64, heed::Error> {
-        let (bucket, key) = (op.bucket(), op.key());
+        let bucket = op.bucket();
+        let key = op.key();
         let lmdb_key = lmdb_key(bucket, key);
         let previous =
             self.long[to].get(txn, &lmdb_key)?.map_or(0, |row| logical_size_of(bucket, row));

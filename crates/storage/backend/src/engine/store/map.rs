@@ -24,7 +24,8 @@ pub(super) struct Scanned {
 impl LmdbRead {
     /// Records mapped bytes for [`LmdbRead::forget_pages`].
     pub(super) fn note_scanned(&self, bytes: &[u8]) {
-        let (start, mut scanned) = (bytes.as_ptr().addr(), self.scanned.borrow_mut());
+        let start = bytes.as_ptr().addr();
+        let mut scanned = self.scanned.borrow_mut();
         for region in start / REGION_BYTES..(start + bytes.len()).div_ceil(REGION_BYTES) {
             if scanned.last.replace(region) != Some(region) {
                 scanned.regions.insert(region);
@@ -60,7 +61,8 @@ impl DataFile {
 
     /// Returns the parts of an extent that are not in the page cache, or none if the kernel does not tell.
     pub(super) fn missing(&self, extent: &Extent) -> Vec<Extent> {
-        let (page_bytes, mut missing) = (rustix::param::page_size(), Vec::new());
+        let page_bytes = rustix::param::page_size();
+        let mut missing = Vec::new();
         let Some(map) = self.map_start() else { return missing };
         let mut at = extent.start / page_bytes * page_bytes;
         let mut pages = vec![1; (extent.end - at).div_ceil(page_bytes)];
@@ -190,7 +192,8 @@ mod tests {
             let options = LmdbOptions { compress: false, ..LmdbOptions::default() };
             let backend = DataFile::open(dir.path(), options).unwrap();
             let keys = || (0..(32_usize << 20) / bytes).map(usize::to_be_bytes);
-            let (bucket, value) = (Bucket::Key, bytes::Bytes::from(vec![9; bytes]));
+            let bucket = Bucket::Key;
+            let value = bytes::Bytes::from(vec![9; bytes]);
             let put =
                 |key: [u8; 8]| Op::Put { bucket, key: key.to_vec().into(), value: value.clone() };
             backend.commit(&keys().map(put).collect::<Vec<_>>()).unwrap();
@@ -236,7 +239,8 @@ mod tests {
             let options = LmdbOptions { map_size: 16 << 20, ..LmdbOptions::default() };
             let backend = LmdbBackend::open(dir.path(), options).unwrap();
             assert_eq!(backend.file().env.stat().page_size as usize, page_bytes);
-            let (bucket, key) = (Bucket::Key, |bytes: usize| bytes.to_be_bytes().to_vec().into());
+            let bucket = Bucket::Key;
+            let key = |bytes: usize| bytes.to_be_bytes().to_vec().into();
             let lengths = [500, 3000, 9000, 100_000];
             let put = |bytes| Op::Put { bucket, key: key(bytes), value: vec![9; bytes].into() };
             backend.commit(&lengths.map(put)).unwrap();

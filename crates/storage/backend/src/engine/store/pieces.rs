@@ -132,7 +132,8 @@ fn pieces_of<'t>(
     txn: &'t RoTxn<'_, WithoutTls>,
     (bucket, key): (Bucket, &[u8]),
 ) -> Result<impl Iterator<Item = heed::Result<Piece<'t>>> + use<'t>, heed::Error> {
-    let (first, last) = (lmdb_key(bucket, key, 0), lmdb_key(bucket, key, u32::MAX));
+    let first = lmdb_key(bucket, key, 0);
+    let last = lmdb_key(bucket, key, u32::MAX);
     let range = pieces.range(txn, &between(&first, &last))?;
     let length = first.len();
     let is_foreign =

@@ -23,7 +23,8 @@ impl DataFile {
     ) -> Option<Revision> {
         let first = self.cache.is_in_doubt().then(|| revisions.next())??;
         let view = self.view().ok()?;
-        let (mut probe, mut hits) = (Probe::new(&view, Bucket::Key)?, 0);
+        let mut probe = Probe::new(&view, Bucket::Key)?;
+        let mut hits = 0;
         for revision in std::iter::once(first).chain(revisions) {
             probe.row(&RevisionKey::new(revision, false));
             if !probe.missing.is_empty() {
@@ -43,7 +44,8 @@ impl DataFile {
         access: Access,
     ) -> Option<usize> {
         let view = self.view().ok()?;
-        let (mut probe, mut done) = (Probe::new(&view, Bucket::Key)?, 0);
+        let mut probe = Probe::new(&view, Bucket::Key)?;
+        let mut done = 0;
         while done < revisions.len() && probe.bytes < LOAD_BYTES {
             done +=
                 probe.load(revisions[done..].iter().map(|it| RevisionKey::new(*it, false)), access);
@@ -88,7 +90,8 @@ impl<'t> Probe<'t> {
         keys: impl Iterator<Item: Deref<Target = [u8]>> + Clone,
         access: Access,
     ) -> usize {
-        let (file, mut rows) = (&self.tree.view.file, BATCH_ROWS);
+        let file = &self.tree.view.file;
+        let mut rows = BATCH_ROWS;
         loop {
             let enough = self.bytes + BATCH_BYTES;
             let keys = keys.clone().take(rows);

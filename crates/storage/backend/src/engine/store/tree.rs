@@ -38,7 +38,8 @@ impl LmdbRead {
         let name = [name, super::SUFFIXES[self.generation]].concat();
         let record = self.file.main.get(&self.txn, name.as_bytes()).ok()??.get(..TREE)?;
         let depth = Some(u16_at(record, DEPTH)).filter(|depth| (1..=DEPTH_MAX).contains(depth))?;
-        let (map_start, root) = (self.file.map_start()?, u64_at(record, ROOT));
+        let map_start = self.file.map_start()?;
+        let root = u64_at(record, ROOT);
         Some(Tree { view: self, map_start, root, depth: depth.into() })
     }
 }

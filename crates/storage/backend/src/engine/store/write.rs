@@ -74,12 +74,16 @@ impl DataFile {
         ops: impl IntoIterator<Item = &'o Op>,
     ) -> Result<usize, heed::Error> {
         let plain = UnsealedUpTo::read(self.state, txn, to)?;
-        let (mut row, mut compressed) = (Vec::new(), Vec::new());
+        let mut row = Vec::new();
+        let mut compressed = Vec::new();
         let before = self.logical_size(txn, to)?;
-        let (mut added, mut removed, mut shortened) = (0, 0, 0);
+        let mut added = 0;
+        let mut removed = 0;
+        let mut shortened = 0;
         for op in ops.into_iter().flat_map(Op::rows) {
             let op = &*op;
-            let (bucket, key) = (op.bucket(), &op.key()[..]);
+            let bucket = op.bucket();
+            let key = &op.key()[..];
             if let Op::Put { value, .. } = op {
                 added += logical::of_row(bucket, key.len(), value.len());
             }

@@ -111,7 +111,8 @@ fn open(dir: &TempDir, draw: &mut Generator) -> (LmdbBackend, bool) {
 
 impl Case {
     fn new(seed: u64) -> Case {
-        let (mut draw, dir) = (Generator::new(seed), tempfile::tempdir().unwrap());
+        let mut draw = Generator::new(seed);
+        let dir = tempfile::tempdir().unwrap();
         let (lmdb, is_map_large) = open(&dir, &mut draw);
         Case {
             draw,
@@ -231,7 +232,9 @@ impl Case {
         check_pages(left.path(), &mut |fault| panic!("{fault}")).unwrap();
         (self.lmdb, self.is_map_large) = open(&left, &mut self.draw);
         assert_eq!(fs::read_dir(left.path()).unwrap().count(), 3, "a copy is left behind");
-        (self.dir, self.windows, self.applied) = (left, Default::default(), self.committed.clone());
+        self.dir = left;
+        self.windows = Default::default();
+        self.applied = self.committed.clone();
         self.check();
     }
 
@@ -250,7 +253,9 @@ impl Case {
             let replace = || backend.replace(&mut ops).map(|()| ((), 0));
             window.replace((RaftIndex(self.index), Term(1)), replace).unwrap();
         }
-        (self.applied, self.committed, self.bbolt_bytes) = (rows.clone(), rows, 0);
+        self.applied = rows.clone();
+        self.committed = rows;
+        self.bbolt_bytes = 0;
         self.check();
     }
 

@@ -41,7 +41,8 @@ fn segments_are_zero_filled_only_while_syncs_are_small() {
     let mut wal = Wal::create(Arc::new(fs.clone()), dir(), &METADATA, options(256 << 10)).unwrap();
     // Fills a segment, and returns how many writes were not followed by a sync.
     let mut zeroed_pages = |bytes: usize| {
-        let (before, writes) = (wal.stats, fs.count(vfs::fault::Operation::Write));
+        let before = wal.stats;
+        let writes = fs.count(vfs::fault::Operation::Write);
         while wal.stats.segments_cut == before.segments_cut {
             wal.save(None, &[entry(wal.stats.entries + 1, 1, bytes)]).unwrap();
         }

@@ -10,7 +10,8 @@ use super::*;
 /// within a term.
 fn write(fs: &MemFs, steps: &[(usize, usize, u64)], size: usize) -> Vec<Entry> {
     let mut wal = create(fs, 4096);
-    let (mut model, mut term) = (Vec::new(), 1);
+    let mut model = Vec::new();
+    let mut term = 1;
     for (step, (back, count, new_terms)) in steps.iter().enumerate() {
         model.truncate(model.len().saturating_sub(*back));
         term += new_terms;

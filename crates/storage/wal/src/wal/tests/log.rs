@@ -353,7 +353,8 @@ fn a_snapshot_saved_long_before_its_entries() {
 
 #[test]
 fn segments_of_different_logs_do_not_mix() {
-    let [fs, other] = [disk(), disk()];
+    let fs = disk();
+    let other = disk();
     let owner = Metadata { node_id: 8, ..METADATA };
     let mut wal = create(&fs, 2048);
     let mut second = Wal::create(Arc::new(other.clone()), dir(), &owner, options(2048)).unwrap();

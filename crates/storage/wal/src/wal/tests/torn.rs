@@ -236,7 +236,8 @@ fn any_flipped_bit_of_a_length_word_is_corrected() {
         wal.save(Some(&state), &[entry(index, 1, 300 + index as usize)]).unwrap();
     }
     drop(wal);
-    let (wanted, files) = (open(&fs, &snapshot(0, 0)).unwrap().1, names(&fs));
+    let wanted = open(&fs, &snapshot(0, 0)).unwrap().1;
+    let files = names(&fs);
     assert_eq!((wanted.entries.len(), files.len()), (14, 2));
     let mut one_from_zero = 0;
     for name in &files {

@@ -220,7 +220,8 @@ impl History {
                 format!("a lock was given at entry {position} to one whose lease has ended"),
             );
         }
-        let (key, end) = (&request.key, &request.range_end);
+        let key = &request.key;
+        let end = &request.range_end;
         let permitted = model.auth.check_read(&operation.caller, key, end);
         let expected = permitted.and_then(|()| model.range(request));
         let same = match (&expected, response) {

@@ -200,7 +200,8 @@ impl Aftermath {
     }
 
     fn reaches(&self, from: usize, to: usize) -> bool {
-        let (from, to) = (&self.hosts[from], &self.hosts[to]);
+        let from = &self.hosts[from];
+        let to = &self.hosts[to];
         from.side == to.side && from.down_until.max(to.down_until) <= self.round
     }
 
@@ -323,7 +324,8 @@ impl Aftermath {
 
     fn deliver(&mut self) -> Result<(), Failure> {
         for (from, cluster, packet) in std::mem::take(&mut self.packets) {
-            let (member, is_snapshot) = (packet.message.to, packet.database.is_some());
+            let member = packet.message.to;
+            let is_snapshot = packet.database.is_some();
             let to = self.hosts.iter().position(|host| {
                 host.server.live().is_some() && host.server.ids() == (cluster, member)
             });
@@ -353,7 +355,8 @@ impl Aftermath {
                     self.contacts.remove(&(one, other));
                     continue;
                 };
-                let (ours, theirs) = (self.report(one), self.report(other));
+                let ours = self.report(one);
+                let theirs = self.report(other);
                 let is_idle = |at, winner, loser| {
                     fence::may_be_leftover(winner, loser) && !driver::has_quorum(self, at)
                 };

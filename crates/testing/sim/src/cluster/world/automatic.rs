@@ -81,7 +81,8 @@ struct Installation {
 pub fn run(seed: u64) -> Result<Report, Failure> {
     let mut rng = StdRng::seed_from_u64(seed ^ 0xa070_a070);
     let mut tuning = Tuning::draw(&mut rng);
-    (tuning.lmdb, tuning.is_reversible) = (false, false);
+    tuning.lmdb = false;
+    tuning.is_reversible = false;
     let mut all = Installation {
         tuning,
         round: 0,
@@ -233,7 +234,8 @@ impl Installation {
         pod: usize,
         action: impl FnOnce(&mut Live, u64) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
-        let (now_ms, cluster) = (self.now_ms(), self.pods[pod].ids().0);
+        let now_ms = self.now_ms();
+        let cluster = self.pods[pod].ids().0;
         let server = &mut self.pods[pod].server;
         // Its Raft member has failed, and the monitor is about to notice that.
         let has_failed = server.process.has_lost_log;
@@ -286,7 +288,8 @@ impl Installation {
                 self.packets.push((from, cluster, packet));
                 continue;
             }
-            let (sender, member) = (packet.message.from, packet.message.to);
+            let sender = packet.message.from;
+            let member = packet.message.to;
             let is_snapshot = packet.database.is_some();
             let to = self.running(from, (cluster, member));
             let to = to.filter(|to| !self.pods[*to].server.knows_removed(sender));

@@ -129,13 +129,15 @@ impl World {
     }
 
     fn run_autopilot(&mut self, member: u64) -> Result<(), Failure> {
-        let (now_ms, slot) = (self.clock(member), &self.slots[&member]);
+        let now_ms = self.clock(member);
+        let slot = &self.slots[&member];
         let live =
             slot.live.as_ref().filter(|it| it.leads() && slot.paused_until_us <= self.now_us);
         let (Some(live), Some(pilots)) = (live, &mut self.pilots) else { return Ok(()) };
         let new = || (ReplicationTracker::new(ELECTION_MS), Autopilot::default());
         let (monitor, pilot) = pilots.leaders.entry((member, slot.life)).or_insert_with(new);
-        let (status, peers) = (live.consensus.node().status(), live.consensus.node().peers());
+        let status = live.consensus.node().status();
+        let peers = live.consensus.node().peers();
         // Simulated members do not publish names, so each counts as started from its first start.
         let published = |it: &Member| match self.slots.get(&it.id.0) {
             Some(slot) if slot.life > 0 => member_of(it.id.0, it.is_learner),
@@ -174,7 +176,8 @@ impl World {
         });
         self.members_changed_us = self.now_us;
         let change = ConfChange { id: self.id(), ..step.change() };
-        let (term, members_at) = (status.term, status.members_at);
+        let term = status.term;
+        let members_at = status.members_at;
         if self.faulty && self.rng.random() {
             self.count("autopilot: steps met by a fault");
             let kind = FaultKind::ALL[self.rng.random_range(0..FaultKind::ALL.len())];

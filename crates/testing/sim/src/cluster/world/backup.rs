@@ -148,7 +148,8 @@ impl World {
     /// Ticks a member's shipper, and checks its status.
     pub(super) fn ship(&mut self, member: u64) -> Result<(), Failure> {
         self.schedule(SHIP_US, member, Task::Ship);
-        let (time_ms, now_ms) = (self.wall_ms(member), self.clock(member));
+        let time_ms = self.wall_ms(member);
+        let now_ms = self.clock(member);
         let Some(live) = &self.slots[&member].live else { return Ok(()) };
         let state = live.log_state(time_ms);
         // The hash of a corrupt backend would be wrong.
@@ -174,7 +175,8 @@ impl World {
         member: u64,
         event: ShipperEvent,
     ) -> Result<(), Failure> {
-        let (now_ms, life) = (self.clock(member), self.slots[&member].life);
+        let now_ms = self.clock(member);
+        let life = self.slots[&member].life;
         let Some(backup) = &mut self.backup else { return Ok(()) };
         let Some(shipper) = backup.shippers.get_mut(&member) else { return Ok(()) };
         let mut requests = Vec::new();
@@ -239,7 +241,8 @@ impl World {
 
     /// Handles a request that has reached the bucket, even if its member has stopped since.
     pub(super) fn bucket(&mut self, member: u64, life: u64, number: u64, request: BucketRequest) {
-        let (now_us, faulty) = (self.now_us, self.faulty);
+        let now_us = self.now_us;
+        let faulty = self.faulty;
         let Some(Backup { rng, fault_rates, bucket, .. }) = &mut self.backup else { return };
         let may_read = !faulty || bucket.denied != Some(Denied::Reads);
         let mut ask = |work| bucket.respond(work, fault_rates, now_us, faulty, rng);

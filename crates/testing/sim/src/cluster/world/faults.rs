@@ -111,7 +111,8 @@ impl World {
     /// full disk.
     fn fill_disk(&mut self, victim: u64) {
         self.count("full disks");
-        let (store, bytes) = (self.rng.random(), self.rng.random_range(0..200));
+        let store = self.rng.random();
+        let bytes = self.rng.random_range(0..200);
         let Some(live) = &mut self.slot(victim).live else { return };
         match store {
             true => live.workers.env.backend.fill(),
@@ -136,7 +137,8 @@ impl World {
             return Ok(());
         }
         self.crash(victim, false)?;
-        let (kind, seed) = (self.rng.random_range(0..5), self.rng.random());
+        let kind = self.rng.random_range(0..5);
+        let seed = self.rng.random();
         let real = self.swarm.tuning.lmdb;
         let slot = self.slot(victim);
         let Some(disk) = &mut slot.disk else { return Ok(()) };
@@ -168,7 +170,8 @@ impl World {
         if !slot.is_corrupt {
             return Err(failure.at(format!("member {member}")));
         }
-        (slot.live, slot.disk) = (None, None);
+        slot.live = None;
+        slot.disk = None;
         self.disconnect_clients(member);
         self.count("damaged members replaced");
         self.after(1_000_000, Event::Replace { member });
@@ -250,13 +253,15 @@ impl World {
     /// briefly.
     fn stop(&mut self, victim: u64) -> Result<(), Failure> {
         let leader = self.leader().filter(|_| self.rng.random_bool(0.7));
-        let (member, voters) = (leader.unwrap_or(victim), self.voters());
+        let member = leader.unwrap_or(victim);
+        let voters = self.voters();
         let others: Vec<u64> = voters.into_iter().filter(|id| *id != member).collect();
         let transferee = others.get(self.rng.random_range(0..others.len().max(1))).copied();
         if let (Some(_), Some(transferee)) = (leader, transferee) {
             self.feed(member, Input::TransferLeader(MemberId(transferee)))?;
         }
-        let (delay, life) = (self.rng.random_range(1_000..1_100_000), self.slots[&member].life);
+        let delay = self.rng.random_range(1_000..1_100_000);
+        let life = self.slots[&member].life;
         self.after(delay, Event::End { member, life });
         Ok(())
     }
@@ -268,7 +273,8 @@ impl World {
             return Ok(());
         }
         self.count("members stopped in order");
-        let (now_ms, seed) = (self.clock(member), self.rng.random());
+        let now_ms = self.clock(member);
+        let seed = self.rng.random();
         let off_us = self.rng.random_range(1_000..2_000_000);
         let Some(live) = self.slot(member).live.take() else { return Ok(()) };
         let Ended { disk, outputs, applied, is_injected } = live.end(seed, now_ms);

@@ -30,7 +30,8 @@ impl World {
             self.next_lease += 1;
             locker.lease = self.next_lease;
         }
-        let (locker, key) = (locker.clone(), locker.key());
+        let key = locker.key();
+        let locker = locker.clone();
         let lease = locker.lease;
         let mut request = InternalRaftRequest::default();
         match locker.step {

@@ -28,7 +28,8 @@ impl World {
         if is_snapshot {
             // The acknowledgement of a snapshot may be lost.
             let unheard = self.faulty && self.rng.random_bool(0.2);
-            let (took, delivered) = (self.delay(), !lost && !unheard);
+            let took = self.delay();
+            let delivered = !lost && !unheard;
             self.count("snapshots sent");
             self.after(2 * took, Event::SnapshotStatus { from, to, delivered });
         }
@@ -76,7 +77,8 @@ impl World {
     }
 
     pub(super) fn deliver(&mut self, mut packet: Packet) -> Result<(), Failure> {
-        let (from, to) = (packet.message.from, packet.message.to);
+        let from = packet.message.from;
+        let to = packet.message.to;
         if self.cut.contains(&(from, to)) || self.is_removed(to, from) {
             return Ok(());
         }

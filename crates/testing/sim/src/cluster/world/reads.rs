@@ -144,7 +144,8 @@ impl World {
             }
         };
         let renewal = Renewal { position: live.applied().0, ..renewal };
-        let (shared, now_ms) = (live.shared(), self.clock(member));
+        let shared = live.shared();
+        let now_ms = self.clock(member);
         let mut all = [Renewed::Undecided];
         if served && led {
             all = [renewed];
@@ -159,11 +160,13 @@ impl World {
 
     /// Renews a lease at a member that considers itself the leader.
     pub(super) fn renew(&mut self, member: u64, operation: usize) -> Result<(), Failure> {
-        let (at_us, now_ms) = (self.now_us, self.clock(member));
+        let at_us = self.now_us;
+        let now_ms = self.clock(member);
         let Call::Renewal(lease) = *self.history.call(operation) else { return Ok(()) };
         let slot = &self.slots[&member];
         let Some(live) = &slot.live else { return Ok(()) };
-        let (shared, term) = (live.shared(), live.term());
+        let shared = live.shared();
+        let term = live.term();
         let renewal = Renewal { lease, at_us, position: live.applied().0 };
         let mut all = Vec::new();
         // Lease checkpoints are disabled.
@@ -224,13 +227,15 @@ impl World {
         let (Call::Read(request) | Call::LocalRead(request)) = self.history.call(operation) else {
             return Ok(());
         };
-        let (request, caller) = (request.clone(), self.history.caller(operation).clone());
+        let request = request.clone();
+        let caller = self.history.caller(operation).clone();
         let Some(live) = &self.slot(member).live else { return Ok(()) };
         let position = live.applied().0;
         let shared = live.shared();
         let permitted = {
             let Caller { user, revision } = caller;
-            let (auth, caller) = (shared.auth(), auth::Identity { user, revision });
+            let auth = shared.auth();
+            let caller = auth::Identity { user, revision };
             apply::Permit { auth: &auth, lessor: &shared.lessor, who: &caller }.range(&request)
         };
         let response = match permitted {

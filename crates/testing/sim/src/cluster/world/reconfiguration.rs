@@ -34,7 +34,8 @@ impl World {
     /// Requests one change, or several at the same moment.
     pub(super) fn change_members(&mut self) -> Result<(), Failure> {
         let Some(leader) = self.leader().filter(|_| !self.is_replacing()) else { return Ok(()) };
-        let (members, voters) = (self.members(), self.voters());
+        let members = self.members();
+        let voters = self.voters();
         let learner = members.iter().copied().find(|id| !voters.contains(id));
         let count = if self.rng.random_bool(0.3) { self.rng.random_range(2..5) } else { 1 };
         if count > 1 {
@@ -153,7 +154,8 @@ impl World {
         let id = ConfChange::decode(entry.data.clone())
             .map_err(|error| Failure::new(Check::LogsMatch, error))?
             .id;
-        let (index, operator) = (entry.index, &mut self.operator);
+        let index = entry.index;
+        let operator = &mut self.operator;
         let last = operator.last_change.entry(member).or_default();
         let is_replayed = index <= *last;
         *last = index.max(*last);

@@ -142,8 +142,8 @@ pub(super) fn refound_copy<'a>(
     tuning: &Tuning,
 ) -> Result<(Log<'a>, Disk), Failure> {
     let log = Log::read(&old.fs, &wal_dir()).map_err(failed)?;
-    let (image, copy) =
-        (image_with_v2(&*view(&*old.store.open()?)).map_err(failed)?, MemBackend::new());
+    let image = image_with_v2(&*view(&*old.store.open()?)).map_err(failed)?;
+    let copy = MemBackend::new();
     ::backup::replay::fill(&copy, &backend::bbolt::Db::open(&image[..]).map_err(failed)?)
         .map_err(failed)?;
     let disk = Disk { store: Store::Memory(copy.clone()), ..Disk::in_memory() };

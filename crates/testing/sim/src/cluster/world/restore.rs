@@ -248,7 +248,8 @@ impl World {
             PlanError::Ambiguous { .. } if has_several => return Ok(()),
             _ => return Err(failed(error)),
         };
-        let (Nearest { before, after }, end) = (nearest, self.history.committed());
+        let Nearest { before, after } = nearest;
+        let end = self.history.committed();
         let first = before.map_or(0, |point| point.index.0) + 1;
         let is_justified = match reason {
             _ if backup.clock_jumped && matches!(selection.target, Target::Time(_)) => true,
@@ -263,7 +264,8 @@ impl World {
             return fail(Check::Restore, format!("a restore was refused without cause: {error}"));
         }
         for point in before.into_iter().chain(after) {
-            let (target, timeline) = (Target::Index(point.index), Some(point.timeline));
+            let target = Target::Index(point.index);
+            let timeline = Some(point.timeline);
             let restored =
                 backup.restore(catalog, &Selection { target, timeline, ..*selection })?;
             restored.map_err(|error| failed(error).at(format!("{point} was offered")))?;

@@ -81,7 +81,8 @@ impl World {
 
     fn into_report(self, events: u64) -> Report {
         let (operations, completed) = self.history.counts();
-        let (kinds, entries) = (self.history.kinds(), self.history.committed());
+        let kinds = self.history.kinds();
+        let entries = self.history.committed();
         let simulated_us = self.now_us;
         Report { simulated_us, operations, completed, events, entries, kinds, ..self.report }
     }
@@ -188,7 +189,9 @@ impl World {
         for id in ids {
             let slot = self.slot(id);
             slot.paused_until_us = 0;
-            let (runs, gone, is_corrupt) = (slot.live.is_some(), slot.gone, slot.is_corrupt);
+            let runs = slot.live.is_some();
+            let gone = slot.gone;
+            let is_corrupt = slot.is_corrupt;
             if !runs && !gone && slot.disk.is_some() {
                 self.after(1, Event::Start { member: id });
             }

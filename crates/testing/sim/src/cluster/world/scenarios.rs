@@ -13,7 +13,8 @@ fn scenario(members: u64, script: impl Fn(&mut World, u64)) {
     let is_small = |swarm: &Swarm| swarm.shape.bytes() < 50 << 10 && !swarm.tuning.lmdb;
     let draws = (0..).map(StdRng::seed_from_u64).map(|mut rng| (Swarm::draw(&mut rng), rng));
     for (drawn, rng) in draws.filter(|(swarm, _)| is_small(swarm)).take(2) {
-        let (delay_us, sync_us) = ((1_000, 2_000), (1_000, 2_000));
+        let delay_us = (1_000, 2_000);
+        let sync_us = (1_000, 2_000);
         let calm = Swarm { members, clients: 1, lockers: 0, older: false, auth: false, ..drawn };
         let mut world = World::new(rng, Swarm { delay_us, sync_us, quota_bytes: None, ..calm });
         world.faulty = false;
@@ -135,7 +136,8 @@ fn a_learner_that_knows_does_not_release_a_removed_leader() {
 fn successive_removals_leave_a_survivor_that_missed_their_commits() {
     scenario(3, |world, leader| {
         let mut others = (1..=3).filter(|id| *id != leader);
-        let (first, survivor) = (others.next().unwrap(), others.next().unwrap());
+        let first = others.next().unwrap();
+        let survivor = others.next().unwrap();
         world.request(leader, Request::Remove(first));
         world.cut.insert((leader, survivor));
         world.run_until(|world| world.is_removed(leader, first));

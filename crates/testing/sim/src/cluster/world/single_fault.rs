@@ -87,11 +87,15 @@ pub(super) fn healthy_world(seed: u64) -> World {
     let mut tuning = Tuning::shipped();
     tuning.lmdb = false;
     tuning.raft.pre_vote = drawn.tuning.raft.pre_vote;
-    let (members, clients) = (rng.random_range(3..=5), 12);
-    let (delay_us, sync_us) = ((100, 1_000), (100, 3_000));
+    let members = rng.random_range(3..=5);
+    let clients = 12;
+    let delay_us = (100, 1_000);
+    let sync_us = (100, 3_000);
     let calm = Swarm { lockers: 0, drift: false, quota_bytes: None, ..drawn };
     let mut world = World::new(rng, Swarm { members, clients, delay_us, sync_us, tuning, ..calm });
-    (world.faulty, world.quiet, world.single_fault) = (false, true, Some(SingleFault::default()));
+    world.faulty = false;
+    world.quiet = true;
+    world.single_fault = Some(SingleFault::default());
     world
 }
 

@@ -146,7 +146,8 @@ impl World {
         let Some(disk) = slot.disk.take() else { return Ok(()) };
         match Live::start(slot.identity.clone(), disk, seed) {
             Ok(live) if live.applied() < slot.kept && !slot.is_corrupt => {
-                let (applied, kept) = (live.applied(), slot.kept);
+                let applied = live.applied();
+                let kept = slot.kept;
                 return fail(
                     Check::Restart,
                     format!(
@@ -170,7 +171,9 @@ impl World {
             return self.found_corruption(member, Failure::new(Check::Storage, "found by a scrub"));
         }
         let slot = self.slot(member);
-        (slot.writing, slot.applying, slot.tick_pace) = (false, false, pace);
+        slot.writing = false;
+        slot.applying = false;
+        slot.tick_pace = pace;
         self.schedule(pace, member, Task::Tick);
         self.schedule(FLUSH_US, member, Task::Flush);
         self.schedule(LEASES_US, member, Task::Leases);
@@ -264,7 +267,8 @@ impl World {
         if self.swarm.tuning.lmdb {
             live.check_size().map_err(|failure| failure.at(format!("member {member}")))?;
         }
-        let (index, hash) = (live.applied().0, live.hash());
+        let index = live.applied().0;
+        let hash = live.hash();
         let known = *self.hashes.entry(index).or_insert(hash);
         self.report.hashes += 1;
         if known == hash {

@@ -243,7 +243,8 @@ impl Mix {
                 (Method::Range, framed(&RangeRequest { key, ..RangeRequest::default() }))
             }
             Action::List => {
-                let (key, range_end) = (key(PODS, self.any(PODS)), bounds(RESOURCES[PODS].name).1);
+                let key = key(PODS, self.any(PODS));
+                let range_end = bounds(RESOURCES[PODS].name).1;
                 let list = RangeRequest { key, range_end, limit: LIST_LIMIT, ..Default::default() };
                 (Method::Range, framed(&list))
             }

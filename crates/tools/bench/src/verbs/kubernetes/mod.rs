@@ -129,7 +129,8 @@ impl ControlPlane {
                     .context("timed out creating a watcher")??;
             }
         }
-        let (state, interval) = (Rc::clone(&self.state), self.args.compact_interval);
+        let state = Rc::clone(&self.state);
+        let interval = self.args.compact_interval;
         if !interval.is_zero() {
             let channel = fleet.channel(0);
             self.background.spawn_local(async move {
@@ -178,8 +179,10 @@ impl Load for ControlPlane {
         // Missing events must be reported as such, before the run counts as stalled.
         let max_wait = self.args.load.stall() / 2;
         for index in 0..self.args.load.clients {
-            let (state, run) = (Rc::clone(&self.state), Rc::clone(run));
-            let (channel, running) = (fleet.channel(index), Rc::clone(&running));
+            let state = Rc::clone(&self.state);
+            let run = Rc::clone(run);
+            let channel = fleet.channel(index);
+            let running = Rc::clone(&running);
             clients.spawn_local(async move {
                 if let Err(failure) = client(channel, &run, &state).await {
                     state.borrow_mut().fail(failure);
@@ -254,7 +257,8 @@ async fn receive(mut receiver: Receiver, state: &RefCell<State>) -> Result<Infal
 /// Compacts once in each interval, to the revision of a few seconds ago, and counts the compactions that
 /// have finished, until one fails. The revisions that a watcher still needs are kept.
 async fn compact(mut channel: Channel, interval: Duration, state: &RefCell<State>) -> Failure {
-    let (mut compacted, kept) = (0, (interval / 2).min(Duration::from_secs(5)));
+    let mut compacted = 0;
+    let kept = (interval / 2).min(Duration::from_secs(5));
     loop {
         sleep(interval - kept).await;
         let earlier = state.borrow().mix.revision;

@@ -66,7 +66,8 @@ fn events_have_a_lease_and_are_not_watched() {
 
 #[test]
 fn an_event_is_timed_from_its_write_even_if_it_arrives_before_the_response() {
-    let (start, ms) = (Instant::now(), Duration::from_millis);
+    let start = Instant::now();
+    let ms = Duration::from_millis;
     let mut deliveries = Deliveries::new(2);
     assert!(deliveries.arrived(5, start + ms(1)).is_empty());
     assert!(deliveries.written(5, start).is_empty());

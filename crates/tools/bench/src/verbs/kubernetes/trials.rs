@@ -69,7 +69,8 @@ impl Trials {
                     created??;
                 }
                 // Writing through every member keeps the slowest one from falling behind.
-                let (channel, state) = (fleet.channel(index), Rc::clone(&plane.state));
+                let channel = fleet.channel(index);
+                let state = Rc::clone(&plane.state);
                 clients.spawn_local(create(
                     channel,
                     state,
@@ -108,14 +109,16 @@ impl Trials {
     pub(crate) async fn run(&mut self, trial: Trial) -> Result<(Outcome, Costs)> {
         let revision = self.plane.state.borrow().mix.revision;
         self.recover().await.context("the cluster did not recover")?;
-        let (plane, mut channel) = (&mut self.plane, self.fleet.channel(0));
+        let plane = &mut self.plane;
+        let mut channel = self.fleet.channel(0);
         // With this many clients, a request waits for a client only if others are already late.
         plane.args.load.clients = (2.0 * trial.rate * LATENCY_LIMIT.as_secs_f64()).ceil() as usize;
         let probe = Probe::new(&plane.args.load.server_pid, &plane.targets);
         let before = probe.before().await;
         let run = Run::begin(Limit::of_duration(trial.duration), Some(trial.rate))?;
         let allowed = (trial.rate * trial.duration.as_secs_f64() * trial.late_share) as u64;
-        let (state, watched) = (Rc::clone(&plane.state), Rc::clone(&run));
+        let state = Rc::clone(&plane.state);
+        let watched = Rc::clone(&run);
         plane.background.spawn_local(async move {
             let request = CompactionRequest { revision, physical: false };
             if trial.compacts

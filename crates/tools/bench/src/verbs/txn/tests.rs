@@ -78,7 +78,8 @@ fn keys_put(txn: &TxnRequest) -> Vec<String> {
 #[test]
 fn a_transaction_never_puts_a_key_twice() {
     let space = KeySpace::new("", 2, 5).expect("fits");
-    let (picker, values) = (KeyPicker::new(Order::Random, 5, 3), Values::new(1, 1));
+    let picker = KeyPicker::new(Order::Random, 5, 3);
+    let values = Values::new(1, 1);
     let mut puts = Puts { source: Source { space, picker, values }, ops: 5 };
     for _ in 0..20 {
         let mut keys = keys_put(&sent(&mut puts).1);

@@ -111,7 +111,8 @@ pub(crate) async fn diff<R: Read>(
     let mut after = Side::new(reader, prefix, to);
     let mut counts = [0_u64; 3];
     loop {
-        let (one, other) = (before.peek().await?.cloned(), after.peek().await?.cloned());
+        let one = before.peek().await?.cloned();
+        let other = after.peek().await?.cloned();
         let change = match (&one, &other) {
             (None, None) => break,
             (Some(one), Some(other)) if one.key == other.key => Change::Changed,

@@ -17,7 +17,8 @@ pub(crate) fn changed(
     if before == after {
         return writeln!(out, "  {}", paint.faint("(value unchanged)"));
     }
-    let (before, after) = (text(before, show), text(after, show));
+    let before = text(before, show);
+    let after = text(after, show);
     if before == after {
         return writeln!(out, "  {}", paint.faint("(only hidden fields or the encoding changed)"));
     }

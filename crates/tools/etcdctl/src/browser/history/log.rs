@@ -56,7 +56,8 @@ pub(crate) async fn history(
     out: &mut dyn Write,
 ) -> Outcome {
     let limit = usize::try_from(flags.uint("limit")).unwrap_or(usize::MAX);
-    let (brief, show) = (flags.bool("brief"), Show::from_flags(flags));
+    let brief = flags.bool("brief");
+    let show = Show::from_flags(flags);
     let mut printer = VersionPrinter { view, brief, show, previous: None };
     if limit == 0 {
         replay(&view.keys, key, |version| printer.version(version, out)).await?;

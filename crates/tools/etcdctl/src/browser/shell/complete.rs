@@ -117,7 +117,8 @@ impl Unfinished {
         while let Some((word, rest)) = words.split_first()
             && let Some(child) = child(command, word)
         {
-            (command, words) = (child, rest);
+            command = child;
+            words = rest;
         }
         command
     }

@@ -81,7 +81,8 @@ pub(super) fn run(
     mut view: View,
     start: Option<&[u8]>,
 ) -> Outcome {
-    let (runtime, flags) = (&session.runtime, &session.flags);
+    let runtime = &session.runtime;
+    let flags = &session.flags;
     let etcdctl = Rc::new(Etcdctl::with_flags(&invocation.flags, session));
     view.keys.revision = flags.int("rev").max(0);
     outlive_interrupts(runtime)?;

@@ -170,7 +170,8 @@ fn is_match(pattern: &[u8], key: &[u8]) -> bool {
 /// Returns whether `pattern` matches all of `text`. `*` matches any bytes and `?` matches one, but
 /// neither matches `/`. Backtracking to the last `*` is sufficient.
 pub(crate) fn glob(pattern: &[u8], text: &[u8]) -> bool {
-    let (mut p, mut t) = (0, 0);
+    let mut p = 0;
+    let mut t = 0;
     let mut star = None;
     while t < text.len() {
         match pattern.get(p) {

@@ -156,7 +156,8 @@ pub(super) async fn run(
     invocation: &Invocation,
     out: &mut dyn Write,
 ) -> Result<Step, Failure> {
-    let (flags, args) = (&invocation.flags, &invocation.args);
+    let flags = &invocation.flags;
+    let args = &invocation.args;
     match invocation.command().name() {
         name @ ("ls" | "tree" | "du" | "diff") => {
             let path = place.argument(args)?;

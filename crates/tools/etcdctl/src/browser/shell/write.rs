@@ -73,7 +73,8 @@ pub(super) async fn rm(
         return Err(Failure::bad_args("rm expects at least one key"));
     }
     let keys = &place.view.keys;
-    let (mut ranges, mut lines) = (Vec::new(), Vec::new());
+    let mut ranges = Vec::new();
+    let mut lines = Vec::new();
     // Use the revision of the first count, because later writes may not have been counted.
     let mut revision = 0;
     for word in args {
@@ -94,7 +95,8 @@ pub(super) async fn rm(
             lines.push(format!("  {}", text::key(&kv.key)));
             ranges.push((kv.key, Bytes::new()));
         } else if !flags.bool("recursive") {
-            let (shown, below) = (text::key(&prefix), keys_text(below));
+            let shown = text::key(&prefix);
+            let below = keys_text(below);
             return Err(Failure::bad_args(format!(
                 "{shown} is a prefix of {below}; use rm -r to delete recursively"
             )));
@@ -164,10 +166,12 @@ pub(super) async fn copy(place: &Place, invocation: &Invocation, out: &mut dyn W
     let [from, to] = args.as_slice() else {
         return Err(Failure::bad_args("expected two paths: a source and a destination"));
     };
-    let (from, to) = (place.resolve(from), place.resolve(to));
+    let from = place.resolve(from);
+    let to = place.resolve(to);
     let copier = Copier { place, force: flags.bool("force"), remove };
     let done = if flags.bool("recursive") {
-        let (from, to) = (prefix_of(&from), prefix_of(&to));
+        let from = prefix_of(&from);
+        let to = prefix_of(&to);
         if to.starts_with(&from) {
             let text = "cannot copy or move a prefix into itself";
             return Err(Failure::bad_args(text));
@@ -180,7 +184,8 @@ pub(super) async fn copy(place: &Place, invocation: &Invocation, out: &mut dyn W
             return Err(match below {
                 0 => nothing_at(&from),
                 below => {
-                    let (shown, below) = (text::key(&from), keys_text(below));
+                    let shown = text::key(&from);
+                    let below = keys_text(below);
                     Failure::bad_args(format!(
                         "{shown} is a prefix of {below}; use -r to copy or move recursively"
                     ))
@@ -217,7 +222,8 @@ impl Copier<'_> {
         match count(&self.place.view.keys, &inner, 0).await? {
             0 => Ok(()),
             keys => {
-                let (shown, keys) = (text::key(&inner), keys_text(keys));
+                let shown = text::key(&inner);
+                let keys = keys_text(keys);
                 let text = format!(
                     "{shown} contains {keys} whose destination is inside the source; use \
                      another destination"
@@ -299,7 +305,8 @@ impl Copier<'_> {
     /// A moved key keeps its lease, but a copy has none.
     fn put(&self, kv: &KeyValue, to: &[u8]) -> RequestOp {
         let lease = if self.remove { kv.lease } else { 0 };
-        let (key, value) = (to.to_vec().into(), kv.value.clone());
+        let key = to.to_vec().into();
+        let value = kv.value.clone();
         put_op(PutRequest { key, value, lease, ..PutRequest::default() })
     }
 }

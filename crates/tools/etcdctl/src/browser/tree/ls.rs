@@ -139,7 +139,8 @@ impl<R: Read> Rows<'_, R> {
                 lease => format!("{lease:016x}"),
             };
             let size = size::bytes(size as u64);
-            let (revision, version) = (kv.mod_revision, kv.version);
+            let revision = kv.mod_revision;
+            let version = kv.version;
             write!(self.out, "{revision:>10} {version:>8} {lease:>16} {size:>12}  ")?;
         }
         self.out.write_all(&self.style.screen.key(name))?;

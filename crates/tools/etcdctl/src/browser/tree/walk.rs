@@ -89,7 +89,8 @@ pub(crate) async fn tree<'a, R: Read>(
         out.write_all(&screen.prefix(&prefix))?;
         out.write_all(b"\n")?;
     }
-    let (mut prefixes, mut keys) = (0_u64, 0_u64);
+    let mut prefixes = 0_u64;
+    let mut keys = 0_u64;
     let mut levels = vec![level];
     while let Some(level) = levels.last_mut() {
         let Some((child, read)) = level.take().await? else {

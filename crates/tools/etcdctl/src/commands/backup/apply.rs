@@ -118,7 +118,8 @@ pub(super) fn write(invocation: &Invocation, session: &Session, changes: &[Chang
     };
     let mut written = Written::default();
     let outcome = changes::write(changes, ops_max, &mut commit, &mut written);
-    let (count, all) = (written.count, changes.len());
+    let count = written.count;
+    let all = changes.len();
     match outcome {
         Err(error) => Err(Failure::error(format!(
             "{error}; at least {count} of {all} keys were restored before the failure; run the \

@@ -47,7 +47,8 @@ pub(super) fn ls(invocation: &Invocation) -> Outcome {
 }
 
 fn record(row: &Row) -> Record {
-    let (first, last) = (row.span.first(), row.span.plan.end_point());
+    let first = row.span.first();
+    let last = row.span.plan.end_point();
     let bases: Vec<String> =
         row.span.full_backups.iter().map(|(base, _)| Moment(base.time_ms).to_string()).collect();
     Record {
@@ -74,7 +75,8 @@ fn record(row: &Row) -> Record {
 }
 
 fn describe(row: &Row) -> String {
-    let (first, last) = (row.span.first(), row.span.plan.end_point());
+    let first = row.span.first();
+    let last = row.span.plan.end_point();
     let mut text = String::new();
     if row.gap_ms > 0 {
         let gap = duration::format(Duration::from_millis(row.gap_ms));
@@ -113,7 +115,8 @@ pub(super) fn verify(invocation: &Invocation) -> Outcome {
         return Err(Failure::bad_args("--max-age must not be negative"));
     }
     let fetch = restore::flags::open(flags)?;
-    let (began, began_ms) = (Instant::now(), restore::now_ms());
+    let began = Instant::now();
+    let began_ms = restore::now_ms();
     let catalog = fetch.catalog()?;
     let plan = fetch.plan(&catalog, &restore::flags::selection(flags)?)?;
     let dated = |time_ms, has_passed| catalog.date_test_restore(plan.timeline, time_ms, has_passed);
@@ -225,7 +228,8 @@ struct Row {
 fn rows(catalog: &Catalog) -> Vec<Row> {
     let spans = catalog.spans();
     let row = |(at, span): (usize, &Span)| {
-        let (first, end) = (span.first(), span.plan.end());
+        let first = span.first();
+        let end = span.plan.end();
         let contents = &catalog.timelines[&first.timeline];
         let has = |base| span.full_backups.iter().any(|(own, _)| *own == base);
         let restores = contents
@@ -286,7 +290,8 @@ mod tests {
 
     #[test]
     fn a_gap_ends_a_span_and_a_full_backup_begins_the_next() {
-        let (old, new) = (history(1), history(2));
+        let old = history(1);
+        let new = history(2);
         let mut names = Vec::new();
         names.extend(base(old, 5));
         names.extend(base(old, 8));

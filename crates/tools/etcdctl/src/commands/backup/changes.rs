@@ -90,7 +90,8 @@ pub(super) fn write(
 ) -> Outcome {
     let mut rest = changes;
     while !rest.is_empty() {
-        let (mut bytes, mut resources) = (0, HashSet::new());
+        let mut bytes = 0;
+        let mut resources = HashSet::new();
         let fitting = rest.iter().take(ops_max).take_while(|&change| {
             bytes += change.bytes();
             bytes <= BYTES_MAX && change.resource().is_none_or(|of| resources.insert(of))
@@ -122,10 +123,12 @@ pub(super) fn largest_probe(
     changes: &[Change],
     ops_max: usize,
 ) -> Result<Option<TxnRequest>, Failure> {
-    let (mut largest, mut bytes) = (TxnRequest::default(), 0);
+    let mut largest = TxnRequest::default();
+    let mut bytes = 0;
     let mut measure = |request: TxnRequest| {
         if request.encoded_len() > bytes {
-            (bytes, largest) = (request.encoded_len(), request);
+            bytes = request.encoded_len();
+            largest = request;
         }
         Ok(true)
     };
@@ -160,7 +163,8 @@ mod tests {
     use super::*;
 
     fn kv(key: &str, value: &str, mod_revision: i64) -> Option<KeyValue> {
-        let (key, value) = (key.to_owned().into(), value.to_owned().into());
+        let key = key.to_owned().into();
+        let value = value.to_owned().into();
         Some(KeyValue { key, value, mod_revision, ..KeyValue::default() })
     }
 
@@ -186,7 +190,8 @@ mod tests {
 
     #[test]
     fn a_concurrent_write_skips_only_its_own_key() {
-        let (mut stored, mut written) = (Vec::new(), Written::default());
+        let mut stored = Vec::new();
+        let mut written = Written::default();
         let mut commit = |request: TxnRequest| {
             let keys: Vec<Bytes> = request.compare.into_iter().map(|of| of.key).collect();
             let holds = !keys.iter().any(|key| key == "c" || key == "g");
@@ -222,7 +227,8 @@ mod tests {
 
     #[test]
     fn large_values_get_their_own_transactions_and_a_failure_keeps_the_count() {
-        let (mut sizes, mut written) = (Vec::new(), Written::default());
+        let mut sizes = Vec::new();
+        let mut written = Written::default();
         let mut commit = |request: TxnRequest| {
             sizes.push(request.success.len());
             if sizes.len() < 3 { Ok(true) } else { Err(Failure::error("no leader")) }

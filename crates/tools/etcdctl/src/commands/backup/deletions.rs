@@ -83,7 +83,8 @@ impl<'a> Search<'a> {
         keys: Vec<Bytes>,
         selects: &'a dyn Fn(&[u8]) -> bool,
     ) -> Result<Search<'a>, Failure> {
-        let (catalog, mut bounds) = (fetch.catalog()?, Vec::new());
+        let catalog = fetch.catalog()?;
+        let mut bounds = Vec::new();
         for span in catalog.spans_of(&catalog.timelines(selection).map_err(Failure::error)?) {
             let ends = span.full_backups.iter().skip(1).map(|(base, _)| base.index);
             let parts = span.full_backups.iter().zip(ends.chain([span.plan.end()]));
@@ -130,7 +131,9 @@ impl<'a> Search<'a> {
 
     /// Explains how to select a state in which these objects were not marked for deletion yet.
     pub(super) fn before_marks(&mut self, marked: &[&KeyValue]) -> String {
-        let (mut found, mut others, mut why) = (Vec::new(), Vec::new(), String::new());
+        let mut found = Vec::new();
+        let mut others = Vec::new();
+        let mut why = String::new();
         for kv in marked {
             match why.is_empty().then(|| self.last(&kv.key, kv.mod_revision)) {
                 Some(Ok(Some(deletion))) => found.push(deletion),
@@ -198,14 +201,16 @@ impl<'a> Search<'a> {
             }
         };
         let mut state = self.replay(number, end, &mut observe)?;
-        let (revision, time_ms) = (state.progress.revision, state.progress.time_ms);
+        let revision = state.progress.revision;
+        let time_ms = state.progress.time_ms;
         // Without changes, the keys were the same at the start.
         if versions.values().any(|list| !list.is_empty()) {
             drop(state);
             state = self.replay(number, base.index, &mut |_| {})?;
         }
-        let (start, mut deletions, mut is_active) =
-            (Source::backup(&state)?, Vec::new(), HashMap::new());
+        let start = Source::backup(&state)?;
+        let mut deletions = Vec::new();
+        let mut is_active = HashMap::new();
         for (key, list) in versions {
             let mut current = start.get(&key)?.and_then(Active::of);
             let was_active = current.is_some();

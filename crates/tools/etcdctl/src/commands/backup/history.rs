@@ -161,7 +161,8 @@ fn run(invocation: &Invocation) -> Outcome {
         _ => return Err(Failure::bad_args("backup history expects exactly one key")),
     };
     let session = Session::open(invocation)?;
-    let (flags, json) = (&session.flags, apply::is_json(&session)?);
+    let flags = &session.flags;
+    let json = apply::is_json(&session)?;
     let since_ms = match flags.text("since") {
         "" => 0,
         since => restore::parse_time(since, restore::now_ms()).ok_or_else(|| {
@@ -206,7 +207,8 @@ fn read(session: &Session, fetch: &Fetch, key: &[u8], since_ms: u64) -> Result<V
     let selection = restore::flags::selection(&session.flags)?;
     let spans = catalog.spans_of(&catalog.timelines(&selection).map_err(Failure::error)?);
     let skipped = spans.iter().rposition(|span| span.first().time_ms <= since_ms).unwrap_or(0);
-    let (mut versions, mut end) = (Versions::default(), None::<(i64, u64)>);
+    let mut versions = Versions::default();
+    let mut end = None::<(i64, u64)>;
     for span in &spans[skipped..] {
         let timeline = span.plan.timeline;
         let base = span.full_backups.iter().rfind(|(base, _)| base.time_ms <= since_ms);
@@ -277,7 +279,8 @@ pub(super) fn missing_end(catalog: &Catalog, selection: &Selection) -> Option<St
 /// Rewords the failure of a replay for this command, which has no flags that select a restore
 /// point.
 fn explain(failure: &Failure) -> String {
-    let (message, advice) = (failure.message.as_str(), format!(". {}", Nearest::default()));
+    let message = failure.message.as_str();
+    let advice = format!(". {}", Nearest::default());
     let why = message.split_once(advice.as_str()).map_or(message, |(why, _)| why);
     format!("{why}. To leave that part of the backup out, use --since or --timeline")
 }

@@ -38,7 +38,8 @@ const LABELS: &str = "endpoint, activity, restorable revision, restorable time, 
 
 pub(super) fn status(invocation: &Invocation) -> Outcome {
     let session = Session::open(invocation)?;
-    let (mut list, mut text) = (Vec::new(), String::new());
+    let mut list = Vec::new();
+    let mut text = String::new();
     let mut failed = false;
     for (endpoint, member) in endpoints(&session)? {
         let client = session.client_at(&endpoint)?.with_timeout(session.timeout());
@@ -154,7 +155,8 @@ fn record(endpoint: &str, status: &BackupStatusResponse) -> Record {
 
 pub(super) fn now(invocation: &Invocation) -> Outcome {
     let session = Session::open(invocation)?;
-    let (mut began, timeout) = (Instant::now(), session.flags.duration("timeout"));
+    let mut began = Instant::now();
+    let timeout = session.flags.duration("timeout");
     let leader = leader(&session)?;
     let call = || leader.with_timeout(session.timeout());
     let accept = session.flags.bool("accept-timeline");

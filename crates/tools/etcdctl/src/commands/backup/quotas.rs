@@ -123,7 +123,8 @@ impl Findings {
                 rows.iter().map(|row| row.bytes).min().filter(|_| rows.len() >= LISTED_MAX);
             for (matched, needed) in needs {
                 let listed = rows.iter().find(|row| row.prefix == matched).map(|row| row.bytes);
-                let (least, most) = (listed.unwrap_or(0), listed.or(smallest).unwrap_or(0));
+                let least = listed.unwrap_or(0);
+                let most = listed.or(smallest).unwrap_or(0);
                 let name = text::key(matched);
                 if least + needed > *limit {
                     // A quarter more leaves space for the updates that follow a restore.
@@ -161,8 +162,8 @@ mod tests {
             value: vec![0; 1000].into(),
             ..KeyValue::default()
         };
-        let (puts, mut findings): (Vec<_>, _) =
-            (keys.iter().map(put).collect(), Findings::default());
+        let puts: Vec<_> = keys.iter().map(put).collect();
+        let mut findings = Findings::default();
         findings.check_prefixes(uses, &Commands::default(), &Vec::from_iter(&puts));
         findings
     }

@@ -118,7 +118,8 @@ struct Comparison {
 
 fn run(invocation: &Invocation) -> Outcome {
     let flags = &invocation.flags;
-    let (is_prefix, is_glob) = (flags.bool("prefix"), flags.bool("glob"));
+    let is_prefix = flags.bool("prefix");
+    let is_glob = flags.bool("glob");
     let patterns: Vec<_> =
         invocation.args.iter().map(|text| Pattern { text, is_prefix, is_glob }).collect();
     let Some(first) = patterns.first().map(|pattern| pattern.range().key) else {
@@ -195,8 +196,10 @@ fn compare(
     // Patterns can overlap, and a transaction must not write a key twice.
     let mut differences = BTreeMap::new();
     for pattern in patterns {
-        let (mut now, mut then) = (now.range(pattern.range()), then.range(pattern.range()));
-        let (mut has_match, mut has_excluded) = (false, false);
+        let mut now = now.range(pattern.range());
+        let mut then = then.range(pattern.range());
+        let mut has_match = false;
+        let mut has_excluded = false;
         while let Some(pair) = next_pair(&mut now, &mut then)? {
             let key = pair.key();
             if !pattern.matches(&key) {
@@ -280,7 +283,8 @@ fn notes(comparison: &Comparison, rules: &Rules) -> Vec<String> {
             true => "will be restored without one, and will never expire",
             false => "are left out; --include-leased restores them as keys that never expire",
         };
-        let (count, list) = (leased.len(), apply::list(leased));
+        let count = leased.len();
+        let list = apply::list(leased);
         notes.push(format!("Warning: deleted keys that had a lease ({count}) {fate}:{list}"));
     }
     if !terminating_pods.is_empty() {
@@ -394,7 +398,8 @@ mod tests {
         };
         let encrypted = kv("secret", "k8s:enc:aescbc:v1:key1:...".to_owned());
         let then = [marked("job", "Job"), marked("pod", "Pod"), marked("stuck", "Job"), encrypted];
-        let (now, then) = (Source::of(vec![marked("stuck", "Other")]), Source::of(then.to_vec()));
+        let now = Source::of(vec![marked("stuck", "Other")]);
+        let then = Source::of(then.to_vec());
         let compared = |text, is_prefix| {
             let pattern = Pattern { text, is_prefix, is_glob: false };
             compare(&now, &then, &[pattern], &Rules::default()).unwrap()

@@ -101,7 +101,8 @@ fn run(invocation: &Invocation) -> Outcome {
             .map(|(found, state)| (Some(found), state))?,
     };
     let deleted_ms = found.as_ref().map(|of| of.at.time_ms);
-    let (now, then) = (cluster()?, Source::backup(&state)?);
+    let now = cluster()?;
+    let then = Source::backup(&state)?;
     let mut plan = Plan::new(&layout, &now, &then, &exclusions)?;
     let count = plan.restored().count();
     let outside = outside::warnings(&layout, &plan, &now, &then)?;
@@ -172,7 +173,8 @@ fn check_conflicts(plan: &Plan, skips_conflicts: bool) -> Outcome {
 }
 
 fn heading(layout: &Layout, state: &State, deleted_ms: Option<u64>) -> String {
-    let (name, revision) = (&layout.namespace, state.progress.revision);
+    let name = &layout.namespace;
+    let revision = state.progress.revision;
     match deleted_ms {
         Some(time_ms) => format!(
             "Namespace {name} at revision {revision}, the last state before its deletion at {}:\n\n",
@@ -222,7 +224,8 @@ fn summary(plan: &Plan, lists: bool) -> String {
 fn json_report(layout: &Layout, plan: &Plan, state: &State, deleted_ms: Option<u64>) -> Value {
     let objects = plan.items.iter().map(|item| {
         let (action, reason) = describe(&item.action);
-        let (key, uid) = (text::key(&item.kv.key), item.object.uid());
+        let key = text::key(&item.kv.key);
+        let uid = item.object.uid();
         json!({"key": key, "resource": item.resource, "uid": uid, "action": action, "reason": reason})
     });
     json!({

@@ -184,7 +184,8 @@ fn shortened(text: &str, width: usize) -> String {
     if length <= width {
         return text.to_owned();
     }
-    let (head, tail) = (width / 2, width - width / 2 - 1);
+    let head = width / 2;
+    let tail = width - width / 2 - 1;
     text.chars().take(head).chain(['…']).chain(text.chars().skip(length - tail)).collect()
 }
 

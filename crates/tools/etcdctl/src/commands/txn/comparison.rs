@@ -19,7 +19,9 @@ pub(super) fn read(line: &[u8]) -> Result<Compare, Failure> {
     };
     let read = scan::comparison(rest);
     if !read.complete {
-        let (key, op, value) = (quote(&read.key), &read.op, quote(&read.value));
+        let key = quote(&read.key);
+        let op = &read.op;
+        let value = quote(&read.value);
         let got = format!("{target}({key}) {op} {value}");
         return Err(invalid(format!("malformed comparison: {line}; got {got}")));
     }

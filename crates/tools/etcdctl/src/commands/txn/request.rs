@@ -23,7 +23,8 @@ pub(super) fn read(line: &[u8], warns: bool) -> Result<RequestOp, Failure> {
     let bad = || invalid(format!("invalid txn request: {shown}"));
     let (path, rest) = go_flags::find(&REQUESTS, &words).map_err(|_| bad())?;
     let parsed = go_flags::parse(path, &rest).map_err(|_| bad())?;
-    let (flags, args) = (&parsed.flags, &parsed.args);
+    let flags = &parsed.flags;
+    let args = &parsed.args;
     if flags.bool("help") {
         return Err(bad());
     }

@@ -45,7 +45,8 @@ fn value(context: &Context) -> Result<Vec<u8>, Exit> {
 
 pub(crate) fn mk(context: &Context) -> Outcome {
     let (cluster, key) = cluster_and_key(context)?;
-    let (value, ttl) = (value(context)?, context.flags.int("ttl"));
+    let value = value(context)?;
+    let ttl = context.flags.int("ttl");
     let response = if context.flags.bool("in-order") {
         keys::create_in_order(&cluster, &key, value, ttl)
     } else {
@@ -70,7 +71,8 @@ pub(crate) fn update(context: &Context) -> Outcome {
 
 fn put(context: &Context, condition: Condition) -> Outcome {
     let (cluster, key) = cluster_and_key(context)?;
-    let (value, ttl) = (value(context)?, context.flags.int("ttl"));
+    let value = value(context)?;
+    let ttl = context.flags.int("ttl");
     let response = keys::set(&cluster, &key, &Set { value, ttl, condition, dir: false });
     show(context, &response.map_err(server_error)?)
 }
@@ -106,7 +108,8 @@ pub(crate) fn rm(context: &Context) -> Outcome {
         value: flags.text("with-value").to_owned(),
         index: flags.int("with-index").cast_unsigned(),
     };
-    let (dir, recursive) = (flags.bool("dir"), flags.bool("recursive"));
+    let dir = flags.bool("dir");
+    let recursive = flags.bool("recursive");
     removed(context, keys::delete(&cluster, &key, dir, recursive, &condition))
 }
 

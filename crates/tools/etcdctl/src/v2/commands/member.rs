@@ -19,12 +19,14 @@ pub(crate) fn list(context: &Context) -> Outcome {
     let leader =
         leader.map_err(|error| Exit::line(format_args!("Failed to get leader:  {error}")))?;
     for member in members {
-        let (id, peers) = (&member.id, member.peer_urls.join(","));
+        let id = &member.id;
+        let peers = member.peer_urls.join(",");
         if member.name.is_empty() {
             print_line(format!("{id}[unstarted]: peerURLs={peers}"))?;
             continue;
         }
-        let (name, clients) = (&member.name, member.client_urls.join(","));
+        let name = &member.name;
+        let clients = member.client_urls.join(",");
         let leads = *id == leader.id;
         print_line(format!(
             "{id}: name={name} peerURLs={peers} clientURLs={clients} isLeader={leads}"
@@ -39,7 +41,8 @@ pub(crate) fn add(context: &Context) -> Outcome {
     }
     let cluster = cluster(context)?;
     let deadline = cluster.deadline();
-    let (name, url) = (context.arg(0), context.arg(1));
+    let name = context.arg(0);
+    let url = context.arg(1);
     let added = members::add(&cluster, &url, deadline).map_err(Exit::line)?;
     print_line(format!("Added member named {name} with ID {} to cluster", added.id))?;
     let members = members::list(&cluster, deadline).map_err(Exit::line)?;
@@ -92,7 +95,8 @@ pub(crate) fn update(context: &Context) -> Outcome {
         ));
     }
     let cluster = cluster(context)?;
-    let (id, urls) = (context.arg(0), context.arg(1));
+    let id = context.arg(0);
+    let urls = context.arg(1);
     let urls: Vec<&str> = urls.split(',').collect();
     members::update(&cluster, &id, &urls, cluster.deadline()).map_err(Exit::line)?;
     print_line(format!("Updated member with ID {id} in cluster"))

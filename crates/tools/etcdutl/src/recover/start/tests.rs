@@ -73,8 +73,10 @@ proptest! {
         has_backup: bool,
         steps in vec((step(), 2_000..4_000_000_u64, 0..100_i64, 0..3_u64), 1..12),
     ) {
-        let (mut leader, mut now_ms) = (kubernetes_at(1), NOW_MS);
-        let (mut members, mut former) = (Vec::new(), Vec::<MemberReport>::new());
+        let mut leader = kubernetes_at(1);
+        let mut now_ms = NOW_MS;
+        let mut members = Vec::new();
+        let mut former = Vec::<MemberReport>::new();
         for (step, elapsed_ms, writes_per_ms, days_behind) in steps {
             members.push(leader.clone());
             leader.revision += elapsed_ms as i64 * writes_per_ms;
@@ -83,7 +85,8 @@ proptest! {
             let clock_ms = now_ms - if has_backup { days_behind * 86_400_000 } else { 0 };
             let recover = |mut seen: Seen, bump| {
                 seen.highest = seen.highest.max(revisions::highest(&catalog));
-                let (start, mut new) = (decide(&seen, bump, clock_ms), seen.survivor.clone());
+                let start = decide(&seen, bump, clock_ms);
+                let mut new = seen.survivor.clone();
                 new.revision = start.revision.unwrap_or(new.revision + i64::from(start.bump));
                 let start_revision = Some(new.revision);
                 new.recoveries.push(Recovery { start_revision, decided_ms: clock_ms, ..Recovery::default() });
@@ -116,8 +119,8 @@ proptest! {
 
 #[test]
 fn the_flag_adds_exactly_its_amount_unless_that_is_known_to_be_too_little() {
-    let (survivor, clock) =
-        (MemberReport { revision: 7, ..MemberReport::default() }, revisions::of_clock(NOW_MS));
+    let survivor = MemberReport { revision: 7, ..MemberReport::default() };
+    let clock = revisions::of_clock(NOW_MS);
     let start = |lost, overrules, bump| {
         let start =
             decide(&Seen { lost, highest: lost, overrules, ..seen(&survivor) }, bump, NOW_MS);

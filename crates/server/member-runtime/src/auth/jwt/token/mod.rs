@@ -121,7 +121,8 @@ impl Jwt {
             };
             given(name).map_or(Ok(Vec::new()), read).map_err(unusable)
         };
-        let (public, private) = (file("pub-key")?, file("priv-key")?);
+        let public = file("pub-key")?;
+        let private = file("priv-key")?;
         let method = options.get("sign-method").map_or("", String::as_str);
         let (method, name) = Method::parse(method)
             .ok_or_else(|| unusable("auth: invalid auth signature method".into()))?;

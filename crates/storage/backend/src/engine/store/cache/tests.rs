@@ -21,8 +21,8 @@ fn scattered(value_bytes: usize) -> (Arc<DataFile>, Vec<Revision>, tempfile::Tem
     // The usual temporary directory may have no disk.
     let dir = tempfile::tempdir_in(std::env::current_exe().unwrap().parent().unwrap()).unwrap();
     let options = LmdbOptions { compress: false, cache_bytes: Some(0), ..LmdbOptions::default() };
-    let (file, mut random) =
-        (DataFile::open(dir.path(), options).unwrap(), StdRng::seed_from_u64(1));
+    let file = DataFile::open(dir.path(), options).unwrap();
+    let mut random = StdRng::seed_from_u64(1);
     let mut revisions =
         Vec::from_iter((1..).map(|main| Revision { main, sub: 0 }).take(ALL_BYTES / value_bytes));
     revisions.shuffle(&mut random);
@@ -79,7 +79,8 @@ fn for_sizes(sizes: &[usize], check: fn(usize)) {
 fn a_load_reads_all_pages_of_its_values_and_a_check_reads_none() {
     for_sizes(&VALUE_BYTES, |value_bytes| {
         let (file, revisions, _dir) = scattered(value_bytes);
-        let (wanted, before) = (&revisions[..80], cached_bytes(&file));
+        let wanted = &revisions[..80];
+        let before = cached_bytes(&file);
         assert_eq!(file.load(wanted, Access::Lookup), wanted.len());
         let loaded = cached_bytes(&file);
         assert!(
@@ -106,7 +107,8 @@ fn a_scan_reads_ahead_once_and_keeps_only_what_was_in_memory() {
     for_sizes(&VALUE_BYTES, |value_bytes| {
         let (file, revisions, _dir) = scattered(value_bytes);
         let hot = &revisions[..file.load(&revisions[..50], Access::Lookup)];
-        let (mut rows, before) = (0, cached_bytes(&file));
+        let mut rows = 0;
+        let before = cached_bytes(&file);
         let mut count = |_: &[u8], _: &[u8]| {
             rows += 1;
             ControlFlow::Continue(())

@@ -44,7 +44,8 @@ fn hash_and_image(backend: &dyn Backend) -> (u32, Vec<u8>) {
 
 #[test]
 fn compression_does_not_change_hashes_snapshots_or_the_logical_size() {
-    let (dir, memory) = (tempfile::tempdir().unwrap(), MemBackend::new());
+    let dir = tempfile::tempdir().unwrap();
+    let memory = MemBackend::new();
     let lengths = [0, 383, 384, 2100, 9000, 17_000, 90_000];
     let mut kinds: Vec<_> = lengths.into_iter().flat_map(|n| [(n, 0), (n, 30), (n, 100)]).collect();
     let mut counts = Vec::new();
@@ -156,7 +157,8 @@ fn deleting_the_longest_unsplit_row_subtracts_its_logical_size() {
         store.commit(&[Op::Put { bucket: Bucket::Key, key: key(main), value }]).unwrap();
     }
     let file = store.file();
-    let (txn, rows) = (file.env.read_txn().unwrap(), file.buckets(0)[Bucket::Key as usize]);
+    let txn = file.env.read_txn().unwrap();
+    let rows = file.buckets(0)[Bucket::Key as usize];
     let longest = rows.iter(&txn).unwrap().map(|row| row.unwrap().1.len()).max();
     assert_eq!(longest, Some(WHOLE_BYTES_MAX + 4));
     drop(txn);

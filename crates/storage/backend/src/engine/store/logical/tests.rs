@@ -64,7 +64,8 @@ fn put(main: i64, key: Bytes, value: Bytes) -> [Op; 2] {
 
 /// Fills a backend with about 1 MB of keys and values of one shape.
 fn filled(dir: &Path, (key, value): (usize, usize), percent: usize) -> (LmdbBackend, i64) {
-    let (backend, mut random) = (open(dir, true), Random(1));
+    let backend = open(dir, true);
+    let mut random = Random(1);
     let count = (1_000_000 / (key + value + 50)) as i64;
     let ops = (1..=count)
         .flat_map(|main| put(main, random.bytes(key, 100), random.bytes(value, percent)));
@@ -109,7 +110,8 @@ fn the_quota_bounds_the_pages_that_a_compaction_leaves_partly_empty() {
 #[test]
 fn a_row_larger_than_the_file_is_subtracted_whole_by_the_commit_that_wrote_it() {
     let dir = tempfile::tempdir().unwrap();
-    let (backend, bucket) = (open(dir.path(), true), Bucket::AuthRoles);
+    let backend = open(dir.path(), true);
+    let bucket = Bucket::AuthRoles;
     // This key is too long for its value to be stored in pieces.
     let key = Bytes::from(vec![b'n'; thresholds::LMDB_KEY_BYTES_MAX]);
     let put = Op::Put { bucket, key: key.clone(), value: vec![7; 1 << 20].into() };

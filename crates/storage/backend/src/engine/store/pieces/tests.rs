@@ -50,7 +50,8 @@ fn lengths(page: usize) -> Vec<usize> {
 #[test]
 fn values_of_all_lengths_are_put_replaced_and_deleted_as_in_memory() {
     let dir = tempfile::tempdir().unwrap();
-    let (lmdb, mem) = (open(dir.path()), MemBackend::new());
+    let lmdb = open(dir.path());
+    let mem = MemBackend::new();
     let backends: [&dyn Backend; 2] = [&lmdb, &mem];
     let lengths = lengths(lmdb.piece_bytes);
     let agree = || {
@@ -163,7 +164,8 @@ fn corruption_in_a_piece_or_a_head_is_detected() {
 #[test]
 fn a_head_cannot_be_confused_with_an_ordinary_row() {
     let seals = Seals::new();
-    let (key, value) = (revision(9), value(20_000, 0));
+    let key = revision(9);
+    let value = value(20_000, 0);
     let head = Head::of(&seals, Bucket::Key, &key, (&value, Encoding::Plain));
     let row = head.seal(&seals, Bucket::Key, &key);
     assert_eq!(Head::open(&seals, Bucket::Key, &key, &row), Some(head));
@@ -197,7 +199,8 @@ fn the_first_large_value_changes_the_format() {
 fn unsplit_large_values_can_be_read_replaced_and_deleted() {
     let dir = tempfile::tempdir().unwrap();
     let lmdb = open(dir.path());
-    let (key, large) = (revision(5), value(90_000, 3));
+    let key = revision(5);
+    let large = value(90_000, 3);
     let bucket = lmdb.generations[0][Bucket::Key as usize];
     let mut row = Vec::new();
     lmdb.seals.seal(Bucket::Key, &key, &large, &mut row);

@@ -59,7 +59,8 @@ fn a_read_transaction_reports_the_bytes_that_it_pins() {
         let view = backend.read().unwrap();
         assert_eq!(view.pinned_bytes(), 0);
         backend.commit(&(1..=rows).map(delete).collect::<Vec<_>>()).unwrap();
-        let (pinned, least) = (view.pinned_bytes(), rows as u64 * bytes as u64);
+        let pinned = view.pinned_bytes();
+        let least = rows as u64 * bytes as u64;
         assert!((least..least * 3 / 2 + 100_000).contains(&pinned), "{rows} rows: {pinned}");
         assert_eq!(backend.read().unwrap().pinned_bytes(), 0);
     }
@@ -131,7 +132,8 @@ fn growing_the_map_asks_read_transactions_to_end() {
 fn growth_is_limited_by_free_disk_space() {
     let dir = tempfile::tempdir().unwrap();
     let backend = open(dir.path(), 16);
-    let (size, disk) = (backend.size().unwrap(), free_disk_space(dir.path()).unwrap());
+    let size = backend.size().unwrap();
+    let disk = free_disk_space(dir.path()).unwrap();
     assert!(size.free > 0 && size.free <= disk.max(size.free.min(128 << 20)), "{size:?}, {disk}");
     assert_eq!(free_disk_space(Path::new("/nowhere/at/all")), None);
 }

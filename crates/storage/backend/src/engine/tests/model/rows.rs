@@ -39,8 +39,8 @@ impl Generator {
             Bucket::ALL.into_iter().filter(|it| !it.is_append_only()).collect();
         // Consecutive seeds use all buckets.
         for bucket in named.into_iter().cycle().skip(seed as usize % 11 * 3).take(3) {
-            let (short, long) =
-                (1 + generator.below(12), generator.around(Kind::NameBytes, KEY_BYTES_MAX));
+            let short = 1 + generator.below(12);
+            let long = generator.around(Kind::NameBytes, KEY_BYTES_MAX);
             generator.stems.extend([(bucket, short), (bucket, long.min(KEY_BYTES_MAX - 4))]);
         }
         generator
@@ -85,7 +85,8 @@ impl Generator {
             if self.below(4) == 0 {
                 return Op::Delete { bucket, key };
             }
-            let (length, percent) = (self.value_bytes(), self.pick(&[0, 40, 100]));
+            let length = self.value_bytes();
+            let percent = self.pick(&[0, 40, 100]);
             Op::Put { bucket, key, value: self.bytes(length, percent) }
         };
         (0..count).map(op).collect()
@@ -96,11 +97,13 @@ impl Generator {
         let kind = self.pick(&[Kind::KeyBytes, Kind::KeyBytes, Kind::ValueBytes]);
         let key_bytes = self.around(kind, WHOLE_BYTES_MAX + 1);
         let value_bytes = self.value_bytes().saturating_sub(key_bytes);
-        let (percent, total) = (self.pick(&[0, 40, 75, 100]), self.pick(&[0, 20_000, 300_000]));
+        let percent = self.pick(&[0, 40, 75, 100]);
+        let total = self.pick(&[0, 20_000, 300_000]);
         let mut ops = Vec::new();
         for _ in 0..(total / (key_bytes + value_bytes)).clamp(1, 300) {
             self.revision += 1;
-            let (main, is_delete) = (self.revision, self.below(10) == 0);
+            let main = self.revision;
+            let is_delete = self.below(10) == 0;
             let stored = RevisionKey::new(Revision { main, sub: 0 }, is_delete).to_bytes();
             let mut kv = KeyValue { key: self.bytes(key_bytes, 100), ..KeyValue::default() };
             if !is_delete {

@@ -145,7 +145,8 @@ impl Site for Aftermath {
             Step::Propose(_) if request.dry_run => (Decision::Proceed, 0),
             Step::Propose(mut change) => {
                 change.id = call;
-                let (term, members_at) = (status.term, status.members_at);
+                let term = status.term;
+                let members_at = status.members_at;
                 self.feed(leader, Input::ChangeAsLeader { change, term, members_at })?;
                 (Decision::Proceed, 1)
             }

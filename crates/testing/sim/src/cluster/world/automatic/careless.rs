@@ -70,7 +70,8 @@ impl Installation {
         self.wait(1)?;
         self.recover(0);
         self.wait(GROWTH_ROUNDS)?;
-        let (first, second) = (self.pods[3].report(), self.pods[0].report());
+        let first = self.pods[3].report();
+        let second = self.pods[0].report();
         let is_leftover = !first.recoveries.is_empty()
             && first.voters().count() == first.members.len()
             && second.service == Service::Serving
@@ -151,7 +152,8 @@ impl Installation {
 
     /// Returns whether the membership is still that of the copy, and all members have the same log.
     fn may_forget(&self, pod: usize, then: &MemberReport) -> bool {
-        let (own, now) = (&self.pods[pod], self.pods[pod].report());
+        let own = &self.pods[pod];
+        let now = self.pods[pod].report();
         let state = |pod: &Pod| pod.live().map(|live| (live.term(), live.applied()));
         let has_all = |peer: &Peer| {
             let other = &self.pods[ordinal(&peer.urls)];

@@ -90,7 +90,8 @@ impl Installation {
     }
 
     pub(super) fn observe_start(&mut self, pod: usize) {
-        let (size, cluster) = (self.pods[pod].process.list.size, self.cluster(pod));
+        let size = self.pods[pod].process.list.size;
+        let cluster = self.cluster(pod);
         cluster.shortest_list = cluster.shortest_list.min(size);
     }
 
@@ -149,7 +150,8 @@ impl Installation {
     pub(super) fn check_rivals_part(&mut self) -> Result<(), Failure> {
         let are_rivals = |(one, other): (&Pod, &Pod)| {
             let are_unrelated = self.root(one) != self.root(other);
-            let (one, other) = (one.report(), other.report());
+            let one = one.report();
+            let other = other.report();
             let (Some(ours), Some(theirs)) = (one.own(), other.own()) else { return false };
             let is_listed = other.list.iter().any(|it| it.is_at(&ours.urls));
             let list_each_other = is_listed && one.list.iter().any(|it| it.is_at(&theirs.urls));
@@ -187,7 +189,8 @@ impl Installation {
         let (own, seen) = self.pods[pod].server.process.survey.as_ref().expect("it has asked");
         let rival = seen.iter().find(|it| it.peer.name == rival);
         let to = rival.and_then(|it| it.report.as_ref()).expect("the rival has responded");
-        let (ours, theirs) = (own.voters().count(), self.clusters[&to.cluster].most_voters);
+        let ours = own.voters().count();
+        let theirs = self.clusters[&to.cluster].most_voters;
         if own.has_served && theirs < ours {
             let what = format!("a serving cluster of {ours} voters stops for one of {theirs}");
             return fail(Check::QuorumServes, what);
@@ -198,7 +201,8 @@ impl Installation {
     /// Only an old copy stops as outdated, or a lone survivor that has not started Raft and whose
     /// relatives have continued without it.
     pub(super) fn check_outdated(&self, pod: usize) -> Result<(), Failure> {
-        let (server, id) = (&self.pods[pod].server, self.pods[pod].ids().0);
+        let server = &self.pods[pod].server;
+        let id = self.pods[pod].ids().0;
         let own = &self.clusters[&id];
         let has_continued = |(other_id, other): (&u64, &Cluster)| {
             let mut dropped = own.recoveries.iter().filter(|it| !other.recoveries.contains(it));
@@ -243,7 +247,8 @@ impl Installation {
             return Ok(());
         }
         let round = self.round;
-        let (voters, cluster) = (voters(&self.pods[pod]), self.cluster(pod));
+        let voters = voters(&self.pods[pod]);
+        let cluster = self.cluster(pod);
         match cluster.log.insert(entry.index, entry.clone()) {
             Some(known) if known.term != entry.term || known.data != entry.data => {
                 return fail(Check::OneHistory, format!("pod {pod} differs at {}", entry.index));
@@ -281,7 +286,8 @@ impl Installation {
             return fail(Check::OneHistory, what);
         }
         self.pods[pod].process.has_joined = true;
-        let (root, (id, member)) = (cluster.root, self.pods[pod].ids());
+        let root = cluster.root;
+        let (id, member) = self.pods[pod].ids();
         let is_needed =
             |old: &Cluster| old.root != root || (id == new.cluster && old.voters.contains(&member));
         if self.clusters.get(&id).is_some_and(is_needed) {
@@ -292,7 +298,8 @@ impl Installation {
     }
 
     pub(super) fn check_abandoned(&mut self, pod: usize) -> Result<(), Failure> {
-        let (held, member) = (keys(&self.pods[pod]), self.pods[pod].ids().1);
+        let held = keys(&self.pods[pod]);
+        let member = self.pods[pod].ids().1;
         let cluster = self.cluster(pod);
         if cluster.voters.contains(&member)
             && held.iter().any(|kv| cluster.acknowledged.contains(&kv.key))
@@ -304,7 +311,8 @@ impl Installation {
 
     /// The voters that a leader reaches remain a quorum after the change that it proposes.
     pub(super) fn check_change(&self, pod: usize, change: &ConfChange) -> Result<(), Failure> {
-        let (cluster, before) = (self.pods[pod].ids().0, voters(&self.pods[pod]));
+        let cluster = self.pods[pod].ids().0;
+        let before = voters(&self.pods[pod]);
         let mut after = before.clone();
         after.retain(|id| *id != change.node_id);
         if change.r#type() == ConfChangeType::ConfChangeAddNode {

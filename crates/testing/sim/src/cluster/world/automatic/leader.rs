@@ -46,8 +46,10 @@ impl Installation {
     ) -> Option<u64> {
         let to = (0..PODS).find(|to| self.leads(*to, cluster) && self.reaches(from, *to))?;
         let request = Request { cluster, member, urls: self.peer(from).urls, dry_run: false };
-        let (id, arrives) = (self.id(), self.soon());
-        let (is_reading, is_confirmed) = (false, false);
+        let id = self.id();
+        let arrives = self.soon();
+        let is_reading = false;
+        let is_confirmed = false;
         self.calls.push(Call { id, from, to, route, request, arrives, is_reading, is_confirmed });
         Some(id)
     }
@@ -82,15 +84,18 @@ impl Installation {
     }
 
     fn respond(&mut self, to: &Call, decision: Option<Decision>) {
-        let (due, arrives) = (self.soon(), self.reaches(to.to, to.from));
+        let due = self.soon();
+        let arrives = self.reaches(to.to, to.from);
         if arrives {
             self.pods[to.from].server.respond(to.id, decision, due * ROUND_MS);
         }
     }
 
     fn lead(&mut self, call: &Call) -> Result<Option<Decision>, Failure> {
-        let (pod, request) = (call.to, &call.request);
-        let (process, live) = (&self.pods[pod].process, self.pods[pod].live().expect("it leads"));
+        let pod = call.to;
+        let request = &call.request;
+        let process = &self.pods[pod].process;
+        let live = self.pods[pod].live().expect("it leads");
         let mut view = leader_view(live.consensus.node(), &live.shared().membership(), |id| {
             let to = self.connected(pod, (request.cluster, id.0)).filter(|to| *to < PODS)?;
             Health::of(id, &self.pods[to].report())
@@ -129,8 +134,10 @@ impl Installation {
         let status = self.pods[pod].live().expect("it leads").consensus.node().status();
         let process = &mut self.pods[pod].process;
         process.heard.entry(change.node_id).or_insert(self.round);
-        (process.locked_until, process.change) = (self.round + CHANGE_ROUNDS, change.id);
-        let (term, members_at) = (status.term, status.members_at);
+        process.locked_until = self.round + CHANGE_ROUNDS;
+        process.change = change.id;
+        let term = status.term;
+        let members_at = status.members_at;
         self.feed(pod, Input::ChangeAsLeader { change, term, members_at })
     }
 }

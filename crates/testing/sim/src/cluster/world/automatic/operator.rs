@@ -75,7 +75,8 @@ pub(super) fn draw_faults(rng: &mut StdRng) -> Vec<Fault> {
 
 impl Installation {
     pub(super) fn inject(&mut self, fault: Fault) -> Result<(), Failure> {
-        let (pod, size) = (self.rng.random_range(0..self.size), draw_size(&mut self.rng));
+        let pod = self.rng.random_range(0..self.size);
+        let size = draw_size(&mut self.rng);
         match fault {
             Fault::Crash => {
                 self.note("pods crash", pod);
@@ -188,8 +189,8 @@ impl Installation {
             _ if resize.dry_run => resize.dry_run = false,
             Step::Done => {
                 resize.done_by = self.pods[leader].live().map(|live| (leader, live.term()));
-                (resize.has_passed, resize.ends) =
-                    (true, self.round + self.rng.random_range(0..50));
+                resize.has_passed = true;
+                resize.ends = self.round + self.rng.random_range(0..50);
             }
             Step::Transfer(to) => self.feed(leader, Input::TransferLeader(to))?,
             Step::Remove(id) => self.change(leader, healing::removal(id))?,

@@ -98,7 +98,8 @@ impl Pod {
 
 impl fmt::Display for Pod {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (own, Process { list, wanted, .. }) = (self.report(), &self.process);
+        let own = self.report();
+        let Process { list, wanted, .. } = &self.process;
         write!(f, "has {list:?}, admits {wanted:?}, {:?}", own.activity)?;
         if let Some(volume) = &self.server.volume {
             let standing = &volume.notes.standing;

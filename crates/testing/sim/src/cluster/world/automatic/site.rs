@@ -58,7 +58,8 @@ impl Installation {
     }
 
     fn boot(&mut self, pod: usize) {
-        let (current, now_ms) = (self.list(self.size), self.now_ms());
+        let current = self.list(self.size);
+        let now_ms = self.now_ms();
         let Peer { name, urls, .. } = self.peer(pod);
         let own = &mut self.pods[pod];
         let first = *own.first_list.get_or_insert(current);
@@ -79,7 +80,8 @@ impl Installation {
 
     /// Tells a member which peers reject it as removed, and drops an outdated list.
     fn mind_membership(&mut self, pod: usize) {
-        let ((cluster, id), mut members) = (self.pods[pod].ids(), self.pods[pod].members());
+        let (cluster, id) = self.pods[pod].ids();
+        let mut members = self.pods[pod].members();
         let rejects = |peer: &u64| {
             let to = self.connected(pod, (cluster, *peer));
             to.is_some_and(|to| self.pods[to].server.knows_removed(id))
@@ -123,7 +125,8 @@ impl Installation {
         let Some(volume) = pod.server.data().filter(|_| pod.live().is_some()) else {
             return false;
         };
-        let (members, urls) = (pod.members(), self.peer(to).urls);
+        let members = pod.members();
+        let urls = self.peer(to).urls;
         let known = if members.is_empty() { &volume.roster } else { &members };
         to < PODS
             && self.reaches(from, to)

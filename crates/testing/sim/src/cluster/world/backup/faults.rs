@@ -34,7 +34,8 @@ impl World {
     }
 
     pub(in crate::cluster) fn incident(&mut self, incident: Incident) -> Result<(), Failure> {
-        let (faulty, leader) = (self.faulty, self.leader());
+        let faulty = self.faulty;
+        let leader = self.leader();
         let running = self.running();
         let Some(backup) = self.backup.as_mut().filter(|_| faulty) else { return Ok(()) };
         let rng = &mut backup.rng;
@@ -64,7 +65,8 @@ impl World {
                     }
                     (2, Some(member)) => {
                         let by_ms = if rng.random_bool(0.7) { YEAR_MS } else { -YEAR_MS };
-                        (backup.wrong_clock, backup.clock_jumped) = (Some((member, by_ms)), true);
+                        backup.wrong_clock = Some((member, by_ms));
+                        backup.clock_jumped = true;
                         self.count("clocks that jump by a year");
                     }
                     _ => {
@@ -75,7 +77,8 @@ impl World {
                 self.after(pause_us, Event::Backup(Incident::Over));
             }
             Incident::Over => {
-                (backup.bucket.denied, backup.wrong_clock) = (None, None);
+                backup.bucket.denied = None;
+                backup.wrong_clock = None;
                 self.after(pause_us, Event::Backup(Incident::Fault));
             }
             Incident::Restart => {

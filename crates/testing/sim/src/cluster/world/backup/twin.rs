@@ -68,7 +68,9 @@ impl Twin {
     /// objects.
     pub(super) fn act(&mut self, bucket: &mut Bucket, time_ms: u64, now_ms: u64) -> Vec<String> {
         self.last += 1;
-        let (term, last, revision) = (self.term, RaftIndex(self.last), self.last as i64);
+        let term = self.term;
+        let last = RaftIndex(self.last);
+        let revision = self.last as i64;
         let state = LogState {
             time_ms,
             term,
@@ -80,7 +82,8 @@ impl Twin {
             revision,
             ..LogState::default()
         };
-        let (mut requests, mut deleted) = (Vec::new(), Vec::new());
+        let mut requests = Vec::new();
+        let mut deleted = Vec::new();
         self.shipper.handle(ShipperEvent::Log(state), now_ms, &mut requests);
         while let Some(request) = requests.pop() {
             if let Work::Delete { names } = &request.work {

@@ -155,7 +155,8 @@ impl Running for Driver {
 
     /// Simulated members trust each other, like members with peer certificates.
     async fn fence(&self, url: &str, own: &MemberReport) {
-        let (url, own) = (url.to_owned(), own.clone());
+        let url = url.to_owned();
+        let own = own.clone();
         self.once(true, move |site, at| {
             let to = locate(site, at, &url).filter(|to| site.server(*to).live().is_some());
             if let Some(to) = to.filter(|to| fence::yields_to(&site.report(*to), &own)) {

@@ -78,13 +78,15 @@ fn recover(site: &dyn Site, at: usize, order: &Order) -> Result<Option<Volume>, 
         return Ok(None);
     }
     let disk = Some(refound_copy(order, disk, &site.identity(at).tuning)?.1);
-    let (cluster, member) = (order.new_cluster, order.new_member);
+    let cluster = order.new_cluster;
+    let member = order.new_member;
     Ok(Some(Volume { cluster, member, disk, ..Volume::default() }))
 }
 
 /// Opens a server's data. Returns its report, and the membership at the end of its Raft log.
 fn open(site: &mut dyn Site, at: usize) -> Result<Option<(MemberReport, Membership)>, Failure> {
-    let (settings, seed) = (site.identity(at), site.id());
+    let settings = site.identity(at);
+    let seed = site.id();
     let server = site.server_mut(at);
     let Some(volume) = &mut server.volume else { return Ok(None) };
     let identity = Identity {
@@ -238,7 +240,8 @@ impl Starting for Driver {
     }
 
     async fn found(&self, (): (), _: bool) -> Result<(), String> {
-        let (name, peer_urls) = (self.flags.name.clone(), self.flags.urls.clone());
+        let name = self.flags.name.clone();
+        let peer_urls = self.flags.urls.clone();
         self.once(true, |site, at| {
             let founder = Member { id: MemberId(site.id()), name, peer_urls, ..Member::default() };
             let founders = vec![(founder.id, membership::member_to_json(&founder).into())];

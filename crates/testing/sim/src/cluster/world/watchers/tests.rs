@@ -101,7 +101,8 @@ fn only_changes_superseded_within_their_transaction_may_be_missing() {
     assert!(!may_be(&[], &[1, 2, 4, 5]), "the delete after a put is what became of it");
     assert!(!may_be(&[], &[2, 3, 5]), "no compaction was at a later revision");
     assert!(!may_be(&[], &[2, 3, 4]));
-    let (no_put, no_delete) = ([FilterType::Noput as i32], [FilterType::Nodelete as i32]);
+    let no_put = [FilterType::Noput as i32];
+    let no_delete = [FilterType::Nodelete as i32];
     assert!(may_be(&no_delete, &[2, 5]), "the put of b is gone for a delete that is not sent");
     assert!(may_be(&no_delete, &[1, 2, 5]));
     assert!(!may_be(&no_delete, &[1, 5]));

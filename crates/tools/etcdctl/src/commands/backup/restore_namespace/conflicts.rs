@@ -44,7 +44,8 @@ fn definitions(
     now: &Source<'_>,
     then: &Source<'_>,
 ) -> Warnings {
-    let (mut definitions, mut unreadable) = (BTreeMap::new(), BTreeSet::new());
+    let mut definitions = BTreeMap::new();
+    let mut unreadable = BTreeSet::new();
     for item in items.iter_mut().filter(|item| item.action == Action::Restore) {
         let Some(key) = layout.definition_key(&item.resource) else { continue };
         if !definitions.contains_key(&key) {
@@ -83,8 +84,8 @@ fn definitions(
 /// the removal of any version that is not among the stored ones.
 fn version_problem(name: &str, definition: &Object, object: &Object) -> Option<String> {
     let version = object.text("/apiVersion")?.rsplit('/').next()?;
-    let (defined, stored) =
-        (definition.list("/spec/versions"), definition.list("/status/storedVersions"));
+    let defined = definition.list("/spec/versions");
+    let stored = definition.list("/status/storedVersions");
     if !defined.is_empty() && defined.iter().all(|of| of["name"] != version) {
         return Some(format!("no longer has version {version}; add it again"));
     }
@@ -220,11 +221,13 @@ impl<T> Holders<T> {
         allocations: impl Fn(&Object) -> Vec<(String, T)>,
     ) -> Result<Holders<T>, Failure> {
         let mut are_complete = items.iter().all(|item| item.object.is_complete());
-        let (mut objects, mut by_allocation) = (now.range(prefixed(prefix)), HashMap::new());
+        let mut objects = now.range(prefixed(prefix));
+        let mut by_allocation = HashMap::new();
         while !items.is_empty()
             && let Some(kv) = objects.pop()?
         {
-            let (object, name) = (Object::of(&kv), text::key(&kv.key[prefix.len()..]));
+            let object = Object::of(&kv);
+            let name = text::key(&kv.key[prefix.len()..]);
             are_complete &= object.is_complete();
             for (allocation, details) in allocations(&object) {
                 by_allocation.insert(allocation, (name.to_string(), details));

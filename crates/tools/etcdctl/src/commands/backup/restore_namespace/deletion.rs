@@ -40,7 +40,8 @@ pub(super) fn find(
     layout: &Layout,
     mut is_gone: bool,
 ) -> Result<(Deletion, State), Failure> {
-    let (key, name) = (layout.namespace_key(), &layout.namespace);
+    let key = layout.namespace_key();
+    let name = &layout.namespace;
     let missing = missing_end(&search.catalog, selection);
     for number in 0..search.period_count() {
         let period = search.period(number)?;
@@ -156,7 +157,8 @@ fn earlier(
     let uid = |of: &Deletion| {
         text::key(of.object.uid.as_deref().unwrap_or("unknown").as_bytes()).into_owned()
     };
-    let (mut lines, mut created) = (String::new(), last.object.create_revision);
+    let mut lines = String::new();
+    let mut created = last.object.create_revision;
     for _ in 0..EARLIER_MAX {
         let Some(deletion) = search.last(&last.key, created)? else { break };
         let objects = recent_objects(search, &deletion)?;

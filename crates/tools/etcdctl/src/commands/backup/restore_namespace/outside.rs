@@ -44,7 +44,8 @@ pub(super) fn warnings(
             apply::list(&replaced)
         ));
     }
-    let (mut ports, mut encryption_keys) = (BTreeSet::new(), BTreeSet::new());
+    let mut ports = BTreeSet::new();
+    let mut encryption_keys = BTreeSet::new();
     let mut unreadable = BTreeMap::new();
     for item in plan.restored() {
         if !item.object.is_readable() {
@@ -94,7 +95,8 @@ pub(super) fn warnings(
 /// Returns the provider and the name of the key that a value is encrypted with.
 fn encryption_key(value: &[u8]) -> Option<String> {
     let mut parts = value.strip_prefix(b"k8s:enc:")?.split(|byte| *byte == b':');
-    let (provider, name) = (parts.next()?, parts.nth(1)?);
+    let provider = parts.next()?;
+    let name = parts.nth(1)?;
     Some(format!("{} ({})", text::key(name), text::key(provider)))
 }
 

@@ -57,7 +57,8 @@ type Names = HashMap<Vec<u8>, Vec<Bytes>>;
 /// Returns whether the namespace exists in the running cluster. Fails if it is terminating, because
 /// Kubernetes would delete the restored objects again.
 pub(super) fn check_cluster(layout: &Layout, now: &Source<'_>) -> Result<bool, Failure> {
-    let (name, all) = (&layout.namespace, layout.key("namespaces/"));
+    let name = &layout.namespace;
+    let all = layout.key("namespaces/");
     if now.range(prefixed(&all)).peek()?.is_none() {
         return Err(Failure::error(format!(
             "the cluster has no Kubernetes namespaces under {all}; check --endpoints, and set \
@@ -138,7 +139,8 @@ impl Plan {
                 )));
             }
         };
-        let (mut keys, mut unknown) = (then.range(prefixed(&layout.root)), Vec::new());
+        let mut keys = then.range(prefixed(&layout.root));
+        let mut unknown = Vec::new();
         while let Some(kv) = keys.pop()? {
             if let Some(resource) = layout.resource(&kv.key) {
                 items.push(item(kv, resource));
@@ -191,7 +193,8 @@ impl Plan {
 
     /// Resolves the owner references of each item.
     fn owners(&self, now: &Source<'_>, names: &Names) -> Result<Vec<Vec<Owner>>, Failure> {
-        let (mut by_uid, mut unreadable) = (HashMap::new(), HashMap::<_, Vec<_>>::new());
+        let mut by_uid = HashMap::new();
+        let mut unreadable = HashMap::<_, Vec<_>>::new();
         for (at, item) in self.items.iter().enumerate() {
             match item.object.uid() {
                 Some(uid) => drop(by_uid.insert(uid, vec![Owner::Item(at)])),

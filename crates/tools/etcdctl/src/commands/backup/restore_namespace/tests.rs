@@ -46,7 +46,8 @@ fn planned(mut now: Vec<KeyValue>, mut then: Vec<KeyValue>) -> Result<Plan, Fail
     if !then.iter().any(|kv| kv.key == shop().namespace_key()) {
         then.push(plain("namespaces/shop"));
     }
-    let (now, then) = (Source::of(now), Source::of(then));
+    let now = Source::of(now);
+    let then = Source::of(then);
     let exclusions = Exclusions(vec!["/registry/*/shop/excluded".to_owned()]);
     let mut plan = Plan::new(&shop(), &now, &then, &exclusions)?;
     plan.warnings.extend(outside::warnings(&shop(), &plan, &now, &then)?);
@@ -222,15 +223,18 @@ fn claims_that_will_not_get_their_volumes_are_reported() {
 #[test]
 fn devices_of_other_claims_are_conflicts_unless_both_may_share_them() {
     let claim = |path: &str, mut result: Value| {
-        (result["driver"], result["pool"], result["device"]) =
-            ("d".into(), "p".into(), "gpu0".into());
+        result["driver"] = "d".into();
+        result["pool"] = "p".into();
+        result["device"] = "gpu0".into();
         let status = json!({"allocation": {"devices": {"results": [result]}}});
         let owner = json!({"uid": "pods/shop/excluded", "name": "excluded"});
         let owners = Vec::from_iter(path.ends_with("owned").then_some(owner));
         let fields = json!({"metadata": {"ownerReferences": owners}, "status": status});
         object(&format!("resourceclaims/{path}"), fields)
     };
-    let (whole, admin, share) = (json!({}), json!({"adminAccess": true}), json!({"shareID": "1"}));
+    let whole = json!({});
+    let admin = json!({"adminAccess": true});
+    let share = json!({"shareID": "1"});
     for (now, then, is_conflict, warnings) in [
         (&whole, &whole, true, 0),
         (&whole, &share, true, 0),
