@@ -1,7 +1,9 @@
-//! Tests that clippy's bans on clocks, threads, sockets and files apply to each deterministic crate.
+//! Tests that clippy's bans on clocks, threads, sockets and files apply to each deterministic
+//! crate.
 //!
-//! Clippy takes the nearest `clippy.toml` above a crate, so moving a crate or adding such a file can
-//! lift the bans without any warning. This test lints forbidden calls as if they were in each crate.
+//! Clippy takes the nearest `clippy.toml` above a crate, so moving a crate or adding such a file
+//! can lift the bans without any warning. This test lints forbidden calls as if they were in each
+//! crate.
 
 use std::fs;
 

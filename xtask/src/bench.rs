@@ -1,5 +1,5 @@
-//! `bench`: regenerates the performance page. The output of each section's command replaces a marked
-//! region, together with the command and the hashes of the binaries that it measured.
+//! `bench`: regenerates the performance page. The output of each section's command replaces a
+//! marked region, together with the command and the hashes of the binaries that it measured.
 
 use std::{
     env, fs,

@@ -1,7 +1,8 @@
 //! Runs the tests that `cargo test` ignores because they need more than Rust.
 //!
-//! Such a test is marked `#[ignore = "needs root and FUSE"]`, and fails if it is run without what it needs.
-//! Each runs in a process of its own, from the executables that `cargo test --workspace` builds.
+//! Such a test is marked `#[ignore = "needs root and FUSE"]`, and fails if it is run without what
+//! it needs. Each runs in a process of its own, from the executables that `cargo test --workspace`
+//! builds.
 
 mod needs;
 pub(crate) mod rule;
@@ -68,7 +69,8 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
         }
     }
     let count = runnable.len();
-    // A new mount namespace would keep the file systems of other tests mounted, so these tests run last.
+    // A new mount namespace would keep the file systems of other tests mounted, so these tests run
+    // last.
     let (last, first) =
         runnable.into_iter().partition(|(test, _)| test.needs.contains(&Need::MountNamespaces));
     let failed = [run_in_parallel(first), run_in_parallel(last)].concat();

@@ -1,4 +1,5 @@
-//! Project tasks: `cargo xtask ci | tidy | ignored | codegen | interop | upgrade | sim | torture | mutants | bench | dist | peers`.
+//! Project tasks: `cargo xtask ci | tidy | ignored | codegen | interop | upgrade | sim | torture |
+//! mutants | bench | dist | peers`.
 
 #![forbid(unsafe_code)]
 

@@ -9,8 +9,8 @@ use std::{
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 
-/// The variable with the path of Cargo's messages from a build of the whole workspace. `.ci/run` sets
-/// it, so that its parts need only the executables, which may come from another machine.
+/// The variable with the path of Cargo's messages from a build of the whole workspace. `.ci/run`
+/// sets it, so that its parts need only the executables, which may come from another machine.
 const BUILT: &str = "OXETCD_BUILT";
 
 pub(crate) fn root() -> PathBuf {
@@ -31,7 +31,8 @@ pub(crate) fn test_program(name: &str) -> Result<Command> {
     program(name, &["--workspace", "--test", "binary"])
 }
 
-/// Builds a program with Cargo's options that select its package, and returns a command that runs it.
+/// Builds a program with Cargo's options that select its package, and returns a command that runs
+/// it.
 pub(crate) fn program(name: &str, selection: &[&str]) -> Result<Command> {
     let mut build = command("cargo");
     build.args(["build", "--quiet", "--bin", name]).args(selection);

@@ -232,8 +232,9 @@ impl Error {
     }
 }
 
-/// Returns whether a request could not be decoded because its transactions are nested too deeply. Servers
-/// report that as [`Error::TooManyOps`], like a transaction that is nested too deeply for validation.
+/// Returns whether a request could not be decoded because its transactions are nested too deeply.
+/// Servers report that as [`Error::TooManyOps`], like a transaction that is nested too deeply for
+/// validation.
 pub fn is_nested_too_deeply(error: &prost::DecodeError) -> bool {
     // prost exposes the cause and the path of the field only as text.
     let text = error.to_string();

@@ -49,8 +49,8 @@ impl RawKeyValue {
         KeyValue::decode(self.0.clone())
     }
 
-    /// Returns the key without decoding the rest. It is empty unless it is the first field, where etcd
-    /// and oxetcd put it.
+    /// Returns the key without decoding the rest. It is empty unless it is the first field, where
+    /// etcd and oxetcd put it.
     pub fn leading_key(&self) -> &[u8] {
         let [0x0a, rest @ ..] = &self.0[..] else { return &[] };
         let mut rest = rest;

@@ -1,7 +1,7 @@
 //! Key prefixes for accounting: the prefix that a key is listed under, and the patterns of quotas.
 //!
-//! A *pattern* is a prefix in which a path segment `*` matches any one segment. `/tenants/*/` matches
-//! the key `/tenants/a/x` with the prefix `/tenants/a/`.
+//! A *pattern* is a prefix in which a path segment `*` matches any one segment. `/tenants/*/`
+//! matches the key `/tenants/a/x` with the prefix `/tenants/a/`.
 
 use crate::oxetcdpb::Quota;
 
@@ -14,9 +14,9 @@ const QUOTAS_MAX: usize = 1024;
 /// How many of those may have a wildcard. Each has a table of the prefixes that it matches.
 const WILDCARD_QUOTAS_MAX: usize = 8;
 
-/// Returns the prefix under which a key's load and size are listed: its first two path segments, as in
-/// `/registry/pods/`. Kubernetes names a resource with one more segment after an API group, which
-/// contains a dot, and after `services`. The last segment of a key is never included.
+/// Returns the prefix under which a key's load and size are listed: its first two path segments, as
+/// in `/registry/pods/`. Kubernetes names a resource with one more segment after an API group,
+/// which contains a dot, and after `services`. The last segment of a key is never included.
 pub fn group(key: &[u8]) -> &[u8] {
     let key = &key[..key.len().min(GROUP_BYTES_MAX)];
     let after = |start: usize| Some(start + key[start..].iter().position(|b| *b == b'/')? + 1);

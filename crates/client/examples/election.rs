@@ -22,7 +22,8 @@ pub(crate) async fn lead(
     name: &str,
     work: impl Future<Output = ()>,
 ) -> Result<(), Box<dyn Error>> {
-    // If this process dies, its session expires after 30 seconds, and the next candidate is elected.
+    // If this process dies, its session expires after 30 seconds, and the next candidate is
+    // elected.
     let session = Session::new(client, 30).await?;
     let mut election = Election::new(&session, "/elections/scheduler");
     election.campaign(name).await?;

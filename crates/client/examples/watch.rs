@@ -1,4 +1,5 @@
-//! Prints the keys under `/config/`, and then every change to them, until `/config/stop` is written.
+//! Prints the keys under `/config/`, and then every change to them, until `/config/stop` is
+//! written.
 //!
 //! Run it with `cargo run -p client --example watch -- http://127.0.0.1:2379`.
 

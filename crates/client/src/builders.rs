@@ -1,14 +1,14 @@
 //! Builders for key-value requests, transactions, watches and leases, with decoded results.
 //!
-//! A builder sends its request when it is awaited. It also converts into the request message, for the
-//! methods of [`Client`] that take one.
+//! A builder sends its request when it is awaited. It also converts into the request message, for
+//! the methods of [`Client`] that take one.
 
 /// Adds `timeout` to a builder, and makes awaiting it call its `send` method.
 macro_rules! awaitable {
     ($builder:ident -> $output:ty) => {
         impl $builder {
-            /// Fails with [`Error::DeadlineExceeded`] if the request takes longer than this. A write that
-            /// times out may still be applied.
+            /// Fails with [`Error::DeadlineExceeded`] if the request takes longer than this. A
+            /// write that times out may still be applied.
             pub fn timeout(mut self, timeout: std::time::Duration) -> Self {
                 self.target.timeout = Some(timeout);
                 self
@@ -52,8 +52,8 @@ use crate::{client::Client, error::Error};
 
 /// Reads, writes and watches keys. [`Client::kv`] returns one, and it is cheap to clone.
 ///
-/// Keys and values are bytes, so they can be given as `&str`, `String`, `&[u8]` or `Vec<u8>`. The empty
-/// prefix matches every key.
+/// Keys and values are bytes, so they can be given as `&str`, `String`, `&[u8]` or `Vec<u8>`. The
+/// empty prefix matches every key.
 #[derive(Clone, Debug)]
 pub struct Kv(Client);
 
@@ -75,7 +75,8 @@ impl Kv {
         List::new(self.target(), prefix_range(prefix))
     }
 
-    /// Reads the keys from `start` up to, but not including, `end`. An `end` of `"\0"` means no limit.
+    /// Reads the keys from `start` up to, but not including, `end`. An `end` of `"\0"` means no
+    /// limit.
     pub fn get_range(&self, start: impl AsRef<[u8]>, end: impl AsRef<[u8]>) -> List {
         List::new(self.target(), key_range(start, end))
     }
@@ -154,7 +155,8 @@ fn prefix_range(prefix: impl AsRef<[u8]>) -> (Bytes, Bytes) {
 
 fn key_range(start: impl AsRef<[u8]>, end: impl AsRef<[u8]>) -> (Bytes, Bytes) {
     match end.as_ref() {
-        // No key sorts before the empty one, but the API would take this as a request for `start` alone.
+        // No key sorts before the empty one, but the API would take this as a request for `start`
+        // alone.
         [] => (Bytes::from_static(&[1]), Bytes::from_static(&[1])),
         end => (lower_bound(start), bytes(end)),
     }

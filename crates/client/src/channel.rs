@@ -18,7 +18,8 @@ use crate::{balancer::Balancer, connect::cause};
 /// The status message for a request that the server has certainly not processed.
 pub(crate) const NOT_SENT: &str = "there is no connection available";
 
-/// Serves gRPC requests without a connection, for [`Client::in_process`](crate::Client::in_process).
+/// Serves gRPC requests without a connection, for
+/// [`Client::in_process`](crate::Client::in_process).
 pub type InProcess =
     Arc<dyn Fn(http::Request<Body>) -> BoxFuture<'static, http::Response<Body>> + Send + Sync>;
 

@@ -35,8 +35,8 @@ const USER_AGENT: &str = concat!("oxetcd-client/", env!("CARGO_PKG_VERSION"));
 
 /// A client of a cluster. It is cheap to clone, and clones share their connections and token.
 ///
-/// [`Client::kv`] and [`Client::grant`] cover everyday use. Every call of the API is also a method that
-/// takes its request message from [`proto`](crate::proto).
+/// [`Client::kv`] and [`Client::grant`] cover everyday use. Every call of the API is also a method
+/// that takes its request message from [`proto`](crate::proto).
 #[derive(Clone)]
 pub struct Client {
     shared: Arc<Shared>,
@@ -76,8 +76,9 @@ impl Client {
         Client::new(Config::from_endpoints(endpoints)).await
     }
 
-    /// Creates a client from `config`. It connects in the background, unless it must exchange a password
-    /// for a token, which the dial timeout limits. It must be called within a Tokio runtime.
+    /// Creates a client from `config`. It connects in the background, unless it must exchange a
+    /// password for a token, which the dial timeout limits. It must be called within a Tokio
+    /// runtime.
     ///
     /// Like Go's client, it connects through the proxy that `HTTPS_PROXY` names, except to loopback
     /// addresses and to the hosts in `NO_PROXY`.
@@ -103,8 +104,8 @@ impl Client {
         Ok(client)
     }
 
-    /// Creates a client without endpoints, whose calls `serve` responds to. `serve` adds any credentials,
-    /// so a call that fails because of them is not repeated.
+    /// Creates a client without endpoints, whose calls `serve` responds to. `serve` adds any
+    /// credentials, so a call that fails because of them is not repeated.
     pub fn in_process(serve: InProcess) -> Result<Client, Error> {
         let credentials = Some(Credentials::Token(String::new()));
         let config = Config { credentials, ..Config::new(Vec::new()) };
@@ -114,8 +115,8 @@ impl Client {
         Ok(Client { shared: Arc::new(shared), options: Options::default() })
     }
 
-    /// Returns a clone with a deadline `timeout` from now. All its calls share that one deadline, so make
-    /// a new clone for each operation.
+    /// Returns a clone with a deadline `timeout` from now. All its calls share that one deadline,
+    /// so make a new clone for each operation.
     pub fn with_timeout(&self, timeout: Duration) -> Client {
         self.with_deadline(Instant::now() + timeout)
     }
@@ -132,7 +133,8 @@ impl Client {
         Client { shared: self.shared.clone(), options }
     }
 
-    /// Returns a clone whose calls and watches fail, instead of waiting, on a member that has no leader.
+    /// Returns a clone whose calls and watches fail, instead of waiting, on a member that has no
+    /// leader.
     pub fn require_leader(&self) -> Client {
         let options = Options { require_leader: true, ..self.options.clone() };
         Client { shared: self.shared.clone(), options }
@@ -140,29 +142,29 @@ impl Client {
 
     /// Returns a clone that accepts only this member's responses to reads, status requests and
     /// maintenance, or any member's for 0. If another one responds, the call is repeated on a new
-    /// connection, which all clones then use. It fails with [`Error::Config`] if that does not help,
-    /// or if it must not be repeated.
+    /// connection, which all clones then use. It fails with [`Error::Config`] if that does not
+    /// help, or if it must not be repeated.
     pub fn pinned_to(&self, member: u64) -> Client {
         let options = Options { member, ..self.options.clone() };
         Client { shared: self.shared.clone(), options }
     }
 
-    /// Returns a clone whose snapshots also contain the keys of the v2 API, in a separate bucket. Servers
-    /// that do not support this leave them out.
+    /// Returns a clone whose snapshots also contain the keys of the v2 API, in a separate bucket.
+    /// Servers that do not support this leave them out.
     pub fn with_v2_keys(&self) -> Client {
         let options = Options { v2_keys: true, ..self.options.clone() };
         Client { shared: self.shared.clone(), options }
     }
 
-    /// Returns a clone whose calls use this token, which is never refreshed. Proxies use it to act on
-    /// behalf of their clients.
+    /// Returns a clone whose calls use this token, which is never refreshed. Proxies use it to act
+    /// on behalf of their clients.
     pub fn with_token(&self, token: MetadataValue<Ascii>) -> Client {
         let options = Options { token: Some(token), ..self.options.clone() };
         Client { shared: self.shared.clone(), options }
     }
 
-    /// Forwards a gRPC request to one of the endpoints, changing only its scheme and authority. It waits
-    /// for a connection, and never retries a request that has been sent.
+    /// Forwards a gRPC request to one of the endpoints, changing only its scheme and authority. It
+    /// waits for a connection, and never retries a request that has been sent.
     pub async fn forward(
         &self,
         request: http::Request<Body>,
@@ -359,8 +361,8 @@ impl Client {
         self.bounded(async { stream.message().await.map_err(|status| self.error(status)) }).await
     }
 
-    /// Runs `work` until the deadline. If that has passed, `work` does not start: the timer has a resolution
-    /// of a millisecond, in which a server can respond.
+    /// Runs `work` until the deadline. If that has passed, `work` does not start: the timer has a
+    /// resolution of a millisecond, in which a server can respond.
     pub(crate) async fn bounded<T>(
         &self,
         work: impl Future<Output = Result<T, Error>>,
@@ -426,8 +428,8 @@ impl Client {
         }
     }
 
-    /// Converts a status to an error. An expired deadline and an oversized response get the texts of Go's
-    /// gRPC library.
+    /// Converts a status to an error. An expired deadline and an oversized response get the texts
+    /// of Go's gRPC library.
     fn error(&self, status: Status) -> Error {
         let late = self.options.deadline.is_some_and(|deadline| deadline <= Instant::now());
         let has_timed_out = status.message() == api::error::Error::Timeout.message()

@@ -1,5 +1,5 @@
-//! A codec that hides the types of a unary call, so that the retry loop and tonic's code are compiled
-//! once, and not for every method in every crate that calls it.
+//! A codec that hides the types of a unary call, so that the retry loop and tonic's code are
+//! compiled once, and not for every method in every crate that calls it.
 
 use std::any::Any;
 

@@ -14,7 +14,8 @@ pub const MIN_KEEPALIVE_TIME: Duration = Duration::from_secs(10);
 /// How the client authenticates.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Credentials {
-    /// A user name and password. The client exchanges them for a token, and again when the token expires.
+    /// A user name and password. The client exchanges them for a token, and again when the token
+    /// expires.
     Password {
         /// The user name.
         name: String,
@@ -52,8 +53,8 @@ pub struct Config {
     pub max_recv_bytes: usize,
     /// The credentials, if the cluster requires authentication.
     pub credentials: Option<Credentials>,
-    /// The TLS settings, from [`Config::with_tls`] or [`connector`]. Without them, `https` endpoints are
-    /// verified against the system's CAs, and other endpoints do not use TLS.
+    /// The TLS settings, from [`Config::with_tls`] or [`connector`]. Without them, `https`
+    /// endpoints are verified against the system's CAs, and other endpoints do not use TLS.
     pub tls: Option<tls::Connector>,
 }
 

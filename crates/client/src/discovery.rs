@@ -1,4 +1,5 @@
-//! Finds the endpoints of a domain in its SRV records, `_etcd-client-ssl._tcp` and `_etcd-client._tcp`.
+//! Finds the endpoints of a domain in its SRV records, `_etcd-client-ssl._tcp` and
+//! `_etcd-client._tcp`.
 
 use go_text::quote::quote;
 
@@ -13,8 +14,8 @@ pub struct Found {
     pub record: SrvRecord,
 }
 
-/// Looks up the endpoints of `domain`, and returns those with TLS first. `name` is a suffix of the service
-/// name, or empty. Fails if neither service has records.
+/// Looks up the endpoints of `domain`, and returns those with TLS first. `name` is a suffix of the
+/// service name, or empty. Fails if neither service has records.
 pub async fn endpoints(
     resolver: &Resolver,
     domain: &str,

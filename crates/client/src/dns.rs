@@ -1,7 +1,7 @@
 //! Looks up SRV records with the name servers in `/etc/resolv.conf` (RFC 1035, RFC 2782).
 //!
-//! A query uses UDP, and TCP if the response is truncated. A response must match the query's ID, name and
-//! server. The server also uses this module, to discover the other members of its cluster.
+//! A query uses UDP, and TCP if the response is truncated. A response must match the query's ID,
+//! name and server. The server also uses this module, to discover the other members of its cluster.
 
 use std::{
     io,
@@ -106,8 +106,8 @@ impl Resolver {
         }
     }
 
-    /// Returns the records of `_service._tcp.domain`, in the order in which to try them. Errors have the
-    /// texts of Go's resolver.
+    /// Returns the records of `_service._tcp.domain`, in the order in which to try them. Errors
+    /// have the texts of Go's resolver.
     pub async fn srv(&self, service: &str, domain: &str) -> Result<Vec<SrvRecord>, String> {
         let name = format!("_{service}._tcp.{domain}");
         let mut reason = "no such host".to_owned();

@@ -1,6 +1,7 @@
 //! Leader election that is compatible with etcd's Go client and `etcdctl elect`.
 //!
-//! Each candidate creates a key under `NAME/`. The oldest key leads, and its value is what it proclaims.
+//! Each candidate creates a key under `NAME/`. The oldest key leads, and its value is what it
+//! proclaims.
 
 use api::{
     etcdserverpb::{
@@ -14,7 +15,8 @@ use tokio::sync::mpsc;
 
 use crate::{client::Client, error::Error, kv, queue, session::Session};
 
-/// A candidate in an election. It leads until it resigns or its session ends, which [`Session::done`] reports.
+/// A candidate in an election. It leads until it resigns or its session ends, which
+/// [`Session::done`] reports.
 pub struct Election<'a> {
     session: &'a Session,
     prefix: String,
@@ -31,8 +33,8 @@ impl<'a> Election<'a> {
         Election { session, prefix, key, revision: 0, is_candidate: false }
     }
 
-    /// Becomes a candidate with `value`, and waits until it is elected. Fails if its key was deleted
-    /// meanwhile. A caller that cancels this call must [`resign`](Election::resign).
+    /// Becomes a candidate with `value`, and waits until it is elected. Fails if its key was
+    /// deleted meanwhile. A caller that cancels this call must [`resign`](Election::resign).
     pub async fn campaign(&mut self, value: &str) -> Result<(), Error> {
         let client = self.session.client();
         let compare = vec![kv::created_at(self.key.clone(), 0)];
@@ -112,8 +114,8 @@ pub async fn leader(client: &Client, name: &str) -> Result<Option<KeyValue>, Err
     found.kvs.first().map(crate::builders::decode).transpose()
 }
 
-/// Sends each leader of the election `name`, and each value that it proclaims, to `leaders`. Returns when
-/// the receiver is dropped or the watch fails.
+/// Sends each leader of the election `name`, and each value that it proclaims, to `leaders`.
+/// Returns when the receiver is dropped or the watch fails.
 pub async fn observe(client: &Client, name: &str, leaders: mpsc::Sender<RangeResponse>) {
     let prefix = format!("{name}/");
     while let Some((header, leader)) = next_leader(client, &prefix).await {

@@ -1,7 +1,9 @@
-//! The addresses of members: `host:port`, or a URL with the scheme `http`, `https`, `unix` or `unixs`.
+//! The addresses of members: `host:port`, or a URL with the scheme `http`, `https`, `unix` or
+//! `unixs`.
 //!
-//! They are read as etcd's clients read them. `unix:///a/b` is an absolute path, and `unix://a:1` is the file
-//! `a:1` in the working directory. A path after a host is ignored, and `:2379` means this machine.
+//! They are read as etcd's clients read them. `unix:///a/b` is an absolute path, and `unix://a:1`
+//! is the file `a:1` in the working directory. A path after a host is ignored, and `:2379` means
+//! this machine.
 
 use std::path::PathBuf;
 
@@ -40,7 +42,8 @@ pub struct Endpoint {
 }
 
 impl Endpoint {
-    /// Parses one endpoint. This never fails: an invalid address is reported when the client connects.
+    /// Parses one endpoint. This never fails: an invalid address is reported when the client
+    /// connects.
     pub fn parse(raw: &str) -> Endpoint {
         for (scheme, security) in [("unix:", Security::Optional), ("unixs:", Security::Required)] {
             if let Some(rest) = raw.strip_prefix(scheme) {

@@ -43,7 +43,8 @@ impl Error {
         }
     }
 
-    /// Returns the message, without the `rpc error:` prefix that [`Display`](std::fmt::Display) may add.
+    /// Returns the message, without the `rpc error:` prefix that [`Display`](std::fmt::Display) may
+    /// add.
     pub fn message(&self) -> String {
         match self {
             Error::Status { message, .. } => message.clone(),
@@ -51,8 +52,8 @@ impl Error {
         }
     }
 
-    /// Whether this is the given error of etcd, such as `EtcdError::Compacted`. As in etcd's clients, only
-    /// the message is compared.
+    /// Whether this is the given error of etcd, such as `EtcdError::Compacted`. As in etcd's
+    /// clients, only the message is compared.
     pub fn is(&self, error: api::error::Error) -> bool {
         matches!(self, Error::Status { message, .. } if message == error.message())
     }

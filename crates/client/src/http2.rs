@@ -22,7 +22,8 @@ pub struct Keepalive {
     pub timeout: Duration,
 }
 
-/// Sends the client's preface, with the limits of [`http_stack::base::limits`]. Does not wait for the server's.
+/// Sends the client's preface, with the limits of [`http_stack::base::limits`]. Does not wait for
+/// the server's.
 pub async fn handshake<S>(
     stream: S,
     keepalive: Option<Keepalive>,

@@ -1,4 +1,5 @@
-//! Functions that construct request messages. Most programs use the builders of [`Kv`](crate::Kv) instead.
+//! Functions that construct request messages. Most programs use the builders of [`Kv`](crate::Kv)
+//! instead.
 
 use api::{
     etcdserverpb::{
@@ -23,7 +24,8 @@ pub fn first_created(prefix: &str) -> RangeRequest {
     by_creation(prefix, SortOrder::Ascend)
 }
 
-/// Returns a request for the newest key with this prefix that was created at or before revision `max`.
+/// Returns a request for the newest key with this prefix that was created at or before revision
+/// `max`.
 pub fn last_created(prefix: &str, max: i64) -> RangeRequest {
     RangeRequest { max_create_revision: max, ..by_creation(prefix, SortOrder::Descend) }
 }
@@ -38,7 +40,8 @@ fn by_creation(prefix: &str, order: SortOrder) -> RangeRequest {
     }
 }
 
-/// Returns a condition that holds if the key was created at this revision, or, for 0, does not exist.
+/// Returns a condition that holds if the key was created at this revision, or, for 0, does not
+/// exist.
 pub fn created_at(key: impl Into<Bytes>, revision: i64) -> Compare {
     Compare {
         result: CompareResult::Equal.into(),
@@ -49,7 +52,8 @@ pub fn created_at(key: impl Into<Bytes>, revision: i64) -> Compare {
     }
 }
 
-/// Returns a condition that holds if the key was last modified at this revision, or, for 0, does not exist.
+/// Returns a condition that holds if the key was last modified at this revision, or, for 0, does
+/// not exist.
 pub fn written_at(key: impl Into<Bytes>, revision: i64) -> Compare {
     Compare {
         result: CompareResult::Equal.into(),

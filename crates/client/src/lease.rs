@@ -1,7 +1,7 @@
 //! Keeps leases alive.
 //!
-//! A lease is renewed after a third of its TTL. While the cluster does not respond, the renewal is repeated
-//! every 500 ms, on a new stream if necessary, until the lease must have expired.
+//! A lease is renewed after a third of its TTL. While the cluster does not respond, the renewal is
+//! repeated every 500 ms, on a new stream if necessary, until the lease must have expired.
 
 use std::time::Duration;
 
@@ -86,8 +86,8 @@ impl Client {
 }
 
 impl KeepAlive {
-    /// Waits for the response to the next renewal, and returns `None` once the lease has expired or was
-    /// revoked. This is cancel safe.
+    /// Waits for the response to the next renewal, and returns `None` once the lease has expired or
+    /// was revoked. This is cancel safe.
     pub async fn next(&mut self) -> Option<LeaseKeepAliveResponse> {
         while !self.ended {
             let step = tokio::time::timeout_at(self.expiry, self.step()).await;

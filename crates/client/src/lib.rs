@@ -24,11 +24,12 @@
 //! | Take a lock or elect a leader | [`Mutex`], [`Election`] |
 //! | Make any other call of the API | The methods of [`Client`], with the messages in [`proto`] |
 //!
-//! The client balances requests over its endpoints and reconnects automatically. It retries reads, but
-//! never repeats a write that may have been applied. A request waits for a connection for as long as it
-//! takes, unless it has a timeout or a [deadline](Client::with_timeout).
+//! The client balances requests over its endpoints and reconnects automatically. It retries reads,
+//! but never repeats a write that may have been applied. A request waits for a connection for as
+//! long as it takes, unless it has a timeout or a [deadline](Client::with_timeout).
 //!
-//! The manual page is `docs/reference/client.md`. This crate depends on none of the server's crates.
+//! The manual page is `docs/reference/client.md`. This crate depends on none of the server's
+//! crates.
 
 #![deny(missing_docs)]
 #![forbid(unsafe_code)]

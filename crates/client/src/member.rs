@@ -22,7 +22,8 @@ pub fn own_urls(member: &pb::Member, members: &[pb::Member]) -> Vec<String> {
 
 impl Client {
     /// Like [`Client::pinned_to`], but first connects to that member. This keeps a call that is not
-    /// repeated, a stream, or an error from being that of another member behind a TCP load balancer.
+    /// repeated, a stream, or an error from being that of another member behind a TCP load
+    /// balancer.
     pub async fn reach(&self, member: u64) -> Result<Client, Error> {
         let client = self.pinned_to(member);
         if member != 0
@@ -37,8 +38,8 @@ impl Client {
         Ok(client)
     }
 
-    /// Tries all endpoints of `config` at once, and returns a [pinned](Client::pinned_to) client for
-    /// the first at which the member responds.
+    /// Tries all endpoints of `config` at once, and returns a [pinned](Client::pinned_to) client
+    /// for the first at which the member responds.
     pub async fn find(config: Config, member: u64, timeout: Duration) -> Result<Client, Error> {
         let mut attempts = JoinSet::new();
         for endpoint in &config.endpoints {

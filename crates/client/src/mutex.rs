@@ -1,13 +1,15 @@
 //! A distributed lock that is compatible with those of etcd's Go client and `etcdctl lock`.
 //!
-//! Each contender creates a key under `NAME/`, named after its session's lease. The oldest key owns the lock.
+//! Each contender creates a key under `NAME/`, named after its session's lease. The oldest key owns
+//! the lock.
 
 use api::etcdserverpb::{DeleteRangeRequest, PutRequest, ResponseHeader};
 
 use crate::{builders::Condition, error::Error, kv, queue, session::Session};
 
-/// A distributed lock. It is held until [`Mutex::unlock`] or the end of the session, not until it is dropped.
-/// Contenders need separate sessions: two mutexes with the same session and name are the same contender.
+/// A distributed lock. It is held until [`Mutex::unlock`] or the end of the session, not until it
+/// is dropped. Contenders need separate sessions: two mutexes with the same session and name are
+/// the same contender.
 pub struct Mutex<'a> {
     session: &'a Session,
     prefix: String,
@@ -32,8 +34,8 @@ impl<'a> Mutex<'a> {
         }
     }
 
-    /// Acquires the lock, waiting behind earlier contenders. If waiting fails, it leaves the queue. A caller
-    /// that cancels this call must [`unlock`](Mutex::unlock).
+    /// Acquires the lock, waiting behind earlier contenders. If waiting fails, it leaves the queue.
+    /// A caller that cancels this call must [`unlock`](Mutex::unlock).
     pub async fn lock(&mut self) -> Result<(), Error> {
         self.is_locked = false;
         self.acquire().await?;
@@ -84,8 +86,8 @@ impl<'a> Mutex<'a> {
         Ok(())
     }
 
-    /// Returns a transaction condition that holds while the lock that [`Mutex::lock`] acquired is held.
-    /// Before that call has succeeded, the condition never holds.
+    /// Returns a transaction condition that holds while the lock that [`Mutex::lock`] acquired is
+    /// held. Before that call has succeeded, the condition never holds.
     pub fn is_owner(&self) -> Condition {
         kv::created_at(self.key.clone(), if self.is_locked { self.revision } else { -1 })
     }
@@ -95,7 +97,8 @@ impl<'a> Mutex<'a> {
         &self.key
     }
 
-    /// Returns the header of the response that granted the lock. Its revision can serve as a fencing token.
+    /// Returns the header of the response that granted the lock. Its revision can serve as a
+    /// fencing token.
     pub fn header(&self) -> ResponseHeader {
         self.header
     }

@@ -1,8 +1,9 @@
 //! The unary calls of the API, one per row: method, request, response, retry policy and path.
 //!
-//! A call that changes stored state is sent at most once. This is stricter than etcd's Go client, which
-//! also repeats lease grants, revocations and alarm changes: a repeated grant creates a second lease, and
-//! a repeated revocation can delete a newer lease with the same ID, together with its keys.
+//! A call that changes stored state is sent at most once. This is stricter than etcd's Go client,
+//! which also repeats lease grants, revocations and alarm changes: a repeated grant creates a
+//! second lease, and a repeated revocation can delete a newer lease with the same ID, together with
+//! its keys.
 
 use api::{
     etcdserverpb::*,
@@ -134,7 +135,8 @@ impl Client {
         self.unary("/oxetcdpb.Operations/Inspect", Policy::Repeatable, request).await
     }
 
-    /// Ends the reversible migration of the member that responds. Returning to etcd then needs an export.
+    /// Ends the reversible migration of the member that responds. Returning to etcd then needs an
+    /// export.
     pub async fn finalize_migration(&self) -> Result<FinalizeMigrationResponse, Error> {
         let path = "/oxetcdpb.Operations/FinalizeMigration";
         self.unary(path, Policy::Repeatable, FinalizeMigrationRequest {}).await
@@ -148,7 +150,8 @@ impl Client {
         self.unary("/oxetcdpb.Operations/SetAutopilot", Policy::Once, request).await
     }
 
-    /// Returns the recent load, the sizes by prefix and the slow requests of the member that responds.
+    /// Returns the recent load, the sizes by prefix and the slow requests of the member that
+    /// responds.
     pub async fn top(&self) -> Result<TopResponse, Error> {
         self.unary("/oxetcdpb.Usage/Top", Policy::Repeatable, TopRequest {}).await
     }

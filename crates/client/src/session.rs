@@ -10,8 +10,8 @@ use crate::{client::Client, error::Error};
 /// The TTL in seconds that etcd's Go client gives a session by default.
 pub const DEFAULT_TTL: i64 = 60;
 
-/// A lease that a background task renews. Dropping the session stops the renewals, so the lease expires
-/// after its TTL. [`Session::close`] revokes it at once.
+/// A lease that a background task renews. Dropping the session stops the renewals, so the lease
+/// expires after its TTL. [`Session::close`] revokes it at once.
 pub struct Session {
     client: Client,
     lease: i64,

@@ -16,8 +16,8 @@ pub struct Answers<R> {
 }
 
 impl<R> Answers<R> {
-    /// Waits for the next response, and returns `None` after the last one. The deadline of the client that
-    /// made the call applies.
+    /// Waits for the next response, and returns `None` after the last one. The deadline of the
+    /// client that made the call applies.
     pub async fn next(&mut self) -> Result<Option<R>, Error> {
         match self.first.take() {
             Some(response) => Ok(Some(response)),
@@ -27,8 +27,8 @@ impl<R> Answers<R> {
 }
 
 impl Client {
-    /// Downloads a snapshot of one member's backend. Until the first chunk arrives, the call is retried
-    /// while the cluster is unavailable.
+    /// Downloads a snapshot of one member's backend. Until the first chunk arrives, the call is
+    /// retried while the cluster is unavailable.
     pub async fn snapshot(&self) -> Result<Answers<SnapshotResponse>, Error> {
         let mut attempt = 0;
         loop {
@@ -61,7 +61,8 @@ impl Client {
         Ok(Answers { client: self.clone(), stream, first: None })
     }
 
-    /// Reads keys as a stream, and combines the chunks into the response that [`Client::range`] would return.
+    /// Reads keys as a stream, and combines the chunks into the response that [`Client::range`]
+    /// would return.
     pub async fn range_collected(&self, request: RangeRequest) -> Result<RangeResponse, Error> {
         let mut pieces = self.range_stream(request).await?;
         let mut whole = RangeResponse::default();

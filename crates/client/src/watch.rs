@@ -1,7 +1,8 @@
 //! Watches that resume after a lost connection, at the first revision that was not delivered.
 //!
-//! Each watch has its own gRPC stream, so a slow reader does not delay other watches. The stream's HTTP/2
-//! window limits how much is buffered. [`Kv::watch`](crate::Kv::watch) adds decoded events on top of this.
+//! Each watch has its own gRPC stream, so a slow reader does not delay other watches. The stream's
+//! HTTP/2 window limits how much is buffered. [`Kv::watch`](crate::Kv::watch) adds decoded events
+//! on top of this.
 
 use std::{
     fmt,
@@ -36,7 +37,8 @@ const MAX_PAUSE: Duration = Duration::from_millis(100);
 /// The watch ID of responses that apply to the whole stream, and of rejected watches.
 const NO_WATCH: i64 = -1;
 
-/// One response of a watch: the events of one or more revisions, a progress notification, or its end.
+/// One response of a watch: the events of one or more revisions, a progress notification, or its
+/// end.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct WatchResponse {
     /// The cluster, the member, and a revision that is at least that of the last event. oxetcd has
@@ -44,7 +46,8 @@ pub struct WatchResponse {
     pub header: ResponseHeader,
     /// The changes, in revision order. The events of one revision are never split across responses.
     pub events: Vec<Event>,
-    /// The compaction revision, if the watch ended because its next revision was compacted. Otherwise 0.
+    /// The compaction revision, if the watch ended because its next revision was compacted.
+    /// Otherwise 0.
     pub compact_revision: i64,
     /// Whether this is the last response.
     pub canceled: bool,
@@ -82,14 +85,15 @@ impl WatchResponse {
 /// The sender of requests on the watch's current stream, or `None` while it is disconnected.
 type Requests = Arc<Mutex<Option<mpsc::Sender<WatchRequest>>>>;
 
-/// The responses of a watch, from [`Client::watch`]. This is a [`Stream`], and dropping it cancels the
-/// watch.
+/// The responses of a watch, from [`Client::watch`]. This is a [`Stream`], and dropping it cancels
+/// the watch.
 pub struct Watcher {
     header: ResponseHeader,
     requests: Requests,
     /// `None` while `pending` owns it.
     state: Option<Box<State>>,
-    /// The unfinished call of `poll_next`. The mutex is never locked, and only keeps the watcher `Sync`.
+    /// The unfinished call of `poll_next`. The mutex is never locked, and only keeps the watcher
+    /// `Sync`.
     pending: Mutex<Option<BoxFuture<'static, Step>>>,
 }
 
@@ -118,8 +122,8 @@ struct State {
 pub struct ProgressHandle(Requests);
 
 impl ProgressHandle {
-    /// Asks the server for a progress notification, which arrives as a response of the watch. The request
-    /// is lost if the connection is.
+    /// Asks the server for a progress notification, which arrives as a response of the watch. The
+    /// request is lost if the connection is.
     pub async fn request(&self) {
         let sender = self.0.lock().clone();
         if let Some(sender) = sender {
@@ -129,8 +133,8 @@ impl ProgressHandle {
         }
     }
 
-    /// Like [`ProgressHandle::request`], but drops the request instead of waiting if the stream's queue
-    /// is full.
+    /// Like [`ProgressHandle::request`], but drops the request instead of waiting if the stream's
+    /// queue is full.
     pub fn try_request(&self) {
         if let Some(sender) = &*self.0.lock() {
             let request = RequestUnion::ProgressRequest(WatchProgressRequest {});
@@ -140,8 +144,8 @@ impl ProgressHandle {
 }
 
 impl Client {
-    /// Starts a watch, and waits until the server has created or refused it. A refusal is the watcher's
-    /// only response. The client's deadline does not apply.
+    /// Starts a watch, and waits until the server has created or refused it. A refusal is the
+    /// watcher's only response. The client's deadline does not apply.
     pub async fn watch(&self, request: WatchCreateRequest) -> Watcher {
         let mut watcher = State {
             client: self.without_deadline(),
@@ -171,8 +175,8 @@ impl Client {
 }
 
 impl Watcher {
-    /// Waits for the next response, and returns `None` once the watch has ended. This is cancel safe, so
-    /// it can be used in `tokio::select!`.
+    /// Waits for the next response, and returns `None` once the watch has ended. This is cancel
+    /// safe, so it can be used in `tokio::select!`.
     pub async fn next(&mut self) -> Option<WatchResponse> {
         match &mut self.state {
             Some(state) => state.next().await,
@@ -180,7 +184,8 @@ impl Watcher {
         }
     }
 
-    /// Returns the header with which the server confirmed the watch. It is empty if the watch was refused.
+    /// Returns the header with which the server confirmed the watch. It is empty if the watch was
+    /// refused.
     pub fn header(&self) -> ResponseHeader {
         self.header
     }

@@ -23,7 +23,8 @@ const ALIGN_MAX: usize = 16;
 const PURGE_DELAY: std::ffi::c_int = 15;
 /// `mi_option_arena_reserve`: the KiB of address space that are reserved at a time.
 const ARENA_RESERVE: std::ffi::c_int = 23;
-/// `mi_option_page_reclaim_on_free`: whether a thread takes back a full page when it frees a block in it.
+/// `mi_option_page_reclaim_on_free`: whether a thread takes back a full page when it frees a block
+/// in it.
 const RECLAIM_ON_FREE: std::ffi::c_int = 35;
 
 unsafe extern "C" {
@@ -65,8 +66,8 @@ pub(crate) fn give_back() {
     let _released = unsafe { malloc_trim(0) };
 }
 
-/// Sets how long free pages are retained before they return to the kernel, unless `MIMALLOC_PURGE_DELAY`
-/// does. Only one thread may call this.
+/// Sets how long free pages are retained before they return to the kernel, unless
+/// `MIMALLOC_PURGE_DELAY` does. Only one thread may call this.
 pub(crate) fn retain_for(millis: u16) {
     // SAFETY: this stores one aligned word, which mimalloc reads whenever it frees a page. Either
     // value is valid for a thread that reads it meanwhile.

@@ -2,7 +2,8 @@
 //!
 //! Debian's kernel, among others, gives them to every process. The first byte that a thread touches
 //! then makes 2 MiB resident, and the kernel fills in again what the allocator has returned. All of
-//! that counts against a memory limit. mimalloc's feature `no_thp` only keeps it from asking for them.
+//! that counts against a memory limit. mimalloc's feature `no_thp` only keeps it from asking for
+//! them.
 
 /// Commands that the process starts inherit this setting.
 pub(crate) fn disable() {

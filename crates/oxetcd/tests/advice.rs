@@ -1,4 +1,5 @@
-//! Checks that the `etcdctl` and `etcdutl` commands in the product's messages exist, with their flags.
+//! Checks that the `etcdctl` and `etcdutl` commands in the product's messages exist, with their
+//! flags.
 
 use std::{
     collections::BTreeMap,

@@ -221,7 +221,8 @@ fn the_memory_of_offline_commands_does_not_grow_with_the_wal() {
         &format!("utl snapshot restore {BACKEND} --skip-hash-check --data-dir new"),
         "utl export --data-dir data",
     ] {
-        // A child inherits the peak of this process, which only rises, so the baseline comes second.
+        // A child inherits the peak of this process, which only rises, so the baseline comes
+        // second.
         let growth = peak_mib(&member, line) - peak_mib(&member, "utl version");
         assert!(growth < WAL_MIB / 2, "{line}: {growth} MiB");
     }

@@ -11,7 +11,8 @@ use crate::process::{Process, await_text, free_ports, lone_member, oxetcd};
 
 const SERVES: &str = "ready to serve client requests";
 
-/// The offsets of a system call's number and of its first argument in the input of a seccomp filter.
+/// The offsets of a system call's number and of its first argument in the input of a seccomp
+/// filter.
 const CALL: u32 = 0;
 const ARGUMENTS: u32 = 16;
 

@@ -126,7 +126,8 @@ impl Process {
         Process::listening(&[&urls, extra].concat())
     }
 
-    /// Like [`Process::member`], but with TLS and the server certificate of this name from [`testdata`].
+    /// Like [`Process::member`], but with TLS and the server certificate of this name from
+    /// [`testdata`].
     pub(crate) fn secure(certificate: &str, extra: &[&str]) -> Process {
         let cert = format!("--cert-file={}", testdata(&format!("{certificate}.crt")));
         let key = format!("--key-file={}", testdata(&format!("{certificate}.key")));
@@ -203,8 +204,8 @@ impl Process {
         await_text(|| self.log(), |log| log.contains(text));
     }
 
-    /// Returns a command that runs the space-separated `line` in the directory of this member. etcdctl
-    /// connects to the member unless the line names endpoints.
+    /// Returns a command that runs the space-separated `line` in the directory of this member.
+    /// etcdctl connects to the member unless the line names endpoints.
     pub(crate) fn tool(&self, line: &str) -> Command {
         let mut tool = oxetcd();
         tool.args(line.split(' ')).current_dir(&self.dir).envs(PATIENT_ETCDCTL);

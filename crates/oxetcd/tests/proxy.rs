@@ -389,8 +389,8 @@ async fn renewals_of_a_lease_reach_the_member_until_it_ends() {
     const TTL: i64 = 9;
     let member = Process::member(&[]);
     let proxy = proxy_of(&member.address(), &[]);
-    // The proxy responds with its next renewal, up to a third of the TTL later. The dial timeout is also
-    // how long a client waits for the first response.
+    // The proxy responds with its next renewal, up to a third of the TTL later. The dial timeout is
+    // also how long a client waits for the first response.
     let endpoints = vec![Endpoint::parse(&proxy.address())];
     let config = Config { dial_timeout: Some(PATIENCE), ..Config::new(endpoints) };
     let client = Client::new(config).await.unwrap();

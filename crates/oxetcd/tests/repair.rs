@@ -22,7 +22,8 @@ use cluster::process;
 use self::interrupt::kill_at;
 use crate::process::{Process, await_text, poll, testdata};
 
-/// Only processes are killed here, so the members need not sync, and a slow disk causes no election.
+/// Only processes are killed here, so the members need not sync, and a slow disk causes no
+/// election.
 const FLAGS: [&str; 2] = ["--wal-dir=wal", "--unsafe-no-fsync"];
 /// For tests that restart members many times, and repeat every request that an election can fail.
 const FAST_ELECTIONS: [&str; 2] = ["--heartbeat-interval=20", "--election-timeout=200"];
@@ -107,7 +108,8 @@ fn assert_one_owner(member: &Process) {
     assert_eq!(files.find(|path| path.metadata().is_ok_and(|file| file.uid() != owner)), None);
 }
 
-/// Returns two running members that have applied `a=kept`, and have recorded each other's addresses.
+/// Returns two running members that have applied `a=kept`, and have recorded each other's
+/// addresses.
 fn pair(flags: &[&str]) -> [Process; 2] {
     let members = Process::pair_with("http", &[&FLAGS, flags].concat());
     eventually(&members[0], "etcdctl put a kept", "OK");

@@ -46,7 +46,8 @@ fn errors_and_warnings_contain_no_credentials() {
 
 /// The part of every secret below that no output may contain.
 const HIDDEN: &str = "Zq7Wx3Kv9Lm2";
-/// The contents of files that users put where the path belongs. The last is recognized only as a key file.
+/// The contents of files that users put where the path belongs. The last is recognized only as a
+/// key file.
 const CONTENTS: [&str; 6] = [
     "AGE-SECRET-KEY-1Zq7Wx3Kv9Lm2",
     "-----BEGIN EC PRIVATE KEY-----\nZq7Wx3Kv9Lm2\n-----END EC PRIVATE KEY-----\n",
@@ -93,7 +94,8 @@ fn no_flag_of_any_program_repeats_a_secret_that_was_given_in_place_of_a_path() {
     let variable =
         |prefix, flag: &str| format!("{prefix}_{}", flag.replace('-', "_").to_uppercase());
 
-    // The invalid timeout keeps a member from starting if it accepts the value, as it does a password.
+    // The invalid timeout keeps a member from starting if it accepts the value, as it does a
+    // password.
     let server = "etcd --election-timeout=0";
     let flags = flags_in(&output("etcd --help", None));
     assert!(flags.len() > 100 && flags.contains(&"backup-encryption-key".to_owned()), "{flags:?}");
@@ -112,7 +114,8 @@ fn no_flag_of_any_program_repeats_a_secret_that_was_given_in_place_of_a_path() {
         run(server, &[&format!("--backup-url=s3://b?credentials-file={secret}")], &[]);
     }
 
-    // No server listens at the endpoint, so every command fails whether or not it accepts the value.
+    // No server listens at the endpoint, so every command fails whether or not it accepts the
+    // value.
     let endpoint = ("ETCDCTL_ENDPOINTS", "unix://none");
     let get = "etcdctl get a --dial-timeout=1ms --command-timeout=1ms";
     for (number, flag) in flags_in(&output("etcdctl options", None)).iter().enumerate() {

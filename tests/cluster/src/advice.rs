@@ -8,7 +8,8 @@ use serde_json::{Map, Value};
 use crate::{binary::Binary, cluster::Output, process};
 
 /// Returns the commands that a message suggests: the texts in backticks, and the command lines of
-/// `etcdctl` and `etcdutl` that follow a colon or fill a line. Lines of a server log are decoded first.
+/// `etcdctl` and `etcdutl` that follow a colon or fill a line. Lines of a server log are decoded
+/// first.
 pub fn commands(message: &str) -> Vec<String> {
     let decode = |line: &str| match serde_json::from_str::<Map<String, Value>>(line) {
         Ok(fields) => fields.values().filter_map(Value::as_str).collect::<Vec<_>>().join("\n"),

@@ -107,7 +107,8 @@ pub async fn run(cluster: &mut Cluster, plan: &Plan) -> Result<Summary> {
     // An operator would specify a whole second.
     let moment_ms = (unix_ms() / 1000 + 1) * 1000;
     tokio::time::sleep(plan.calm).await;
-    // Only the leader knows exactly when it appended an entry, and that is lost if it is killed first.
+    // Only the leader knows exactly when it appended an entry, and that is lost if it is killed
+    // first.
     until(async || covers(cluster, moment_ms).await, READY_LIMIT)
         .await
         .context("ship the moment")?;

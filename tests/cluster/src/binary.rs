@@ -151,9 +151,11 @@ pub fn reference_path() -> Result<PathBuf> {
     })
 }
 
-/// Returns the path of `oxetcd`, built from the current sources with the profile of the running program.
+/// Returns the path of `oxetcd`, built from the current sources with the profile of the running
+/// program.
 ///
-/// Cargo does not build the binary of another package for a test, so the first call in a process does.
+/// Cargo does not build the binary of another package for a test, so the first call in a process
+/// does.
 pub fn current_build() -> Result<PathBuf> {
     static BUILT: OnceLock<Result<PathBuf, String>> = OnceLock::new();
     let built = BUILT.get_or_init(|| build().map_err(|error| format!("{error:#}")));
@@ -176,8 +178,8 @@ fn build() -> Result<PathBuf> {
     let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     cargo.current_dir(env!("CARGO_MANIFEST_DIR")).arg("build").arg("--target-dir").arg(target);
     if profile == "debug" {
-        // Selecting a test as well gives the dependencies the features that `cargo test --workspace`
-        // gives them, so that the two commands share one build.
+        // Selecting a test as well gives the dependencies the features that
+        // `cargo test --workspace` gives them, so that the two commands share one build.
         cargo.args(["--workspace", "--bin", "oxetcd", "--test", "binary"]);
     } else {
         cargo.args(["--package", "oxetcd", "--profile"]).arg(profile);

@@ -1,4 +1,5 @@
-//! A memory limit for a member's processes, enforced by a cgroup of version 1 or 2. It requires root.
+//! A memory limit for a member's processes, enforced by a cgroup of version 1 or 2. It requires
+//! root.
 
 use std::{
     fs::{self, File},
@@ -11,8 +12,8 @@ use anyhow::{Context, Result, ensure};
 
 const VERSION_1: &str = "/sys/fs/cgroup/memory";
 const VERSION_2: &str = "/sys/fs/cgroup";
-/// The variable that names the file in which limits are set. With `memory.high` of version 2, the kernel
-/// stalls a process above its limit instead of killing it.
+/// The variable that names the file in which limits are set. With `memory.high` of version 2, the
+/// kernel stalls a process above its limit instead of killing it.
 const LIMIT_FILE: &str = "OXETCD_MEMORY_LIMIT_FILE";
 
 /// A memory cgroup without swap. Dropping it removes it, so its processes must have exited by then.
@@ -61,7 +62,8 @@ impl Cgroup {
         fs::write(&self.limit, text).context("set the memory limit")
     }
 
-    /// Moves the calling process into the cgroup. It allocates nothing, so it can run between fork and exec.
+    /// Moves the calling process into the cgroup. It allocates nothing, so it can run between fork
+    /// and exec.
     pub(crate) fn enter(&self) -> io::Result<()> {
         (&self.processes).write_all(b"0")
     }

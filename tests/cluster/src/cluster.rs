@@ -221,8 +221,9 @@ impl Cluster {
             }
         }
         if let Some(user) = options.user {
-            // The user may not be allowed to enter the directory of the build. A child process makes the copy,
-            // because a descriptor that another test's fork inherits would make it unexecutable (ETXTBSY).
+            // The user may not be allowed to enter the directory of the build. A child process
+            // makes the copy, because a descriptor that another test's fork inherits would make it
+            // unexecutable (ETXTBSY).
             let copy = directory.join("oxetcd");
             stdout_of(command("cp").arg(&options.binaries[0].path).arg(&copy))?;
             let copy = Binary::at(&copy)?;
@@ -421,10 +422,10 @@ impl Cluster {
         Ok(all)
     }
 
-    /// Makes every running member discard the Raft log that it no longer needs. A member does that after a
-    /// backend commit, and only once in [`thresholds::LOG_TRIM_ENTRIES`] entries, so a member that is to
-    /// get a snapshot must have missed that many entries in addition to `--snapshot-catchup-entries`.
-    /// With authentication, `token` is that of root.
+    /// Makes every running member discard the Raft log that it no longer needs. A member does that
+    /// after a backend commit, and only once in [`thresholds::LOG_TRIM_ENTRIES`] entries, so a
+    /// member that is to get a snapshot must have missed that many entries in addition to
+    /// `--snapshot-catchup-entries`. With authentication, `token` is that of root.
     pub async fn trim_raft_logs(&self, token: Option<&str>) -> Result<()> {
         fn request<T>(message: T, token: Option<&str>) -> Request<T> {
             match token {

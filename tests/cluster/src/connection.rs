@@ -103,8 +103,9 @@ impl Connection {
         limit: Duration,
         open: impl Fn(&Endpoint) -> Channel,
     ) -> Result<Connection> {
-        // A client with a short limit detects a dead connection soon. Pings must not end the calls of a more
-        // patient one: a member may stall for seconds, and it disconnects clients that keep pinging it.
+        // A client with a short limit detects a dead connection soon. Pings must not end the calls
+        // of a more patient one: a member may stall for seconds, and it disconnects clients that
+        // keep pinging it.
         let [interval, timeout] = match limit > SHORT_LIMIT {
             true => [limit; 2],
             false => [2, 3].map(Duration::from_secs),

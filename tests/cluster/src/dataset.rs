@@ -22,7 +22,8 @@ const VALUES: usize = 251;
 /// The number of transactions that are in flight during a fill.
 const WRITERS: usize = 4;
 
-/// The context of an error about a result that is incomplete or false although its call has succeeded.
+/// The context of an error about a result that is incomplete or false although its call has
+/// succeeded.
 #[derive(Clone, Copy, Debug)]
 pub struct Wrong;
 
@@ -113,8 +114,8 @@ impl Dataset {
         kvs.iter().enumerate().try_for_each(check)
     }
 
-    /// Receives one event for each key, in order: the puts of `after`, or else the deletions of this
-    /// dataset. With `prev_kv`, each must have this dataset's value as its previous one.
+    /// Receives one event for each key, in order: the puts of `after`, or else the deletions of
+    /// this dataset. With `prev_kv`, each must have this dataset's value as its previous one.
     pub async fn receive(
         &self,
         mut stream: Streaming<pb::WatchResponse>,

@@ -14,7 +14,8 @@ use crate::{
     load::{self, Load},
 };
 
-/// A lease counts as forgotten this long after its TTL. On a busy machine, each election restarts the TTL.
+/// A lease counts as forgotten this long after its TTL. On a busy machine, each election restarts
+/// the TTL.
 const LEASE_SLACK: Duration = Duration::from_secs(60);
 /// More than the longest TTL of the load's leases.
 const LEASE_TTL: Duration = Duration::from_secs(11);

@@ -198,8 +198,9 @@ impl Load {
         Ok(result?.revision)
     }
 
-    /// Sends transactions that put a key and then fail, because they read a future or a compacted revision.
-    /// They are not part of the history, so the checkers report their put if it ever takes effect.
+    /// Sends transactions that put a key and then fail, because they read a future or a compacted
+    /// revision. They are not part of the history, so the checkers report their put if it ever
+    /// takes effect.
     pub async fn fail_transactions(&self, slot: usize) -> Result<()> {
         let connection = Connection::to(&self.shared.servers[slot], SLOW_CALL_LIMIT)?;
         let key = Bytes::from_static(b"failed");
@@ -225,7 +226,8 @@ impl Load {
         Ok(self.shared.compact(connection, self.newest(), physical).await?)
     }
 
-    /// Succeeds if each of these members commits a new entry, and then has no key with a lease of the load.
+    /// Succeeds if each of these members commits a new entry, and then has no key with a lease of
+    /// the load.
     pub async fn is_drained(&self, slots: &[usize]) -> Result<()> {
         for &slot in slots {
             let mut connection = Connection::to(&self.shared.servers[slot], SLOW_CALL_LIMIT)?;
@@ -343,7 +345,8 @@ impl Shared {
         Duration::from_secs_f64(f64::from(clients) / f64::from(self.plan.rate))
     }
 
-    /// Compacts up to a revision, but spares changes that no watcher has seen: the checkers need all.
+    /// Compacts up to a revision, but spares changes that no watcher has seen: the checkers need
+    /// all.
     async fn compact(
         &self,
         mut to: Connection,

@@ -159,8 +159,8 @@ impl Drop for Process {
     }
 }
 
-/// Returns whether a server has shut down gracefully after SIGTERM. Like etcd, it then raises the same
-/// signal.
+/// Returns whether a server has shut down gracefully after SIGTERM. Like etcd, it then raises the
+/// same signal.
 pub fn stopped_gracefully(status: ExitStatus) -> bool {
     status.signal() == Some(Signal::TERM.as_raw())
 }
@@ -210,7 +210,8 @@ pub fn read_log(path: &Path) -> String {
     String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).into_owned()
 }
 
-/// Returns the private memory of a process in bytes, which excludes mapped files and the page cache.
+/// Returns the private memory of a process in bytes, which excludes mapped files and the page
+/// cache.
 pub fn anonymous_memory(pid: u32) -> Result<u64> {
     let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
     let mut words = status.split_whitespace().skip_while(|word| *word != "RssAnon:");

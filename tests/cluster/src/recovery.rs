@@ -66,7 +66,8 @@ pub fn is_root() -> bool {
     rustix::process::geteuid().is_root()
 }
 
-/// Returns three members with mutual TLS, `--wal-dir` and `--self-heal`. If we are root, they run as `nobody`.
+/// Returns three members with mutual TLS, `--wal-dir` and `--self-heal`. If we are root, they run
+/// as `nobody`.
 pub fn production(binary: Binary) -> Options {
     let options = Options::of(binary, 3).tls().flag("--self-heal").flag("--bcrypt-cost=4");
     Options { wal_dirs: true, user: is_root().then_some(NOBODY), ..options }

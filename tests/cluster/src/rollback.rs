@@ -110,7 +110,8 @@ impl Programs {
         for minor in (self.etcd.release().1..self.oxetcd.release().1).rev() {
             let url = cluster.member(0).client_url().to_owned();
             let target = format!("3.{minor}");
-            // After a timeout, the request may have taken effect all the same. The members' logs decide.
+            // After a timeout, the request may have taken effect all the same. The members' logs
+            // decide.
             let words = ["ctl", "--endpoints", &url, "downgrade", "enable"];
             let mut enabled = Err(anyhow!("the downgrade was not requested"));
             let ready = format!(r#"ready to downgrade","target-version":"{target}.0""#);

@@ -1,4 +1,5 @@
-//! Makes a client read its connection slowly or not at all, as on a slow network or in a stopped process.
+//! Makes a client read its connection slowly or not at all, as on a slow network or in a stopped
+//! process.
 
 use std::{io, time::Duration};
 
@@ -8,8 +9,8 @@ use tokio::{
 };
 
 const BUFFER_BYTES: usize = 64 << 10;
-/// The bytes that always pass. They exceed the handshake and the creation of a watcher, so a client that
-/// has received them is within a large response.
+/// The bytes that always pass. They exceed the handshake and the creation of a watcher, so a client
+/// that has received them is within a large response.
 const FREE_BYTES: usize = 16 << 10;
 
 /// How fast a client reads once a large response has begun.

@@ -88,8 +88,8 @@ impl Volatile {
         self.shared.tree().lose_power(&mut self.rng)
     }
 
-    /// Refuses renames that involve an open file, as SMB does, and overwrites while the disk is full, as
-    /// btrfs does.
+    /// Refuses renames that involve an open file, as SMB does, and overwrites while the disk is
+    /// full, as btrfs does.
     pub fn make_strict(&self) {
         self.shared.tree().strict = true;
     }

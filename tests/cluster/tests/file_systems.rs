@@ -20,7 +20,8 @@ fn root_writes_to_the_reserved_blocks_of_ext4() -> Result<()> {
         let ballast = cluster.member(0).data_dir().with_file_name("ballast");
         fs::write(&ballast, "")?;
         let free = free_bytes(&ballast)?;
-        // This takes half of the 5% that only root may use, which is about what the WAL releases when it shrinks.
+        // This takes half of the 5% that only root may use, which is about what the WAL releases
+        // when it shrinks.
         let length = (free + (48 << 20)).to_string();
         stdout_of(Command::new("fallocate").args(["--length", &length]).arg(&ballast))?;
         cluster.restart(0).await?;
@@ -165,7 +166,8 @@ fn members_are_repaired_where_open_files_cannot_be_renamed() -> Result<()> {
 fn a_disk_that_refuses_overwrites_serves_reads_and_is_reported_as_full() -> Result<()> {
     Cluster::with_prepared(Options::under_test(1)?.volatile(), make_strict, async |cluster| {
         cluster.put_patiently(0, "key", "value").await?;
-        // FUSE accepts a write to a map that btrfs would answer with SIGBUS, so there must be no such map.
+        // FUSE accepts a write to a map that btrfs would answer with SIGBUS, so there must be no
+        // such map.
         let member = cluster.member(0);
         let maps = fs::read_to_string(format!("/proc/{}/maps", member.pid().unwrap_or(0)))?;
         let mut own = maps.lines().filter(|line| line.contains("/member/snap/")).peekable();

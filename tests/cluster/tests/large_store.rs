@@ -36,8 +36,8 @@ fn read_bytes(pid: u32) -> Result<[usize; 2]> {
     Ok([of(&process).context("the kernel does not count reads")?, shared.iter().sum()])
 }
 
-/// Checks that `work` reads at most the size of so many `values`, and hardly any of it on a shared thread.
-/// Returns the bytes.
+/// Checks that `work` reads at most the size of so many `values`, and hardly any of it on a shared
+/// thread. Returns the bytes.
 async fn at_most(
     values: usize,
     pid: u32,

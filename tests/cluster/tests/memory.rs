@@ -25,7 +25,8 @@ const PATIENCE: Duration = Duration::from_secs(600);
 /// The lease of those keys. Its TTL begins again at each start.
 const LEASE: pb::LeaseGrantRequest = pb::LeaseGrantRequest { id: 1, ttl: 20 };
 
-/// Has each client send transactions with a value of 1 MB. Unless they are `effective`, they change nothing.
+/// Has each client send transactions with a value of 1 MB. Unless they are `effective`, they change
+/// nothing.
 async fn write(cluster: &mut Cluster, slots: &[usize], effective: bool) -> Result<()> {
     let mut clients = tokio::task::JoinSet::new();
     for (client, slot) in (0..CLIENTS).zip(slots.iter().cycle()) {
@@ -191,7 +192,8 @@ async fn delete_watched(mut connection: Connection, data: &Dataset, how: Deletio
         Deletion::Revocation => connection.lease.lease_revoke(revocation).await.map(drop),
         Deletion::Expiry => Ok(()),
     };
-    // An unoptimized member may take longer than the request timeout. The events prove the deletion.
+    // An unoptimized member may take longer than the request timeout. The events prove the
+    // deletion.
     if let Err(status) = result {
         ensure!(status.message() == Error::Timeout.message(), "{status}");
     }
@@ -207,7 +209,8 @@ async fn emptied_state(mut connection: Connection) -> Result<(i64, u32)> {
     Ok((response.header.context("no header")?.revision, response.hash))
 }
 
-/// Starts the member on a copy of the data directory `filled`, deletes all keys, and replays that entry.
+/// Starts the member on a copy of the data directory `filled`, deletes all keys, and replays that
+/// entry.
 async fn delete_and_replay(
     cluster: &mut Cluster,
     filled: &Path,
@@ -223,7 +226,8 @@ async fn delete_and_replay(
     survive(cluster, delete_watched(connect()?, data, how)).await?;
     let before = survive(cluster, emptied_state(connect()?)).await?;
 
-    // With the earlier backend, the state is that of a kill between the WAL's sync and the next commit.
+    // With the earlier backend, the state is that of a kill between the WAL's sync and the next
+    // commit.
     cluster.member(0).kill();
     copy(&filled.join("member/snap"), &data_dir.join("member/snap"))?;
     cluster.member(0).start()?;

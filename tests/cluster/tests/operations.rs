@@ -1,5 +1,6 @@
-//! The autopilot, the doctor, leader priority, certificate expiry, quotas and the audit log, as an operator
-//! sees them: through etcdctl, metrics and logs. With `--nocapture` the tests print their transcripts.
+//! The autopilot, the doctor, leader priority, certificate expiry, quotas and the audit log, as an
+//! operator sees them: through etcdctl, metrics and logs. With `--nocapture` the tests print their
+//! transcripts.
 
 mod admission;
 mod audit;
@@ -58,7 +59,8 @@ impl Ctl {
     async fn prints(&self, line: &str, code: i32, texts: &[&str]) -> Result<()> {
         let began = Instant::now();
         let attempt = async || {
-            // Only the doctor waits for members that are down. It gets longer if the machine is slow.
+            // Only the doctor waits for members that are down. It gets longer if the machine is
+            // slow.
             let seconds =
                 if line.starts_with("doctor") { 1 + began.elapsed().as_secs() / 4 } else { 30 };
             let output = self.run(&format!("--command-timeout {seconds}s {line}"), &[]).await?;
@@ -94,7 +96,8 @@ async fn measured(addresses: &[String], texts: &[&str]) -> Result<()> {
             pages += &cluster::http::ask(address, "GET /metrics", &[], "").await?.body;
         }
         let ours: Vec<_> = pages.lines().filter(|line| line.starts_with("oxetcd_")).collect();
-        // A help text such as "1 if ..." follows the name of its series, and would look like a value.
+        // A help text such as "1 if ..." follows the name of its series, and would look like a
+        // value.
         let has =
             |text| pages.split_inclusive('\n').any(|it| !it.starts_with('#') && it.contains(text));
         ensure!(texts.iter().all(|text| has(*text)), "no {texts:?} in {ours:#?}");

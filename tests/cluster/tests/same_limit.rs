@@ -1,6 +1,6 @@
-//! Sends the same loads to oxetcd and to etcd under the same memory limit. With default flags, oxetcd must
-//! serve whatever etcd serves, and must never die or return a wrong result. etcd runs only the cases that
-//! oxetcd has not served. `--nocapture` shows every load with its outcome.
+//! Sends the same loads to oxetcd and to etcd under the same memory limit. With default flags,
+//! oxetcd must serve whatever etcd serves, and must never die or return a wrong result. etcd runs
+//! only the cases that oxetcd has not served. `--nocapture` shows every load with its outcome.
 
 mod cases;
 mod loads;
@@ -29,7 +29,8 @@ const SEEDS: &str = "OXETCD_LIMIT_SEEDS";
 const DEFAULT_SEEDS: Range<u64> = 0..3;
 /// A seed with every kind of reader, whose load is well within what etcd serves.
 const MODEST_SEED: u64 = 2;
-/// Close to its limit, etcd may collect garbage for minutes instead of dying. This includes the pauses.
+/// Close to its limit, etcd may collect garbage for minutes instead of dying. This includes the
+/// pauses.
 const ETCD_TIMEOUT: Duration = Duration::from_secs(90);
 
 enum Outcome {
@@ -92,7 +93,8 @@ fn outcomes(binary: &Binary, load: &Load, cases: &[Case]) -> Result<Vec<Outcome>
         let options = Options { memory_limit, ..Options::of(binary.clone(), 1) };
         let prepare = |cluster: &mut Cluster| {
             cluster.member(0).limits_etcd = true;
-            // Without this, Go's garbage collector does not know the limit, and etcd serves much less.
+            // Without this, Go's garbage collector does not know the limit, and etcd serves much
+            // less.
             let heap = format!("{}MiB", load.memory_mib * 200 / 256);
             cluster.member(0).environment.push(("GOMEMLIMIT", heap));
         };

@@ -17,8 +17,8 @@ use tonic::{
     transport::{Channel, Endpoint},
 };
 
-/// Returns three members with cheap hashes. They keep their leader and do not sync, because an election or a slow
-/// disk would fail a request that cannot be repeated.
+/// Returns three members with cheap hashes. They keep their leader and do not sync, because an
+/// election or a slow disk would fail a request that cannot be repeated.
 fn options() -> Result<Options> {
     Ok(Options::under_test(3)?.steady().flag("--bcrypt-cost=4").flag("--unsafe-no-fsync"))
 }
@@ -121,7 +121,8 @@ fn a_token_is_valid_at_members_that_are_real_etcd() -> Result<()> {
     })
 }
 
-/// etcd 3.5 omits some checks when it applies an entry, so these requests must not reach it as they are.
+/// etcd 3.5 omits some checks when it applies an entry, so these requests must not reach it as they
+/// are.
 #[test]
 #[ignore = "needs etcd"]
 fn a_rejected_request_has_no_effect_on_members_that_are_real_etcd() -> Result<()> {

@@ -1,8 +1,8 @@
 //! Black-box tests of a single server, and differential tests against a real etcd.
 //!
 //! Everything here uses only the wire protocol, so the same code runs against oxetcd and against a
-//! real etcd. The tests in `tests/` start the binary under test ([`member::Binary`]). The programs in
-//! `src/bin/` also start a real etcd, and compare the two.
+//! real etcd. The tests in `tests/` start the binary under test ([`member::Binary`]). The programs
+//! in `src/bin/` also start a real etcd, and compare the two.
 //!
 //! ```text
 //! cargo test -p conformance                                the tests, which first build oxetcd

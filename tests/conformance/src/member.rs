@@ -73,7 +73,8 @@ impl Member {
     }
 
     /// Like [`Member::start`], with an `https` client URL that `tls` can connect to. `extra` must
-    /// name the certificates. The member is meant for external clients, since [`Client`] has no TLS.
+    /// name the certificates. The member is meant for external clients, since [`Client`] has no
+    /// TLS.
     pub async fn start_secure(
         binary: &Binary,
         extra: &[&str],
@@ -214,8 +215,8 @@ impl Member {
         Some(format!("{} crashed:\n{crash}", self.binary.path.display()))
     }
 
-    /// Waits until the member reports a leader. It sends no read, which tests of the metrics and the
-    /// logs would see.
+    /// Waits until the member reports a leader. It sends no read, which tests of the metrics and
+    /// the logs would see.
     async fn wait_ready(&mut self) -> Result<()> {
         let server = Server { address: self.address.clone(), tls: self.tls.clone() };
         let deadline = Instant::now() + PATIENCE;

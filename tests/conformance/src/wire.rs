@@ -14,8 +14,8 @@ pub async fn unary(channel: Channel, path: &str, body: Bytes) -> Result<Bytes, S
     call(channel, path, body, false, None).await.map(Option::unwrap_or_default)
 }
 
-/// Sends `body` as the single message of a unary or streaming call, with an authentication token, if any.
-/// Returns the first response message, or `None` if a stream closes without one.
+/// Sends `body` as the single message of a unary or streaming call, with an authentication token,
+/// if any. Returns the first response message, or `None` if a stream closes without one.
 pub async fn call(
     channel: Channel,
     path: &str,

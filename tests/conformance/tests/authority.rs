@@ -1,4 +1,5 @@
-//! A member serves gRPC whatever the `:authority` is, and `--host-whitelist` still guards its HTTP paths.
+//! A member serves gRPC whatever the `:authority` is, and `--host-whitelist` still guards its HTTP
+//! paths.
 
 use anyhow::{Result, bail};
 use conformance::member::Member;
@@ -19,8 +20,8 @@ fn frame(kind: u8, flags: u8, stream: u8, payload: &[u8]) -> Vec<u8> {
     [&[0, 0, length, kind, flags, 0, 0, 0, stream], payload].concat()
 }
 
-/// Sends one request in raw frames, since HTTP libraries refuse to send these values. Returns the first
-/// piece of the response's body.
+/// Sends one request in raw frames, since HTTP libraries refuse to send these values. Returns the
+/// first piece of the response's body.
 async fn request(member: &Member, fields: &[(&str, &[u8])], body: &[u8]) -> Result<Vec<u8>> {
     let mut block = Vec::new();
     for (name, value) in fields {

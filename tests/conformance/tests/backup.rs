@@ -294,7 +294,8 @@ async fn a_member_verifies_its_backup_by_restoring_it() -> Result<()> {
     tempfile::NamedTempFile::new()?.persist(shipped.newest("base")?.join("db"))?;
     let status = shipped.write_until(|status| status["bases"].as_u64() >= Some(2)).await?;
     ensure!(status["last_error"].to_string().contains("it is empty"), "{status}");
-    // The other members learn of it from a marker, which the next successful test restore overrides.
+    // The other members learn of it from a marker, which the next successful test restore
+    // overrides.
     let base = shipped.newest("base")?;
     let mut objects = fs::read_dir(base.ancestors().nth(2).context("a timeline")?)?.flatten();
     ensure!(objects.any(|it| it.file_name().to_string_lossy().starts_with("verify-failed-")));
@@ -310,7 +311,8 @@ async fn a_member_with_only_a_public_key_merges_and_verifies_backups() -> Result
     install_public_key(secret, public.path())?;
     let key = format!("--backup-encryption-key={}", public.path().display());
     // Segments are combined only if there are several between two listings, and each verification
-    // causes an additional listing. At the default upload interval, there may never be more than one.
+    // causes an additional listing. At the default upload interval, there may never be more than
+    // one.
     let flags = [&key, "--backup-verify-interval=1s", "--backup-upload-interval=100ms"];
     let shipped = Shipped::with(&flags).await?;
     let status = shipped
@@ -343,7 +345,8 @@ async fn a_restore_skips_a_corrupt_base_and_restores_v2_keys() -> Result<()> {
     );
 
     fs::write(shipped.newest("base")?.join("db"), "")?;
-    // The last entry is in a merged segment and in one of its parts until the member has deleted that.
+    // The last entry is in a merged segment and in one of its parts until the member has deleted
+    // that.
     let newest = shipped.newest("log")?;
     let names = fs::read_dir(newest.with_file_name(""))?.flatten().map(|entry| entry.file_name());
     let mut last: Vec<_> =

@@ -1,4 +1,5 @@
-//! Large revisions, unread requests and large bodies stay within the memory budget, and refusals are reported.
+//! Large revisions, unread requests and large bodies stay within the memory budget, and refusals
+//! are reported.
 
 use std::{future::poll_fn, time::Duration};
 

@@ -64,8 +64,8 @@ impl Server {
         Ok(Server { address, metrics_path: "/proxy/metrics", _proxy: Some(proxy) })
     }
 
-    /// Starts a call on a new connection and leaves the client's side open. `window` is the number of
-    /// response bytes that the client accepts.
+    /// Starts a call on a new connection and leaves the client's side open. `window` is the number
+    /// of response bytes that the client accepts.
     async fn call(&self, method: Method, headers: &[(&str, &str)], window: u32) -> Result<Call> {
         let socket = TcpStream::connect(&self.address).await?;
         let mut builder = h2::client::Builder::new();
@@ -81,7 +81,8 @@ impl Server {
         Ok(Call { requests, response, connection })
     }
 
-    /// Waits until the counter `name` has reached `total` for a method, and returns its parts by code.
+    /// Waits until the counter `name` has reached `total` for a method, and returns its parts by
+    /// code.
     async fn counted(&self, name: &str, path: &str, total: u64) -> Result<BTreeMap<String, u64>> {
         let (service, method) = path[1..].split_once('/').context("a method's path")?;
         let labels = format!("grpc_method=\"{method}\",grpc_service=\"{service}\"");

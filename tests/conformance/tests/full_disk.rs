@@ -73,7 +73,8 @@ async fn put_until_full(member: &Member, prefix: &str, value: &[u8]) -> Result<u
     }
 }
 
-/// Runs the command that the doctor prints first for a full disk, exactly as printed, and returns it.
+/// Runs the command that the doctor prints first for a full disk, exactly as printed, and returns
+/// it.
 fn follow_the_doctor(member: &Member) -> Result<String> {
     let links = tempfile::tempdir()?;
     symlink(Binary::under_test()?.path.canonicalize()?, links.path().join("etcdctl"))?;

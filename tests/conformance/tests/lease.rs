@@ -25,8 +25,8 @@ async fn attach(client: &mut Client, key: &str, lease: i64) -> Result<i64, tonic
     client.put_with(pb::PutRequest { lease, ..put_request(key, "v") }).await
 }
 
-/// Grants a short lease and attaches keys in one transaction. Starts over if the lease expires in between.
-/// Returns a time before the grant.
+/// Grants a short lease and attaches keys in one transaction. Starts over if the lease expires in
+/// between. Returns a time before the grant.
 async fn grant_with(client: &mut Client, lease: i64, keys: &[&str]) -> Result<Instant> {
     let put = |key: &&str| put_op(pb::PutRequest { lease, ..put_request(key, "") });
     loop {

@@ -1,5 +1,6 @@
-//! `/metrics`: etcd's metrics have etcd's types and labels and change when they should, the reference
-//! page matches a real scrape, and the queries of etcd's dashboard and alerts find their series.
+//! `/metrics`: etcd's metrics have etcd's types and labels and change when they should, the
+//! reference page matches a real scrape, and the queries of etcd's dashboard and alerts find their
+//! series.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -102,7 +103,8 @@ async fn load(member: &Member) -> Result<Exchange> {
     Ok(stream)
 }
 
-/// Returns the expectations for etcd's metrics: name, type, labels, when it appears, when it changes.
+/// Returns the expectations for etcd's metrics: name, type, labels, when it appears, when it
+/// changes.
 fn rows() -> Vec<[&'static str; 5]> {
     let row = |line: &'static str| {
         let cells: Vec<&str> = line.split('|').map(str::trim).collect();

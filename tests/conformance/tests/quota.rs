@@ -10,7 +10,8 @@ use conformance::{PATIENCE, client::Client, member::Member, requests::delete_req
 use tonic::Code;
 
 const FULL: &str = "etcdserver: mvcc: database space exceeded";
-/// A write that does not fit waits this long for a compaction, and may be rejected if that is slower.
+/// A write that does not fit waits this long for a compaction, and may be rejected if that is
+/// slower.
 const COMPACTION_WAIT: Duration = Duration::from_millis(500);
 
 fn alarm(action: AlarmAction, member_id: u64) -> pb::AlarmRequest {
@@ -231,7 +232,8 @@ async fn later_compactions_do_not_starve_a_physical_compaction_or_a_defragmentat
     client.put("k", "old").await?;
     let revision = client.put("k", "new").await?;
     let waiting = async {
-        // A later compaction may overtake this one. It is then rejected, but still waits for its turn.
+        // A later compaction may overtake this one. It is then rejected, but still waits for its
+        // turn.
         let compacted = client.kv.compact(pb::CompactionRequest { revision, physical: true }).await;
         anyhow::ensure!(
             compacted.is_ok() || compacted.is_err_and(|e| e.code() == Code::OutOfRange)

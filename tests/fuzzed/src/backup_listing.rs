@@ -1,4 +1,5 @@
-//! The names of backup objects and `info.json`, and the restore plans and retention that follow from them.
+//! The names of backup objects and `info.json`, and the restore plans and retention that follow
+//! from them.
 
 use backup::{
     catalog::Catalog,

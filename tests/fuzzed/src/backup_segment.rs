@@ -1,7 +1,7 @@
 //! The path of a restore through a stored segment: pack, envelope, frames and replay.
 //!
-//! The input describes a valid object and edits one of its layers. The checksums of that layer and of
-//! those around it are computed after the edit, so the edit reaches the layer's parser.
+//! The input describes a valid object and edits one of its layers. The checksums of that layer and
+//! of those around it are computed after the edit, so the edit reaches the layer's parser.
 
 use std::sync::{Arc, LazyLock};
 
@@ -126,7 +126,8 @@ pub fn outcome(input: &[u8]) -> &'static str {
     }
 }
 
-/// Writes entries with timestamps between them. Unless `is_forged`, a member could have written them.
+/// Writes entries with timestamps between them. Unless `is_forged`, a member could have written
+/// them.
 fn write(input: &mut Input<'_>, is_forged: bool) -> Writer {
     let mut writer = Writer::new(TIMELINE.cluster, Joint::default());
     for index in 1..=1 + input.below(12) as u64 {

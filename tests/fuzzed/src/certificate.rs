@@ -1,7 +1,8 @@
 //! Certificates, private keys and revocation lists, read from files and verified in a handshake.
 //!
-//! The input edits one of a client's certificate chain, its key, the trusted CA and the revocation list.
-//! An edited certificate is usually signed again, so that verification continues past its signature.
+//! The input edits one of a client's certificate chain, its key, the trusted CA and the revocation
+//! list. An edited certificate is usually signed again, so that verification continues past its
+//! signature.
 
 mod tree;
 
@@ -41,7 +42,8 @@ struct Originals {
 
 static ORIGINALS: LazyLock<Originals> = LazyLock::new(|| originals().expect("valid parameters"));
 
-/// Returns a fixed Ed25519 key in PKCS #8. Its signatures are deterministic, so an input always repeats.
+/// Returns a fixed Ed25519 key in PKCS #8. Its signatures are deterministic, so an input always
+/// repeats.
 fn key_der(number: usize) -> Vec<u8> {
     let header = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
     [&header[..], &[number as u8 + 1; 32]].concat()
@@ -155,7 +157,8 @@ pub fn outcome(input: &[u8]) -> &'static str {
     result.map_or_else(|stage| stage, |_| "edit-accepted")
 }
 
-/// Loads the files and shakes hands over a socket pair. Returns the common name that the server sees.
+/// Loads the files and shakes hands over a socket pair. Returns the common name that the server
+/// sees.
 fn connect(dir: &Path) -> Result<String, &'static str> {
     let in_file = tls::common_name(&dir.join("client.crt"));
     let connector = Connector::new(ClientOptions {

@@ -1,8 +1,9 @@
 //! Index checkpoints: the file, the seal that names it, and the notes of removed revisions.
 //!
-//! The input describes a key space with a checkpoint, and edits one of these. An edit that the checksums
-//! cover must leave the index as the backend's rows define it. After an edit with repaired checksums the
-//! index may differ, but its keys must ascend, and reading, writing and compacting must not panic.
+//! The input describes a key space with a checkpoint, and edits one of these. An edit that the
+//! checksums cover must leave the index as the backend's rows define it. After an edit with
+//! repaired checksums the index may differ, but its keys must ascend, and reading, writing and
+//! compacting must not panic.
 
 use std::{ops::ControlFlow, path::Path, sync::Arc};
 

@@ -1,6 +1,6 @@
-//! The bodies of the fuzz targets. Each is a function of the input's bytes that panics if a property does
-//! not hold. libFuzzer calls them from `fuzz/`, and this package's tests call them with the inputs in
-//! `fuzz/corpus` and with seeded random inputs.
+//! The bodies of the fuzz targets. Each is a function of the input's bytes that panics if a
+//! property does not hold. libFuzzer calls them from `fuzz/`, and this package's tests call them
+//! with the inputs in `fuzz/corpus` and with seeded random inputs.
 
 #![forbid(unsafe_code)]
 

@@ -55,8 +55,9 @@ fn each_target_has_a_binary_and_a_corpus() {
     }
 }
 
-/// Runs a structure-aware target on `runs` seeded random inputs, times `FUZZ_SCALE`. They must reach each
-/// of its outcomes. With `UPDATE=1`, the first input of each outcome is saved in the corpus.
+/// Runs a structure-aware target on `runs` seeded random inputs, times `FUZZ_SCALE`. They must
+/// reach each of its outcomes. With `UPDATE=1`, the first input of each outcome is saved in the
+/// corpus.
 fn run_random_inputs(name: &str, target: fn(&[u8]) -> &'static str, outcomes: &[&str], runs: u64) {
     let number = |name| env::var(name).map_or(1, |text| text.parse::<u64>().expect("a number"));
     let mut random = SmallRng::seed_from_u64(number("PROPTEST_RNG_SEED"));

@@ -55,7 +55,8 @@ impl Options {
     }
 }
 
-/// Checks that a repository begins with a host: containerd finds an imported image by its full name.
+/// Checks that a repository begins with a host: containerd finds an imported image by its full
+/// name.
 fn repository(name: &str) -> Result<String> {
     let mut parts = name.split('/');
     let host = parts.next().unwrap_or_default();

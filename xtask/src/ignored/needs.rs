@@ -132,7 +132,8 @@ impl Need {
     }
 }
 
-/// Runs a script in a temporary directory and a new mount namespace, so that its mounts disappear with it.
+/// Runs a script in a temporary directory and a new mount namespace, so that its mounts disappear
+/// with it.
 fn probe_mount(script: &str) -> Result<()> {
     let directory = tempfile::tempdir()?;
     let mut shell = command("unshare");

@@ -1,8 +1,8 @@
 //! The rule of `tidy` that no test passes without running.
 //!
-//! It finds the usual form of a silent skip: a test that returns successfully from a block directly in its
-//! body, such as `if !is_root() { return; }` or `let Some(etcd) = find() else { return Ok(()) };`. A return
-//! that is nested deeper, as in a loop that waits for a condition, is allowed.
+//! It finds the usual form of a silent skip: a test that returns successfully from a block directly
+//! in its body, such as `if !is_root() { return; }` or `let Some(etcd) = find() else { return
+//! Ok(()) };`. A return that is nested deeper, as in a loop that waits for a condition, is allowed.
 
 use proc_macro2::{Delimiter, TokenStream, TokenTree};
 

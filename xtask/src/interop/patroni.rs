@@ -1,5 +1,5 @@
-//! Patroni's failover on a cluster of members, over the JSON gateway and over the v2 API. It takes two
-//! minutes and needs PostgreSQL, so it runs only when it is asked for.
+//! Patroni's failover on a cluster of members, over the JSON gateway and over the v2 API. It takes
+//! two minutes and needs PostgreSQL, so it runs only when it is asked for.
 
 use std::path::Path;
 

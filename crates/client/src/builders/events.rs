@@ -96,10 +96,12 @@ impl TryFrom<mvccpb::Event> for Event {
     }
 }
 
-/// The events of a watch, in revision order. This is a [`Stream`], and dropping it cancels the watch.
+/// The events of a watch, in revision order. This is a [`Stream`], and dropping it cancels the
+/// watch.
 ///
 /// After a lost connection, the watch resumes without skipping or repeating an event. If it cannot
-/// continue, for example because its next revision was compacted, it yields one error and then ends.
+/// continue, for example because its next revision was compacted, it yields one error and then
+/// ends.
 #[derive(Debug)]
 pub struct Events {
     /// `None` after the error that ends the stream.

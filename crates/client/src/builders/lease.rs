@@ -8,8 +8,8 @@ use super::Target;
 use crate::{client::Client, error::Error, lease::KeepAlive};
 
 impl Client {
-    /// Grants a lease with this time to live (TTL), rounded up to whole seconds. The lease is not renewed
-    /// automatically; a [`Session`](crate::Session) does that.
+    /// Grants a lease with this time to live (TTL), rounded up to whole seconds. The lease is not
+    /// renewed automatically; a [`Session`](crate::Session) does that.
     pub fn grant(&self, ttl: Duration) -> Grant {
         let seconds = ttl.as_secs().saturating_add((ttl.subsec_nanos() > 0).into());
         let request = LeaseGrantRequest { ttl: seconds.try_into().unwrap_or(i64::MAX), id: 0 };
@@ -31,7 +31,8 @@ pub struct Grant {
 }
 
 impl Grant {
-    /// Uses this ID instead of letting the server choose one. The request fails if the ID is in use.
+    /// Uses this ID instead of letting the server choose one. The request fails if the ID is in
+    /// use.
     pub fn id(mut self, id: i64) -> Grant {
         self.request.id = id;
         self
@@ -64,7 +65,8 @@ impl Lease {
         self.id
     }
 
-    /// Returns the remaining time in whole seconds, or `None` if the lease has expired or was revoked.
+    /// Returns the remaining time in whole seconds, or `None` if the lease has expired or was
+    /// revoked.
     pub async fn time_to_live(&self) -> Result<Option<Duration>, Error> {
         let request = LeaseTimeToLiveRequest { id: self.id, keys: false };
         let ttl = self.client.lease_time_to_live(request).await?.ttl;

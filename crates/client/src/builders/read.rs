@@ -31,7 +31,8 @@ impl Get {
         self
     }
 
-    /// Lets the member respond without asking the leader. This needs no quorum, but may return stale data.
+    /// Lets the member respond without asking the leader. This needs no quorum, but may return
+    /// stale data.
     pub fn serializable(mut self) -> Get {
         self.request.serializable = true;
         self
@@ -70,7 +71,8 @@ impl List {
         self
     }
 
-    /// Lets the member respond without asking the leader. This needs no quorum, but may return stale data.
+    /// Lets the member respond without asking the leader. This needs no quorum, but may return
+    /// stale data.
     pub fn serializable(mut self) -> List {
         self.request.serializable = true;
         self

@@ -13,8 +13,8 @@ use super::{
 };
 use crate::error::Error;
 
-/// An atomic transaction, from [`Kv::txn`](super::Kv::txn). If all its conditions hold, the server runs
-/// the `then` operations, and otherwise the `otherwise` operations.
+/// An atomic transaction, from [`Kv::txn`](super::Kv::txn). If all its conditions hold, the server
+/// runs the `then` operations, and otherwise the `otherwise` operations.
 ///
 /// ```no_run
 /// # async fn example(kv: client::Kv) -> Result<(), client::Error> {
@@ -90,8 +90,8 @@ pub type Condition = etcdserverpb::Compare;
 
 /// Builds a [`Condition`] on one property of a key, as in `Compare::version("key").greater(3)`.
 ///
-/// A key that does not exist has 0 as its version, revisions and lease. Every comparison with its value is
-/// false.
+/// A key that does not exist has 0 as its version, revisions and lease. Every comparison with its
+/// value is false.
 #[derive(Clone, Debug)]
 #[must_use = "a comparison needs an operator"]
 pub struct Compare<T> {

@@ -45,7 +45,8 @@ impl Step {
     }
 }
 
-/// Work of known size. A terminal shows one line that is overwritten, and a log gets a line periodically.
+/// Work of known size. A terminal shows one line that is overwritten, and a log gets a line
+/// periodically.
 pub struct Progress {
     what: &'static str,
     total: u64,

@@ -1,5 +1,5 @@
-//! Refuses a secret that was given as the value of a setting, before a message can repeat it or it can become
-//! the name of a file.
+//! Refuses a secret that was given as the value of a setting, before a message can repeat it or it
+//! can become the name of a file.
 
 use std::path::Path;
 
@@ -10,12 +10,14 @@ const HOLD_SECRETS: &[&str] = &["password", "auth-jwt-token", "with-value"];
 /// The endings of the names of settings that are paths of secret files.
 const NAME_SECRET_FILES: &[&str] = &["key", "key-file", "credentials-file"];
 
-/// Checks the value of a setting. `name` is that of a flag, a variable or a key in a file, as it was written.
+/// Checks the value of a setting. `name` is that of a flag, a variable or a key in a file, as it
+/// was written.
 pub fn check(name: &str, value: &str) -> Result<(), String> {
     if has_ending(name, HOLD_SECRETS) && name != "--no-password" {
         return Ok(());
     }
-    // A value may have settings of its own, as in `jwt,priv-key=FILE` and `s3://b?credentials-file=FILE`.
+    // A value may have settings of its own, as in `jwt,priv-key=FILE` and
+    // `s3://b?credentials-file=FILE`.
     let inner = value.split([',', '?', '&']).filter_map(|part| part.split_once('='));
     let is_bare_key = |(name, value): (&str, &str)| {
         let value = value.trim().trim_matches(['"', '\'']);

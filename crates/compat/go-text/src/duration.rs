@@ -79,8 +79,8 @@ impl GoDuration {
         i64::try_from(total).map(GoDuration).map_err(|_| invalid())
     }
 
-    /// Parses Go's syntax, and also days, weeks, units in full and spaces: `1d`, `90 seconds`, `1h 30m`.
-    /// The error is that of [`GoDuration::parse`].
+    /// Parses Go's syntax, and also days, weeks, units in full and spaces: `1d`, `90 seconds`,
+    /// `1h 30m`. The error is that of [`GoDuration::parse`].
     pub fn parse_extended(text: &str) -> Result<GoDuration, String> {
         GoDuration::parse(text).or_else(|error| extended(text).ok_or(error))
     }

@@ -17,8 +17,8 @@ pub fn quote(bytes: impl AsRef<[u8]>) -> String {
     out
 }
 
-/// Returns `bytes` as printable text: like [`quote`], but without the surrounding quotes and without
-/// escaping quotes. Different bytes give different texts.
+/// Returns `bytes` as printable text: like [`quote`], but without the surrounding quotes and
+/// without escaping quotes. Different bytes give different texts.
 pub fn escape(bytes: &[u8]) -> Cow<'_, str> {
     let is_plain = bytes.iter().all(|byte| (b' '..=b'~').contains(byte) && *byte != b'\\');
     match std::str::from_utf8(bytes) {

@@ -1,5 +1,5 @@
-//! Recognizes the contents of a key or credentials file, so that a message does not repeat them when they
-//! were given in place of the file's path.
+//! Recognizes the contents of a key or credentials file, so that a message does not repeat them
+//! when they were given in place of the file's path.
 
 /// Texts that occur in such contents and in no path. Case is ignored.
 const MARKS: &[&str] = &[
@@ -14,8 +14,8 @@ const MARKS: &[&str] = &[
     "accountkey=",
     "azure_storage_key=",
 ];
-/// The beginnings of base64 text, as in a Kubernetes manifest: a PEM block, an age key without and with its
-/// comments, and the headers of JSON Web Tokens.
+/// The beginnings of base64 text, as in a Kubernetes manifest: a PEM block, an age key without and
+/// with its comments, and the headers of JSON Web Tokens.
 const ENCODED_MARKS: &[&str] =
     &["LS0tLS1CRUdJTi", "QUdFLVNFQ1JFVC1LRVk", "IyBjcmVhdGVkOi", "eyJhbGciOi", "eyJ0eXAiOi"];
 /// The length of a key of 128 bits in base64.

@@ -19,7 +19,8 @@ pub fn bytes(size: u64) -> String {
     }
 }
 
-/// Parses a number of bytes with an optional unit: `4096`, `1.5GB`, `512MiB`, or `512Mi` as in Kubernetes.
+/// Parses a number of bytes with an optional unit: `4096`, `1.5GB`, `512MiB`, or `512Mi` as in
+/// Kubernetes.
 pub fn parse(text: &str) -> Result<u64, String> {
     parse_with_kilo(text, 1000)
 }

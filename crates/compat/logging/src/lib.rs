@@ -46,7 +46,8 @@ pub fn check_rotation(json: &str) -> Result<(), String> {
     rotate_options::Options::parse(json).map(drop)
 }
 
-/// Like [`check_rotation`], but also refuses the unknown names and negative numbers that etcd ignores.
+/// Like [`check_rotation`], but also refuses the unknown names and negative numbers that etcd
+/// ignores.
 pub fn check_rotation_strictly(json: &str) -> Result<(), String> {
     const NAMES: [&str; 5] = ["maxsize", "maxage", "maxbackups", "localtime", "compress"];
     check_rotation(json)?;

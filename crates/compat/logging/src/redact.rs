@@ -31,8 +31,8 @@ pub fn value(name: &str, value: &str) -> String {
     }
 }
 
-/// Whether a backup URL begins with a user name or a password, which may contain any character. The name of a
-/// bucket has no colon, and an `@` in the path or the parameters is not a credential.
+/// Whether a backup URL begins with a user name or a password, which may contain any character. The
+/// name of a bucket has no colon, and an `@` in the path or the parameters is not a credential.
 fn has_credentials(url: &str) -> bool {
     let rest = url.split_once("://").map_or(url, |(_, rest)| rest);
     let bucket = rest.split(['/', '?']).next().unwrap_or_default();

@@ -88,8 +88,8 @@ fn is_stamp(text: &str) -> bool {
 
 impl Rotating {
     /// Opens a file that rotates according to `json`, which has the format of
-    /// `--log-rotation-config-json`. A new file is readable only by its owner. A link, pipe or device,
-    /// such as `/dev/stdout`, is never rotated.
+    /// `--log-rotation-config-json`. A new file is readable only by its owner. A link, pipe or
+    /// device, such as `/dev/stdout`, is never rotated.
     pub fn with_settings(path: &Path, json: &str) -> io::Result<Rotating> {
         let mut options = Options::parse(json).map_err(io::Error::other)?;
         if fs::symlink_metadata(path).is_ok_and(|found| !found.is_file()) {
@@ -166,7 +166,8 @@ impl Rotating {
             return Err(io::ErrorKind::AlreadyExists.into());
         }
         if fs::rename(path, &old).is_err() {
-            // Some file systems do not rename an open file. It is closed only if it can be opened again.
+            // Some file systems do not rename an open file. It is closed only if it can be opened
+            // again.
             drop(append_to(&self.names)?);
             self.file = LineFile::new(File::open("/dev/null")?);
             let renamed = fs::rename(path, &old);

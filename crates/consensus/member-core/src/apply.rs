@@ -1,10 +1,11 @@
 //! Applies committed entries and publishes their results in a fixed order.
 //!
-//! [`Applier::run`] passes each entry of a batch through the state machine. It then buffers the backend
-//! operations of the whole batch, runs the effects, advances the applied index, notifies watchers,
-//! responds to clients and, if one is due, creates a Raft snapshot. Because of this order, a client
-//! that has its response can read its own write. Each of these steps is a method of [`ApplyHooks`],
-//! which the server implements with `MemberHooks` in `member-runtime/src/threads/apply_loop.rs`.
+//! [`Applier::run`] passes each entry of a batch through the state machine. It then buffers the
+//! backend operations of the whole batch, runs the effects, advances the applied index, notifies
+//! watchers, responds to clients and, if one is due, creates a Raft snapshot. Because of this
+//! order, a client that has its response can read its own write. Each of these steps is a method of
+//! [`ApplyHooks`], which the server implements with `MemberHooks` in
+//! `member-runtime/src/threads/apply_loop.rs`.
 //!
 //! [`Applier::restore`] replaces the backend, reloads the state from it, and advances the applied
 //! index. Watchers are notified last, because they continue from the new history.
@@ -26,7 +27,8 @@ use crate::snapshots::Cuts;
 
 /// The memory of an uncommitted row apart from its key and value, including its part of an event.
 pub const ROW_BYTES: usize = 300;
-/// The memory of rows at which a batch ends. Small entries can delete many keys or copy large values.
+/// The memory of rows at which a batch ends. Small entries can delete many keys or copy large
+/// values.
 const BATCH_BYTES: usize = 8 << 20;
 
 pub type At = (RaftIndex, Term);
@@ -37,7 +39,8 @@ pub trait ApplyHooks {
     /// Returns the local circumstances for the next entry: the time, the backend size and whether a
     /// client waits.
     fn context(&mut self, payload: &Payload) -> Context;
-    /// Records metrics and logs for an applied entry. `kind` is `None` if the entry is not a request.
+    /// Records metrics and logs for an applied entry. `kind` is `None` if the entry is not a
+    /// request.
     fn observe(&mut self, entry: &Entry, kind: Option<RequestKind>, applied: &Applied);
     /// Appends the batch's backend operations to the write-behind window. It may wait for a commit.
     fn buffer_ops(&mut self, ops: Vec<Op>, at: At);
@@ -132,7 +135,8 @@ impl Applier {
     }
 
     /// Installs a snapshot from the leader that ends with the entry `at`. `install` replaces the
-    /// backend (see [`crate::store::Parts::install`]) and returns the keys that are attached to leases.
+    /// backend (see [`crate::store::Parts::install`]) and returns the keys that are attached to
+    /// leases.
     pub fn restore(
         &mut self,
         at: At,

@@ -53,8 +53,8 @@ impl Rule {
     /// Returns the urgency of the window after entries were applied.
     ///
     /// Metadata, such as members, users and alarms, is committed promptly. It rarely changes, and
-    /// startup checks and offline tools read it from the backend. A Raft snapshot needs a prompt commit
-    /// too, because it is recorded only afterwards; the caller requests that.
+    /// startup checks and offline tools read it from the backend. A Raft snapshot needs a prompt
+    /// commit too, because it is recorded only afterwards; the caller requests that.
     pub fn urgency(&self, queued: backend::Queued) -> Urgency {
         if queued.bytes > self.full_bytes || queued.ops > self.full_ops {
             Urgency::Now

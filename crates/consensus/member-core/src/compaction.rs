@@ -1,8 +1,8 @@
 //! Paces a compaction by the bytes that it writes, and decides how long it waits for slow readers.
 //!
 //! Deleting 1,000 adjacent revisions rewrites a few dozen pages, but deleting 1,000 scattered ones
-//! rewrites thousands. A sync of the WAL waits behind such a commit, and it stalls for much longer once
-//! a disk's throughput allowance is used up.
+//! rewrites thousands. A sync of the WAL waits behind such a commit, and it stalls for much longer
+//! once a disk's throughput allowance is used up.
 
 use std::time::Duration;
 
@@ -13,8 +13,8 @@ const STEP_BYTES: u64 = 1 << 20;
 /// The pause after a step of that size, which limits a compaction to about 50 MB/s.
 const STEP_PAUSE: Duration = Duration::from_millis(20);
 const ETCD_PAUSE: Duration = Duration::from_millis(10);
-/// The fewest deletions in a step. A compaction starts with this number, because its oldest revisions
-/// are the most scattered.
+/// The fewest deletions in a step. A compaction starts with this number, because its oldest
+/// revisions are the most scattered.
 const DELETIONS_MIN: usize = 100;
 
 /// The size of the next compaction step, and the pause before it.
@@ -26,7 +26,8 @@ pub struct Pace {
 }
 
 impl Pace {
-    /// Paces steps of at most `batch` revisions. With a `fixed_pause` from the flags, nothing is adapted.
+    /// Paces steps of at most `batch` revisions. With a `fixed_pause` from the flags, nothing is
+    /// adapted.
     pub fn new(batch: usize, fixed_pause: Option<Duration>) -> Pace {
         let deletions = if fixed_pause.is_some() { batch } else { batch.min(DELETIONS_MIN) };
         Pace { batch, fixed_pause, deletions }
@@ -36,8 +37,8 @@ impl Pace {
         self.deletions
     }
 
-    /// Records a step that wrote `written` bytes to the backend's file, and returns the pause after it.
-    /// `is_awaited` says whether something waits for a compaction to finish.
+    /// Records a step that wrote `written` bytes to the backend's file, and returns the pause after
+    /// it. `is_awaited` says whether something waits for a compaction to finish.
     pub fn after(
         &mut self,
         step: &Step,
@@ -53,7 +54,8 @@ impl Pace {
         }
         let shortest = (took / 2).min(ETCD_PAUSE);
         if step.is_behind || (is_awaited && step.finished.is_none()) {
-            // At the usual pace the backend would reach its quota, or the waiting request its timeout.
+            // At the usual pace the backend would reach its quota, or the waiting request its
+            // timeout.
             self.deletions = self.batch;
             return shortest;
         }
@@ -87,8 +89,9 @@ pub struct Delay {
 }
 
 impl Delay {
-    /// Returns why the readers must give way, if they must. `fits` says whether the backend can grow by some
-    /// bytes. Readers get a quarter of the free space, so that the compaction has the time of the rest.
+    /// Returns why the readers must give way, if they must. `fits` says whether the backend can
+    /// grow by some bytes. Readers get a quarter of the free space, so that the compaction has the
+    /// time of the rest.
     pub fn must_end(&self, fits: impl Fn(u64) -> bool) -> Option<&'static str> {
         if self.is_scarce {
             (self.waited_ms >= SCARCE_WAIT_MS).then_some("the member is out of space or memory")

@@ -1,7 +1,7 @@
 //! Drives the Raft node and turns its output into [`Job`]s.
 //!
-//! The caller passes in events with [`Consensus::handle`] and then calls [`Consensus::settle`], which
-//! gives every resulting job to a [`JobRunner`]. The server's runner is `Workers` in
+//! The caller passes in events with [`Consensus::handle`] and then calls [`Consensus::settle`],
+//! which gives every resulting job to a [`JobRunner`]. The server's runner is `Workers` in
 //! `member-runtime/src/threads/node_loop.rs`, and the simulator has its own. Jobs run in one of two
 //! modes:
 //!
@@ -11,9 +11,9 @@
 //! inline     Job::Persist, Input::Persisted, Job::Apply: in sequence, on the caller's thread
 //! ```
 //!
-//! The inline mode is used only under light load, and only when no other member, not even a learner,
-//! depends on this member's heartbeats (`inline.rs`). This module also decides when Raft snapshots are
-//! recorded, and what a member does when its WAL disk stalls.
+//! The inline mode is used only under light load, and only when no other member, not even a
+//! learner, depends on this member's heartbeats (`inline.rs`). This module also decides when Raft
+//! snapshots are recorded, and what a member does when its WAL disk stalls.
 
 mod inline;
 
@@ -43,7 +43,8 @@ pub const COMMIT_SYNC_MS: u64 = 100;
 /// A unit of work for a [`JobRunner`]. Jobs must be executed in the order in which they are issued.
 #[derive(Debug)]
 pub enum Job {
-    /// Persist entries and the hard state in the WAL, and acknowledge that with [`Input::Persisted`].
+    /// Persist entries and the hard state in the WAL, and acknowledge that with
+    /// [`Input::Persisted`].
     Persist(PersistRequest),
     /// Sync the commit index that the WAL has buffered for [`COMMIT_SYNC_MS`].
     SyncCommit,
@@ -53,14 +54,15 @@ pub enum Job {
     Apply(Vec<Entry>),
     /// The WAL has synced the committed entries up to this one, so the backend may contain them.
     Durable(At),
-    /// Install a snapshot from the leader: first in the WAL, together with the next [`Job::Persist`],
-    /// and then in the backend.
+    /// Install a snapshot from the leader: first in the WAL, together with the next
+    /// [`Job::Persist`], and then in the backend.
     Restore(Box<Snapshot>),
     Send(Vec<Message>),
     Term(Term),
     /// The leader (0 if unknown) or this member's role has changed.
     Leader(MemberId, Role),
-    /// Linearizable reads may now be served without a ReadIndex round (`true`), or no longer (`false`).
+    /// Linearizable reads may now be served without a ReadIndex round (`true`), or no longer
+    /// (`false`).
     ServesReads(bool),
     /// The response to [`Input::ReadIndex`]: the read may be served once this index is applied.
     ReadReady(u64, RaftIndex),
@@ -72,7 +74,8 @@ pub enum Job {
     /// The proposal with this ticket will get no result, but may take effect.
     Unknown(u64),
     Refused(MemberId, Refusal),
-    /// This member was removed from the cluster and must exit now. The job is repeated with every tick.
+    /// This member was removed from the cluster and must exit now. The job is repeated with every
+    /// tick.
     Exit,
 }
 
@@ -91,8 +94,8 @@ pub trait JobRunner {
     type Error;
 
     /// Switches between the inline and the threaded mode. Inline, a job is finished when
-    /// [`JobRunner::execute`] returns. Otherwise the WAL and the state machine run on their own threads.
-    /// All earlier jobs must finish before the switch to inline.
+    /// [`JobRunner::execute`] returns. Otherwise the WAL and the state machine run on their own
+    /// threads. All earlier jobs must finish before the switch to inline.
     fn set_inline(&mut self, inline: bool) -> Result<(), Self::Error>;
 
     /// Executes a job, or passes it to the thread that does.
@@ -106,8 +109,8 @@ pub trait JobRunner {
 pub enum Ticked {
     /// The tick was passed to Raft.
     Passed,
-    /// The tick was passed to Raft, and this leader began to transfer leadership because its disk is
-    /// stalled.
+    /// The tick was passed to Raft, and this leader began to transfer leadership because its disk
+    /// is stalled.
     HandingOver,
     /// The tick was passed to Raft, and this leader began to transfer leadership to a member with a
     /// higher priority.
@@ -144,8 +147,8 @@ pub struct Consensus {
 }
 
 impl Consensus {
-    /// Wraps a Raft node. The disk counts as stalled when a sync takes `election_timeout_ms`. A single
-    /// member leaves the inline mode when one step has `inline_entries_max` entries or more.
+    /// Wraps a Raft node. The disk counts as stalled when a sync takes `election_timeout_ms`. A
+    /// single member leaves the inline mode when one step has `inline_entries_max` entries or more.
     pub fn new(
         node: Node,
         snapshots: Snapshots,
@@ -186,9 +189,9 @@ impl Consensus {
         self.inline.force(inline);
     }
 
-    /// Reports what consensus cannot see about this member's ability to lead: whether the rest of the
-    /// member works, and to which members it is connected. A member that could not win the election or
-    /// serve afterwards does not attract leadership, whatever its priority.
+    /// Reports what consensus cannot see about this member's ability to lead: whether the rest of
+    /// the member works, and to which members it is connected. A member that could not win the
+    /// election or serve afterwards does not attract leadership, whatever its priority.
     pub fn set_health(&mut self, works: bool, is_connected: impl Fn(MemberId) -> bool) {
         let voters = &self.snapshots.members().voters;
         let reachable =
@@ -196,9 +199,9 @@ impl Consensus {
         self.is_healthy = works && reachable.count() > voters.len() / 2;
     }
 
-    /// Reports that this member was removed from the cluster. `peer` is the member that has rejected it
-    /// for that reason, or `None` if this member has applied the removal itself. [`Job::Exit`] follows
-    /// once the others no longer need it.
+    /// Reports that this member was removed from the cluster. `peer` is the member that has
+    /// rejected it for that reason, or `None` if this member has applied the removal itself.
+    /// [`Job::Exit`] follows once the others no longer need it.
     pub fn removed(&mut self, peer: Option<MemberId>, now_ms: u64) {
         let learners = &self.snapshots.members().learners;
         let removal = self.removal.get_or_insert_with(|| Removal::new(now_ms));
@@ -215,8 +218,8 @@ impl Consensus {
     }
 
     /// Returns whether other members keep this one in the threaded mode. If so, the next
-    /// [`Consensus::settle`] neither runs a job inline nor waits for one, whatever events precede it, so
-    /// any thread may call it.
+    /// [`Consensus::settle`] neither runs a job inline nor waits for one, whatever events precede
+    /// it, so any thread may call it.
     pub fn is_threaded_for_peers(&self) -> bool {
         self.inline.is_far_from_inline() && self.has_others()
     }
@@ -255,9 +258,9 @@ impl Consensus {
         }
     }
 
-    /// Advances Raft's clock, and must be called once per heartbeat interval. If the disk is stalled, a
-    /// leader transfers leadership, and any other member does not campaign, because it could not
-    /// persist its vote.
+    /// Advances Raft's clock, and must be called once per heartbeat interval. If the disk is
+    /// stalled, a leader transfers leadership, and any other member does not campaign, because it
+    /// could not persist its vote.
     pub fn tick(&mut self, now_ms: u64) -> Ticked {
         if self.removal.as_mut().is_some_and(|removal| removal.tick(now_ms)) {
             self.jobs.push(Job::Exit);
@@ -314,8 +317,8 @@ impl Consensus {
         transferee.map(|transferee| transferee.id)
     }
 
-    /// Accepts a Raft snapshot from the state machine. It is recorded once the backend has caught up
-    /// with it.
+    /// Accepts a Raft snapshot from the state machine. It is recorded once the backend has caught
+    /// up with it.
     pub fn snapshot_created(&mut self, snapshot: Box<Snapshot>) {
         let due = self.snapshots.cut(snapshot);
         self.jobs.extend(due.map(Job::RecordSnapshot));

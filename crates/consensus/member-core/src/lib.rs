@@ -1,10 +1,10 @@
-//! The logic of one member, without threads, clocks, sockets or metrics. The server's threads run it,
-//! and so does the simulator.
+//! The logic of one member, without threads, clocks, sockets or metrics. The server's threads run
+//! it, and so does the simulator.
 //!
-//! Time, randomness and disks are passed in as arguments. A write passes through [`consensus`], which
-//! turns Raft's output into jobs, [`wal_writer`], which persists it, [`apply`], which applies it once
-//! it is committed, and [`store`], which flushes it to the backend. [`order`] lists what must be
-//! durable before what.
+//! Time, randomness and disks are passed in as arguments. A write passes through [`consensus`],
+//! which turns Raft's output into jobs, [`wal_writer`], which persists it, [`apply`], which applies
+//! it once it is committed, and [`store`], which flushes it to the backend. [`order`] lists what
+//! must be durable before what.
 
 #![forbid(unsafe_code)]
 

@@ -24,17 +24,18 @@
 //!                                                              so any snapshot
 //! ```
 //!
-//! `raft-node` (`node/ready.rs`) enforces rules 1, 5, 6 and 12, and [`crate::apply`] enforces 2 and 10.
-//! `backend::Window` and [`crate::snapshots`] enforce 3, [`crate::wal_writer`] enforces 4, 8 and 9, and the
-//! receiver of the database enforces 7. After a crash between 9 and 10, startup finds a record that the
-//! backend does not cover, and installs the received database. For rule 13, [`crate::store::Parts::flush`]
-//! waits for [`crate::consensus::Job::Durable`].
+//! `raft-node` (`node/ready.rs`) enforces rules 1, 5, 6 and 12, and [`crate::apply`] enforces 2
+//! and 10. `backend::Window` and [`crate::snapshots`] enforce 3, [`crate::wal_writer`] enforces 4,
+//! 8 and 9, and the receiver of the database enforces 7. After a crash between 9 and 10, startup
+//! finds a record that the backend does not cover, and installs the received database. For rule 13,
+//! [`crate::store::Parts::flush`] waits for [`crate::consensus::Job::Durable`].
 //!
 //! The function below panics if its rule is violated, because continuing would lose data.
 
 use api::ids::RaftIndex;
 
-/// Checks rule 3 before a snapshot at `index` is recorded. The backend contains everything up to `stored`.
+/// Checks rule 3 before a snapshot at `index` is recorded. The backend contains everything up to
+/// `stored`.
 pub(crate) fn record(index: RaftIndex, stored: RaftIndex) {
     assert!(
         index <= stored,

@@ -1,10 +1,10 @@
 //! Decides when waiting requests begin a new batch while earlier batches are still open.
 //!
-//! With one batch at a time, a request waits for the open batch before its own begins, which doubles its
-//! latency between distant members. With a batch for each request, nothing is shared. A batch therefore
-//! begins if none is open, or if the newest is older than both [`GAP_MS`] and an eighth of the oldest
-//! one's age. Within a data centre, batches end before that and never overlap. Across any distance about
-//! eight are open, and about 50 after five seconds without a response.
+//! With one batch at a time, a request waits for the open batch before its own begins, which
+//! doubles its latency between distant members. With a batch for each request, nothing is shared. A
+//! batch therefore begins if none is open, or if the newest is older than both [`GAP_MS`] and an
+//! eighth of the oldest one's age. Within a data centre, batches end before that and never overlap.
+//! Across any distance about eight are open, and about 50 after five seconds without a response.
 //!
 //! Time only paces the batches. No result depends on it.
 
@@ -92,8 +92,8 @@ mod tests {
 
     use super::*;
 
-    /// Lets a request arrive in each millisecond for five seconds. Returns the most batches that were open
-    /// at once, and the longest time between the starts of two.
+    /// Lets a request arrive in each millisecond for five seconds. Returns the most batches that
+    /// were open at once, and the longest time between the starts of two.
     fn load(round_trip_ms: u64) -> (usize, u64) {
         let mut overlap = Overlap::default();
         let mut began = VecDeque::new();

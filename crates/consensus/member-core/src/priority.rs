@@ -1,16 +1,18 @@
-//! `--leader-priority`: a leader transfers leadership to a healthy voter that has a higher priority.
+//! `--leader-priority`: a leader transfers leadership to a healthy voter that has a higher
+//! priority.
 //!
-//! Priorities do not affect elections. With raft-rs's `set_priority`, a voter would refuse a candidate of
-//! lower priority whose log is as long as its own. A preferred member that can vote but not campaign, for
-//! example because it is installing a snapshot, would then block the election, and etcd's candidates
-//! send no priority at all.
+//! Priorities do not affect elections. With raft-rs's `set_priority`, a voter would refuse a
+//! candidate of lower priority whose log is as long as its own. A preferred member that can vote
+//! but not campaign, for example because it is installing a snapshot, would then block the
+//! election, and etcd's candidates send no priority at all.
 //!
-//! Instead, a follower puts an offer into each heartbeat response: its priority, or that it is unfit to
-//! lead. The offer uses the field `reject_hint`, which etcd and raft-rs neither set nor read in that
-//! message. Zero means "fit, with priority 0", so etcd and earlier releases count as such members.
+//! Instead, a follower puts an offer into each heartbeat response: its priority, or that it is
+//! unfit to lead. The offer uses the field `reject_hint`, which etcd and raft-rs neither set nor
+//! read in that message. Zero means "fit, with priority 0", so etcd and earlier releases count as
+//! such members.
 //!
-//! Leadership only moves to a strictly higher priority, so it cannot circle. If it keeps coming back,
-//! the time for which the transferee must have been healthy doubles with each attempt.
+//! Leadership only moves to a strictly higher priority, so it cannot circle. If it keeps coming
+//! back, the time for which the transferee must have been healthy doubles with each attempt.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +26,8 @@ use raft_node::{PeerProgress, Positions, ReplicationState, Status};
 const STABLE_TIMEOUTS: u64 = 5;
 /// That time doubles at most this often.
 const DOUBLINGS_MAX: u32 = 6;
-/// Earlier attempts are forgotten after this many election timeouts, which is twice the longest wait.
+/// Earlier attempts are forgotten after this many election timeouts, which is twice the longest
+/// wait.
 const FORGET_TIMEOUTS: u64 = STABLE_TIMEOUTS << (DOUBLINGS_MAX + 1);
 /// The offer of a member that must not become the leader now. No priority is encoded as this value.
 const UNFIT: u64 = 1 << 32;
@@ -116,8 +119,8 @@ impl Priority {
         now_ms.saturating_sub(candidate.heard_ms) <= self.election_ms / 2
     }
 
-    /// Returns the member to which this leader must now transfer leadership, if any. Called with every
-    /// tick of a leader.
+    /// Returns the member to which this leader must now transfer leadership, if any. Called with
+    /// every tick of a leader.
     pub(crate) fn transferee(
         &mut self,
         status: &Status,
@@ -182,8 +185,8 @@ mod tests {
         Follower { priority, is_healthy, responds, is_learner, log_lag: 1, apply_lag: 1 }
     }
 
-    /// Lets member 1 lead, with one commit per tick of 100 ms. No transfer succeeds. Returns the second
-    /// and the target of each attempt.
+    /// Lets member 1 lead, with one commit per tick of 100 ms. No transfer succeeds. Returns the
+    /// second and the target of each attempt.
     fn attempts(own: i32, seconds: u64, at: impl Fn(u64) -> [Follower; 2]) -> Vec<(u64, u64)> {
         let new = |own| Priority { own, ..Priority::new(1_000) };
         let mut leader = new(own);

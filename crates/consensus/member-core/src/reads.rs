@@ -1,5 +1,5 @@
-//! Batches linearizable reads into ReadIndex rounds (Raft thesis, section 6.4). One read index serves
-//! every reader that arrived before it was requested. Slow rounds [overlap](crate::overlap).
+//! Batches linearizable reads into ReadIndex rounds (Raft thesis, section 6.4). One read index
+//! serves every reader that arrived before it was requested. Slow rounds [overlap](crate::overlap).
 //!
 //! ```text
 //! join -> waiting -> round: Ask -> confirmed(index) -> applied(index) -> Ended: readers may read
@@ -9,8 +9,9 @@
 //! Invariants:
 //! - A reader belongs to a round that began after it arrived, so the index covers every write that
 //!   was acknowledged before.
-//! - A response confirms the round that requested it and all earlier ones, but never a later one. Only
-//!   the newest round therefore repeats its request, and rounds end in the order in which they began.
+//! - A response confirms the round that requested it and all earlier ones, but never a later one.
+//!   Only the newest round therefore repeats its request, and rounds end in the order in which they
+//!   began.
 //! - An unconfirmed round asks each new leader again. A confirmed round no longer needs a leader.
 
 use std::collections::VecDeque;
@@ -26,8 +27,9 @@ pub const HURRY_MS: u64 = 1;
 
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// The readers of a round fail this long after it began. Rounds that overlap share deadlines that are
-    /// this far apart, so they wait for up to twice as long, like the reads behind a round in etcd.
+    /// The readers of a round fail this long after it began. Rounds that overlap share deadlines
+    /// that are this far apart, so they wait for up to twice as long, like the reads behind a round
+    /// in etcd.
     pub timeout_ms: u64,
     /// A request without a response is retried after this time.
     pub retry_ms: u64,
@@ -43,7 +45,8 @@ pub enum Step<R> {
         /// The ID of the previous request, if it has timed out.
         timed_out: Option<u64>,
     },
-    /// Pass [`raft_node::Input::HurryReads`] to Raft, because the followers that it asked first are late.
+    /// Pass [`raft_node::Input::HurryReads`] to Raft, because the followers that it asked first are
+    /// late.
     Hurry,
     /// Wait for an event or for `until_ms`, and then call [`Reads::step`] again.
     Wait {
@@ -102,8 +105,8 @@ impl<R> Reads<R> {
         }
     }
 
-    /// Adds a reader to the next round. The driver is whoever calls [`Reads::step`] until it returns
-    /// [`Step::Idle`].
+    /// Adds a reader to the next round. The driver is whoever calls [`Reads::step`] until it
+    /// returns [`Step::Idle`].
     pub fn join(&mut self, reader: R) -> Joined {
         self.waiting.push(reader);
         self.overlap.join()
@@ -127,7 +130,8 @@ impl<R> Reads<R> {
         round.outcome.or(is_late.then_some(Err(failed)))
     }
 
-    /// Removes the oldest rounds that have this outcome, so that a failure is reported once for all of them.
+    /// Removes the oldest rounds that have this outcome, so that a failure is reported once for all
+    /// of them.
     fn end_rounds(&mut self, outcome: Result<(), Failed>, now_ms: u64) -> Vec<R> {
         let mut readers = Vec::new();
         while self.outcome_of_oldest(now_ms) == Some(outcome)

@@ -1,10 +1,10 @@
-//! The checks of `--strict-reconfig-check`, which reject a membership change that would cost the quorum
-//! (`docs/internals/spec/raft-server.md`, section 7).
+//! The checks of `--strict-reconfig-check`, which reject a membership change that would cost the
+//! quorum (`docs/internals/spec/raft-server.md`, section 7).
 //!
-//! They count the voters that have *started* (published a name) and those that are connected to this
-//! member. A result is only valid for the membership that was checked, so the change must be proposed with
-//! the applied index ([`raft_node::Input::ProposeConfChange`]). IDs, URLs and the learner limit are
-//! validated when the change is applied.
+//! They count the voters that have *started* (published a name) and those that are connected to
+//! this member. A result is only valid for the membership that was checked, so the change must be
+//! proposed with the applied index ([`raft_node::Input::ProposeConfChange`]). IDs, URLs and the
+//! learner limit are validated when the change is applied.
 
 use std::time::Duration;
 
@@ -36,7 +36,8 @@ impl Links<'_> {
         self.connected(membership.voters(), HEALTH)
     }
 
-    /// Returns whether this member has been connected to a quorum of all members for at least `age`.
+    /// Returns whether this member has been connected to a quorum of all members for at least
+    /// `age`.
     pub fn has_had_quorum_for(&self, membership: &Membership, age: Duration) -> bool {
         self.connected(membership.members(), age) >= quorum(membership.members().count())
     }
@@ -72,8 +73,8 @@ pub fn may_remove(membership: &Membership, id: MemberId, links: &Links) -> Resul
     }
     let voters = membership.voters().count();
     if id != links.own && (links.connected_for)(id).is_none() {
-        // etcd always permits this. But the member may return and help to commit its own removal, while
-        // another one stays down.
+        // etcd always permits this. But the member may return and help to commit its own removal,
+        // while another one stays down.
         let is_unknown = membership.member(id).is_none();
         let connected = links.connected(membership.voters(), Duration::ZERO);
         return match is_unknown || connected >= quorum(voters - 1) {

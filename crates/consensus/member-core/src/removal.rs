@@ -1,15 +1,16 @@
 //! Decides when a member that was removed from the cluster exits.
 //!
-//! Until a remaining voter has learned that the removal is committed, the others may need this member's
-//! vote or its commit index. In a cluster of two they always do. A voter shows that it knows by rejecting
-//! this member's connections, and it can then inform the rest itself.
+//! Until a remaining voter has learned that the removal is committed, the others may need this
+//! member's vote or its commit index. In a cluster of two they always do. A voter shows that it
+//! knows by rejecting this member's connections, and it can then inform the rest itself.
 
 use mutants::{Mutant, is_on};
 
-/// The time that a removed member keeps running in any case, so that its clients get their responses.
+/// The time that a removed member keeps running in any case, so that its clients get their
+/// responses.
 const GRACE_MS: u64 = 1_000;
-/// The number of heartbeat intervals after which it exits although no voter has rejected it. This is a
-/// minute by default. Time during which the process is paused does not count.
+/// The number of heartbeat intervals after which it exits although no voter has rejected it. This
+/// is a minute by default. Time during which the process is paused does not count.
 const TICKS_MAX: u32 = 600;
 
 #[derive(Debug)]

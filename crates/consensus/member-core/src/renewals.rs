@@ -1,15 +1,16 @@
 //! Lease renewals, which the leader handles in memory.
 //!
-//! The remaining time of a lease is not in the Raft log: a new leader gives every lease its full TTL
-//! again, plus an extension ([`extension_ms`]). A leader therefore does not have to confirm its leadership
-//! for each renewal. A ReadIndex round that began at time `s` and succeeded shows that any other leader
-//! was elected after `s`. Until `s` plus that leader's extension, a lease renewed here expires no earlier
-//! there than the client was told.
+//! The remaining time of a lease is not in the Raft log: a new leader gives every lease its full
+//! TTL again, plus an extension ([`extension_ms`]). A leader therefore does not have to confirm its
+//! leadership for each renewal. A ReadIndex round that began at time `s` and succeeded shows that
+//! any other leader was elected after `s`. Until `s` plus that leader's extension, a lease renewed
+//! here expires no earlier there than the client was told.
 //!
-//! Members may have different election timeouts and do not know each other's. So a leader trusts a round
-//! for at most [`TRUST_MAX_MS`], and every oxetcd leader extends leases by more than that. An etcd leader
-//! extends them by its election timeout. If that is shorter than the time for which its predecessor
-//! trusts a round, a lease can expire early by the difference, which is less than [`TRUST_MAX_MS`].
+//! Members may have different election timeouts and do not know each other's. So a leader trusts a
+//! round for at most [`TRUST_MAX_MS`], and every oxetcd leader extends leases by more than that. An
+//! etcd leader extends them by its election timeout. If that is shorter than the time for which its
+//! predecessor trusts a round, a lease can expire early by the difference, which is less than
+//! [`TRUST_MAX_MS`].
 //!
 //! For [`EXTENDING_MS`] after a renewal, the leader begins the next round when half of its trust
 //! has passed, so that the next renewal does not wait for a round trip. With the default timeouts,
@@ -47,8 +48,8 @@ pub const TRUST_MAX_MS: u64 = 500;
 /// three times within its TTL, so this covers a single lease of up to 90 s.
 const EXTENDING_MS: u64 = 30_000;
 
-/// Returns the time that a new leader adds to every lease. This is its election timeout, as in etcd, but
-/// at least [`TRUST_MAX_MS`] plus a tenth for clocks that run at different rates.
+/// Returns the time that a new leader adds to every lease. This is its election timeout, as in
+/// etcd, but at least [`TRUST_MAX_MS`] plus a tenth for clocks that run at different rates.
 pub fn extension_ms(election_timeout_ms: u64) -> u64 {
     election_timeout_ms.max(TRUST_MAX_MS + TRUST_MAX_MS / 10)
 }
@@ -95,7 +96,8 @@ impl Renewals {
         Renewals::trusting((election_timeout_ms / 2).min(TRUST_MAX_MS))
     }
 
-    /// Like [`Renewals::new`], but trusts each round for exactly `trust_ms`. For tests on a real clock.
+    /// Like [`Renewals::new`], but trusts each round for exactly `trust_ms`. For tests on a real
+    /// clock.
     pub fn trusting(trust_ms: u64) -> Renewals {
         Renewals {
             trust_ms,
@@ -133,8 +135,8 @@ impl Renewals {
         Ok(checkpointed)
     }
 
-    /// Decides whether these results may be returned without a ReadIndex round. The leases were renewed
-    /// at `now_ms` or earlier.
+    /// Decides whether these results may be returned without a ReadIndex round. The leases were
+    /// renewed at `now_ms` or earlier.
     pub fn confirmation(&self, renewed: &[Renewed], now_ms: u64) -> Confirmation {
         // A leader that was replaced without noticing may lack newer leases, so "not found" always
         // needs a quorum's confirmation.
@@ -147,8 +149,8 @@ impl Renewals {
         Confirmation::NotNeeded
     }
 
-    /// Records that the results of renewals were returned. If this returns true, the caller starts a
-    /// task that follows [`Renewals::next_round_ms`].
+    /// Records that the results of renewals were returned. If this returns true, the caller starts
+    /// a task that follows [`Renewals::next_round_ms`].
     #[must_use]
     pub fn keep_trust(&self, now_ms: u64) -> bool {
         self.wanted_until_ms.store(now_ms + EXTENDING_MS, Ordering::Relaxed);

@@ -1,5 +1,5 @@
-//! Decides when a Raft snapshot is created ("cut"), when it is recorded in the WAL, and how much of the
-//! Raft log stays in memory.
+//! Decides when a Raft snapshot is created ("cut"), when it is recorded in the WAL, and how much of
+//! the Raft log stays in memory.
 //!
 //! ```text
 //!              recorded       cut        newest        applied
@@ -9,12 +9,12 @@
 //! ```
 //!
 //! Invariants:
-//! - A snapshot is recorded only when the backend contains everything up to it, because a restart reads
-//!   the backend and the WAL after that record.
-//! - Newer snapshots do not displace the one that is waiting. Otherwise, with a slow disk, every flush
-//!   would find a snapshot that is still ahead of it, and the WAL would grow without limit.
-//! - The in-memory log retains the entries that a follower will need after it installs a snapshot, up to
-//!   `raft_node::Config::max_held_log_bytes`.
+//! - A snapshot is recorded only when the backend contains everything up to it, because a restart
+//!   reads the backend and the WAL after that record.
+//! - Newer snapshots do not displace the one that is waiting. Otherwise, with a slow disk, every
+//!   flush would find a snapshot that is still ahead of it, and the WAL would grow without limit.
+//! - The in-memory log retains the entries that a follower will need after it installs a snapshot,
+//!   up to `raft_node::Config::max_held_log_bytes`.
 //! - While a migration is reversible, only snapshots that etcd's database contains are recorded
 //!   ([`Recording`]).
 
@@ -31,8 +31,8 @@ use crate::order;
 
 /// The value of [`Limits::install_ms`] in the server.
 pub const INSTALL_MS: u64 = 30_000;
-/// A follower that responds and lags is given this many times as long to install a snapshot. There has to be
-/// a limit, because the leader cannot tell when the installation ends.
+/// A follower that responds and lags is given this many times as long to install a snapshot. There
+/// has to be a limit, because the leader cannot tell when the installation ends.
 const PATIENCE: u64 = 20;
 
 #[derive(Clone, Copy, Debug)]
@@ -41,7 +41,8 @@ pub struct Limits {
     pub memory_count: u64,
     /// The number of entries retained before the snapshot, for followers that lag slightly.
     pub catchup: u64,
-    /// The time that a follower is given to install a snapshot, in addition to twice the transfer time.
+    /// The time that a follower is given to install a snapshot, in addition to twice the transfer
+    /// time.
     pub install_ms: u64,
 }
 
@@ -57,9 +58,10 @@ pub struct Cuts {
 }
 
 impl Cuts {
-    /// Schedules a snapshot every `count` entries after the one at `last`, or earlier if the entries
-    /// exceed `bytes_max`. That limits the WAL that a restart reads. It also forces a backend commit
-    /// after large entries that change nothing, so that they can leave the in-memory log.
+    /// Schedules a snapshot every `count` entries after the one at `last`, or earlier if the
+    /// entries exceed `bytes_max`. That limits the WAL that a restart reads. It also forces a
+    /// backend commit after large entries that change nothing, so that they can leave the in-memory
+    /// log.
     pub fn new(last: RaftIndex, count: u64, bytes_max: u64) -> Cuts {
         Cuts { last, count, bytes: 0, bytes_max, at_once: false }
     }
@@ -85,8 +87,8 @@ impl Cuts {
     }
 }
 
-/// Creates the Raft snapshot for `at`, which must be the last applied entry. It contains the membership
-/// and, for older releases, the v2 keys.
+/// Creates the Raft snapshot for `at`, which must be the last applied entry. It contains the
+/// membership and, for older releases, the v2 keys.
 pub fn cut(shared: &apply::Shared, at: (RaftIndex, Term)) -> Box<Snapshot> {
     let membership = shared.membership();
     let conf_state = Some(membership.conf_state());
@@ -95,8 +97,8 @@ pub fn cut(shared: &apply::Shared, at: (RaftIndex, Term)) -> Box<Snapshot> {
     Box::new(Snapshot { data, metadata: Some(metadata) })
 }
 
-/// Selects the local snapshots that are recorded in the WAL. etcd cannot start if one is ahead of its
-/// database, so a member that maintains that file restricts them.
+/// Selects the local snapshots that are recorded in the WAL. etcd cannot start if one is ahead of
+/// its database, so a member that maintains that file restricts them.
 #[derive(Debug)]
 pub enum Recording {
     /// Every snapshot is recorded, once the backend contains it.
@@ -126,7 +128,8 @@ pub struct Snapshots {
     newest: Option<Box<Snapshot>>,
     /// The time at which the last snapshot transfer began.
     sent_at_ms: Option<u64>,
-    /// The in-memory log is not trimmed before this time, because a follower is installing a snapshot.
+    /// The in-memory log is not trimmed before this time, because a follower is installing a
+    /// snapshot.
     retain_until_ms: u64,
     recipients: BTreeMap<MemberId, Recipient>,
 }
@@ -233,8 +236,8 @@ impl Snapshots {
         self.take_stored()
     }
 
-    /// Records that the backend durably contains everything up to `index`. Trims the in-memory log, and
-    /// returns a snapshot that may be recorded in the WAL now.
+    /// Records that the backend durably contains everything up to `index`. Trims the in-memory log,
+    /// and returns a snapshot that may be recorded in the WAL now.
     pub fn stored(
         &mut self,
         (index, term): (RaftIndex, Term),
@@ -299,9 +302,9 @@ impl Snapshots {
         }
     }
 
-    /// Returns `Some` if followers are to be offered a snapshot at `index` from now on. The inner value
-    /// is the index up to which the in-memory log may be discarded. `is_full` is true if that log exceeds
-    /// its limit in bytes.
+    /// Returns `Some` if followers are to be offered a snapshot at `index` from now on. The inner
+    /// value is the index up to which the in-memory log may be discarded. `is_full` is true if that
+    /// log exceeds its limit in bytes.
     fn trim(&mut self, index: RaftIndex, is_full: bool, now_ms: u64) -> Option<Option<RaftIndex>> {
         let behind = index.0.saturating_sub(self.offered.0);
         // The report of a flush can overtake the reports of the applied index and of a membership

@@ -17,7 +17,8 @@ pub struct Parts<'a> {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Step {
-    /// The revision of the compaction that this step finished. Later compactions may still be queued.
+    /// The revision of the compaction that this step finished. Later compactions may still be
+    /// queued.
     pub finished: Option<i64>,
     pub removed: usize,
     /// Whether the step has operations to commit.
@@ -32,7 +33,8 @@ impl Parts<'_> {
     /// Commits the window as one transaction, together with the index and term of its last entry.
     /// Returns `None` if there was no new entry. After an error the member must stop.
     ///
-    /// `await_wal` must return only when this member's WAL has synced the entry with the given index.
+    /// `await_wal` must return only when this member's WAL has synced the entry with the given
+    /// index.
     pub fn flush(&self, await_wal: impl FnOnce(RaftIndex)) -> Result<Option<Flushed>, Error> {
         let flushed = self.window.flush_after(self.backend, await_wal)?;
         if let Some(flushed) = &flushed {
@@ -41,9 +43,9 @@ impl Parts<'_> {
         Ok(flushed)
     }
 
-    /// Takes the next compaction step, which examines about `batch` revisions or deletes `deletions`.
-    /// Returns `None` if no compaction is running. The deletions are committed with, or after, the entry
-    /// that requested the compaction.
+    /// Takes the next compaction step, which examines about `batch` revisions or deletes
+    /// `deletions`. Returns `None` if no compaction is running. The deletions are committed with,
+    /// or after, the entry that requested the compaction.
     pub fn compact(&self, batch: usize, deletions: usize) -> Result<Option<Step>, Error> {
         if self.store.compacting().is_none() {
             return Ok(None);
@@ -66,10 +68,10 @@ impl Parts<'_> {
         Ok(Some(Step { finished, removed, must_flush, is_blocked, is_behind }))
     }
 
-    /// Replaces the backend with the rows of a snapshot that ends with the entry `at`, and with the v2
-    /// rows that were sent alongside it. Reads continue meanwhile. The window is older than the
-    /// snapshot and is discarded. No entry may be applied until this returns, and after an error the
-    /// member must stop.
+    /// Replaces the backend with the rows of a snapshot that ends with the entry `at`, and with the
+    /// v2 rows that were sent alongside it. Reads continue meanwhile. The window is older than the
+    /// snapshot and is discarded. No entry may be applied until this returns, and after an error
+    /// the member must stop.
     pub fn install(
         &self,
         at: (RaftIndex, Term),

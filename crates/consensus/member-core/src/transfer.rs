@@ -1,9 +1,9 @@
 //! Transfers the backend to a follower that needs entries which the leader has discarded.
 //!
-//! Raft's message only says that the follower needs a snapshot. The leader flushes its window, opens one
-//! read transaction, and derives both the database and a new message from it, so that the index, the term
-//! and the members belong together. The message's data is the v2 store as JSON, from which members of
-//! etcd up to 3.6 also read the membership.
+//! Raft's message only says that the follower needs a snapshot. The leader flushes its window,
+//! opens one read transaction, and derives both the database and a new message from it, so that the
+//! index, the term and the members belong together. The message's data is the v2 store as JSON,
+//! from which members of etcd up to 3.6 also read the membership.
 //!
 //! The follower stores the database in a file ([`received`]) before Raft sees the message.
 
@@ -28,8 +28,8 @@ pub struct Outgoing<'b> {
 }
 
 impl<'b> Outgoing<'b> {
-    /// Calls `flush` to commit the window, and opens the resulting state. After an error here or later,
-    /// Raft must be told that the transfer has failed.
+    /// Calls `flush` to commit the window, and opens the resulting state. After an error here or
+    /// later, Raft must be told that the transfer has failed.
     pub fn open(
         backend: &'b dyn Backend,
         cluster: ClusterId,
@@ -43,7 +43,8 @@ impl<'b> Outgoing<'b> {
         Ok(Outgoing { view, snapshot })
     }
 
-    /// Plans the database. `pause` is called between pieces of the work, with the bytes that were read.
+    /// Plans the database. `pause` is called between pieces of the work, with the bytes that were
+    /// read.
     pub fn image(&self, pause: &mut dyn FnMut(usize)) -> io::Result<Image<'_>> {
         Image::plan_in_pieces(&*self.view, pause).map_err(io::Error::other)
     }
@@ -54,14 +55,15 @@ impl<'b> Outgoing<'b> {
     }
 }
 
-/// Decides from samples of the sender's Raft state whether the quorum needs the recipient of a snapshot.
-/// The transfer is not paced then, because the clients that pacing protects are waiting for it.
+/// Decides from samples of the sender's Raft state whether the quorum needs the recipient of a
+/// snapshot. The transfer is not paced then, because the clients that pacing protects are waiting
+/// for it.
 pub struct Need {
     recipient: MemberId,
     /// The time within which a healthy voter acknowledges an entry and a heartbeat.
     patience_ms: u64,
-    /// The time, the last index and the progress of recent samples. Only the first can be older than
-    /// `patience_ms`.
+    /// The time, the last index and the progress of recent samples. Only the first can be older
+    /// than `patience_ms`.
     samples: VecDeque<(u64, RaftIndex, Vec<PeerProgress>)>,
 }
 
@@ -73,7 +75,8 @@ impl Need {
     /// Takes a sample, and returns whether writes depend on the recipient now.
     pub fn is_urgent(&mut self, status: &Status, peers: &[PeerProgress], now_ms: u64) -> bool {
         if peers.is_empty() {
-            // This member may be elected again, and the recipient takes one transfer from it at a time.
+            // This member may be elected again, and the recipient takes one transfer from it at a
+            // time.
             return status.leader.0 == 0;
         }
         self.samples.push_back((now_ms, status.positions.last, peers.to_vec()));
@@ -109,8 +112,8 @@ pub fn describe(view: &dyn ReadTx, cluster: ClusterId) -> io::Result<Snapshot> {
     Ok(Snapshot { data, metadata: Some(metadata) })
 }
 
-/// Returns the rows of the v2 store in a snapshot's data, or why the data is not a v2 store. Members of
-/// etcd from 3.6 on may send no v2 store, and those of 3.8 send no data at all.
+/// Returns the rows of the v2 store in a snapshot's data, or why the data is not a v2 store.
+/// Members of etcd from 3.6 on may send no v2 store, and those of 3.8 send no data at all.
 pub fn v2_rows(data: &[u8]) -> Result<Vec<Op>, String> {
     let mut ops = Vec::new();
     if !data.is_empty() {

@@ -10,11 +10,13 @@
 //!   and the next Persist one write and sync -> Persisted, sync -> Restored
 //! ```
 //!
-//! Each step changes the disk once, so that the simulator can crash a member between any two of them.
+//! Each step changes the disk once, so that the simulator can crash a member between any two of
+//! them.
 //!
 //! Invariants:
 //! - Jobs become durable in the order in which they were submitted.
-//! - A snapshot record, and a commit index that covers it, are durable before any file that it supersedes is deleted.
+//! - A snapshot record, and a commit index that covers it, are durable before any file that it
+//!   supersedes is deleted.
 //! - The backend installs a snapshot from the leader only when a restart would open the WAL at that
 //!   snapshot. The record takes effect only with the commit index of the following ready.
 
@@ -39,8 +41,8 @@ pub struct PersistRequest {
     pub bytes: usize,
     /// Whether the ready must be synced even if it changes only the commit index.
     pub must_sync: bool,
-    /// Whether the job may stay queued until another WAL job follows it, or the WAL is closed. Such a job
-    /// changes only the commit index, which the WAL would buffer until then anyway.
+    /// Whether the job may stay queued until another WAL job follows it, or the WAL is closed. Such
+    /// a job changes only the commit index, which the WAL would buffer until then anyway.
     pub can_wait: bool,
 }
 
@@ -79,8 +81,8 @@ pub enum WalStep<T> {
 /// The old files that were deleted after a snapshot.
 #[derive(Default)]
 pub struct Purged {
-    /// Deleted segments that are still open. Closing them frees their blocks, which takes too long for
-    /// the thread that writes the WAL.
+    /// Deleted segments that are still open. Closing them frees their blocks, which takes too long
+    /// for the thread that writes the WAL.
     pub open: Vec<Box<dyn File>>,
     pub segments: usize,
     pub snapshots: usize,
@@ -172,8 +174,8 @@ impl<T> WalWriter<T> {
     }
 
     /// Takes the next step, or returns `None` when all jobs are finished. Consecutive
-    /// [`WalJob::Persist`] jobs share one write and one sync (group commit). After an error the member
-    /// must stop.
+    /// [`WalJob::Persist`] jobs share one write and one sync (group commit). After an error the
+    /// member must stop.
     pub fn step(
         &mut self,
         jobs: &mut impl Iterator<Item = WalJob<T>>,
@@ -216,15 +218,15 @@ impl<T> WalWriter<T> {
         self.wal.preparation()
     }
 
-    /// Retains this entry and all later ones, even if a restart would not need them, because a backup
-    /// has not uploaded them yet. `None` removes the hold.
+    /// Retains this entry and all later ones, even if a restart would not need them, because a
+    /// backup has not uploaded them yet. `None` removes the hold.
     pub fn hold_from(&mut self, index: Option<RaftIndex>) {
         self.wal.hold_from(index);
     }
 
-    /// Switches to segments of `segment_bytes`. With `is_shrunk`, it also deletes every segment as soon
-    /// as neither a restart nor a backup needs it, unless all are to be kept. The WAL then reuses a small
-    /// amount of space, so that a member with a nearly full disk can still write.
+    /// Switches to segments of `segment_bytes`. With `is_shrunk`, it also deletes every segment as
+    /// soon as neither a restart nor a backup needs it, unless all are to be kept. The WAL then
+    /// reuses a small amount of space, so that a member with a nearly full disk can still write.
     pub fn shrink(&mut self, is_shrunk: bool, segment_bytes: u64) -> Result<Purged, WalError> {
         self.is_shrunk = is_shrunk;
         self.wal.suspend_padding(is_shrunk);
@@ -284,8 +286,8 @@ impl<T> WalWriter<T> {
             }
             NextStep::Record(record, token) => {
                 if token.is_none() {
-                    // A restart ignores a record above the commit index. After a crash, that index can be
-                    // behind the backend until a leader commits another entry.
+                    // A restart ignores a record above the commit index. After a crash, that index
+                    // can be behind the backend until a leader commits another entry.
                     self.wal.raise_commit(record.index).attempt("failed to write to the WAL")?;
                 }
                 self.wal

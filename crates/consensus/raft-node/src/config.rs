@@ -10,8 +10,8 @@ use api::{
 pub struct Config {
     /// This member's ID, which must not be 0.
     pub id: MemberId,
-    /// Ticks without a leader before a member campaigns. If that election fails, each further wait is
-    /// drawn from `election_tick..=2 * election_tick - 1`.
+    /// Ticks without a leader before a member campaigns. If that election fails, each further wait
+    /// is drawn from `election_tick..=2 * election_tick - 1`.
     pub election_tick: usize,
     pub heartbeat_tick: usize,
     pub tick_ms: u64,
@@ -22,8 +22,9 @@ pub struct Config {
     pub check_quorum: bool,
     /// The size limit for the entries of one append or forwarded proposal. One entry always fits.
     pub max_size_per_msg: u64,
-    /// The maximum number of unacknowledged appends to one follower. It is eight times etcd's, because a
-    /// follower with a slow disk serves its clients from entries that it has not acknowledged yet.
+    /// The maximum number of unacknowledged appends to one follower. It is eight times etcd's,
+    /// because a follower with a slow disk serves its clients from entries that it has not
+    /// acknowledged yet.
     pub max_inflight: usize,
     /// The maximum number of proposals that are queued while there is no leader. Further ones are
     /// dropped.
@@ -38,10 +39,11 @@ pub struct Config {
     /// The size limit of the entries that are retained for lagging followers. A follower that needs
     /// older entries receives a snapshot.
     pub max_log_bytes: u64,
-    /// The limit that applies even while entries are retained for a follower that receives or installs a
-    /// snapshot. Beyond it, that follower needs another snapshot.
+    /// The limit that applies even while entries are retained for a follower that receives or
+    /// installs a snapshot. Beyond it, that follower needs another snapshot.
     pub max_held_log_bytes: u64,
-    /// While more bytes than this wait for the WAL, entries are applied only after it has synced them.
+    /// While more bytes than this wait for the WAL, entries are applied only after it has synced
+    /// them.
     pub max_ahead_bytes: u64,
     /// The total rate, in bytes per second, at which followers that are far behind receive
     /// committed entries. It rises under load (see `pace`). 0 means no limit.
@@ -63,8 +65,8 @@ pub struct ByteLimits {
 }
 
 impl Config {
-    /// Returns the defaults, which assume etcd's heartbeat of 100 ms and an election timeout of 1000
-    /// ms.
+    /// Returns the defaults, which assume etcd's heartbeat of 100 ms and an election timeout of
+    /// 1000 ms.
     pub fn new(id: MemberId, seed: u64) -> Config {
         Config {
             id,
@@ -95,9 +97,9 @@ impl Config {
 /// The saved state that a member starts from.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Recovered {
-    /// The index and term before the first entry, and the members **as of `applied`**. That position is
-    /// a Raft snapshot or any applied entry, or 0 if the log has its first entry. The members of a new
-    /// cluster are empty here, because they come from its first entries.
+    /// The index and term before the first entry, and the members **as of `applied`**. That
+    /// position is a Raft snapshot or any applied entry, or 0 if the log has its first entry. The
+    /// members of a new cluster are empty here, because they come from its first entries.
     pub snapshot: (RaftIndex, Term, ConfState),
     pub hard_state: HardState,
     /// All saved entries after that position, without gaps.

@@ -51,8 +51,8 @@ pub(crate) fn payload_len(entry: &Entry) -> usize {
     entry.data.len() + entry.context.len()
 }
 
-/// Encodes a membership change for proposing. Until the leader appends it, the entry's index holds the
-/// index at which it was checked. etcd sends 0 there, and ignores what it receives.
+/// Encodes a membership change for proposing. Until the leader appends it, the entry's index holds
+/// the index at which it was checked. etcd sends 0 there, and ignores what it receives.
 pub(crate) fn conf_change_proposal(change: &raftpb::ConfChange, checked_at: u64) -> Entry {
     let context = prost::Message::encode_to_vec(change).into();
     Entry { context, index: checked_at, entry_type: EntryType::EntryConfChange, ..Entry::default() }
@@ -269,8 +269,9 @@ pub(crate) fn message_in(message: raftpb::Message, own: u64) -> Result<Message, 
     })
 }
 
-/// Gives a received entry an allocation of its own. Its payload is usually a slice of the connection's
-/// read buffer, and would keep all of that buffer allocated for as long as it is in the Raft log.
+/// Gives a received entry an allocation of its own. Its payload is usually a slice of the
+/// connection's read buffer, and would keep all of that buffer allocated for as long as it is in
+/// the Raft log.
 fn detached(entry: raftpb::Entry) -> raftpb::Entry {
     raftpb::Entry { data: Bytes::copy_from_slice(&entry.data), ..entry }
 }

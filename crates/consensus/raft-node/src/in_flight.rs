@@ -1,7 +1,9 @@
-//! Follows this member's proposals from the moment when they are sent until they are committed or lost.
+//! Follows this member's proposals from the moment when they are sent until they are committed or
+//! lost.
 //!
-//! A *fenced* proposal can be appended only by the leader of one term, and only until that leader closes
-//! its number (`node/forwarding.rs`). It is lost if it is not among the committed entries up to either
+//! A *fenced* proposal can be appended only by the leader of one term, and only until that leader
+//! closes its number (`node/forwarding.rs`). It is lost if it is not among the committed entries up
+//! to either
 //!
 //! - the first entry of a later term, because the terms in a log never fall, or
 //! - the index at which the leader's log ended when it had closed the number.
@@ -23,8 +25,8 @@ use crate::{
 pub(crate) enum Delivery {
     /// It is lost, and may be sent again.
     Fenced,
-    /// It will get no result, but must not be sent again. Either a snapshot may contain it, or it was
-    /// valid only for one leader.
+    /// It will get no result, but must not be sent again. Either a snapshot may contain it, or it
+    /// was valid only for one leader.
     Once,
     /// Nothing, because its recipient may still pass it on to a later leader.
     Unfenced,
@@ -84,7 +86,8 @@ impl InFlight {
         for proposal in proposals {
             self.count += 1;
             let key = (crc32c::crc32c(payload(&proposal.entry)), self.count);
-            // The wait grows with each attempt, in case the request to close overtakes a large message.
+            // The wait grows with each attempt, in case the request to close overtakes a large
+            // message.
             let overdue_ms = now_ms + config.tick_ms + now_ms.saturating_sub(proposal.since_ms) / 2;
             let number = self.number;
             let index_max = None;
@@ -95,7 +98,8 @@ impl InFlight {
         self.number
     }
 
-    /// Records the next committed entry. Every entry must pass through this or [`InFlight::skipped`].
+    /// Records the next committed entry. Every entry must pass through this or
+    /// [`InFlight::skipped`].
     pub(crate) fn committed(&mut self, entry: &Entry) {
         self.advance(entry.index, entry.term);
         if self.sent.is_empty() {
@@ -109,7 +113,8 @@ impl InFlight {
         }
     }
 
-    /// Records that a snapshot has replaced the entries up to this one, which this member never sees.
+    /// Records that a snapshot has replaced the entries up to this one, which this member never
+    /// sees.
     pub(crate) fn skipped(&mut self, index: u64, term: u64) {
         self.advance(index, term);
         for sent in self.sent.values_mut() {
@@ -126,7 +131,8 @@ impl InFlight {
         self.committed = (index, term);
     }
 
-    /// Records that the leader of `term` had closed the numbers up to `number` when its log ended at `last`.
+    /// Records that the leader of `term` had closed the numbers up to `number` when its log ended
+    /// at `last`.
     pub(crate) fn closed(&mut self, term: u64, number: u64, last: u64) {
         if (term, number) <= self.closed {
             return;
@@ -162,7 +168,8 @@ impl InFlight {
         let (index, term) = self.committed;
         let has_ended = |_: &_, sent: &mut Sent| {
             let is_missing = sent.term < term || sent.index_max.is_some_and(|max| max <= index);
-            // A former leader that is still running passes proposals on as soon as it knows its successor.
+            // A former leader that is still running passes proposals on as soon as it knows its
+            // successor.
             let is_unfenced = sent.delivery == Delivery::Unfenced;
             let grace_ms = if is_unfenced { config.election_ms() / 2 } else { 0 };
             is_missing && *sent.missing_ms.get_or_insert(now_ms) + grace_ms <= now_ms

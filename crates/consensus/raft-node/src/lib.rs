@@ -1,4 +1,5 @@
-//! One Raft node as a deterministic state machine, which accepts [`Input`]s and produces [`Output`]s.
+//! One Raft node as a deterministic state machine, which accepts [`Input`]s and produces
+//! [`Output`]s.
 //!
 //! ```text
 //! Propose, Tick, Message, ReadIndex ...  -> Node::handle      (changes the state)
@@ -6,9 +7,9 @@
 //! Persisted, Applied, ApplyConfChange    -> Node::handle      (the caller's acknowledgements)
 //! ```
 //!
-//! **Architecture invariant:** this crate uses no clock, thread, socket, disk or unseeded randomness,
-//! so the same inputs and seed give the same outputs. raft-rs is an implementation detail. Only
-//! `convert` names its message types, and the public interface uses `api::raftpb`.
+//! **Architecture invariant:** this crate uses no clock, thread, socket, disk or unseeded
+//! randomness, so the same inputs and seed give the same outputs. raft-rs is an implementation
+//! detail. Only `convert` names its message types, and the public interface uses `api::raftpb`.
 
 #![forbid(unsafe_code)]
 

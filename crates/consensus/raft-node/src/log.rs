@@ -1,5 +1,5 @@
-//! The in-memory Raft log, which raft-rs reads through its `Storage` trait. It has every entry since
-//! the last compaction, including those that the caller is still writing to the WAL.
+//! The in-memory Raft log, which raft-rs reads through its `Storage` trait. It has every entry
+//! since the last compaction, including those that the caller is still writing to the WAL.
 //!
 //! ```text
 //!        compacted          snapshot              last

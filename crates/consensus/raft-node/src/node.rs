@@ -1,8 +1,8 @@
-//! Drives raft-rs with [`Input`]s. The `ready` module turns its results into [`Output`]s, and `guard`
-//! handles the cases that raft-rs does not handle safely itself.
+//! Drives raft-rs with [`Input`]s. The `ready` module turns its results into [`Output`]s, and
+//! `guard` handles the cases that raft-rs does not handle safely itself.
 //!
-//! Most inputs only change the state. [`Node::poll_ready`] then returns all the work that has become
-//! due, so a caller that handles many inputs before it polls gets them as one batch.
+//! Most inputs only change the state. [`Node::poll_ready`] then returns all the work that has
+//! become due, so a caller that handles many inputs before it polls gets them as one batch.
 
 mod commit_by_vote;
 mod fewer;
@@ -50,8 +50,8 @@ pub struct Node {
     proposals: Proposals,
     in_flight: InFlight,
     fences: forwarding::Fences,
-    /// The local and forwarded reads that wait for the leader's first commit in its term. raft-rs would
-    /// drop them, whereas etcd keeps them.
+    /// The local and forwarded reads that wait for the leader's first commit in its term. raft-rs
+    /// would drop them, whereas etcd keeps them.
     deferred_reads: Vec<Message>,
     /// The number of reads that this member has passed to Raft as the leader.
     numbered_reads: u64,
@@ -84,7 +84,8 @@ pub struct Node {
     waiting: usize,
     /// Rotates which of them is served first.
     turn: usize,
-    /// The commit index, and the number of ticks for which it has not advanced despite pending entries.
+    /// The commit index, and the number of ticks for which it has not advanced despite pending
+    /// entries.
     stuck: (u64, usize),
     /// The number of heartbeats that each member has acknowledged.
     heartbeats: BTreeMap<u64, u64>,
@@ -152,8 +153,8 @@ impl Node {
         Ok(node)
     }
 
-    /// Handles one event, and appends any immediate output to `out`. `now_ms` is the caller's monotonic
-    /// clock.
+    /// Handles one event, and appends any immediate output to `out`. `now_ms` is the caller's
+    /// monotonic clock.
     pub fn handle(&mut self, input: Input, now_ms: u64, out: &mut Vec<Output>) {
         self.now_ms = now_ms;
         self.keep_pace(now_ms);
@@ -208,8 +209,8 @@ impl Node {
         self.take_turn() | self.resend_lost(is_awaited, out)
     }
 
-    /// Advances the election timer by `count` ticks at startup. A member that is alone, or is already
-    /// connected to its peers, need not wait for a whole election timeout.
+    /// Advances the election timer by `count` ticks at startup. A member that is alone, or is
+    /// already connected to its peers, need not wait for a whole election timeout.
     pub fn advance_ticks(&mut self, count: usize) {
         for _ in 0..count {
             self.raft_tick();
@@ -247,8 +248,8 @@ impl Node {
             return;
         }
         if self.campaigns_at_once() {
-            // No other member can lead or vote, so there is no timeout to wait for. Raft ignores the
-            // campaign while membership changes are unapplied, and the next tick retries.
+            // No other member can lead or vote, so there is no timeout to wait for. Raft ignores
+            // the campaign while membership changes are unapplied, and the next tick retries.
             self.raw.campaign().expect("a campaign of its own is never an error");
         } else if self.turn_in_ms().is_some() {
             // A random timeout must not disturb the order of the turns.
@@ -339,8 +340,8 @@ impl Node {
                 change.change_type = ConfChangeType::AddLearnerNode;
                 self.leaving = true;
             }
-            // The only possible error is the removal of the last voter. The state machine rejects that
-            // too, so the membership stays unchanged.
+            // The only possible error is the removal of the last voter. The state machine rejects
+            // that too, so the membership stays unchanged.
             let changed = self.raw.apply_conf_change(&change);
             self.leaving &= changed.is_ok();
             self.keep_next_above_match();

@@ -24,41 +24,42 @@ pub enum Output {
         leader: MemberId,
         role: Role,
     },
-    /// The leader has confirmed that `index` covers everything committed before the read was requested.
-    /// The read may be served once that index is applied.
+    /// The leader has confirmed that `index` covers everything committed before the read was
+    /// requested. The read may be served once that index is applied.
     ReadReady {
         /// The ID of the [`Input::ReadIndex`](crate::Input::ReadIndex).
         id: u64,
         index: RaftIndex,
     },
-    /// Apply these entries once each, in order. They are durable on a quorum, but must not reach the backend
-    /// before [`Node::durable`](crate::Node::durable) covers them. Each membership
+    /// Apply these entries once each, in order. They are durable on a quorum, but must not reach
+    /// the backend before [`Node::durable`](crate::Node::durable) covers them. Each membership
     /// change must be acknowledged with [`Input::ApplyConfChange`](crate::Input::ApplyConfChange).
     Apply {
         /// At least one entry. They follow the previous batch without a gap.
         entries: Vec<Entry>,
     },
-    /// Replace the backend and the Raft log with a snapshot from the leader, whose data the transport
-    /// has received. The [`Output::Persist`] that follows immediately must be written after the
-    /// snapshot's record, and its acknowledgement covers both.
+    /// Replace the backend and the Raft log with a snapshot from the leader, whose data the
+    /// transport has received. The [`Output::Persist`] that follows immediately must be written
+    /// after the snapshot's record, and its acknowledgement covers both.
     /// [`Input::Applied`](crate::Input::Applied) for the snapshot's index comes after that.
     Restore {
-        /// The snapshot as it was sent: its index, term and membership, and any data that it carried.
+        /// The snapshot as it was sent: its index, term and membership, and any data that it
+        /// carried.
         snapshot: Snapshot,
     },
-    /// Send these messages now. A leader sends entries while it is still persisting them (Raft thesis,
-    /// section 10.2.1), whereas a follower's responses have already waited for its disk.
+    /// Send these messages now. A leader sends entries while it is still persisting them (Raft
+    /// thesis, section 10.2.1), whereas a follower's responses have already waited for its disk.
     ///
-    /// A `MsgSnap` means only that the recipient needs a snapshot. The caller sends the backend as it
-    /// is at that time, with its own index, term and membership. These are never older than the ones in
-    /// the message, which may predate the recipient. The caller must always report the result with
-    /// [`Input::SnapshotStatus`](crate::Input::SnapshotStatus), or the recipient is sent no further
-    /// entries.
+    /// A `MsgSnap` means only that the recipient needs a snapshot. The caller sends the backend as
+    /// it is at that time, with its own index, term and membership. These are never older than the
+    /// ones in the message, which may predate the recipient. The caller must always report the
+    /// result with [`Input::SnapshotStatus`](crate::Input::SnapshotStatus), or the recipient is
+    /// sent no further entries.
     Send(Vec<Message>),
     /// Persist a ready in the WAL. Its entries replace any existing ones from the same index on.
     Persist {
-        /// The number to acknowledge with [`Input::Persisted`](crate::Input::Persisted). The numbers
-        /// ascend, and one acknowledgement covers all earlier ones.
+        /// The number to acknowledge with [`Input::Persisted`](crate::Input::Persisted). The
+        /// numbers ascend, and one acknowledgement covers all earlier ones.
         ready: u64,
         /// The term, vote and commit index, if one of them has changed.
         hard_state: Option<HardState>,
@@ -83,7 +84,8 @@ pub enum Output {
     Expired {
         ticket: u64,
     },
-    /// No result is to be expected for a proposal, and this member cannot tell whether it takes effect.
+    /// No result is to be expected for a proposal, and this member cannot tell whether it takes
+    /// effect.
     Unknown {
         ticket: u64,
     },
@@ -109,8 +111,9 @@ pub enum Refusal {
     WrongEntries,
     #[error("message acknowledges entries beyond the log")]
     BeyondLog,
-    /// This member acknowledged entries that are missing from its WAL, so the WAL was lost. The member
-    /// must stop, because it may also have lost its vote and could overturn committed entries.
+    /// This member acknowledged entries that are missing from its WAL, so the WAL was lost. The
+    /// member must stop, because it may also have lost its vote and could overturn committed
+    /// entries.
     #[error("entries that this member acknowledged are missing from its WAL")]
     LogLost,
     /// The snapshot has no index, term or membership.

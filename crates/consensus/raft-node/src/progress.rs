@@ -5,8 +5,8 @@
 //!                snapshot <= persisted <= last
 //! ```
 //!
-//! The exception is the installation of a snapshot from the leader. `snapshot` and `compacted` move to
-//! its index first, and `applied` and `persisted` follow when the backend and the WAL have it.
+//! The exception is the installation of a snapshot from the leader. `snapshot` and `compacted` move
+//! to its index first, and `applied` and `persisted` follow when the backend and the WAL have it.
 
 use api::ids::RaftIndex;
 

@@ -1,8 +1,9 @@
-//! The queue of proposals. They wait here for the next ready, which takes them all at once, and for a
-//! leader if there is none. A membership change also waits for the previous one to be applied.
+//! The queue of proposals. They wait here for the next ready, which takes them all at once, and for
+//! a leader if there is none. A membership change also waits for the previous one to be applied.
 //!
-//! A membership change is only valid for the membership against which it was checked, so it is discarded
-//! if another change takes effect first. etcd discards only those that arrive while another is pending.
+//! A membership change is only valid for the membership against which it was checked, so it is
+//! discarded if another change takes effect first. etcd discards only those that arrive while
+//! another is pending.
 
 use std::collections::VecDeque;
 
@@ -72,8 +73,8 @@ impl Proposals {
         self.normal.len() + self.conf_changes.len()
     }
 
-    /// Takes the oldest proposals, up to `max_size` bytes in total but at least one if there is any.
-    /// Either all of them are this member's own, or none is.
+    /// Takes the oldest proposals, up to `max_size` bytes in total but at least one if there is
+    /// any. Either all of them are this member's own, or none is.
     pub(crate) fn take_batch(&mut self, max_size: u64) -> Vec<Proposal> {
         let mut size = 0;
         let fits = self.normal.iter().take_while(|waiting| {

@@ -2,8 +2,8 @@
 //!
 //! The `oxetcd` binary creates no fault domain: a fatal error exits its process. An embedded member
 //! runs in a domain, which its threads inherit through [`spawn_thread`] and [`inherit`]. When the
-//! domain is shut down, its connections close without sending anything more, and each thread unwinds
-//! when it next looks for work. For the member's data, that is the same as a crash.
+//! domain is shut down, its connections close without sending anything more, and each thread
+//! unwinds when it next looks for work. For the member's data, that is the same as a crash.
 
 use std::{
     any::Any,
@@ -118,8 +118,8 @@ impl FaultDomain {
         }
     }
 
-    /// Blocks until the domain is shut down, and then at most `limit` for its threads to exit. Returns
-    /// the cause, and the number of threads that still run.
+    /// Blocks until the domain is shut down, and then at most `limit` for its threads to exit.
+    /// Returns the cause, and the number of threads that still run.
     pub fn wait(&self, limit: Duration) -> (Cause, usize) {
         let mut threads = self.threads.lock();
         self.changed.wait_while(&mut threads, |_| self.cause.get().is_none());
@@ -163,8 +163,9 @@ pub fn next_halt_check() -> Option<Instant> {
     with_current(|_| Instant::now() + CHECK_INTERVAL)
 }
 
-/// Abandons the work of this thread or task by unwinding, without calling the panic hook. In a program
-/// built with `panic = "abort"`, unwinding would end the process, so the thread sleeps forever.
+/// Abandons the work of this thread or task by unwinding, without calling the panic hook. In a
+/// program built with `panic = "abort"`, unwinding would end the process, so the thread sleeps
+/// forever.
 pub fn halt() -> ! {
     if cfg!(panic = "unwind") {
         resume_unwind(Box::new("the member has stopped"));

@@ -1,7 +1,7 @@
 //! Threads for optional work, whose panic does not stop the process.
 //!
-//! A release build aborts on a panic, so there is no unwinding to catch. The panic hook runs before the abort.
-//! On an isolated thread, it reports the panic and never returns.
+//! A release build aborts on a panic, so there is no unwinding to catch. The panic hook runs before
+//! the abort. On an isolated thread, it reports the panic and never returns.
 
 use std::{
     cell::Cell,
@@ -18,11 +18,13 @@ thread_local! {
     static ON_PANIC: Cell<Option<Report>> = const { Cell::new(None) };
 }
 
-/// Runs `work` on a new thread with low priority. The channel receives its result, or the text of its panic.
+/// Runs `work` on a new thread with low priority. The channel receives its result, or the text of
+/// its panic.
 ///
-/// After a panic, the thread sleeps forever and keeps what it owns, so `work` must share no lock with other
-/// threads. Threads that it starts are not isolated. The first call wraps the panic hook of the process, so
-/// an embedded member must not use this. After a panic, any attempt to replace the hook blocks.
+/// After a panic, the thread sleeps forever and keeps what it owns, so `work` must share no lock
+/// with other threads. Threads that it starts are not isolated. The first call wraps the panic hook
+/// of the process, so an embedded member must not use this. After a panic, any attempt to replace
+/// the hook blocks.
 pub fn spawn_isolated<T: Send + 'static>(
     name: &str,
     work: impl FnOnce() -> T + Send + 'static,
@@ -66,7 +68,8 @@ mod tests {
         }
     }
 
-    /// This needs a process of its own, because the test harness replaces the panic hook before it exits.
+    /// This needs a process of its own, because the test harness replaces the panic hook before it
+    /// exits.
     #[test]
     fn a_panic_is_reported_without_unwinding_and_other_threads_panic_as_before() {
         if std::env::var_os(CHILD).is_none() {

@@ -1,9 +1,9 @@
 //! The threads that serve connections, and the pools for slow work.
 //!
 //! Each thread of [`Cores`] has its own runtime and owns its connections. A connection with a large
-//! response moves to a background thread until the response is sent ([`LargeResponse`]). Other threads
-//! deliver results in batches ([`JobBatch`]). Blocking or long-running work goes to [`blocking`] or
-//! [`Workers`]. The threads of an embedded member belong to a [`FaultDomain`].
+//! response moves to a background thread until the response is sent ([`LargeResponse`]). Other
+//! threads deliver results in batches ([`JobBatch`]). Blocking or long-running work goes to
+//! [`blocking`] or [`Workers`]. The threads of an embedded member belong to a [`FaultDomain`].
 
 #![deny(unsafe_code)]
 

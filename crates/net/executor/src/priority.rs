@@ -16,32 +16,33 @@ use rustix::time::{ClockId, clock_gettime};
 
 /// Time slice of the threads that a short request passes through.
 const SHORT_NANOS: u64 = 200_000;
-/// Time slice of long-running work. The longer it is, the more often a short request is picked first.
-/// It stays below one timer tick at 250 Hz, because before Linux 6.17 a thread that could not preempt
-/// on waking has to wait until the slice is over.
+/// Time slice of long-running work. The longer it is, the more often a short request is picked
+/// first. It stays below one timer tick at 250 Hz, because before Linux 6.17 a thread that could
+/// not preempt on waking has to wait until the slice is over.
 const LONG_NANOS: u64 = 3_000_000;
 /// The nice value of work that no client waits for.
 const NICENESS: i32 = 10;
 
-/// Marks this thread as doing long-running work: threads with a shorter slice preempt it, and it keeps
-/// a full share of the CPU. It should call [`yield_now`] regularly.
+/// Marks this thread as doing long-running work: threads with a shorter slice preempt it, and it
+/// keeps a full share of the CPU. It should call [`yield_now`] regularly.
 pub fn set_background() {
     set_slice(LONG_NANOS);
 }
 
-/// Lets the scheduler switch to a waiting thread if one is due. Long-running work calls this about every
-/// 100 µs, while it holds no lock.
+/// Lets the scheduler switch to a waiting thread if one is due. Long-running work calls this about
+/// every 100 µs, while it holds no lock.
 ///
-/// A thread that wakes just after it has run may not preempt at once, and the kernel looks again only at
-/// the next timer tick, up to 4 ms later. Reading the thread's CPU clock makes the kernel update its
-/// accounting and look now. `sched_yield` would do that too, but it also forfeits the rest of the slice,
-/// which leaves the caller less than a tenth of a CPU that it shares with a busy process.
+/// A thread that wakes just after it has run may not preempt at once, and the kernel looks again
+/// only at the next timer tick, up to 4 ms later. Reading the thread's CPU clock makes the kernel
+/// update its accounting and look now. `sched_yield` would do that too, but it also forfeits the
+/// rest of the slice, which leaves the caller less than a tenth of a CPU that it shares with a busy
+/// process.
 pub fn yield_now() {
     let _unused = clock_gettime(ClockId::ThreadCPUTime);
 }
 
-/// Raises the nice value of this thread, and of those that it starts. Use it only for work that no client
-/// waits for.
+/// Raises the nice value of this thread, and of those that it starts. Use it only for work that no
+/// client waits for.
 pub(crate) fn set_nice() {
     // On Linux, this changes only the calling thread.
     let _best_effort = setpriority_process(None, NICENESS.max(niceness()));
@@ -159,7 +160,8 @@ mod tests {
         assert_eq!(niceness(), before);
     }
 
-    /// Compares the CPU time of two threads on one CPU, so other load on the machine does not matter.
+    /// Compares the CPU time of two threads on one CPU, so other load on the machine does not
+    /// matter.
     #[test]
     fn background_work_keeps_its_cpu_share_alongside_a_busy_thread() {
         fn cpu_time() -> Duration {

@@ -80,8 +80,8 @@ impl<T: Send + 'static> JobBatch<T> {
         }
     }
 
-    /// Calls `each` with every item, on the item's thread. If a thread has only one item, it is handled
-    /// here instead: that costs the same wake-up, and its task runs one turn earlier.
+    /// Calls `each` with every item, on the item's thread. If a thread has only one item, it is
+    /// handled here instead: that costs the same wake-up, and its task runs one turn earlier.
     pub fn deliver(self, each: fn(T)) {
         let here = ThreadQueue::current();
         for (thread, items) in self.0 {

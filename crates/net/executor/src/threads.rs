@@ -35,8 +35,8 @@ const POLL_INTERVAL: u32 = 8;
 /// The pause before another attempt to start a background thread that the system has refused.
 const START_RETRY: Duration = Duration::from_secs(1);
 
-/// The connection threads. They exit when this is dropped, which must be after their connections have
-/// closed.
+/// The connection threads. They exit when this is dropped, which must be after their connections
+/// have closed.
 #[derive(Debug)]
 pub struct Cores {
     threads_max: usize,
@@ -70,8 +70,8 @@ struct Core {
     thread: JoinHandle<()>,
 }
 
-/// Shuts a runtime down without waiting for its blocking work. Unlike dropping the runtime itself, that
-/// is allowed within a task.
+/// Shuts a runtime down without waiting for its blocking work. Unlike dropping the runtime itself,
+/// that is allowed within a task.
 struct Detached(Option<Runtime>);
 
 impl Drop for Detached {

@@ -6,8 +6,8 @@ use tokio::time::{Instant, sleep};
 
 static EPOCH: LazyLock<Instant> = LazyLock::new(Instant::now);
 
-/// Sleeps for at most `period`, until its next multiple on a clock that the whole process shares. Tasks
-/// with the same period, or with multiples of it, then wake their thread only once.
+/// Sleeps for at most `period`, until its next multiple on a clock that the whole process shares.
+/// Tasks with the same period, or with multiples of it, then wake their thread only once.
 pub async fn next_tick(period: Duration) {
     sleep(until_tick(EPOCH.elapsed(), period)).await;
 }

@@ -69,7 +69,8 @@ impl Workers {
             state.threads += usize::from(started.is_ok());
         }
         if state.threads == 0 {
-            // The system refuses further threads. Delaying the caller's thread is better than failing.
+            // The system refuses further threads. Delaying the caller's thread is better than
+            // failing.
             drop(state);
             return job();
         }
@@ -85,7 +86,8 @@ impl Shared {
         let is_idle = |state: &mut State| state.jobs.is_empty() && !state.is_closed;
         loop {
             self.has_work.wait_while_for(&mut state, is_idle, keep_alive);
-            // The decision to exit is made under the lock, so a new job cannot count on this thread.
+            // The decision to exit is made under the lock, so a new job cannot count on this
+            // thread.
             let Some(job) = state.jobs.pop_front() else { break };
             state.busy += 1;
             MutexGuard::unlocked(&mut state, || {

@@ -21,12 +21,12 @@ pub trait Application: Clone + Send + Sync + Unpin + 'static {
     /// Responds to a request.
     fn route(&self, request: Request<Incoming>) -> impl Future<Output = Response<Body>> + Send;
 
-    /// Returns the unary method that a request calls, if it has a fast path that bypasses the general
-    /// gRPC layers. Any other request goes to [`Application::route`].
+    /// Returns the unary method that a request calls, if it has a fast path that bypasses the
+    /// general gRPC layers. Any other request goes to [`Application::route`].
     fn method(&self, head: &Parts) -> Option<Self::Method>;
 
-    /// Returns whether the client of a gRPC method sends a stream of messages. Any other call is served
-    /// once its message has arrived, even if the client has not closed its side.
+    /// Returns whether the client of a gRPC method sends a stream of messages. Any other call is
+    /// served once its message has arrived, even if the client has not closed its side.
     fn streams_requests(&self, path: &str) -> bool;
 
     /// Returns the size of the largest message that the fast path accepts.
@@ -35,8 +35,8 @@ pub trait Application: Clone + Send + Sync + Unpin + 'static {
     /// Serves a call on the fast path, once its message has arrived.
     fn serve_unary(&self, method: Self::Method, call: UnaryCall) -> Work;
 
-    /// Reserves memory for a fast-path message that is still arriving. If that is refused, the call is
-    /// passed to [`Application::route`] at once.
+    /// Reserves memory for a fast-path message that is still arriving. If that is refused, the call
+    /// is passed to [`Application::route`] at once.
     fn hold_message(&self, _bytes: usize) -> Option<Held> {
         Some(Box::new(()))
     }
@@ -46,13 +46,14 @@ pub trait Application: Clone + Send + Sync + Unpin + 'static {
         Box::new(())
     }
 
-    /// Counts the `bytes` of requests that have arrived and that no service has read, whenever that amount
-    /// `has_grown` or shrunk.
+    /// Counts the `bytes` of requests that have arrived and that no service has read, whenever that
+    /// amount `has_grown` or shrunk.
     fn hold_unread(&self, _bytes: usize, _has_grown: bool) -> Held {
         Box::new(())
     }
 
-    /// Returns whether the client may send more despite its unread data. Otherwise flow control stops it.
+    /// Returns whether the client may send more despite its unread data. Otherwise flow control
+    /// stops it.
     fn takes_more_unread(&self) -> bool {
         true
     }
@@ -80,6 +81,7 @@ pub trait Application: Clone + Send + Sync + Unpin + 'static {
 /// The future that serves a call on the fast path.
 pub struct Work {
     pub future: Pin<Box<dyn Future<Output = ()> + Send>>,
-    /// Whether the future is polled before the next call starts, rather than at the end of the turn.
+    /// Whether the future is polled before the next call starts, rather than at the end of the
+    /// turn.
     pub starts_at_once: bool,
 }

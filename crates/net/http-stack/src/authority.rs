@@ -1,13 +1,15 @@
 //! Replaces values of `:authority` that the HTTP/2 library would reject.
 //!
 //! etcd's gRPC server accepts any `:authority`, and real clients rely on that: they send lists of
-//! endpoints, whole URLs and paths of unix sockets. The `h2` crate resets the stream of such a request,
-//! or closes the connection if the value is not UTF-8. [`AuthorityFilter`] sits between the socket and
-//! the library and substitutes [`INVALID_AUTHORITY`]. Valid values are never changed.
+//! endpoints, whole URLs and paths of unix sockets. The `h2` crate resets the stream of such a
+//! request, or closes the connection if the value is not UTF-8. [`AuthorityFilter`] sits between
+//! the socket and the library and substitutes [`INVALID_AUTHORITY`]. Valid values are never
+//! changed.
 //!
-//! Ordinary traffic is read straight into the library's buffer and inspected there. Bytes are copied
-//! only when a header block has to change, or when a read ends inside a frame header or a header block.
-//! Framing errors are left for the library to report: the filter stops at the first one.
+//! Ordinary traffic is read straight into the library's buffer and inspected there. Bytes are
+//! copied only when a header block has to change, or when a read ends inside a frame header or a
+//! header block. Framing errors are left for the library to report: the filter stops at the first
+//! one.
 
 mod hpack;
 mod huffman;
@@ -29,12 +31,12 @@ use crate::h2::frames::{
     PREFACE, PRIORITY,
 };
 
-/// The authority that an application sees in place of one that is empty, too long, or not a valid URI
-/// authority. RFC 6761 reserves the name, and no allowlist of hosts may match it.
+/// The authority that an application sees in place of one that is empty, too long, or not a valid
+/// URI authority. RFC 6761 reserves the name, and no allowlist of hosts may match it.
 pub const INVALID_AUTHORITY: &str = "invalid";
 
-/// Bytes of an unfinished header block that are buffered at most. The library closes the connection at
-/// this size, because it takes more CONTINUATION frames than the limit on headers allows.
+/// Bytes of an unfinished header block that are buffered at most. The library closes the connection
+/// at this size, because it takes more CONTINUATION frames than the limit on headers allows.
 const BLOCK_MAX_BYTES: usize = crate::base::limits::HEADERS_MAX_BYTES as usize * 3 / 2;
 /// Size of the stream dependency and weight in a HEADERS frame with the PRIORITY flag.
 const PRIORITY_BYTES: usize = 5;
@@ -56,7 +58,8 @@ impl<S> AuthorityFilter<S> {
         Self { inner, scanner, ready: BytesMut::new(), partial: BytesMut::new() }
     }
 
-    /// Filters newly read bytes. Returns how many at their start the caller may keep; the rest is taken.
+    /// Filters newly read bytes. Returns how many at their start the caller may keep; the rest is
+    /// taken.
     fn filter(&mut self, fresh: &[u8]) -> usize {
         let mut kept = 0;
         let mut rest = fresh;
@@ -128,7 +131,8 @@ pass_writes_on!(AuthorityFilter.inner);
 struct Scanner {
     /// Remaining bytes of the preface, or of a frame without headers.
     skip: usize,
-    /// Bytes of whole frames at the start of an unfinished header block, which are not checked again.
+    /// Bytes of whole frames at the start of an unfinished header block, which are not checked
+    /// again.
     checked: usize,
     table: hpack::Table,
     /// Set after a protocol error. All further bytes pass unchanged.
@@ -174,7 +178,8 @@ impl Scanner {
         (bytes.len(), None)
     }
 
-    /// Returns the size of the frames of the header block at the start of `bytes`, once all have arrived.
+    /// Returns the size of the frames of the header block at the start of `bytes`, once all have
+    /// arrived.
     fn block_length(&mut self, first: Head, bytes: &[u8]) -> Result<Option<usize>, Malformed> {
         while let Some(head) = bytes[self.checked..].first_chunk().map(Head::parse) {
             let end = self.checked + HEAD_BYTES + head.length;

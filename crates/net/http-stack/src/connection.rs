@@ -51,7 +51,8 @@ pub enum Broken {
 }
 
 impl Broken {
-    /// Logs the error if it means that the server rejected the client, not that the client went away.
+    /// Logs the error if it means that the server rejected the client, not that the client went
+    /// away.
     fn log_refusal(&self, remote: Option<SocketAddr>) {
         let cause = match self {
             Broken::Http1(error) => return refusal::log_http1(remote, error),
@@ -73,8 +74,8 @@ impl Broken {
     }
 }
 
-/// Serves a connection until it closes. `known` is attached to each of its requests. Whatever is rejected
-/// before `application` sees it is logged with the address `remote`.
+/// Serves a connection until it closes. `known` is attached to each of its requests. Whatever is
+/// rejected before `application` sees it is logged with the address `remote`.
 pub fn serve(
     stream: impl Io,
     remote: Option<SocketAddr>,

@@ -64,7 +64,8 @@ impl Decoder {
         Ok(Some(framed.slice(PREFIX_BYTES..)))
     }
 
-    /// Returns the length of the next message, once its prefix has arrived and if it is not compressed.
+    /// Returns the length of the next message, once its prefix has arrived and if it is not
+    /// compressed.
     pub fn next_length(&self) -> Option<usize> {
         let buffered: &[u8] = if self.joined.is_empty() { &self.chunk } else { &self.joined };
         prefix(buffered).filter(|(flag, _)| *flag == 0).map(|(_, length)| length)

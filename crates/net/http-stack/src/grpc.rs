@@ -1,5 +1,5 @@
-//! The parts of the gRPC protocol that members and proxies share: headers, and the error texts of etcd's
-//! gRPC library.
+//! The parts of the gRPC protocol that members and proxies share: headers, and the error texts of
+//! etcd's gRPC library.
 
 use std::time::Duration;
 

@@ -20,8 +20,8 @@ pub enum Payload {
     },
 }
 
-/// Returns `data` in a form that keeps `guard` alive until the last of its bytes is dropped, which is
-/// when they have been written to the connection.
+/// Returns `data` in a form that keeps `guard` alive until the last of its bytes is dropped, which
+/// is when they have been written to the connection.
 pub fn keeping(data: Bytes, guard: impl Send + 'static) -> Bytes {
     struct Owner<G> {
         data: Bytes,

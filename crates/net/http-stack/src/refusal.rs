@@ -1,7 +1,8 @@
 //! Logs requests and connections that are rejected before an application sees them.
 //!
-//! The client gets little more than an error code in these cases, so the server log is the operator's
-//! only lead. Clients retry in a loop, so the lines are rate-limited for the whole process.
+//! The client gets little more than an error code in these cases, so the server log is the
+//! operator's only lead. Clients retry in a loop, so the lines are rate-limited for the whole
+//! process.
 
 use std::{
     fmt::Display,
@@ -57,7 +58,8 @@ struct Limit {
 }
 
 impl Limit {
-    /// Decides whether to log a line. If so, returns how many were suppressed since the previous one.
+    /// Decides whether to log a line. If so, returns how many were suppressed since the previous
+    /// one.
     fn admit(&mut self, now: Instant, ip: Option<IpAddr>, cause: &str) -> Option<u64> {
         self.recent.retain(|(at, ..)| now.duration_since(*at) < PERIOD);
         let is_repeated = self.recent.iter().any(|line| line.1 == ip && line.2 == cause);

@@ -59,10 +59,12 @@ impl Application for Echo {
     }
 }
 
-/// The idle time after which the server pings its client, and the time that it waits for the response.
+/// The idle time after which the server pings its client, and the time that it waits for the
+/// response.
 pub(crate) const PING_TIME: Duration = Duration::from_secs(3600);
 
-/// Serves one connection with at most two streams. Neither side reads more than `piece` bytes at once.
+/// Serves one connection with at most two streams. Neither side reads more than `piece` bytes at
+/// once.
 pub(crate) fn serve(
     versions: Versions,
     remote: Option<SocketAddr>,

@@ -10,8 +10,8 @@ use crate::{dial::Dial, version::Versions};
 pub const STREAM_MESSAGES_MAX: usize = 4096;
 /// The default of [`Config::stream_bytes_max`].
 pub const STREAM_BYTES_MAX: usize = 128 * 1024 * 1024;
-/// The sender writes a batch with at most this many bytes of entries itself. Larger ones are encoded and
-/// encrypted by the tasks of their connections, in parallel.
+/// The sender writes a batch with at most this many bytes of entries itself. Larger ones are
+/// encoded and encrypted by the tasks of their connections, in parallel.
 pub const DIRECT_BYTES_MAX: usize = 64 * 1024;
 /// The capacity of the queue of one peer's pipeline.
 pub const PIPELINE_MESSAGES_MAX: usize = 64;
@@ -38,8 +38,8 @@ pub struct Config {
     pub dial: Arc<dyn Dial>,
     /// The runtime for connections and timers.
     pub runtime: tokio::runtime::Handle,
-    /// The bytes of entries that may wait for one stream to one peer. etcd only counts messages, so a
-    /// stalled peer can keep gigabytes in memory there.
+    /// The bytes of entries that may wait for one stream to one peer. etcd only counts messages, so
+    /// a stalled peer can keep gigabytes in memory there.
     pub stream_bytes_max: usize,
     pub timing: Timing,
 }

@@ -1,13 +1,13 @@
 //! Polls the task of a connection without waking another thread.
 //!
-//! At moderate load, waking a thread costs more than writing or reading a message. [`direct`] avoids two
-//! such wake-ups:
+//! At moderate load, waking a thread costs more than writing or reading a message. [`direct`]
+//! avoids two such wake-ups:
 //!
-//! - A task that is woken within [`poll_here`] is polled on the waking thread, so the sender of a message
-//!   writes it to the socket itself. The poll never blocks. If the socket is full, the task continues on
-//!   its runtime when there is capacity again.
-//! - A task that wakes itself is polled again immediately. hyper does that for each chunk of a body, and
-//!   tokio would wake a second worker thread in response.
+//! - A task that is woken within [`poll_here`] is polled on the waking thread, so the sender of a
+//!   message writes it to the socket itself. The poll never blocks. If the socket is full, the task
+//!   continues on its runtime when there is capacity again.
+//! - A task that wakes itself is polled again immediately. hyper does that for each chunk of a
+//!   body, and tokio would wake a second worker thread in response.
 //!
 //! **Invariants:** one thread at a time polls the future, and every wake-up is followed by a poll.
 
@@ -34,14 +34,14 @@ thread_local! {
     static POLLS_HERE: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Runs `work` so that the threads that send messages may poll it. It must never block. Dropping the
-/// returned future drops `work`.
+/// Runs `work` so that the threads that send messages may poll it. It must never block. Dropping
+/// the returned future drops `work`.
 pub fn direct(work: impl Future<Output = ()> + Send + 'static) -> impl Future<Output = ()> + Send {
     run(Box::pin(work))
 }
 
-/// Wakes a task. If it runs within [`direct`], it is polled before this function returns, unless another
-/// thread is polling it already.
+/// Wakes a task. If it runs within [`direct`], it is polled before this function returns, unless
+/// another thread is polling it already.
 pub(crate) fn poll_here(waker: Waker) {
     POLLS_HERE.set(true);
     waker.wake();
@@ -160,7 +160,8 @@ mod tests {
 
     use super::*;
 
-    /// Returns a future that reports the thread and the waker of each poll, and finishes at the given one.
+    /// Returns a future that reports the thread and the waker of each poll, and finishes at the
+    /// given one.
     fn reporting(
         last: usize,
     ) -> (impl Future<Output = ()>, mpsc::Receiver<(thread::ThreadId, Waker)>) {

@@ -1,4 +1,5 @@
-//! Sends requests to a peer and interprets its responses, with the peer protocol's limits and errors.
+//! Sends requests to a peer and interprets its responses, with the peer protocol's limits and
+//! errors.
 
 use std::{io, time::Duration};
 

@@ -1,7 +1,7 @@
 //! Posts messages one by one. This is used while no stream is up, and always for a remote.
 //!
-//! **Invariant:** a message that may have reached the peer is never posted again. Raft tolerates the
-//! loss of any message, but it would append a duplicated proposal twice.
+//! **Invariant:** a message that may have reached the peer is never posted again. Raft tolerates
+//! the loss of any message, but it would append a duplicated proposal twice.
 
 use std::sync::{Arc, atomic::AtomicUsize};
 
@@ -113,8 +113,8 @@ impl Worker {
         posted
     }
 
-    /// Posts on the kept connection. Opens a new one if there is none, or if it was closed before any
-    /// of the request was written.
+    /// Posts on the kept connection. Opens a new one if there is none, or if it was closed before
+    /// any of the request was written.
     async fn post_to(&mut self, url: &Arc<PeerUrl>, message: Bytes) -> Result<(), RequestError> {
         let config = self.pipe.config.clone();
         let limit = config.timing.post;

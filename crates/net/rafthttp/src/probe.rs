@@ -30,10 +30,11 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 const CHECK_PAUSE: Duration = Duration::from_millis(500);
 
 impl Transport {
-    /// Checks that a new connection reaches a peer at one of its URLs. Returns `None` if it is no peer.
+    /// Checks that a new connection reaches a peer at one of its URLs. Returns `None` if it is no
+    /// peer.
     ///
-    /// The streams do not prove that: they outlive a new firewall rule or an expired certificate. The
-    /// periodic probes are seconds old, and would blame a peer that has just restarted.
+    /// The streams do not prove that: they outlive a new firewall rule or an expired certificate.
+    /// The periodic probes are seconds old, and would blame a peer that has just restarted.
     pub async fn check_link(&self, id: MemberId) -> Option<Result<(), String>> {
         let pipe = self.peer(id)?.pipe.clone();
         let mut checks = JoinSet::new();

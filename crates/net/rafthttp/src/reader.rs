@@ -29,8 +29,8 @@ use crate::{
     url::PeerUrl,
 };
 
-/// After a stream is lost, this many attempts follow each other at a tenth of the usual interval. A process
-/// that is exiting may still accept the first.
+/// After a stream is lost, this many attempts follow each other at a tenth of the usual interval. A
+/// process that is exiting may still accept the first.
 const QUICK_DIALS: u32 = 3;
 
 pub(crate) struct Reader {
@@ -59,7 +59,8 @@ impl Reader {
     /// Keeps the stream connected until the task is aborted.
     pub(crate) async fn run(self) {
         let kind = self.kind.as_str();
-        // The number of failed attempts since a stream was lost, until the peer is reported as gone.
+        // The number of failed attempts since a stream was lost, until the peer is reported as
+        // gone.
         let mut failures = None::<u32>;
         loop {
             let started = Instant::now();

@@ -29,14 +29,16 @@ pub trait Sink: Send + Sync + 'static {
     /// Reports that a message to `id` was not delivered.
     fn unreachable(&self, id: MemberId);
 
-    /// Reports that the streams from and to `id` have ended and that its port refuses connections, as
-    /// happens when its process is gone. Each kind of stream reports this once, after its last message.
+    /// Reports that the streams from and to `id` have ended and that its port refuses connections,
+    /// as happens when its process is gone. Each kind of stream reports this once, after its last
+    /// message.
     fn gone(&self, _id: MemberId) {}
 
     /// Reports that sending a snapshot to `id` has succeeded or failed.
     fn snapshot_status(&self, id: MemberId, ok: bool);
 
-    /// Reports that `peer` has rejected this member as removed from the cluster. It may be repeated.
+    /// Reports that `peer` has rejected this member as removed from the cluster. It may be
+    /// repeated.
     fn removed(&self, peer: MemberId);
 
     /// Whether this member waits for others to found a cluster with it, and has never had a leader.
@@ -55,7 +57,8 @@ pub trait Sink: Send + Sync + 'static {
         index: RaftIndex,
     ) -> io::Result<Box<dyn SnapshotReceiver>>;
 
-    /// Runs `writer` on a thread that may block. A simulation has no threads, and runs it as a task.
+    /// Runs `writer` on a thread that may block. A simulation has no threads, and runs it as a
+    /// task.
     fn spawn_snapshot_writer(&self, writer: SnapshotWriter) -> JoinHandle<io::Result<u64>> {
         let runtime = Handle::current();
         tokio::task::spawn_blocking(move || runtime.block_on(writer))

@@ -51,8 +51,8 @@ impl Status {
         }
     }
 
-    /// Records that `action` (dial, read, write or post) failed on the stream or pipeline `source`. Both
-    /// are named as in etcd's log.
+    /// Records that `action` (dial, read, write or post) failed on the stream or pipeline `source`.
+    /// Both are named as in etcd's log.
     pub(crate) fn deactivate(&self, action: &str, source: &str, reason: &dyn fmt::Display) {
         let error = format_args!("failed to {action} {} on {source} ({reason})", self.id);
         let mut since = self.active_since.lock();

@@ -154,8 +154,8 @@ impl Connector {
         self.inner.secure(scheme, name, socket.into()).await
     }
 
-    /// Like [`Connector::connect`], but through a tunnel if `proxy` serves this host. The proxy then
-    /// resolves the host's name.
+    /// Like [`Connector::connect`], but through a tunnel if `proxy` serves this host. The proxy
+    /// then resolves the host's name.
     pub async fn connect_via(
         &self,
         proxy: Option<&Proxy>,

@@ -44,7 +44,8 @@ fn resolve(host: &str) -> Result<Vec<SocketAddr>, String> {
     if addresses.is_empty() { Err(format!("lookup {host}: no such host")) } else { Ok(addresses) }
 }
 
-/// Returns whether the resolver confirms that a host has no address, unlike one that fails. It blocks.
+/// Returns whether the resolver confirms that a host has no address, unlike one that fails. It
+/// blocks.
 pub fn is_unknown_host(host: &str) -> bool {
     (host, 0).to_socket_addrs().is_err_and(|error| is_unknown(&error))
 }

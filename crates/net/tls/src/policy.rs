@@ -113,7 +113,8 @@ fn choose(
 ) -> Result<Vec<SupportedCipherSuite>, Error> {
     let mut chosen = Vec::new();
     for name in names {
-        // rustls names the TLS 1.2 suites as Go does, but Go also accepts ChaCha20 without its hash.
+        // rustls names the TLS 1.2 suites as Go does, but Go also accepts ChaCha20 without its
+        // hash.
         let hash = if name.ends_with("_POLY1305") { "_SHA256" } else { "" };
         let full = format!("{name}{hash}");
         match all.iter().find(|s| s.tls13().is_none() && s.suite().as_str() == Some(&full)) {

@@ -88,8 +88,8 @@ impl Roots {
         Ok((roots, malformed))
     }
 
-    /// The CAs that the operating system trusts. Reading their hundreds of files takes longer than the
-    /// rest of a member's startup, and most members never need them.
+    /// The CAs that the operating system trusts. Reading their hundreds of files takes longer than
+    /// the rest of a member's startup, and most members never need them.
     pub(crate) fn of_system() -> Roots {
         Roots { is_system: true, ..Roots::default() }
     }

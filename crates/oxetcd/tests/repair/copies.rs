@@ -1,5 +1,5 @@
-//! Tests that the remedies for a corrupt member use every copy of its data, and end in a member that
-//! serves.
+//! Tests that the remedies for a corrupt member use every copy of its data, and end in a member
+//! that serves.
 
 use super::*;
 

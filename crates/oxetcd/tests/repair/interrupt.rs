@@ -1,7 +1,7 @@
 //! Kills a real process at a chosen step, without any cooperation from it.
 //!
-//! Every step of a repair ends by syncing a file or directory, so the process is traced and killed when its
-//! main thread is about to sync for the n-th time.
+//! Every step of a repair ends by syncing a file or directory, so the process is traced and killed
+//! when its main thread is about to sync for the n-th time.
 
 use std::{
     io,
@@ -23,7 +23,8 @@ struct SyscallInfo {
     number: u64,
 }
 
-/// Runs a command, and kills it before its sync number `step`. Returns `false` if it succeeded before that.
+/// Runs a command, and kills it before its sync number `step`. Returns `false` if it succeeded
+/// before that.
 pub(super) fn kill_at(step: usize, mut command: Command) -> bool {
     let ptrace = |request: libc::c_long, pid: i32, address: usize, data: usize| {
         // SAFETY: the only pointer that is passed is to a buffer of the size given with it.

@@ -137,7 +137,8 @@ fn a_request_is_dropped_if_a_quorum_has_returned_before_it_is_carried_out() {
     });
 
     fs::write(survivor.path("data/member/oxetcd.recover"), order.to_string()).unwrap();
-    // The member waits three election timeouts for a report, which must be enough on a busy machine.
+    // The member waits three election timeouts for a report, which must be enough on a busy
+    // machine.
     survivor.restart_with(&["--election-timeout=5000"]);
     assert!(survivor.log().contains("enough members have returned"), "{}", survivor.log());
     assert!(!survivor.path("data/member.before-recovery").exists());

@@ -1,9 +1,9 @@
-//! Records when entries are appended to a member's Raft log. Every timestamp in a backup derives from these
-//! records.
+//! Records when entries are appended to a member's Raft log. Every timestamp in a backup derives
+//! from these records.
 //!
-//! A leader appends an entry after the client has sent the write and before any member acknowledges it. The
-//! entries that the leader had appended by some time therefore contain every write that was acknowledged
-//! before that time, and none that was sent after it.
+//! A leader appends an entry after the client has sent the write and before any member acknowledges
+//! it. The entries that the leader had appended by some time therefore contain every write that was
+//! acknowledged before that time, and none that was sent after it.
 
 use std::collections::VecDeque;
 
@@ -12,8 +12,8 @@ use api::{
     raftpb::Entry,
 };
 
-/// The maximum number of records that wait for the shipper. There is at most one per millisecond, so the
-/// shipper can stall for half a minute before entries lose their time.
+/// The maximum number of records that wait for the shipper. There is at most one per millisecond,
+/// so the shipper can stall for half a minute before entries lose their time.
 const WAITING_MAX: usize = 32_768;
 /// The number of records that are kept after the shipper has taken them, for [`Appends::time_of`].
 const KEPT: usize = 2_048;
@@ -71,8 +71,8 @@ impl Appends {
         self.recent.iter().rfind(has_it).map(|append| append.time_ms)
     }
 
-    /// Returns a time at which the log ended at an entry, for a snapshot that was taken between two times.
-    /// Other members may have acknowledged later entries before this one has applied them.
+    /// Returns a time at which the log ended at an entry, for a snapshot that was taken between two
+    /// times. Other members may have acknowledged later entries before this one has applied them.
     pub fn time_of_state(&self, index: RaftIndex, term: Term, began_ms: u64, now_ms: u64) -> u64 {
         let next = self.recent.iter().rfind(|of| (of.first..=of.last).contains(&index.next()));
         let time_ms = next.map_or(began_ms, |next| began_ms.min(next.time_ms));

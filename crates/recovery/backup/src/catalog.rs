@@ -128,8 +128,9 @@ impl Contents {
         ends
     }
 
-    /// Returns the latest time at which an entry is known to have been the last one, or 0 if there is none.
-    /// A full backup shows that too, unless later entries exist: a deposed leader may have taken it.
+    /// Returns the latest time at which an entry is known to have been the last one, or 0 if there
+    /// is none. A full backup shows that too, unless later entries exist: a deposed leader may have
+    /// taken it.
     pub fn idle_until(&self, index: RaftIndex) -> u64 {
         let markers = self.idle.iter().filter(|idle| idle.index == index).map(|idle| idle.time_ms);
         let full_backups = self

@@ -36,8 +36,8 @@ pub struct Info {
     pub store_checkpoints: bool,
     #[serde(default)]
     pub members: Vec<Member>,
-    /// The age public keys that the timeline is encrypted for; empty if it is not encrypted, or if an
-    /// earlier release wrote it.
+    /// The age public keys that the timeline is encrypted for; empty if it is not encrypted, or if
+    /// an earlier release wrote it.
     #[serde(default)]
     pub recipients: Vec<String>,
 }

@@ -1,8 +1,8 @@
 //! How the timelines under one prefix are related, according to their [`Marker`]s.
 //!
-//! A timeline *supersedes* a predecessor only if it is known to carry the same data forward. Timelines that
-//! nothing supersedes are *heads*. With several heads, "the latest state" is ambiguous, and retention leaves
-//! the heads of other lineages alone.
+//! A timeline *supersedes* a predecessor only if it is known to carry the same data forward.
+//! Timelines that nothing supersedes are *heads*. With several heads, "the latest state" is
+//! ambiguous, and retention leaves the heads of other lineages alone.
 //!
 //! A restored cluster supersedes a timeline only if its restore has named it as the successor
 //! ([`crate::succession`]), and only for as long as that timeline shows nothing later.
@@ -66,8 +66,9 @@ impl Catalog {
 
     /// A timeline continues the previous one of its cluster if it starts where that ends, or later.
     ///
-    /// Another cluster's timeline can look the same. So if either has a key marker, which earlier releases did
-    /// not write, the storage is taken to have lost the origin, and that stays unknown.
+    /// Another cluster's timeline can look the same. So if either has a key marker, which earlier
+    /// releases did not write, the storage is taken to have lost the origin, and that stays
+    /// unknown.
     fn infer(&self, timeline: Timeline) -> Option<Origin> {
         let (index, revision) = positions(self.timelines.get(&timeline)?).next()?;
         let older = self.timelines.range(..timeline).rev();
@@ -99,7 +100,8 @@ impl Catalog {
     }
 
     /// Returns the timelines that may hold the past of a head, oldest first. An operator's
-    /// acceptance also supersedes clusters that began later, such as a copy, and those are left out.
+    /// acceptance also supersedes clusters that began later, such as a copy, and those are left
+    /// out.
     pub(crate) fn past(&self, head: Timeline) -> Vec<Timeline> {
         let own = self.ancestry(head);
         let is_past = |it: &Timeline| own.contains(it) || self.ancestry(*it).first() < own.first();
@@ -122,14 +124,16 @@ impl Catalog {
         positions.map(|(_, revision)| revision).max().unwrap_or(0)
     }
 
-    /// Returns the last entry of a timeline if the timeline may have writes beyond a recovery point.
+    /// Returns the last entry of a timeline if the timeline may have writes beyond a recovery
+    /// point.
     pub fn end_beyond(&self, timeline: Timeline, point: &RecoveryPoint) -> Option<RaftIndex> {
         let contents = self.timelines.get(&timeline)?;
         let full_backups =
             contents.full_backups.keys().map(|full_backup| (full_backup.term, full_backup.index));
         let ends = full_backups.chain(contents.segments.keys().map(|it| (it.term, it.last)));
         let (term, end) = ends.max().filter(|end| *end > (point.term, point.index))?;
-        // Each new leader adds one empty entry, and may have replaced the entries that were not committed.
+        // Each new leader adds one empty entry, and may have replaced the entries that were not
+        // committed.
         let elections = term.0 - point.term.0;
         let shared = if elections == 0 { point.index } else { point.committed };
         // Users, roles and leases change without a new revision.
@@ -146,7 +150,8 @@ impl Catalog {
         timelines
     }
 
-    /// Returns the timelines that `successors` lead back to through origins of the kinds that `follows` accepts.
+    /// Returns the timelines that `successors` lead back to through origins of the kinds that
+    /// `follows` accepts.
     pub(crate) fn predecessors(
         &self,
         mut successors: Vec<Timeline>,

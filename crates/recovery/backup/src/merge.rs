@@ -46,8 +46,8 @@ impl Policy {
     }
 }
 
-/// Chooses the oldest neighbours that are due to be merged. The segments are in order, each with its stored
-/// size, and none covers another.
+/// Chooses the oldest neighbours that are due to be merged. The segments are in order, each with
+/// its stored size, and none covers another.
 pub fn choose(segments: &[(Segment, u64)], policy: &Policy) -> Option<Range<usize>> {
     let mut start = 0;
     let mut bytes = 0;

@@ -8,9 +8,9 @@
 //! v1/<timeline>/idle/<index>-<time>
 //! ```
 //!
-//! Numbers are lowercase hexadecimal of fixed width, so names sort in the order of their values. A listing
-//! alone shows what can be restored and whether a Raft log continues it, so there is no index object that
-//! could be lost. Objects with other names are ignored.
+//! Numbers are lowercase hexadecimal of fixed width, so names sort in the order of their values. A
+//! listing alone shows what can be restored and whether a Raft log continues it, so there is no
+//! index object that could be lost. Objects with other names are ignored.
 
 use std::fmt;
 
@@ -49,8 +49,8 @@ pub struct Segment {
     pub crc: u32,
     /// A lower bound for the revision after the last entry.
     pub revision: i64,
-    /// The time of its last exact timestamp in Unix milliseconds, or 0 if it has none. The state at any
-    /// time up to then is in this segment or before it.
+    /// The time of its last exact timestamp in Unix milliseconds, or 0 if it has none. The state at
+    /// any time up to then is in this segment or before it.
     pub time_ms: u64,
 }
 
@@ -64,8 +64,8 @@ pub struct Verification {
     pub is_restored: bool,
 }
 
-/// An idle marker: an empty object which records that the Raft log still ended at an entry at some time. It
-/// distinguishes a cluster without writes from one whose writes were not uploaded.
+/// An idle marker: an empty object which records that the Raft log still ended at an entry at some
+/// time. It distinguishes a cluster without writes from one whose writes were not uploaded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Idle {
     pub index: RaftIndex,

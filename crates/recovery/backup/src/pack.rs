@@ -105,8 +105,8 @@ impl<R: Read> Parts<R> {
         Ok(Some(sealed))
     }
 
-    /// Reads the next segment that has an entry after `index`. The parts before it are checked but not
-    /// returned, so that a restore does not need the keys that they were encrypted for.
+    /// Reads the next segment that has an entry after `index`. The parts before it are checked but
+    /// not returned, so that a restore does not need the keys that they were encrypted for.
     pub fn read_after(&mut self, index: RaftIndex) -> Result<Option<&[u8]>, PackError> {
         while self.read()?.is_some() {
             if self.reached > index {

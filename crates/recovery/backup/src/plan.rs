@@ -26,8 +26,8 @@ use crate::{
 pub enum Target {
     /// The state after the last entry in the backup.
     Latest,
-    /// The state at a time in Unix milliseconds: every write that was acknowledged before it, and none that
-    /// was sent after it.
+    /// The state at a time in Unix milliseconds: every write that was acknowledged before it, and
+    /// none that was sent after it.
     Time(u64),
     /// The first state that has this revision.
     Revision(i64),
@@ -46,8 +46,8 @@ pub struct Plan {
     /// The segments after it, with their sizes.
     pub segments: Vec<(names::Segment, u64)>,
     pub target: Target,
-    /// Whether the object names show that the target is reached. If not, the target is beyond the end of the
-    /// backup, or, for [`Target::Latest`], there is a gap before the last entries.
+    /// Whether the object names show that the target is reached. If not, the target is beyond the
+    /// end of the backup, or, for [`Target::Latest`], there is a gap before the last entries.
     pub is_reached: bool,
     /// The latest time at which [`Plan::end`] is known to have been the last entry, or 0.
     pub idle_ms: u64,
@@ -100,8 +100,8 @@ impl Target {
 }
 
 impl Catalog {
-    /// Plans a restore from the newest timeline that has the target, or from the given one. A target beyond
-    /// the end of the backup yields a plan that is not [`Plan::is_reached`].
+    /// Plans a restore from the newest timeline that has the target, or from the given one. A
+    /// target beyond the end of the backup yields a plan that is not [`Plan::is_reached`].
     pub fn plan(&self, target: Target, timeline: Option<Timeline>) -> Result<Plan, PlanError> {
         let all = self.timelines.keys().copied();
         let timelines: Vec<_> = all.filter(|of| timeline.is_none_or(|only| only == *of)).collect();
@@ -117,8 +117,8 @@ impl Catalog {
             ))
         });
         let (newest, contents) = restorable.clone().next().ok_or(PlanError::Nothing)?;
-        // A time belongs to the newest timeline that had begun by then. An older one can have it only if a
-        // clock was wrong.
+        // A time belongs to the newest timeline that had begun by then. An older one can have it
+        // only if a clock was wrong.
         let decides = |plan: &Plan| match target {
             Target::Latest | Target::Time(_) => true,
             _ => plan.is_reached,
@@ -156,7 +156,8 @@ impl Contents {
             }
             _ => target.is_at_or_after(&Point::of_full_backup(timeline, full_backup)),
         };
-        // A listed time names its full backup, even if the clock was ahead and later ones are dated earlier.
+        // A listed time names its full backup, even if the clock was ahead and later ones are dated
+        // earlier.
         let listed = self
             .full_backups
             .keys()
@@ -177,8 +178,8 @@ impl Contents {
         if target != Target::Revision(full_backup.revision) {
             return Some(self.plan_from(timeline, *full_backup, target));
         }
-        // Users, roles and leases change without a new revision, so a full backup that has the revision may be
-        // later than its first state.
+        // Users, roles and leases change without a new revision, so a full backup that has the
+        // revision may be later than its first state.
         let older = self.full_backups.keys().rfind(|of| of.revision < full_backup.revision);
         let oldest = self.full_backups.keys().find(|of| of.revision == full_backup.revision);
         let mut plans =

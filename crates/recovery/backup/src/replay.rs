@@ -30,15 +30,17 @@ use crate::{
     segment::{Frame, Joint, Mark, Segment, TOLERANCE_MS},
 };
 
-/// Changes are committed when this many bytes are pending. Each commit syncs, so larger batches are faster,
-/// but twice this amount is in memory.
+/// Changes are committed when this many bytes are pending. Each commit syncs, so larger batches are
+/// faster, but twice this amount is in memory.
 const BATCH_BYTES: usize = 16 << 20;
-/// Changes are also committed when this many are pending, because small ones cost more than their size.
+/// Changes are also committed when this many are pending, because small ones cost more than their
+/// size.
 const BATCH_OPS: usize = 100_000;
 /// The number of revisions that one step of a compaction examines.
 const COMPACTION_BATCH: usize = 10_000;
 
-/// The members' settings that affect how entries are applied, from the `info.json` of a full backup.
+/// The members' settings that affect how entries are applied, from the `info.json` of a full
+/// backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rules {
     pub max_learners: usize,
@@ -114,8 +116,9 @@ pub struct Progress {
     pub hashes: u64,
     /// Whether the target is reached, so that no further entries are applied.
     pub is_reached: bool,
-    /// Set if a target time was found with the coarse timestamps of an earlier release. The state may then
-    /// have writes from up to [`crate::segment::SAMPLING_MS`] after the target, which this earlier point lacks.
+    /// Set if a target time was found with the coarse timestamps of an earlier release. The state
+    /// may then have writes from up to [`crate::segment::SAMPLING_MS`] after the target, which this
+    /// earlier point lacks.
     pub coarse_after: Option<Point>,
 }
 
@@ -133,8 +136,8 @@ pub struct Change<'a> {
     pub events: &'a [Event],
 }
 
-/// Replaces the contents of a backend with the snapshot of a full backup. An invalid row is an error, and
-/// leaves the backend unchanged.
+/// Replaces the contents of a backend with the snapshot of a full backup. An invalid row is an
+/// error, and leaves the backend unchanged.
 pub fn fill<S: backend::bbolt::Source>(
     backend: &dyn Backend,
     image: &backend::bbolt::Db<S>,
@@ -150,7 +153,8 @@ pub struct Replay {
     backend: Arc<dyn Backend>,
     timeline: Timeline,
     target: Target,
-    /// The last entry of the plan, and the latest time at which it is known to have been the last one.
+    /// The last entry of the plan, and the latest time at which it is known to have been the last
+    /// one.
     end: (RaftIndex, u64),
     /// The search for a target time, unless that is the time of the full backup.
     seek: Option<Seek>,
@@ -214,8 +218,8 @@ impl Replay {
         Point { timeline: self.timeline, index, revision, time_ms }
     }
 
-    /// Applies the entries of a segment that follow the last applied one, up to the target, and passes their
-    /// changes to `observe`. After an error, the backend must be discarded.
+    /// Applies the entries of a segment that follow the last applied one, up to the target, and
+    /// passes their changes to `observe`. After an error, the backend must be discarded.
     pub fn apply(
         &mut self,
         segment: &Segment,
@@ -270,9 +274,10 @@ impl Replay {
         Ok(self.progress)
     }
 
-    /// The time of a full backup can always be restored. The state is that of the full backup, with the later
-    /// entries that a timestamp shows to be from before that time: a deposed leader does not have them.
-    /// `next` is the timestamp after the next entry. Returns whether the replay has stopped.
+    /// The time of a full backup can always be restored. The state is that of the full backup, with
+    /// the later entries that a timestamp shows to be from before that time: a deposed leader does
+    /// not have them. `next` is the timestamp after the next entry. Returns whether the replay has
+    /// stopped.
     fn stop_at_full_backup_time(&mut self, next: Option<Mark>) -> bool {
         if let (Target::Time(time_ms), None) = (self.target, self.seek)
             && next.is_none_or(|next| next.time_ms > time_ms)
@@ -330,7 +335,8 @@ impl Replay {
         })
     }
 
-    /// Commits the pending changes after the last segment. Fails unless the backend then holds the target.
+    /// Commits the pending changes after the last segment. Fails unless the backend then holds the
+    /// target.
     pub fn finish(mut self) -> Result<Progress, ReplayError> {
         let (end, idle_ms) = self.end;
         self.stop_at_full_backup_time(None);
@@ -399,8 +405,8 @@ impl Replay {
         Ok(())
     }
 
-    /// Compares a recorded hash, unless there has been a compaction since. It may be for an earlier revision,
-    /// because a member continues to apply entries while it computes one.
+    /// Compares a recorded hash, unless there has been a compaction since. It may be for an earlier
+    /// revision, because a member continues to apply entries while it computes one.
     fn compare(&mut self, expected: HashKv) -> Result<(), ReplayError> {
         let index = self.at.index;
         let kept =
@@ -425,8 +431,8 @@ impl Replay {
     }
 }
 
-/// Returns whether clients of a restored cluster can see the contents of a bucket. A restore replaces the
-/// members and compacts the history.
+/// Returns whether clients of a restored cluster can see the contents of a bucket. A restore
+/// replaces the members and compacts the history.
 fn is_restored(bucket: Bucket) -> bool {
     !matches!(bucket, Bucket::Meta | Bucket::Cluster | Bucket::Members | Bucket::MembersRemoved)
 }

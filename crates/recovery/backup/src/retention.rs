@@ -1,14 +1,15 @@
 //! Retention: decides from a listing and the time which objects are no longer needed.
 //!
-//! Every point in time of the last days stays restorable, which takes the newest full backup from before them
-//! and everything after it. Of the time before, one full backup per day stays. So does the full backup that was
-//! verified last, and its segments for as long as daily backups are kept.
+//! Every point in time of the last days stays restorable, which takes the newest full backup from
+//! before them and everything after it. Of the time before, one full backup per day stays. So does
+//! the full backup that was verified last, and its segments for as long as daily backups are kept.
 //!
 //! **Invariants**
 //! - Only the caller's own timeline and those that it supersedes are touched ([`crate::lineage`]).
 //! - A restored cluster deletes nothing of a predecessor that may still be running.
 //! - The newest full backup and the segments after it always stay.
-//! - Data ages only while backups are being taken. A jump of the clock or a long shutdown does not count.
+//! - Data ages only while backups are being taken. A jump of the clock or a long shutdown does not
+//!   count.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,8 +23,8 @@ use crate::{
 };
 
 const DAY_MS: u64 = 24 * 3_600_000;
-/// A full backup is taken every day, and the daily ones that stay are less than two days apart. A longer
-/// interval is a jump of the clock or a shutdown.
+/// A full backup is taken every day, and the daily ones that stay are less than two days apart. A
+/// longer interval is a jump of the clock or a shutdown.
 const INTERVAL_MAX_MS: u64 = 3 * DAY_MS;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,7 +79,8 @@ impl Ages {
         Ages::new(&full_backups.collect::<Vec<_>>(), now_ms)
     }
 
-    /// The full backup of a timeline that the retention period begins with. It cannot lie in the future.
+    /// The full backup of a timeline that the retention period begins with. It cannot lie in the
+    /// future.
     fn anchor(&self, timeline: Timeline, now_ms: u64, keep: &Keep) -> Option<&FullBackup> {
         let found = self.full_backups.iter().rfind(|((of, full_backup), age_ms)| {
             *of == timeline
@@ -102,8 +104,9 @@ pub fn expired_through(catalog: &Catalog, own: Timeline, now_ms: u64, keep: &Kee
     ages.anchor(own, now_ms, keep).map_or(RaftIndex(0), |full_backup| full_backup.index)
 }
 
-/// The objects that the writer of `own` may delete at a time (Unix milliseconds), in order: a full backup loses
-/// its `info.json` first, so that a half-deleted one does not count. The listing must be complete.
+/// The objects that the writer of `own` may delete at a time (Unix milliseconds), in order: a full
+/// backup loses its `info.json` first, so that a half-deleted one does not count. The listing must
+/// be complete.
 pub fn expired(catalog: &Catalog, own: Timeline, now_ms: u64, keep: &Keep) -> Vec<Object> {
     let lineage = catalog.lineage(own);
     let ages = Ages::of_lineage(catalog, &lineage, now_ms);
@@ -194,8 +197,8 @@ fn possibly_running(
     doubted.flat_map(|(old, _)| catalog.lineage(old)).collect()
 }
 
-/// The markers of superseded timelines that are empty and no longer link to any data, and those of failed
-/// verifications that a later failure has replaced.
+/// The markers of superseded timelines that are empty and no longer link to any data, and those of
+/// failed verifications that a later failure has replaced.
 pub fn expired_markers(catalog: &Catalog, own: Timeline) -> Vec<Marker> {
     let is_empty = |timeline: &Timeline| {
         let contents = catalog.timelines.get(timeline);

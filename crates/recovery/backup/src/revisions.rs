@@ -35,7 +35,8 @@ pub const ROUNDED: i64 = 100_000_000_000_000;
 const CLOCK: Clock = Clock { epoch_ms: 1_767_225_600_000, per_ms: 100 };
 /// It starts at 2020-01-01T00:00:00Z, and stays below 2^53, the limit of JSON parsers, until 2305.
 const EARLIER_BUILDS: Clock = Clock { epoch_ms: 1_577_836_800_000, per_ms: 1_000 };
-/// The margin above a revision that the clock has not passed, for writes that never reached the backup.
+/// The margin above a revision that the clock has not passed, for writes that never reached the
+/// backup.
 const MARGIN: i64 = 1_000_000_000;
 
 /// An earlier restore or recovery of which there is a record.
@@ -85,8 +86,8 @@ pub fn above(known: i64, earlier: impl IntoIterator<Item = Earlier>, now_ms: u64
     if is_on(Mutant::RestoreRepeatsRevisions) {
         return above_known;
     }
-    // A cluster that is behind the clock stays behind it. A margin on top would put the restored cluster
-    // ahead of the clock, where the next restore could not find it without a record.
+    // A cluster that is behind the clock stays behind it. A margin on top would put the restored
+    // cluster ahead of the clock, where the next restore could not find it without a record.
     let clock = Clock::of(known);
     let is_behind = known < clock.at(now_ms.saturating_sub(1_000));
     let start = if is_behind { clock.at(now_ms) } else { above_known };
@@ -119,7 +120,8 @@ mod tests {
     fn a_later_restore_starts_above_an_earlier_one_that_left_no_trace() {
         let first = start(&backup_at(500), None, NOW_MS);
         assert_eq!(start(&backup_at(500), None, NOW_MS + 2_000), first + 200_000);
-        // The second restore is from the backup of the restored cluster, and the third from the original.
+        // The second restore is from the backup of the restored cluster, and the third from the
+        // original.
         let second = start(&backup_at(first + 90), None, NOW_MS + 5_000);
         assert!(first + 90 < second && second < start(&backup_at(500), None, NOW_MS + 6_000));
     }

@@ -1,10 +1,11 @@
-//! The format of a segment: consecutive Raft entries, with timestamps and hashes of the key space between
-//! them. `docs/internals/backup-format.md` specifies the bytes.
+//! The format of a segment: consecutive Raft entries, with timestamps and hashes of the key space
+//! between them. `docs/internals/backup-format.md` specifies the bytes.
 //!
 //! **Invariants**
-//! - A timestamp or a hash refers to its position: after the preceding entry, and before the next one.
-//! - A [`Segment`] that was read is intact: its checksum, its counts and the order of its frames are valid.
-//!   It may still be forged, so a replay validates each entry.
+//! - A timestamp or a hash refers to its position: after the preceding entry, and before the next
+//!   one.
+//! - A [`Segment`] that was read is intact: its checksum, its counts and the order of its frames
+//!   are valid. It may still be forged, so a replay validates each entry.
 //! - A segment contains no password and no token ([`without_secrets`]).
 
 mod reader;
@@ -27,7 +28,8 @@ pub use writer::Writer;
 pub const TOLERANCE_MS: u64 = 10;
 /// The interval of timestamps that are [`Mark::sampled`].
 pub const SAMPLING_MS: u64 = 100;
-/// A clock that goes back by more than this starts a new timeline, so that a time occurs only once in each.
+/// A clock that goes back by more than this starts a new timeline, so that a time occurs only once
+/// in each.
 pub const CLOCK_STEP_MS: u64 = 1_000;
 
 const MAGIC: &[u8; 8] = b"oxetcdbk";
@@ -87,8 +89,8 @@ impl fmt::Display for Joint {
 pub struct Mark {
     /// Unix milliseconds.
     pub time_ms: u64,
-    /// Whether the entries before it also contain every write that was acknowledged before its time. Only the
-    /// leader that created the entries can know that.
+    /// Whether the entries before it also contain every write that was acknowledged before its
+    /// time. Only the leader that created the entries can know that.
     pub exact: bool,
     /// Whether an earlier release wrote it. Those sampled the commit index every [`SAMPLING_MS`]
     /// and kept the last sample of each index, instead of recording when entries were appended.

@@ -1,5 +1,6 @@
-//! The shipper: a pure state machine that copies everything that Raft commits to object storage. The server
-//! runs one on a thread of each member, and the simulator runs many against storage that fails.
+//! The shipper: a pure state machine that copies everything that Raft commits to object storage.
+//! The server runs one on a thread of each member, and the simulator runs many against storage that
+//! fails.
 //!
 //! ```text
 //! Log, Done, Hash, ...  -> Shipper::handle -> requests: read the WAL, list, put, merge, delete,
@@ -8,22 +9,23 @@
 //!                          Shipper::status    what operators see
 //! ```
 //!
-//! The leader writes, and the followers watch so that they can take over. Nothing depends on there being only
-//! one writer: what two members of a cluster write about an entry is the same.
+//! The leader writes, and the followers watch so that they can take over. Nothing depends on there
+//! being only one writer: what two members of a cluster write about an entry is the same.
 //!
-//! Each listing is followed by the same steps: `join` decides which timeline is this cluster's, `active` finds
-//! missing segments, `confirm` reads new ones back and determines the restore point, `full_backup` takes full backups,
-//! and `upkeep` merges, deletes and verifies. `safeguards` notices a backup that has vanished, has failed a
-//! verification or would lose its encryption.
+//! Each listing is followed by the same steps: `join` decides which timeline is this cluster's,
+//! `active` finds missing segments, `confirm` reads new ones back and determines the restore point,
+//! `full_backup` takes full backups, and `upkeep` merges, deletes and verifies. `safeguards`
+//! notices a backup that has vanished, has failed a verification or would lose its encryption.
 //!
 //! **Invariants**
-//! - The restore point, and with it the release of the WAL, advances only over objects that a listing has shown
-//!   and that the leader has read back. The response to an upload does not count.
-//! - A member continues a timeline only if its own Raft log has the entry that the timeline ends with. It never
-//!   writes to or deletes from a timeline of another Raft log.
-//! - An object is deleted when a larger one that was read back covers it, or by [`crate::retention`].
-//! - Each kind of operation has its own requests, deadlines, pauses and error state, so none blocks or hides
-//!   another.
+//! - The restore point, and with it the release of the WAL, advances only over objects that a
+//!   listing has shown and that the leader has read back. The response to an upload does not count.
+//! - A member continues a timeline only if its own Raft log has the entry that the timeline ends
+//!   with. It never writes to or deletes from a timeline of another Raft log.
+//! - An object is deleted when a larger one that was read back covers it, or by
+//!   [`crate::retention`].
+//! - Each kind of operation has its own requests, deadlines, pauses and error state, so none blocks
+//!   or hides another.
 
 mod active;
 mod calls;
@@ -132,8 +134,8 @@ impl Shipper {
         Shipper { settings, cluster, ..Shipper::default() }
     }
 
-    /// Sets the last [`Status::timeline`] of this data directory, and the clusters that this one was
-    /// recovered from.
+    /// Sets the last [`Status::timeline`] of this data directory, and the clusters that this one
+    /// was recovered from.
     pub fn with_past(mut self, timeline: Option<Timeline>, ancestors: Vec<ClusterId>) -> Shipper {
         self.status.timeline = timeline.filter(|timeline| timeline.cluster == self.cluster);
         self.identity.own.extend(self.status.timeline);
@@ -238,7 +240,8 @@ impl Shipper {
         } else if before.leads && !state.leads {
             self.identity.accepts = false;
             self.safeguards.allows_unencrypted = false;
-            // A copy of a successor's entries would lack exact timestamps, and could displace the original.
+            // A copy of a successor's entries would lack exact timestamps, and could displace the
+            // original.
             let to = self.notes.end_of(before.term).unwrap_or(state.committed);
             self.begin_drain(to.min(state.committed), true, now_ms);
             self.determine_point(false);
@@ -301,7 +304,8 @@ impl Shipper {
         }
         let is_placed =
             self.active.as_ref().map_or(!self.writes(), |active| self.has_full_backup(active));
-        // Newer timelines have later names, so a listing that starts at this cluster's shows them too.
+        // Newer timelines have later names, so a listing that starts at this cluster's shows them
+        // too.
         let own = self.status.timeline.filter(|_| is_placed && !is_audit);
         let after = own.map(|own| self.list_from(own)).unwrap_or_default();
         let limit_ms = if own.is_some() {

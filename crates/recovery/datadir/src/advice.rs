@@ -132,8 +132,8 @@ impl DataDir {
         Some(self.restore_alone(&format!("snapshot restore {file} --skip-hash-check"), None, ""))
     }
 
-    /// Returns the restore from the backup, or `None` if the member has recorded none. `own` is this
-    /// member, if the caller knows it, and `flags` are added to the command.
+    /// Returns the restore from the backup, or `None` if the member has recorded none. `own` is
+    /// this member, if the caller knows it, and `flags` are added to the command.
     pub fn backup_advice(&self, own: Option<&Peer>, flags: &str) -> Option<String> {
         let backup = self.record()?.backup?;
         let decrypts = |file: &Path| {

@@ -26,7 +26,8 @@ impl Held {
         }
     }
 
-    /// Reads the WAL and every page and row of the backend. Returns `None` if a member is running on them.
+    /// Reads the WAL and every page and row of the backend. Returns `None` if a member is running
+    /// on them.
     pub fn examine(&self) -> Result<Option<MemberReport>> {
         match self.lock_backend() {
             Err(backend::Error::Locked(_)) => return Ok(None),
@@ -35,8 +36,8 @@ impl Held {
         examine(self.dir.wal(), &self.dir.snap()).map(Some)
     }
 
-    /// Describes what a recovery would do with each corrupt row of a stopped member. Fails if the corruption
-    /// is of a kind that dropping rows does not repair.
+    /// Describes what a recovery would do with each corrupt row of a stopped member. Fails if the
+    /// corruption is of a kind that dropping rows does not repair.
     pub fn corrupt_rows(&self) -> Result<Vec<String>> {
         let backend = open_checked(&self.dir.store())?;
         Ok(repair::salvage::survey(&backend)?.rows)

@@ -1,8 +1,10 @@
-//! A member's data dir as a whole: inspection, the checks before a repair, and replacement in a way that
-//! can be completed after any crash. The server uses it before it starts, and `etcdutl` for a stopped member.
+//! A member's data dir as a whole: inspection, the checks before a repair, and replacement in a way
+//! that can be completed after any crash. The server uses it before it starts, and `etcdutl` for a
+//! stopped member.
 //!
 //! **Invariants**
-//! - A member's data is never deleted or overwritten here. It is renamed. Only an outdated copy of it is removed.
+//! - A member's data is never deleted or overwritten here. It is renamed. Only an outdated copy of
+//!   it is removed.
 //! - Every check runs, and every new file is complete, before the first step that cannot be undone.
 //! - A new file belongs to the member's user from the moment that it exists.
 

@@ -66,8 +66,9 @@ impl DataDir {
         self.read::<Roster>().ok().flatten().unwrap_or_default().0
     }
 
-    /// Returns whether the WAL is outside `member` and no member is known to have run in the data dir. A
-    /// mismatch between the two may then be an unmounted volume or a restore, and not corruption.
+    /// Returns whether the WAL is outside `member` and no member is known to have run in the data
+    /// dir. A mismatch between the two may then be an unmounted volume or a restore, and not
+    /// corruption.
     pub fn may_have_foreign_wal(&self) -> bool {
         !self.wal().starts_with(self.member()) && !self.path_of::<Roster>().exists()
     }
@@ -106,8 +107,8 @@ pub(crate) fn read_json<T: DeserializeOwned>(path: &Path) -> Result<Option<T>> {
     serde_json::from_slice(&json).with_context(|| format!("read {}", path.display()))
 }
 
-/// Replaces a JSON file durably and atomically. Each call has its own temporary file, because several
-/// threads and `etcdutl` may write the same note at once.
+/// Replaces a JSON file durably and atomically. Each call has its own temporary file, because
+/// several threads and `etcdutl` may write the same note at once.
 pub(crate) fn write_json(path: &Path, value: &impl Serialize) -> Result<()> {
     write_json_with_mode(path, value, READABLE)
 }

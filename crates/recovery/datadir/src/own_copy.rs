@@ -67,8 +67,9 @@ impl DataDir {
 }
 
 impl Held {
-    /// Builds a temporary backend from the copy, and compares it with what is intact in the member's
-    /// backend, because etcd's format has no checksums. Returns the number of equal key-values.
+    /// Builds a temporary backend from the copy, and compares it with what is intact in the
+    /// member's backend, because etcd's format has no checksums. Returns the number of equal
+    /// key-values.
     pub fn verify(&self, copy: &OwnCopy) -> Result<u64> {
         let trial = with_suffix(&self.dir.store(), "trial");
         let clear = || match trial.exists() {

@@ -1,8 +1,9 @@
 //! Lets root work on a data dir as the user that owns it.
 //!
-//! Linux gives each thread a file system identity, which decides who owns a new file and which files the
-//! thread may open. Threads inherit it from the thread that starts them. Changing that identity, instead of
-//! calling `chown` afterwards, leaves no moment at which a crash could lock the member out of its files.
+//! Linux gives each thread a file system identity, which decides who owns a new file and which
+//! files the thread may open. Threads inherit it from the thread that starts them. Changing that
+//! identity, instead of calling `chown` afterwards, leaves no moment at which a crash could lock
+//! the member out of its files.
 //!
 //! The owner is always taken from the file system, never from the contents of a file.
 
@@ -40,7 +41,8 @@ struct Identity {
     capabilities: CapabilitySets,
 }
 
-/// Sets this thread's file system user and group, and returns the previous ones. Linux reports no errors.
+/// Sets this thread's file system user and group, and returns the previous ones. Linux reports no
+/// errors.
 fn set_fs_ids(uid: u32, gid: u32) -> (u32, u32) {
     // SAFETY: both calls take an integer and access no memory.
     let (gid, uid) = unsafe { (libc::setfsgid(gid), libc::setfsuid(uid)) };
@@ -145,8 +147,8 @@ impl Owner {
         let mut groups = vec![0; GROUPS_MAX];
         let mut found = std::ptr::null_mut();
         let mut count = GROUPS_MAX as i32;
-        // SAFETY: a `passwd` may be all zeros, each buffer is passed with its size, and the name points
-        // into `text`, which outlives its use.
+        // SAFETY: a `passwd` may be all zeros, each buffer is passed with its size, and the name
+        // points into `text`, which outlives its use.
         let is_listed = unsafe {
             let mut user: libc::passwd = std::mem::zeroed();
             libc::getpwuid_r(self.uid, &mut user, text.as_mut_ptr(), text.len(), &mut found);
@@ -159,16 +161,17 @@ impl Owner {
     }
 }
 
-/// Makes root create files as the owner of `path`, while it keeps its own permissions. Does nothing for
-/// other users, or if `path` does not exist.
+/// Makes root create files as the owner of `path`, while it keeps its own permissions. Does nothing
+/// for other users, or if `path` does not exist.
 pub fn create_files_like(path: &Path) -> Acting {
     let can_bypass = || Identity::current().is_ok_and(|own| own.has(CapabilitySet::DAC_OVERRIDE));
     let owner = Owner::of(path).filter(|owner| owner.uid != 0 && can_switch() && can_bypass());
     owner.and_then(|owner| owner.act(FILE_CAPABILITIES).ok()).unwrap_or(Acting::UNCHANGED)
 }
 
-/// Like [`create_files_like`] for the member in a data dir, and permanently. A server calls it before it
-/// starts its threads, so that a start as root does not lock out the user that normally runs the member.
+/// Like [`create_files_like`] for the member in a data dir, and permanently. A server calls it
+/// before it starts its threads, so that a start as root does not lock out the user that normally
+/// runs the member.
 pub fn create_files_as_owner(data_dir: &Path) {
     if let Some(member) = DataDir::new(data_dir, None).owned_directory() {
         create_files_like(&member).before = None;
@@ -187,9 +190,9 @@ impl DataDir {
         Owner::of(&self.owned_directory().unwrap_or_else(|| self.root().to_path_buf()))
     }
 
-    /// Makes root work as the member's user, so that files get their final owner and nothing in the data
-    /// dir can lead root to a file that this user could not change. Refuses any other user whose files the
-    /// member could not open.
+    /// Makes root work as the member's user, so that files get their final owner and nothing in the
+    /// data dir can lead root to a file that this user could not change. Refuses any other user
+    /// whose files the member could not open.
     pub fn act_as_owner(&self) -> Result<Acting> {
         let Some(owner) = self.owner().filter(|owner| owner.uid != caller().uid) else {
             return Ok(Acting::UNCHANGED);
@@ -211,7 +214,8 @@ impl DataDir {
         Ok(acting)
     }
 
-    /// Returns the privileges without which the owner could not reach the paths that root has specified.
+    /// Returns the privileges without which the owner could not reach the paths that root has
+    /// specified.
     fn capabilities_needed(&self, owner: Owner) -> io::Result<CapabilitySet> {
         let is_foreign = |dir: &&Path| Owner::of(dir).is_some_and(|other| other.uid != owner.uid);
         let above_wal = self.named_wal().into_iter().flat_map(|wal| wal.ancestors().skip(1));
@@ -228,7 +232,8 @@ impl DataDir {
         })
     }
 
-    /// Refuses files that the owner cannot change, and links that root would follow with its own permissions.
+    /// Refuses files that the owner cannot change, and links that root would follow with its own
+    /// permissions.
     fn check_files(&self, owner: Owner, kept: CapabilitySet) -> Result<()> {
         let named = self.named_wal().map(Path::to_path_buf);
         for top in [self.member(), staged(&self.member())].into_iter().chain(named) {
@@ -259,9 +264,10 @@ impl DataDir {
         Ok(())
     }
 
-    /// Lets root, while it acts as the owner, create, rename and remove `entry` in a directory that the owner
-    /// cannot write to. That must be the data dir, or the parent of a WAL directory that root has specified.
-    /// Keep the result only for that step, and open none of the member's files in the meantime.
+    /// Lets root, while it acts as the owner, create, rename and remove `entry` in a directory that
+    /// the owner cannot write to. That must be the data dir, or the parent of a WAL directory that
+    /// root has specified. Keep the result only for that step, and open none of the member's files
+    /// in the meantime.
     pub(crate) fn act_in_parent_of(&self, entry: &Path) -> Result<Acting> {
         let wal_parent = self.named_wal().and_then(Path::parent);
         let is_foreign =
@@ -280,7 +286,8 @@ impl DataDir {
         })?)
     }
 
-    /// Makes root use exactly the permissions of the member's user, to open files that the member has named.
+    /// Makes root use exactly the permissions of the member's user, to open files that the member
+    /// has named.
     pub fn act_strictly_as_owner(&self) -> Result<Acting> {
         match self.owner().filter(|owner| owner.uid != 0 && can_switch()) {
             Some(owner) => Ok(owner.act(CapabilitySet::empty())?),

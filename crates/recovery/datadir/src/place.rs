@@ -18,7 +18,8 @@ pub(crate) const DEFAULT_WAL: &str = "member/wal";
 pub struct DataDir {
     root: PathBuf,
     wal: PathBuf,
-    /// Whether the caller specified the WAL directory, as opposed to the default or the member's record.
+    /// Whether the caller specified the WAL directory, as opposed to the default or the member's
+    /// record.
     is_wal_named: bool,
 }
 
@@ -54,7 +55,8 @@ impl DataDir {
         self.is_wal_named.then_some(self.wal.as_path())
     }
 
-    /// Uses the WAL directory from the member's record, which does not count as specified by the caller.
+    /// Uses the WAL directory from the member's record, which does not count as specified by the
+    /// caller.
     pub(crate) fn with_recorded_wal(self, wal: PathBuf) -> DataDir {
         DataDir { wal, is_wal_named: false, ..self }
     }

@@ -1,5 +1,5 @@
-//! The checks that every repair passes before it changes anything: links and mounts, permissions, and
-//! free space. Locks are taken by [`DataDir::hold`] and [`crate::Held::lock_backend`].
+//! The checks that every repair passes before it changes anything: links and mounts, permissions,
+//! and free space. Locks are taken by [`DataDir::hold`] and [`crate::Held::lock_backend`].
 
 use std::{
     collections::BTreeMap,
@@ -40,10 +40,12 @@ impl Repair {
         !matches!(self, Repair::Rebuild { .. } | Repair::Export { .. })
     }
 
-    /// Returns the space that is needed for the backend and for the WAL, until the member serves again.
+    /// Returns the space that is needed for the backend and for the WAL, until the member serves
+    /// again.
     fn bytes(self, backend: u64) -> [u64; 2] {
         let segment = wal::Options::default().segment_bytes;
-        // A snapshot is deleted only after it has been loaded, and a running member has a spare segment.
+        // A snapshot is deleted only after it has been loaded, and a running member has a spare
+        // segment.
         match self {
             Repair::Recover => [backend, segment],
             Repair::Rebuild { snapshot_bytes } => [snapshot_bytes.saturating_mul(2), 0],
@@ -63,8 +65,8 @@ fn megabytes(bytes: u64) -> u64 {
 }
 
 impl DataDir {
-    /// Checks that a repair can be completed. It changes nothing and takes no lock, so a running member can
-    /// call it too.
+    /// Checks that a repair can be completed. It changes nothing and takes no lock, so a running
+    /// member can call it too.
     pub fn preflight(&self, repair: Repair) -> Result<()> {
         self.check_renames(repair)?;
         {
@@ -75,7 +77,8 @@ impl DataDir {
         self.check_space(repair, free_disk_space)
     }
 
-    /// Like [`DataDir::preflight`], for a repair that the running member performs without root's permissions.
+    /// Like [`DataDir::preflight`], for a repair that the running member performs without root's
+    /// permissions.
     pub fn preflight_as_member(&self, repair: Repair) -> Result<()> {
         let _owner = self.act_strictly_as_owner()?;
         self.check_renames(repair)?;
@@ -140,7 +143,8 @@ impl DataDir {
         )
     }
 
-    /// Returns the user that the member runs as. The owner of an empty volume says nothing about it.
+    /// Returns the user that the member runs as. The owner of an empty volume says nothing about
+    /// it.
     fn user(&self, caller: u32) -> u32 {
         let is_member = self.record().map_or(!self.member().exists(), |it| it.uid == caller);
         self.owner().filter(|_| caller == 0 || !is_member).map_or(caller, |owner| owner.uid)

@@ -1,7 +1,7 @@
 //! The settings that a member records in its data dir, so that `etcdutl` needs only `--data-dir`.
 //!
-//! The record is a hint. The data dir may have been copied, moved or mounted elsewhere since it was written,
-//! and the member's user can edit it, so every path in it is checked before it is used.
+//! The record is a hint. The data dir may have been copied, moved or mounted elsewhere since it was
+//! written, and the member's user can edit it, so every path in it is checked before it is used.
 
 use std::{
     os::unix::fs::MetadataExt,
@@ -107,8 +107,8 @@ impl DataDir {
         if self.record().as_ref() == Some(&record) { Ok(()) } else { self.write(&record) }
     }
 
-    /// Returns the member's record. One that is unreadable, or that a user other than the member's could
-    /// have written, counts as missing.
+    /// Returns the member's record. One that is unreadable, or that a user other than the member's
+    /// could have written, counts as missing.
     pub fn record(&self) -> Option<Record> {
         let name = Path::new(Record::PATH).file_name()?;
         let paths = [self.member(), staged(&self.member())].map(|member| member.join(name));

@@ -49,8 +49,8 @@ fn copy(from: &Path, to: &Path) -> io::Result<()> {
     target.sync_all()
 }
 
-/// The verified directories of a recovered member, which have not replaced the old ones yet. The data dir must
-/// stay held for as long as this lives.
+/// The verified directories of a recovered member, which have not replaced the old ones yet. The
+/// data dir must stay held for as long as this lives.
 pub struct Recovered {
     staged: Staged,
     report: MemberReport,
@@ -58,13 +58,15 @@ pub struct Recovered {
 }
 
 impl Recovered {
-    /// Replaces the old directories. Returns the Raft state of the new member, and where the old data is.
+    /// Replaces the old directories. Returns the Raft state of the new member, and where the old
+    /// data is.
     pub fn commit(self) -> Result<(MemberReport, String)> {
         let dir = self.staged.0.clone();
         let old = inode(&dir.member());
         let _stopped = renames_open_files(&self.staged.snap()).then_some(self.stopped);
         let aside = self.staged.swap("before-recovery")?;
-        // Old data that is put back must not serve its lower revisions. The recovery is complete without the mark.
+        // Old data that is put back must not serve its lower revisions. The recovery is complete
+        // without the mark.
         let mut entries = fs::read_dir(dir.root()).into_iter().flatten().flatten();
         let moved = entries.find(|entry| inode(&entry.path()) == old);
         if let Some((moved, name)) = moved.zip(Path::new(Fence::PATH).file_name()) {
@@ -132,8 +134,8 @@ impl Held {
 }
 
 impl Staged {
-    /// Replaces the member with a new one that has these IDs and an empty WAL. Returns where the old data
-    /// is, or an empty string if there was none.
+    /// Replaces the member with a new one that has these IDs and an empty WAL. Returns where the
+    /// old data is, or an empty string if there was none.
     pub fn replace_with_empty(
         self,
         ids: &Metadata,

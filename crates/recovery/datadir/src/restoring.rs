@@ -11,7 +11,8 @@ pub const RESTORE_DIR: &str = ".restoring";
 pub const RESTORE_MARKER: &str = "writing";
 
 impl DataDir {
-    /// Fails if a member would start without data, or with a part of it, because a restore has not finished.
+    /// Fails if a member would start without data, or with a part of it, because a restore has not
+    /// finished.
     pub fn check_restore_finished(&self) -> Result<()> {
         let scratch = self.root().join(RESTORE_DIR);
         // Without the marker, `member` is complete: it was renamed into place, or has been put

@@ -55,8 +55,8 @@ pub fn describe_mark(mark: Mark) -> String {
     }
 }
 
-/// Gives a directory an empty database, so that both programs load the snapshot that a repair has put
-/// there. Without the file, etcd 3.5 would delete that snapshot.
+/// Gives a directory an empty database, so that both programs load the snapshot that a repair has
+/// put there. Without the file, etcd 3.5 would delete that snapshot.
 pub(crate) fn write_empty_database(snap: &Path) -> Result<()> {
     let empty = MemBackend::new();
     let path = snap.join("tmp-empty-db");
@@ -71,8 +71,8 @@ pub(crate) fn write_empty_database(snap: &Path) -> Result<()> {
 }
 
 impl DataDir {
-    /// Sets etcd's database aside before a rebuild, if the data dir is reversible. It was written from the
-    /// data that is being replaced.
+    /// Sets etcd's database aside before a rebuild, if the data dir is reversible. It was written
+    /// from the data that is being replaced.
     pub fn empty_database(&self) -> Result<()> {
         const ASIDE: &str = "db.damaged";
         let snap = self.snap();
@@ -150,7 +150,8 @@ impl DataDir {
         self.drop_outdated(true)
     }
 
-    /// Returns whether the empty backend of a refused start hides a database that was written later.
+    /// Returns whether the empty backend of a refused start hides a database that was written
+    /// later.
     fn has_unused_backend(&self) -> Result<bool> {
         let db = image::cluster_buckets(&open_db(&self.snap().join(DB_NAME))?)?;
         if !self.store().is_dir() || read_consistent(&*db.read()?)?.is_none() {

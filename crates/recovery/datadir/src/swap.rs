@@ -1,8 +1,8 @@
 //! Replaces a member's directories with new ones.
 //!
-//! The new directories are staged alongside the old ones and synced. Writing a journal then commits the swap:
-//! before that the old member is untouched, and after it the next process to hold the data dir completes the
-//! renames.
+//! The new directories are staged alongside the old ones and synced. Writing a journal then commits
+//! the swap: before that the old member is untouched, and after it the next process to hold the
+//! data dir completes the renames.
 
 use std::{
     fs,
@@ -40,8 +40,8 @@ impl Note for Journal {
     const PATH: &str = "oxetcd.swap";
 }
 
-/// New directories that are being filled. They are removed if this is dropped before [`Staged::swap`]. The
-/// data dir must stay held for as long as this lives.
+/// New directories that are being filled. They are removed if this is dropped before
+/// [`Staged::swap`]. The data dir must stay held for as long as this lives.
 pub struct Staged(pub(crate) DataDir);
 
 /// The options for a new WAL. It gets one short segment, so zero-filling gains nothing.
@@ -60,7 +60,8 @@ impl DataDir {
         self.lock(false)
     }
 
-    /// Locks the directory itself, because a lock file would keep a restore from accepting it as empty.
+    /// Locks the directory itself, because a lock file would keep a restore from accepting it as
+    /// empty.
     fn lock(&self, wait: bool) -> Result<Option<Held>> {
         let Some(lock) = flock(self.root(), wait).at("lock", self.root())? else { return Ok(None) };
         self.finish_swap()?;
@@ -68,7 +69,8 @@ impl DataDir {
         Ok(Some(Held { dir: self.clone(), _lock: lock }))
     }
 
-    /// Returns whether a repair is requested or half done. A member must deal with it before it starts.
+    /// Returns whether a repair is requested or half done. A member must deal with it before it
+    /// starts.
     pub fn is_in_repair(&self) -> bool {
         self.path_of::<Journal>().exists() || self.path_of::<Order>().exists()
     }
@@ -116,8 +118,9 @@ impl DataDir {
 }
 
 impl Held {
-    /// Runs the preflight checks and creates the new directories, with an empty `snap`. For a repair that
-    /// changes the membership, it also creates a trial WAL, which reserves the space of the real one.
+    /// Runs the preflight checks and creates the new directories, with an empty `snap`. For a
+    /// repair that changes the membership, it also creates a trial WAL, which reserves the space of
+    /// the real one.
     pub fn prepare(&self, repair: Repair) -> Result<Staged> {
         self.dir.preflight(repair)?;
         self.dir.clear_staged()?;
@@ -174,8 +177,8 @@ impl Staged {
         })
     }
 
-    /// Puts the new directories, whose files are synced, in place. Returns where the old ones are now: their
-    /// names end in `label`, followed by a number if that name is taken.
+    /// Puts the new directories, whose files are synced, in place. Returns where the old ones are
+    /// now: their names end in `label`, followed by a number if that name is taken.
     pub fn swap(self, label: &str) -> Result<String> {
         let aside = self.decide(label)?;
         let dirs = self.0.directories();

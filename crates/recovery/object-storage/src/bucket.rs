@@ -64,8 +64,8 @@ pub struct Bucket {
 struct Inner {
     place: Place,
     store: Store,
-    /// Whether the server supports conditional writes. Some S3-compatible servers reject the condition,
-    /// and some ignore it.
+    /// Whether the server supports conditional writes. Some S3-compatible servers reject the
+    /// condition, and some ignore it.
     supports_conditions: OnceLock<bool>,
     needs_checksums: AtomicBool,
 }
@@ -83,8 +83,8 @@ impl fmt::Debug for Bucket {
 }
 
 impl Bucket {
-    /// Parses the URL, reads the files that it names, and selects the source of credentials. It sends
-    /// no request, so a missing bucket or invalid credentials make the first operation fail.
+    /// Parses the URL, reads the files that it names, and selects the source of credentials. It
+    /// sends no request, so a missing bucket or invalid credentials make the first operation fail.
     pub fn open(url: &str, options: &Options) -> Result<Bucket, Error> {
         let place = Place::parse(url)?;
         let store = store::open(&place, options)?;
@@ -96,15 +96,15 @@ impl Bucket {
         Ok(Bucket { inner: Arc::new(Inner { place, store, supports_conditions, needs_checksums }) })
     }
 
-    /// This machine's time minus the server's at its latest response, to about a second. There is none
-    /// before the first response, or for a directory.
+    /// This machine's time minus the server's at its latest response, to about a second. There is
+    /// none before the first response, or for a directory.
     pub fn clock_ahead_ms(&self) -> Option<i64> {
         Some(self.inner.store.client.as_ref()?.clock()?.ahead_ms)
     }
 
-    /// The server's current time in milliseconds since 1970, to about a second. It is counted from the
-    /// latest response, so changes to this machine's clock do not affect it. There is none before the
-    /// first response, or for a directory.
+    /// The server's current time in milliseconds since 1970, to about a second. It is counted from
+    /// the latest response, so changes to this machine's clock do not affect it. There is none
+    /// before the first response, or for a directory.
     pub fn server_time_ms(&self) -> Option<u64> {
         Some(self.inner.store.client.as_ref()?.clock()?.now_ms())
     }
@@ -164,7 +164,8 @@ impl Bucket {
     /// Writes an object unless its name exists. An object with the same contents counts as
     /// [`Put::Created`], because the response to an earlier attempt may have been lost.
     ///
-    /// On a server without conditional writes, two concurrent writers both succeed, and the last wins.
+    /// On a server without conditional writes, two concurrent writers both succeed, and the last
+    /// wins.
     pub async fn put(&self, name: &str, body: Bytes) -> Result<Put, Error> {
         let attempt = self.attempt("write", name);
         let path = self.path(&attempt, name)?;
@@ -250,8 +251,8 @@ impl Bucket {
     }
 
     /// Runs an upload, with checksums if the server needs them. Amazon S3 demands them where Object
-    /// Lock applies, while some compatible servers reject them, so they are sent only on demand. The
-    /// request's signature covers the contents either way.
+    /// Lock applies, while some compatible servers reject them, so they are sent only on demand.
+    /// The request's signature covers the contents either way.
     async fn upload<T, F: Future<Output = object_store::Result<T>>>(
         &self,
         send: impl Fn(Arc<dyn ObjectStore>) -> F,
@@ -276,8 +277,8 @@ impl Bucket {
         second
     }
 
-    /// Tests once whether the server supports conditional writes, by writing a new object again. That
-    /// should fail, and is harmless if it does not.
+    /// Tests once whether the server supports conditional writes, by writing a new object again.
+    /// That should fail, and is harmless if it does not.
     async fn probe_conditions(&self, path: &Path, body: Bytes) {
         let supports_conditions = &self.inner.supports_conditions;
         if supports_conditions.get().is_some() || body.len() > PROBE_MAX_BYTES {
@@ -317,8 +318,8 @@ impl Bucket {
         Writer::new(self.clone(), name.to_owned())
     }
 
-    /// Deletes objects. Missing and locked objects are not errors. All are tried before the first error
-    /// is returned.
+    /// Deletes objects. Missing and locked objects are not errors. All are tried before the first
+    /// error is returned.
     pub async fn delete(&self, names: &[String]) -> Result<Deleted, Error> {
         let delete = async |name: String| {
             let end = self.delete_one(&name).await;

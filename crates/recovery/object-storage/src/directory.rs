@@ -1,9 +1,9 @@
-//! Writes the objects of a `file://` URL. The library's own writer is not used, because it lets every
-//! user read its files and needs hard links.
+//! Writes the objects of a `file://` URL. The library's own writer is not used, because it lets
+//! every user read its files and needs hard links.
 //!
-//! Files and directories are private to their owner. If the backup's directory has the setgid bit, they
-//! also give its group the access that it gives. An object is written under a temporary name, synced,
-//! and then published under its own name.
+//! Files and directories are private to their owner. If the backup's directory has the setgid bit,
+//! they also give its group the access that it gives. An object is written under a temporary name,
+//! synced, and then published under its own name.
 
 use std::{
     fs::{self, DirBuilder, File},
@@ -118,8 +118,8 @@ impl Staged {
         match link(&self.temporary, &self.target) {
             Ok(()) => {}
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => return Err(error),
-            // File systems without hard links fail in many ways. On them, the last of two concurrent
-            // writers wins, as on S3 servers without conditional writes.
+            // File systems without hard links fail in many ways. On them, the last of two
+            // concurrent writers wins, as on S3 servers without conditional writes.
             Err(_) if self.target.try_exists()? => return Err(io::ErrorKind::AlreadyExists.into()),
             Err(_) => fs::rename(&self.temporary, &self.target)?,
         }

@@ -3,9 +3,9 @@
 //! docs/operate/object-storage.md describes the URLs, and docs/reference/backup.md the credentials.
 //!
 //! [`Bucket`] lists, reads, writes and deletes objects. An object is never overwritten, and appears
-//! completely or not at all. A listing is complete or fails. An operation may take any time, but fails
-//! if it stalls. An [`Error`] tells the operator what failed, why, and what to do. [`envelope`]
-//! compresses and encrypts the contents of objects.
+//! completely or not at all. A listing is complete or fails. An operation may take any time, but
+//! fails if it stalls. An [`Error`] tells the operator what failed, why, and what to do.
+//! [`envelope`] compresses and encrypts the contents of objects.
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), object_storage::Error> {

@@ -35,8 +35,8 @@ impl Bucket {
         self.list_after(prefix, "").await
     }
 
-    /// Like [`Bucket::list`], but only the names that sort after the complete name `after`. On S3 and
-    /// Google Cloud Storage, the earlier names cost no requests.
+    /// Like [`Bucket::list`], but only the names that sort after the complete name `after`. On S3
+    /// and Google Cloud Storage, the earlier names cost no requests.
     pub async fn list_after(&self, prefix: &str, after: &str) -> Result<Vec<Object>, Error> {
         let attempt = self.attempt("list", prefix);
         let parent = prefix.rsplit_once('/').map_or("", |(parent, _)| parent);

@@ -1,7 +1,8 @@
 //! Time limits that apply to progress, and not to whole operations.
 //!
 //! An operation runs under [`unless_stalled`], and the code that moves its data calls
-//! [`Progress::report`]. The library lies between the two, so they find each other through the task.
+//! [`Progress::report`]. The library lies between the two, so they find each other through the
+//! task.
 
 use std::{pin::pin, sync::Arc, time::Duration};
 
@@ -21,7 +22,8 @@ impl Progress {
         Progress(Arc::new(Mutex::new(Instant::now())))
     }
 
-    /// Returns the progress of the calling operation, which other tasks and threads can then report.
+    /// Returns the progress of the calling operation, which other tasks and threads can then
+    /// report.
     pub(crate) fn current() -> Progress {
         CURRENT.try_with(Progress::clone).unwrap_or_else(|_| Progress::new())
     }

@@ -23,8 +23,8 @@ use crate::{
 pub(crate) const PAUSES: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(2)];
 /// The number of retries of a request. Callers retry whole operations as well.
 const RETRIES: usize = 4;
-/// The age up to which a request is retried, for example a slow upload that was interrupted. A retry
-/// has the original signature, which servers accept for 15 minutes.
+/// The age up to which a request is retried, for example a slow upload that was interrupted. A
+/// retry has the original signature, which servers accept for 15 minutes.
 const RETRY_AGE_MAX: Duration = Duration::from_secs(10 * 60);
 
 pub(crate) struct Store {

@@ -28,8 +28,8 @@ const JOINING: Duration = Duration::from_secs(240);
 const MARK: &str = "oxetcdupload";
 
 /// The upload of an object of up to 48 GiB, which exists once [`Writer::finish`] succeeds. Dropping
-/// the writer earlier aborts the upload. After a crash, the server keeps the parts until a lifecycle
-/// rule deletes them.
+/// the writer earlier aborts the upload. After a crash, the server keeps the parts until a
+/// lifecycle rule deletes them.
 #[must_use = "without `finish` there will be no object"]
 pub struct Writer {
     bucket: Bucket,

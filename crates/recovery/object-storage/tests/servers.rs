@@ -1,6 +1,6 @@
 //! Runs against a real S3 server: the bucket whose URL is in `S3_SERVER`, with the credentials in
-//! `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`, or else `moto_server` (`pip install 'moto[server]'`).
-//! Everything under the URL's prefix is deleted.
+//! `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`, or else `moto_server`
+//! (`pip install 'moto[server]'`). Everything under the URL's prefix is deleted.
 
 use std::{
     io::{Read as _, Write as _},

@@ -1,9 +1,9 @@
 //! Decides which of two clusters with a common origin continues.
 //!
-//! A cluster yields to one that was recovered from it. **Twins** are clusters that were recovered from the
-//! same cluster independently; the one that was recovered first continues, because clients may have been
-//! using it for a long time. Both sides decide from records that never change, so they agree even if their
-//! clocks do not.
+//! A cluster yields to one that was recovered from it. **Twins** are clusters that were recovered
+//! from the same cluster independently; the one that was recovered first continues, because clients
+//! may have been using it for a long time. Both sides decide from records that never change, so
+//! they agree even if their clocks do not.
 //!
 //! A recovery that another cluster has done without may be a **leftover**, which nobody has used
 //! since. It stops that cluster only while it has a quorum.
@@ -59,7 +59,8 @@ pub(crate) fn fork<'a>(
     })
 }
 
-/// Returns whether the members belong to clusters that were recovered from the same one independently.
+/// Returns whether the members belong to clusters that were recovered from the same one
+/// independently.
 pub fn are_twins(one: &MemberReport, other: &MemberReport) -> bool {
     fork(&one.recoveries, &other.recoveries).is_some()
         && !one.supersedes(other.cluster)
@@ -74,8 +75,8 @@ fn overrules_origin(one: &MemberReport, other: &MemberReport) -> bool {
 
 /// Returns whether `own` must stop because of the cluster that `other` belongs to.
 pub fn yields_to(own: &MemberReport, other: &MemberReport) -> bool {
-    // Members of one cluster can report different records, for example if one has a corrupt row. A fenced
-    // member's cluster has lost already, and must not take another one with it.
+    // Members of one cluster can report different records, for example if one has a corrupt row. A
+    // fenced member's cluster has lost already, and must not take another one with it.
     if own.cluster == other.cluster || other.activity == Activity::Fenced {
         return false;
     }
@@ -141,7 +142,8 @@ pub fn former_urls(recoveries: &[Recovery]) -> impl Iterator<Item = &String> {
     recoveries.iter().flat_map(|recovery| &recovery.expected).flat_map(|one| &one.peer.urls)
 }
 
-/// Brings a fenced member's marker up to date: its cluster may have other members now, or have been replaced.
+/// Brings a fenced member's marker up to date: its cluster may have other members now, or have been
+/// replaced.
 pub fn refreshed(own: &MemberReport, mark: Fence, others: &[MemberReport]) -> Fence {
     let winners = || others.iter().filter(|other| yields_to(own, other));
     let best = winners().find(|one| winners().all(|other| !outranks(other, one)));
@@ -160,8 +162,8 @@ pub enum Claim {
     LostTo(u64),
 }
 
-/// Decides a claim. The survivor must report [`Activity::Claiming`] before it collects `others`, so that of
-/// two survivors that reach each other at least one sees the other.
+/// Decides a claim. The survivor must report [`Activity::Claiming`] before it collects `others`, so
+/// that of two survivors that reach each other at least one sees the other.
 pub fn claim(order: &Order, others: &[MemberReport]) -> Claim {
     let own = order.survivor.id;
     let is_rival = |other: &&MemberReport| other.cluster == order.cluster && other.member != own;

@@ -1,15 +1,18 @@
 //! The order in which a leader replaces a corrupt member, and the messages of every admission.
 //!
-//! A corrupt member may have lost votes and entries that it has acknowledged, so it returns under a new ID:
+//! A corrupt member may have lost votes and entries that it has acknowledged, so it returns under a
+//! new ID:
 //!
-//! 1. Its replacement is added as a learner with a placeholder address, which makes other members wait.
+//! 1. Its replacement is added as a learner with a placeholder address, which makes other members
+//!    wait.
 //! 2. The corrupt member is removed.
 //! 3. The replacement gets its addresses, starts with an empty data dir, and receives a snapshot.
 //! 4. The replacement of a voter is promoted.
 //!
-//! A replacement's ID is a hash of the corrupt member's, so the membership alone shows how far healing has
-//! come. Any leader can continue it, and a member that an operator has removed has no replacement and stays
-//! removed. IDs, placeholder addresses and JSON fields call a replacement "heir", as earlier releases expect.
+//! A replacement's ID is a hash of the corrupt member's, so the membership alone shows how far
+//! healing has come. Any leader can continue it, and a member that an operator has removed has no
+//! replacement and stays removed. IDs, placeholder addresses and JSON fields call a replacement
+//! "heir", as earlier releases expect.
 
 use api::{
     ids::MemberId,
@@ -20,7 +23,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::{admission::Next, leader::View, member_report::Peer};
 
-/// The number of replacements that a member can have. An ID is used up when the replacement is removed.
+/// The number of replacements that a member can have. An ID is used up when the replacement is
+/// removed.
 const REPLACEMENTS_MAX: u8 = 4;
 const PLACEHOLDER: &str = "unix://heir-of-";
 

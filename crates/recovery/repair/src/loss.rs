@@ -26,11 +26,11 @@ use crate::{
 pub struct Loss {
     /// The number of committed writes that the recovered cluster lacks.
     pub writes: u64,
-    /// The number of further writes that the member does not know to be committed. A member learns of a
-    /// commit after the client does, so these may have been acknowledged too.
+    /// The number of further writes that the member does not know to be committed. A member learns
+    /// of a commit after the client does, so these may have been acknowledged too.
     pub unconfirmed: u64,
-    /// Whether there may be more, because the WAL does not reach back to the recovery point or that point
-    /// is unknown.
+    /// Whether there may be more, because the WAL does not reach back to the recovery point or that
+    /// point is unknown.
     pub is_partial: bool,
 }
 
@@ -112,7 +112,8 @@ enum Shared<'a> {
     Nothing {
         /// The index after which that Raft log began.
         start: u64,
-        /// The number of revisions before `start` that are lost too, unless nothing before it is lost.
+        /// The number of revisions before `start` that are lost too, unless nothing before it is
+        /// lost.
         inherited: Option<u64>,
     },
     /// No record relates the two, or the member [is an old copy](is_old_copy).
@@ -153,8 +154,9 @@ impl<'a> Shared<'a> {
     }
 }
 
-/// Returns whether `survivor` is a member that has never started in the history of `own`. Members that lost
-/// their data and were started with their original flags form such a history under the old cluster ID.
+/// Returns whether `survivor` is a member that has never started in the history of `own`. Members
+/// that lost their data and were started with their original flags form such a history under the
+/// old cluster ID.
 fn never_saw_start(own: &MemberReport, log: Option<&Summary>, survivor: u64) -> bool {
     log.is_some()
         && !own.client_urls.contains_key(&survivor)
@@ -180,8 +182,8 @@ pub fn is_old_copy(own: &MemberReport, log: Option<&Summary>, winner: &[Recovery
         && winner.iter().any(|it| it.from == own.cluster && is_stranger(it.survivor))
 }
 
-/// Compares a fenced member with the cluster that the recoveries `winner` led to. `log` is `None` if the
-/// member's WAL cannot be read, in which case only its backend is considered.
+/// Compares a fenced member with the cluster that the recoveries `winner` led to. `log` is `None`
+/// if the member's WAL cannot be read, in which case only its backend is considered.
 pub fn assess(own: &MemberReport, log: Option<&Summary>, winner: &[Recovery]) -> Loss {
     if own.applied == 0 && log.is_some_and(|log| log.first.index == 0 && !log.has_entries) {
         return Loss::default();
@@ -212,13 +214,14 @@ pub fn assess(own: &MemberReport, log: Option<&Summary>, winner: &[Recovery]) ->
     }
 }
 
-/// Returns the ascending indexes of the entries that [`assess`] counts. Those up to `own.commit` are
-/// committed.
+/// Returns the ascending indexes of the entries that [`assess`] counts. Those up to `own.commit`
+/// are committed.
 pub fn lost_writes(own: &MemberReport, log: &Summary, winner: &[Recovery]) -> Vec<u64> {
     Shared::of(own, Some(log), winner).lost(log)
 }
 
-/// Returns whether an entry can change keys, leases, users or roles. Members add other entries on their own.
+/// Returns whether an entry can change keys, leases, users or roles. Members add other entries on
+/// their own.
 pub fn is_write(entry: &Entry) -> bool {
     if entry.r#type != EntryType::EntryNormal as i32 || entry.data.is_empty() {
         return false;

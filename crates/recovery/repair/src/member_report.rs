@@ -152,10 +152,11 @@ pub struct MemberReport {
     pub last: Option<Position>,
     /// The last entry that it knows to be committed.
     pub commit: u64,
-    /// The last entry in its backend. The fields below, except `revision` and `kubernetes`, are as of
-    /// that entry.
+    /// The last entry in its backend. The fields below, except `revision` and `kubernetes`, are as
+    /// of that entry.
     pub applied: u64,
-    /// Its revision, which includes the committed entries in its WAL; 0 if the backend cannot be read.
+    /// Its revision, which includes the committed entries in its WAL; 0 if the backend cannot be
+    /// read.
     pub revision: i64,
     pub members: Vec<Peer>,
     /// The IDs of removed members, and of the clusters that this one was recovered from.
@@ -182,8 +183,8 @@ pub struct MemberReport {
     /// Why that activity makes no progress; empty if it does.
     #[serde(default)]
     pub waiting_for: String,
-    /// Whether its process ignores [`crate::plan::Order::start_revision`]. Only earlier releases do, and
-    /// their reports lack this field.
+    /// Whether its process ignores [`crate::plan::Order::start_revision`]. Only earlier releases
+    /// do, and their reports lack this field.
     #[serde(default = "is_earlier_release")]
     pub ignores_start_revision: bool,
     /// Set while its process runs with `--auto-membership` and has no data.
@@ -236,8 +237,8 @@ impl MemberReport {
         }
     }
 
-    /// Reads every row of a stopped member's backend. Fails for errors other than corruption, such as a
-    /// backend of a later release.
+    /// Reads every row of a stopped member's backend. Fails for errors other than corruption, such
+    /// as a backend of a later release.
     pub fn read_backend(
         &mut self,
         backend: Arc<dyn Backend>,
@@ -288,8 +289,9 @@ impl MemberReport {
         Ok(())
     }
 
-    /// Applies, in memory only, the entries that a crash has kept from reaching the backend. An entry
-    /// that cannot be applied ends this early, and is reported by the recovery or the start that needs it.
+    /// Applies, in memory only, the entries that a crash has kept from reaching the backend. An
+    /// entry that cannot be applied ends this early, and is reported by the recovery or the start
+    /// that needs it.
     fn read_tail(&mut self, machine: &mut StateMachine, log: &Log) {
         let shared = machine.shared();
         let _ = tail::apply(machine, log, Until::Committed, None);
@@ -336,8 +338,8 @@ impl MemberReport {
         self.members.iter().find(|peer| peer.id == self.member)
     }
 
-    /// Returns whether its cluster evidently has a leader. A learner holds no elections, so it never
-    /// finds out that its leader is gone.
+    /// Returns whether its cluster evidently has a leader. A learner holds no elections, so it
+    /// never finds out that its leader is gone.
     pub(crate) fn shows_leader(&self) -> bool {
         self.service != Service::None && self.own().is_some_and(|own| !own.is_learner)
     }

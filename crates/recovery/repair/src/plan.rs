@@ -26,7 +26,8 @@ pub struct PlanOptions {
     pub bump_revision: u32,
     /// Accepts a survivor with corrupt rows, which are dropped. `force` implies it.
     pub salvage: bool,
-    /// The current time in Unix milliseconds. Of two recoveries of one cluster, the earlier one wins.
+    /// The current time in Unix milliseconds. Of two recoveries of one cluster, the earlier one
+    /// wins.
     pub now_ms: u64,
     /// A cluster that has fenced the survivor, and that the recovered cluster is to fence instead.
     pub overrule: Option<u64>,
@@ -47,8 +48,8 @@ pub struct Order {
     pub new_member: u64,
     /// See [`PlanOptions::bump_revision`].
     pub bump_revision: u32,
-    /// The revision at which the new cluster starts. It takes precedence over `bump_revision`, which is all
-    /// that a running survivor of an earlier release reads.
+    /// The revision at which the new cluster starts. It takes precedence over `bump_revision`,
+    /// which is all that a running survivor of an earlier release reads.
     #[serde(default)]
     pub start_revision: Option<i64>,
     /// Whether corrupt rows may be dropped, including any that the survivor has not found yet.
@@ -67,7 +68,8 @@ pub struct Order {
     /// lost.
     #[serde(default)]
     pub unheard: Vec<u64>,
-    /// Members that were started without their data and have formed another cluster under the same ID.
+    /// Members that were started without their data and have formed another cluster under the same
+    /// ID.
     #[serde(default)]
     pub impostors: Vec<u64>,
 }
@@ -136,9 +138,10 @@ pub fn members(found: &[MemberReport]) -> Vec<Peer> {
 
 /// Returns the members that have another history than the rest, under the same cluster ID.
 ///
-/// Members that lose their data and are started with their original flags can form a quorum of their own. A
-/// serving member has applied everything that its cluster has committed, so if it has never seen the start of
-/// a member whose own data shows that start, the two have different histories.
+/// Members that lose their data and are started with their original flags can form a quorum of
+/// their own. A serving member has applied everything that its cluster has committed, so if it has
+/// never seen the start of a member whose own data shows that start, the two have different
+/// histories.
 fn impostors(found: &[MemberReport]) -> Vec<u64> {
     let missed = |one: &MemberReport, id: u64| {
         one.members.iter().any(|peer| peer.id == id) && !one.client_urls.contains_key(&id)
@@ -156,9 +159,9 @@ fn impostors(found: &[MemberReport]) -> Vec<u64> {
     others.map(|one| one.member).collect()
 }
 
-/// Plans from the reports of members of one cluster, in any order. Of equally good members, the one with the
-/// lowest ID is chosen. `salt` is random, so that no two recoveries create the same cluster ID, not even from
-/// copies of one data dir.
+/// Plans from the reports of members of one cluster, in any order. Of equally good members, the one
+/// with the lowest ID is chosen. `salt` is random, so that no two recoveries create the same
+/// cluster ID, not even from copies of one data dir.
 pub fn plan(found: &[MemberReport], options: PlanOptions, salt: u64) -> Result<Plan, Refusal> {
     let mut found = found.to_vec();
     found.sort_by_key(|one| one.member);
@@ -240,8 +243,8 @@ pub enum Outdated {
     Ahead(MemberId),
 }
 
-/// Checks an order against the latest reports of the other members, just before the survivor's data is
-/// replaced. The order may have waited for a restart and for a copy of the backend.
+/// Checks an order against the latest reports of the other members, just before the survivor's data
+/// is replaced. The order may have waited for a restart and for a copy of the backend.
 pub fn recheck(order: &Order, others: &[MemberReport]) -> Result<(), Outdated> {
     let own = &order.survivor;
     let mut others = others.to_vec();

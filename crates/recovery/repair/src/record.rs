@@ -52,7 +52,8 @@ pub struct Expected {
 }
 
 impl Recovery {
-    /// Returns whether the new cluster has this entry of the old one, provided that it was committed.
+    /// Returns whether the new cluster has this entry of the old one, provided that it was
+    /// committed.
     pub fn keeps(&self, entry: Position) -> bool {
         let end = self.term_ends.iter().find(|end| entry.index <= end.index);
         entry.index <= self.committed || end.is_some_and(|end| end.term == entry.term)
@@ -60,8 +61,9 @@ impl Recovery {
 
     /// Returns the former members that have not finished rejoining.
     ///
-    /// A member that has not begun is no longer expected once the operator has taken over: by giving its
-    /// address to another member, by restoring the cluster's size, or by removing a member.
+    /// A member that has not begun is no longer expected once the operator has taken over: by
+    /// giving its address to another member, by restoring the cluster's size, or by removing a
+    /// member.
     pub fn pending<'a>(&'a self, members: &'a Membership) -> impl Iterator<Item = &'a Expected> {
         let is_removed = |one: &Expected| members.is_removed(MemberId(one.replacement));
         let abandoned = self.expected.iter().filter(|one| is_removed(one)).count();
@@ -77,8 +79,8 @@ impl Recovery {
     }
 }
 
-/// Returns the recoveries that led to `cluster`, oldest first. A cluster that was restored from a snapshot
-/// has the row of another cluster, which does not apply to it.
+/// Returns the recoveries that led to `cluster`, oldest first. A cluster that was restored from a
+/// snapshot has the row of another cluster, which does not apply to it.
 pub fn load(tx: &dyn ReadTx, cluster: u64) -> Result<Vec<Recovery>, backend::Error> {
     let json = schema::cluster::read_recoveries(tx)?;
     let all = json.and_then(|json| serde_json::from_slice::<Vec<Recovery>>(&json).ok());

@@ -1,8 +1,8 @@
 //! Creates a new cluster of one member from a copy of the survivor's backend.
 //!
-//! The rest of the old Raft log is applied, the members are replaced, the recovery is recorded, and a new WAL
-//! begins with a snapshot of the result. The old cluster's ID is also added to the removed members, because
-//! etcd maintains that list too, and restoring a snapshot clears it.
+//! The rest of the old Raft log is applied, the members are replaced, the recovery is recorded, and
+//! a new WAL begins with a snapshot of the result. The old cluster's ID is also added to the
+//! removed members, because etcd maintains that list too, and restoring a snapshot clears it.
 
 use std::{path::Path, sync::Arc};
 

@@ -1,8 +1,9 @@
 //! The steps by which former members rejoin a recovered cluster.
 //!
-//! A fenced or empty member is identified by its peer URLs. The leader adds it as a learner, under the ID that
-//! the recovery has reserved for it. From then on it is a replacement member like that of a corrupt member,
-//! and [`healing`] promotes it. The membership alone shows how far a member is, so any leader can continue.
+//! A fenced or empty member is identified by its peer URLs. The leader adds it as a learner, under
+//! the ID that the recovery has reserved for it. From then on it is a replacement member like that
+//! of a corrupt member, and [`healing`] promotes it. The membership alone shows how far a member
+//! is, so any leader can continue.
 
 use api::ids::MemberId;
 use membership::{Member, Membership};
@@ -22,8 +23,8 @@ pub fn expected(recoveries: &[Recovery], members: &Membership) -> Vec<Peer> {
     pending.map(|one| one.peer.clone()).collect()
 }
 
-/// Lists the members that may rejoin after `survivor` recovers a cluster with these members. That includes
-/// members that the cluster was still expecting after an earlier recovery.
+/// Lists the members that may rejoin after `survivor` recovers a cluster with these members. That
+/// includes members that the cluster was still expecting after an earlier recovery.
 pub(crate) fn reserve(
     members: &Membership,
     survivor: &Peer,
@@ -82,7 +83,8 @@ pub(crate) fn next(view: &View, urls: &[String]) -> Result<Next, String> {
 /// The action of a member that starts with `--self-heal` and no data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum EmptyStart {
-    /// It starts as it would without `--self-heal`, which includes refusing a member that has lost its data.
+    /// It starts as it would without `--self-heal`, which includes refusing a member that has lost
+    /// its data.
     Ordinary,
     /// It asks this recovered cluster to add it.
     Rejoin(u64),

@@ -1,8 +1,8 @@
 //! Makes a backend with corrupt rows usable for a recovery, at the cost of those rows.
 //!
-//! Each revision has two rows, the key-value and its record in the revision index, so one of them usually
-//! identifies or rebuilds the other. A key whose current value is corrupt is deleted, because dropping only
-//! the row would bring back its previous value.
+//! Each revision has two rows, the key-value and its record in the revision index, so one of them
+//! usually identifies or rebuilds the other. A key whose current value is corrupt is deleted,
+//! because dropping only the row would bring back its previous value.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,7 +1,8 @@
-//! Applies the tail of a stopped member's WAL: the entries that its backend lacks, as it does after a crash.
+//! Applies the tail of a stopped member's WAL: the entries that its backend lacks, as it does after
+//! a crash.
 //!
-//! Every command that reads a stopped member's data goes through this module, so that none of them works on
-//! stale data.
+//! Every command that reads a stopped member's data goes through this module, so that none of them
+//! works on stale data.
 
 use std::{ops::RangeInclusive, sync::Arc};
 
@@ -75,14 +76,15 @@ pub enum Until {
     Index(u64),
 }
 
-/// Returns whether an entry in the WAL of `own` is known to be committed. `members` are as of the entry
-/// before it. The commit index is written lazily, but a sole voter's WAL is a quorum by itself.
+/// Returns whether an entry in the WAL of `own` is known to be committed. `members` are as of the
+/// entry before it. The commit index is written lazily, but a sole voter's WAL is a quorum by
+/// itself.
 pub fn is_committed(index: u64, commit: u64, members: &Membership, own: MemberId) -> bool {
     index <= commit || members.voters().map(|voter| voter.id).eq([own])
 }
 
-/// Describes the evidence if the backend's last entry has the term `logged` in the WAL, and that shows
-/// that the two come from different histories. Only entries in `compared` count.
+/// Describes the evidence if the backend's last entry has the term `logged` in the WAL, and that
+/// shows that the two come from different histories. Only entries in `compared` count.
 pub fn term_conflict(
     (RaftIndex(applied), Term(term)): (RaftIndex, Term),
     logged: u64,
@@ -99,7 +101,8 @@ pub fn check(backend: &dyn Backend, log: &Log) -> Result<u64, Error> {
     let position = schema::read_consistent(&*backend.read()?)?.unwrap_or_default();
     let RaftIndex(applied) = position.0;
     check_overlap(applied, log)?;
-    // Uncommitted entries are compared too, because those after them may be applied without a leader.
+    // Uncommitted entries are compared too, because those after them may be applied without a
+    // leader.
     let compared = log.first + 1..=log.last.index;
     let conflict = log.position(applied).and_then(|it| term_conflict(position, it.term, compared));
     conflict.map_or(Ok(applied), |evidence| Err(Error::OtherHistory(evidence)))
@@ -138,7 +141,8 @@ pub(crate) fn open(backend: Arc<dyn Backend>, log: &Log) -> Result<StateMachine,
     Ok(StateMachine::open(backend, config)?.0)
 }
 
-/// Applies the entries that `machine` lacks. The changes are committed to `backend` if there is one.
+/// Applies the entries that `machine` lacks. The changes are committed to `backend` if there is
+/// one.
 pub(crate) fn apply(
     machine: &mut StateMachine,
     log: &Log,
@@ -178,7 +182,8 @@ pub(crate) fn apply(
     Ok(())
 }
 
-/// Returns whether the result of an entry depends on `--max-learners` or on `LeaseCheckpointPersist`.
+/// Returns whether the result of an entry depends on `--max-learners` or on
+/// `LeaseCheckpointPersist`.
 fn depends_on_flags(entry: &Entry, members: &Membership) -> bool {
     if entry.r#type() == EntryType::EntryNormal {
         return members.cluster_version() < Some(CHECKPOINTS_STORED_FROM)

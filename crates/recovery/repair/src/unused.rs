@@ -8,7 +8,8 @@ use mutants::{Mutant, is_on};
 use vfs::Fs;
 use wal::{Keep, Wal};
 
-/// The term of the first entries of a cluster. Every write follows an election, and has a later one.
+/// The term of the first entries of a cluster. Every write follows an election, and has a later
+/// one.
 pub const FIRST_TERM: u64 = 1;
 
 /// Returns whether there is certainly no write in a WAL directory: it has no WAL, or one that can

@@ -153,13 +153,14 @@ pub struct Copy<'d> {
 }
 
 impl<'d> Copy<'d> {
-    /// Reads the source, and plans its copy. Without a source, the file has only the entries of `edits`.
+    /// Reads the source, and plans its copy. Without a source, the file has only the entries of
+    /// `edits`.
     pub fn plan(db: Option<&'d dyn Rows>, edits: BTreeMap<Vec<u8>, Edit>) -> Result<Self, Failure> {
         Copy::plan_checked(db, edits, &mut |_, _| Ok(()))
     }
 
-    /// Works like [`Copy::plan`], and passes each row of the source's `key` bucket to `check`. A value
-    /// that the source has already validated is passed as an empty one.
+    /// Works like [`Copy::plan`], and passes each row of the source's `key` bucket to `check`. A
+    /// value that the source has already validated is passed as an empty one.
     pub(crate) fn plan_checked(
         db: Option<&'d dyn Rows>,
         edits: BTreeMap<Vec<u8>, Edit>,
@@ -200,8 +201,8 @@ impl<'d> Copy<'d> {
     }
 }
 
-/// Makes one pass: writes the buckets of the source and of the edits in name order. Only the first pass
-/// has a `check`.
+/// Makes one pass: writes the buckets of the source and of the edits in name order. Only the first
+/// pass has a `check`.
 fn feed(
     db: Option<&dyn Rows>,
     edits: &BTreeMap<Vec<u8>, Edit>,

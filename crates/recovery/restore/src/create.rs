@@ -6,8 +6,8 @@
 //! member/wal/0-0.wal              an entry per member, all committed, and a snapshot at the last
 //! ```
 //!
-//! A new cluster begins with its members as entries 1 to n of term 1, and the database records that it
-//! has applied them.
+//! A new cluster begins with its members as entries 1 to n of term 1, and the database records that
+//! it has applied them.
 
 use std::{collections::BTreeMap, path::Path, sync::Arc};
 
@@ -167,7 +167,8 @@ fn edits(
     Ok(edits)
 }
 
-/// Returns the alarms that name no member of `cluster`, each with its stored key. They would block writes.
+/// Returns the alarms that name no member of `cluster`, each with its stored key. They would block
+/// writes.
 pub(crate) fn alarms_of_others(
     source: &dyn Rows,
     cluster: &Membership,

@@ -122,8 +122,8 @@ impl Fetch {
         if self.is_for_founder { format!("{advice:#}") } else { advice.to_string() }
     }
 
-    /// Makes restores decode and apply on the calling thread alone, one part at a time, and fail soon after
-    /// `cancel` is set.
+    /// Makes restores decode and apply on the calling thread alone, one part at a time, and fail
+    /// soon after `cancel` is set.
     pub fn in_background(self, cancel: Arc<AtomicBool>) -> Fetch {
         Fetch { cancel: Some(cancel), ..self }
     }
@@ -315,8 +315,8 @@ impl Fetch {
         Download(self.runtime.spawn(async move { bucket.get(&object.to_string()).await }))
     }
 
-    /// Passes the parts of a stored segment that have entries after `after` to `take`, in order, until it
-    /// returns false. The segment is streamed unless it is being downloaded.
+    /// Passes the parts of a stored segment that have entries after `after` to `take`, in order,
+    /// until it returns false. The segment is streamed unless it is being downloaded.
     pub(crate) fn segment(
         &self,
         (timeline, name): (Timeline, names::Segment),

@@ -1,4 +1,5 @@
-//! The flags that select a state of a backup. `etcdutl restore` and the `etcdctl backup` commands share them.
+//! The flags that select a state of a backup. `etcdutl restore` and the `etcdctl backup` commands
+//! share them.
 
 use std::path::Path;
 

@@ -1,10 +1,10 @@
 //! The backend of a state that is only read, which leaves the values of the full backup in the
 //! downloaded snapshot.
 //!
-//! Nearly all data is in the `key` bucket, whose rows are only ever added and deleted. An LMDB backend holds
-//! the other buckets, the replayed rows, and a placeholder for each row of the snapshot that still exists.
-//! A placeholder has the digest of the value, so hashes read no value again. Any other read checks the value
-//! against the digest.
+//! Nearly all data is in the `key` bucket, whose rows are only ever added and deleted. An LMDB
+//! backend holds the other buckets, the replayed rows, and a placeholder for each row of the
+//! snapshot that still exists. A placeholder has the digest of the value, so hashes read no value
+//! again. Any other read checks the value against the digest.
 
 use std::{borrow::Cow, ops::ControlFlow};
 
@@ -30,8 +30,9 @@ pub(crate) struct Layered {
 }
 
 impl Layered {
-    /// Validates every row of a snapshot, and fills the backend for the changes. `advance`
-    /// receives the bytes that were read, and can end the work with an error, which becomes the inner result.
+    /// Validates every row of a snapshot, and fills the backend for the changes. `advance` receives
+    /// the bytes that were read, and can end the work with an error, which becomes the inner
+    /// result.
     pub(crate) fn open(
         snapshot: DbFile,
         changes: LmdbBackend,

@@ -1,6 +1,6 @@
-//! Restores the state of a continuous backup at a point in time ([`State`]), and determines where the revisions
-//! of a restored cluster start ([`Start`]). `etcdutl`, the `etcdctl backup` commands and a member's test restore
-//! all use it, and so does the [`Founder`] of a new cluster.
+//! Restores the state of a continuous backup at a point in time ([`State`]), and determines where
+//! the revisions of a restored cluster start ([`Start`]). `etcdutl`, the `etcdctl backup` commands
+//! and a member's test restore all use it, and so does the [`Founder`] of a new cluster.
 //!
 //! Nothing here prints. The caller receives progress and warnings through a [`Reporter`].
 

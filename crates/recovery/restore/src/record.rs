@@ -5,9 +5,9 @@
 //! restores/<number>-<member>  empty: a member of that cluster was restored
 //! ```
 //!
-//! They let the members of one restore agree on the start revision when each is given the same command, and
-//! keep a later restore above an earlier one whatever the clocks show. Without them, a restore relies on the
-//! clock and on `--start-revision`.
+//! They let the members of one restore agree on the start revision when each is given the same
+//! command, and keep a later restore above an earlier one whatever the clocks show. Without them, a
+//! restore relies on the clock and on `--start-revision`.
 
 use std::{collections::BTreeSet, fmt};
 

@@ -1,5 +1,6 @@
-//! Follows a plan through object storage that changes or is corrupt. A running cluster merges segments while
-//! they are being read, and an older full backup or other segments may have what a corrupt object had.
+//! Follows a plan through object storage that changes or is corrupt. A running cluster merges
+//! segments while they are being read, and an older full backup or other segments may have what a
+//! corrupt object had.
 
 use std::{collections::VecDeque, fs::File, path::Path};
 
@@ -17,7 +18,8 @@ use crate::fetch::{Download, Fault, Fetch};
 
 /// The number of segments that are downloaded in parallel, which hides the latency of each request.
 const PARALLEL: usize = 16;
-/// Larger segments are streamed when their turn comes, so that downloads take at most 128 MiB of memory.
+/// Larger segments are streamed when their turn comes, so that downloads take at most 128 MiB of
+/// memory.
 const DOWNLOAD_BYTES_MAX: u64 = 8 << 20;
 
 /// A plan that is revised as objects turn out to be missing or corrupt.
@@ -33,7 +35,8 @@ pub(crate) struct Route<'a> {
 }
 
 impl Fetch {
-    /// Returns the metadata of the plan's full backup or, if that is corrupt, of the one that replaces it.
+    /// Returns the metadata of the plan's full backup or, if that is corrupt, of the one that
+    /// replaces it.
     pub fn metadata(&self, plan: &Plan) -> Result<Info, Failure> {
         Route::new(self, plan).read_full_backup(Fetch::info)
     }
@@ -149,7 +152,8 @@ impl<'a> Route<'a> {
         }
     }
 
-    /// Lists the timeline again if another object may help. Also returns a description of the fault.
+    /// Lists the timeline again if another object may help. Also returns a description of the
+    /// fault.
     fn list_again(&mut self, fault: Fault) -> Result<(String, Contents), Failure> {
         let why = match fault {
             Fault::Fatal(failure) => return Err(failure),

@@ -1,10 +1,11 @@
-//! Determines the start revision of a restored member: that of the other members of its restore, or one above
-//! all earlier restores.
+//! Determines the start revision of a restored member: that of the other members of its restore, or
+//! one above all earlier restores.
 //!
-//! The record of a restore of another state or cluster only raises the start revision. It causes no advice to
-//! join, because it may be that of a drill.
+//! The record of a restore of another state or cluster only raises the start revision. It causes no
+//! advice to join, because it may be that of a drill.
 //!
-//! A member counts as restored only once its data dir is complete, so a failed restore can be repeated.
+//! A member counts as restored only once its data dir is complete, so a failed restore can be
+//! repeated.
 
 use api::ids::ClusterId;
 use backup::{
@@ -34,7 +35,8 @@ pub struct NewMember<'a> {
 pub struct Start {
     /// The revision after which they start.
     pub revision: i64,
-    /// A description of the recorded restore that the member belongs to, if another member began it.
+    /// A description of the recorded restore that the member belongs to, if another member began
+    /// it.
     pub joined: Option<String>,
     /// The record to which the member is added once it is restored.
     pub(crate) record: Option<Record>,
@@ -47,9 +49,9 @@ impl NewMember<'_> {
 }
 
 impl Start {
-    /// Takes the revision that the operator has given. This creates no record. If the revision is that of a
-    /// recorded restore, the member will be added to it, so that a later restore does not join a cluster
-    /// that is complete.
+    /// Takes the revision that the operator has given. This creates no record. If the revision is
+    /// that of a recorded restore, the member will be added to it, so that a later restore does not
+    /// join a cluster that is complete.
     pub fn given(fetch: &Fetch, catalog: &Catalog, member: &NewMember<'_>, revision: i64) -> Start {
         let record = Record::newest_of(fetch, member.installation).ok().flatten();
         let joins = |record: &&Record| {
@@ -186,14 +188,15 @@ impl Start {
     }
 }
 
-/// Returns whether a record is that of the member's own failed attempt, whose start revision is now too low.
+/// Returns whether a record is that of the member's own failed attempt, whose start revision is now
+/// too low.
 fn is_outdated_attempt(record: &Record, catalog: &Catalog, member: &str, bump: u64) -> bool {
     let is_too_low = bump > record.bump || revisions::highest(catalog) >= record.start.revision;
     record.first == member && record.members.is_empty() && is_too_low
 }
 
-/// Joins a recorded restore. A member that cannot write to the record may have been restored
-/// before without a trace, and would repeat that cluster's revisions. A new restore would start at `next`.
+/// Joins a recorded restore. A member that cannot write to the record may have been restored before
+/// without a trace, and would repeat that cluster's revisions. A new restore would start at `next`.
 fn join(fetch: &Fetch, record: &Record, next: i64) -> Result<Start, Failure> {
     let revision = record.start.revision;
     // Creating the record again changes nothing, but needs the permission to write.

@@ -60,7 +60,8 @@ impl Files {
 }
 
 impl State {
-    /// Restores the selected state to a temporary directory, or fails with the nearest restore points.
+    /// Restores the selected state to a temporary directory, or fails with the nearest restore
+    /// points.
     pub fn select(fetch: &Fetch, selection: &Selection) -> Result<State, Failure> {
         State::temporary(fetch, &fetch.plan(&fetch.catalog()?, selection)?)
     }
@@ -89,7 +90,8 @@ impl State {
         Ok(State { _directory: Some(directory), ..state })
     }
 
-    /// Follows a plan in `directory`. Fails if a hash differs from the one that the members recorded.
+    /// Follows a plan in `directory`. Fails if a hash differs from the one that the members
+    /// recorded.
     pub fn restore(
         fetch: &Fetch,
         plan: &Plan,

@@ -43,12 +43,13 @@ fn ago_ms(text: &str) -> Option<u64> {
     u64::try_from(time.as_millis()).ok().filter(|ms| *ms > 0)
 }
 
-/// Parses an uppercase date with an optional time and zone. Zone names other than UTC are ambiguous, so they
-/// count only after a numeric offset, as Go prints them.
+/// Parses an uppercase date with an optional time and zone. Zone names other than UTC are
+/// ambiguous, so they count only after a numeric offset, as Go prints them.
 pub(crate) fn date(text: &str) -> Option<u64> {
     let mut words: Vec<&str> = text.split_whitespace().collect();
     let (day, rest) = match words.iter().position(|word| MONTHS.contains(word)) {
-        // `Sat, 31 Jan 2026 14:02:11 +0000` from kubectl, or `Sat Jan 31 14:02:11 UTC 2026` from date.
+        // `Sat, 31 Jan 2026 14:02:11 +0000` from kubectl, or `Sat Jan 31 14:02:11 UTC 2026` from
+        // date.
         Some(at) => {
             let month = MONTHS.iter().position(|month| *month == words[at])? + 1;
             words.remove(at);

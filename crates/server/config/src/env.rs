@@ -1,8 +1,8 @@
 //! `ETCD_*` variables. Each flag has one, which is used if the flag is not on the command line.
 //!
 //! The rules are etcd's: an empty variable is ignored, a variable whose flag is also on the command
-//! line is fatal, and an unknown variable causes a warning. Unlike etcd, the warning omits the value,
-//! because images and charts keep passwords in variables such as `ETCD_ROOT_PASSWORD`.
+//! line is fatal, and an unknown variable causes a warning. Unlike etcd, the warning omits the
+//! value, because images and charts keep passwords in variables such as `ETCD_ROOT_PASSWORD`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -68,7 +68,8 @@ pub(crate) fn apply(
         {
             continue;
         }
-        // Backup scripts share etcd's environment file, and have their own meanings for these names.
+        // Backup scripts share etcd's environment file, and have their own meanings for these
+        // names.
         if flag.name.starts_with("backup-") && !has_backup {
             let text = "ignored environment variable because --backup-url is not set";
             let notice = Notice::new(Severity::Warn, text).early();

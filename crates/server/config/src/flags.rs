@@ -27,7 +27,8 @@ pub(crate) fn find(name: &str) -> Option<&'static Flag> {
     all().find(|flag| flag.name == name)
 }
 
-/// Whether a name is an alias. Aliases are applied first, so that the current name takes precedence.
+/// Whether a name is an alias. Aliases are applied first, so that the current name takes
+/// precedence.
 pub(crate) fn is_alias(name: &str) -> bool {
     find(name).is_some_and(|flag| flag.status == Status::Alias)
 }
@@ -38,7 +39,8 @@ pub(crate) fn is_certificate(flag: &Flag) -> bool {
 }
 
 impl Config {
-    /// Returns the flags that must be the same on all members, each with a value that contains no secret.
+    /// Returns the flags that must be the same on all members, each with a value that contains no
+    /// secret.
     pub fn shared_settings(&self) -> Vec<(&'static str, String)> {
         let mut config = self.clone();
         let setting = |flag: &Flag| {

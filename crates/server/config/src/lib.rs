@@ -1,10 +1,10 @@
 //! The server's configuration, compatible with etcd 3.7.1.
 //!
-//! [`parse`] reads the command line (`argv`) and `ETCD_*` variables (`env`), or a configuration file
-//! (`file`). It then validates the result (`validate`) and resolves what depends on the machine
-//! (`bootstrap`, `host`). `meant` accepts common spellings of values that etcd rejects, and `similar`
-//! suggests names for misspelled flags. One table (`flags`) describes every flag; `--help` and the
-//! reference page (`reference`) are generated from it.
+//! [`parse`] reads the command line (`argv`) and `ETCD_*` variables (`env`), or a configuration
+//! file (`file`). It then validates the result (`validate`) and resolves what depends on the
+//! machine (`bootstrap`, `host`). `meant` accepts common spellings of values that etcd rejects, and
+//! `similar` suggests names for misspelled flags. One table (`flags`) describes every flag;
+//! `--help` and the reference page (`reference`) are generated from it.
 //!
 //! Invariants: parsing has no side effects other than reading the configuration file, and a flag is
 //! never ignored without a reason in the table.

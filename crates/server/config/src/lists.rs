@@ -1,7 +1,7 @@
 //! Parses the lists of clients and key prefixes in oxetcd's own flags.
 //!
-//! An entry that cannot match anything is refused. One that is valid, but probably does not match what
-//! the user meant, is logged as a warning.
+//! An entry that cannot match anything is refused. One that is valid, but probably does not match
+//! what the user meant, is logged as a warning.
 
 use std::net::IpAddr;
 
@@ -13,7 +13,8 @@ use crate::meant::{bare, is_separator, split};
 use crate::settings::{AuditConfig, Config};
 
 struct Syntax<T> {
-    /// Returns whether a text looks like an entry, which decides whether a space separates two of them.
+    /// Returns whether a text looks like an entry, which decides whether a space separates two of
+    /// them.
     is_entry: fn(&str) -> bool,
     parse: fn(&str) -> Result<T, String>,
 }
@@ -72,8 +73,8 @@ fn quota(text: &str) -> Result<Quota, String> {
     Ok(Quota { pattern: pattern.to_owned().into(), limit: size::parse(limit)? })
 }
 
-/// Parses a prefix of the audit log's filters. It has the syntax of a quota's pattern, but may end in `/*`,
-/// which is ambiguous only for a quota.
+/// Parses a prefix of the audit log's filters. It has the syntax of a quota's pattern, but may end
+/// in `/*`, which is ambiguous only for a quota.
 fn filter(text: &str) -> Result<String, String> {
     let pattern = Some(text.trim_end_matches('*')).filter(|it| it.is_empty() || it.ends_with('/'));
     let pattern = pattern.unwrap_or(text);
@@ -83,7 +84,8 @@ fn filter(text: &str) -> Result<String, String> {
     Ok(pattern.to_owned())
 }
 
-/// The keys and clients that the audit log records. An empty list excludes nothing or selects everything.
+/// The keys and clients that the audit log records. An empty list excludes nothing or selects
+/// everything.
 #[derive(Debug, Default)]
 pub struct AuditFilters {
     /// The patterns of the keys to record, for [`api::prefix::matched`].

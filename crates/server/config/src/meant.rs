@@ -70,8 +70,8 @@ pub(crate) fn set(
     }
 }
 
-/// Returns the warning about a value that was normalized. `place` is the log field for `name`, which
-/// is a flag, a variable or a key.
+/// Returns the warning about a value that was normalized. `place` is the log field for `name`,
+/// which is a flag, a variable or a key.
 #[track_caller]
 pub fn notice(place: &'static str, name: &str, written: &str, meant: &str) -> Notice {
     let text = "normalized a value that is not in etcd's format";

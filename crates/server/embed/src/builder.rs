@@ -43,22 +43,24 @@ impl Builder {
         Builder::default()
     }
 
-    /// Keeps the data in `dir`, which is created if necessary and never deleted. Each member of a cluster
-    /// gets a subdirectory.
+    /// Keeps the data in `dir`, which is created if necessary and never deleted. Each member of a
+    /// cluster gets a subdirectory.
     pub fn data_dir(self, dir: impl Into<PathBuf>) -> Builder {
         self.set("data-dir", dir.into())
     }
 
-    /// Sets a flag of the server, as in `flag("quota-backend-bytes", 1 << 30)`. The leading dashes are
-    /// optional, and a later value replaces an earlier one. Flags are validated when the member starts.
+    /// Sets a flag of the server, as in `flag("quota-backend-bytes", 1 << 30)`. The leading dashes
+    /// are optional, and a later value replaces an earlier one. Flags are validated when the member
+    /// starts.
     ///
-    /// In the `listen-*-urls` flags, port 0 stands for a free port. The advertised URLs default to the
-    /// listen URLs.
+    /// In the `listen-*-urls` flags, port 0 stands for a free port. The advertised URLs default to
+    /// the listen URLs.
     pub fn flag(self, name: &str, value: impl fmt::Display) -> Builder {
         self.set(name.trim_start_matches('-'), value.to_string())
     }
 
-    /// Sets how long a start or restart waits for the member to be ready. The default is 60 seconds.
+    /// Sets how long a start or restart waits for the member to be ready. The default is 60
+    /// seconds.
     pub fn start_timeout(self, start_timeout: Duration) -> Builder {
         Builder { start_timeout, ..self }
     }
@@ -70,14 +72,15 @@ impl Builder {
         Ok(member)
     }
 
-    /// Starts a member without waiting for it, which [`Member::ready`] does. Use this when the member
-    /// needs others that start later to form a quorum.
+    /// Starts a member without waiting for it, which [`Member::ready`] does. Use this when the
+    /// member needs others that start later to form a quorum.
     pub fn spawn(self) -> Result<Member, Error> {
         let (builder, temporary) = self.with_data_dir()?;
         builder.spawn_with(Ports::default(), temporary)
     }
 
-    /// Starts a cluster of `size` members, named `m1`, `m2` and so on, and waits until all serve clients.
+    /// Starts a cluster of `size` members, named `m1`, `m2` and so on, and waits until all serve
+    /// clients.
     pub async fn start_cluster(self, size: usize) -> Result<Cluster, Error> {
         let cluster = Cluster::spawn(self, size)?;
         cluster.ready().await?;

@@ -10,8 +10,9 @@ use server::embedded::Stop;
 
 use crate::{Builder, Error, Member, builder::cluster_entry, member::connect, ports::Ports};
 
-/// The file in a cluster's directory with the peer URLs of each member, one member per line. The URLs are
-/// part of the membership, so a later program that opens the directory must use the same ports.
+/// The file in a cluster's directory with the peer URLs of each member, one member per line. The
+/// URLs are part of the membership, so a later program that opens the directory must use the same
+/// ports.
 const PEER_URLS: &str = "peer-urls";
 
 /// Flags that a cluster sets for each member, or that would override those.
@@ -30,8 +31,8 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Starts `size` members on free loopback ports with temporary data directories, and waits until all
-    /// serve clients. [`Builder::start_cluster`] takes other settings.
+    /// Starts `size` members on free loopback ports with temporary data directories, and waits
+    /// until all serve clients. [`Builder::start_cluster`] takes other settings.
     pub async fn start(size: usize) -> Result<Cluster, Error> {
         Builder::new().start_cluster(size).await
     }

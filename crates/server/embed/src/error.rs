@@ -26,8 +26,8 @@ pub enum Error {
     /// The member is not running, because it was stopped.
     #[error("the member is stopped")]
     Stopped,
-    /// The member has stopped, but one of its threads is blocked, for example on a stalled disk. Its
-    /// data directory may stay locked until that thread continues.
+    /// The member has stopped, but one of its threads is blocked, for example on a stalled disk.
+    /// Its data directory may stay locked until that thread continues.
     #[error("the member has stopped but has not released its resources: {0}")]
     NotReleased(String),
 }

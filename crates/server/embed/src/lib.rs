@@ -1,7 +1,8 @@
 //! Runs oxetcd inside a Rust program or test, like etcd's `embed` package.
 //!
 //! [`Member::start`] and [`Cluster::start`] use free loopback ports and a temporary data directory.
-//! [`Builder`] sets a data directory and any flag of the server. The [`client`] crate is re-exported.
+//! [`Builder`] sets a data directory and any flag of the server. The [`client`] crate is
+//! re-exported.
 //!
 //! ```
 #![doc = include_str!("../examples/hello.rs")]

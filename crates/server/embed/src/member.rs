@@ -9,10 +9,11 @@ use tempfile::TempDir;
 
 use crate::{Builder, Error, ports::Ports, run::Run};
 
-/// A member that runs in this process. It keeps its ports and data when it is stopped and restarted.
+/// A member that runs in this process. It keeps its ports and data when it is stopped and
+/// restarted.
 ///
-/// Dropping it [kills](Member::kill) the member, blocks until its threads have exited, and deletes a
-/// temporary data directory.
+/// Dropping it [kills](Member::kill) the member, blocks until its threads have exited, and deletes
+/// a temporary data directory.
 pub struct Member {
     // Fields are dropped in order: the member must stop before its directory is deleted.
     run: Run,
@@ -24,8 +25,8 @@ pub struct Member {
 }
 
 impl Member {
-    /// Starts a single member on free loopback ports with a temporary data directory, and waits until it
-    /// serves clients.
+    /// Starts a single member on free loopback ports with a temporary data directory, and waits
+    /// until it serves clients.
     pub async fn start() -> Result<Member, Error> {
         Builder::new().start().await
     }
@@ -76,8 +77,8 @@ impl Member {
         self.config.data_dir().as_ref()
     }
 
-    /// Returns a client of this member, without credentials. For TLS or authentication, build one from
-    /// [`Member::endpoints`] with a [`client::Config`].
+    /// Returns a client of this member, without credentials. For TLS or authentication, build one
+    /// from [`Member::endpoints`] with a [`client::Config`].
     pub async fn client(&self) -> Result<Client, client::Error> {
         connect(&self.endpoints()).await
     }
@@ -87,22 +88,22 @@ impl Member {
         self.run.state().ended.is_none()
     }
 
-    /// Waits until the member serves clients, which needs a quorum. Fails if the member stops first or the
-    /// start timeout expires. After a timeout, the member keeps running.
+    /// Waits until the member serves clients, which needs a quorum. Fails if the member stops first
+    /// or the start timeout expires. After a timeout, the member keeps running.
     pub async fn ready(&self) -> Result<(), Error> {
         let ready = tokio::time::timeout(self.start_timeout, self.run.ready()).await;
         ready.unwrap_or(Err(Error::Timeout(self.start_timeout)))
     }
 
-    /// Waits until the member has stopped. Returns the error if it stopped because of a fatal error or
-    /// its removal from the cluster.
+    /// Waits until the member has stopped. Returns the error if it stopped because of a fatal error
+    /// or its removal from the cluster.
     pub async fn wait(&self) -> Result<(), Error> {
         self.run.ended().await
     }
 
-    /// Stops the member gracefully, as SIGTERM stops the binary, and waits until its threads have exited
-    /// and its listeners and files are closed. If it had already stopped, returns the same as
-    /// [`Member::wait`].
+    /// Stops the member gracefully, as SIGTERM stops the binary, and waits until its threads have
+    /// exited and its listeners and files are closed. If it had already stopped, returns the same
+    /// as [`Member::wait`].
     pub async fn stop(&mut self) -> Result<(), Error> {
         self.request(Stop::Alone);
         self.wait().await
@@ -115,8 +116,8 @@ impl Member {
         self.wait().await
     }
 
-    /// Starts the member again on the same ports and data, and waits until it is [ready](Member::ready).
-    /// A running member is stopped first.
+    /// Starts the member again on the same ports and data, and waits until it is
+    /// [ready](Member::ready). A running member is stopped first.
     pub async fn restart(&mut self) -> Result<(), Error> {
         if self.is_running() {
             self.stop().await?;

@@ -1,8 +1,8 @@
 //! Free ports that stay reserved while a member is stopped.
 //!
-//! A port is reserved by a socket that is bound to it but never listens. Linux then does not assign the
-//! port to anyone else, and refuses connections to it. The member can still bind it, because both sockets
-//! set `SO_REUSEADDR`.
+//! A port is reserved by a socket that is bound to it but never listens. Linux then does not assign
+//! the port to anyone else, and refuses connections to it. The member can still bind it, because
+//! both sockets set `SO_REUSEADDR`.
 
 use std::{io, net::SocketAddr};
 

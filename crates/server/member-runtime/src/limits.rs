@@ -17,11 +17,13 @@ use member_core::{commits, fair::memory::budget};
 /// The bytes by which a gRPC message may exceed the largest proposal.
 const GRPC_OVERHEAD_BYTES: usize = 512 * 1024;
 
-/// A connection to a peer keeps at most one thread busy, and a leader of five members has four peers.
+/// A connection to a peer keeps at most one thread busy, and a leader of five members has four
+/// peers.
 const TASK_THREADS_MAX: usize = 4;
 
-/// The bytes and changes above which the window is committed at once, unless a flag sets the batches. A
-/// commit holds its rows in memory twice, and LMDB never frees the page buffers of its largest one.
+/// The bytes and changes above which the window is committed at once, unless a flag sets the
+/// batches. A commit holds its rows in memory twice, and LMDB never frees the page buffers of its
+/// largest one.
 const COMMIT_BYTES: usize = 2 << 20;
 const COMMIT_OPS: usize = 2500;
 
@@ -35,8 +37,8 @@ pub const LOGINS_AT_ONCE_MAX: usize = 64;
 /// this size.
 pub(crate) const PASSWORDS_KEPT_MAX: usize = 32_768;
 
-/// The keys that an entry may visit, and the bytes that it may read, only for its response. Longer reads
-/// leave the apply thread.
+/// The keys that an entry may visit, and the bytes that it may read, only for its response. Longer
+/// reads leave the apply thread.
 pub(crate) const APPLY_READ_KEYS: usize = 1024;
 pub(crate) const APPLY_READ_BYTES: usize = 64 << 10;
 
@@ -52,8 +54,8 @@ pub const V2_WATCHER_EVENTS_MAX: usize = 100;
 /// Bounds on requests, queues and waits.
 #[derive(Clone, Debug)]
 pub struct Limits {
-    /// The CPUs by which thread pools are sized (`--max-cpus`). This is also the limit of connection
-    /// threads.
+    /// The CPUs by which thread pools are sized (`--max-cpus`). This is also the limit of
+    /// connection threads.
     pub cpus: usize,
     /// The memory that the process may use. Clones share it.
     pub(crate) memory: Arc<AtomicUsize>,
@@ -133,13 +135,14 @@ pub struct Limits {
 }
 
 impl Limits {
-    /// Returns the size of each pool for slow work: long reads and password hashing. It leaves half of
-    /// the CPUs to short requests.
+    /// Returns the size of each pool for slow work: long reads and password hashing. It leaves half
+    /// of the CPUs to short requests.
     pub fn background_threads(&self) -> usize {
         (self.cpus / 2).max(1)
     }
 
-    /// Returns the number of threads for peer connections and periodic tasks. They all start at once.
+    /// Returns the number of threads for peer connections and periodic tasks. They all start at
+    /// once.
     pub fn task_threads(&self) -> usize {
         self.cpus.min(TASK_THREADS_MAX)
     }
@@ -218,7 +221,8 @@ impl Limits {
     pub fn new(config: &Config) -> Limits {
         let defaults = Config::default();
         let election_timeout = Duration::from_millis(config.election_timeout_ms());
-        // A gRPC message has a length of 32 bits. The bound also keeps sums of sizes from overflowing.
+        // A gRPC message has a length of 32 bits. The bound also keeps sums of sizes from
+        // overflowing.
         let request_bytes_max = config.max_request_bytes().min(u32::MAX.into()) as usize;
         let catchup_entries =
             if_zero(config.snapshot_catchup_entries(), defaults.snapshot_catchup_entries());

@@ -84,8 +84,8 @@ pub struct Parts {
     pub recovered: Recovered,
     /// The index of the newest Raft snapshot in the WAL. The recovered entries may begin later.
     pub recorded: RaftIndex,
-    /// The members of the cluster that this one is joining, as reported by one of them. They allow it
-    /// to respond to peers before it has replicated the membership.
+    /// The members of the cluster that this one is joining, as reported by one of them. They allow
+    /// it to respond to peers before it has replicated the membership.
     pub remotes: Vec<Member>,
     /// The members that a new cluster begins with.
     pub founders: Vec<Member>,
@@ -184,8 +184,8 @@ impl Threads {
         Ok(started)
     }
 
-    /// Stops each thread after it has finished its queued work, and then fails the requests that still
-    /// wait.
+    /// Stops each thread after it has finished its queued work, and then fails the requests that
+    /// still wait.
     pub fn stop(self) {
         // The threads of an embedded member that is killed meanwhile unwind, which is no new panic.
         let join = |thread: JoinHandle<()>| {
@@ -211,8 +211,8 @@ impl Threads {
         self.handle.proposer.waiters.forget();
     }
 
-    /// Fails every proposal once the member has been removed, because no result can reach it. This never
-    /// returns, since a write that was admitted before the stop may still be proposed.
+    /// Fails every proposal once the member has been removed, because no result can reach it. This
+    /// never returns, since a write that was admitted before the stop may still be proposed.
     pub async fn fail_proposals_once_removed(&self) {
         self.handle.progress().wait_removed().await;
         loop {
@@ -310,8 +310,8 @@ pub(crate) fn handle_parts(
     })
 }
 
-/// Connects to all known members: those in the backend, the other founders of a new cluster, and those
-/// that were reported to a joining member.
+/// Connects to all known members: those in the backend, the other founders of a new cluster, and
+/// those that were reported to a joining member.
 fn start_network(
     handle: &Handle,
     options: &Options,

@@ -43,8 +43,9 @@ pub fn configure(flags: impl IntoIterator<Item = OsString>) -> Result<Config, St
     Ok(parsed.config)
 }
 
-/// Runs a member until `domain`, to which this thread must belong, is shut down. It calls `on_ready`
-/// with the member's ID once clients are served. The WAL and snapshots are accessed through `fs`.
+/// Runs a member until `domain`, to which this thread must belong, is shut down. It calls
+/// `on_ready` with the member's ID once clients are served. The WAL and snapshots are accessed
+/// through `fs`.
 pub fn run(
     domain: &Arc<FaultDomain>,
     config: &Config,

@@ -41,12 +41,13 @@ use member::{Listeners, Member};
 use settings::Settings;
 
 /// The interval at which free memory is returned to the kernel. The allocator does that itself only
-/// while it is in use, so a member that falls idle after startup, a large response, a compaction or a
-/// defragmentation would keep it.
+/// while it is in use, so a member that falls idle after startup, a large response, a compaction or
+/// a defragmentation would keep it.
 const GIVE_BACK_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The time for which the allocator retains free memory. A busy member reuses most of it sooner, without
-/// page faults. With the allocator's default of a second, half of such a member's memory would be free.
+/// The time for which the allocator retains free memory. A busy member reuses most of it sooner,
+/// without page faults. With the allocator's default of a second, half of such a member's memory
+/// would be free.
 const RETAIN_MS: u16 = 25;
 
 /// With at most this much memory, the allocator retains none that is free.

@@ -186,8 +186,8 @@ fn bind_unix(path: &str) -> io::Result<UnixSocket> {
     Ok(UnixSocket { listener, path: std::path::absolute(path)? })
 }
 
-/// Whether another URL of this member has an IPv6 address with the port of `url`. If so, `0.0.0.0` must
-/// bind IPv4 only.
+/// Whether another URL of this member has an IPv6 address with the port of `url`. If so, `0.0.0.0`
+/// must bind IPv4 only.
 fn ipv6_is_listed(config: &Config, url: &Url) -> bool {
     let lists = [
         config.listen_client_urls(),

@@ -29,8 +29,9 @@ pub(crate) struct Member {
     _release: Release,
 }
 
-/// Ends background work and peer connections when a member is dropped without a graceful shutdown. The
-/// peer transport and the handle refer to each other, so they would otherwise keep the backend open.
+/// Ends background work and peer connections when a member is dropped without a graceful shutdown.
+/// The peer transport and the handle refer to each other, so they would otherwise keep the backend
+/// open.
 struct Release(Handle);
 
 impl Drop for Release {
@@ -226,7 +227,8 @@ impl Listeners {
     }
 }
 
-/// Resolves when one of the tasks panics. A member must not keep serving without, say, lease expiry.
+/// Resolves when one of the tasks panics. A member must not keep serving without, say, lease
+/// expiry.
 async fn first_panic(tasks: &mut tokio::task::JoinSet<()>) -> Box<dyn std::any::Any + Send> {
     while let Some(result) = tasks.join_next().await {
         if let Err(Ok(panic)) = result.map_err(tokio::task::JoinError::try_into_panic) {

@@ -32,8 +32,9 @@ pub(crate) async fn run(proposer: Arc<Proposer>, name: String, client_urls: Vec<
         () = progress.wait_for_state(is_known) => {}
         () = progress.wait_stopping() => return false,
     }
-    // The batch that added this member also replaces its provisional connection to the leader. A proposal
-    // that is sent before the batch ends is lost with that connection, and has to time out.
+    // The batch that added this member also replaces its provisional connection to the leader. A
+    // proposal that is sent before the batch ends is lost with that connection, and has to time
+    // out.
     let _late = proposer.status.catch_up().await;
     loop {
         match attempt(&proposer, send(&proposer, &name, &client_urls)).await {

@@ -1,9 +1,10 @@
-//! Notifies systemd (`Type=notify`) that the member is ready, that it is stopping and, if the unit has
-//! `WatchdogSec=`, that it is alive.
+//! Notifies systemd (`Type=notify`) that the member is ready, that it is stopping and, if the unit
+//! has `WatchdogSec=`, that it is alive.
 //!
-//! A running member is alive if its Raft thread responds. Before that thread exists, the process is assumed to
-//! be alive: after a restart in place the watchdog is already armed, and a repair can take minutes.
-//! Nothing is sent if `NOTIFY_SOCKET` is not set. The variable is left in place, as in etcd.
+//! A running member is alive if its Raft thread responds. Before that thread exists, the process is
+//! assumed to be alive: after a restart in place the watchdog is already armed, and a repair can
+//! take minutes. Nothing is sent if `NOTIFY_SOCKET` is not set. The variable is left in place, as
+//! in etcd.
 
 use std::sync::mpsc;
 
@@ -15,7 +16,8 @@ pub(crate) struct Starting {
     _stop: mpsc::Sender<()>,
 }
 
-/// Feeds the watchdog while the member starts. It has its own thread, because a start blocks on the disk.
+/// Feeds the watchdog while the member starts. It has its own thread, because a start blocks on the
+/// disk.
 pub(crate) fn starting() -> Option<Starting> {
     let limit = config::watchdog_limit()?;
     let (stop, stopped) = mpsc::channel();

@@ -155,8 +155,8 @@ fn local_address(config: &Config) -> Option<IpAddr> {
     found
 }
 
-/// Logs why a connection to the `side` listener was rejected, subject to the rate limit. A client that
-/// only connects and disconnects, such as a TCP probe, is logged at debug level.
+/// Logs why a connection to the `side` listener was rejected, subject to the rate limit. A client
+/// that only connects and disconnects, such as a TCP probe, is logged at debug level.
 pub(crate) fn log_refusal(side: &str, remote: Option<SocketAddr>, rejected: &Rejected) {
     let Rejected { error, server_name, names } = rejected;
     let address = remote;
@@ -306,7 +306,8 @@ impl Side {
         Ok(())
     }
 
-    /// Refuses a console with TLS but no certificate, and warns of one that bypasses client certificates.
+    /// Refuses a console with TLS but no certificate, and warns of one that bypasses client
+    /// certificates.
     fn check_console(&self, urls: &[&Url], allows_keys: bool) -> Result<()> {
         for url in urls {
             if url.is_tls() && self.is_empty() {

@@ -1,8 +1,8 @@
 //! The comparisons of a transaction.
 //!
 //! All of them see the key space as it was before the transaction, including those of nested
-//! transactions. The comparisons of one range therefore share a [`Pass`] over its keys, and those that need
-//! its values share another.
+//! transactions. The comparisons of one range therefore share a [`Pass`] over its keys, and those
+//! that need its values share another.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,8 +24,9 @@ const PAGE_KEYS: i64 = 1000;
 
 /// The key space before a transaction.
 pub(crate) trait Before {
-    /// Returns whether every key of a range passes `test`, and stops at the first that fails. `test`
-    /// always sees the revisions and the version, and sees the lease or the value if that is `target`.
+    /// Returns whether every key of a range passes `test`, and stops at the first that fails.
+    /// `test` always sees the revisions and the version, and sees the lease or the value if that is
+    /// `target`.
     fn all_keys(
         &self,
         range: &KeyRange,
@@ -83,8 +84,8 @@ fn each_shared<'a>(txn: &'a TxnRequest, visit: &mut impl FnMut(&'a Compare)) {
     }
 }
 
-/// Returns the passes that the comparisons of a transaction may need: a range, and whether its values
-/// are read.
+/// Returns the passes that the comparisons of a transaction may need: a range, and whether its
+/// values are read.
 pub fn comparison_passes(txn: &TxnRequest) -> impl Iterator<Item = (KeyRange, bool)> {
     let mut scopes = BTreeSet::new();
     each_shared(txn, &mut |compare| {
@@ -157,7 +158,8 @@ impl Pass {
     fn holds(&mut self, compare: &Compare, before: &dyn Before) -> Result<bool, ReadError> {
         if self.is_empty.is_none() {
             let range = KeyRange::new(compare.key.clone(), compare.range_end.clone());
-            // Values and leases are the only targets that need more than the revisions, and they sort last.
+            // Values and leases are the only targets that need more than the revisions, and they
+            // sort last.
             let target = self.holding.keys().next_back().and_then(|(target, _)| *target);
             let mut is_empty = true;
             before.all_keys(&range, target, &mut |key| {
@@ -293,7 +295,8 @@ mod tests {
         }
     }
 
-    /// Returns every target and result, including an unknown one of each, with every kind of operand.
+    /// Returns every target and result, including an unknown one of each, with every kind of
+    /// operand.
     fn every_comparison() -> Vec<Compare> {
         use TargetUnion::{CreateRevision, Lease, ModRevision, Value, Version};
         let unions = (0..5).flat_map(|n| {

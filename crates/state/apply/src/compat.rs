@@ -1,9 +1,9 @@
 //! Keeps the entries that this member proposes from having another effect in etcd 3.5 and 3.6
 //! (`docs/internals/replication.md`, "Entries that older etcd releases apply differently").
 //!
-//! These releases apply some entries that this state machine rejects. [`Rewrite`] gives a transaction an
-//! equivalent form that they reject too, wherever it lands in the Raft log. [`check`] keeps the remaining
-//! requests out of the Raft log.
+//! These releases apply some entries that this state machine rejects. [`Rewrite`] gives a
+//! transaction an equivalent form that they reject too, wherever it lands in the Raft log.
+//! [`check`] keeps the remaining requests out of the Raft log.
 
 use ::auth::Identity;
 use api::{
@@ -24,12 +24,13 @@ const SAME_RULES_FROM: Version = Version { major: 3, minor: 7, patch: 0 };
 /// The difference between a client's transaction and the one that is proposed for it.
 #[derive(Debug)]
 pub struct Rewrite {
-    /// The positions of the ranges that name a revision, in the success and the failure branch. Each
-    /// moves into a nested transaction, because etcd removes the top-level ranges on members where no
-    /// client waits, and then does not notice that a revision is compacted or in the future.
+    /// The positions of the ranges that name a revision, in the success and the failure branch.
+    /// Each moves into a nested transaction, because etcd removes the top-level ranges on members
+    /// where no client waits, and then does not notice that a revision is compacted or in the
+    /// future.
     ranges: [Vec<usize>; 2],
-    /// Whether the transaction is nested in one whose failure branch, which never runs, has a put. During
-    /// a NOSPACE alarm, etcd rejects only the transactions that have a top-level put.
+    /// Whether the transaction is nested in one whose failure branch, which never runs, has a put.
+    /// During a NOSPACE alarm, etcd rejects only the transactions that have a top-level put.
     is_nested: bool,
 }
 
@@ -94,11 +95,12 @@ pub fn may_crash_etcd(txn: &TxnRequest) -> bool {
     keeps_deleted(txn, &mut Vec::new())
 }
 
-/// Rejects a request that must not be proposed while the cluster [has older members](has_older_members).
+/// Rejects a request that must not be proposed while the cluster [has older
+/// members](has_older_members).
 ///
-/// They skip some checks of permissions and alarms, so those are made here first. An entry carries the
-/// auth revision of `who`, and is rejected if permissions change before it is applied. The other rejected
-/// requests would make them panic, again at every restart.
+/// They skip some checks of permissions and alarms, so those are made here first. An entry carries
+/// the auth revision of `who`, and is rejected if permissions change before it is applied. The
+/// other rejected requests would make them panic, again at every restart.
 pub fn check(
     shared: &Shared,
     who: &Identity,
@@ -156,8 +158,8 @@ fn hidden_put(txn: &TxnRequest) -> Option<&PutRequest> {
     nested(txn).find_map(|inner| top_level_put(inner).or_else(|| hidden_put(inner)))
 }
 
-/// Returns whether, on some path, a put keeps the value or the lease of a key that the transaction has
-/// deleted. `deleted` holds the ranges that may have been deleted so far.
+/// Returns whether, on some path, a put keeps the value or the lease of a key that the transaction
+/// has deleted. `deleted` holds the ranges that may have been deleted so far.
 fn keeps_deleted(txn: &TxnRequest, deleted: &mut Vec<KeyRange>) -> bool {
     let before = deleted.len();
     let mut in_branches = Vec::new();

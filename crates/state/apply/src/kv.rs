@@ -3,8 +3,9 @@
 //! This module also keeps keys and leases consistent: a put attaches its key to the lease that it
 //! names, and a delete detaches the key.
 //!
-//! A corrupt row stops the member only if it would decide a write ([`value_at`]). If only the response
-//! needs the row, the write takes effect as on all other members, and the client receives an error.
+//! A corrupt row stops the member only if it would decide a write ([`value_at`]). If only the
+//! response needs the row, the write takes effect as on all other members, and the client receives
+//! an error.
 
 use api::{
     error::Error,
@@ -62,7 +63,8 @@ pub(crate) fn delete_range(
     Ok(reads.respond(&shared.store, Response::DeleteRange(response?)))
 }
 
-/// Starts a compaction. Earlier revisions become unreadable at once, and their space is freed later.
+/// Starts a compaction. Earlier revisions become unreadable at once, and their space is freed
+/// later.
 pub(crate) fn compact(
     shared: &Shared,
     request: &CompactionRequest,
@@ -92,8 +94,8 @@ pub(crate) fn check_lease(
     Err(Error::LeaseNotFound)
 }
 
-/// Sets a key within a transaction. The caller has already made every check that can reject it, so the
-/// put takes effect even if reading the previous value for the response fails.
+/// Sets a key within a transaction. The caller has already made every check that can reject it, so
+/// the put takes effect even if reading the previous value for the response fails.
 pub(crate) fn put_in(
     txn: &mut WriteTxn<'_>,
     lessor: &Mutex<::lease::Lessor>,
@@ -120,8 +122,8 @@ pub(crate) fn put_in(
     Ok(PutResponse { header: header(txn.revision()), prev_kv: previous?.kvs.pop() })
 }
 
-/// Deletes keys within a transaction. They are deleted even if reading their values for the response
-/// fails.
+/// Deletes keys within a transaction. They are deleted even if reading their values for the
+/// response fails.
 pub(crate) fn delete_in(
     txn: &mut WriteTxn<'_>,
     lessor: &Mutex<::lease::Lessor>,
@@ -145,7 +147,8 @@ pub(crate) fn range_response(result: RangeResult) -> RangeResponse {
     }
 }
 
-/// Moves a key from one lease to another. Most keys have no lease, and then the lessor is not locked.
+/// Moves a key from one lease to another. Most keys have no lease, and then the lessor is not
+/// locked.
 fn move_lease(lessor: &Mutex<::lease::Lessor>, key: &[u8], from: LeaseId, to: LeaseId) {
     if from == to {
         return;
@@ -166,7 +169,8 @@ fn stored(txn: &WriteTxn<'_>, revision: Revision) -> Result<RawKeyValue, ReadErr
     Ok(txn.value(revision)?.ok_or_else(missing)?)
 }
 
-/// Reads the value at a revision from the key index, for a decision on which all members must agree.
+/// Reads the value at a revision from the key index, for a decision on which all members must
+/// agree.
 ///
 /// # Panics
 /// If the value cannot be read, because this member would otherwise diverge from the others.

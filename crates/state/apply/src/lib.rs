@@ -1,10 +1,10 @@
 //! The replicated state machine. It turns committed Raft entries into responses, watch events and
 //! backend operations.
 //!
-//! The [`StateMachine`] is the only writer of the key space, the lessor, the alarms and the membership.
-//! It runs on one thread, one entry at a time, and never writes to the disk: it returns
-//! [`backend::Op`]s instead. An entry is first decoded into a [`Payload`]. `admit` then decides whether
-//! the request may run, and the module for its kind runs it: `kv`, `txn`, `lease`, `alarm`,
+//! The [`StateMachine`] is the only writer of the key space, the lessor, the alarms and the
+//! membership. It runs on one thread, one entry at a time, and never writes to the disk: it returns
+//! [`backend::Op`]s instead. An entry is first decoded into a [`Payload`]. `admit` then decides
+//! whether the request may run, and the module for its kind runs it: `kv`, `txn`, `lease`, `alarm`,
 //! `cluster`, `conf_change` or `auth`.
 //!
 //! **Invariants**
@@ -13,8 +13,8 @@
 //! - An entry is atomic. Everything that can reject a request is checked before its first write.
 //! - An entry at or below the applied index has no effect.
 //!
-//! The behaviour is that of etcd's apply chain (`docs/internals/spec/grpc.md`, sections 3.5, 4, 6 and
-//! 8, and `docs/internals/spec/raft-server.md`, section 5).
+//! The behaviour is that of etcd's apply chain (`docs/internals/spec/grpc.md`, sections 3.5, 4, 6
+//! and 8, and `docs/internals/spec/raft-server.md`, section 5).
 #![forbid(unsafe_code)]
 
 mod alarm;

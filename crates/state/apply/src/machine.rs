@@ -1,7 +1,7 @@
 //! Loads the replicated state, and dispatches each entry to the module that applies it.
 //!
-//! A request is checked in etcd's order: the CORRUPT alarm, the NOSPACE alarm, and then the sender's
-//! permissions. The quota is checked last, and affects only the response.
+//! A request is checked in etcd's order: the CORRUPT alarm, the NOSPACE alarm, and then the
+//! sender's permissions. The quota is checked last, and affects only the response.
 
 use std::sync::Arc;
 
@@ -92,15 +92,16 @@ pub struct StateMachine {
     quota: Quota,
     /// The last entry that took effect.
     applied: RaftIndex,
-    /// Whether the initial auth revision has been written. If not, it is written with the next entry.
+    /// Whether the initial auth revision has been written. If not, it is written with the next
+    /// entry.
     auth_revision_saved: bool,
     /// The allowance of each entry for the reads in its response.
     reads: Meter,
 }
 
 impl StateMachine {
-    /// Loads the state from the backend, and also returns the last entry that it contains. The caller
-    /// must apply the entries after that one.
+    /// Loads the state from the backend, and also returns the last entry that it contains. The
+    /// caller must apply the entries after that one.
     pub fn open(
         backend: Arc<dyn Backend>,
         config: Config,
@@ -128,8 +129,8 @@ impl StateMachine {
         Ok((machine, consistent))
     }
 
-    /// Limits the keys that an entry visits and the bytes that it reads only for its response. An entry
-    /// that needs more returns [`Response::Unfinished`]. This never changes what is written.
+    /// Limits the keys that an entry visits and the bytes that it reads only for its response. An
+    /// entry that needs more returns [`Response::Unfinished`]. This never changes what is written.
     pub fn defer_reads_above(&mut self, keys: usize, bytes: usize) {
         self.reads = Meter::trial(keys, bytes);
     }
@@ -143,7 +144,8 @@ impl StateMachine {
         self.applied
     }
 
-    /// Decodes and applies the next committed entry. An entry that is already applied has no effect.
+    /// Decodes and applies the next committed entry. An entry that is already applied has no
+    /// effect.
     ///
     /// # Panics
     /// If entries are missing before this one, or if the entry is corrupt.
@@ -152,8 +154,8 @@ impl StateMachine {
         self.apply_decoded(entry, payload, context)
     }
 
-    /// Decodes a committed entry for [`StateMachine::apply_decoded`]. An entry that is already applied
-    /// will be skipped, so it is returned as [`Payload::Empty`] without being read.
+    /// Decodes a committed entry for [`StateMachine::apply_decoded`]. An entry that is already
+    /// applied will be skipped, so it is returned as [`Payload::Empty`] without being read.
     ///
     /// # Panics
     /// If the entry is corrupt.
@@ -200,8 +202,9 @@ impl StateMachine {
         finish(request_id, result, out)
     }
 
-    /// Returns the reason why [`StateMachine::apply`] would panic on an entry, if it would. Call this
-    /// first for entries that do not come from the member's own Raft log, such as those of a backup.
+    /// Returns the reason why [`StateMachine::apply`] would panic on an entry, if it would. Call
+    /// this first for entries that do not come from the member's own Raft log, such as those of a
+    /// backup.
     pub fn check(&self, entry: &Entry) -> Result<(), String> {
         if RaftIndex(entry.index) != self.applied.next() {
             return Err(format!("it does not follow entry {}", self.applied));
@@ -319,8 +322,8 @@ fn fits_quota(request: &InternalRaftRequest, quota: Quota, size_in_use: u64) -> 
     quota.fits(quota::cost(request), size_in_use)
 }
 
-/// Returns whether the request reads or changes keys or leases. As in etcd, lease checkpoints, alarms
-/// and auth requests still work during a CORRUPT alarm.
+/// Returns whether the request reads or changes keys or leases. As in etcd, lease checkpoints,
+/// alarms and auth requests still work during a CORRUPT alarm.
 fn uses_keyspace(request: &InternalRaftRequest) -> bool {
     request.range.is_some()
         || request.put.is_some()
@@ -331,7 +334,8 @@ fn uses_keyspace(request: &InternalRaftRequest) -> bool {
         || request.lease_revoke.is_some()
 }
 
-/// Raises the NOSPACE alarm and fails the response of a write that took effect but exceeded the quota.
+/// Raises the NOSPACE alarm and fails the response of a write that took effect but exceeded the
+/// quota.
 fn no_space(out: &mut Effects) -> Result<Response, ApplyError> {
     out.effects.push(Effect::RaiseNoSpace);
     Err(Error::NoSpace.into())

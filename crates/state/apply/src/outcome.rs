@@ -49,8 +49,8 @@ pub enum Response {
         /// The auth revision to put in a signed token.
         revision: u64,
     },
-    /// Users, roles or permissions changed, or authentication was enabled or disabled. There is only a
-    /// header.
+    /// Users, roles or permissions changed, or authentication was enabled or disabled. There is
+    /// only a header.
     AuthChange(Option<pb::ResponseHeader>),
     UserGet(pb::AuthUserGetResponse),
     UserList(pb::AuthUserListResponse),
@@ -60,8 +60,8 @@ pub enum Response {
     Members(Vec<Member>),
     /// The result of a request of the v2 API.
     V2(Result<Arc<v2store::Event>, v2store::Error>),
-    /// The response to a put, a deletion or a transaction that still lacks long reads. It occurs only
-    /// after [`StateMachine::defer_reads_above`](crate::StateMachine::defer_reads_above).
+    /// The response to a put, a deletion or a transaction that still lacks long reads. It occurs
+    /// only after [`StateMachine::defer_reads_above`](crate::StateMachine::defer_reads_above).
     Unfinished(Box<Unfinished>),
 }
 
@@ -77,9 +77,9 @@ pub struct Unfinished {
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Effect {
-    /// The entry was empty, as the first entry of every term is. Reads may now be served in that term,
-    /// and its leader becomes the primary lessor. Raft also writes an empty entry in place of a
-    /// membership change that it rejects because another one is pending.
+    /// The entry was empty, as the first entry of every term is. Reads may now be served in that
+    /// term, and its leader becomes the primary lessor. Raft also writes an empty entry in place of
+    /// a membership change that it rejects because another one is pending.
     LeaderElected { term: Term },
     /// The write exceeded the quota, so the member must propose a NOSPACE alarm for itself.
     RaiseNoSpace,
@@ -89,15 +89,15 @@ pub enum Effect {
         /// Whether the client waits until the history has been removed.
         physical: bool,
     },
-    /// Raft must be informed of a membership change. A rejected change has node ID 0, which Raft treats
-    /// as a no-op.
+    /// Raft must be informed of a membership change. A rejected change has node ID 0, which Raft
+    /// treats as a no-op.
     ConfChange(ConfChange),
     /// The membership has changed. This has the new record of the member, or the last one.
     Member(MemberChange, Member),
     /// This member was removed. It must respond and then stop.
     RemovedSelf,
-    /// The cluster version was set. After a downgrade, the member must create a Raft snapshot that the
-    /// older release can read.
+    /// The cluster version was set. After a downgrade, the member must create a Raft snapshot that
+    /// the older release can read.
     ClusterVersion {
         version: Version,
         /// The previous version, if there was one.

@@ -1,7 +1,7 @@
 //! The typed content of a Raft entry.
 //!
-//! A committed entry is decoded once, by [`Payload::decode`]. The state machine, the lookup of a waiting
-//! client and the metrics all work from that value.
+//! A committed entry is decoded once, by [`Payload::decode`]. The state machine, the lookup of a
+//! waiting client and the metrics all work from that value.
 
 use api::{
     etcdserverpb::InternalRaftRequest,
@@ -60,8 +60,9 @@ impl Payload {
         }
     }
 
-    /// Returns whether the entry contains reads that are skipped when no client waits for the response.
-    /// [`Context::has_waiter`](crate::Context::has_waiter) has no effect on any other entry.
+    /// Returns whether the entry contains reads that are skipped when no client waits for the
+    /// response. [`Context::has_waiter`](crate::Context::has_waiter) has no effect on any other
+    /// entry.
     pub fn has_optional_reads(&self) -> bool {
         matches!(self, Payload::Request(request) if request.range.is_some() || request.txn.is_some())
     }
@@ -83,8 +84,9 @@ struct WrappedV2 {
     v2: Option<V2Request>,
 }
 
-/// Decodes a normal entry as etcd 3.5 does: data that is not an `InternalRaftRequest` is a v2 request.
-/// The two cannot be confused, because the path of a v2 request is never a valid `range` field.
+/// Decodes a normal entry as etcd 3.5 does: data that is not an `InternalRaftRequest` is a v2
+/// request. The two cannot be confused, because the path of a v2 request is never a valid `range`
+/// field.
 fn decode_request(data: &Bytes) -> Result<Payload, prost::DecodeError> {
     // The message has a field for every kind of request and is large, so it is decoded in place.
     let mut request = Box::<InternalRaftRequest>::default();

@@ -64,7 +64,8 @@ impl Permit<'_> {
         self.nested_txn(request, &mut BTreeSet::new())
     }
 
-    /// `leases` holds the leases whose keys have been checked, because many puts may name a large one.
+    /// `leases` holds the leases whose keys have been checked, because many puts may name a large
+    /// one.
     fn nested_txn(&self, request: &TxnRequest, leases: &mut BTreeSet<i64>) -> Result<(), Error> {
         for compare in &request.compare {
             self.read(&compare.key, &compare.range_end)?;

@@ -1,7 +1,8 @@
 //! The space quota: what a write costs, and whether it fits.
 //!
-//! Services check the quota before they propose. The state machine checks it again but only raises the
-//! alarm, because sizes differ between members and must not decide whether an entry takes effect.
+//! Services check the quota before they propose. The state machine checks it again but only raises
+//! the alarm, because sizes differ between members and must not decide whether an entry takes
+//! effect.
 
 use api::etcdserverpb::{InternalRaftRequest, PutRequest, RequestOp, TxnRequest, request_op};
 

@@ -1,5 +1,6 @@
-//! Validates a request before it is proposed or read. The checks run in etcd's order, so that a request
-//! with several faults gets the same error (`docs/internals/spec/grpc.md`, sections 4.2 to 4.4).
+//! Validates a request before it is proposed or read. The checks run in etcd's order, so that a
+//! request with several faults gets the same error (`docs/internals/spec/grpc.md`, sections 4.2 to
+//! 4.4).
 
 pub(crate) mod overlap;
 
@@ -14,8 +15,8 @@ use api::{
 
 use crate::ApplyError;
 
-/// The nesting limit of transactions. The decoder follows 100 levels, so deeper ones could be decoded
-/// as requests but not as Raft entries, which add a level.
+/// The nesting limit of transactions. The decoder follows 100 levels, so deeper ones could be
+/// decoded as requests but not as Raft entries, which add a level.
 pub(crate) const TXN_DEPTH_MAX: usize = 49;
 
 pub fn check_range(request: &RangeRequest) -> Result<(), Error> {

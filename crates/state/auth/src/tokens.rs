@@ -1,7 +1,7 @@
 //! Simple tokens, which are random strings that are assigned at login and known to every member.
 //!
-//! Tokens are not part of the backend. Each use restarts a token's TTL on the member that served the
-//! request. The caller passes in the time in milliseconds.
+//! Tokens are not part of the backend. Each use restarts a token's TTL on the member that served
+//! the request. The caller passes in the time in milliseconds.
 
 use std::collections::{BTreeMap, HashMap};
 

@@ -39,8 +39,8 @@ impl Lessor {
         }
     }
 
-    /// Reports that the checkpoints that were requested for these leases in `term` have been applied, or
-    /// never will be.
+    /// Reports that the checkpoints that were requested for these leases in `term` have been
+    /// applied, or never will be.
     pub fn end_checkpoints(&mut self, term: Term, ids: &[LeaseId]) {
         if self.primary == Some(term) {
             for id in ids {

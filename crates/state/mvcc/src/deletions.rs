@@ -1,10 +1,11 @@
 //! Describes the deletions of a large transaction without holding their keys.
 //!
-//! A few bytes of an entry can delete millions of keys, and a committed entry cannot be refused. The key
-//! index has their tombstones anyway, so their events and rows are generated from it, one run at a time.
+//! A few bytes of an entry can delete millions of keys, and a committed entry cannot be refused.
+//! The key index has their tombstones anyway, so their events and rows are generated from it, one
+//! run at a time.
 //!
-//! Invariant: a tombstone stays in the index until its rows are committed, because a compaction removes
-//! nothing before the backend has its revision, and a snapshot discards the window first.
+//! Invariant: a tombstone stays in the index until its rows are committed, because a compaction
+//! removes nothing before the backend has its revision, and a snapshot discards the window first.
 
 use std::{ops::ControlFlow, sync::Arc};
 

@@ -22,7 +22,8 @@ pub struct Meter {
     /// The values for which reads have stopped, and the first of those that were last taken.
     pub(crate) missing: Vec<Revision>,
     pub(crate) loaded: Option<Revision>,
-    /// Whether a cursor may rely on what it has found in memory before. Clear it after a long pause.
+    /// Whether a cursor may rely on what it has found in memory before. Clear it after a long
+    /// pause.
     pub is_current: bool,
 }
 
@@ -51,7 +52,8 @@ impl Meter {
         Meter { mode: Mode::Read, keys_max: usize::MAX, bytes_max, ..Meter::default() }
     }
 
-    /// Allows short reads from memory. A read gives up as soon as its first values suggest that it will not fit.
+    /// Allows short reads from memory. A read gives up as soon as its first values suggest that it
+    /// will not fit.
     pub fn trial(keys_max: usize, bytes_max: usize) -> Meter {
         Meter { mode: Mode::Trial, keys_max, ..Meter::up_to(bytes_max) }.without_waiting()
     }
@@ -67,8 +69,8 @@ impl Meter {
         Meter { keys_max, ..self }
     }
 
-    /// Makes a read stop at a value that is not in memory. A range then counts as too long, and a cursor
-    /// returns nothing.
+    /// Makes a read stop at a value that is not in memory. A range then counts as too long, and a
+    /// cursor returns nothing.
     #[must_use]
     pub fn without_waiting(self) -> Meter {
         Meter { never_waits: true, ..self }

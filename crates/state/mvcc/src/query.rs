@@ -47,9 +47,11 @@ pub struct RangeQuery {
     pub max_mod_revision: i64,
     pub min_create_revision: i64,
     pub max_create_revision: i64,
-    /// Reads in the middle of the transaction at `revision`: only this many of its changes are visible.
+    /// Reads in the middle of the transaction at `revision`: only this many of its changes are
+    /// visible.
     pub changes_visible: Option<i64>,
-    /// Whether the reader has a [`Pin`](crate::Pin), and may read compacted revisions that still exist.
+    /// Whether the reader has a [`Pin`](crate::Pin), and may read compacted revisions that still
+    /// exist.
     pub pinned: bool,
 }
 

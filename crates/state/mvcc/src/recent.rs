@@ -26,8 +26,8 @@ use api::{
 
 use crate::deletions::Run;
 
-/// Reads are rare if there are fewer than this many for each revision. A watcher with `prev_kv` alone
-/// causes up to one.
+/// Reads are rare if there are fewer than this many for each revision. A watcher with `prev_kv`
+/// alone causes up to one.
 const READS_PER_REVISION: usize = 2;
 /// The limits are divided by this while reads are rare.
 const SHRINKAGE: usize = 16;

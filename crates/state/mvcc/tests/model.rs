@@ -146,7 +146,8 @@ impl Pair {
         }
     }
 
-    /// Continues with a member that was opened after a crash, and applies the entries that it lacks.
+    /// Continues with a member that was opened after a crash, and applies the entries that it
+    /// lacks.
     fn resume(&mut self, member: Member) {
         self.member = member;
         let applied = self.member.applied as usize;

@@ -102,8 +102,9 @@ impl<'a> Chunk<'a> {
     }
 
     /// Builds the events at these positions in their wire form, for as many whole revisions as
-    /// `sizes` allow. Returns `None` if the first revision alone is too large, or has a previous value that
-    /// cannot be read. The stream then reads that revision itself, and reports any error to its client.
+    /// `sizes` allow. Returns `None` if the first revision alone is too large, or has a previous
+    /// value that cannot be read. The stream then reads that revision itself, and reports any error
+    /// to its client.
     pub(crate) fn build(
         &mut self,
         positions: &[u32],

@@ -14,7 +14,8 @@ pub trait History {
     /// Returns the newest revision that can be read.
     fn revision(&self) -> i64;
 
-    /// Returns the oldest revision at which a new watcher can start, or -1 before the first compaction.
+    /// Returns the oldest revision at which a new watcher can start, or -1 before the first
+    /// compaction.
     fn compact_revision(&self) -> i64;
 
     /// Returns the oldest revision that existing watchers can read (see `WatchHub::oldest_needed`).

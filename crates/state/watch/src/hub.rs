@@ -1,4 +1,5 @@
-//! The hub, which holds all watchers of a member and the revision up to which changes were delivered.
+//! The hub, which holds all watchers of a member and the revision up to which changes were
+//! delivered.
 //!
 //! ```text
 //!            notify: the next revision            sync: any older revision
@@ -9,14 +10,14 @@
 //!                                  sink: a bounded queue per stream
 //! ```
 //!
-//! A watcher is synced if it has been offered every event up to the hub's revision. It starts waiting
-//! if it requests older history or its stream's queue is full, and is synced again once it has caught
-//! up. The hub itself falls behind if changes are dropped on the way to it or a snapshot is installed.
-//! It then reads history once for all synced watchers, so the cost of a lag does not depend on their
-//! number.
+//! A watcher is synced if it has been offered every event up to the hub's revision. It starts
+//! waiting if it requests older history or its stream's queue is full, and is synced again once it
+//! has caught up. The hub itself falls behind if changes are dropped on the way to it or a snapshot
+//! is installed. It then reads history once for all synced watchers, so the cost of a lag does not
+//! depend on their number.
 //!
-//! The hub is not thread-safe and never blocks. Its thread calls `notify` with each batch, and `sync`
-//! between batches while there is more to do.
+//! The hub is not thread-safe and never blocks. Its thread calls `notify` with each batch, and
+//! `sync` between batches while there is more to do.
 
 mod catch_up;
 mod large;
@@ -234,8 +235,8 @@ impl WatchHub {
             || self.loads.delayed.iter().any(|stream| self.scheduler.is_idle(*stream))
     }
 
-    /// Returns the oldest revision that the undelivered events and their previous values need. It leaves out
-    /// the watchers whose history is already gone.
+    /// Returns the oldest revision that the undelivered events and their previous values need. It
+    /// leaves out the watchers whose history is already gone.
     pub fn oldest_needed(&self, history: &dyn History) -> i64 {
         let waiting = self.scheduler.waiting().map(|slot| self.watcher(slot));
         let waiting = waiting

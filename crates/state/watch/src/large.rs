@@ -1,8 +1,8 @@
 //! The events of one revision that are too large to be held in memory for a watcher.
 //!
-//! A revision cannot be split over deliveries, and a deletion with its previous values can be as large as
-//! the key space. The hub therefore delivers only a description, and the stream reads the events from
-//! history while it sends them.
+//! A revision cannot be split over deliveries, and a deletion with its previous values can be as
+//! large as the key space. The hub therefore delivers only a description, and the stream reads the
+//! events from history while it sends them.
 
 use std::{sync::Arc, vec::IntoIter};
 
@@ -61,7 +61,8 @@ impl Pieces {
             .filter_map(|it| it.prev)
     }
 
-    /// Reads the next events until they take `bytes` of memory, or another one has to wait for the disk.
+    /// Reads the next events until they take `bytes` of memory, or another one has to wait for the
+    /// disk.
     pub fn read(
         &mut self,
         history: &dyn History,

@@ -85,7 +85,8 @@ pub(crate) struct Watcher {
     pub(crate) state: State,
     /// The next revision to deliver. For a synced watcher, it is only a lower bound.
     pub(crate) cursor: i64,
-    /// The compact revision when it was created. Older history may still exist, but not for this watcher.
+    /// The compact revision when it was created. Older history may still exist, but not for this
+    /// watcher.
     pub(crate) compacted: i64,
     /// Whether no event was delivered since the last progress tick.
     pub(crate) quiet: bool,

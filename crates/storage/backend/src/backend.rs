@@ -29,14 +29,14 @@ pub trait Backend: Send + Sync {
     /// reused while it is open.
     fn read(&self) -> Result<Box<dyn ReadTx + '_>, Error>;
 
-    /// Returns the first revision whose value would have to be read from the disk, without waiting for the
-    /// disk. This is a hint, which can miss a value.
+    /// Returns the first revision whose value would have to be read from the disk, without waiting
+    /// for the disk. This is a hint, which can miss a value.
     fn first_uncached(&self, _revisions: &mut dyn Iterator<Item = Revision>) -> Option<Revision> {
         None
     }
 
-    /// Reads the values of the first revisions into the page cache, many at a time. Returns their number,
-    /// which is at least one if there is any.
+    /// Reads the values of the first revisions into the page cache, many at a time. Returns their
+    /// number, which is at least one if there is any.
     fn load(&self, revisions: &[Revision], _access: Access) -> usize {
         revisions.len()
     }
@@ -68,8 +68,8 @@ pub trait Backend: Send + Sync {
     /// Abandons the running defragmentation, if any. The next steps free its copy.
     fn abandon_defragmentation(&self) {}
 
-    /// Closes the files and releases their lock, so that any file system can rename their directory.
-    /// Later calls may fail. It does nothing while a read transaction is open.
+    /// Closes the files and releases their lock, so that any file system can rename their
+    /// directory. Later calls may fail. It does nothing while a read transaction is open.
     fn close(&self) {}
 }
 
@@ -188,15 +188,16 @@ pub struct Size {
 impl Size {
     /// The largest ratio of the pages in use to [`Size::counted`].
     ///
-    /// A key is stored twice, and each row can leave half of its pages empty, so a freshly written backend
-    /// takes up to four times its logical size.
+    /// A key is stored twice, and each row can leave half of its pages empty, so a freshly written
+    /// backend takes up to four times its logical size.
     pub const EXPANSION_MAX: u64 = 4;
     /// The two meta pages that every bbolt file has.
     const META_BYTES: u64 = 2 * crate::bbolt::PAGE_BYTES as u64;
 
-    /// Returns the size that the quota limits and that `dbSize` reports. This is a lower bound of the size
-    /// of etcd's file for the same rows. It is higher only if compactions have left the pages so empty that
-    /// the quota would no longer bound the file; a defragmentation then lowers it.
+    /// Returns the size that the quota limits and that `dbSize` reports. This is a lower bound of
+    /// the size of etcd's file for the same rows. It is higher only if compactions have left the
+    /// pages so empty that the quota would no longer bound the file; a defragmentation then lowers
+    /// it.
     pub fn counted(&self) -> u64 {
         if is_on(Mutant::QuotaCountsPages) {
             return self.in_use;

@@ -1,9 +1,10 @@
 //! The checksum of a received bbolt file, in a file alongside it.
 //!
 //! A database from the leader stays on the disk until the backend has imported it, and bbolt has no
-//! checksums for its contents. A bit that flipped meanwhile would get a new checksum in the backend and
-//! pass as intact. The checksum file has the name of the database followed by `.crc32c`, and contains eight
-//! hex digits. Databases that another program has written have none, and are not checked.
+//! checksums for its contents. A bit that flipped meanwhile would get a new checksum in the backend
+//! and pass as intact. The checksum file has the name of the database followed by `.crc32c`, and
+//! contains eight hex digits. Databases that another program has written have none, and are not
+//! checked.
 
 use std::{
     ffi::OsString,
@@ -58,8 +59,8 @@ impl DbSum {
         fs.rename(&temporary, &path)
     }
 
-    /// Compares a database with its checksum file, if it has one. Fails with [`ErrorKind::InvalidData`]
-    /// if they differ.
+    /// Compares a database with its checksum file, if it has one. Fails with
+    /// [`ErrorKind::InvalidData`] if they differ.
     pub fn verify(fs: &dyn Fs, db: &Path) -> io::Result<()> {
         let wanted = match fs.read(&sum_path(db)) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),

@@ -162,8 +162,8 @@ pub fn restore<S: Source>(backend: &dyn Backend, db: &crate::bbolt::Db<S>) -> Re
     backend.replace(&mut import(db))
 }
 
-/// Reads the small buckets that describe the cluster from a bbolt file: `meta`, `cluster`, `members`
-/// and `members_removed`.
+/// Reads the small buckets that describe the cluster from a bbolt file: `meta`, `cluster`,
+/// `members` and `members_removed`.
 pub fn cluster_buckets<S: Source>(db: &crate::bbolt::Db<S>) -> Result<MemBackend, Error> {
     let mut ops = Vec::new();
     for bucket in [Bucket::Meta, Bucket::Cluster, Bucket::Members, Bucket::MembersRemoved] {

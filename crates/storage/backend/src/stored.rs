@@ -43,8 +43,8 @@ impl Compressed {
         self.length
     }
 
-    /// Decompresses the value to the end of `out`. It appends exactly [`Compressed::length`] bytes, or
-    /// fails and appends nothing.
+    /// Decompresses the value to the end of `out`. It appends exactly [`Compressed::length`] bytes,
+    /// or fails and appends nothing.
     pub fn append_to(&self, out: &mut BytesMut) -> Result<(), Error> {
         out.reserve(self.length);
         let what = "a value with a valid checksum cannot be decompressed";

@@ -1,8 +1,8 @@
 //! The window, which is the write-behind buffer between the state machine and the backend.
 //!
 //! Invariants:
-//! - A flush commits a prefix of the appended operations, in the same transaction as the index and term
-//!   of its last entry (the consistent index). etcd has had the same rule since 3.5.3.
+//! - A flush commits a prefix of the appended operations, in the same transaction as the index and
+//!   term of its last entry (the consistent index). etcd has had the same rule since 3.5.3.
 //! - Operations count as pending until their commit has returned.
 //! - A failed flush leaves the window as it was.
 
@@ -62,8 +62,8 @@ impl Queued {
 
 #[derive(Default)]
 struct Pending {
-    /// The operations as they were appended. The flush joins them, so that the apply thread does not
-    /// copy them.
+    /// The operations as they were appended. The flush joins them, so that the apply thread does
+    /// not copy them.
     batches: Vec<Vec<Op>>,
     queued: Queued,
     /// The position of the last appended entry, or `None` before the first.
@@ -102,8 +102,8 @@ impl Window {
         pending.add(ops);
     }
 
-    /// Appends operations that belong to no entry, such as those of a compaction. Any thread may call
-    /// this.
+    /// Appends operations that belong to no entry, such as those of a compaction. Any thread may
+    /// call this.
     pub fn append_background(&self, ops: Vec<Op>) {
         self.bytes.fetch_add(ops.iter().map(Op::bytes).sum(), Ordering::Relaxed);
         self.ops.fetch_add(counted(&ops), Ordering::Relaxed);
@@ -115,33 +115,35 @@ impl Window {
         self.bytes.load(Ordering::Relaxed)
     }
 
-    /// Returns the number of uncommitted operations as etcd would count them. etcd has no `revision`
-    /// bucket, so its rows, which each accompany a row of the `key` bucket, are not counted.
+    /// Returns the number of uncommitted operations as etcd would count them. etcd has no
+    /// `revision` bucket, so its rows, which each accompany a row of the `key` bucket, are not
+    /// counted.
     pub fn pending_ops(&self) -> usize {
         self.ops.load(Ordering::Relaxed)
     }
 
-    /// Describes what the next flush would commit. Also returns the logical size of all revisions that
-    /// were ever appended.
+    /// Describes what the next flush would commit. Also returns the logical size of all revisions
+    /// that were ever appended.
     pub fn queued(&self) -> (Queued, u64) {
         let pending = self.pending.lock();
         (pending.queued, self.taken_growth() + pending.queued.growth)
     }
 
-    /// Returns the logical size of all revisions that have left the queue. It rises before their commit
-    /// begins, so it covers every revision in a size of the backend that was read earlier.
+    /// Returns the logical size of all revisions that have left the queue. It rises before their
+    /// commit begins, so it covers every revision in a size of the backend that was read earlier.
     pub fn taken_growth(&self) -> u64 {
         self.taken_growth.load(Ordering::SeqCst)
     }
 
     /// Commits everything appended so far, with the consistent index and term, as one transaction.
-    /// Returns `None` if there was no new entry, although background operations are still committed.
+    /// Returns `None` if there was no new entry, although background operations are still
+    /// committed.
     pub fn flush(&self, backend: &dyn Backend) -> Result<Option<Flushed>, Error> {
         self.flush_after(backend, |_| ())
     }
 
-    /// Works like [`Window::flush`], but first calls `wait` with the index of the last entry that it will
-    /// commit. Entries that are appended meanwhile are left for the next flush.
+    /// Works like [`Window::flush`], but first calls `wait` with the index of the last entry that
+    /// it will commit. Entries that are appended meanwhile are left for the next flush.
     pub fn flush_after(
         &self,
         backend: &dyn Backend,
@@ -188,8 +190,8 @@ impl Window {
 
     /// Blocks flushes while `replace` replaces the backend with a later state, whose last entry is
     /// `at`. `replace` also returns the new revision. Pending operations, and background operations
-    /// that arrive meanwhile, belong to the old state and are dropped. No entry may be appended until
-    /// this returns, and after an error the member must stop.
+    /// that arrive meanwhile, belong to the old state and are dropped. No entry may be appended
+    /// until this returns, and after an error the member must stop.
     pub fn replace<T>(
         &self,
         at: (RaftIndex, Term),

@@ -1,7 +1,8 @@
 //! The sizes and counts at which the product changes its behaviour.
 //!
-//! The product takes these constants from here, and the simulator and the model-based tests draw their
-//! sizes [`around`] them. A threshold that is added to this list is therefore tested from both sides.
+//! The product takes these constants from here, and the simulator and the model-based tests draw
+//! their sizes [`around`] them. A threshold that is added to this list is therefore tested from
+//! both sides.
 #![forbid(unsafe_code)]
 
 /// What a threshold is compared with.
@@ -11,8 +12,8 @@ pub enum Kind {
     KeyBytes,
     /// The length of the name of a user or role, which is the key of its row in the backend.
     NameBytes,
-    /// The length of a row or an entry. A client's value reaches it somewhat earlier, because its row
-    /// also contains the key and up to [`ROW_OVERHEAD_BYTES`] of other fields.
+    /// The length of a row or an entry. A client's value reaches it somewhat earlier, because its
+    /// row also contains the key and up to [`ROW_OVERHEAD_BYTES`] of other fields.
     ValueBytes,
     /// The total length of the rows or entries that are handled together.
     BatchBytes,
@@ -134,11 +135,11 @@ pub fn of(kind: Kind) -> impl Iterator<Item = usize> {
     ALL.iter().filter(move |threshold| threshold.kind == kind).map(|threshold| threshold.value)
 }
 
-/// Returns a size near one of the thresholds of a kind that do not exceed `max`, or `max` if all of them
-/// do. The size never exceeds `max`. `below(n)` must return a random number less than `n`.
+/// Returns a size near one of the thresholds of a kind that do not exceed `max`, or `max` if all of
+/// them do. The size never exceeds `max`. `below(n)` must return a random number less than `n`.
 ///
-/// Half of the sizes are within one of the threshold. The others are up to [`ROW_OVERHEAD_BYTES`] below
-/// it, so that a row or an entry that contains that many bytes also falls on either side.
+/// Half of the sizes are within one of the threshold. The others are up to [`ROW_OVERHEAD_BYTES`]
+/// below it, so that a row or an entry that contains that many bytes also falls on either side.
 pub fn around(kind: Kind, max: usize, mut below: impl FnMut(usize) -> usize) -> usize {
     let candidates = || of(kind).filter(|value| *value <= max);
     let Some(threshold) = candidates().nth(below(candidates().count().max(1))) else { return max };

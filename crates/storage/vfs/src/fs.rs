@@ -89,7 +89,8 @@ pub trait File: Send {
         Ok(())
     }
 
-    /// Returns whether a sync is cheaper for blocks that were written before than for reserved ones.
+    /// Returns whether a sync is cheaper for blocks that were written before than for reserved
+    /// ones.
     fn has_cheaper_overwrites(&self) -> bool {
         true
     }

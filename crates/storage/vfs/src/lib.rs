@@ -8,8 +8,8 @@
 //! had at its last `sync_data` or `sync_all`, and a directory has the entries that it had at its
 //! last `sync_dir`. Any later change may be present, absent or partly present.
 //!
-//! Callers must not assume that an open file can be renamed (see [`Fs::rename`]), or that a write to
-//! existing or reserved blocks needs no space. btrfs and ZFS copy a block to overwrite it.
+//! Callers must not assume that an open file can be renamed (see [`Fs::rename`]), or that a write
+//! to existing or reserved blocks needs no space. btrfs and ZFS copy a block to overwrite it.
 
 pub mod fault;
 mod fs;

@@ -16,14 +16,15 @@ pub fn cache_bytes() -> u64 {
     used_and_free(memory_bytes() as u64, &read).1
 }
 
-/// Returns the smallest of the machine's memory, the limits of the process's cgroup and its ancestors,
-/// and half of its limit on data (`ulimit -d`), which also counts what is mapped but not resident.
+/// Returns the smallest of the machine's memory, the limits of the process's cgroup and its
+/// ancestors, and half of its limit on data (`ulimit -d`), which also counts what is mapped but not
+/// resident.
 pub fn memory_bytes() -> usize {
     usize::try_from(smallest_limit(&read).unwrap_or(UNKNOWN_BYTES)).unwrap_or(usize::MAX)
 }
 
-/// Returns the memory that the process uses, and how much more it can get under its `limit` and from the
-/// machine.
+/// Returns the memory that the process uses, and how much more it can get under its `limit` and
+/// from the machine.
 pub fn used_and_free(limit: u64, read: Read<'_>) -> (u64, u64) {
     let used = field(read, "/proc/self/status", "RssAnon:").unwrap_or(0) << 10;
     let machine = field(read, "/proc/meminfo", "MemAvailable:").map_or(u64::MAX, |kib| kib << 10);

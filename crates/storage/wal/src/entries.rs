@@ -1,8 +1,9 @@
 //! Reads the entries of a WAL without holding all of them in memory.
 //!
-//! A WAL can contain gigabytes of entries after its last snapshot record. Reading it therefore returns
-//! only those that [`Keep`] selects, and a [`LogOutline`] of all of them, whose size depends on the number
-//! of terms alone. [`LogOutline::entries`] reads any of them again, a few at a time.
+//! A WAL can contain gigabytes of entries after its last snapshot record. Reading it therefore
+//! returns only those that [`Keep`] selects, and a [`LogOutline`] of all of them, whose size
+//! depends on the number of terms alone. [`LogOutline::entries`] reads any of them again, a few at
+//! a time.
 
 use std::{collections::VecDeque, path::Path};
 
@@ -96,8 +97,8 @@ pub struct LogOutline {
     last: u64,
     /// The first entry of each run of entries with the same term.
     terms: Vec<(u64, Term)>,
-    /// The records that overwrote earlier entries, with their indexes. Both parts are ascending, because
-    /// an overwrite replaces any earlier one at a higher index.
+    /// The records that overwrote earlier entries, with their indexes. Both parts are ascending,
+    /// because an overwrite replaces any earlier one at a higher index.
     overwrites: Vec<(Position, u64)>,
     overwritten: u64,
 }
@@ -129,8 +130,8 @@ impl LogOutline {
         is_known.then(|| runs.last().map_or(self.snapshot.1, |run| run.1))
     }
 
-    /// Reads the entries after `after` from the WAL in `dir`, up to [`LogOutline::last`]. Entries that were
-    /// overwritten are left out. No file is opened before the first entry is requested.
+    /// Reads the entries after `after` from the WAL in `dir`, up to [`LogOutline::last`]. Entries
+    /// that were overwritten are left out. No file is opened before the first entry is requested.
     pub fn entries<'a>(&'a self, fs: &'a dyn Fs, dir: &'a Path, after: RaftIndex) -> Entries<'a> {
         let after = after.max(self.snapshot.0).0;
         Entries { outline: self, fs, dir, after, source: None, batch: VecDeque::new() }

@@ -55,7 +55,8 @@ pub enum Error {
     },
     #[error("Saved (not-initial) snapshot is missing ConfState: index:{index} term:{term}")]
     MissingConfState { index: u64, term: u64 },
-    /// The last segment has the highest possible sequence number, or the last entry the highest index.
+    /// The last segment has the highest possible sequence number, or the last entry the highest
+    /// index.
     #[error(
         "wal: cannot create the next file: the sequence number or entry index is at its maximum"
     )]

@@ -11,12 +11,12 @@
 //! 0.tmp                                   the next segment, being prepared
 //! ```
 //!
-//! A segment's name has its sequence number and the index of its first entry. All segments except the
-//! last are truncated after their last record.
+//! A segment's name has its sequence number and the index of its first entry. All segments except
+//! the last are truncated after their last record.
 //!
 //! Invariants:
-//! - Once [`Wal::save`] with entries or a new term or vote, or [`Wal::save_snapshot`], has returned,
-//!   its records survive a power loss (unless syncing is turned off).
+//! - Once [`Wal::save`] with entries or a new term or vote, or [`Wal::save_snapshot`], has
+//!   returned, its records survive a power loss (unless syncing is turned off).
 //! - After a failed write or sync, the [`Wal`] rejects all further calls. The state of the disk is
 //!   then unknown, and a second sync may succeed without having written anything.
 //! - Corruption is never mistaken for a torn write. Only a last record that is incomplete or has an

@@ -1,7 +1,7 @@
 //! Reserves the space of a segment before it is needed.
 //!
-//! The file waits under the name `0.tmp`. If the current segment fills up before it is ready, the WAL
-//! creates the next one itself, as `1.tmp`.
+//! The file waits under the name `0.tmp`. If the current segment fills up before it is ready, the
+//! WAL creates the next one itself, as `1.tmp`.
 
 use std::{
     path::{Path, PathBuf},
@@ -22,7 +22,8 @@ pub(crate) const AHEAD: &str = "0.tmp";
 /// The name of a segment that is created when it is needed.
 pub(crate) const ON_DEMAND: &str = "1.tmp";
 
-/// The task of preparing a segment, which can run on another thread. See [`crate::Wal::preparation`].
+/// The task of preparing a segment, which can run on another thread. See
+/// [`crate::Wal::preparation`].
 pub struct Preparation {
     pub(crate) fs: Arc<dyn Fs>,
     pub(crate) dir: PathBuf,

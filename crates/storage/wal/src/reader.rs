@@ -46,7 +46,8 @@ pub(crate) struct Position {
 }
 
 impl Position {
-    /// Returns the start of a segment that follows the checksum `crc`, or any checksum if that is 0.
+    /// Returns the start of a segment that follows the checksum `crc`, or any checksum if that
+    /// is 0.
     pub(crate) fn start_of(segment: segment::Name, crc: u32) -> Position {
         Position { segment, offset: 0, crc }
     }

@@ -7,11 +7,12 @@
 //! padding                                zeros, up to a multiple of 8
 //! ```
 //!
-//! A length word therefore never spans two sectors. A word of zeros ends a segment. A record's checksum
-//! is the CRC-32C of the data of all records so far. A checksum record has no data, and holds the
-//! value from which its segment continues.
+//! A length word therefore never spans two sectors. A word of zeros ends a segment. A record's
+//! checksum is the CRC-32C of the data of all records so far. A checksum record has no data, and
+//! holds the value from which its segment continues.
 //!
-//! Messages are encoded here and not by prost, because etcd 3.5 also writes their zero fields (proto2).
+//! Messages are encoded here and not by prost, because etcd 3.5 also writes their zero fields
+//! (proto2).
 
 use api::{
     raftpb::{ConfState, Entry, HardState},
@@ -39,8 +40,9 @@ impl Kind {
             .find(|kind| *kind as i64 == number)
     }
 
-    /// Returns whether a record of this kind can have this data. The checksum does not cover the kind, and
-    /// one flipped bit exchanges an entry's type, term and index for a hard state's term, vote and commit.
+    /// Returns whether a record of this kind can have this data. The checksum does not cover the
+    /// kind, and one flipped bit exchanges an entry's type, term and index for a hard state's term,
+    /// vote and commit.
     pub(crate) fn fits(self, data: &Bytes) -> bool {
         let as_entry = || Entry::decode(data.clone()).unwrap_or_default();
         match self {
@@ -110,14 +112,16 @@ impl Encoder {
         self.message(Kind::State, &[], |head| state_fields(head, state));
     }
 
-    /// Encodes a state record whose frame has exactly `bytes`, a multiple of 8, or nothing if it does not
-    /// fit. The record begins with repetitions of the `term` field, of which protobuf uses the last. The
-    /// checksum covers them, and they contain no zeros that could be taken for a torn write.
+    /// Encodes a state record whose frame has exactly `bytes`, a multiple of 8, or nothing if it
+    /// does not fit. The record begins with repetitions of the `term` field, of which protobuf uses
+    /// the last. The checksum covers them, and they contain no zeros that could be taken for a torn
+    /// write.
     pub(crate) fn padding(&mut self, state: &HardState, bytes: usize) {
         static TERMS: [[u8; 2]; 2048] = [[1 << 3, 1]; 2048];
         let mut fields = Vec::new();
         state_fields(&mut fields, state);
-        // The record's header takes 6 to 11 bytes, and the frame's alignment absorbs the difference.
+        // The record's header takes 6 to 11 bytes, and the frame's alignment absorbs the
+        // difference.
         if let Some(rest) = bytes.checked_sub(FRAME_BYTES as usize + 11 + fields.len()) {
             self.frame(Kind::State, TERMS[..rest / 2].as_flattened(), Some(&fields));
         }

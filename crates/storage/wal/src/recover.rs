@@ -28,11 +28,11 @@ pub struct Recovered {
     pub metadata: Metadata,
     /// The last saved hard state, or zeros if there is none.
     pub hard_state: HardState,
-    /// The index and term before the first of `entries`: those of the snapshot, or of the last entry
-    /// that was not kept.
+    /// The index and term before the first of `entries`: those of the snapshot, or of the last
+    /// entry that was not kept.
     pub start: (RaftIndex, Term),
-    /// The entries that [`Keep`] selected, without gaps up to the end of the WAL. Overwritten entries
-    /// are left out, but those above `hard_state.commit` may still be overwritten.
+    /// The entries that [`Keep`] selected, without gaps up to the end of the WAL. Overwritten
+    /// entries are left out, but those above `hard_state.commit` may still be overwritten.
     pub entries: Vec<Entry>,
     /// The indexes and terms of all entries after the snapshot, from which they can be read again.
     pub outline: LogOutline,
@@ -193,7 +193,8 @@ impl<'a> Collector<'a> {
 }
 
 impl Wal {
-    /// Calls [`Wal::read_keeping`] with [`Keep::ALL`]. This is only for a WAL that is known to be small.
+    /// Calls [`Wal::read_keeping`] with [`Keep::ALL`]. This is only for a WAL that is known to be
+    /// small.
     pub fn read_only(fs: &dyn Fs, dir: &Path, at: &Snapshot) -> Result<Recovered, Error> {
         Wal::read_keeping(fs, dir, at, Keep::ALL)
     }
@@ -217,8 +218,9 @@ impl Wal {
         Ok(collector.finish()?.0)
     }
 
-    /// Reads a corrupt WAL up to its first unreadable record, from the newest snapshot that is not above
-    /// `applied`. The unread part may have overwritten entries that are not known to be committed.
+    /// Reads a corrupt WAL up to its first unreadable record, from the newest snapshot that is not
+    /// above `applied`. The unread part may have overwritten entries that are not known to be
+    /// committed.
     pub fn read_prefix(fs: &dyn Fs, dir: &Path, applied: RaftIndex) -> Result<Recovered, Error> {
         let all = segment::open_for_read(fs, dir, &segment::list(fs, dir)?)?;
         let mut records = all.chunks(1).rev().flat_map(|one| snapshots(one).0.into_iter().rev());
@@ -230,8 +232,8 @@ impl Wal {
         Ok(collector.finish()?.0)
     }
 
-    /// Returns the snapshot records up to the last commit index, in the order in which they were saved.
-    /// Every record of the WAL is verified.
+    /// Returns the snapshot records up to the last commit index, in the order in which they were
+    /// saved. Every record of the WAL is verified.
     pub fn valid_snapshots(fs: &dyn Fs, dir: &Path) -> Result<Vec<Snapshot>, Error> {
         // A running server may purge old segments between listing and opening them.
         const ATTEMPTS: usize = 3;
@@ -256,9 +258,9 @@ impl Wal {
         Ok(snapshots)
     }
 
-    /// Works like [`Wal::valid_snapshots`], but returns only the records of the newest segment that has
-    /// any. A WAL is opened at one of these. Earlier segments that are not read are not verified
-    /// either.
+    /// Works like [`Wal::valid_snapshots`], but returns only the records of the newest segment that
+    /// has any. A WAL is opened at one of these. Earlier segments that are not read are not
+    /// verified either.
     pub fn newest_snapshots(fs: &dyn Fs, dir: &Path) -> Result<Vec<Snapshot>, Error> {
         let names = segment::list(fs, dir)?;
         let mut commit = None;
@@ -282,8 +284,8 @@ impl Wal {
         Wal::valid_snapshots(fs, dir)
     }
 
-    /// Returns the member and cluster IDs from any segment whose header is intact. This identifies a
-    /// WAL whose other records are corrupt.
+    /// Returns the member and cluster IDs from any segment whose header is intact. This identifies
+    /// a WAL whose other records are corrupt.
     pub fn owner(fs: &dyn Fs, dir: &Path) -> Result<Metadata, Error> {
         let segments = segment::open_for_read(fs, dir, &segment::list(fs, dir)?)?;
         let mut outcome = Err(Error::MetadataNotFound);

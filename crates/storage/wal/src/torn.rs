@@ -1,8 +1,9 @@
 //! Decides whether an invalid record in the last segment is a torn write, which may be cut off.
 //!
-//! As in etcd, a torn record has a sector of zeros that was never written. But a value can have such a sector
-//! too, and cutting the WAL at its corrupt record would silently drop acknowledged entries. A record therefore
-//! counts as corrupt if flipping a single bit in one of its other sectors makes it valid.
+//! As in etcd, a torn record has a sector of zeros that was never written. But a value can have
+//! such a sector too, and cutting the WAL at its corrupt record would silently drop acknowledged
+//! entries. A record therefore counts as corrupt if flipping a single bit in one of its other
+//! sectors makes it valid.
 
 use api::walpb::Record;
 use prost::Message;
@@ -17,8 +18,8 @@ const SEARCHED_SECTORS_MAX: usize = (64 << 10) / SECTOR_BYTES;
 /// The polynomial of CRC-32C, with its bits reversed.
 const POLYNOMIAL: u32 = 0x82f6_3b78;
 
-/// `body` is a record of `size` bytes and its padding, and begins at `offset` in its file. `crc` is the
-/// checksum of all records before it.
+/// `body` is a record of `size` bytes and its padding, and begins at `offset` in its file. `crc` is
+/// the checksum of all records before it.
 pub(crate) fn is_torn(body: &[u8], size: usize, offset: u64, crc: u32) -> bool {
     let skipped = (offset % SECTOR_BYTES as u64) as usize;
     let (first, rest) = body.split_at((SECTOR_BYTES - skipped).min(body.len()));
@@ -35,7 +36,8 @@ pub(crate) fn is_torn(body: &[u8], size: usize, offset: u64, crc: u32) -> bool {
 
 /// Returns the position of a byte in which flipping one bit makes the record valid.
 fn flipped_byte(record: &[u8], crc: u32) -> Option<usize> {
-    // Returns the difference between the computed and the stored checksum, and the length of the data.
+    // Returns the difference between the computed and the stored checksum, and the length of the
+    // data.
     let check = |bytes: &[u8]| {
         let record = Record::decode(bytes).ok()?;
         Some((crc32c::crc32c_append(crc, &record.data) ^ record.crc, record.data.len()))

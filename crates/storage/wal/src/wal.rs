@@ -39,8 +39,8 @@ pub struct Options {
     /// The size that is reserved for each segment. A write that reaches it is followed by a new
     /// segment.
     pub segment_bytes: u64,
-    /// Whether segments are synced. Without syncs (`--unsafe-no-fsync`), a power loss can lose saved
-    /// entries.
+    /// Whether segments are synced. Without syncs (`--unsafe-no-fsync`), a power loss can lose
+    /// saved entries.
     pub sync: bool,
     /// Whether zeros are written ahead of the records where that makes syncs cheaper (see
     /// `wal/src/wal/blocks.rs`).
@@ -65,15 +65,16 @@ pub struct Stats {
     pub segments_cut: u64,
 }
 
-/// A WAL that is open for appending. It locks all segments from the snapshot at which it was opened.
+/// A WAL that is open for appending. It locks all segments from the snapshot at which it was
+/// opened.
 pub struct Wal {
     fs: Arc<dyn Fs>,
     dir: PathBuf,
     options: Options,
     /// The encoded metadata from the first segment.
     metadata: Bytes,
-    /// The open and locked segments, oldest first. There is at least one, and the last one is written
-    /// to.
+    /// The open and locked segments, oldest first. There is at least one, and the last one is
+    /// written to.
     segments: Vec<Segment>,
     /// The offset in the last segment at which the encoder's buffer will be written.
     offset: u64,
@@ -105,10 +106,11 @@ impl Wal {
         }
     }
 
-    /// Creates a WAL with its metadata and a snapshot record of index 0. It is built in `dir` + `.tmp`
-    /// and then renamed, so a crash leaves either a complete WAL or none. If `dir` exists, it may be a
-    /// mount point, which cannot be replaced. The segment is then built in it, and only that is renamed.
-    /// The parent of `dir` is created if necessary, but the caller must make that durable.
+    /// Creates a WAL with its metadata and a snapshot record of index 0. It is built in `dir` +
+    /// `.tmp` and then renamed, so a crash leaves either a complete WAL or none. If `dir` exists,
+    /// it may be a mount point, which cannot be replaced. The segment is then built in it, and only
+    /// that is renamed. The parent of `dir` is created if necessary, but the caller must make that
+    /// durable.
     pub fn create(
         fs: Arc<dyn Fs>,
         dir: &Path,
@@ -125,8 +127,9 @@ impl Wal {
         let name = Name { sequence: 0, first_index: 0 };
         let is_in_place = fs.exists(dir).attempt("look for", dir)?;
         if is_in_place && fs.list(dir).is_ok_and(|names| names.is_empty()) {
-            // As in etcd, a private directory replaces an empty one, whatever its owner and mode. That
-            // fails for a mount point, a link or a read-only parent, and `dir` is then used as it is.
+            // As in etcd, a private directory replaces an empty one, whatever its owner and mode.
+            // That fails for a mount point, a link or a read-only parent, and `dir` is then used as
+            // it is.
             let made = fs.remove_dir_all(&temporary).and_then(|()| fs.create_dir_all(&temporary));
             if made.and_then(|()| fs.rename(&temporary, dir)).is_err() {
                 let _ = fs.remove_dir_all(&temporary);
@@ -164,7 +167,8 @@ impl Wal {
         Ok(wal)
     }
 
-    /// Calls [`Wal::open_keeping`] with [`Keep::ALL`]. This is only for a WAL that is known to be small.
+    /// Calls [`Wal::open_keeping`] with [`Keep::ALL`]. This is only for a WAL that is known to be
+    /// small.
     pub fn open(
         fs: Arc<dyn Fs>,
         dir: &Path,
@@ -174,8 +178,8 @@ impl Wal {
         Wal::open_keeping(fs, dir, at, options, Keep::ALL)
     }
 
-    /// Opens a WAL at one of its snapshots and reads the records after it. If the last record is torn,
-    /// it is truncated and the WAL is opened once more.
+    /// Opens a WAL at one of its snapshots and reads the records after it. If the last record is
+    /// torn, it is truncated and the WAL is opened once more.
     pub fn open_keeping(
         fs: Arc<dyn Fs>,
         dir: &Path,
@@ -353,9 +357,9 @@ impl Wal {
         })
     }
 
-    /// Unlocks the segments that are not needed to open the WAL at a snapshot of this index, so that
-    /// [`Wal::purge`] can delete them. The snapshot and a hard state that covers it must be durable.
-    /// For a snapshot from another member, call [`Wal::sync`] first.
+    /// Unlocks the segments that are not needed to open the WAL at a snapshot of this index, so
+    /// that [`Wal::purge`] can delete them. The snapshot and a hard state that covers it must be
+    /// durable. For a snapshot from another member, call [`Wal::sync`] first.
     pub fn release_to(&mut self, index: RaftIndex) {
         let above = self.segments.iter().position(|segment| segment.name.first_index >= index.0);
         let released = above.unwrap_or(self.segments.len()).saturating_sub(1);
@@ -375,13 +379,14 @@ impl Wal {
         self.guarded(Wal::trim_tail)
     }
 
-    /// Returns the number of segments that a restart would read, which [`Wal::purge`] cannot remove.
+    /// Returns the number of segments that a restart would read, which [`Wal::purge`] cannot
+    /// remove.
     pub fn locked_segments(&self) -> usize {
         self.segments.len()
     }
 
-    /// Deletes segments, oldest first, until `keep` remain, and returns how many it deleted. It stops
-    /// at a segment that any process has locked or that [`Wal::hold_from`] protects.
+    /// Deletes segments, oldest first, until `keep` remain, and returns how many it deleted. It
+    /// stops at a segment that any process has locked or that [`Wal::hold_from`] protects.
     ///
     /// Each deleted segment is passed to `close`. Closing it frees its blocks, which can take long.
     pub fn purge(
@@ -414,7 +419,8 @@ impl Wal {
     }
 
     /// Returns the task that prepares the next segment, at most once for each segment. Without it,
-    /// or if it fails, the write that fills a segment creates the next one itself, which takes longer.
+    /// or if it fails, the write that fills a segment creates the next one itself, which takes
+    /// longer.
     pub fn preparation(&mut self) -> Option<Preparation> {
         if self.has_tried_preparation
             || self.prepared.is_some()

@@ -27,8 +27,8 @@ thread_local! {
     static IS_CHECKING: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Runs `test` under many schedules. It panics if one of them panics or deadlocks. There are no timeouts, so
-/// a lost wake-up is a deadlock.
+/// Runs `test` under many schedules. It panics if one of them panics or deadlocks. There are no
+/// timeouts, so a lost wake-up is a deadlock.
 pub fn check(test: fn()) {
     let mut config = shuttle::Config::new();
     config.stack_size = 1 << 20;
@@ -133,7 +133,8 @@ impl Condvar {
         guard.0 = Some(lock(mutex));
     }
 
-    /// Works like [`Condvar::wait`] with a deadline. It panics within [`check`], which has no clock.
+    /// Works like [`Condvar::wait`] with a deadline. It panics within [`check`], which has no
+    /// clock.
     pub fn wait_until<T>(
         &self,
         guard: &mut MutexGuard<'_, T>,

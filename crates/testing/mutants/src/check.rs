@@ -1,5 +1,5 @@
-//! The simulator's checks. Each failure names the check that found it, and each mutant names the check that
-//! must catch it.
+//! The simulator's checks. Each failure names the check that found it, and each mutant names the
+//! check that must catch it.
 
 /// Declares the checks and their descriptions.
 macro_rules! checks {

@@ -1,8 +1,8 @@
 //! Runs the rules of [`member_core::fair`] against random greedy clients.
 //!
-//! The member is modelled as it appears to those rules: it works on one request at a time in the order in
-//! which they started, for as long as their cost, and responds after a further fixed latency. Time is in
-//! microseconds.
+//! The member is modelled as it appears to those rules: it works on one request at a time in the
+//! order in which they started, for as long as their cost, and responds after a further fixed
+//! latency. Time is in microseconds.
 
 use std::collections::VecDeque;
 
@@ -81,8 +81,9 @@ impl Member {
     }
 }
 
-/// Checks for one seed that the member stays busy, that greedy clients share it by weight, and that a
-/// modest connection waits for little more than the window, even if it belongs to a greedy client.
+/// Checks for one seed that the member stays busy, that greedy clients share it by weight, and that
+/// a modest connection waits for little more than the window, even if it belongs to a greedy
+/// client.
 pub fn queuing(seed: u64) -> Result<(), String> {
     let mut rng = StdRng::seed_from_u64(seed);
     let latency = rng.random_range(100..4000);

@@ -13,8 +13,8 @@ use crate::{
 #[derive(Debug)]
 pub struct Row {
     pub mutant: Mutant,
-    /// The number of seeds that were run until one failed the mutant's check, and the failure message. The
-    /// number is 0 if the scripted run failed it.
+    /// The number of seeds that were run until one failed the mutant's check, and the failure
+    /// message. The number is 0 if the scripted run failed it.
     pub caught: Option<(u64, String)>,
     /// How many runs were passed over because they failed each of the other checks.
     pub others: BTreeMap<Check, u64>,
@@ -35,7 +35,8 @@ pub fn named(names: &str) -> Result<Vec<Mutant>, String> {
     names.split(',').map(find).collect()
 }
 
-/// Runs seeds with a mutant until one fails the mutant's check, at most `seeds`. The scripted run comes first.
+/// Runs seeds with a mutant until one fails the mutant's check, at most `seeds`. The scripted run
+/// comes first.
 pub fn hunt(mutant: Mutant, seeds: Seeds) -> Row {
     let mut row = Row { mutant, caught: None, others: BTreeMap::new() };
     // A mutant that makes the script itself panic is left to the seeds.
@@ -52,7 +53,8 @@ pub fn hunt(mutant: Mutant, seeds: Seeds) -> Row {
 }
 
 impl Row {
-    /// Returns the failure of a run that fails the mutant's check with the mutant, and passes without it.
+    /// Returns the failure of a run that fails the mutant's check with the mutant, and passes
+    /// without it.
     pub fn catch(&mut self, run: impl Fn() -> Result<(), Failure>) -> Option<Failure> {
         mutants::switch(Some(self.mutant));
         let outcome = run();

@@ -1,6 +1,8 @@
-//! The shape of the data in a run: its keys, values and names. Sizes are drawn around the [`thresholds`].
+//! The shape of the data in a run: its keys, values and names. Sizes are drawn around the
+//! [`thresholds`].
 //!
-//! Large shapes are expensive, so the larger a shape is, the fewer runs and the fewer requests have it.
+//! Large shapes are expensive, so the larger a shape is, the fewer runs and the fewer requests have
+//! it.
 
 use std::fmt;
 
@@ -17,9 +19,11 @@ const CROWD_BYTES_MAX: usize = 400 << 10;
 #[derive(Clone)]
 pub struct Shape {
     keys: Vec<Bytes>,
-    /// Further keys that fill chunks of the index. They sort before most other keys, so few deletes hit them.
+    /// Further keys that fill chunks of the index. They sort before most other keys, so few deletes
+    /// hit them.
     pub(crate) crowd: Vec<Bytes>,
-    /// For each class of large values: its thresholds, its largest size, and its share of all values.
+    /// For each class of large values: its thresholds, its largest size, and its share of all
+    /// values.
     large_values: Vec<(Kind, usize, f64)>,
     users: Vec<String>,
     roles: Vec<String>,

@@ -8,8 +8,8 @@ pub use mutants::Check;
 /// A failure message is cut to this length, because it may quote large values.
 const FAILURE_CHARS_MAX: usize = 6_000;
 
-/// The reason why a run or a member failed. The failure of a run is never excused: the simulator only injects
-/// faults after which a cluster can recover.
+/// The reason why a run or a member failed. The failure of a run is never excused: the simulator
+/// only injects faults after which a cluster can recover.
 #[derive(Debug, PartialEq)]
 pub struct Failure {
     pub check: Check,

@@ -96,8 +96,8 @@ async fn interrupted() -> Result<bool> {
     }
 }
 
-/// Runs `future` on a new runtime, with local tasks allowed. The runtime has one thread, so that the
-/// generator never uses more than one core.
+/// Runs `future` on a new runtime, with local tasks allowed. The runtime has one thread, so that
+/// the generator never uses more than one core.
 fn block_on<F: Future>(future: F) -> Result<F::Output> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()

@@ -118,7 +118,8 @@ impl Session {
     }
 
     pub(crate) fn run<T>(&self, work: impl Future<Output = T>) -> T {
-        // Behind one type of future, the runtime's loop is compiled once instead of for each command.
+        // Behind one type of future, the runtime's loop is compiled once instead of for each
+        // command.
         let mut output = None;
         {
             let work: Pin<&mut dyn Future<Output = ()>> = pin!(async { output = Some(work.await) });

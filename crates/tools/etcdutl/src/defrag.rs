@@ -72,7 +72,8 @@ pub(crate) fn sync_dir(dir: &Path) -> Result<(), Failure> {
     opened.sync_all().map_err(|error| io("sync", dir, &error))
 }
 
-/// Defragments the database at `path` with `work`, and logs the size of its `file` before and after.
+/// Defragments the database at `path` with `work`, and logs the size of its `file` before and
+/// after.
 fn logged(path: &Path, file: &Path, work: impl FnOnce() -> Outcome) -> Outcome {
     let began = Instant::now();
     let metadata = || fs::metadata(file).map_err(|error| io("stat", file, &error));

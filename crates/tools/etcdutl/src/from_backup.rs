@@ -1,7 +1,9 @@
-//! `etcdutl restore`: creates a data directory from a continuous backup, with the state at a point in time.
+//! `etcdutl restore`: creates a data directory from a continuous backup, with the state at a point
+//! in time.
 //!
-//! The work is done inside the data directory, which may be the only writable volume. The working directory
-//! is removed at the end, also after a failure. A member refuses to start while it marks an unfinished restore.
+//! The work is done inside the data directory, which may be the only writable volume. The working
+//! directory is removed at the end, also after a failure. A member refuses to start while it marks
+//! an unfinished restore.
 
 mod members;
 
@@ -39,7 +41,8 @@ pub(crate) struct FromBackup {
     pub(crate) member: snapshot::Restore,
     /// Whether `--name` was given.
     pub(crate) has_name: bool,
-    /// Whether `--initial-cluster` or the peer URLs were given. Otherwise they come from the restored state.
+    /// Whether `--initial-cluster` or the peer URLs were given. Otherwise they come from the
+    /// restored state.
     pub(crate) has_membership: bool,
 }
 
@@ -86,7 +89,8 @@ pub(crate) fn restore(mut config: FromBackup) -> Result<String, Failure> {
         );
     }
     let member = snapshot::Restore {
-        // Members that differ in state or start revision get different cluster IDs, and reject each other.
+        // Members that differ in state or start revision get different cluster IDs, and reject each
+        // other.
         token: format!("{}/{}/{}/{revision}", config.member.token, plan.timeline, state.index),
         ..config.member.clone()
     };

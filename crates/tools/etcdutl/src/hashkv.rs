@@ -15,8 +15,9 @@ use crate::{
     print::Column,
 };
 
-/// Hashes up to a revision, 0 for the newest. `path` is a bbolt file, or the directory of an oxetcd backend.
-/// Neither is changed. A backend in a data dir is hashed together with the committed tail of its WAL.
+/// Hashes up to a revision, 0 for the newest. `path` is a bbolt file, or the directory of an oxetcd
+/// backend. Neither is changed. A backend in a data dir is hashed together with the committed tail
+/// of its WAL.
 pub(crate) fn hash(path: &Path, revision: i64, timeout: Timeout) -> Result<HashKv, Failure> {
     open::exists(path)?;
     let newer = open::newer_backend(path);

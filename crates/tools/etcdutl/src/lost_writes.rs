@@ -43,7 +43,8 @@ pub(crate) fn assess(dir: &DataDir, own: &MemberReport, fence: &Fence) -> Loss {
     loss::assess(own, Summary::read(&OsFs, dir.wal()).ok().as_ref(), &fence.recoveries)
 }
 
-/// Returns whether `other` belongs to a cluster that was recovered from the one of `own`, or alongside it.
+/// Returns whether `other` belongs to a cluster that was recovered from the one of `own`, or
+/// alongside it.
 pub(crate) fn has_replaced(other: &MemberReport, own: &MemberReport) -> bool {
     other.cluster != own.cluster && (yields_to(own, other) || are_twins(own, other))
 }

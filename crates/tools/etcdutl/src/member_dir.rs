@@ -43,7 +43,8 @@ impl MemberDir<'_> {
         }
     }
 
-    /// Fails if the member is running, and keeps it from opening its backend while the result lives.
+    /// Fails if the member is running, and keeps it from opening its backend while the result
+    /// lives.
     pub(crate) fn stopped(&self) -> Result<Option<vfs::os::Lockable>> {
         self.held.lock_backend().map_err(|error| match error {
             backend::Error::Locked(_) => anyhow!("{error}: stop the member first"),

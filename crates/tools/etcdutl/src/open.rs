@@ -50,7 +50,8 @@ pub(crate) fn exists(path: &Path) -> Result<(), Failure> {
     fs::metadata(path).map(drop).map_err(|error| with_advice(path, io("stat", path, &error)))
 }
 
-/// Returns the data dir that has `path` as its oxetcd backend, as that backend's file, or as etcd's database.
+/// Returns the data dir that has `path` as its oxetcd backend, as that backend's file, or as etcd's
+/// database.
 pub(crate) fn data_dir_of(path: &Path) -> Option<PathBuf> {
     let places = [DB_NAME, STORE_NAME, &format!("{STORE_NAME}/{DATA_NAME}")]
         .map(|name| Path::new("member/snap").join(name));
@@ -96,7 +97,8 @@ pub(crate) fn missing_wal_advice(dir: &DataDir, error: &tail::Error) -> String {
     }
 }
 
-/// Adds the next step if `path` is an oxetcd backend, or the place where etcd would have its database.
+/// Adds the next step if `path` is an oxetcd backend, or the place where etcd would have its
+/// database.
 fn with_advice(path: &Path, failure: Failure) -> Failure {
     let dir = data_dir_of(path).map(|root| DataDir::new(&root, None));
     let dir = dir.filter(|dir| dir.snap().join(STORE_NAME).is_dir());

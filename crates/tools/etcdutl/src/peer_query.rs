@@ -51,7 +51,8 @@ pub(crate) struct PeerQuery {
 }
 
 impl PeerQuery {
-    /// Uses the peer certificates that the member in `dir` has recorded, unless `flags` name others.
+    /// Uses the peer certificates that the member in `dir` has recorded, unless `flags` name
+    /// others.
     pub(crate) fn new(flags: &Certificates, dir: Option<&DataDir>) -> Result<PeerQuery> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let options = tls::ClientOptions { dial_timeout: DIAL_LIMIT, ..Default::default() };

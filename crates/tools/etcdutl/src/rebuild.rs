@@ -1,21 +1,24 @@
-//! `etcdutl rebuild`: replaces a stopped member's corrupt backend with a snapshot from a healthy peer.
+//! `etcdutl rebuild`: replaces a stopped member's corrupt backend with a snapshot from a healthy
+//! peer.
 //!
-//! The WAL stays, and with it the member's term, its vote, and every entry that it has acknowledged. Only
-//! what it has applied is replaced. A snapshot from the leader does the same to a running member, and it is
-//! safe for the same reasons:
+//! The WAL stays, and with it the member's term, its vote, and every entry that it has
+//! acknowledged. Only what it has applied is replaced. A snapshot from the leader does the same to
+//! a running member, and it is safe for the same reasons:
 //!
-//! - An entry that a member has applied is committed, and so is everything before it. A snapshot at index i
-//!   is therefore a state that this member has reached or would have reached.
-//! - WAL entries after i stay. If the WAL ends before i, the leader sends what follows i. A snapshot that is
-//!   older than the start of the WAL is refused, because there would be a gap.
-//! - The term only rises, to that of the snapshot, in which the member has not voted. A vote in the same
-//!   term stays.
-//! - If the WAL has a different entry at i than the cluster has committed, a quorum without this member has
-//!   acknowledged the committed one, and the stale entries win no election against that quorum.
+//! - An entry that a member has applied is committed, and so is everything before it. A snapshot at
+//!   index i is therefore a state that this member has reached or would have reached.
+//! - WAL entries after i stay. If the WAL ends before i, the leader sends what follows i. A
+//!   snapshot that is older than the start of the WAL is refused, because there would be a gap.
+//! - The term only rises, to that of the snapshot, in which the member has not voted. A vote in the
+//!   same term stays.
+//! - If the WAL has a different entry at i than the cluster has committed, a quorum without this
+//!   member has acknowledged the committed one, and the stale entries win no election against that
+//!   quorum.
 //!
-//! Nothing changes before the snapshot has been downloaded and verified. Then the snapshot gets the name
-//! under which the next start finds it, the corrupt backend is renamed, and the snapshot is recorded in the
-//! WAL. Each step is durable, and after an interruption the command can be run again.
+//! Nothing changes before the snapshot has been downloaded and verified. Then the snapshot gets the
+//! name under which the next start finds it, the corrupt backend is renamed, and the snapshot is
+//! recorded in the WAL. Each step is durable, and after an interruption the command can be run
+//! again.
 //!
 //! If no peer supplies a snapshot, the member's own files may have a second copy of its data. The
 //! corrupt backend is then only renamed, and the next start builds a new one from that copy.

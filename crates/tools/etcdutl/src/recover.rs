@@ -1,7 +1,8 @@
-//! `etcdutl recover`: collects, plans, checks, asks, applies and verifies (`docs/operate/recovery.md`).
+//! `etcdutl recover`: collects, plans, checks, asks, applies and verifies
+//! (`docs/operate/recovery.md`).
 //!
-//! Other members are only read. The survivor's data dir has to be on this machine: a stopped member's is
-//! changed here, and a running member finds a recovery request in it.
+//! Other members are only read. The survivor's data dir has to be on this machine: a stopped
+//! member's is changed here, and a running member finds a recovery request in it.
 
 mod collect;
 mod compare;
@@ -32,7 +33,8 @@ use crate::{
     peer_query::{PeerQuery, Reply},
 };
 
-/// The time for a running survivor to serve once its data dir is ready: a start with 8 GB on a slow disk.
+/// The time for a running survivor to serve once its data dir is ready: a start with 8 GB on a slow
+/// disk.
 const VERIFY_LIMIT: Duration = Duration::from_secs(120);
 /// The pause between two checks of a running survivor.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -41,7 +43,8 @@ pub(crate) struct Recover {
     pub(crate) dirs: Vec<DataDir>,
     /// Peer URLs to query in addition to those that the data dirs know.
     pub(crate) peers: Vec<String>,
-    /// Accepts a data dir that is marked as superseded, if the cluster that replaced it does not respond.
+    /// Accepts a data dir that is marked as superseded, if the cluster that replaced it does not
+    /// respond.
     pub(crate) force: bool,
     /// A recovered cluster that is to be replaced, even if it responds.
     pub(crate) overrule: Option<u64>,
@@ -59,7 +62,8 @@ pub(crate) struct Recover {
 }
 
 impl Recover {
-    /// Returns the command line that runs `words` on a member, with the certificates that were specified.
+    /// Returns the command line that runs `words` on a member, with the certificates that were
+    /// specified.
     fn command(&self, dir: &DataDir, words: &str) -> String {
         dir.command(words) + &self.certificates.flags()
     }

@@ -1,4 +1,5 @@
-//! `etcdutl export`: converts a stopped member's data dir to etcd's format (docs/start/rollback.md).
+//! `etcdutl export`: converts a stopped member's data dir to etcd's format
+//! (docs/start/rollback.md).
 
 use std::{path::Path, sync::Arc};
 

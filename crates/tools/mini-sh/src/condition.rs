@@ -74,7 +74,8 @@ fn file(operator: &[u8], path: &[u8]) -> Result<Condition, String> {
         b"-x" => |path| access(path, Access::EXEC_OK).is_ok(),
         _ => return Err(unsupported(operator)),
     };
-    // The shell does not expand these characters, so the condition would be false for files that exist.
+    // The shell does not expand these characters, so the condition would be false for files that
+    // exist.
     if path.starts_with(b"~") || path.iter().any(|byte| b"*?".contains(byte)) {
         return Err(format!("cannot test {:?}: * ? and ~ are not expanded", shown(path)));
     }

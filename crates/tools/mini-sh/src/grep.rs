@@ -80,8 +80,9 @@ fn search(pattern: &Regex, flags: &Flags, file: &[Vec<u8>]) -> Outcome {
     if count == 0 { Err(Failure::silent(1)) } else { Ok(()) }
 }
 
-/// Translates a POSIX pattern for the regex library. In a basic pattern `(){}|+?` are operators only after
-/// a backslash. Inside brackets a backslash is literal. Fails where the library would match other text.
+/// Translates a POSIX pattern for the regex library. In a basic pattern `(){}|+?` are operators
+/// only after a backslash. Inside brackets a backslash is literal. Fails where the library would
+/// match other text.
 fn translated(pattern: &str, extended: bool) -> Result<String, String> {
     let swapped = |c: char| !extended && "(){}|+?".contains(c);
     let mut out = String::new();

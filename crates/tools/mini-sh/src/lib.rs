@@ -1,9 +1,9 @@
 //! A minimal `sh` for a container image that holds only this binary. It runs the command lines of
 //! tutorials, probes and runbooks (docs/operate/shell.md).
 //!
-//! `syntax` parses a whole script, `precheck` looks for missing programs, `shell` runs the script, and
-//! `tools` provides a few utilities that the image lacks. It is not a POSIX shell, so it never lets a
-//! script continue past something that it does not support.
+//! `syntax` parses a whole script, `precheck` looks for missing programs, `shell` runs the script,
+//! and `tools` provides a few utilities that the image lacks. It is not a POSIX shell, so it never
+//! lets a script continue past something that it does not support.
 
 mod condition;
 mod date;

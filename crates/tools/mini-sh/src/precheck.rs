@@ -1,6 +1,7 @@
 //! Finds missing programs and unsupported options before any part of a script runs.
 //!
-//! Only literal words can be checked here. The shell checks every command again before it starts it.
+//! Only literal words can be checked here. The shell checks every command again before it starts
+//! it.
 
 use std::path::Path;
 

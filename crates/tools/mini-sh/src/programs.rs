@@ -20,8 +20,9 @@ const OWN: [&[u8]; 5] = [b"etcd", b"etcdctl", b"etcdutl", b"oxetcd", b"sh"];
 /// The directories that are searched when `PATH` is not set.
 const USUAL_PATH: &[u8] = b"/usr/local/bin:/usr/bin:/bin";
 
-/// Finds a program in the directories of `path`, relative to `dir`. Fails if there is none, or if it
-/// is a built-in utility that does not support the `arguments` (`None` when they are not known yet).
+/// Finds a program in the directories of `path`, relative to `dir`. Fails if there is none, or if
+/// it is a built-in utility that does not support the `arguments` (`None` when they are not known
+/// yet).
 pub(crate) fn checked(
     name: &[u8],
     arguments: Option<&[Vec<u8>]>,
@@ -74,7 +75,8 @@ fn own_file() -> Option<PathBuf> {
 /// The exit code for a missing program or an unsupported option.
 pub(crate) const NOT_FOUND: u8 = 127;
 
-/// Commands that the shell runs itself. With a program as their argument, `command` and `exec` start it.
+/// Commands that the shell runs itself. With a program as their argument, `command` and `exec`
+/// start it.
 const BUILT_IN: [&[u8]; 8] =
     [b":", b"cd", b"command", b"exec", b"exit", b"export", b"set", b"unset"];
 

@@ -271,8 +271,8 @@ impl Shell {
         })
     }
 
-    /// Expands and checks a command, then applies its redirections to `streams`. A command that fails
-    /// the check therefore does not truncate its output file.
+    /// Expands and checks a command, then applies its redirections to `streams`. A command that
+    /// fails the check therefore does not truncate its output file.
     fn prepare(&mut self, simple: &Simple, streams: &mut Streams) -> Result<Ready, Stop> {
         self.substituted = 0;
         let mut words = Words::new();

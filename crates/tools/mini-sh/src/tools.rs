@@ -1,8 +1,9 @@
-//! Reduced versions of the utilities that scripts use around etcdctl. Each runs as its own process, and
-//! only when `PATH` has no program of its name.
+//! Reduced versions of the utilities that scripts use around etcdctl. Each runs as its own process,
+//! and only when `PATH` has no program of its name.
 //!
-//! A utility first parses its arguments into a [`Job`], without side effects. The shell does the same
-//! before it starts the process, so an unsupported option stops the script instead of becoming an exit code.
+//! A utility first parses its arguments into a [`Job`], without side effects. The shell does the
+//! same before it starts the process, so an unsupported option stops the script instead of becoming
+//! an exit code.
 
 use std::{
     collections::VecDeque,

@@ -36,11 +36,13 @@ struct Arguments {
     /// Continues with the following seeds, and begins no step after this many minutes.
     #[arg(long, value_parser = minutes)]
     minutes: Option<Duration>,
-    /// Runs these steps instead of the seed's own, such as `isolate+kill-leader+doctor:7,restore:1`.
+    /// Runs these steps instead of the seed's own, such as
+    /// `isolate+kill-leader+doctor:7,restore:1`.
     #[arg(long, value_delimiter = ',', conflicts_with = "minutes")]
     steps: Vec<Step>,
-    /// Draws reversible clusters and mostly swaps, and continues with the following seeds until this many
-    /// members have been swapped. With `--steps`, it only selects the seed's reversible cluster.
+    /// Draws reversible clusters and mostly swaps, and continues with the following seeds until
+    /// this many members have been swapped. With `--steps`, it only selects the seed's reversible
+    /// cluster.
     #[arg(long)]
     swaps: Option<usize>,
     /// The binary under test.
@@ -55,8 +57,8 @@ struct Arguments {
     /// Fails unless each of these claims was checked.
     #[arg(long, value_delimiter = ',', default_value = "history,doctor")]
     require: Vec<Claim>,
-    /// Sets these shortcuts on all members, such as `stand-in=always,inline=never`. The seed draws the
-    /// others. Fails if one that is `always` or `random` was never used.
+    /// Sets these shortcuts on all members, such as `stand-in=always,inline=never`. The seed draws
+    /// the others. Fails if one that is `always` or `random` was never used.
     #[arg(long, value_delimiter = ',')]
     shortcuts: Vec<Switch>,
     /// After a failure, looks for a shorter schedule for this many minutes; 0 disables that.

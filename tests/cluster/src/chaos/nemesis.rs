@@ -215,7 +215,8 @@ impl<'a> Nemesis<'a> {
             let is_spared = self.spares_etcd && member.binary.kind == Kind::Etcd;
             match fault {
                 _ if is_spared && fault::VOLATILE.contains(&fault) => member.kill(),
-                // When an etcd 3.5 leader resumes, it revokes leases that its successor has renewed.
+                // When an etcd 3.5 leader resumes, it revokes leases that its successor has
+                // renewed.
                 Fault::Pause | Fault::PauseLeader | Fault::PauseMajority if is_spared => {
                     member.kill();
                 }

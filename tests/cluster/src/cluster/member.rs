@@ -52,7 +52,8 @@ pub struct Member {
     pub successor: Option<Binary>,
     /// Additional environment variables.
     pub environment: Vec<(&'static str, String)>,
-    /// The memory limit of its next oxetcd processes, in bytes. It requires root and memory cgroups.
+    /// The memory limit of its next oxetcd processes, in bytes. It requires root and memory
+    /// cgroups.
     pub memory_limit: Option<u64>,
     /// Whether that limit also applies to etcd.
     pub limits_etcd: bool,
@@ -371,7 +372,8 @@ impl Member {
         Ok(())
     }
 
-    /// Changes or removes the memory limit of the running process, which must have started with one.
+    /// Changes or removes the memory limit of the running process, which must have started with
+    /// one.
     pub fn resize_memory(&self, bytes: Option<u64>) -> Result<()> {
         self.cgroup.as_ref().context("the member has no cgroup")?.set_memory(bytes)
     }

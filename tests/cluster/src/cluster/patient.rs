@@ -1,4 +1,5 @@
-//! Requests that are repeated until they succeed. On a busy machine, an election can fail any single one.
+//! Requests that are repeated until they succeed. On a busy machine, an election can fail any
+//! single one.
 
 use anyhow::{Result, ensure};
 use api::etcdserverpb as pb;
@@ -13,7 +14,8 @@ impl Cluster {
         if let Ok(revision) = self.connection(slot).put(key, value).await {
             return Ok(revision);
         }
-        // The put may have taken effect, and tests count revisions, so it is repeated only if it has not.
+        // The put may have taken effect, and tests count revisions, so it is repeated only if it
+        // has not.
         let key = Bytes::from(key.to_owned());
         let value = Bytes::from(value.to_owned());
         let has_value = pb::Compare {
@@ -34,7 +36,8 @@ impl Cluster {
         patiently(async || Ok(self.connection(slot).get(key, false).await?)).await
     }
 
-    /// Waits until the member in `slot` has logged `text`. A line is written a moment after its event.
+    /// Waits until the member in `slot` has logged `text`. A line is written a moment after its
+    /// event.
     pub async fn wait_logged(&mut self, slot: usize, text: &str) -> Result<()> {
         let look = async || {
             ensure!(self.member(slot).log().contains(text), "slot {slot} has not logged {text:?}");

@@ -41,8 +41,8 @@ impl Output {
 }
 
 impl Cluster {
-    /// Runs a binary with the space-separated `words` and further `flags`, and appends the transcript to
-    /// `tools.log`. A command that panics, stalls or is killed is an error.
+    /// Runs a binary with the space-separated `words` and further `flags`, and appends the
+    /// transcript to `tools.log`. A command that panics, stalls or is killed is an error.
     pub async fn tool(&self, binary: &Binary, words: &str, flags: &[String]) -> Result<Output> {
         let mut command = process::command(&binary.path);
         command.arg0("oxetcd").args(words.split(' ')).args(flags);

@@ -1,6 +1,6 @@
-//! A client that writes more than a member with the smallest memory budget keeps for one response, and
-//! slowly reads it back: as a list, a `RangeStream`, the previous values of a deletion, and watch events.
-//! All of that is part of the history, so the checkers find any key that is missing.
+//! A client that writes more than a member with the smallest memory budget keeps for one response,
+//! and slowly reads it back: as a list, a `RangeStream`, the previous values of a deletion, and
+//! watch events. All of that is part of the history, so the checkers find any key that is missing.
 
 use std::{
     sync::{Arc, LazyLock, atomic::Ordering},
@@ -47,8 +47,8 @@ enum Call {
     Delete,
 }
 
-/// Returns an equal key-value. One of this client then shares its memory with all others, without which
-/// a history would grow by 100 MB in each round.
+/// Returns an equal key-value. One of this client then shares its memory with all others, without
+/// which a history would grow by 100 MB in each round.
 pub(super) fn share_memory(kv: Kv) -> Kv {
     if !(kv.key.starts_with(START.as_bytes()) && NOISE.starts_with(&kv.value)) {
         return kv;

@@ -9,7 +9,8 @@ use thresholds::Kind;
 
 use super::{Shared, keys::Client};
 
-/// Resources, each with the median size of its objects under a real control plane. Pods are most frequent.
+/// Resources, each with the median size of its objects under a real control plane. Pods are most
+/// frequent.
 const RESOURCES: &[(&str, usize)] = &[
     ("pods", 3420),
     ("pods", 3420),

@@ -37,8 +37,8 @@ impl Namespace {
         .expect("making a namespace does not panic")
     }
 
-    /// Moves the calling thread into the namespace. This is a single system call, so it can run between
-    /// fork and exec.
+    /// Moves the calling thread into the namespace. This is a single system call, so it can run
+    /// between fork and exec.
     pub(crate) fn enter(&self) -> io::Result<()> {
         Ok(move_into_link_name_space(self.0.as_fd(), Some(LinkNameSpaceType::Network))?)
     }

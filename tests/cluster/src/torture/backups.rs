@@ -100,7 +100,8 @@ impl Run<'_> {
         Err(anyhow!("the backup does not become healthy: {status}"))
     }
 
-    /// Restores on the spare machine while the cluster continues, and keeps the state for the comparison.
+    /// Restores on the spare machine while the cluster continues, and keeps the state for the
+    /// comparison.
     pub(super) async fn test_restore(&mut self, point: &Point, is_targeted: bool) -> Result<()> {
         let slot = self.scenario.scratch();
         let target = if is_targeted { self.draw_target(point) } else { Target::Latest };
@@ -123,9 +124,9 @@ impl Run<'_> {
         Target::At(now.saturating_sub(ago.as_nanos() as u64).max(self.opened))
     }
 
-    /// Restores the first of `slots`. A refused target is replaced by the latest state, which must not be
-    /// refused. It may need the timeline of `point` if that has a rival, or if the cluster has
-    /// returned to earlier peer URLs.
+    /// Restores the first of `slots`. A refused target is replaced by the latest state, which must
+    /// not be refused. It may need the timeline of `point` if that has a rival, or if the cluster
+    /// has returned to earlier peer URLs.
     async fn restore_first(
         &mut self,
         slots: &[usize],
@@ -220,7 +221,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Deletes the data of all members, restores the cluster, and continues with the restored state.
+    /// Deletes the data of all members, restores the cluster, and continues with the restored
+    /// state.
     pub(super) async fn restore_cluster(&mut self, starts_empty: bool) -> Result<()> {
         self.take_over(0).await?;
         let point = self.await_backup().await?;
@@ -279,7 +281,8 @@ impl Run<'_> {
         })
     }
 
-    /// Starts the members without their data, as a supervisor would, until they have backed up their empty state.
+    /// Starts the members without their data, as a supervisor would, until they have backed up
+    /// their empty state.
     async fn run_empty(&mut self, slots: &[usize]) -> Result<()> {
         self.settle().await?;
         let deadline = Instant::now() + PATIENCE;

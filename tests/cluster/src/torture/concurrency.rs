@@ -15,17 +15,19 @@ use super::{
 };
 use crate::connection::Connection;
 
-/// The time limit of the requests. It outlasts that of a member, so no member is still working on one
-/// afterwards.
+/// The time limit of the requests. It outlasts that of a member, so no member is still working on
+/// one afterwards.
 const CALL_LIMIT: Duration = Duration::from_secs(60);
-/// The time in milliseconds after which members count their connections as healthy, and accept changes.
+/// The time in milliseconds after which members count their connections as healthy, and accept
+/// changes.
 const HEALTHY_MS: std::ops::Range<u64> = 5200..5500;
 
 type Outcome = (Change, Result<(), Status>);
 
 impl Run<'_> {
-    /// Sends membership changes at once that would destroy the quorum if all were accepted, together with a
-    /// compaction, a defragmentation and a leadership transfer. Then restores the size of the cluster.
+    /// Sends membership changes at once that would destroy the quorum if all were accepted,
+    /// together with a compaction, a defragmentation and a leadership transfer. Then restores the
+    /// size of the cluster.
     pub(super) async fn change_concurrently(&mut self) -> Result<()> {
         self.take_over(0).await?;
         let slots = self.cluster.configured();
@@ -63,7 +65,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Draws the requests, each with the slot that receives it. `voters` are slots with their member IDs.
+    /// Draws the requests, each with the slot that receives it. `voters` are slots with their
+    /// member IDs.
     fn draw_requests(
         &mut self,
         voters: &[(usize, u64)],
@@ -80,8 +83,8 @@ impl Run<'_> {
         };
         let mut changes = vec![add(true)?];
         let mut removals = voters.len();
-        // A single voter accepts a second one that does not run, as in etcd, and thereby loses its quorum. So
-        // two voters stay if voters are added.
+        // A single voter accepts a second one that does not run, as in etcd, and thereby loses its
+        // quorum. So two voters stay if voters are added.
         if voters.len() > 1 && self.chance(0.5) {
             changes.extend(voters.iter().map(|_| add(false)).collect::<Result<Vec<_>>>()?);
             removals = self.nemesis.rng.random_range(0..voters.len() - 1);
@@ -148,7 +151,8 @@ impl Run<'_> {
     }
 }
 
-/// Fails unless the member list has every acknowledged change, and none that the quorum check has refused.
+/// Fails unless the member list has every acknowledged change, and none that the quorum check has
+/// refused.
 fn check(before: &[pb::Member], outcomes: &[Outcome], after: &[pb::Member]) -> Result<()> {
     let is_removable = |id| outcomes.iter().any(|(change, _)| *change == Change::Remove(id));
     let refusals = [Error::UnhealthyCluster, Error::NotEnoughStartedMembers].map(Error::message);

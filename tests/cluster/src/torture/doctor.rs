@@ -47,8 +47,9 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Returns the doctor's complaints, or `None` if it has none and is right. The cluster can change
-    /// after a verdict, so a failing endpoint refutes it only while the doctor keeps repeating it.
+    /// Returns the doctor's complaints, or `None` if it has none and is right. The cluster can
+    /// change after a verdict, so a failing endpoint refutes it only while the doctor keeps
+    /// repeating it.
     async fn examine(&mut self, timeout: &str) -> Result<Option<String>> {
         let words = format!("etcdctl doctor -w json --command-timeout={timeout}");
         let flags = self.cluster.client_flags(&self.cluster.configured());
@@ -71,8 +72,8 @@ impl Run<'_> {
         }
     }
 
-    /// Writes through every member and compares their hashes. Returns what prevented that, and fails if the
-    /// hashes differ.
+    /// Writes through every member and compares their hashes. Returns what prevented that, and
+    /// fails if the hashes differ.
     pub(super) async fn use_every_endpoint(&mut self) -> Result<Option<anyhow::Error>> {
         let slots = self.cluster.configured();
         let mut revision = 0;

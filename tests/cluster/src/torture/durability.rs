@@ -1,4 +1,5 @@
-//! Crashes that follow an acknowledgement immediately. What was acknowledged must still hold afterwards.
+//! Crashes that follow an acknowledgement immediately. What was acknowledged must still hold
+//! afterwards.
 
 use anyhow::{Context, Result, ensure};
 
@@ -27,7 +28,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Adds a learner, promotes it and removes a voter, with crashes right after the acknowledgements.
+    /// Adds a learner, promotes it and removes a voter, with crashes right after the
+    /// acknowledgements.
     pub(super) async fn crash_after_changes(&mut self) -> Result<()> {
         self.take_over(0).await?;
         let voters = self.cluster.configured();
@@ -68,7 +70,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Kills a member and usually all others. Disks that can lose power then lose it, except those of etcd.
+    /// Kills a member and usually all others. Disks that can lose power then lose it, except those
+    /// of etcd.
     fn crash_from(&mut self, first: usize) -> Result<()> {
         self.cluster.member(first).kill();
         let victims = if self.chance(0.8) { self.cluster.configured() } else { vec![first] };

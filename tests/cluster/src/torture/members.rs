@@ -55,7 +55,8 @@ fn outline(members: &[pb::Member]) -> Vec<(u64, &[String], bool)> {
 }
 
 impl Run<'_> {
-    /// Repeats a request through one member until it has taken effect. Returns as soon as it is acknowledged.
+    /// Repeats a request through one member until it has taken effect. Returns as soon as it is
+    /// acknowledged.
     pub(super) async fn change(&self, change: &Change, through: usize) -> Result<()> {
         let attempt = async || {
             let connection = self.cluster.connection(through);
@@ -69,8 +70,8 @@ impl Run<'_> {
 
     /// Returns the member list once every running voter reports the same one.
     ///
-    /// Each of them first commits a change without effect. It follows all changes that this member has
-    /// proposed, so a request that has timed out cannot take effect afterwards.
+    /// Each of them first commits a change without effect. It follows all changes that this member
+    /// has proposed, so a request that has timed out cannot take effect afterwards.
     pub(super) async fn agreed_members(&mut self) -> Result<Vec<pb::Member>> {
         let look = async || {
             let agreed = self.cluster.members().await.context("no member has a quorum")?;
@@ -116,8 +117,8 @@ impl Run<'_> {
         self.cluster.member(slot).replace()
     }
 
-    /// Changes the membership, one request at a time, until the configured number of voters run and no other
-    /// member is listed. A promotion must work through any voter.
+    /// Changes the membership, one request at a time, until the configured number of voters run and
+    /// no other member is listed. A promotion must work through any voter.
     pub(super) async fn restore_size(&mut self) -> Result<()> {
         loop {
             let members = self.agreed_members().await?;

@@ -20,7 +20,8 @@ use bytes::Bytes;
 /// The precision that a point-in-time restore promises, in nanoseconds.
 const TIME_PRECISION: u64 = 10_000_000;
 
-/// Every change that the cluster is known to have. Arguments are revisions as the cluster reports them.
+/// Every change that the cluster is known to have. Arguments are revisions as the cluster reports
+/// them.
 #[derive(Debug, Default)]
 pub(super) struct Model {
     /// The changes from revision 2 on, renumbered.
@@ -94,7 +95,8 @@ impl Model {
         }
     }
 
-    /// Takes over the changes and compactions of a completed history that the checkers have accepted.
+    /// Takes over the changes and compactions of a completed history that the checkers have
+    /// accepted.
     pub(super) fn learn(&mut self, history: &History, change_log: &ChangeLog) {
         self.compacted = history.compactions.iter().map(|it| it.revision).max().unwrap_or(0);
         self.changes = change_log.iter().map(|(_, change)| change.events.clone()).collect();
@@ -110,7 +112,8 @@ impl Model {
         self.jumps.push((revision, start));
     }
 
-    /// Fails unless these are exactly the keys of the model at that revision, with all their metadata.
+    /// Fails unless these are exactly the keys of the model at that revision, with all their
+    /// metadata.
     pub(super) fn check(&self, observed: &Observed) -> Result<()> {
         let revision = observed.revision;
         let count = usize::try_from(self.renumbered(revision) - 1).unwrap_or(usize::MAX);
@@ -140,8 +143,8 @@ impl Model {
         }
     }
 
-    /// Fails unless a point-in-time restore has every write of a completed history that was acknowledged
-    /// before its target, and none that was sent after it.
+    /// Fails unless a point-in-time restore has every write of a completed history that was
+    /// acknowledged before its target, and none that was sent after it.
     pub(super) fn check_moment(&self, observed: &Observed, history: &History) -> Result<()> {
         let Some(moment) = observed.moment else { return Ok(()) };
         let revision = self.renumbered(observed.revision);

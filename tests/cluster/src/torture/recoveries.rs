@@ -69,7 +69,8 @@ impl Run<'_> {
             let look = async || {
                 Ok(self.cluster.connection(survivor).get("probe", true).await.map(drop)?)
             };
-            // A member that restarts without quorum may serve no client, but it does respond to the tool.
+            // A member that restarts without quorum may serve no client, but it does respond to the
+            // tool.
             let _ = until(look, 10 * PAUSE).await;
         }
         let bump = if self.chance(0.5) { BUMP } else { 0 };
@@ -129,7 +130,8 @@ impl Run<'_> {
         if !are_running {
             pair.iter().try_for_each(|&slot| self.cluster.member(slot).start())?;
         }
-        // Only survivors that could not see each other may form two clusters, and only until they meet.
+        // Only survivors that could not see each other may form two clusters, and only until they
+        // meet.
         let survivor = match are_running && count > 1 {
             true => Err(anyhow!("two survivors that reach each other have both recovered")),
             false => self.sole_writer(pair).await,
@@ -143,7 +145,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Waits until one of two members accepts writes, and the other has exited or joined its cluster.
+    /// Waits until one of two members accepts writes, and the other has exited or joined its
+    /// cluster.
     async fn sole_writer(&mut self, pair: [usize; 2]) -> Result<usize> {
         let deadline = Instant::now() + PATIENCE;
         loop {
@@ -195,8 +198,8 @@ impl Run<'_> {
         Ok(status.header.unwrap_or_default().revision)
     }
 
-    /// Checks that a survivor has the model's state at `revision`, which is no older than the revision that
-    /// it had served `before`. The model then continues from that state.
+    /// Checks that a survivor has the model's state at `revision`, which is no older than the
+    /// revision that it had served `before`. The model then continues from that state.
     async fn adopt(
         &mut self,
         survivor: usize,

@@ -1,4 +1,5 @@
-//! Procedures on single members while the load continues: corruption and its repair, export and takeover.
+//! Procedures on single members while the load continues: corruption and its repair, export and
+//! takeover.
 
 use std::time::{Duration, Instant};
 
@@ -89,8 +90,8 @@ impl Run<'_> {
         until(async || self.cluster.promote(slot, Duration::from_secs(10)).await, PATIENCE).await
     }
 
-    /// Waits until a member serves as a voter with another ID than `old`. Returns the end of its log if it
-    /// exits first.
+    /// Waits until a member serves as a voter with another ID than `old`. Returns the end of its
+    /// log if it exits first.
     pub(super) async fn await_voter(&mut self, slot: usize, old: u64) -> Result<Option<String>> {
         let deadline = Instant::now() + PATIENCE;
         let url = self.cluster.member(slot).peer_url().to_owned();
@@ -117,7 +118,8 @@ impl Run<'_> {
         }
     }
 
-    /// Moves one more member to etcd, or all of them at once if none runs etcd. Then takes over all but one.
+    /// Moves one more member to etcd, or all of them at once if none runs etcd. Then takes over all
+    /// but one.
     pub(super) async fn export(&mut self) -> Result<()> {
         let etcd = self.scenario.etcd.clone().context("there is no etcd")?;
         if self.members_of(Kind::Oxetcd).is_empty() {
@@ -135,8 +137,9 @@ impl Run<'_> {
         let is_abrupt = slots.len() == 1 && self.chance(0.7);
         // etcd 3.5 applies the writes of a failed transaction if it finds that in the WAL.
         self.load().fail_transactions(slots[0]).await?;
-        // An export refuses such a transaction if its member stopped before it learned of the commit. With
-        // authentication it refuses any transaction in that state, so the clients stop first.
+        // An export refuses such a transaction if its member stopped before it learned of the
+        // commit. With authentication it refuses any transaction in that state, so the clients stop
+        // first.
         let mut paused_at = None;
         if slots.len() > 1 {
             self.settle().await?;
@@ -174,7 +177,8 @@ impl Run<'_> {
         self.take_over(kept).await
     }
 
-    /// Starts oxetcd on the data of the members that run etcd, one at a time, except for `kept` of them.
+    /// Starts oxetcd on the data of the members that run etcd, one at a time, except for `kept` of
+    /// them.
     pub(super) async fn take_over(&mut self, kept: usize) -> Result<()> {
         let mut slots = self.members_of(Kind::Etcd);
         slots.shuffle(&mut self.nemesis.rng);

@@ -25,7 +25,8 @@ use crate::{
     load::{self, Clock, Load},
 };
 
-/// How long anything that must happen may take, even with an unoptimized binary on an overloaded machine.
+/// How long anything that must happen may take, even with an unoptimized binary on an overloaded
+/// machine.
 pub(super) const PATIENCE: Duration = Duration::from_secs(300);
 /// The pause between two attempts.
 pub(super) const PAUSE: Duration = Duration::from_millis(500);
@@ -48,8 +49,9 @@ pub(super) struct Run<'a> {
     pub(super) restored: Vec<(Observed, Output)>,
     /// The backup URL.
     pub(super) bucket: String,
-    /// Whether the backup may report a conflict: a gap that formed while etcd was leading looks like another
-    /// cluster's data, and two clusters that were recovered separately have both written a timeline.
+    /// Whether the backup may report a conflict: a gap that formed while etcd was leading looks
+    /// like another cluster's data, and two clusters that were recovered separately have both
+    /// written a timeline.
     pub(super) may_conflict: bool,
     /// Whether etcd must be able to start on the data directory of every member.
     pub(super) is_reversible: bool,

@@ -22,8 +22,8 @@ use crate::{
     recovery::enable_auth,
 };
 
-/// The time after which a step, or the final checks, count as stalled. Every wait within them has a shorter
-/// limit of its own.
+/// The time after which a step, or the final checks, count as stalled. Every wait within them has a
+/// shorter limit of its own.
 const STEP_LIMIT: Duration = Duration::from_secs(20 * 60);
 
 /// Half of the round trip between distant members.
@@ -115,8 +115,8 @@ impl Scenario {
         result.map_err(|error| Failure { steps: begun, error })
     }
 
-    /// Counts the shortcuts that were taken. A member that ran oxetcd at the start and at the end must
-    /// have taken those that were forced on.
+    /// Counts the shortcuts that were taken. A member that ran oxetcd at the start and at the end
+    /// must have taken those that were forced on.
     fn check_shortcuts(
         &self,
         cluster: &mut Cluster,

@@ -2,8 +2,9 @@
 
 use super::schedule::Step;
 
-/// Removes steps, and then single actions, for as long as `fails` confirms the failure. The last step is
-/// the one that failed, so it stays. `fails` returns `None` when the time for the search is over.
+/// Removes steps, and then single actions, for as long as `fails` confirms the failure. The last
+/// step is the one that failed, so it stays. `fails` returns `None` when the time for the search is
+/// over.
 pub fn shrink(mut steps: Vec<Step>, mut fails: impl FnMut(&[Step]) -> Option<bool>) -> Vec<Step> {
     let mut size = steps.len().saturating_sub(1);
     while size > 0 {

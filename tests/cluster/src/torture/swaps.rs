@@ -1,4 +1,5 @@
-//! Swaps: a member stops, and the other program starts on its data directory with no command in between.
+//! Swaps: a member stops, and the other program starts on its data directory with no command in
+//! between.
 
 use std::{
     fs::{self, File},
@@ -33,7 +34,8 @@ const RENEWAL: &str = "tmp-export-db";
 const PLACEHOLDER: &[u8] = b"This file is a placeholder";
 const MARKER: &str = "oxetcd.reversible";
 
-/// Appends an entry of this size to the Raft log that changes nothing, and so needs no place in the history.
+/// Appends an entry of this size to the Raft log that changes nothing, and so needs no place in the
+/// history.
 pub(super) async fn pad(connection: &Connection, bytes: usize) -> Result<()> {
     let never = put_op(put_request("padding", vec![b'.'; bytes]));
     let request = pb::TxnRequest { failure: vec![never], ..Default::default() };
@@ -41,7 +43,8 @@ pub(super) async fn pad(connection: &Connection, bytes: usize) -> Result<()> {
 }
 
 impl Run<'_> {
-    /// Swaps single members or all at once, several times. The first swap meets the faults of its step.
+    /// Swaps single members or all at once, several times. The first swap meets the faults of its
+    /// step.
     pub(super) async fn swap_at_random(&mut self) -> Result<()> {
         for _ in 0..4 {
             let mut slots = self.cluster.configured();
@@ -60,7 +63,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Swaps a member to etcd while it renews `db`, and tries again if the renewal has finished first.
+    /// Swaps a member to etcd while it renews `db`, and tries again if the renewal has finished
+    /// first.
     pub(super) async fn swap_in_renewal(&mut self) -> Result<()> {
         let mut slots = self.cluster.configured();
         let hits = self.tally.checks(Claim::Renewal);
@@ -101,7 +105,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Lets a member fall behind the Raft log, and swaps it while it installs the leader's snapshot.
+    /// Lets a member fall behind the Raft log, and swaps it while it installs the leader's
+    /// snapshot.
     pub(super) async fn swap_after_snapshot(&mut self) -> Result<()> {
         // etcd 3.5 keeps 5,000 entries for its followers, so oxetcd has to lead.
         self.take_over(0).await?;
@@ -157,8 +162,8 @@ impl Run<'_> {
         self.restore_size().await
     }
 
-    /// Adds a learner with a wrong peer URL, corrects that, promotes it, removes a member, and swaps
-    /// all members. etcd judges the changes that it replays by its own rules.
+    /// Adds a learner with a wrong peer URL, corrects that, promotes it, removes a member, and
+    /// swaps all members. etcd judges the changes that it replays by its own rules.
     pub(super) async fn swap_after_changes(&mut self) -> Result<()> {
         self.take_over(0).await?;
         let slot = self.cluster.spare()[0];
@@ -279,7 +284,8 @@ impl Run<'_> {
         self.cluster.configured().into_iter().all(|slot| self.snap_file(slot, MARKER).exists())
     }
 
-    /// Swaps members, requires that all of them then take a write and have the same hash, and counts that.
+    /// Swaps members, requires that all of them then take a write and have the same hash, and
+    /// counts that.
     async fn swap(&mut self, slots: &[usize], moment: Option<&str>) -> Result<()> {
         let (swapped, was_renewing) = self.exchange(slots).await.context(Claim::Swap)?;
         self.settle().await.context(Claim::Swap)?;
@@ -314,8 +320,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Stops members in one way, and starts the program that the first of them did not run. Describes each
-    /// change of program, and returns whether the first member was renewing `db`.
+    /// Stops members in one way, and starts the program that the first of them did not run.
+    /// Describes each change of program, and returns whether the first member was renewing `db`.
     async fn exchange(&mut self, slots: &[usize]) -> Result<(Vec<String>, bool)> {
         let scenario = self.scenario;
         let (next, direction) = match self.cluster.member(slots[0]).binary.kind {
@@ -340,7 +346,8 @@ impl Run<'_> {
             swapped.extend(changes.then(|| format!("{direction} after {stop}")));
         }
         was_renewing |= renewal.exists();
-        // A panic must be found before the program changes, because each program logs it differently.
+        // A panic must be found before the program changes, because each program logs it
+        // differently.
         self.ensure_no_crash()?;
         for &slot in slots {
             self.cluster.member(slot).heal_disk();
@@ -355,8 +362,9 @@ impl Run<'_> {
         Ok((swapped, was_renewing && next.kind == Kind::Etcd))
     }
 
-    /// Discards what a stopped member has not synced. etcd does not sync a directory after it has created
-    /// `db` or its first WAL segment, and relies on the file system's journal, so its directories are synced.
+    /// Discards what a stopped member has not synced. etcd does not sync a directory after it has
+    /// created `db` or its first WAL segment, and relies on the file system's journal, so its
+    /// directories are synced.
     fn cut_power(&mut self, slot: usize) -> Result<()> {
         let member = self.cluster.member(slot);
         if member.binary.kind == Kind::Etcd {

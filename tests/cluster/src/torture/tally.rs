@@ -23,7 +23,8 @@ pub enum Claim {
     OneCluster,
     /// Corruption is found, and the member is repaired.
     Repair,
-    /// After concurrent membership changes a quorum serves, and all members list what was acknowledged.
+    /// After concurrent membership changes a quorum serves, and all members list what was
+    /// acknowledged.
     Membership,
     /// An acknowledged write or membership change outlasts an immediate crash.
     Durability,
@@ -80,7 +81,8 @@ impl Tally {
         *self.notes.entry(what.to_owned()).or_default() += 1;
     }
 
-    /// Returns what a run lacks to count as a test: actions, requests, or a check of a `required` claim.
+    /// Returns what a run lacks to count as a test: actions, requests, or a check of a `required`
+    /// claim.
     pub fn missing(&self, required: &[Claim]) -> Vec<String> {
         let unchecked = required.iter().filter(|claim| !self.claims.contains_key(claim));
         let mut missing: Vec<_> = unchecked

@@ -75,7 +75,8 @@ impl Run<'_> {
         self.replace_at_each_step(last, 0, from, to).await
     }
 
-    /// Kills a healing member that runs `from` before each step of its swap, and continues with `to`.
+    /// Kills a healing member that runs `from` before each step of its swap, and continues with
+    /// `to`.
     async fn replace_at_each_step(
         &mut self,
         slot: usize,
@@ -101,8 +102,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Returns an executable that runs `binary` until it is about to make a system call on a file of
-    /// the member's data directory.
+    /// Returns an executable that runs `binary` until it is about to make a system call on a file
+    /// of the member's data directory.
     fn killed_before(
         &mut self,
         call: &str,

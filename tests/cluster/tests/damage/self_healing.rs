@@ -21,7 +21,8 @@ fn healing() -> Result<Options> {
     Ok(Options::under_test(3)?.flag("--self-heal"))
 }
 
-/// Waits until a member exits with an error that contains all of these texts, and returns the error.
+/// Waits until a member exits with an error that contains all of these texts, and returns the
+/// error.
 async fn exits(cluster: &mut Cluster, slot: usize, texts: &[&str]) -> Result<String> {
     let code = cluster.member(slot).wait_exit(READY_LIMIT).await?;
     let printed = cluster.member(slot).log_tail(1);
@@ -39,8 +40,8 @@ fn follow(cluster: &mut Cluster, error: &str, word: &str) -> Result<(bool, Strin
     etcdutl(cluster, command, &[], "yes\n")
 }
 
-/// Kills a member and starts it again as soon as any member logs each of these steps. A step is skipped if
-/// the promotion comes first, because a kill can lose the line that reports it.
+/// Kills a member and starts it again as soon as any member logs each of these steps. A step is
+/// skipped if the promotion comes first, because a kill can lose the line that reports it.
 async fn kill_at_each(cluster: &mut Cluster, slot: usize, steps: &[&str]) -> Result<()> {
     let before = [0, 1, 2].map(|slot| cluster.member(slot).log().len());
     cluster.member(slot).start()?;

@@ -100,7 +100,8 @@ fn a_full_prefix_rejects_the_first_write_after_a_restart_or_a_new_quota() -> Res
         let mut usage = UsageClient::new(channel(cluster, 0)?);
         let before = c.status().await?.raft_applied_index;
         let quota = Some(Quota { pattern: "/b/".into(), limit: 10_000 });
-        // The response waits for the count, so the write is sent as soon as the quota has been applied.
+        // The response waits for the count, so the write is sent as soon as the quota has been
+        // applied.
         let write = async {
             while c.status().await?.raft_applied_index == before {}
             fill(&c, "/b/k").await

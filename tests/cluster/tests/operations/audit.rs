@@ -17,8 +17,8 @@ use serde_json::{Value, json};
 
 use super::{Ctl, logged, measured, options, usage::channel};
 
-/// Every value, password and invalid token contains this. Its length is a multiple of three, so that its
-/// base64 form is the same at the start of any value.
+/// Every value, password and invalid token contains this. Its length is a multiple of three, so
+/// that its base64 form is the same at the start of any value.
 const SECRET: &str = "hush-hush";
 
 pub(crate) fn records(path: &Path) -> Result<Vec<Value>> {

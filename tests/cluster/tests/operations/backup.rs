@@ -1,4 +1,5 @@
-//! Backups that are not healthy although no request fails. Each command that the doctor prints is run.
+//! Backups that are not healthy although no request fails. Each command that the doctor prints is
+//! run.
 
 use std::{fs, time::Instant};
 
@@ -80,8 +81,8 @@ fn consent_that_is_given_just_after_an_election_takes_effect() -> Result<()> {
             cluster.member(0).once = vec!["--backup-encryption-key=".into()];
             cluster.member(0).start()?;
 
-            // There is no pause between attempts, so that one closely follows the election. An attempt
-            // whose consent is lost lasts until the deadline.
+            // There is no pause between attempts, so that one closely follows the election. An
+            // attempt whose consent is lost lasts until the deadline.
             let line = format!("backup now --allow-unencrypted --timeout={READY_LIMIT:?}");
             let deadline = Instant::now() + READY_LIMIT;
             loop {

@@ -177,7 +177,8 @@ fn the_commands_for_alarms_the_quota_and_learners_work_as_printed() -> Result<()
         }
         while connection.put("key", &value).await.is_ok() {}
         ctl.prints("auth enable", 0, &[]).await?;
-        // etcdctl rejects a flag whose environment variable is set, so the commands must not repeat it.
+        // etcdctl rejects a flag whose environment variable is set, so the commands must not repeat
+        // it.
         let variables = [("ETCDCTL_ENDPOINTS", cluster.member(0).client_url())];
         let root = Ctl(Binary::under_test()?, vec![format!("--user=root:{PASSWORD}")]);
         root.remedy_with("no-space", &variables).await?.follow(PASSWORD).await?;

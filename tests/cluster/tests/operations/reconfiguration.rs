@@ -1,4 +1,5 @@
-//! Membership changes that overlap, that use certificates, and that meet members with different flags.
+//! Membership changes that overlap, that use certificates, and that meet members with different
+//! flags.
 
 use anyhow::{Result, ensure};
 use api::etcdserverpb as pb;

@@ -1,4 +1,5 @@
-//! Follows the doctor's advice word for word: the commands in a remedy are passed to a shell unchanged.
+//! Follows the doctor's advice word for word: the commands in a remedy are passed to a shell
+//! unchanged.
 
 use anyhow::{Context, Result, ensure};
 use cluster::{
@@ -32,8 +33,8 @@ impl Ctl {
         let mut shell = Shell::new()?;
         shell.environment = variables.iter().map(|&(a, b)| (a.to_owned(), b.to_owned())).collect();
 
-        // A member that responds too late changes the remedy, so the timeout is short only where the doctor
-        // has to wait for a member that is down or cut off.
+        // A member that responds too late changes the remedy, so the timeout is short only where
+        // the doctor has to wait for a member that is down or cut off.
         let timeout =
             if ["down", "no-quorum", "removed-member"].contains(&code) { "3s" } else { "30s" };
         let attempt = async || {
@@ -56,8 +57,9 @@ impl Ctl {
 }
 
 impl Remedy {
-    /// Runs the commands in order, types `typed` into each, and returns what they printed. A command is
-    /// repeated if it fails, because a cluster rejects membership changes for seconds after a start.
+    /// Runs the commands in order, types `typed` into each, and returns what they printed. A
+    /// command is repeated if it fails, because a cluster rejects membership changes for seconds
+    /// after a start.
     pub(crate) async fn follow(&self, typed: &str) -> Result<String> {
         let mut printed = String::new();
         for line in &self.commands {

@@ -175,7 +175,8 @@ fn top_attributes_load_watchers_leases_and_writes_and_requires_root() -> Result<
         let revision = c.kv.put(put).await?.into_inner().header.context("a header")?.revision;
         events.message().await?;
 
-        // Each attempt has a prefix of its own, because a busy machine may take longer than the window.
+        // Each attempt has a prefix of its own, because a busy machine may take longer than the
+        // window.
         let mut attempt = 0;
         let exact = async || {
             attempt += 1;
@@ -225,7 +226,8 @@ fn top_attributes_load_watchers_leases_and_writes_and_requires_root() -> Result<
         ensure!(usage.writers(WritersRequest::default()).await.is_err());
         ctl.prints("top --user=root:r", 0, &["user:root"]).await?;
 
-        // The doctor names the client that was refused last, and its command lists the other one too.
+        // The doctor names the client that was refused last, and its command lists the other one
+        // too.
         ctl.prints("put /full/k v --user=root:r", 1, &["database space exceeded"]).await?;
         let mut shell = Shell::new()?;
         shell.environment.push(("ETCDCTL_USER".to_owned(), "root:r".to_owned()));

@@ -72,8 +72,9 @@ impl Target {
         Ok(response)
     }
 
-    /// Replaces a remaining TTL by the granted one if it agrees with the time that has passed on this server.
-    /// The other server handles the same requests at other moments, so its figure can differ by any amount.
+    /// Replaces a remaining TTL by the granted one if it agrees with the time that has passed on
+    /// this server. The other server handles the same requests at other moments, so its figure can
+    /// differ by any amount.
     fn normalise_ttl(&mut self, op: &Op, sent: Instant, response: &mut Outcome) {
         match (op, response) {
             (Op::LeaseGrant(pb::LeaseGrantRequest { id, .. }), Outcome::LeaseGrant(_))

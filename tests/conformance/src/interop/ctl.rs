@@ -1,5 +1,6 @@
 //! Runs the etcdctl commands of a transcript in `tests/conformance/transcripts` twice, and compares
-//! their output and exit codes. It compares either our etcdctl with the real one, or oxetcd with etcd.
+//! their output and exit codes. It compares either our etcdctl with the real one, or oxetcd with
+//! etcd.
 //!
 //! A transcript has these kinds of lines:
 //!

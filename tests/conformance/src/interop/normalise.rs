@@ -1,7 +1,7 @@
 //! Removes from etcdctl's output whatever varies between two runs, so that they can be compared.
 
-/// Normalises a line for the comparison of two servers. It masks IDs, ports, versions, sizes, indexes
-/// and times, and the known differences between etcd 3.7 and 3.5.
+/// Normalises a line for the comparison of two servers. It masks IDs, ports, versions, sizes,
+/// indexes and times, and the known differences between etcd 3.7 and 3.5.
 pub(super) fn for_servers(line: &str) -> String {
     // Drop the lines of a status that have the version, sizes, term and indexes.
     let status = ["dbSize", "raftIndex", "raftTerm", "raft_term", "storageVersion", "Version"];
@@ -12,7 +12,8 @@ pub(super) fn for_servers(line: &str) -> String {
     let sized = |part: &str| part.ends_with(" kB") || part.ends_with(" MB");
     let parts: Vec<_> = line.split(", ").map(|p| if sized(p) { "SIZE" } else { p }).collect();
     let line = &parts.join(", ");
-    // Fields that are new in 3.7, such as hash_revision, need no masking: the old etcdctl omits them.
+    // Fields that are new in 3.7, such as hash_revision, need no masking: the old etcdctl omits
+    // them.
     let mut out = String::new();
     let mut token = String::new();
     for c in line.chars().chain(['\n']) {

@@ -1,5 +1,5 @@
-//! What `restore-namespace` and `restore-keys` check before they write, and how they write Kubernetes objects.
-//! The tests follow the advice of each message as it is printed.
+//! What `restore-namespace` and `restore-keys` check before they write, and how they write
+//! Kubernetes objects. The tests follow the advice of each message as it is printed.
 
 use std::{collections::BTreeSet, process::Command};
 

@@ -30,8 +30,8 @@ fn earlier(output: &str) -> Result<&str> {
     Ok(rest.split_once("  (").context("the description of the point")?.0)
 }
 
-/// Copies the backup that commit 60551bf wrote, and returns the flags that select it. Its writes were
-/// `put a`, `put b`, `del a` and `put c`, about a second apart.
+/// Copies the backup that commit 60551bf wrote, and returns the flags that select it. Its writes
+/// were `put a`, `put b`, `del a` and `put c`, about a second apart.
 fn old_backup(directory: &Path) -> Result<String> {
     ensure!(
         Command::new("cp").args(["-r", OLD_BACKUP]).arg(directory.join("b")).status()?.success()

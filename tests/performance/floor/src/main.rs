@@ -1,5 +1,5 @@
-//! Compares oxetcd and etcd with the floor, which is what the system calls of a replicated write and
-//! of a linearizable read cost on this machine.
+//! Compares oxetcd and etcd with the floor, which is what the system calls of a replicated write
+//! and of a linearizable read cost on this machine.
 //!
 //! `cargo run --release -p floor -- --oxetcd target/release/oxetcd --etcd /usr/bin/etcd`
 //!
@@ -50,7 +50,8 @@ const FIGURES: [(&str, &str); 4] = [
 ];
 
 impl Arguments {
-    /// Returns the reports of the floor, oxetcd and etcd. Only the servers get the flags in `setup`.
+    /// Returns the reports of the floor, oxetcd and etcd. Only the servers get the flags in
+    /// `setup`.
     fn measure(&self, verb: &str, setup: &str, seconds: u64) -> Result<[Value; 3]> {
         let load = format!(
             "{verb} --rate={} --duration={seconds}s --clients=100 --connections=1 \

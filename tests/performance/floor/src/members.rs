@@ -1,7 +1,8 @@
 //! Three members that make only the system calls which replication needs.
 //!
-//! They are threads that talk over loopback TCP. They have no TLS, checksums, backend, heartbeats or
-//! commit messages, and they do not batch, so they are a floor only while requests rarely overlap.
+//! They are threads that talk over loopback TCP. They have no TLS, checksums, backend, heartbeats
+//! or commit messages, and they do not batch, so they are a floor only while requests rarely
+//! overlap.
 
 use std::{
     fs::File,

@@ -10,8 +10,8 @@ use crate::protojson::{
 /// The most bytes that the key and the number or length of a field take.
 const HEAD_BYTES_MAX: usize = 20;
 
-/// Writes the same JSON as [`encode`](crate::protojson::encode), for a message that has its fields in the order of
-/// their declaration and no packed numbers. It holds at most one string at a time.
+/// Writes the same JSON as [`encode`](crate::protojson::encode), for a message that has its fields
+/// in the order of their declaration and no packed numbers. It holds at most one string at a time.
 #[derive(Debug)]
 pub struct Encoder {
     /// The messages that are still open, outermost first.
@@ -76,15 +76,16 @@ impl Encoder {
         Ok(())
     }
 
-    /// Ends the message. The JSON is not valid without this, so a truncated message never looks complete.
+    /// Ends the message. The JSON is not valid without this, so a truncated message never looks
+    /// complete.
     pub fn finish(mut self, out: &mut String) -> Result<(), Error> {
         let outermost = self.open.pop().filter(|_| self.open.is_empty() && self.pending.is_empty());
         outermost.ok_or_else(malformed)?.close(out);
         Ok(())
     }
 
-    /// Writes the first field of `bytes`, or only enters it if it is a message. Returns how many bytes
-    /// that took, or `None` if more are needed.
+    /// Writes the first field of `bytes`, or only enters it if it is a message. Returns how many
+    /// bytes that took, or `None` if more are needed.
     fn field(&mut self, bytes: &[u8], out: &mut String) -> Result<Option<usize>, Error> {
         let mut rest = bytes;
         let head = decode_key(&mut rest).and_then(|key| Ok((key, decode_varint(&mut rest)?)));

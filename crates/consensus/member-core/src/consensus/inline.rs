@@ -1,10 +1,11 @@
 //! Decides whether the node thread persists and applies entries itself.
 //!
 //! For a single write, waking other threads would be most of the cost, so a lightly loaded single
-//! member runs inline. Large batches take longer, and separate threads can then persist one batch while
-//! they apply another.
+//! member runs inline. Large batches take longer, and separate threads can then persist one batch
+//! while they apply another.
 
-/// The number of light steps before the member returns to the inline mode. Each switch costs a wake-up.
+/// The number of light steps before the member returns to the inline mode. Each switch costs a
+/// wake-up.
 const LIGHT_STEPS: u32 = 64;
 
 pub(super) struct InlinePolicy {
@@ -20,7 +21,8 @@ impl InlinePolicy {
         InlinePolicy { entries_max, light_steps: 0, chosen: None }
     }
 
-    /// Makes all further steps count as light or as heavy, and shortens the wait for the inline mode.
+    /// Makes all further steps count as light or as heavy, and shortens the wait for the inline
+    /// mode.
     pub(super) fn force(&mut self, inline: bool) {
         self.entries_max = if inline { usize::MAX } else { 0 };
         // A member with peers has no light steps, and must not get close to the inline mode.

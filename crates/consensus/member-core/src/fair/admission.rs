@@ -1,12 +1,13 @@
 //! Decides whether a request starts immediately or waits in the fair queue.
 //!
-//! Raft, the WAL and the reader threads serve requests in arrival order, so a request waits for all that
-//! started before it. The *window* bounds the cost of those. It is large enough to keep the member busy,
-//! and everything beyond it waits where it can still be reordered.
+//! Raft, the WAL and the reader threads serve requests in arrival order, so a request waits for all
+//! that started before it. The *window* bounds the cost of those. It is large enough to keep the
+//! member busy, and everything beyond it waits where it can still be reordered.
 //!
-//! A light request passes the queue, but not the requests that have started. While light writes compete
-//! with a flood, the window is therefore *narrowed*, which trades some of the flood's throughput for their
-//! latency. A flood that is alone, or a load that is spread over many connections, has the whole window.
+//! A light request passes the queue, but not the requests that have started. While light writes
+//! compete with a flood, the window is therefore *narrowed*, which trades some of the flood's
+//! throughput for their latency. A flood that is alone, or a load that is spread over many
+//! connections, has the whole window.
 
 use api::range::KeyRange;
 
@@ -18,8 +19,8 @@ pub const READ_WINDOW: u64 = 32_000;
 pub const LONG_WRITE_WINDOW: u64 = 1;
 /// The cost of the waiting writes that are served in a narrowed window after each light one.
 pub const NARROWED_COST: u64 = 1_000_000;
-/// A transaction may always visit a key this often: to compare its revisions, to compare its value, and to
-/// delete it.
+/// A transaction may always visit a key this often: to compare its revisions, to compare its value,
+/// and to delete it.
 pub const OVERLAP_MAX: usize = 3;
 /// The keys that a transaction with more overlap may visit.
 pub const VISITS_MAX: u64 = 1_000_000;
@@ -53,8 +54,8 @@ pub struct Load {
 }
 
 impl Load {
-    /// Returns the lane in which a new request starts, or `None` if it must wait. `outstanding` is the
-    /// cost of its connection's running and waiting requests, including this one.
+    /// Returns the lane in which a new request starts, or `None` if it must wait. `outstanding` is
+    /// the cost of its connection's running and waiting requests, including this one.
     pub fn lane(&self, outstanding: u64, is_urgent: bool) -> Option<Lane> {
         if is_urgent && self.running[Lane::Urgent as usize] < self.window {
             return Some(Lane::Urgent);
@@ -75,16 +76,16 @@ impl Load {
         outstanding > self.window / 4
     }
 
-    /// Returns whether the next waiting request may start. Its own cost does not matter, so a request
-    /// that is larger than the window is served too.
+    /// Returns whether the next waiting request may start. Its own cost does not matter, so a
+    /// request that is larger than the window is served too.
     pub fn has_capacity(&self) -> bool {
         self.running[Lane::Ordinary as usize]
             < if self.is_narrowed { self.window / 3 } else { self.window }
     }
 }
 
-/// Returns the window for writes, if a write without load takes `latency` microseconds. Slow disks and
-/// distant peers need more writes in flight for the same throughput.
+/// Returns the window for writes, if a write without load takes `latency` microseconds. Slow disks
+/// and distant peers need more writes in flight for the same throughput.
 pub fn write_window(latency: u64) -> u64 {
     latency.saturating_mul(4).clamp(WRITE_WINDOW_MIN, WRITE_WINDOW_MAX)
 }

@@ -9,8 +9,9 @@ const GUARANTEED_BYTES: usize = 64 << 10;
 /// Requests up to this size are still granted when larger ones of the same connection are not.
 pub const SMALL_BYTES: usize = 32 << 10;
 
-/// Returns the budget of a member that may use `limit`, and needs `own` for itself. A quarter remains for
-/// the page cache and for growth between two measurements. Clients always get enough to delete keys.
+/// Returns the budget of a member that may use `limit`, and needs `own` for itself. A quarter
+/// remains for the page cache and for growth between two measurements. Clients always get enough to
+/// delete keys.
 pub fn budget(limit: usize, own: usize) -> usize {
     (limit / 4 * 3).saturating_sub(own).max(limit / 16)
 }
@@ -23,13 +24,16 @@ pub fn own_memory(own: usize, used: usize, reserved: usize) -> usize {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Need {
-    /// A lease renewal, a health check, or data that has arrived anyway. It may exceed the budget a little.
+    /// A lease renewal, a health check, or data that has arrived anyway. It may exceed the budget a
+    /// little.
     Urgent,
     /// A call, the next page of a response, or the next events of a watch stream.
     Ordinary,
-    /// A watcher or an open stream. Waiting never frees these, so they must leave memory for their events.
+    /// A watcher or an open stream. Waiting never frees these, so they must leave memory for their
+    /// events.
     Lasting,
-    /// Reading ahead of the consumer: more events, pages or requests. This gets the first half of the budget.
+    /// Reading ahead of the consumer: more events, pages or requests. This gets the first half of
+    /// the budget.
     Ahead,
 }
 
@@ -68,14 +72,15 @@ impl Usage {
     }
 }
 
-/// Returns the most memory that one response may need. [`Usage::allows`] grants that once the budget is
-/// nearly unused.
+/// Returns the most memory that one response may need. [`Usage::allows`] grants that once the
+/// budget is nearly unused.
 pub fn response_max(limit: usize) -> usize {
     limit / 4 * 3
 }
 
-/// Chooses the connections to close when others lack memory. `stalled` has the memory that each connection
-/// holds because it has stopped reading or sending. The largest are closed until an eighth of the budget is freed.
+/// Chooses the connections to close when others lack memory. `stalled` has the memory that each
+/// connection holds because it has stopped reading or sending. The largest are closed until an
+/// eighth of the budget is freed.
 pub fn to_close<T>(limit: usize, mut stalled: Vec<(usize, T)>) -> Vec<T> {
     stalled.sort_by_key(|(bytes, _)| std::cmp::Reverse(*bytes));
     let mut freed = 0;

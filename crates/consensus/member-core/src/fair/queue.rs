@@ -1,8 +1,8 @@
-//! Orders waiting requests by start-time fair queuing, between clients and then between the connections
-//! of each client.
+//! Orders waiting requests by start-time fair queuing, between clients and then between the
+//! connections of each client.
 //!
-//! While several clients have requests waiting, each is served in proportion to its weight, measured in
-//! cost. The requests of one connection keep their order.
+//! While several clients have requests waiting, each is served in proportion to its weight,
+//! measured in cost. The requests of one connection keep their order.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -60,8 +60,8 @@ struct Flows<F> {
     order: BTreeSet<(u64, u64, u64)>,
     /// The weight and the requests of each flow that has any.
     active: BTreeMap<u64, (u64, F)>,
-    /// The next start time of flows without requests. Without it, a flow that sends one expensive request
-    /// at a time would never pay for any.
+    /// The next start time of flows without requests. Without it, a flow that sends one expensive
+    /// request at a time would never pay for any.
     debts: BTreeMap<u64, u64>,
     /// The number of debts at which the settled ones are removed.
     debts_max: usize,
@@ -81,14 +81,16 @@ impl<F: Default> Flows<F> {
         self.order.insert((start, self.arrivals, id));
     }
 
-    /// Serves the flow that starts first. `take` returns a request with its cost, and whether more remain.
+    /// Serves the flow that starts first. `take` returns a request with its cost, and whether more
+    /// remain.
     fn serve<T>(&mut self, take: impl FnOnce(&mut F) -> ((u64, T), bool)) -> Option<(u64, T)> {
         let (start, _, id) = self.order.pop_first()?;
         let flows = self.active.len() as u64;
         let (weight, flow) = self.active.get_mut(&id).expect("a scheduled flow is active");
         let ((cost, request), has_more) = take(flow);
         let length = cost.saturating_mul(SCALE) / *weight;
-        // Time also advances while only new flows are served, so that they cannot starve an old one.
+        // Time also advances while only new flows are served, so that they cannot starve an old
+        // one.
         self.time = self.time.saturating_add(length / flows).max(start);
         let next = start.saturating_add(length);
         if has_more {
@@ -115,8 +117,8 @@ mod tests {
         Sender { client, weight, connection }
     }
 
-    /// Serves `count` requests of senders that each keep `depth` requests of a fixed cost waiting, and
-    /// returns the cost that each was served.
+    /// Serves `count` requests of senders that each keep `depth` requests of a fixed cost waiting,
+    /// and returns the cost that each was served.
     fn shares(senders: &[(Sender, u64, usize)], count: usize) -> Vec<u64> {
         let mut queue = FairQueue::default();
         for (number, (sender, cost, depth)) in senders.iter().enumerate() {

@@ -1,8 +1,9 @@
 //! Finds the expiries and checkpoints that no longer hold when the leader is about to append them.
 //!
-//! Both state that a lease has at most some time left, but they name it only by its ID. While one waits
-//! to be proposed, a client can revoke the lease and grant another with that ID. etcd applies these
-//! entries unconditionally, so only the leader can protect the new lease, by not appending them.
+//! Both state that a lease has at most some time left, but they name it only by its ID. While one
+//! waits to be proposed, a client can revoke the lease and grant another with that ID. etcd applies
+//! these entries unconditionally, so only the leader can protect the new lease, by not appending
+//! them.
 
 use std::collections::BTreeMap;
 
@@ -26,8 +27,8 @@ struct LeaseRequest {
     checkpoint: Option<LeaseCheckpointRequest>,
 }
 
-/// Returns whether `proposal` could shorten the life of a lease if `node` appended it now. The caller must
-/// pass the proposal to `node` before any other input.
+/// Returns whether `proposal` could shorten the life of a lease if `node` appended it now. The
+/// caller must pass the proposal to `node` before any other input.
 pub fn is_outdated(proposal: &Bytes, node: &Node, shared: &Shared, now_ms: u64) -> bool {
     shortens(proposal, node.unapplied(), shared, now_ms)
 }

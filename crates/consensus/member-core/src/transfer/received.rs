@@ -1,8 +1,8 @@
 //! The files in which a follower keeps databases from the leader until the backend contains them.
 //!
-//! A database is written under a temporary name, checked, synced, and then named after its Raft index, as
-//! in etcd. A crash leaves either no file of that name or a complete one. Its checksum is in a file
-//! alongside it ([`DbSum`]).
+//! A database is written under a temporary name, checked, synced, and then named after its Raft
+//! index, as in etcd. A crash leaves either no file of that name or a complete one. Its checksum is
+//! in a file alongside it ([`DbSum`]).
 
 use std::{
     io,
@@ -48,8 +48,8 @@ pub fn announced(message: &Message) -> Option<RaftIndex> {
     (message.r#type == MessageType::MsgSnap as i32).then_some(index)
 }
 
-/// Returns the index of the database that a message announces, if that has not been received. Raft must
-/// not see such a message.
+/// Returns the index of the database that a message announces, if that has not been received. Raft
+/// must not see such a message.
 pub fn missing(fs: &dyn Fs, snap_dir: &Path, message: &Message) -> Option<RaftIndex> {
     announced(message).filter(|index| !fs.exists(&received_path(snap_dir, *index)).unwrap_or(false))
 }
@@ -112,8 +112,8 @@ impl Receiver {
             }
             fs.sync_dir(&self.snap_dir)?;
         }
-        // Directory changes that are not synced can survive a crash in any combination, and none may
-        // pair this database with the checksum of another one at the same index.
+        // Directory changes that are not synced can survive a crash in any combination, and none
+        // may pair this database with the checksum of another one at the same index.
         if DbSum::forget(fs, &place)? {
             fs.sync_dir(&self.snap_dir)?;
         }
@@ -143,8 +143,8 @@ fn create_unique(fs: &dyn Fs, snap_dir: &Path) -> io::Result<(Box<dyn File>, Pat
     }
 }
 
-/// Rejects a file that is not a database, or that is ahead of the announced index. It may be behind,
-/// because etcd before 3.5 did not always update the index in the file.
+/// Rejects a file that is not a database, or that is ahead of the announced index. It may be
+/// behind, because etcd before 3.5 did not always update the index in the file.
 fn check(fs: &dyn Fs, path: &Path, index: RaftIndex) -> io::Result<()> {
     let db = open_unverified(fs, path)?;
     let bucket = db.bucket(b"meta").map_err(invalid)?;
@@ -193,8 +193,8 @@ pub fn open(fs: &dyn Fs, path: &Path) -> io::Result<Db<Source>> {
     open_unverified(fs, path)
 }
 
-/// Replaces the backend of a starting member with a database that its WAL has recorded, and with the
-/// `rows` that accompany it. A running member uses [`crate::store::Parts::install`].
+/// Replaces the backend of a starting member with a database that its WAL has recorded, and with
+/// the `rows` that accompany it. A running member uses [`crate::store::Parts::install`].
 pub fn install_at_start(
     backend: &dyn Backend,
     db: &Db<Source>,
@@ -208,8 +208,8 @@ pub fn install_at_start(
 /// Retires the databases that the backend has reached. Each gets a temporary name and is passed to
 /// `dispose`, which removes it.
 ///
-/// Nothing else may remove a database, not even a later snapshot in the WAL: the installation of the
-/// earlier one may still be queued.
+/// Nothing else may remove a database, not even a later snapshot in the WAL: the installation of
+/// the earlier one may still be queued.
 pub fn remove_covered(
     fs: &dyn Fs,
     snap_dir: &Path,

@@ -5,8 +5,8 @@ use raft_node::progress::Positions;
 use super::*;
 use crate::fixtures::{leader, peer};
 
-/// Samples a cluster that appends an entry with every heartbeat, and returns the heartbeats at which
-/// the transfer is urgent. `fault` changes each sample.
+/// Samples a cluster that appends an entry with every heartbeat, and returns the heartbeats at
+/// which the transfer is urgent. `fault` changes each sample.
 fn urgent(voters: u64, fault: impl Fn(u64, &mut Status, &mut Vec<PeerProgress>)) -> Vec<u64> {
     let mut need = Need::new(MemberId(2), 100);
     let is_urgent = |&beat: &u64| {

@@ -27,8 +27,9 @@ impl Node {
         }
     }
 
-    /// Takes the commit index from a vote response if this member has the same entry, and so all earlier
-    /// ones too. A candidate that learns of a membership change gives up, because its quorum is outdated.
+    /// Takes the commit index from a vote response if this member has the same entry, and so all
+    /// earlier ones too. A candidate that learns of a membership change gives up, because its
+    /// quorum is outdated.
     pub(super) fn learn_commit(&mut self, message: &mut Message) {
         use MessageType::{MsgRequestPreVoteResponse, MsgRequestVoteResponse};
         if !matches!(message.msg_type, MsgRequestVoteResponse | MsgRequestPreVoteResponse) {

@@ -1,5 +1,5 @@
-//! Omits messages that raft-rs would send but that no member needs. To the other members, including those
-//! that run etcd, this looks like message loss, which Raft tolerates.
+//! Omits messages that raft-rs would send but that no member needs. To the other members, including
+//! those that run etcd, this looks like message loss, which Raft tolerates.
 
 use super::Node;
 use crate::convert::{Message, MessageType};
@@ -27,13 +27,14 @@ impl Responders {
 }
 
 impl Node {
-    /// Reduces the heartbeats that follow the first `queued` outgoing messages to a quorum. They confirm a
-    /// read, which `is_local` or forwarded.
+    /// Reduces the heartbeats that follow the first `queued` outgoing messages to a quorum. They
+    /// confirm a read, which `is_local` or forwarded.
     ///
     /// A local read is confirmed by the fastest followers, and its caller sends
-    /// [`Input::HurryReads`](crate::Input::HurryReads) if they are late. A forwarded read has no such
-    /// fallback, so all members are asked. They also are if another read is pending. The same applies if too
-    /// few have the whole log or proposals are queued, because a follower does not respond during a sync.
+    /// [`Input::HurryReads`](crate::Input::HurryReads) if they are late. A forwarded read has no
+    /// such fallback, so all members are asked. They also are if another read is pending. The same
+    /// applies if too few have the whole log or proposals are queued, because a follower does not
+    /// respond during a sync.
     pub(super) fn ask_quorum_only(&mut self, queued: usize, is_local: bool) {
         let raft = &mut self.raw.raft;
         if raft.pending_read_count() > 1 {
@@ -66,12 +67,12 @@ impl Node {
         }
     }
 
-    /// Returns whether a message is an append without entries that newly commits everything up to the
-    /// entry that it names, and that entry came from the same leader.
+    /// Returns whether a message is an append without entries that newly commits everything up to
+    /// the entry that it names, and that entry came from the same leader.
     ///
-    /// This member has acknowledged that entry before, and a quorum has it, so a second acknowledgement
-    /// would only wake the leader. If the first one was lost, the leader repeats the append after its next
-    /// heartbeat. That one commits nothing new, so it gets a response.
+    /// This member has acknowledged that entry before, and a quorum has it, so a second
+    /// acknowledgement would only wake the leader. If the first one was lost, the leader repeats
+    /// the append after its next heartbeat. That one commits nothing new, so it gets a response.
     pub(super) fn only_announces_commit(&self, message: &Message) -> bool {
         let raft = &self.raw.raft;
         message.msg_type == MessageType::MsgAppend
@@ -81,7 +82,8 @@ impl Node {
             && message.index <= message.commit
     }
 
-    /// Drops the acknowledgement that follows the first `queued` outgoing messages. A rejection is kept.
+    /// Drops the acknowledgement that follows the first `queued` outgoing messages. A rejection is
+    /// kept.
     pub(super) fn drop_acknowledgement(&mut self, queued: usize) {
         let messages = &mut self.raw.raft.msgs;
         if let [response] = &messages[queued..]

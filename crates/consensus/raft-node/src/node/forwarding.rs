@@ -1,4 +1,5 @@
-//! Passes proposals to the leader, in such a way that a lost one can be sent again (`in_flight.rs`).
+//! Passes proposals to the leader, in such a way that a lost one can be sent again
+//! (`in_flight.rs`).
 //!
 //! In etcd, a forwarded proposal has no term, and any later leader may append it. A *fenced* one is
 //! appended on arrival by the leader of its term, or never. The protocol uses fields that etcd and
@@ -15,8 +16,9 @@
 //!                                index        the end of the leader's log
 //! ```
 //!
-//! A fenced proposal can reach etcd or an earlier oxetcd only if that has replaced the leader's binary. It
-//! then leads no longer in that term and knows no other leader of it, so it drops the message.
+//! A fenced proposal can reach etcd or an earlier oxetcd only if that has replaced the leader's
+//! binary. It then leads no longer in that term and knows no other leader of it, so it drops the
+//! message.
 
 use std::collections::BTreeMap;
 
@@ -36,7 +38,8 @@ const ACCEPTS_FENCED: u64 = 1;
 pub(super) struct Fences {
     /// The last term whose leader has said that it accepts fenced proposals.
     accepted_in: u64,
-    /// The term in which this leader has last closed numbers of each member, and the highest of them.
+    /// The term in which this leader has last closed numbers of each member, and the highest of
+    /// them.
     closed: BTreeMap<u64, (u64, u64)>,
 }
 
@@ -61,8 +64,8 @@ impl Node {
         self.proposals.push(Proposal { ticket: Some(ticket), since_ms: self.now_ms, entry });
     }
 
-    /// Returns whether Raft would accept a proposal now, either to append it or to forward it to the
-    /// leader.
+    /// Returns whether Raft would accept a proposal now, either to append it or to forward it to
+    /// the leader.
     pub(super) fn can_propose(&self) -> bool {
         let raft = &self.raw.raft;
         match raft.state {
@@ -111,7 +114,8 @@ impl Node {
 
     fn delivery_of(&self, proposal: &Proposal) -> Delivery {
         let has_fence = self.leads() || self.leader_accepts_fenced();
-        // Nobody would send another member's proposal again, so its next recipient must not drop it.
+        // Nobody would send another member's proposal again, so its next recipient must not drop
+        // it.
         if has_fence && proposal.ticket.is_some() { Delivery::Fenced } else { Delivery::Unfenced }
     }
 
@@ -153,8 +157,9 @@ impl Node {
             } else if can_propose && !(is_change && leads) {
                 message.entries.push(entry);
             } else if !self.proposals.is_full(&entry) {
-                // Its sender will not repeat it. Raft would drop it during a leadership transfer, and
-                // would replace a membership change with an empty entry while another one is unapplied.
+                // Its sender will not repeat it. Raft would drop it during a leadership transfer,
+                // and would replace a membership change with an empty entry while another one is
+                // unapplied.
                 self.proposals.push(Proposal { ticket: None, since_ms: self.now_ms, entry });
             }
         }
@@ -198,8 +203,8 @@ impl Node {
         }
     }
 
-    /// Queues the lost proposals again, and reports those whose outcome cannot be known. Returns whether
-    /// it has queued any.
+    /// Queues the lost proposals again, and reports those whose outcome cannot be known. Returns
+    /// whether it has queued any.
     pub(super) fn resend_lost(
         &mut self,
         is_awaited: impl Fn(u64) -> bool,

@@ -36,8 +36,8 @@ impl Node {
         !self.is_alone() || self.raw.raft.prs().iter().len() > 1
     }
 
-    /// Whether a read of the applied state is linearizable without a ReadIndex round. This holds for a
-    /// leader without other members once it has applied every entry that any member may have
+    /// Whether a read of the applied state is linearizable without a ReadIndex round. This holds
+    /// for a leader without other members once it has applied every entry that any member may have
     /// acknowledged to a client:
     ///
     /// - Entries acknowledged under earlier leaders precede the first entry of its own term.
@@ -45,8 +45,8 @@ impl Node {
     ///   applied the removal. They may follow the removal in the log.
     /// - It acknowledges later entries itself, after applying them.
     ///
-    /// A member that joins receives nothing until this has become false. Every shortcut for a cluster of
-    /// one member must rest on this function; the membership alone is not enough.
+    /// A member that joins receives nothing until this has become false. Every shortcut for a
+    /// cluster of one member must rest on this function; the membership alone is not enough.
     pub fn serves_reads_alone(&self) -> bool {
         let raft = &self.raw.raft;
         let is_term_of = |index| raft.raft_log.term(index).is_ok_and(|term| term == raft.term);
@@ -190,8 +190,8 @@ impl Node {
     pub fn keep_pace(&mut self, now_ms: u64) {
         let raft = &self.raw.raft;
         let committed = raft.raft_log.committed;
-        // The quorum may depend on a rate-limited follower if an entry has waited for a whole tick. It
-        // does if too few reachable voters have the committed entries.
+        // The quorum may depend on a rate-limited follower if an entry has waited for a whole tick.
+        // It does if too few reachable voters have the committed entries.
         let is_stalled = self.stuck.1 >= 2;
         let lacks_quorum = || {
             let current = raft.prs().iter().filter(|(_, progress)| {

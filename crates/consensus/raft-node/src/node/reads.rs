@@ -1,15 +1,16 @@
 //! Passes requests for a read index to Raft, or responds to them.
 //!
-//! A read index is valid if a quorum was in no later term after the read began. If the leader and the
-//! sender of a request form a quorum, the leader responds at once with its term and commit index. It is
-//! in that term after the read began, and Raft makes the sender ignore the response if its own term is
-//! higher by then. The request proves nothing about other reads, which may have begun after it was sent.
+//! A read index is valid if a quorum was in no later term after the read began. If the leader and
+//! the sender of a request form a quorum, the leader responds at once with its term and commit
+//! index. It is in that term after the read began, and Raft makes the sender ignore the response if
+//! its own term is higher by then. The request proves nothing about other reads, which may have
+//! begun after it was sent.
 //!
-//! Otherwise the leader's heartbeats carry the context of a request, and a quorum of responses with that
-//! context confirms it and all earlier requests. etcd before 3.5.28 and 3.6.9 repeats a request
-//! under the same context, so a delayed response to the first could confirm reads that began after
-//! it was sent. The leader therefore appends a number of its own to each context, and removes it
-//! from its response.
+//! Otherwise the leader's heartbeats carry the context of a request, and a quorum of responses with
+//! that context confirms it and all earlier requests. etcd before 3.5.28 and 3.6.9 repeats a
+//! request under the same context, so a delayed response to the first could confirm reads that
+//! began after it was sent. The leader therefore appends a number of its own to each context, and
+//! removes it from its response.
 
 use mutants::{Mutant, is_on};
 
@@ -87,8 +88,8 @@ impl Node {
                 && voters() <= 3
     }
 
-    /// Returns whether entries flow to a follower. Otherwise its read is confirmed with heartbeats, because
-    /// its response makes Raft send the entries that the read has to wait for.
+    /// Returns whether entries flow to a follower. Otherwise its read is confirmed with heartbeats,
+    /// because its response makes Raft send the entries that the read has to wait for.
     fn replicates_to(&self, follower: u64) -> bool {
         let progress = self.raw.raft.prs().get(follower);
         progress.is_some_and(|it| it.state == ProgressState::Replicate && !it.is_paused())

@@ -1,24 +1,24 @@
 //! Turns the readies of raft-rs into outputs, using its asynchronous interface. A *ready* is one
 //! numbered batch of work. It is taken as soon as it exists, its entries count as stable in memory
-//! immediately, and they count as durable when the caller acknowledges them. Several readies may be in
-//! flight.
+//! immediately, and they count as durable when the caller acknowledges them. Several readies may be
+//! in flight.
 //!
-//! The outputs of one ready come in this order: the term, leader and role, confirmed reads, a snapshot,
-//! committed entries, a leader's messages, and the data to persist. The messages of other roles (votes
-//! and acknowledgements) are promises about the disk, so they are sent after the sync. Forwarded
-//! proposals and reads promise nothing, and do not wait.
+//! The outputs of one ready come in this order: the term, leader and role, confirmed reads, a
+//! snapshot, committed entries, a leader's messages, and the data to persist. The messages of other
+//! roles (votes and acknowledgements) are promises about the disk, so they are sent after the sync.
+//! Forwarded proposals and reads promise nothing, and do not wait.
 //!
 //! The messages of a leader wait if its term is not durable yet, which happens only if it needed no
-//! other vote. After a crash it would lead the same term again, and a learner could confuse its new entries
-//! with earlier ones of the same index and term. That would violate section 5.3 of the Raft paper: a
-//! leader creates at most one entry with a given index in a term. raft-rs itself would send these
-//! messages immediately.
+//! other vote. After a crash it would lead the same term again, and a learner could confuse its new
+//! entries with earlier ones of the same index and term. That would violate section 5.3 of the Raft
+//! paper: a leader creates at most one entry with a given index in a term. raft-rs itself would
+//! send these messages immediately.
 //!
-//! A committed entry is durable on a quorum, so it is applied even if this member's WAL is still writing
-//! it. raft-rs releases it only afterwards, and it is then skipped.
+//! A committed entry is durable on a quorum, so it is applied even if this member's WAL is still
+//! writing it. raft-rs releases it only afterwards, and it is then skipped.
 //!
-//! A committed membership change is applied only after the commit index has been synced. Otherwise a
-//! member could acknowledge a removal, crash, and then wait for the vote of the removed member.
+//! A committed membership change is applied only after the commit index has been synced. Otherwise
+//! a member could acknowledge a removal, crash, and then wait for the vote of the removed member.
 
 use api::{
     ids::{MemberId, RaftIndex, Term},
@@ -167,7 +167,8 @@ impl Node {
         }
     }
 
-    /// Hands out the committed entries that the WAL is still writing, up to the next membership change.
+    /// Hands out the committed entries that the WAL is still writing, up to the next membership
+    /// change.
     fn hand_out_unsynced(&mut self, out: &mut Vec<Output>) {
         let log = &self.raw.raft.raft_log;
         if self.handed >= log.committed
@@ -183,8 +184,8 @@ impl Node {
         self.hand_out(normal.cloned().collect(), out);
     }
 
-    /// Returns the last entry that was handed out and is in this member's WAL. Returns `None` while the WAL
-    /// records a snapshot from the leader.
+    /// Returns the last entry that was handed out and is in this member's WAL. Returns `None` while
+    /// the WAL records a snapshot from the leader.
     pub fn durable(&self) -> Option<(RaftIndex, Term)> {
         let index = match is_on(Mutant::BackendAheadOfWal) {
             true => self.handed,
@@ -250,7 +251,8 @@ impl Node {
     }
 }
 
-/// Keeps only the last of several acknowledgements to one leader, because it implies the earlier ones.
+/// Keeps only the last of several acknowledgements to one leader, because it implies the earlier
+/// ones.
 fn thin_out(messages: Vec<Message>) -> Vec<raftpb::Message> {
     let acknowledges = |m: &Message| m.msg_type == MessageType::MsgAppendResponse && !m.reject;
     let mut kept = Vec::with_capacity(messages.len());

@@ -83,8 +83,8 @@ impl Node {
         }
     }
 
-    /// Returns the data of the entries in this leader's Raft log that are not known to be applied, oldest
-    /// first. Returns nothing if it does not lead.
+    /// Returns the data of the entries in this leader's Raft log that are not known to be applied,
+    /// oldest first. Returns nothing if it does not lead.
     pub fn unapplied(&self) -> Vec<Bytes> {
         if !self.leads() {
             return Vec::new();

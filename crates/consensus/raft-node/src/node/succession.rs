@@ -1,12 +1,13 @@
 //! Replaces a lost leader without a random wait and, as a rule, without a split vote.
 //!
-//! A *contest* begins when the leader's process is gone, when it is removed, or when it has been silent for
-//! the election timeout. The voters then ask for pre-votes one after another, in the order of their IDs. If
-//! two of them do so at once, the one with the shorter log or the higher ID withdraws.
+//! A *contest* begins when the leader's process is gone, when it is removed, or when it has been
+//! silent for the election timeout. The voters then ask for pre-votes one after another, in the
+//! order of their IDs. If two of them do so at once, the one with the shorter log or the higher ID
+//! withdraws.
 //!
-//! This only chooses when a pre-vote is requested or ignored, so it cannot affect Raft's safety. A member
-//! that still hears the leader ignores the requests, so only a quorum can depose it. A contest is short, and
-//! Raft's random timeouts keep running in case it fails.
+//! This only chooses when a pre-vote is requested or ignored, so it cannot affect Raft's safety. A
+//! member that still hears the leader ignores the requests, so only a quorum can depose it. A
+//! contest is short, and Raft's random timeouts keep running in case it fails.
 
 use std::cmp::Reverse;
 
@@ -42,8 +43,8 @@ impl Node {
     /// Forgets the leader and begins a contest, if `member` is the leader that this one follows.
     pub(super) fn member_gone(&mut self, member: u64) {
         let follows = member != 0 && member == self.raw.raft.leader_id && !self.leads();
-        // A leader that only seems gone keeps renewing leases. etcd does that without a quorum until its
-        // election timeout, which is longer than a prompt successor would extend them.
+        // A leader that only seems gone keeps renewing leases. etcd does that without a quorum
+        // until its election timeout, which is longer than a prompt successor would extend them.
         if !follows || !self.leader_accepts_fenced() || is_on(Mutant::DeadLeaderAwaited) {
             return;
         }
@@ -51,14 +52,15 @@ impl Node {
         self.begin_contest(self.now_ms);
     }
 
-    /// Treats a removed leader as gone, because the transport rejects its messages from now on, even a
-    /// transfer of leadership. This is repeated after those that had passed the transport before.
+    /// Treats a removed leader as gone, because the transport rejects its messages from now on,
+    /// even a transfer of leadership. This is repeated after those that had passed the transport
+    /// before.
     pub(super) fn leave_removed_leader(&mut self) {
         self.member_gone(self.last_removed);
     }
 
-    /// Counts a tick. The clock alone does not show that the leader is silent, because this member may
-    /// have been paused.
+    /// Counts a tick. The clock alone does not show that the leader is silent, because this member
+    /// may have been paused.
     pub(super) fn count_silence(&mut self) {
         self.succession.silent_ticks += 1;
         let Succession { leader, term, heard_ms, silent_ticks, .. } = self.succession;
@@ -79,7 +81,8 @@ impl Node {
         });
     }
 
-    /// The turns are a fifth of a tick apart. Even the first waits briefly, for the others to notice the loss.
+    /// The turns are a fifth of a tick apart. Even the first waits briefly, for the others to
+    /// notice the loss.
     fn turn_delay_ms(&self) -> u64 {
         let raft = &self.raw.raft;
         let is_earlier = |id: &u64| *id < raft.id && *id != self.succession.leader;
@@ -101,7 +104,8 @@ impl Node {
         self.contest().map(|contest| contest.turn_ms.saturating_sub(self.now_ms))
     }
 
-    /// Responds to an early request, or campaigns if it is this member's turn. Returns whether it did either.
+    /// Responds to an early request, or campaigns if it is this member's turn. Returns whether it
+    /// did either.
     pub(super) fn take_turn(&mut self) -> bool {
         if self.contest().is_some()
             && let Some(request) = self.succession.early_request.take()

@@ -144,7 +144,8 @@ fn ticks_can_be_advanced_at_start_up() {
 fn without_pre_votes_a_candidate_learns_the_term_of_a_rival_that_does_not_know_it() {
     for seed in 0..20 {
         let mut network = Network::default();
-        // Member 1 asks only member 2, which is gone. Member 3 has the longer log, and needs member 1.
+        // Member 1 asks only member 2, which is gone. Member 3 has the longer log, and needs
+        // member 1.
         for (id, voters, term) in [(1, &[1, 2][..], 1000), (3, &[1, 2, 3], 1)] {
             let voters: Vec<_> =
                 voters.iter().map(|id| (MemberId(*id), Default::default())).collect();

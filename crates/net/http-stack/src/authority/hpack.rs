@@ -1,12 +1,13 @@
-//! Replaces invalid values of `:authority` in HPACK header blocks (RFC 7541), without decoding the other
-//! fields.
+//! Replaces invalid values of `:authority` in HPACK header blocks (RFC 7541), without decoding the
+//! other fields.
 //!
-//! The replacement is a literal that is *not* added to the dynamic table. If the client added its value,
-//! the library's table then lacks that entry, so later indexes are renumbered, and references to the
-//! missing entry become the replacement again.
+//! The replacement is a literal that is *not* added to the dynamic table. If the client added its
+//! value, the library's table then lacks that entry, so later indexes are renumbered, and
+//! references to the missing entry become the replacement again.
 //!
-//! Evictions need no tracking. The library's table has the same capacity as the client's and receives a
-//! subset of its entries, so it keeps each of them at least as long as the client may refer to it.
+//! Evictions need no tracking. The library's table has the same capacity as the client's and
+//! receives a subset of its entries, so it keeps each of them at least as long as the client may
+//! refer to it.
 
 use http::uri::Authority;
 
@@ -19,8 +20,9 @@ const DYNAMIC_START: usize = 62;
 /// Length of the longest authority that is kept. A DNS name has at most 253 bytes.
 const AUTHORITY_MAX_BYTES: usize = 512;
 
-/// Records which entries of the client's dynamic table are authorities. Bit 0 is the newest entry. The
-/// table has 4096 bytes and an entry takes at least 32, so 128 bits cover all that can be referenced.
+/// Records which entries of the client's dynamic table are authorities. Bit 0 is the newest entry.
+/// The table has 4096 bytes and an entry takes at least 32, so 128 bits cover all that can be
+/// referenced.
 #[derive(Default)]
 pub(super) struct Table {
     /// Entries whose name is `:authority`.
@@ -54,8 +56,8 @@ impl Edits<'_> {
 }
 
 impl Table {
-    /// Takes the next header block of the connection. Returns the block that the library must decode
-    /// instead, or `None` if it can decode the original.
+    /// Takes the next header block of the connection. Returns the block that the library must
+    /// decode instead, or `None` if it can decode the original.
     pub(super) fn rewrite(&mut self, block: &[u8]) -> Result<Option<Vec<u8>>, Malformed> {
         let mut edits = Edits { block, copied: 0, output: Vec::new() };
         let mut input = Input { block, at: 0 };

@@ -1,7 +1,7 @@
 //! Decodes the part of HPACK's Huffman code that a URI authority can use (RFC 7541, appendix B).
 
-/// The symbols of each code length, from 1 bit on, in the order of their codes. The code is canonical, so
-/// this determines it. No character of an authority has more than 13 bits.
+/// The symbols of each code length, from 1 bit on, in the order of their codes. The code is
+/// canonical, so this determines it. No character of an authority has more than 13 bits.
 const SYMBOLS: [&[u8]; 13] = [
     b"",
     b"",
@@ -18,8 +18,8 @@ const SYMBOLS: [&[u8]; 13] = [
     b"\0$@[]~",
 ];
 
-/// Decodes into `buffer`. Returns `None` if the text does not fit, has a symbol with a longer code, or
-/// is not padded correctly.
+/// Decodes into `buffer`. Returns `None` if the text does not fit, has a symbol with a longer code,
+/// or is not padded correctly.
 pub(super) fn decode_uri_text<'a>(encoded: &[u8], buffer: &'a mut [u8]) -> Option<&'a [u8]> {
     let mut length = 0;
     // The bits of the current symbol, their number, and the first code with that many bits.

@@ -1,4 +1,5 @@
-//! One connection, driven by the task that uses it, so that arriving bytes wake their reader directly.
+//! One connection, driven by the task that uses it, so that arriving bytes wake their reader
+//! directly.
 
 use std::pin::{Pin, pin};
 
@@ -42,8 +43,8 @@ impl Connection {
         drive(&mut self.driver, self.sender.send_request(request)).await
     }
 
-    /// Like [`Connection::send`], but returns `None` if the connection was already closed, so that none of
-    /// the request was written. Only such a request is safe to send again.
+    /// Like [`Connection::send`], but returns `None` if the connection was already closed, so that
+    /// none of the request was written. Only such a request is safe to send again.
     pub async fn try_send(
         &mut self,
         request: Request<Body>,

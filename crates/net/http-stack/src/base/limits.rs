@@ -39,8 +39,9 @@ pub const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
 /// The most by which a server enlarges the window of a connection.
 pub const UNREAD_MAX_BYTES: u32 = 512 << 20;
 /// Memory that the HTTP/2 library may spend on the overhead of small unread DATA frames, for each
-/// connection of a server. Flow control counts payload alone, so without this limit one-byte frames could
-/// take 256 times the connection window. Beyond it the connection is closed with ENHANCE_YOUR_CALM.
+/// connection of a server. Flow control counts payload alone, so without this limit one-byte frames
+/// could take 256 times the connection window. Beyond it the connection is closed with
+/// ENHANCE_YOUR_CALM.
 pub const SMALL_FRAMES_MAX_BYTES: usize = 256 << 20;
 /// The library charges each unread frame this size minus its payload.
 pub const FRAME_BYTES: u32 = 256;

@@ -63,7 +63,8 @@ impl Call {
     }
 }
 
-/// Returns the message in `data`, if that is exactly one uncompressed message of at most `max` bytes.
+/// Returns the message in `data`, if that is exactly one uncompressed message of at most `max`
+/// bytes.
 fn message(data: &Bytes, max: usize) -> Option<Bytes> {
     let (flag, length) = framing::prefix(data)?;
     let plain = flag == 0 && length == data.len() - PREFIX_BYTES && length <= max;
@@ -100,8 +101,8 @@ impl<M> Receiving<M> {
         Receiving { method, call, pieces: BytesMut::new(), is_gone: false, held: None }
     }
 
-    /// Reads the available data, and returns whether there is nothing more to wait for. It registers no
-    /// waker, because the caller checks again whenever the connection receives data.
+    /// Reads the available data, and returns whether there is nothing more to wait for. It
+    /// registers no waker, because the caller checks again whenever the connection receives data.
     pub(super) fn is_whole(&mut self, application: &impl Application) -> bool {
         let receive_max = application.receive_max();
         let mut cx = Context::from_waker(Waker::noop());
@@ -143,8 +144,8 @@ impl<M> Receiving<M> {
         framing::prefix(received).is_some_and(|(_, length)| received.len() >= PREFIX_BYTES + length)
     }
 
-    /// Reserves memory for the rest of the message once its length is known. Returns false if that is
-    /// refused.
+    /// Reserves memory for the rest of the message once its length is known. Returns false if that
+    /// is refused.
     fn reserve(&mut self, application: &impl Application) -> bool {
         let Some((_, length)) = framing::prefix(self.received()).filter(|_| self.held.is_none())
         else {

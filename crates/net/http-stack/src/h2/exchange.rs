@@ -1,8 +1,9 @@
 //! Adapts HTTP/2 streams to the requests and responses of the `http` crate.
 //!
-//! A request body never reports that its stream was reset or its connection closed. It stays pending, and
-//! the sending side, which sees the same event, drops the call. No service can therefore mistake a
-//! client's departure for the end of its requests or for an error, and every such call counts as canceled.
+//! A request body never reports that its stream was reset or its connection closed. It stays
+//! pending, and the sending side, which sees the same event, drops the call. No service can
+//! therefore mistake a client's departure for the end of its requests or for an error, and every
+//! such call counts as canceled.
 
 use std::{
     future::poll_fn,
@@ -26,11 +27,11 @@ use super::{
 };
 use crate::{framing, grpc::PREFIX_BYTES, payload::Payload};
 
-/// A frame up to this size is passed to the library without checking the flow control window. The check
-/// would wake the task needlessly, because the frame has been sent by then.
+/// A frame up to this size is passed to the library without checking the flow control window. The
+/// check would wake the task needlessly, because the frame has been sent by then.
 const SHORT_BYTES: usize = 1024;
-/// After this many unchecked bytes on a stream, the sender waits until the client has accepted all of
-/// them.
+/// After this many unchecked bytes on a stream, the sender waits until the client has accepted all
+/// of them.
 const UNCHECKED_MAX_BYTES: usize = 16 * 1024;
 
 /// The HTTP/1 connection headers that HTTP/2 forbids.
@@ -82,7 +83,8 @@ impl Received {
         }
     }
 
-    /// Ends the body after its first gRPC message, without waiting for the client to close its side.
+    /// Ends the body after its first gRPC message, without waiting for the client to close its
+    /// side.
     pub(super) fn end_after_message(&mut self) {
         self.message = Some(Progress::default());
     }
@@ -111,8 +113,8 @@ impl Drop for Received {
     }
 }
 
-/// The unread part of a request that already has its response. Dropping it while the client is still
-/// sending resets the stream ([`REST_TIMEOUT`]).
+/// The unread part of a request that already has its response. Dropping it while the client is
+/// still sending resets the stream ([`REST_TIMEOUT`]).
 #[derive(Clone, Default)]
 pub(super) struct UnreadBody(Arc<Mutex<Option<RecvStream>>>);
 
@@ -199,8 +201,8 @@ pub(super) async fn while_wanted<T>(
     .await
 }
 
-/// Sends a whole response. It is not an error if the client disconnects first. If flow control still
-/// blocks the response at `deadline`, no status can reach the client, so the stream is reset.
+/// Sends a whole response. It is not an error if the client disconnects first. If flow control
+/// still blocks the response at `deadline`, no status can reach the client, so the stream is reset.
 pub(super) fn send(
     mut respond: SendResponse<Payload>,
     response: Response<Body>,
@@ -305,9 +307,9 @@ mod tests {
 
     use super::*;
 
-    /// Runs a client that sends `pieces` of its request after the response has arrived, and finishes
-    /// the request if `ends` is set. Returns the reset that it received, and how long the server kept
-    /// reading.
+    /// Runs a client that sends `pieces` of its request after the response has arrived, and
+    /// finishes the request if `ends` is set. Returns the reset that it received, and how long the
+    /// server kept reading.
     async fn late(pieces: usize, ends: bool) -> (Option<Reason>, Duration) {
         let (near, far) = tokio::io::duplex(1 << 20);
         let server = tokio::spawn(async move {

@@ -71,8 +71,8 @@ impl Frames {
         self.have == 0 && self.skip == 0
     }
 
-    /// Takes the next bytes, and reports each frame whose head ends in them, with as much of its payload
-    /// as they contain.
+    /// Takes the next bytes, and reports each frame whose head ends in them, with as much of its
+    /// payload as they contain.
     pub(super) fn follow(&mut self, mut bytes: &[u8], mut begun: impl FnMut(Head, &[u8])) {
         loop {
             let passed = self.skip.min(bytes.len());

@@ -52,8 +52,8 @@ impl KeepAlive {
                 self.timer.as_mut().reset(quiet_until);
                 continue;
             }
-            // The library sends a ping only after the response to the previous one has been taken. If
-            // that response is still missing, the previous ping stands for this one.
+            // The library sends a ping only after the response to the previous one has been taken.
+            // If that response is still missing, the previous ping stands for this one.
             let _previous = self.pings.poll_pong(cx);
             let _outstanding = self.pings.send_ping(Ping::opaque());
             self.is_waiting = true;

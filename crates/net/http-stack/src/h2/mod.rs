@@ -1,12 +1,14 @@
 //! Serves HTTP/2 connections. Each has one task, on the thread that owns the connection.
 //!
-//! In each turn, the task reads the available requests, responds to those that need no waiting, polls
-//! everything else in flight on the connection, and writes all responses to the socket together. A
-//! request has no task of its own, and stays on this thread unless its service moves it.
+//! In each turn, the task reads the available requests, responds to those that need no waiting,
+//! polls everything else in flight on the connection, and writes all responses to the socket
+//! together. A request has no task of its own, and stays on this thread unless its service moves
+//! it.
 //!
 //! Invariants:
 //! - A request whose stream was reset is dropped.
-//! - Only `--max-concurrent-streams` and the application's memory budget bound the requests in flight.
+//! - Only `--max-concurrent-streams` and the application's memory budget bound the requests in
+//!   flight.
 //! - Nothing is read from the socket while requests wait to be accepted.
 //! - After a shutdown begins, no new request is accepted, and the task exits after the last one in
 //!   flight.
@@ -62,8 +64,8 @@ use sending::Outbound;
 use socket::{Outgoing, Socket};
 use unread::Unread;
 
-/// The limit on fast-path calls whose message is incomplete, because all of them are checked whenever
-/// data arrives. Further calls are routed like any other request.
+/// The limit on fast-path calls whose message is incomplete, because all of them are checked
+/// whenever data arrives. Further calls are routed like any other request.
 const CALLS_MAX: usize = 2 * TURN;
 /// The number of requests that are accepted before other connections get a turn.
 const TURN: usize = 256;
@@ -278,9 +280,9 @@ impl<S: Io, A: Application> Connection<S, A> {
         }
     }
 
-    /// Starts the fast-path calls whose message is complete. `read_all` means that the library has read
-    /// all available data. An incomplete call with a deadline is then routed like any other request,
-    /// because the application has a timer for that.
+    /// Starts the fast-path calls whose message is complete. `read_all` means that the library has
+    /// read all available data. An incomplete call with a deadline is then routed like any other
+    /// request, because the application has a timer for that.
     fn take_messages(&mut self, read_all: bool, cx: &mut Context<'_>) {
         let mut at = 0;
         while at < self.calls.len() {

@@ -1,8 +1,9 @@
 //! Makes a busy connection wait until its thread has checked the sockets of the others.
 //!
 //! The runtime checks sockets only after several tasks have run, or when none is ready. A busy
-//! connection is always ready, so a request on another connection would wait for several long turns at
-//! each of its steps. Yielding is not enough, because the connection's own requests also wake its task.
+//! connection is always ready, so a request on another connection would wait for several long turns
+//! at each of its steps. Yielding is not enough, because the connection's own requests also wake
+//! its task.
 
 use std::{
     pin::pin,
@@ -29,7 +30,8 @@ impl Pause {
         pause
     }
 
-    /// Returns whether `task` must still wait. A connection that has moved to another task need not.
+    /// Returns whether `task` must still wait. A connection that has moved to another task need
+    /// not.
     pub(super) fn holds(&self, task: &Waker) -> bool {
         !self.has_ended.load(Ordering::Acquire) && self.task.will_wake(task)
     }

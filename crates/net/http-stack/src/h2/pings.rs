@@ -1,7 +1,7 @@
 //! Counts a client's pings against its [`PingLimit`].
 //!
-//! The HTTP/2 library responds to pings without reporting them, so this follows the frame headers in
-//! both directions.
+//! The HTTP/2 library responds to pings without reporting them, so this follows the frame headers
+//! in both directions.
 
 use bytes::BytesMut;
 use tokio::time::Instant;

@@ -1,7 +1,7 @@
 //! Logs the streams that the HTTP/2 library rejects on its own.
 //!
-//! The library reports these neither as a request nor as an error, so they are recognized in the frames
-//! that it sends. It writes each of these short frames in one piece.
+//! The library reports these neither as a request nor as an error, so they are recognized in the
+//! frames that it sends. It writes each of these short frames in one piece.
 
 use std::net::SocketAddr;
 
@@ -10,8 +10,8 @@ use h2::Reason;
 use super::frames::{END_STREAM, Frames, HEADERS, Head, RST_STREAM};
 use crate::refusal;
 
-/// The HPACK literal "431", Huffman-coded. Later responses on the same connection may refer to it by
-/// index; those are logged only through the reset that follows if the request has a body.
+/// The HPACK literal "431", Huffman-coded. Later responses on the same connection may refer to it
+/// by index; those are logged only through the reset that follows if the request has a body.
 const STATUS_431: &[u8] = &[0x83, 0x69, 0x90, 0xff];
 /// The size of a header block that has only this status, allowing for updates of the table size.
 const STATUS_BLOCK_MAX_BYTES: usize = 12;

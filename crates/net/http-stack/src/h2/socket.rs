@@ -1,18 +1,18 @@
 //! A socket wrapper that batches the writes of one turn of the connection's task.
 //!
-//! The HTTP/2 library would pass each larger DATA frame to the kernel separately. [`Socket`] buffers
-//! its writes and ignores its flushes. The connection's task sends the whole buffer when the library
-//! has nothing more to write.
+//! The HTTP/2 library would pass each larger DATA frame to the kernel separately. [`Socket`]
+//! buffers its writes and ignores its flushes. The connection's task sends the whole buffer when
+//! the library has nothing more to write.
 //!
 //! Invariants:
 //! - Exactly the written bytes are sent, in order.
-//! - Bytes stay in the buffer only while the connection's task runs, or while the socket is full and
-//!   will wake that task.
+//! - Bytes stay in the buffer only while the connection's task runs, or while the socket is full
+//!   and will wake that task.
 //! - The buffer has a limit, beyond which writes wait for the socket.
 //! - An idle connection has no buffer. Its thread keeps a small and a large one for all of them.
 //!
-//! The library reads and retains all available data before it returns the first request. To bound its
-//! memory, each turn reads a limited amount, and nothing is read while requests wait.
+//! The library reads and retains all available data before it returns the first request. To bound
+//! its memory, each turn reads a limited amount, and nothing is read while requests wait.
 //!
 //! The bytes in both directions are also shown to [`Pings`], which enforces the ping limit.
 
@@ -32,16 +32,16 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::{ping_limit::PingLimit, pings::Pings, resets::Resets, unread::Arrivals};
 
-/// A buffer of this size is sent before it accepts more. Each write wakes the client. With half this
-/// size, a large range over TLS takes a fifth longer, and twice this size gains nothing.
+/// A buffer of this size is sent before it accepts more. Each write wakes the client. With half
+/// this size, a large range over TLS takes a fifth longer, and twice this size gains nothing.
 const BUFFERED_MAX_BYTES: usize = 256 * 1024;
 /// The capacity of a small buffer.
 const SMALL_BYTES: usize = 16 * 1024;
 /// The capacity of a large buffer, which covers the limit and one further write.
 pub(super) const LARGE_BYTES: usize = BUFFERED_MAX_BYTES + 32 * 1024;
-/// The number of unused bytes at the start of a large buffer. Large allocations are page-aligned, and
-/// frames and TLS records have headers of a few bytes. Some AMD CPUs copy much more slowly when the
-/// destination's offset in its page is just after the source's.
+/// The number of unused bytes at the start of a large buffer. Large allocations are page-aligned,
+/// and frames and TLS records have headers of a few bytes. Some AMD CPUs copy much more slowly when
+/// the destination's offset in its page is just after the source's.
 const SKEW_BYTES: usize = 2048;
 
 thread_local! {
@@ -129,8 +129,8 @@ impl<S: AsyncWrite + Unpin> Outgoing<S> {
         Pin::new(&mut self.stream).poll_flush(cx)
     }
 
-    /// Appends to the buffer. A buffer that is no longer small gets its full capacity at once, because
-    /// growing it in steps would copy more data than it holds.
+    /// Appends to the buffer. A buffer that is no longer small gets its full capacity at once,
+    /// because growing it in steps would copy more data than it holds.
     fn add(&mut self, bytes: &[u8]) {
         let length = self.buffer.len() + bytes.len();
         if self.buffer.capacity() == 0 && length <= SMALL_BYTES {
@@ -157,8 +157,8 @@ impl<S: AsyncWrite + Unpin> Outgoing<S> {
         }
     }
 
-    /// Makes this the server's end, which logs the streams that the library rejects and follows the data
-    /// that arrives. Must be called before anything is read or written.
+    /// Makes this the server's end, which logs the streams that the library rejects and follows the
+    /// data that arrives. Must be called before anything is read or written.
     pub(super) fn serve(&mut self, remote: Option<SocketAddr>) {
         self.resets = Some(Resets::new(remote));
         self.arrivals = Some(Arrivals::new());
@@ -196,8 +196,8 @@ impl<S: AsyncWrite + Unpin> Outgoing<S> {
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Outgoing<S> {
-    /// Sends the buffer, and then reads until the client closes. Closing with unread data would reset
-    /// the connection, and the client could lose what was sent.
+    /// Sends the buffer, and then reads until the client closes. Closing with unread data would
+    /// reset the connection, and the client could lose what was sent.
     pub(super) fn poll_close(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         if !self.buffer.is_empty() {
             ready!(self.poll_flush(cx))?;

@@ -1,8 +1,8 @@
 //! Counts the request data that the HTTP/2 library has received and that no service has read yet.
 //!
-//! The library does not report this amount, so it is derived from the DATA frames that pass the socket and
-//! the data that request bodies return. Calls on the fast path are not followed, because their data is
-//! taken in the turn in which it arrives.
+//! The library does not report this amount, so it is derived from the DATA frames that pass the
+//! socket and the data that request bodies return. Calls on the fast path are not followed, because
+//! their data is taken in the turn in which it arrives.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -48,8 +48,8 @@ impl Arrivals {
     }
 }
 
-/// The unread memory of each stream and their sum. A stream's is negative while a frame has been read
-/// but not counted yet.
+/// The unread memory of each stream and their sum. A stream's is negative while a frame has been
+/// read but not counted yet.
 #[derive(Default)]
 struct Streams {
     each: HashMap<u32, isize>,
@@ -97,7 +97,8 @@ pub(super) struct Unread {
 }
 
 impl Unread {
-    /// Begins to count a stream. `read` is the cost of the frames that were read from it in this turn.
+    /// Begins to count a stream. `read` is the cost of the frames that were read from it in this
+    /// turn.
     pub(super) fn follow(&self, stream: u32, read: isize) -> Counted {
         let mut streams = self.streams.lock();
         streams.each.insert(stream, 0);
@@ -105,7 +106,8 @@ impl Unread {
         Counted { streams: self.streams.clone(), stream }
     }
 
-    /// Counts the frames that have arrived. Those of streams after `accepted` are kept for a later call.
+    /// Counts the frames that have arrived. Those of streams after `accepted` are kept for a later
+    /// call.
     pub(super) fn count(&self, arrivals: &mut Arrivals, accepted: u32) {
         if arrivals.uncounted.is_empty() {
             return;
@@ -120,8 +122,8 @@ impl Unread {
         arrivals.uncounted.shrink_to(256);
     }
 
-    /// Reports the amount to the application. If the connection's window is to change, returns the bytes
-    /// by which it exceeds its initial size.
+    /// Reports the amount to the application. If the connection's window is to change, returns the
+    /// bytes by which it exceeds its initial size.
     pub(super) fn report(&mut self, application: &impl Application) -> Option<u32> {
         let total = self.streams.lock().total;
         let bytes = usize::try_from(total).unwrap_or(0) / UNIT_BYTES * UNIT_BYTES;

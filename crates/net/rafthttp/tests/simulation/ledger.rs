@@ -1,7 +1,7 @@
 //! Records what was sent, and checks everything that arrives against it.
 //!
-//! A message's ID is its `commit` field, which every codec carries. The ID of a snapshot's message is
-//! also the snapshot's index.
+//! A message's ID is its `commit` field, which every codec carries. The ID of a snapshot's message
+//! is also the snapshot's index.
 
 use std::collections::BTreeMap;
 

@@ -71,8 +71,8 @@ pub(crate) struct World {
     pub(crate) down: BTreeSet<u64>,
     /// The time until which nothing can be read from each link.
     pub(crate) stalls: BTreeMap<Link, Duration>,
-    /// The sockets of a host that is crashing, by number. tokio drops tasks in an order that differs
-    /// between runs, so their sockets are collected here and closed in order.
+    /// The sockets of a host that is crashing, by number. tokio drops tasks in an order that
+    /// differs between runs, so their sockets are collected here and closed in order.
     pub(crate) orphans: BTreeMap<u64, TcpStream>,
     pub(crate) sockets_opened: u64,
     pub(crate) sockets_closed: u64,

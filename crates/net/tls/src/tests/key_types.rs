@@ -1,5 +1,5 @@
-//! Keys and certificates of unusual types and sizes (`testdata/keys/make.sh`): each one either works
-//! or is refused with the reason.
+//! Keys and certificates of unusual types and sizes (`testdata/keys/make.sh`): each one either
+//! works or is refused with the reason.
 
 use std::fs;
 

@@ -1,5 +1,5 @@
-//! The facts about a timeline: how it began, who may continue it, which key it is encrypted for, and
-//! what has gone wrong with it.
+//! The facts about a timeline: how it began, who may continue it, which key it is encrypted for,
+//! and what has gone wrong with it.
 //!
 //! They are stored in the names of empty marker objects, so a listing shows them without any key:
 //!
@@ -27,7 +27,8 @@ pub enum Kind {
     Continued,
     /// The cluster was recovered from the predecessor's cluster by `etcdutl recover`.
     Recovered,
-    /// The same, but the recovered cluster lacks the predecessor's last writes, or has overruled its cluster.
+    /// The same, but the recovered cluster lacks the predecessor's last writes, or has overruled
+    /// its cluster.
     Behind,
     /// `etcdutl restore` made the cluster after the predecessor's cluster had stopped.
     Restored,
@@ -35,7 +36,8 @@ pub enum Kind {
     Accepted,
     /// The same cluster ID at a lower revision: a member restarted empty or from an older snapshot.
     Reset,
-    /// The same cluster ID, but not demonstrably the same Raft log: a twin, a clone or a restored snapshot.
+    /// The same cluster ID, but not demonstrably the same Raft log: a twin, a clone or a restored
+    /// snapshot.
     Diverged,
     /// Another cluster ID: a drill, a restored snapshot, or a second cluster with the same URL.
     Unrelated,

@@ -1,5 +1,5 @@
-//! Chooses the timeline for an operator's request. Where several could be meant, it lists them instead of
-//! guessing.
+//! Chooses the timeline for an operator's request. Where several could be meant, it lists them
+//! instead of guessing.
 
 use std::collections::BTreeSet;
 
@@ -20,8 +20,8 @@ pub struct Selection {
     pub timeline: Option<Timeline>,
     /// The current time, in Unix milliseconds.
     pub now_ms: u64,
-    /// The current revision of the cluster, if it is running. A backup that ends at this revision is up to
-    /// date, however old its last timestamp is.
+    /// The current revision of the cluster, if it is running. A backup that ends at this revision
+    /// is up to date, however old its last timestamp is.
     pub live_revision: Option<i64>,
 }
 
@@ -73,7 +73,8 @@ impl Catalog {
         Ok(self.first_with_revision(&plan, &timelines).unwrap_or(plan))
     }
 
-    /// If a timeline begins at the target revision, plans from the one in which the Raft log reached it.
+    /// If a timeline begins at the target revision, plans from the one in which the Raft log
+    /// reached it.
     fn first_with_revision(&self, plan: &Plan, timelines: &[Timeline]) -> Option<Plan> {
         if plan.target != Target::Revision(plan.full_backup.revision) {
             return None;
@@ -84,8 +85,8 @@ impl Catalog {
         plans.find(|older| older.is_reached)
     }
 
-    /// Returns the timelines that a selection refers to, oldest first: the named one, or the only lineage
-    /// that had begun by the target.
+    /// Returns the timelines that a selection refers to, oldest first: the named one, or the only
+    /// lineage that had begun by the target.
     pub fn timelines(&self, selection: &Selection) -> Result<Vec<Timeline>, PlanError> {
         if let Some(timeline) = selection.timeline {
             return Ok(vec![timeline]);
@@ -111,7 +112,8 @@ impl Catalog {
         Err(self.ambiguous(target, why, lineages.iter().filter_map(choice).collect()))
     }
 
-    /// Returns whether the backup shows entries after the end of a plan that no full backup leads to.
+    /// Returns whether the backup shows entries after the end of a plan that no full backup leads
+    /// to.
     fn has_lost_end(&self, plan: &Plan, selection: &Selection) -> bool {
         self.timelines.range(plan.timeline..).any(|(timeline, contents)| {
             if *timeline == plan.timeline {
@@ -123,8 +125,8 @@ impl Catalog {
         })
     }
 
-    /// Lists the timelines if the one that lacks a time may not be the one that is meant: an older one has
-    /// the time, or none had superseded it yet.
+    /// Lists the timelines if the one that lacks a time may not be the one that is meant: an older
+    /// one has the time, or none had superseded it yet.
     fn ambiguous_gap(&self, timelines: &[Timeline], selection: &Selection) -> Option<PlanError> {
         let Selection { target, now_ms, .. } = *selection;
         if !matches!(target, Target::Time(_)) {
@@ -211,8 +213,8 @@ impl Catalog {
     }
 }
 
-/// Returns the period in which the timestamps of a plan must lie: after the end of earlier timelines, before the
-/// start of later ones, and not in the future.
+/// Returns the period in which the timestamps of a plan must lie: after the end of earlier
+/// timelines, before the start of later ones, and not in the future.
 fn trusted_ms(plan: &Plan, spans: &[Span], now_ms: u64) -> (u64, u64) {
     let earlier = spans.iter().filter(|span| span.plan.timeline < plan.timeline);
     let is_past = |time_ms: &u64| *time_ms < now_ms + SKEW_MS;

@@ -1,8 +1,8 @@
 //! Finds the state at a point in time from the timestamps that a replay passes.
 //!
-//! The replay stops at the first exact timestamp that is not before the target, so the state has every write
-//! that was acknowledged before the target. The state is accepted only if a timestamp also shows that its last
-//! write was sent before the target.
+//! The replay stops at the first exact timestamp that is not before the target, so the state has
+//! every write that was acknowledged before the target. The state is accepted only if a timestamp
+//! also shows that its last write was sent before the target.
 
 use api::ids::Term;
 use mutants::{Mutant, is_on};
@@ -30,8 +30,8 @@ pub(super) struct Seek {
 pub(super) enum Found {
     /// The current state is the one at the target.
     Exact,
-    /// The current state may also have writes from up to [`SAMPLING_MS`] after the target, which the given
-    /// point lacks.
+    /// The current state may also have writes from up to [`SAMPLING_MS`] after the target, which
+    /// the given point lacks.
     Coarse(Point),
     /// The state at the target cannot be determined.
     Not(Reason, Nearest),
@@ -61,11 +61,12 @@ impl Seek {
         self.has_doubt = !is_on(Mutant::RestoreTakesLaterState);
     }
 
-    /// Passes a timestamp at the point `here`, whose entry has the given term. Returns the result if the
-    /// replay must stop.
+    /// Passes a timestamp at the point `here`, whose entry has the given term. Returns the result
+    /// if the replay must stop.
     pub(super) fn pass(&mut self, mark: Mark, here: Point, term: Term) -> Option<Found> {
         let late_ms = mark.time_ms.saturating_sub(self.target_ms);
-        // One leader sampled without a break, so the writes were committed right after the previous sample.
+        // One leader sampled without a break, so the writes were committed right after the previous
+        // sample.
         let is_next_sample = mark.exact && self.exact_in == Some(term);
         if late_ms <= TOLERANCE_MS {
             self.has_doubt = false;
@@ -77,8 +78,8 @@ impl Seek {
             self.before = here;
         }
         self.exact_in = mark.exact.then_some(term);
-        // Earlier releases named a segment after its last timestamp even if that was not exact, and such a
-        // time is shown as the end of a span.
+        // Earlier releases named a segment after its last timestamp even if that was not exact, and
+        // such a time is shown as the end of a span.
         let may_end_span = mark.sampled && mark.time_ms == self.target_ms;
         let covers_target = mark.exact && mark.time_ms >= self.target_ms;
         if !covers_target && !may_end_span {

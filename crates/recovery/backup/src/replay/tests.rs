@@ -163,8 +163,8 @@ fn restored(
     )
 }
 
-/// Builds a segment from a script: `e` is the next entry, a number is an exact timestamp, and a number with
-/// `?` is one that is not exact.
+/// Builds a segment from a script: `e` is the next entry, a number is an exact timestamp, and a
+/// number with `?` is one that is not exact.
 fn scripted(original: &Original, script: &str, is_current: bool) -> [Segment; 1] {
     let mut writer = Writer::new(CLUSTER, Joint::default());
     let mut entries = original.entries.iter();

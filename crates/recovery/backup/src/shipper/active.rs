@@ -143,8 +143,9 @@ impl ActiveTimeline {
         });
     }
 
-    /// Moves past the entries that the backup has. If a gap and more segments follow, returns the last entry of
-    /// the gap: copies of those segments would lack timestamps, and might displace the originals.
+    /// Moves past the entries that the backup has. If a gap and more segments follow, returns the
+    /// last entry of the gap: copies of those segments would lack timestamps, and might displace
+    /// the originals.
     fn skip_stored(&mut self, catalog: &Catalog) -> Option<RaftIndex> {
         let segments = &catalog.timelines.get(&self.timeline)?.segments;
         for segment in segments.keys() {
@@ -173,11 +174,11 @@ impl Shipper {
         contents.is_some_and(|contents| !contents.full_backups.is_empty())
     }
 
-    /// The first segment after which entries are missing that the WAL has and that retention keeps, or else
-    /// the last segment if the WAL has its end.
+    /// The first segment after which entries are missing that the WAL has and that retention keeps,
+    /// or else the last segment if the WAL has its end.
     ///
-    /// Retention leaves gaps of its own: a deletion can be refused, and a merge can finish after its parts
-    /// have expired.
+    /// Retention leaves gaps of its own: a deletion can be refused, and a merge can finish after
+    /// its parts have expired.
     pub(super) fn open_end(
         &self,
         timeline: Timeline,
@@ -203,7 +204,8 @@ impl Shipper {
         let mut missing: BTreeSet<Marker> =
             active.markers.difference(&catalog.markers).copied().collect();
         if missing.is_empty() {
-            // Retention deletes the objects that the origin of an unmarked timeline is inferred from.
+            // Retention deletes the objects that the origin of an unmarked timeline is inferred
+            // from.
             for timeline in catalog.lineage(active.timeline) {
                 let origins = catalog.origins(timeline).into_iter();
                 let markers = origins.map(|origin| Marker { timeline, fact: Fact::Origin(origin) });
@@ -282,7 +284,8 @@ impl Shipper {
         }
         let timestamps = self.notes.timestamps(entries, active.time_ms);
         if timestamps.clock_went_back {
-            // The clock shows times that this timeline already has. Uploads in flight still belong to it.
+            // The clock shows times that this timeline already has. Uploads in flight still belong
+            // to it.
             if self.puts.is_empty() {
                 self.renew(now_ms);
             }
@@ -361,8 +364,8 @@ impl Shipper {
         }
     }
 
-    /// Compares a listing with what was uploaded. Missing entries are uploaded again or, if the WAL no longer
-    /// has them, replaced by a full backup.
+    /// Compares a listing with what was uploaded. Missing entries are uploaded again or, if the WAL
+    /// no longer has them, replaced by a full backup.
     pub(super) fn find_missing(&mut self, began_ms: u64, now_ms: u64, out: &mut Vec<Request>) {
         self.upkeep.is_marked = self.put_markers(now_ms, out);
         let Some(timeline) = self.active.as_ref().map(|active| active.timeline) else { return };

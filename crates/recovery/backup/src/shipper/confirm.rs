@@ -1,7 +1,8 @@
 //! Confirms uploads by reading them back, and determines the restore point from what is confirmed.
 //!
-//! The segments that were uploaded since the last listing are first combined into one object, from memory. One
-//! read then confirms them all, and replaces any of them that the storage has lost or corrupted.
+//! The segments that were uploaded since the last listing are first combined into one object, from
+//! memory. One read then confirms them all, and replaces any of them that the storage has lost or
+//! corrupted.
 
 use api::ids::RaftIndex;
 use mutants::{Mutant, is_on};
@@ -22,7 +23,8 @@ const REREAD_BYTES: u64 = 64 << 20;
 const SEGMENT_MS: u64 = 200;
 
 impl Shipper {
-    /// Combines the recent segments before a listing. Returns whether the listing should wait for that.
+    /// Combines the recent segments before a listing. Returns whether the listing should wait for
+    /// that.
     pub(super) fn combine(&mut self, now_ms: u64, out: &mut Vec<Request>) -> bool {
         let Some(active) = self.active.as_mut().filter(|_| self.state.leads) else { return false };
         if let Some(began_ms) = active.combined_ms.filter(|at_ms| Some(*at_ms) > self.listed_ms) {
@@ -155,7 +157,8 @@ impl Shipper {
         let unread = layers.outer.iter().filter(|(it, _)| !self.is_confirmed(it) && !is_recent(it));
         let read_to = active.read.last().map_or(RaftIndex(0), |it| it.last);
         let (new, old): (Vec<_>, Vec<_>) = unread.partition(|(it, _)| it.last > read_to);
-        // Older ones have their own requests, so that a large merge does not delay the restore point.
+        // Older ones have their own requests, so that a large merge does not delay the restore
+        // point.
         let new = self.batch(new.into_iter());
         let old = self.batch(old.into_iter());
         let has_full_backup = contents.is_some_and(|contents| !contents.full_backups.is_empty());
@@ -166,8 +169,8 @@ impl Shipper {
         if has_recent {
             self.list_soon();
         }
-        // Without a confirmed segment, other members could not join the timeline, and a full backup would
-        // probably fail when it is read back.
+        // Without a confirmed segment, other members could not join the timeline, and a full backup
+        // would probably fail when it is read back.
         if let Some(end) = self.determine_point(new.is_empty()) {
             // The next leader must find the entry that the timeline ends with in its WAL.
             if has_full_backup {
@@ -194,8 +197,9 @@ impl Shipper {
         &layers.outer[..count]
     }
 
-    /// Determines the restore point; `is_current` if nothing in the last listing remains to be read. Returns the
-    /// first entry in the WAL at which the confirmed segments of the written timeline end.
+    /// Determines the restore point; `is_current` if nothing in the last listing remains to be
+    /// read. Returns the first entry in the WAL at which the confirmed segments of the written
+    /// timeline end.
     pub(super) fn determine_point(&mut self, is_current: bool) -> Option<RaftIndex> {
         let catalog = &self.listing.catalog;
         let written = self.active.as_ref().and_then(|active| {

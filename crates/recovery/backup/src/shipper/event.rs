@@ -30,15 +30,16 @@ pub enum Event {
     Hash { index: RaftIndex, hash: HashKv },
     /// The current time by the clock of the object storage, in Unix milliseconds.
     StorageTime(u64),
-    /// The fingerprint of the keys that later requests are encrypted for (0 for none), or why the key file
-    /// cannot be read.
+    /// The fingerprint of the keys that later requests are encrypted for (0 for none), or why the
+    /// key file cannot be read.
     Key(Result<u64, String>),
     /// The reason why the backup would not outlast the member's container or machine, or `None` if
     /// it would.
     Location(Option<String>),
     /// An operator allows this leader to continue an encrypted backup without encryption.
     AllowUnencrypted,
-    /// An operator requests a full backup. That also acknowledges that an earlier backup has vanished.
+    /// An operator requests a full backup. That also acknowledges that an earlier backup has
+    /// vanished.
     TakeFullBackup {
         /// Whether it starts a timeline that supersedes all others under the prefix.
         accept: bool,
@@ -97,24 +98,27 @@ pub enum Work {
     /// List all names that sort after `after`, which is empty for a complete listing:
     /// [`Response::Listing`].
     List { after: String },
-    /// Read stored segments, several at a time, and check them ([`crate::pack::merge`]): [`Response::Done`] or
-    /// [`Response::Corrupt`].
+    /// Read stored segments, several at a time, and check them ([`crate::pack::merge`]):
+    /// [`Response::Done`] or [`Response::Corrupt`].
     Copy {
         timeline: Timeline,
         chain: Vec<Segment>,
         /// If set, the segments are stored as one under this name.
         into: Option<Segment>,
     },
-    /// Verify that the plan can be restored, and store a [`crate::names::Verification`]: [`Response::Done`].
+    /// Verify that the plan can be restored, and store a [`crate::names::Verification`]:
+    /// [`Response::Done`].
     Verify(Box<Plan>),
     /// Store an object as it is, unless one with this name exists: [`Response::Done`].
     Store { name: String, bytes: Bytes },
-    /// Seal and store a segment ([`crate::pack::stored`]), unless one with this name exists: [`Response::Stored`].
+    /// Seal and store a segment ([`crate::pack::stored`]), unless one with this name exists:
+    /// [`Response::Stored`].
     Put { name: String, bytes: Bytes },
     /// Delete objects: [`Response::Deleted`].
     Delete { names: Vec<String> },
     /// Take a full backup: commit the window, open a read transaction, and store the snapshot
-    /// ([`crate::names::Object::Snapshot`]) and then its [`crate::info::Info`]: [`Response::FullBackup`].
+    /// ([`crate::names::Object::Snapshot`]) and then its [`crate::info::Info`]:
+    /// [`Response::FullBackup`].
     FullBackup {
         timeline: Timeline,
         /// What to subtract from the wall clock for the time of the full backup.

@@ -5,8 +5,8 @@ use api::ids::RaftIndex;
 use super::{Aspect, Request, Settings, Shipper, Work, calls::Call};
 
 impl Shipper {
-    /// Takes a full backup if one was requested, if there is none, if the last one is old or far behind, or if a
-    /// corrupt segment follows it.
+    /// Takes a full backup if one was requested, if there is none, if the last one is old or far
+    /// behind, or if a corrupt segment follows it.
     pub(super) fn take_full_backup(&mut self, now_ms: u64, out: &mut Vec<Request>) {
         let Some(active) = &self.active else { return };
         let Some(contents) = self.listing.catalog.timelines.get(&active.timeline) else { return };

@@ -1,5 +1,5 @@
-//! The error state of each kind of operation, the findings of the safeguards, and the age of entries that cannot
-//! be restored yet.
+//! The error state of each kind of operation, the findings of the safeguards, and the age of
+//! entries that cannot be restored yet.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -11,8 +11,8 @@ use crate::{
     names::Timeline,
 };
 
-/// Single requests fail at every provider. An operation is reported after this many consecutive failures, or
-/// when it has not succeeded for `PATIENCE_MS` after the first.
+/// Single requests fail at every provider. An operation is reported after this many consecutive
+/// failures, or when it has not succeeded for `PATIENCE_MS` after the first.
 const FAILURES: u64 = 3;
 const PATIENCE_MS: u64 = 15_000;
 /// The most commit times that are kept; beyond it, every second one is dropped.
@@ -106,7 +106,8 @@ pub(super) struct Safeguards {
     pub(super) steady_since_ms: u64,
     /// The number of conflicts and of problems that the safeguards had found after the last event.
     pub(super) problems: usize,
-    /// The last listing showed entries that this member could not compare, because it does not have them yet.
+    /// The last listing showed entries that this member could not compare, because it does not have
+    /// them yet.
     pub(super) is_behind: bool,
 }
 

@@ -1,8 +1,8 @@
-//! Uploads idle markers ([`Idle`]), so that a restore can tell a period without writes from one whose writes
-//! were never uploaded.
+//! Uploads idle markers ([`Idle`]), so that a restore can tell a period without writes from one
+//! whose writes were never uploaded.
 //!
-//! The interval doubles while the cluster stays idle, and each marker replaces the previous one. A missing
-//! marker loses no data, so a failed upload is only retried, and has no error state.
+//! The interval doubles while the cluster stays idle, and each marker replaces the previous one. A
+//! missing marker loses no data, so a failed upload is only retried, and has no error state.
 
 use bytes::Bytes;
 

@@ -39,7 +39,8 @@ pub(super) struct Identity {
     pub(super) foreign: BTreeSet<Timeline>,
     /// A timeline of this cluster that must not be continued.
     closed: Option<Timeline>,
-    /// For timelines that are ahead of the Raft log: their last entry, and since when (in `led_ms`).
+    /// For timelines that are ahead of the Raft log: their last entry, and since when (in
+    /// `led_ms`).
     pub(super) doubts: BTreeMap<Timeline, (RaftIndex, u64)>,
     /// The clusters that this one was recovered from.
     pub(super) ancestors: Vec<ClusterId>,
@@ -121,8 +122,9 @@ impl Shipper {
         self.list_at_ms = self.list_at_ms.min(now_ms + RETRY_MS);
     }
 
-    /// Compares the segments that others have added to this timeline, because a clone of this cluster passes
-    /// the comparison at the point where it was copied. Returns whether all match; `None` while reading.
+    /// Compares the segments that others have added to this timeline, because a clone of this
+    /// cluster passes the comparison at the point where it was copied. Returns whether all match;
+    /// `None` while reading.
     fn review_other_writers(&mut self, now_ms: u64, out: &mut Vec<Request>) -> Option<bool> {
         let Some(active) = &self.active else { return Some(true) };
         let timeline = active.timeline;
@@ -144,8 +146,8 @@ impl Shipper {
         Some(is_clean)
     }
 
-    /// Joins the newest timeline that the Raft log continues. Returns whether every timeline could be judged;
-    /// `None` while reading.
+    /// Joins the newest timeline that the Raft log continues. Returns whether every timeline could
+    /// be judged; `None` while reading.
     fn review_timelines(&mut self, now_ms: u64, out: &mut Vec<Request>) -> Option<bool> {
         let mut is_decided = true;
         let tips = self.listing.catalog.tips().into_iter().rev();
@@ -178,8 +180,8 @@ impl Shipper {
         Some(is_decided)
     }
 
-    /// Has a follower compare the timelines before `joined` that no leader has linked to it yet. Its
-    /// WAL may have lost their ends by the time that it leads. Returns `None` while reading.
+    /// Has a follower compare the timelines before `joined` that no leader has linked to it yet.
+    /// Its WAL may have lost their ends by the time that it leads. Returns `None` while reading.
     fn recognize_older(
         &mut self,
         joined: Timeline,
@@ -222,8 +224,8 @@ impl Shipper {
                 && self.listing.catalog.tips() == [timeline];
             return if is_current { Verdict::Same } else { Verdict::Purged };
         } else if end.last <= state.readable {
-            // Finding an entry means scanning a WAL file. A follower writes nothing, so it relies on its leader
-            // for a timeline that it has compared before.
+            // Finding an entry means scanning a WAL file. A follower writes nothing, so it relies
+            // on its leader for a timeline that it has compared before.
             let is_known = self.hold > RaftIndex(0) && self.status.timeline == Some(timeline);
             if !self.writes() && is_known && end.term == state.term {
                 return Verdict::Same;
@@ -235,8 +237,8 @@ impl Shipper {
         } else if end.last <= state.committed || !state.leads {
             return Verdict::Later;
         }
-        // A leader has every committed entry of its own and earlier terms. Others can only come from a newer
-        // leader, and then this one is about to step down.
+        // A leader has every committed entry of its own and earlier terms. Others can only come
+        // from a newer leader, and then this one is about to step down.
         let is_impossible =
             end.term < state.term || end.term == state.term && end.last > state.last;
         let doubt = self.identity.doubts.entry(timeline).or_default();
@@ -273,7 +275,8 @@ impl Shipper {
         }
         self.identity.own.insert(timeline);
         self.status.timeline = Some(timeline);
-        // After a rollback or a clone, the timeline that this member remembers has continued without it.
+        // After a rollback or a clone, the timeline that this member remembers has continued
+        // without it.
         for other in self.rejected() {
             self.identity.own.remove(&other);
         }
@@ -282,7 +285,8 @@ impl Shipper {
         // A follower that stops leaves the uploads to a leader that has been seen to make them.
         let writes =
             self.drain.map_or(self.state.leads, |it| it.has_led || end.term < self.state.term);
-        // One secret key must be enough for a whole timeline, and that of an earlier release is unknown.
+        // One secret key must be enough for a whole timeline, and that of an earlier release is
+        // unknown.
         let key = Marker { timeline, fact: Fact::Key(self.identity.key) };
         let catalog = &self.listing.catalog;
         let is_closed = self.identity.closed == Some(timeline)
@@ -291,8 +295,8 @@ impl Shipper {
             let mut active = ActiveTimeline::resume(timeline, end, catalog);
             active.presumed = self.presumed(timeline);
             self.active = Some(active);
-            // A leader is about to read the listed segments back, so the entries that they make restorable do
-            // not count as lag. A former leader does not read them.
+            // A leader is about to read the listed segments back, so the entries that they make
+            // restorable do not count as lag. A former leader does not read them.
             let listed = catalog.timelines.get(&timeline).filter(|_| self.state.leads);
             let reach =
                 listed.and_then(|it| Some(it.reach(it.full_backups.keys().next_back()?.index)));
@@ -320,7 +324,8 @@ impl Shipper {
             && self.rejected().intersection(&lineage).all(|other| current.contains(other))
     }
 
-    /// The timelines that a leader of this cluster did not recognize as its own when it started a new one.
+    /// The timelines that a leader of this cluster did not recognize as its own when it started a
+    /// new one.
     fn rejected(&self) -> BTreeSet<Timeline> {
         let catalog = &self.listing.catalog;
         let current = self.status.timeline.map(|own| catalog.lineage(own)).unwrap_or_default();
@@ -348,8 +353,8 @@ impl Shipper {
         };
         let mut rivals = catalog.heads();
         rivals.retain(|head| !lineage.contains(head) && !is_successor(head));
-        // Another cluster claims to supersede this one, which is still running. A new timeline makes sure that a
-        // restore offers both.
+        // Another cluster claims to supersede this one, which is still running. A new timeline
+        // makes sure that a restore offers both.
         let is_claimed = rivals.iter().any(|rival| catalog.lineage(*rival).contains(&own));
         self.note_other_timelines(&rivals);
         self.identity.rivals = rivals;
@@ -358,8 +363,8 @@ impl Shipper {
         }
     }
 
-    /// Starts a timeline with the last applied entry, so that its full backup is not before it and other members
-    /// find an entry to compare.
+    /// Starts a timeline with the last applied entry, so that its full backup is not before it and
+    /// other members find an entry to compare.
     fn begin(&mut self, now_ms: u64, out: &mut Vec<Request>) {
         if !self.errors.may_try(Aspect::Wal, now_ms) {
             return self.list_soon();
@@ -370,7 +375,8 @@ impl Shipper {
         let named = catalog.tips().into_iter().filter_map(|it| catalog.successor(it, self.cluster));
         let newest = newest.max(named.max());
         let after_ms = newest.max(self.status.timeline).map_or(0, |newest| newest.start_ms + 1);
-        // After a timeline that is dated in the future, two clusters must not both choose the next name.
+        // After a timeline that is dated in the future, two clusters must not both choose the next
+        // name.
         let time_ms = self.time_ms();
         let start_ms = if time_ms < after_ms { after_ms + time_ms % 4096 } else { time_ms };
         let timeline = Timeline { start_ms, cluster: self.cluster };
@@ -419,8 +425,9 @@ impl Shipper {
         if origins.is_empty() { vec![Origin::FIRST] } else { origins }
     }
 
-    /// Whether an ancestor's timeline has writes that the recovery has dropped. It may be their only copy, so it
-    /// is not superseded until an operator agrees. An ancestor without a recovery point was overruled.
+    /// Whether an ancestor's timeline has writes that the recovery has dropped. It may be their
+    /// only copy, so it is not superseded until an operator agrees. An ancestor without a recovery
+    /// point was overruled.
     fn lacks_writes_of(&self, timeline: Timeline) -> bool {
         let points = &self.identity.points;
         points.get(&timeline.cluster).map_or(!points.is_empty(), |point| {
@@ -438,7 +445,8 @@ impl Shipper {
     ) {
         let facts = origins.iter().copied().map(Fact::Origin).chain([Fact::Key(self.identity.key)]);
         let markers = facts.map(|fact| Marker { timeline, fact }).collect();
-        // The WAL stays retained: until there is a full backup, the previous timeline may have to continue.
+        // The WAL stays retained: until there is a full backup, the previous timeline may have to
+        // continue.
         self.active =
             Some(ActiveTimeline::new(timeline, RaftIndex(entry.index.saturating_sub(1)), markers));
         self.identity.own.insert(timeline);

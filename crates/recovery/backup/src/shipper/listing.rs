@@ -53,7 +53,8 @@ impl Listing {
         }
     }
 
-    /// The segments of a timeline, split into those that a restore uses and those that others cover.
+    /// The segments of a timeline, split into those that a restore uses and those that others
+    /// cover.
     pub(super) fn layers(&self, timeline: Timeline) -> Layers {
         let segments = self.catalog.timelines.get(&timeline).map(|contents| &contents.segments);
         let mut sorted: Vec<(Segment, u64)> =

@@ -19,8 +19,8 @@ use crate::{
     segment::{CLOCK_STEP_MS, Mark, TOLERANCE_MS},
 };
 
-/// The maximum number of stamps, 10 MB. That is 14 hours at five writes per second. Under full load, stamps
-/// are merged, and remain within the tolerance for half an hour.
+/// The maximum number of stamps, 10 MB. That is 14 hours at five writes per second. Under full
+/// load, stamps are merged, and remain within the tolerance for half an hour.
 const STAMPS_MAX: usize = 250_000;
 const SAMPLES_MAX: usize = 36_000;
 /// The error that an exact timestamp may have.
@@ -44,7 +44,8 @@ pub(super) struct Notes {
     revisions: VecDeque<(RaftIndex, i64)>,
 }
 
-/// Consecutive entries of one term that were appended at or after `since_ms`, and before `until_ms`.
+/// Consecutive entries of one term that were appended at or after `since_ms`, and before
+/// `until_ms`.
 #[derive(Clone, Copy, Debug)]
 struct Stamp {
     first: RaftIndex,
@@ -153,8 +154,8 @@ impl Notes {
         (stamp.first <= index && stamp.term == Term(entry.term)).then_some(stamp)
     }
 
-    /// Returns the timestamps for a segment of consecutive entries. `floor_ms` is the newest time in the
-    /// timeline, which no later timestamp may fall below.
+    /// Returns the timestamps for a segment of consecutive entries. `floor_ms` is the newest time
+    /// in the timeline, which no later timestamp may fall below.
     pub(super) fn timestamps(&self, entries: &[Entry], mut floor_ms: u64) -> Timestamps {
         let mut result = Timestamps::default();
         while let Some(entry) = entries.get(result.entries) {

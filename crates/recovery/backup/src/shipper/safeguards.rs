@@ -24,8 +24,8 @@ impl Shipper {
         self
     }
 
-    /// Checks that a listing still shows the timeline in which this member last saw a full backup. Retention
-    /// deletes a timeline only once a later one has a full backup.
+    /// Checks that a listing still shows the timeline in which this member last saw a full backup.
+    /// Retention deletes a timeline only once a later one has a full backup.
     pub(super) fn find_vanished(&mut self) {
         let Some(timeline) = self.status.backed_up else { return };
         let catalog = &self.listing.catalog;
@@ -73,8 +73,8 @@ impl Shipper {
         }
         let last = timeline.and_then(|timeline| catalog.last_test_restore(timeline));
         let failed_ms = last.and_then(|(time_ms, has_passed)| (!has_passed).then_some(time_ms));
-        // After a failed test restore, the leader takes a full backup, which depends on no stored object.
-        // If the test was this member's own, it has requested one already.
+        // After a failed test restore, the leader takes a full backup, which depends on no stored
+        // object. If the test was this member's own, it has requested one already.
         let is_new = std::mem::replace(&mut guards.failed_ms, failed_ms) != failed_ms
             && self.errors.get(Aspect::Verify).is_none();
         self.wants_full_backup |=
@@ -88,8 +88,8 @@ impl Shipper {
         }
     }
 
-    /// The pause before the next listing. A follower that has just joined, or whose leader is taking the first
-    /// full backup, should not report for long that nothing can be restored.
+    /// The pause before the next listing. A follower that has just joined, or whose leader is
+    /// taking the first full backup, should not report for long that nothing can be restored.
     pub(super) fn follow_ms(&self) -> u64 {
         if self.writes() || self.safeguards.has_point {
             return self.settings.follow_ms;
@@ -103,8 +103,8 @@ impl Shipper {
         !is_catching_up && self.steady_ms() > follow_ms + list_ms + cut_ms
     }
 
-    /// Followers report a problem that the leader has resolved until their next listing, so the leader is not
-    /// settled until then.
+    /// Followers report a problem that the leader has resolved until their next listing, so the
+    /// leader is not settled until then.
     pub(super) fn note_resolved_problems(&mut self) {
         let count = self.identity.rivals.len() + self.safeguard_problems().len();
         if std::mem::replace(&mut self.safeguards.problems, count) > count && self.state.leads {

@@ -3,11 +3,11 @@
 /// The intervals and limits of a shipper. Times are in milliseconds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
-    /// The interval between segments (`--backup-upload-interval`). It sets both the writes that a disaster can
-    /// lose and the number of requests.
+    /// The interval between segments (`--backup-upload-interval`). It sets both the writes that a
+    /// disaster can lose and the number of requests.
     pub cut_ms: u64,
-    /// A segment is cut at once when its entries reach this size; uploading it takes 0.3 s at 100 Mbit/s. The
-    /// same amount of uploaded segments is kept in memory to be combined.
+    /// A segment is cut at once when its entries reach this size; uploading it takes 0.3 s at 100
+    /// Mbit/s. The same amount of uploaded segments is kept in memory to be combined.
     pub segment_bytes: usize,
     /// The number of concurrent segment uploads. The second hides the latency of the first.
     pub puts: usize,
@@ -23,32 +23,35 @@ pub struct Settings {
     pub listed_max: usize,
     /// The time limit of a request, long enough for a segment on a slow connection.
     pub request_ms: u64,
-    /// The time limit of a full backup, a verification or an audit, in addition to the time for its bytes.
+    /// The time limit of a full backup, a verification or an audit, in addition to the time for its
+    /// bytes.
     pub full_backup_limit_ms: u64,
     /// The first and the longest pause after a failure; it doubles with each failure.
     pub pause_ms: (u64, u64),
     /// The lag, beyond `cut_ms`, that is reported. With `follow_ms` it stays below a minute.
     pub lag_max_ms: u64,
-    /// A leader that finds entries of a later term in the backup has probably been replaced. If it still leads
-    /// after this time, they are another cluster's.
+    /// A leader that finds entries of a later term in the backup has probably been replaced. If it
+    /// still leads after this time, they are another cluster's.
     pub doubt_ms: u64,
     /// The interval between full backups, which bounds the entries that a restore replays.
     pub full_backup_every_ms: u64,
-    /// A full backup is also taken when the segments after the last one are larger than it and than this.
+    /// A full backup is also taken when the segments after the last one are larger than it and than
+    /// this.
     pub full_backup_after_bytes: u64,
     /// The size to which the WAL may grow while uploads fail (`--backup-wal-limit`).
     pub log_bytes_max: u64,
     /// The interval between verifications (`--backup-verify-interval`); 0 disables them.
     pub verify_every_ms: u64,
-    /// The time until a new timeline is verified, and until a failed verification is retried: late enough to
-    /// include segments, and soon enough for the operator who has just set it up.
+    /// The time until a new timeline is verified, and until a failed verification is retried: late
+    /// enough to include segments, and soon enough for the operator who has just set it up.
     pub verify_first_ms: u64,
     pub merge: crate::merge::Policy,
     pub keep: crate::retention::Keep,
 }
 
 impl Settings {
-    /// Returns the time that `bytes` take on the slowest connection that is waited for, which has 2 Mbit/s.
+    /// Returns the time that `bytes` take on the slowest connection that is waited for, which has 2
+    /// Mbit/s.
     pub(super) fn transfer_ms(bytes: u64) -> u64 {
         bytes / 250
     }

@@ -1,5 +1,5 @@
-//! The state of a backup as operators see it. `backup status`, the metrics, the server log and the doctor all
-//! show this one value.
+//! The state of a backup as operators see it. `backup status`, the metrics, the server log and the
+//! doctor all show this one value.
 
 use api::ids::RaftIndex;
 
@@ -7,9 +7,9 @@ use crate::names::Timeline;
 
 /// The state of the backup. Counters start with the process.
 ///
-/// `index`, `revision` and `time_ms` are the *restore point*: the newest state that a restore would reach from a
-/// full backup through segments that a listing has shown and, on the leader, that were read back. They are 0 if
-/// nothing can be restored.
+/// `index`, `revision` and `time_ms` are the *restore point*: the newest state that a restore would
+/// reach from a full backup through segments that a listing has shown and, on the leader, that were
+/// read back. They are 0 if nothing can be restored.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Status {
     pub doing: Doing,
@@ -17,9 +17,11 @@ pub struct Status {
     pub timeline: Option<Timeline>,
     /// The last timeline in which this member has seen a full backup of this cluster.
     pub backed_up: Option<Timeline>,
-    /// The last encrypted timeline that this member has seen, until it sees the backup continue without encryption.
+    /// The last encrypted timeline that this member has seen, until it sees the backup continue
+    /// without encryption.
     pub encrypted: Option<Timeline>,
-    /// The timelines that this cluster does not continue, each with the revision that it has reached.
+    /// The timelines that this cluster does not continue, each with the revision that it has
+    /// reached.
     pub other_timelines: Vec<(Timeline, i64)>,
     /// The fingerprint of this member's encryption keys; 0 if it has none.
     pub key: u64,
@@ -35,13 +37,13 @@ pub struct Status {
     pub time_ms: u64,
     /// The number of committed entries after the restore point.
     pub entries_behind: u64,
-    /// How long the oldest of them had been waiting when the restore point was last determined, or how long it
-    /// has been waiting by now if that is overdue.
+    /// How long the oldest of them had been waiting when the restore point was last determined, or
+    /// how long it has been waiting by now if that is overdue.
     pub behind_ms: u64,
     /// The time of the restore point's full backup, in Unix milliseconds; 0 if there is none.
     pub full_backup_time_ms: u64,
-    /// The periods of this cluster's timelines that can be restored, oldest first, each from its first to
-    /// its last Unix millisecond.
+    /// The periods of this cluster's timelines that can be restored, oldest first, each from its
+    /// first to its last Unix millisecond.
     pub periods: Vec<(u64, u64)>,
     /// When a member or a tool last verified the backup by a test restore, in Unix milliseconds; 0
     /// if never.

@@ -56,8 +56,8 @@ struct Bench {
     backend_bytes: u64,
 }
 
-/// The requests that object storage would bill, and the bytes of segments that they carry. Full backups are
-/// not counted in the bytes, because their size does not depend on the log's.
+/// The requests that object storage would bill, and the bytes of segments that they carry. Full
+/// backups are not counted in the bytes, because their size does not depend on the log's.
 #[derive(Clone, Copy, Debug, Default)]
 struct Traffic {
     puts: u64,

@@ -50,8 +50,9 @@ pub(super) struct Upkeep {
     pinned: BTreeSet<String>,
     /// No verification starts before this time, even if the marker of the last one is lost.
     verify_at_ms: u64,
-    /// The names of all segments that this member has found corrupt. A deletion can take effect long after it
-    /// was sent, so a segment that is stored again under such a name does not replace its parts.
+    /// The names of all segments that this member has found corrupt. A deletion can take effect
+    /// long after it was sent, so a segment that is stored again under such a name does not replace
+    /// its parts.
     pub(super) condemned: BTreeSet<(Timeline, Segment)>,
 }
 
@@ -94,7 +95,8 @@ impl Shipper {
         self.forget_obsolete_errors(now_ms);
     }
 
-    /// Clears the error of an operation that has long had nothing to retry, and so cannot succeed either.
+    /// Clears the error of an operation that has long had nothing to retry, and so cannot succeed
+    /// either.
     fn forget_obsolete_errors(&mut self, now_ms: u64) {
         use Aspect::{Delete, MergeNewest, MergeStored, ReadMerged, Segment, Wal};
         for aspect in [Wal, Segment, MergeNewest, MergeStored, ReadMerged, Delete] {
@@ -115,7 +117,8 @@ impl Shipper {
         let run = loop {
             let Some(run) = merge::choose(segments, &self.settings.merge) else { return };
             let parts: Vec<Segment> = segments[run.clone()].iter().map(|(it, _)| *it).collect();
-            // Objects are never overwritten, so a corrupt result must be deleted before it is made again.
+            // Objects are never overwritten, so a corrupt result must be deleted before it is made
+            // again.
             match merge::name(&parts) {
                 Some(name) if self.listing.corrupt.contains_key(&(timeline, name)) => {
                     segments = &segments[run.end - 1..];
@@ -154,7 +157,8 @@ impl Shipper {
         let covered = layers.covered.iter().filter(|(_, by)| {
             active.read.contains(by) && !self.upkeep.condemned.contains(&(timeline, *by))
         });
-        // A corrupt segment may have intact parts, so it stays until others or the WAL have all its entries.
+        // A corrupt segment may have intact parts, so it stays until others or the WAL have all its
+        // entries.
         let is_replaced = |corrupt: &Segment| {
             let read = layers.outer.iter().map(|(it, _)| it).filter(|it| active.read.contains(it));
             let next = read.fold(corrupt.first, |next, it| match it.first <= next {
@@ -219,8 +223,8 @@ impl Shipper {
         self.delete(now_ms, out);
     }
 
-    /// Verifies the latest state if that is due. Each verification leaves a marker, so the schedule survives
-    /// restarts and leader changes.
+    /// Verifies the latest state if that is due. Each verification leaves a marker, so the schedule
+    /// survives restarts and leader changes.
     fn verify(&mut self, timeline: Timeline, now_ms: u64, out: &mut Vec<Request>) {
         let catalog = &self.listing.catalog;
         let every_ms = self.settings.verify_every_ms;
@@ -267,8 +271,8 @@ impl Shipper {
         }
     }
 
-    /// Takes the times of the last verifications from the listing. Only those of the timeline that has the
-    /// restore point count, because the others read different objects.
+    /// Takes the times of the last verifications from the listing. Only those of the timeline that
+    /// has the restore point count, because the others read different objects.
     pub(super) fn note_verifications(&mut self, timeline: Option<Timeline>) {
         let own: BTreeSet<Timeline> = timeline.into_iter().collect();
         let time_ms = self.state.time_ms.max(self.time_ms()) + TOLERANCE_MS;

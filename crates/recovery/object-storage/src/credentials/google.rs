@@ -1,5 +1,5 @@
-//! Credentials for Google Cloud Storage: a service account key, an external account, or the instance
-//! metadata service, which also serves GKE's workload identity.
+//! Credentials for Google Cloud Storage: a service account key, an external account, or the
+//! instance metadata service, which also serves GKE's workload identity.
 
 use std::{
     path::{Path, PathBuf},
@@ -139,9 +139,9 @@ fn instance(place: &Place, options: &Options) -> Option<Source> {
     Some(Source::Instance { url: format!("http://{host}") })
 }
 
-/// Returns an access token and its lifetime, given the contents of an `external_account` file. This is
-/// workload identity federation (AIP-4117), which the library does not support: a token from another
-/// identity provider is exchanged for an access token.
+/// Returns an access token and its lifetime, given the contents of an `external_account` file. This
+/// is workload identity federation (AIP-4117), which the library does not support: a token from
+/// another identity provider is exchanged for an access token.
 async fn external_token(account: &Value, options: &Options) -> Result<(String, Duration), Failure> {
     let subject = subject_token(&account["credential_source"], options).await?;
     let form = form_urlencoded::Serializer::new(String::new())

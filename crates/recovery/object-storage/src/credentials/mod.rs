@@ -1,8 +1,8 @@
 //! Credentials for requests. Their source is selected when a bucket is opened. They are fetched for
 //! the first request, and renewed while the process runs.
 //!
-//! Opening a bucket sends no request. A cloud's well-known metadata address is queried only if the URL
-//! has `credentials=instance`.
+//! Opening a bucket sends no request. A cloud's well-known metadata address is queried only if the
+//! URL has `credentials=instance`.
 
 mod amazon;
 mod azure;
@@ -111,8 +111,8 @@ impl<T> fmt::Debug for Renewed<T> {
 }
 
 impl<T> Renewed<T> {
-    /// Returns the credentials, and renews them when that is due. If the renewal fails, the old ones
-    /// are used until they expire.
+    /// Returns the credentials, and renews them when that is due. If the renewal fails, the old
+    /// ones are used until they expire.
     async fn get<F>(&self, fetch: F) -> Result<Arc<T>, Failure>
     where
         F: Future<Output = Result<Fresh<T>, Failure>>,
@@ -218,7 +218,8 @@ impl Issuer {
         self.send(head.body(body.into()).map_err(invalid)?).await
     }
 
-    /// Requests an access token from an instance metadata service. A failure names `url` and gives `advice`.
+    /// Requests an access token from an instance metadata service. A failure names `url` and gives
+    /// `advice`.
     async fn instance_token(
         request: http::request::Builder,
         url: &str,
@@ -266,8 +267,8 @@ impl HttpConnector for Issuer {
     }
 }
 
-/// Whether a request for credentials is worth a retry. Azure's metadata service responds with 404 or
-/// 410 while it is being updated, and Amazon's STS reports transient failures with status 400.
+/// Whether a request for credentials is worth a retry. Azure's metadata service responds with 404
+/// or 410 while it is being updated, and Amazon's STS reports transient failures with status 400.
 fn is_retryable(failure: &Failure) -> bool {
     failure.is_transient()
         || matches!(failure, Failure::Refused(refusal)

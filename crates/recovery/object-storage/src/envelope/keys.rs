@@ -13,8 +13,9 @@ use crate::error::{Error, Kind};
 
 /// A key file has a few hundred bytes.
 const FILE_MAX_BYTES: u64 = 1 << 20;
-/// The points of small order on Curve25519. No secret key belongs to them, and `age` panics if it is
-/// asked to encrypt for one. Keys compare as field elements, so this covers their other encodings.
+/// The points of small order on Curve25519. No secret key belongs to them, and `age` panics if it
+/// is asked to encrypt for one. Keys compare as field elements, so this covers their other
+/// encodings.
 const SMALL_ORDER: [&str; 5] = [
     "age1qqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqq5cu47z",
     "age1qyqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqj7vrya",
@@ -38,7 +39,8 @@ impl fmt::Debug for Keys {
 }
 
 impl Keys {
-    /// Reads a file with one secret or public key on each line. A secret key implies its public key.
+    /// Reads a file with one secret or public key on each line. A secret key implies its public
+    /// key.
     pub fn read(path: &Path) -> Result<Keys, Error> {
         if go_text::secret::is_in(&path.to_string_lossy()) {
             let text =
@@ -109,7 +111,8 @@ impl Keys {
         !self.identities.is_empty()
     }
 
-    /// The public keys (`age1...`) that new objects are encrypted for, sorted and without duplicates.
+    /// The public keys (`age1...`) that new objects are encrypted for, sorted and without
+    /// duplicates.
     pub fn recipients(&self) -> Vec<String> {
         self.recipients.iter().map(Recipient::to_string).collect()
     }

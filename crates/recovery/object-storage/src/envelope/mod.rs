@@ -1,9 +1,9 @@
 //! The envelope of backup data: zstd compression and, if keys are configured, `age` encryption.
-//! `age -d -i KEY FILE | zstd -d` opens one envelope. An object under `log/` holds several envelopes,
-//! each behind a label, and must be split first: see docs/internals/backup-format.md.
+//! `age -d -i KEY FILE | zstd -d` opens one envelope. An object under `log/` holds several
+//! envelopes, each behind a label, and must be split first: see docs/internals/backup-format.md.
 //!
-//! [`seal`] and [`open`] work in memory, and [`Sealer`] and [`Opener`] on streams, all with the same
-//! format. Input is not trusted: it is checked to its last byte, and its size is limited.
+//! [`seal`] and [`open`] work in memory, and [`Sealer`] and [`Opener`] on streams, all with the
+//! same format. Input is not trusted: it is checked to its last byte, and its size is limited.
 
 mod keys;
 mod stream;

@@ -10,8 +10,8 @@ use age::{
 use super::{Keys, corrupt};
 use crate::error::{Error, Kind};
 
-/// The largest zstd window, as a power of two. Every level up to 19 stays within these 8 MiB, which a
-/// reader must allocate.
+/// The largest zstd window, as a power of two. Every level up to 19 stays within these 8 MiB, which
+/// a reader must allocate.
 const WINDOW_LOG_MAX: u32 = 23;
 const BUFFER: usize = 128 << 10;
 /// Limits of an age header, which allow several hundred recipients. `age` has none of its own, and

@@ -1,7 +1,8 @@
 //! Checks each page of a listing before the library reads it.
 //!
 //! The library takes any XML or HTML document without a continuation token for the last page, and
-//! fails on a name that is not a valid path. Here the former becomes an error, and the latter is removed.
+//! fails on a name that is not a valid path. Here the former becomes an error, and the latter is
+//! removed.
 
 use http::Uri;
 use object_store::path::Path;
@@ -103,13 +104,15 @@ impl Listing {
     fn is_root(&self, name: &[u8]) -> bool {
         match self.is_azure {
             true => name == b"EnumerationResults",
-            // Amazon's is `ListBucketResult`. Clients ignore the name, so other servers may vary it.
+            // Amazon's is `ListBucketResult`. Clients ignore the name, so other servers may vary
+            // it.
             false => name.starts_with(b"ListBucket") || name.starts_with(b"ListObjects"),
         }
     }
 }
 
-/// Whether the library would reject a name, or take a directory marker such as `a/` for the object `a`.
+/// Whether the library would reject a name, or take a directory marker such as `a/` for the object
+/// `a`.
 fn is_foreign(name: &[u8], is_object: bool) -> bool {
     text(name).is_none_or(|name| is_object && name.ends_with('/') || Path::parse(name).is_err())
 }

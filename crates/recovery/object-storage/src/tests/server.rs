@@ -61,8 +61,8 @@ pub(crate) struct State {
     pub(crate) rejects_conditions: bool,
     pub(crate) ignores_conditions: bool,
     pub(crate) omits_etags: bool,
-    /// Whether uploads need checksums, as on Amazon S3 with a default Object Lock retention. Otherwise they
-    /// are rejected, as by some compatible servers.
+    /// Whether uploads need checksums, as on Amazon S3 with a default Object Lock retention.
+    /// Otherwise they are rejected, as by some compatible servers.
     pub(crate) requires_checksums: bool,
     last: Option<(http::request::Parts, Bytes)>,
     /// Fixed responses, by the prefix of the request line.
@@ -192,7 +192,8 @@ async fn respond(state: Arc<Mutex<State>>, request: Request<Incoming>) -> io::Re
             head.headers.insert("content-length", body.len().into());
             let start = body.slice(..bytes);
             let body = if let Some(Fault::CutBody(_)) = fault {
-                // The mapping hides the body's length, which hyper would otherwise compare with the header.
+                // The mapping hides the body's length, which hyper would otherwise compare with the
+                // header.
                 Full::new(start).map_frame(|frame| frame).boxed()
             } else {
                 BoxBody::new(StreamBody::new(

@@ -32,8 +32,8 @@ pub(crate) fn write(
     write_file(fs, &path, view, changes, None, progress).inspect_err(|_| drop(fs.remove(&path)))
 }
 
-/// Works like [`write()`], for the file that a reversible member keeps. `progress` also receives zeros
-/// while the size is being computed, so that it can cancel that too.
+/// Works like [`write()`], for the file that a reversible member keeps. `progress` also receives
+/// zeros while the size is being computed, so that it can cancel that too.
 pub(crate) fn write_marked(
     fs: &dyn Fs,
     snap_dir: &Path,

@@ -103,7 +103,8 @@ pub fn export(
     let [store, aside] = [STORE_NAME, EXPORTED_NAME].map(|name| files.snap_dir.join(name));
     let has_backend = fs.exists(&store).map_err(failed("stat", &store))?;
     let tail = match has_backend {
-        // The file is then a complete snapshot, and etcd does not apply these entries by its own rules.
+        // The file is then a complete snapshot, and etcd does not apply these entries by its own
+        // rules.
         true => tail::commit(&backend, &log, Until::FlagsMatter)?,
         // etcd's own database is only read, and etcd replays its tail.
         false => tail::inspect(&*backend, &log)?,
@@ -128,7 +129,8 @@ pub fn export(
     drop(view);
     // etcd's own database must be closed before it is replaced.
     let backend = has_backend.then_some(backend);
-    // etcd can start from a reversible data dir at any time, so its file must not fall behind the record.
+    // etcd can start from a reversible data dir at any time, so its file must not fall behind the
+    // record.
     let is_reversible = has_backend && backend::placeholder::has_database(fs, &files.snap_dir);
     if is_reversible {
         rename(fs, &files.snap_dir, UNFINISHED_DB, DB_NAME)?;

@@ -3,12 +3,12 @@
 //!
 //! etcd needs its database, `member/snap/db`, and the WAL from a snapshot record that is not ahead
 //! of that file. [`Mirror`] therefore withholds the member's own snapshot records. When [`Status`]
-//! says so, it rewrites ("renews") the file from the backend, and only then lets the member record a
-//! snapshot at that index.
+//! says so, it rewrites ("renews") the file from the backend, and only then lets the member record
+//! a snapshot at that index.
 //!
 //! Invariants:
-//! - While `db` is a database, it contains the newest snapshot record, or a database from the leader
-//!   does. etcd installs that database itself, so it is kept until `db` has been renewed.
+//! - While `db` is a database, it contains the newest snapshot record, or a database from the
+//!   leader does. etcd installs that database itself, so it is kept until `db` has been renewed.
 //! - Before a record can get ahead of `db`, the placeholder replaces the file durably. etcd then
 //!   refuses to start, instead of starting without some writes.
 //! - While the backend is corrupt, `db` and the WAL stay, because they may be the only intact copy.
@@ -191,8 +191,8 @@ impl Mirror {
         })
     }
 
-    /// Gives a member that has applied nothing an empty database. Without one, etcd 3.5 would delete
-    /// the first snapshot that the leader sends.
+    /// Gives a member that has applied nothing an empty database. Without one, etcd 3.5 would
+    /// delete the first snapshot that the leader sends.
     pub fn create_empty(&mut self, view: &dyn ReadTx, unix_ms: u64) -> Result<(), Error> {
         if self.status.database.is_err() {
             let Files { fs, snap_dir, .. } = &self.files;
@@ -294,8 +294,8 @@ impl Mirror {
 
     /// Brings the file up to date after the member has stopped and closed its WAL.
     ///
-    /// A snapshot is recorded only if etcd needs that. After a restart of all members, it would make
-    /// the leader send its whole database to a follower that lacks a single entry.
+    /// A snapshot is recorded only if etcd needs that. After a restart of all members, it would
+    /// make the leader send its whole database to a follower that lacks a single entry.
     pub fn close(
         &mut self,
         facts: Facts,

@@ -68,8 +68,8 @@ impl Stopped {
         self.disk.exists(&Path::new("/snap").join(name)).unwrap()
     }
 
-    /// Reads the files as etcd 3.5 does, and checks that the database has the entries up to `applied`.
-    /// Returns the indexes of the entries that it replays.
+    /// Reads the files as etcd 3.5 does, and checks that the database has the entries up to
+    /// `applied`. Returns the indexes of the entries that it replays.
     fn open_as_oldest(&self, applied: u64) -> Vec<u64> {
         let Files { fs, snap_dir, wal_dir, .. } = files(self.disk.clone());
         let file = fs.read(&snap_dir.join(DB_NAME)).unwrap();

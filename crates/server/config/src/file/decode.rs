@@ -13,8 +13,8 @@ use logging::{Notice, Severity};
 
 /// A shorter duration was probably meant as seconds or milliseconds, and causes a warning.
 const SHORTEST_NANOS: i64 = 1_000_000;
-/// For oxetcd's own keys, a number without a unit must be a multiple of this many nanoseconds. A number that
-/// was meant as days, seconds or milliseconds is not, even 30 days in milliseconds.
+/// For oxetcd's own keys, a number without a unit must be a multiple of this many nanoseconds. A
+/// number that was meant as days, seconds or milliseconds is not, even 30 days in milliseconds.
 const ROUND_NANOS: i64 = 50_000_000;
 
 /// A value that is parsed after the whole file has been decoded.
@@ -173,7 +173,8 @@ impl<'a> Decoder<'a> {
         Ok(())
     }
 
-    /// Sets a duration that has no unit, which etcd reads as nanoseconds. Returns whether it is valid.
+    /// Sets a duration that has no unit, which etcd reads as nanoseconds. Returns whether it is
+    /// valid.
     fn nanoseconds(
         &mut self,
         field: &Field,

@@ -61,8 +61,8 @@ pub(crate) enum Agreement {
     Own,
     /// They must have the same value.
     Same,
-    /// This function must return the same text for all. It is for flags that have several spellings of one
-    /// value, or that may contain a secret.
+    /// This function must return the same text for all. It is for flags that have several spellings
+    /// of one value, or that may contain a secret.
     SameBy(fn(&Config) -> String),
 }
 
@@ -85,9 +85,9 @@ pub(crate) struct Flag {
 /// "flag-name" => section.field, Kind, Status, "Help.";
 /// ```
 ///
-/// The first form declares a field of `Config`. The second refers to a field of a *section*: a struct
-/// that other crates take as a whole, and that has its own defaults. The [`Kind`] is written without
-/// its first argument. An [`Agreement`] may follow the help.
+/// The first form declares a field of `Config`. The second refers to a field of a *section*: a
+/// struct that other crates take as a whole, and that has its own defaults. The [`Kind`] is written
+/// without its first argument. An [`Agreement`] may follow the help.
 macro_rules! flags {
     (
         sections { $($section:ident: $section_type:ty,)* }

@@ -1,4 +1,5 @@
-//! Finds secrets in the settings before anything is parsed, because errors and notices quote values.
+//! Finds secrets in the settings before anything is parsed, because errors and notices quote
+//! values.
 
 use go_flags::secret;
 

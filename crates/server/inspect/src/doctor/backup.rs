@@ -83,8 +83,8 @@ pub(super) fn findings(visits: &Visits) -> Vec<Finding> {
     findings
 }
 
-/// Returns whether a member is known to have a backup. Earlier releases send neither of these fields, and
-/// only administrators receive the settings.
+/// Returns whether a member is known to have a backup. Earlier releases send neither of these
+/// fields, and only administrators receive the settings.
 fn has_backup(inspection: &InspectResponse) -> bool {
     let mut settings = inspection.shared_settings.iter();
     inspection.backup_is_settled

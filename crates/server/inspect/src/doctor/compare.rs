@@ -1,9 +1,9 @@
 //! Compares the revisions and `HashKV` of the members while clients write and compact.
 //!
-//! A status contains a revision, and a commit index that was read after it. Any member that has applied
-//! that index must therefore have reached that revision, and must have the same hash there. Hashes are
-//! comparable only if they cover the history since the same compaction, so a compaction causes another
-//! attempt. A difference is reported only when two consecutive attempts show it.
+//! A status contains a revision, and a commit index that was read after it. Any member that has
+//! applied that index must therefore have reached that revision, and must have the same hash there.
+//! Hashes are comparable only if they cover the history since the same compaction, so a compaction
+//! causes another attempt. A difference is reported only when two consecutive attempts show it.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -165,7 +165,8 @@ fn judge(samples: &[Sample], previous: &[Sample]) -> Judgement {
         samples.iter().map(|sample| sample.hash.as_ref().ok().map(|it| it.compacted)).collect()
     };
     let has_short = samples.iter().any(|sample| sample.short.is_some());
-    // Each member has by now applied every compaction that any other reported in the previous attempt.
+    // Each member has by now applied every compaction that any other reported in the previous
+    // attempt.
     let is_compacting =
         differ(|hash| hash.compacted) && compactions(samples) != compactions(previous);
     let is_compacted = samples.iter().any(|sample| sample.hash == Err(NoHash::Compacted));
@@ -255,7 +256,8 @@ async fn hash(
     limit: Duration,
 ) -> Result<Hash, NoHash> {
     let client = client.with_timeout(limit);
-    // Learners reject `HashKV`, as in etcd, but those that run oxetcd include the hash in `Inspect`.
+    // Learners reject `HashKV`, as in etcd, but those that run oxetcd include the hash in
+    // `Inspect`.
     let response: Result<Option<HashKvResponse>, Error> = match visit.status.is_learner {
         false => client.hash_kv(HashKvRequest { revision }).await.map(Some),
         true if visit.is_inspected() => {
@@ -305,7 +307,8 @@ mod tests {
         assert_eq!(no_hash(&unknown, 1), NoHash::Skipped(Skipped::Denied));
     }
 
-    /// A member's revision, and its compacted revision and hash, or `None` for the error "compacted".
+    /// A member's revision, and its compacted revision and hash, or `None` for the error
+    /// "compacted".
     type Reply = (i64, Option<(i64, u32)>);
 
     /// Runs the attempts on scripted replies, of which the last repeat. Returns the result, and the

@@ -125,8 +125,8 @@ fn corrupt_rows(visits: &Visits, visit: &Visit) -> Option<Finding> {
     Some(Critical.of("damaged", problem, &remedy).about(visit.id))
 }
 
-/// Returns the remedy for corrupt rows if no intact member serves. Only `etcdutl rebuild` can see the
-/// other copies, so it is the one to suggest giving up rows.
+/// Returns the remedy for corrupt rows if no intact member serves. Only `etcdutl rebuild` can see
+/// the other copies, so it is the one to suggest giving up rows.
 fn without_source(visits: &Visits, visit: &Visit) -> String {
     let absent = visits.members().iter().filter(|it| !it.name.is_empty() && !visits.responds(it));
     let mut remedy = match visits.names(absent.map(|member| member.id)) {

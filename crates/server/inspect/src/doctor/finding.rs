@@ -6,7 +6,8 @@ use go_flags::exit::Code;
 
 use crate::manual;
 
-/// The code of the verdict on a cluster in which no problem was found, although not everything was checked.
+/// The code of the verdict on a cluster in which no problem was found, although not everything was
+/// checked.
 pub(super) const PARTLY_CHECKED: &str = "partly-checked";
 
 /// The severity of a finding, in the order in which findings are printed.
@@ -24,7 +25,8 @@ pub enum Level {
 }
 
 impl Level {
-    /// Returns the exit code. The codes of findings differ from etcdctl's own, such as 1 for a bad flag.
+    /// Returns the exit code. The codes of findings differ from etcdctl's own, such as 1 for a bad
+    /// flag.
     pub fn exit_code(self) -> u8 {
         match self {
             Level::Unknown => Code::BadConnection as u8,
@@ -62,7 +64,8 @@ impl Finding {
         Finding { member: Some(member), ..self }
     }
 
-    /// Refers to the page for emergencies, if the finding is about quorum, corruption or the backup.
+    /// Refers to the page for emergencies, if the finding is about quorum, corruption or the
+    /// backup.
     pub(super) fn refer_to_guide(&mut self) {
         let codes = ["no-quorum", "no-leader", "data-differs", "damaged", "corrupt"];
         let is_covered = codes.contains(&self.code) || self.code.starts_with("backup-");

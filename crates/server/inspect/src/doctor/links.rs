@@ -1,5 +1,6 @@
-//! Findings about links. The *link* from one member to another works if the first can open a connection
-//! to a peer URL of the second. Raft can often do with one direction, so replication may not show a broken link.
+//! Findings about links. The *link* from one member to another works if the first can open a
+//! connection to a peer URL of the second. Raft can often do with one direction, so replication may
+//! not show a broken link.
 
 use std::collections::BTreeSet;
 

@@ -33,8 +33,8 @@ pub use query::{Access, unix_ms};
 pub use remedy::Commands;
 pub use visits::{Comparison, FailedVisit, Skipped, Visit, Visits, cause};
 
-/// Visits every member, and compares their revisions and, if `hashes` is set, their data. It blocks,
-/// and reports on standard error what it is waiting for.
+/// Visits every member, and compares their revisions and, if `hashes` is set, their data. It
+/// blocks, and reports on standard error what it is waiting for.
 pub fn examine(access: Access, commands: Commands, hashes: bool) -> Result<Visits, Failure> {
     let mut querier = Querier { access, clients: Default::default() };
     let mut visits = querier.visit_all(commands)?;

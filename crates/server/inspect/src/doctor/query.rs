@@ -69,7 +69,8 @@ impl Querier<'_> {
         let mut next: Vec<_> = commands.endpoints.iter().map(|url| (url.clone(), 0)).collect();
         let mut visits = Visits { commands, ..Visits::default() };
         let mut tried = Vec::new();
-        // A removed or lagging member has an outdated list, so each round can reveal further members.
+        // A removed or lagging member has an outdated list, so each round can reveal further
+        // members.
         while !next.is_empty() {
             self.round(&mut visits, &next)?;
             tried.append(&mut next);
@@ -133,8 +134,9 @@ impl Querier<'_> {
         Ok(())
     }
 
-    /// Has each member connect to the others. Those have responded already, so a member that was still
-    /// starting is not mistaken for a broken link, and one that is down is not waited for again.
+    /// Has each member connect to the others. Those have responded already, so a member that was
+    /// still starting is not mistaken for a broken link, and one that is down is not waited for
+    /// again.
     pub(super) fn check_links(&self, visits: &mut Visits) -> Result<(), Failure> {
         let running = visits.members().iter().filter(|member| visits.responds(member));
         let link_targets = running.map(|member| member.id).collect();

@@ -1,5 +1,5 @@
-//! Builds the commands in remedies, so that they work exactly as printed. They repeat the connection
-//! flags that the doctor was given, but never a password or a token.
+//! Builds the commands in remedies, so that they work exactly as printed. They repeat the
+//! connection flags that the doctor was given, but never a password or a token.
 
 use std::collections::BTreeMap;
 
@@ -19,13 +19,14 @@ pub struct Commands {
     pub has_implicit_endpoints: bool,
     /// The flags that are set, with values as the shell needs them.
     pub flags: Vec<(&'static str, String)>,
-    /// The flags that come from the environment, with the names of their variables. etcdctl rejects a
-    /// flag whose variable is set.
+    /// The flags that come from the environment, with the names of their variables. etcdctl rejects
+    /// a flag whose variable is set.
     pub from_environment: BTreeMap<&'static str, String>,
 }
 
 impl Commands {
-    /// Returns an etcdctl command for these endpoints, in backticks. `extra` are further global flags.
+    /// Returns an etcdctl command for these endpoints, in backticks. `extra` are further global
+    /// flags.
     pub fn etcdctl(&self, arguments: &str, endpoints: &[String], extra: &[(&str, &str)]) -> String {
         let joined = endpoints.join(",");
         let is_implicit = self.has_implicit_endpoints && endpoints == self.endpoints;

@@ -1,5 +1,5 @@
-//! Findings about settings that must be the same on all members. The table of flags in the `config` crate
-//! marks them, and each member reports its values.
+//! Findings about settings that must be the same on all members. The table of flags in the `config`
+//! crate marks them, and each member reports its values.
 
 use std::collections::{BTreeMap, BTreeSet};
 

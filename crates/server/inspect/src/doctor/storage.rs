@@ -15,7 +15,8 @@ use super::{
 
 /// The quota usage at which the doctor warns, while there is still time to compact.
 const QUOTA_PERCENT: i64 = 80;
-/// Less free space than this is low: the WAL normally keeps five segments of 64 MB and prepares another.
+/// Less free space than this is low: the WAL normally keeps five segments of 64 MB and prepares
+/// another.
 const FREE_BYTES_LOW: u64 = 6 * 64_000_000;
 /// A disk is slow if a sync takes a whole default heartbeat interval on average.
 const SYNC_SLOW_MS: u64 = 100;

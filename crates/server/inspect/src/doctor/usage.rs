@@ -1,4 +1,5 @@
-//! Findings that name a client or a prefix, such as refused requests, and those about the audit log.
+//! Findings that name a client or a prefix, such as refused requests, and those about the audit
+//! log.
 
 use std::collections::BTreeMap;
 
@@ -26,8 +27,8 @@ const BUSY_COST_PER_MS: u64 = 250;
 const SLOW_REQUESTS_MIN: u64 = 5;
 /// Refusals are a warning for this long after the last one, and then a note.
 pub(super) const REFUSING_MS: u64 = 60_000;
-/// The limits whose refusals are only a note, because other findings report their cause, or because they
-/// do not depend on the member's state.
+/// The limits whose refusals are only a note, because other findings report their cause, or because
+/// they do not depend on the member's state.
 const NOTED_LIMITS: [&str; 4] = ["quota", "audit", "request-size", "txn-ops"];
 
 pub(super) fn findings(visits: &Visits) -> Vec<Finding> {
@@ -99,7 +100,8 @@ fn busy_client(visits: &Visits, visit: &Visit) -> Option<Finding> {
     Some(Warning.of("busy-client", problem, &remedy))
 }
 
-/// Returns a finding for each limit that has refused requests. It names the client that was refused last.
+/// Returns a finding for each limit that has refused requests. It names the client that was refused
+/// last.
 fn refusals(visits: &Visits, visit: &Visit) -> Vec<Finding> {
     let mut by_limit = BTreeMap::<&str, Vec<&Refusals>>::new();
     for row in visit.inspection.refusals.iter().filter(|row| !old_clients::is_stricter(row)) {

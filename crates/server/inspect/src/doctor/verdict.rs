@@ -50,8 +50,8 @@ fn healthy(visits: &Visits, is_complete: bool, has_notes: bool) -> Finding {
     }
 }
 
-/// Returns one finding for each reason why hashes were not compared. A check that was impossible is a
-/// note, but one that was attempted and failed is a warning.
+/// Returns one finding for each reason why hashes were not compared. A check that was impossible is
+/// a note, but one that was attempted and failed is a warning.
 fn uncompared(visits: &Visits) -> Vec<Finding> {
     let mut findings = Vec::new();
     let mut skipped = visits.comparison.skipped.clone();

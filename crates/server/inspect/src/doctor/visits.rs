@@ -34,8 +34,8 @@ pub struct Visit {
 }
 
 impl Visit {
-    /// Makes a visit from a response to `Inspect`. `round_trip` holds the Unix milliseconds at which it was
-    /// requested and received, unless the member runs etcd.
+    /// Makes a visit from a response to `Inspect`. `round_trip` holds the Unix milliseconds at
+    /// which it was requested and received, unless the member runs etcd.
     pub fn new(
         endpoint: String,
         mut inspection: InspectResponse,
@@ -97,8 +97,8 @@ impl Visit {
             }
     }
 
-    /// Returns an etcdutl command for the member's data directory, in backticks. Returns `None` if the
-    /// member has not disclosed that directory.
+    /// Returns an etcdutl command for the member's data directory, in backticks. Returns `None` if
+    /// the member has not disclosed that directory.
     pub fn etcdutl(&self, arguments: &str, flags: &str) -> Option<String> {
         let MemberSetup { data_dir, wal_dir, .. } =
             self.inspection.setup.as_ref().filter(|setup| !setup.data_dir.is_empty())?;
@@ -141,7 +141,8 @@ pub enum Skipped {
 /// The result of comparing the members' data.
 #[derive(Debug, Default)]
 pub struct Comparison {
-    /// If the data differs: the sets of members with equal data, each with a description of that data.
+    /// If the data differs: the sets of members with equal data, each with a description of that
+    /// data.
     pub groups: Vec<(Vec<u64>, String)>,
     /// The revision at which the hashes of two or more members were equal.
     pub equal_at: Option<i64>,
@@ -158,7 +159,8 @@ pub struct Visits {
     pub failed: Vec<FailedVisit>,
     /// Each endpoint that responded, with the ID of its member.
     pub reached: Vec<(String, u64)>,
-    /// Whether a member gathered the responses through the peer URLs, as it does for the web console.
+    /// Whether a member gathered the responses through the peer URLs, as it does for the web
+    /// console.
     pub is_from_peers: bool,
     /// The members that responded on a peer URL, but run a version that reports nothing there.
     pub unreported: Vec<u64>,
@@ -213,8 +215,8 @@ impl Visits {
         self.of_members().any(|visit| visit.serves)
     }
 
-    /// Returns the ID of the leader with the highest term. The leader itself may not have been visited, but
-    /// a member that serves reads has just heard from it.
+    /// Returns the ID of the leader with the highest term. The leader itself may not have been
+    /// visited, but a member that serves reads has just heard from it.
     pub fn leader_id(&self) -> Option<u64> {
         let knows = |visit: &&Visit| {
             visit.status.leader == visit.id
@@ -229,8 +231,8 @@ impl Visits {
         self.of(self.leader_id()?).filter(|visit| visit.status.leader == visit.id)
     }
 
-    /// Returns whether a member responds without reporting, and the others' reads do not prove that it
-    /// serves requests, as they do for the leader.
+    /// Returns whether a member responds without reporting, and the others' reads do not prove that
+    /// it serves requests, as they do for the leader.
     pub fn may_not_serve(&self, id: u64) -> bool {
         self.unreported.contains(&id) && self.leader_id() != Some(id)
     }
@@ -245,7 +247,8 @@ impl Visits {
         self.failed.iter().find(|failure| member.client_urls.contains(&failure.endpoint))
     }
 
-    /// Returns whether a member rejected the login because it is a learner, which proves that it runs.
+    /// Returns whether a member rejected the login because it is a learner, which proves that it
+    /// runs.
     pub fn rejects_logins(&self, member: &Member) -> bool {
         self.failure(member).is_some_and(|failure| failure.error.is(Etcd::NotSupportedForLearner))
     }
@@ -316,8 +319,8 @@ impl Visits {
         endpoints
     }
 
-    /// Returns the endpoints for a remedy: those of the doctor that serve requests, or else those of
-    /// the other members that do.
+    /// Returns the endpoints for a remedy: those of the doctor that serve requests, or else those
+    /// of the other members that do.
     fn endpoints(&self, except: Option<u64>) -> Vec<String> {
         let works = |id| Some(id) != except && self.of_members().any(|it| it.id == id && it.serves);
         let mut given = self.commands.endpoints.clone();
@@ -361,8 +364,8 @@ impl Visits {
         self.commands.etcdctl(&format!("member remove {id:x}"), &self.endpoints(Some(id)), &[])
     }
 
-    /// Returns the command that promotes a learner. It goes to the leader, because a follower does not
-    /// forward the identity in a client certificate.
+    /// Returns the command that promotes a learner. It goes to the leader, because a follower does
+    /// not forward the identity in a client certificate.
     pub fn promotion(&self, id: u64) -> String {
         let leader = self.leader().and_then(|leader| Some(vec![self.own_endpoint(leader)?]));
         let endpoints = leader.unwrap_or_else(|| self.endpoints(None));

@@ -45,7 +45,8 @@ impl Read for Keyspace {
 /// The fields to read for each key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Content {
-    /// Keys, revisions and versions. Since etcd 3.7, such a read omits the lease as well as the value.
+    /// Keys, revisions and versions. Since etcd 3.7, such a read omits the lease as well as the
+    /// value.
     Keys,
     /// All fields.
     Values,

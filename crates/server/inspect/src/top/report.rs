@@ -1,5 +1,5 @@
-//! Merges the members' responses. Loads add up, because each request is served by one member. Sizes and
-//! the leases under a prefix are replicated, so they are taken from one member.
+//! Merges the members' responses. Loads add up, because each request is served by one member. Sizes
+//! and the leases under a prefix are replicated, so they are taken from one member.
 
 use std::{
     cmp::Reverse,
@@ -206,7 +206,8 @@ impl Rate {
     }
 }
 
-/// Merges samples. Each list of the report has at most `limit` rows, apart from the sum of the other sizes.
+/// Merges samples. Each list of the report has at most `limit` rows, apart from the sum of the
+/// other sizes.
 pub fn merge(samples: &[Sample], order: Order, limit: usize) -> Report {
     let tops: Vec<_> = samples.iter().filter_map(|it| it.outcome.as_ref().ok()).collect();
     let rates = |loads: fn(&TopResponse) -> &[Load], leases_add_up| {

@@ -1,8 +1,8 @@
 //! Recognizes the updates with which Kubernetes deletes an object.
 //!
-//! The API server first gives an object that has a grace period or finalizers a `deletionTimestamp`.
-//! Controllers then update its status and remove its finalizers, and only then is its key deleted. A full
-//! prefix must accept these updates, or nothing could free it.
+//! The API server first gives an object that has a grace period or finalizers a
+//! `deletionTimestamp`. Controllers then update its status and remove its finalizers, and only then
+//! is its key deleted. A full prefix must accept these updates, or nothing could free it.
 
 use api::etcdserverpb::{
     PutRequest, TxnRequest,
@@ -12,7 +12,8 @@ use api::etcdserverpb::{
 use bytes::Bytes;
 use prost::Message;
 
-/// The beginnings of an encrypted value, of a compressed one, and of one in Kubernetes' protobuf encoding.
+/// The beginnings of an encrypted value, of a compressed one, and of one in Kubernetes' protobuf
+/// encoding.
 const ENCRYPTED: &[u8] = b"k8s:enc:";
 const COMPRESSED: &[u8] = b"\0k8s";
 const PROTOBUF: &[u8] = b"k8s\0";
@@ -20,7 +21,8 @@ const PROTOBUF: &[u8] = b"k8s\0";
 /// What an update's value shows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Deletion {
-    /// The object is being deleted or evicted, or loses an owner, which cannot be deleted before that.
+    /// The object is being deleted or evicted, or loses an owner, which cannot be deleted before
+    /// that.
     Marked,
     /// The object is encrypted or compressed, so any update may belong to its deletion.
     Possible,

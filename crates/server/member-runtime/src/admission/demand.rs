@@ -1,5 +1,5 @@
-//! Estimates the memory and the work of a write, and refuses a transaction whose work in log order is out
-//! of all proportion to the key space.
+//! Estimates the memory and the work of a write, and refuses a transaction whose work in log order
+//! is out of all proportion to the key space.
 
 use api::{
     error::Code,
@@ -37,8 +37,8 @@ const VALUE_WORK: u64 = 4;
 const DELETE_WORK: u64 = 8;
 /// The bytes of stored values that take as long to read as one key takes to visit.
 const BYTES_PER_KEY: usize = 200;
-/// The values that are looked up for one request, and the bytes that may be read for that. Further ones
-/// are assumed to be as large as they can be.
+/// The values that are looked up for one request, and the bytes that may be read for that. Further
+/// ones are assumed to be as large as they can be.
 const LOOKUPS_MAX: usize = 256;
 const LOOKUP_BYTES_MAX: usize = 4 << 20;
 
@@ -66,7 +66,8 @@ pub(super) struct Demand {
     /// Whether the write takes no turn at all.
     pub(super) is_exempt: bool,
     pub(super) is_urgent: bool,
-    /// The stored values that it depends on, and that were not counted because they are not in memory.
+    /// The stored values that it depends on, and that were not counted because they are not in
+    /// memory.
     pub(super) missing: Vec<Revision>,
 }
 
@@ -261,8 +262,8 @@ impl Estimate<'_> {
         meter.peak
     }
 
-    /// Adds the work of the passes. Passes that hardly overlap are bounded by the size of the key space,
-    /// and are never refused.
+    /// Adds the work of the passes. Passes that hardly overlap are bounded by the size of the key
+    /// space, and are never refused.
     fn count_passes(&mut self) -> Result<(), Failure> {
         if self.passes.is_empty() {
             return Ok(());

@@ -1,9 +1,9 @@
 //! Decides whether, and when, a client's write is proposed.
 //!
-//! `Admission::admit` has every check, in order. All of them act before the proposal, so a refused write
-//! has no effect, and the state machine never depends on them. The decisions use the proposer's and this
-//! module's own state, and never a metric. A refusal is reported when its call ends
-//! (`calls/refusals.rs`).
+//! `Admission::admit` has every check, in order. All of them act before the proposal, so a refused
+//! write has no effect, and the state machine never depends on them. The decisions use the
+//! proposer's and this module's own state, and never a metric. A refusal is reported when its call
+//! ends (`calls/refusals.rs`).
 
 mod deletion;
 mod demand;
@@ -69,8 +69,8 @@ impl Admission {
         }
     }
 
-    /// Admits a client's request, proposes it and waits for its result. The entry carries the user's name,
-    /// and the state machine checks the permissions.
+    /// Admits a client's request, proposes it and waits for its result. The entry carries the
+    /// user's name, and the state machine checks the permissions.
     pub fn propose(
         &self,
         caller: &Caller,
@@ -88,8 +88,8 @@ impl Admission {
         }
     }
 
-    /// Refuses a write, or waits until it may be proposed. The first four steps are in etcd's order, so
-    /// that a request with several faults gets the same error.
+    /// Refuses a write, or waits until it may be proposed. The first four steps are in etcd's
+    /// order, so that a request with several faults gets the same error.
     async fn admit(&self, caller: &Caller, write: &Proposal) -> Result<Admitted<'_>, Failure> {
         let shared = &self.status.shared;
 
@@ -110,7 +110,8 @@ impl Admission {
         let anonymous = Identity::anonymous();
         self.store.observers.note_subjects(write);
 
-        // 5. Its work in log order is bounded, and the values that it compares or copies are in memory.
+        // 5. Its work in log order is bounded, and the values that it compares or copies are in
+        //    memory.
         let estimate = |may_wait| {
             Demand::of(write, &self.status, who.as_ref().unwrap_or(&anonymous), may_wait)
         };
@@ -123,7 +124,8 @@ impl Admission {
         // 6. The memory budget has capacity for its entry.
         demand.reserve_memory()?;
 
-        // 7. It fits into the quotas of its prefixes. Boxing keeps the futures of other writes small.
+        // 7. It fits into the quotas of its prefixes. Boxing keeps the futures of other writes
+        //    small.
         let reserved = match self.quotas.may_limit(write) {
             true => {
                 Box::pin(self.quotas.reserve(write, who.as_ref().unwrap_or(&anonymous))).await?
@@ -131,7 +133,8 @@ impl Admission {
             false => None,
         };
 
-        // 8. It is its turn in the fair queue, and the writes before it have left memory for applying it.
+        // 8. It is its turn in the fair queue, and the writes before it have left memory for
+        //    applying it.
         let turn = self.proposer.take_turn(&demand).await?;
         demand.check_growth(&self.status).or_else(|refusal| {
             // A user who may not use these keys learns nothing about their size.
@@ -143,7 +146,8 @@ impl Admission {
             Err(refusal)
         })?;
 
-        // 9. Its identity is still current, because users or roles may have changed during the waits.
+        // 9. Its identity is still current, because users or roles may have changed during the
+        //    waits.
         if who.as_ref().is_some_and(|who| who.revision != shared.auth().revision()) {
             who = self.auth.identify(caller).await?;
         }
@@ -162,7 +166,8 @@ impl Admission {
         Ok(Admitted { who, turn, reserved })
     }
 
-    /// Refuses a call to any method, before its request is decoded, if it must be audited and cannot be.
+    /// Refuses a call to any method, before its request is decoded, if it must be audited and
+    /// cannot be.
     pub fn admit_call(&self, path: &str) -> Result<(), Failure> {
         self.audit.admit(path)
     }
@@ -184,8 +189,8 @@ impl Admission {
         }
     }
 
-    /// Rejects a request that members with an older etcd release would apply although this one would
-    /// not. Returns the identity with which the request has passed.
+    /// Rejects a request that members with an older etcd release would apply although this one
+    /// would not. Returns the identity with which the request has passed.
     async fn check_for_older_members(
         &self,
         caller: &Caller,
@@ -238,7 +243,8 @@ fn backend_cost(write: &Proposal) -> u64 {
     }
 }
 
-/// Returns whether a write grants or revokes a lease. The state machine does not require a user for that.
+/// Returns whether a write grants or revokes a lease. The state machine does not require a user for
+/// that.
 fn is_of_lease(write: &Proposal) -> bool {
     write.revokes() || matches!(write, Proposal::Other(request) if request.lease_grant.is_some())
 }

@@ -1,7 +1,7 @@
 //! Checks a write against the prefix quotas, and reserves its bytes until it has been applied.
 //!
-//! A write is never checked against a size that may be too small. It waits until this member has caught up
-//! with the cluster and has counted the prefix.
+//! A write is never checked against a size that may be too small. It waits until this member has
+//! caught up with the cluster and has counted the prefix.
 
 use std::{
     collections::HashMap,
@@ -98,9 +98,9 @@ struct Accounts {
 }
 
 impl Accounts {
-    /// Takes a charge from the reserve of its full prefix, and returns whether it fitted. Kubernetes
-    /// writes about three versions of an object that it deletes. Encrypted updates get less, because most
-    /// of them are ordinary ones.
+    /// Takes a charge from the reserve of its full prefix, and returns whether it fitted.
+    /// Kubernetes writes about three versions of an object that it deletes. Encrypted updates get
+    /// less, because most of them are ordinary ones.
     fn overdraw(&mut self, charge: &Charge<'_>, deletion: Deletion, compacted: i64) -> bool {
         if std::mem::replace(&mut self.compacted, compacted) != compacted {
             self.overdrawn.clear();
@@ -177,7 +177,8 @@ impl PrefixQuotas {
                 || !self.status.shared.membership().quotas().is_empty())
     }
 
-    /// Rejects a write by `who` whose puts would exceed a quota. Of a transaction, the larger branch counts.
+    /// Rejects a write by `who` whose puts would exceed a quota. Of a transaction, the larger
+    /// branch counts.
     pub(super) async fn reserve(
         &self,
         write: &Proposal,
@@ -210,7 +211,8 @@ impl PrefixQuotas {
             match checked {
                 Checked::Fits(reserved) => return Ok(Some(Box::new(reserved))),
                 Checked::Exceeds(charge) => {
-                    // A user who may not write there learns nothing about the prefix, and causes no warning.
+                    // A user who may not write there learns nothing about the prefix, and causes no
+                    // warning.
                     self.status.shared.auth().check_write_key(who, charge.key)?;
                     if !has_waited && self.wait_for_compaction(charge).await {
                         has_waited = true;
@@ -265,7 +267,8 @@ impl PrefixQuotas {
         Ok(())
     }
 
-    /// Reserves the charges if they fit. Those of a `deletion` may use the reserve of a full prefix.
+    /// Reserves the charges if they fit. Those of a `deletion` may use the reserve of a full
+    /// prefix.
     fn check<'c>(&self, charges: &'c [Charge<'c>], deletion: Option<Deletion>) -> Checked<'_, 'c> {
         let parts: Vec<_> = charges.iter().map(|it| (account_of(it), it.bytes)).collect();
         let store = &self.status.shared.store;
@@ -308,7 +311,8 @@ impl PrefixQuotas {
         deletion::shown_by(&put.value, &stored.decode().ok()?.value).filter(|_| is_small)
     }
 
-    /// Returns about how many bytes a put adds. One with `ignore_value` stores the current value again.
+    /// Returns about how many bytes a put adds. One with `ignore_value` stores the current value
+    /// again.
     fn bytes_of(&self, put: &PutRequest) -> u64 {
         let stored = if put.ignore_value { self.stored(&put.key) } else { None };
         VERSION_BYTES + stored.map_or(put.key.len() + put.value.len(), |kv| kv.0.len()) as u64
@@ -328,7 +332,8 @@ impl PrefixQuotas {
         }
     }
 
-    /// Returns the quotas in effect. If they have changed, the store starts to track their prefixes.
+    /// Returns the quotas in effect. If they have changed, the store starts to track their
+    /// prefixes.
     fn rules(&self) -> Arc<Rules> {
         let membership = self.status.shared.membership();
         let current = |rules: &Option<Arc<Rules>>| {

@@ -1,7 +1,7 @@
 //! Quotas by prefix: which are in effect, and whether a write fits.
 //!
-//! A member checks a write before it proposes it, against its own sizes. Applying an entry never looks
-//! at quotas, so members with different flags, and members that run etcd, stay equal.
+//! A member checks a write before it proposes it, against its own sizes. Applying an entry never
+//! looks at quotas, so members with different flags, and members that run etcd, stay equal.
 
 use std::{
     cmp::Reverse,
@@ -55,8 +55,8 @@ impl Rules {
         self.literals.keys().chain(self.wildcards.keys()).cloned()
     }
 
-    /// Returns the pattern, prefix and limit of each quota that limits a key. A prefix that has a quota of
-    /// its own is exempt from the wildcards that match exactly that prefix.
+    /// Returns the pattern, prefix and limit of each quota that limits a key. A prefix that has a
+    /// quota of its own is exempt from the wildcards that match exactly that prefix.
     fn limiting<'a>(&'a self, key: &'a [u8]) -> impl Iterator<Item = (&'a [u8], &'a [u8], u64)> {
         let prefixes = self.lengths.range(..=key.len()).map(move |length| &key[..*length]);
         let literals = prefixes.filter_map(|it| Some((it, it, *self.literals.get(it)?)));

@@ -1,4 +1,5 @@
-//! Makes a client's write wait for its turn in the fair queue, and holds the turn until it is applied.
+//! Makes a client's write wait for its turn in the fair queue, and holds the turn until it is
+//! applied.
 
 use std::{
     pin::pin,
@@ -48,8 +49,8 @@ impl Proposer {
         Ok(WriteTurn { turn, is_long, proposed: None })
     }
 
-    /// Waits for as long as the member makes progress. Without that, the write times out as it would
-    /// have after being proposed.
+    /// Waits for as long as the member makes progress. Without that, the write times out as it
+    /// would have after being proposed.
     async fn wait_for_turn(&self, turn: Turn) -> Result<Turn, Failure> {
         let client = calls::note(|call| call.client().clone()).expect("a call has taken the turn");
         let mut waiting = pin!(async {

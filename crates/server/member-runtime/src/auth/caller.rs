@@ -5,8 +5,8 @@ use std::sync::Arc;
 use http::Extensions;
 use tonic::{Request, metadata::MetadataMap};
 
-/// The common name in a client's verified certificate, which may be empty. The listener attaches it to
-/// every request of the connection.
+/// The common name in a client's verified certificate, which may be empty. The listener attaches it
+/// to every request of the connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CommonName(pub Arc<str>);
 
@@ -14,8 +14,8 @@ pub struct CommonName(pub Arc<str>);
 pub struct Caller {
     /// The token, which has not been validated yet.
     pub(super) token: Option<String>,
-    /// The name in the client's certificate. It is ignored for gateway calls, which are made on behalf
-    /// of others. An empty name is an authenticated user without permissions.
+    /// The name in the client's certificate. It is ignored for gateway calls, which are made on
+    /// behalf of others. An empty name is an authenticated user without permissions.
     pub(super) common_name: Option<Arc<str>>,
 }
 
@@ -26,8 +26,8 @@ impl Caller {
         (Caller::new(&metadata, &extensions), message)
     }
 
-    /// Reads the token from the first `token` header, or otherwise the first `authorization` header. A
-    /// `Bearer` prefix is optional.
+    /// Reads the token from the first `token` header, or otherwise the first `authorization`
+    /// header. A `Bearer` prefix is optional.
     pub fn new(metadata: &MetadataMap, extensions: &Extensions) -> Caller {
         let given = metadata.get("token").or_else(|| metadata.get("authorization"));
         let token = given.map(|value| {

@@ -1,7 +1,7 @@
 //! Authenticates callers by their token or certificate, and checks their permissions.
 //!
-//! The state machine checks the permissions of requests that go through Raft. Services use this module
-//! for all other requests. Both apply the same rules (`apply::Permit`).
+//! The state machine checks the permissions of requests that go through Raft. Services use this
+//! module for all other requests. Both apply the same rules (`apply::Permit`).
 
 mod caller;
 mod jwt;
@@ -92,8 +92,8 @@ impl Authenticator {
         })
     }
 
-    /// Identifies the caller by its token, or otherwise by its certificate. Returns `None` if it has no
-    /// credentials or authentication is disabled. An invalid token is an error.
+    /// Identifies the caller by its token, or otherwise by its certificate. Returns `None` if it
+    /// has no credentials or authentication is disabled. An invalid token is an error.
     pub async fn identify(&self, caller: &Caller) -> Result<Option<Identity>, Failure> {
         if !self.status.shared.auth().is_enabled() {
             return Ok(None);
@@ -121,11 +121,11 @@ impl Authenticator {
         Ok(named.map(|name| Identity { user: name.to_string(), revision }))
     }
 
-    /// Returns the user of a simple token. The token contains the index before that of the entry that
-    /// created it, and this member must apply that entry before it can validate the token.
+    /// Returns the user of a simple token. The token contains the index before that of the entry
+    /// that created it, and this member must apply that entry before it can validate the token.
     ///
-    /// A member that cannot catch up fails instead of calling the token invalid, because clients end
-    /// their watches for good on that error.
+    /// A member that cannot catch up fails instead of calling the token invalid, because clients
+    /// end their watches for good on that error.
     async fn of_simple_token(&self, token: &str) -> Result<Option<Identity>, Failure> {
         let index = token.split_once('.').and_then(|(_, index)| index.parse::<u64>().ok());
         let Some(index) = index else { return Ok(None) };
@@ -157,7 +157,8 @@ impl Authenticator {
         Ok(self.status.shared.auth().check_admin(&who)?)
     }
 
-    /// Rejects a JWT from before the last change to users or roles. A member that is behind accepts a newer one.
+    /// Rejects a JWT from before the last change to users or roles. A member that is behind accepts
+    /// a newer one.
     pub async fn require_current(&self, caller: &Caller) -> Result<(), Failure> {
         let revision = self.status.shared.auth().revision();
         let is_old = self.identify(caller).await?.is_some_and(|who| who.revision < revision);
@@ -200,8 +201,8 @@ impl Authenticator {
         self.proposer.propose_in(who, proposal, term).await
     }
 
-    /// Hashes a password that an administrator sets. Hashing is expensive, so unauthorized callers are
-    /// rejected first.
+    /// Hashes a password that an administrator sets. Hashing is expensive, so unauthorized callers
+    /// are rejected first.
     pub async fn hash_password(
         &self,
         caller: &Caller,
@@ -233,8 +234,8 @@ impl Authenticator {
         Ok(String::from_utf8(hash).expect("a hash of bcrypt is text"))
     }
 
-    /// Logs a user in: it checks the password locally and then replicates the token. If users or roles
-    /// changed in between, the password is checked again, because it may have changed too.
+    /// Logs a user in: it checks the password locally and then replicates the token. If users or
+    /// roles changed in between, the password is checked again, because it may have changed too.
     pub async fn authenticate(
         &self,
         request: AuthenticateRequest,
@@ -303,7 +304,8 @@ impl Authenticator {
         }
     }
 
-    /// Proposes a login's token. Returns the response, and the auth revision at which it was applied.
+    /// Proposes a login's token. Returns the response, and the auth revision at which it was
+    /// applied.
     async fn propose_login(&self, name: &str) -> Result<(AuthenticateResponse, u64), Failure> {
         let simple_token = match &self.provider {
             Provider::Simple => random_letters(),

@@ -102,8 +102,8 @@ pub(super) fn make(
     Ok(base)
 }
 
-/// Writes the image to `target` on a second thread, because one cannot both read and compress at the speed of
-/// a disk. Each chunk must pass `check` first.
+/// Writes the image to `target` on a second thread, because one cannot both read and compress at
+/// the speed of a disk. Each chunk must pass `check` first.
 fn write_in_parallel(
     image: &Image<'_>,
     target: &mut (impl Write + Send),
@@ -134,7 +134,8 @@ pub(super) fn read_back(objects: &Objects, image: Object, info: &Info) -> Result
     Ok(())
 }
 
-/// Returns a read transaction that includes every applied entry, its position and a hasher for its rows.
+/// Returns a read transaction that includes every applied entry, its position and a hasher for its
+/// rows.
 fn view(handle: &Handle) -> Result<(Box<dyn ReadTx + '_>, FullBackup, Hasher)> {
     for _ in 0..ATTEMPTS {
         let near = handle.shared().store.revision();

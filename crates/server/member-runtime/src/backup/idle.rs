@@ -1,6 +1,7 @@
 //! Confirms that an idle cluster is still idle, so that the shipper can record it in the backup.
 //!
-//! A leader that sees no writes may have been replaced without knowing it. Only a quorum can rule that out.
+//! A leader that sees no writes may have been replaced without knowing it. Only a quorum can rule
+//! that out.
 
 use std::{
     sync::mpsc,
@@ -16,7 +17,8 @@ use api::ids::RaftIndex;
 use super::view::Message;
 use crate::handle::Handle;
 
-/// The interval between confirmations. After an orderly shutdown, at most this much time is not covered.
+/// The interval between confirmations. After an orderly shutdown, at most this much time is not
+/// covered.
 const INTERVAL: Duration = Duration::from_millis(250);
 
 /// Starts confirmations while the Raft log does not grow.

@@ -34,8 +34,8 @@ impl KeyFile {
     }
 }
 
-/// Identifies a set of recipients in the marker of a timeline: the first 8 bytes of the SHA-256 of the sorted
-/// public keys, joined by newlines. It is 0 without encryption.
+/// Identifies a set of recipients in the marker of a timeline: the first 8 bytes of the SHA-256 of
+/// the sorted public keys, joined by newlines. It is 0 without encryption.
 pub(super) fn fingerprint(keys: &Keys) -> u64 {
     let sum = digest(&SHA256, keys.recipients().join("\n").as_bytes());
     let first = sum.as_ref().first_chunk().filter(|_| keys.encrypt());

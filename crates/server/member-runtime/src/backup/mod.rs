@@ -1,13 +1,13 @@
-//! Runs a member's continuous backup: a thread that connects `backup::shipper` to the WAL, the backend and the
-//! object storage.
+//! Runs a member's continuous backup: a thread that connects `backup::shipper` to the WAL, the
+//! backend and the object storage.
 //!
 //! ```text
 //! WAL     -> log.rs -> shipper -> objects.rs -> object storage
 //! backend -> base.rs ------------------^
 //! ```
 //!
-//! Nothing here delays a client: the WAL is read as a file, and the backend in a read transaction. Storage that
-//! does not respond costs disk space, up to a limit.
+//! Nothing here delays a client: the WAL is read as a file, and the backend in a read transaction.
+//! Storage that does not respond costs disk space, up to a limit.
 
 mod base;
 mod hashes;

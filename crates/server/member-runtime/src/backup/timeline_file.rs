@@ -1,11 +1,12 @@
 //! Records in the data directory which timeline the member's Raft log belongs to.
 //!
-//! Normally the WAL shows that. If the WAL was purged while the backup was unreachable or disabled, only this file
-//! tells such a gap from a data directory that was replaced. Without it the member reports a conflict, so losing
-//! the file is safe.
+//! Normally the WAL shows that. If the WAL was purged while the backup was unreachable or disabled,
+//! only this file tells such a gap from a data directory that was replaced. Without it the member
+//! reports a conflict, so losing the file is safe.
 //!
-//! A second file records where the member last saw a full backup, so that it notices after a restart if that
-//! backup has vanished. A third records that the backup was encrypted, whatever its URL.
+//! A second file records where the member last saw a full backup, so that it notices after a
+//! restart if that backup has vanished. A third records that the backup was encrypted, whatever its
+//! URL.
 
 use std::{fs, path::PathBuf};
 

@@ -1,8 +1,8 @@
 //! Verifies the backup: by a test restore, or by checksums where the member cannot restore.
 //!
-//! The test restore uses the same engine as `etcdutl restore`. It runs on an isolated thread with low priority,
-//! and shares nothing with the member but the process. The calling thread watches memory and disk space, and
-//! cancels the restore before the member lacks either.
+//! The test restore uses the same engine as `etcdutl restore`. It runs on an isolated thread with
+//! low priority, and shares nothing with the member but the process. The calling thread watches
+//! memory and disk space, and cancels the restore before the member lacks either.
 
 use std::{
     fs,
@@ -35,8 +35,8 @@ use crate::{common::clock::unix_ms, handle::Handle};
 /// The directory of a test restore. It is next to `snap`, because the data directory is the only
 /// place that a member can certainly write to.
 const DIRECTORY: &str = "backup-verify";
-/// A test restore begins if the disk has free space for this many backends: the snapshot, the keys and
-/// replayed entries, and what the member writes meanwhile.
+/// A test restore begins if the disk has free space for this many backends: the snapshot, the keys
+/// and replayed entries, and what the member writes meanwhile.
 const BACKENDS: u64 = 3;
 /// A test restore is cancelled when less disk space than this is left, which is four WAL segments.
 const DISK_BYTES_MIN: u64 = 256 << 20;
@@ -62,8 +62,9 @@ pub(super) struct Verifier {
     url: String,
     key_file: Option<PathBuf>,
     directory: PathBuf,
-    /// Locked during a verification, because one of an earlier leadership may still use the directory. It
-    /// refers to the cancellation flag of the last test restore, which exists until that has ended.
+    /// Locked during a verification, because one of an earlier leadership may still use the
+    /// directory. It refers to the cancellation flag of the last test restore, which exists until
+    /// that has ended.
     turn: Arc<Mutex<Weak<AtomicBool>>>,
 }
 
@@ -169,7 +170,8 @@ impl Verifier {
                 "part of the backup is corrupt, and the restore had to use other objects instead: {corrupt}"
             ));
         }
-        // The backup is intact even without the marker, and uploads report storage that refuses writes.
+        // The backup is intact even without the marker, and uploads report storage that refuses
+        // writes.
         let time_ms = catalog.date_test_restore(timeline, began_ms, true);
         let _unrecorded = fetch.record_verification(&plan, time_ms);
         Ok(Attempt::Restored)
@@ -218,8 +220,8 @@ fn shortage(
     Ok((free < memory_bytes(used)).then_some("not enough memory for a test restore"))
 }
 
-/// Returns the used and the free memory. With limited address space nothing is free, because the member's
-/// backend maps most of it.
+/// Returns the used and the free memory. With limited address space nothing is free, because the
+/// member's backend maps most of it.
 fn memory(limit: u64, read: vfs::memory::Read<'_>) -> (u64, u64) {
     let (used, free) = vfs::memory::used_and_free(limit, read);
     (used, vfs::memory::field(read, "/proc/self/limits", "Max address space").map_or(free, |_| 0))

@@ -38,7 +38,8 @@ impl Backup {
         self.status.lock().clone()
     }
 
-    /// Requests a full backup from the leader; with `accept`, in a timeline that supersedes all others.
+    /// Requests a full backup from the leader; with `accept`, in a timeline that supersedes all
+    /// others.
     pub fn make_base(&self, accept: bool) {
         // The request is dropped if the member is stopping.
         let _stopping = self.messages.send(Message::Command(Event::TakeFullBackup { accept }));

@@ -9,7 +9,8 @@ use ::backup::shipper::{Aspect, Problem, Status};
 
 /// A problem is logged once it has lasted this long, so that a leader change passes quietly.
 const GRACE: Duration = Duration::from_secs(2);
-/// The same for the absence of a restore point, which is normal until the first full backup is stored.
+/// The same for the absence of a restore point, which is normal until the first full backup is
+/// stored.
 const FIRST_BACKUP: Duration = Duration::from_secs(15);
 /// The interval at which a lasting problem is logged again.
 const REPEAT: Duration = Duration::from_secs(300);

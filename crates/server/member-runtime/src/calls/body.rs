@@ -25,8 +25,8 @@ pub enum BodyError {
 }
 
 impl Connection {
-    /// Reads a form or a JSON document of at most `bytes_max`. The reservation covers the body and what is
-    /// parsed from it.
+    /// Reads a form or a JSON document of at most `bytes_max`. The reservation covers the body and
+    /// what is parsed from it.
     pub async fn read_body<B>(
         self: &Arc<Self>,
         body: B,

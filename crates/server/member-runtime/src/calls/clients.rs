@@ -65,7 +65,8 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// Returns the client of a call that `user` makes on this connection. An empty name means no user.
+    /// Returns the client of a call that `user` makes on this connection. An empty name means no
+    /// user.
     pub fn client_of(&self, user: &str) -> Arc<Client> {
         if user.is_empty() {
             return self.anonymous.clone();
@@ -138,8 +139,9 @@ impl Clients {
         }
     }
 
-    /// Stops counting the writes in flight, after a new term or a new connection to the leader. Those that
-    /// an etcd leader never received would otherwise hold their turns until they time out.
+    /// Stops counting the writes in flight, after a new term or a new connection to the leader.
+    /// Those that an etcd leader never received would otherwise hold their turns until they time
+    /// out.
     pub(crate) fn begin_epoch(&self) {
         if let Some([writes, long_writes, _reads]) = &self.gates {
             writes.begin_epoch();
@@ -191,7 +193,8 @@ impl Clients {
             by_name.retain(|_, client| client.strong_count() > 0);
         }
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
-        // Enabling authentication turns `cert:NAME` into `user:NAME`, which must not lose its weight.
+        // Enabling authentication turns `cert:NAME` into `user:NAME`, which must not lose its
+        // weight.
         let of_certificate = || self.weights.get(&format!("cert:{}", name.strip_prefix("user:")?));
         let weight = self.weights.get(&name).or_else(of_certificate).copied().unwrap_or(1);
         let client =

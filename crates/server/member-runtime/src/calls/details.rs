@@ -45,8 +45,8 @@ pub struct KeyUse {
     pub lease: i64,
     /// The number of keys that a deletion in a transaction has deleted.
     pub deleted: Option<i64>,
-    /// Its place in a transaction whose result is not known yet. For each level of nesting, this has
-    /// whether it is in the success branch, and its position there.
+    /// Its place in a transaction whose result is not known yet. For each level of nesting, this
+    /// has whether it is in the success branch, and its position there.
     pub place: Vec<(bool, usize)>,
 }
 

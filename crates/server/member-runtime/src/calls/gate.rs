@@ -1,8 +1,8 @@
-//! Runs the fair queues of [`member_core::fair`]: a request takes a [`Turn`] before it starts, and gives
-//! it back when it is done.
+//! Runs the fair queues of [`member_core::fair`]: a request takes a [`Turn`] before it starts, and
+//! gives it back when it is done.
 //!
-//! A request that may start immediately only updates atomic counters. The lock is taken only by requests
-//! that wait, and by those that finish while others wait.
+//! A request that may start immediately only updates atomic counters. The lock is taken only by
+//! requests that wait, and by those that finish while others wait.
 
 use std::{
     sync::{
@@ -24,7 +24,8 @@ use tokio::sync::oneshot;
 
 use super::clients::{Client, Connection};
 
-/// The number of epochs whose requests are counted separately. An epoch ends when writes may have been lost.
+/// The number of epochs whose requests are counted separately. An epoch ends when writes may have
+/// been lost.
 const EPOCHS: usize = 4;
 
 /// The resource that a request waits for.
@@ -42,14 +43,16 @@ pub enum Queue {
 #[derive(Default)]
 pub(super) struct Gate {
     window: AtomicU64,
-    /// The epoch, and the cost in each lane of the requests that started in each of the last epochs.
+    /// The epoch, and the cost in each lane of the requests that started in each of the last
+    /// epochs.
     epoch: AtomicU64,
     running: [[AtomicU64; 3]; EPOCHS],
     has_waiting: AtomicBool,
     waiting: Mutex<FairQueue<(oneshot::Sender<Turn>, Turn)>>,
     /// Whether the request that began to wait last was part of a flood.
     is_flooded: AtomicBool,
-    /// The cost of waiting requests that must still be served before the window is no longer narrowed.
+    /// The cost of waiting requests that must still be served before the window is no longer
+    /// narrowed.
     narrowed: AtomicU64,
     /// The latency of the last write that ran alone, in microseconds.
     last_alone: AtomicU64,
@@ -92,8 +95,8 @@ impl Gate {
 
     /// Starts waiting requests while there is capacity.
     ///
-    /// No wake-up is lost: a request that begins to wait sets `has_waiting` before it reads `running`
-    /// here, and one that finishes lowers `running` before it reads `has_waiting`.
+    /// No wake-up is lost: a request that begins to wait sets `has_waiting` before it reads
+    /// `running` here, and one that finishes lowers `running` before it reads `has_waiting`.
     fn dispatch(&self) {
         let mut started = Vec::new();
         let mut waiting = self.waiting.lock();
@@ -128,8 +131,8 @@ pub struct Turn {
 }
 
 impl Turn {
-    /// Starts a request of this `cost` if the queue allows that now. Otherwise the returned turn must
-    /// [`wait`](Turn::wait). Returns `None` if fair queuing is off.
+    /// Starts a request of this `cost` if the queue allows that now. Otherwise the returned turn
+    /// must [`wait`](Turn::wait). Returns `None` if fair queuing is off.
     pub(crate) fn request(
         connection: &Arc<Connection>,
         queue: Queue,
@@ -203,9 +206,10 @@ impl Turn {
         }
     }
 
-    /// Adapts the window to the latency of a small write. Any write can show that the cluster has become
-    /// faster, but only two in a row that ran alone show that it has become slower. A write that a
-    /// flood or a long write has delayed must not widen the window, because that would delay all others.
+    /// Adapts the window to the latency of a small write. Any write can show that the cluster has
+    /// become faster, but only two in a row that ran alone show that it has become slower. A write
+    /// that a flood or a long write has delayed must not widen the window, because that would delay
+    /// all others.
     pub(crate) fn observe_write(&self, took: Duration) {
         let Some(gates) = &self.connection.clients.gates else { return };
         let gate = &gates[self.queue as usize];
@@ -273,8 +277,8 @@ mod tests {
         assert!((&mut backlog[1]).now_or_never().is_none());
     }
 
-    /// Keeps 2,000 small writes of one connection outstanding until `count` have finished, and returns how
-    /// many are running then.
+    /// Keeps 2,000 small writes of one connection outstanding until `count` have finished, and
+    /// returns how many are running then.
     fn flood(connection: &Arc<Connection>, count: usize, meanwhile: impl FnOnce()) -> u64 {
         let start = || {
             let mut write = Box::pin(futures_util::future::maybe_done(enter(connection, 10)));

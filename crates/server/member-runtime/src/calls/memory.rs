@@ -1,5 +1,6 @@
-//! Counts the memory that each connection holds against the budget of all clients, and makes work wait for
-//! it. [`member_core::fair::memory`] sizes the budget, and decides whether a connection may take more.
+//! Counts the memory that each connection holds against the budget of all clients, and makes work
+//! wait for it. [`member_core::fair::memory`] sizes the budget, and decides whether a connection
+//! may take more.
 //!
 //! Invariants:
 //! - No task waits for memory while it holds a turn.
@@ -8,7 +9,8 @@
 //!   proceed when the waiting ones fill the budget, and a wait fails once nothing has moved for a
 //!   while.
 //! - A watch stream that lacks memory for its next events holds none, and falls behind instead.
-//! - A connection is closed only if others have waited in vain for memory that only its client can free.
+//! - A connection is closed only if others have waited in vain for memory that only its client can
+//!   free.
 
 mod requests;
 mod reservation;
@@ -35,8 +37,8 @@ pub(crate) use self::responses::{LongResponse, Origin};
 use super::{CALL_BYTES, Limit, clients::Connection};
 use crate::{common::Failure, limits::Limits};
 
-/// The shared counters change only when a connection crosses a multiple of this size, which small calls
-/// rarely do.
+/// The shared counters change only when a connection crosses a multiple of this size, which small
+/// calls rarely do.
 const UNIT_BYTES: usize = 16 << 10;
 /// What the buffers of an idle connection take once its client sends a large request.
 const BUFFER_BYTES: usize = 128 << 10;
@@ -54,19 +56,21 @@ pub(super) struct Budget {
     own: AtomicUsize,
     /// The memory that clients had reserved when that was measured.
     measured_at: AtomicUsize,
-    /// The memory in use without `lasting`, in units. It may be negative for a moment, because two threads
-    /// can report the changes of one connection in either order.
+    /// The memory in use without `lasting`, in units. It may be negative for a moment, because two
+    /// threads can report the changes of one connection in either order.
     used: AtomicIsize,
     /// The bytes that watchers and open streams hold.
     lasting: AtomicUsize,
     /// The memory by which the buffers of all connections may grow at any moment.
     buffers: AtomicUsize,
-    /// The parts for large requests that are read although others wait, and the number of those so far.
+    /// The parts for large requests that are read although others wait, and the number of those so
+    /// far.
     lane: Arc<Semaphore>,
     passed: AtomicUsize,
     /// The parts for long responses that are read although their connection has no share left.
     response_lane: Arc<Semaphore>,
-    /// Whether any connection has lacked memory since the last sweep, and when that was first noticed.
+    /// Whether any connection has lacked memory since the last sweep, and when that was first
+    /// noticed.
     lacks: AtomicBool,
     short_since: Mutex<Option<u64>>,
 }
@@ -127,7 +131,8 @@ pub(super) struct Account {
     held: AtomicUsize,
     /// The bytes that watchers and open streams hold, which are not part of `held`.
     lasting: AtomicUsize,
-    /// The bytes that wait for the client to read or send, and those that it has freed during a shortage.
+    /// The bytes that wait for the client to read or send, and those that it has freed during a
+    /// shortage.
     unsent: AtomicUsize,
     sent: AtomicUsize,
     /// The value of `unsent` when `sent` began to count.
@@ -207,7 +212,8 @@ impl Connection {
     pub fn could_take(&self, more: usize, promised: usize, need: Need) -> bool {
         let budget = &self.clients.budget;
         let account = &self.account;
-        // Connections and streams take more than they reserve, and can fill the memory between two sweeps.
+        // Connections and streams take more than they reserve, and can fill the memory between two
+        // sweeps.
         if budget.reserved() > budget.measured_at.load(Relaxed) + budget.limits.memory_bytes() / 128
         {
             self.clients.measure(budget.own.load(Relaxed));

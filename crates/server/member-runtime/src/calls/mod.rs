@@ -49,11 +49,11 @@ use crate::common::{Failure, Refusal};
 /// The memory of a call apart from its messages: its headers, its future and its stream.
 pub const CALL_BYTES: usize = 4 << 10;
 
-/// Receives the records of all calls. Its methods run on the threads that serve connections, so they
-/// must not block, and they must not call [`note`].
+/// Receives the records of all calls. Its methods run on the threads that serve connections, so
+/// they must not block, and they must not call [`note`].
 pub trait Consumer: Send + Sync {
-    /// A call has finished, failed or been cancelled. For a stream, its cost has only the bytes that
-    /// [`Consumer::streamed`] has not reported.
+    /// A call has finished, failed or been cancelled. For a stream, its cost has only the bytes
+    /// that [`Consumer::streamed`] has not reported.
     fn finished(&self, call: &Record);
 
     /// A stream that is still open has received and sent more bytes.
@@ -100,8 +100,8 @@ pub struct Record {
     pub connection: Arc<Connection>,
     user: Option<Arc<Client>>,
     pub kind: CallKind,
-    /// The path of `kind`, for logs and reports. If the method does not exist, it may be the path that
-    /// the client has sent.
+    /// The path of `kind`, for logs and reports. If the method does not exist, it may be the path
+    /// that the client has sent.
     pub method: Cow<'static, str>,
     /// Whether the call is a stream or a long poll, whose duration is not a latency.
     pub is_stream: bool,
@@ -147,7 +147,8 @@ impl Record {
         }
     }
 
-    /// Returns the user, once the service has identified one, or otherwise the certificate or address.
+    /// Returns the user, once the service has identified one, or otherwise the certificate or
+    /// address.
     pub fn client(&self) -> &Arc<Client> {
         self.user.as_ref().unwrap_or(&self.connection.anonymous)
     }
@@ -162,8 +163,8 @@ impl Record {
         self.ended.unwrap_or_else(Instant::now)
     }
 
-    /// Returns the first key that the request names. It shares the buffer of the whole request, so copy
-    /// it to keep it.
+    /// Returns the first key that the request names. It shares the buffer of the whole request, so
+    /// copy it to keep it.
     pub fn key(&self) -> Option<&[u8]> {
         self.key.as_deref()
     }
@@ -183,13 +184,14 @@ impl Record {
         self.details.as_deref()
     }
 
-    /// Returns the details, to add to them. Use `Audit::note`, which does nothing without an audit log.
+    /// Returns the details, to add to them. Use `Audit::note`, which does nothing without an audit
+    /// log.
     pub(crate) fn details_mut(&mut self) -> &mut Details {
         self.details.get_or_insert_default()
     }
 
-    /// Makes sure that the call has reserved memory for itself and for `bytes` of its request, which has
-    /// arrived. It fails at once, because a waiting call would need the same memory.
+    /// Makes sure that the call has reserved memory for itself and for `bytes` of its request,
+    /// which has arrived. It fails at once, because a waiting call would need the same memory.
     pub fn reserve(&mut self, bytes: usize, need: Need) -> Result<(), Failure> {
         self.memory.grow_to(CALL_BYTES + bytes, need)
     }
@@ -219,7 +221,8 @@ impl Record {
         self.cost.keys += keys;
     }
 
-    /// Counts bytes that the call has received and sent. Those of a stream are reported immediately.
+    /// Counts bytes that the call has received and sent. Those of a stream are reported
+    /// immediately.
     pub fn transferred(&mut self, bytes_in: u64, bytes_out: u64) {
         if !self.is_stream {
             self.cost.bytes_in += bytes_in;
@@ -284,8 +287,8 @@ pub fn within<T>(
     }
 }
 
-/// Reads or changes the record of the current call. Returns `None` outside of a call, as in the member's
-/// own tasks. `change` must not call this function again.
+/// Reads or changes the record of the current call. Returns `None` outside of a call, as in the
+/// member's own tasks. `change` must not call this function again.
 pub fn note<T>(change: impl FnOnce(&mut Record) -> T) -> Option<T> {
     CALL.try_with(|record| change(&mut record.borrow_mut())).ok()
 }

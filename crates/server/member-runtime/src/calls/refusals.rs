@@ -1,5 +1,5 @@
-//! Reports every request that a limit refuses: to the server log, `etcdctl doctor`, `etcdctl top` and the
-//! metric that the alert uses.
+//! Reports every request that a limit refuses: to the server log, `etcdctl doctor`, `etcdctl top`
+//! and the metric that the alert uses.
 //!
 //! A call whose failure names a limit is reported when it ends (see [`Refusal::of`]). Code that
 //! refuses something outside of a call, or whose failure may not end one, calls
@@ -22,7 +22,8 @@ const KEPT: Duration = Duration::from_secs(300);
 /// The number of combinations of client and limit that are kept. The least recent one is removed
 /// first, but expired tokens go before all others, because every correct client has them.
 const ROWS_MAX: usize = 64;
-/// Each combination is logged at most once in this period, and all together at most [`LINES_MAX`] times.
+/// Each combination is logged at most once in this period, and all together at most [`LINES_MAX`]
+/// times.
 const LOG_PERIOD: Duration = Duration::from_secs(10);
 const LINES_MAX: usize = 20;
 /// The length to which names and errors are cut, in characters.
@@ -100,8 +101,8 @@ fn shortened(text: &str) -> &str {
 }
 
 impl Connection {
-    /// Reports that `limit` has refused something on this connection, and returns `failure`. If a call
-    /// then ends with that failure, it is not reported a second time.
+    /// Reports that `limit` has refused something on this connection, and returns `failure`. If a
+    /// call then ends with that failure, it is not reported a second time.
     pub fn refuse(&self, limit: Limit, failure: Failure) -> Failure {
         self.report_refusal(&self.anonymous, limit, failure.message());
         failure.reported(limit)

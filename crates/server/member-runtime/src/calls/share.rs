@@ -6,7 +6,8 @@ use executor::LargeResponse;
 
 use super::{gate::Turn, memory::Reservation};
 
-/// A response keeps its turn for at most this time and four times its cost, however slowly it is read.
+/// A response keeps its turn for at most this time and four times its cost, however slowly it is
+/// read.
 const SENDING_MIN: Duration = Duration::from_millis(100);
 
 /// The memory of a response, its turn in the queue of long reads, and its connection's place on a

@@ -2,8 +2,8 @@
 
 use executor::{Cause, FaultDomain};
 
-/// Stops the member at once. The `oxetcd` binary exits with status 1 and no core dump, as etcd does. An
-/// embedded member stops alone, and the program that embeds it receives the error.
+/// Stops the member at once. The `oxetcd` binary exits with status 1 and no core dump, as etcd
+/// does. An embedded member stops alone, and the program that embeds it receives the error.
 pub fn fatal(what: &str, error: &dyn std::fmt::Display) -> ! {
     let domain = FaultDomain::current();
     if let Some(domain) = &domain {
@@ -18,7 +18,8 @@ pub fn fatal(what: &str, error: &dyn std::fmt::Display) -> ! {
     std::process::exit(1)
 }
 
-/// Stops an embedded member at once and has it started again. Returns if the member is not embedded.
+/// Stops an embedded member at once and has it started again. Returns if the member is not
+/// embedded.
 pub fn restart_if_embedded() {
     if let Some(domain) = FaultDomain::current() {
         domain.shut_down(Cause::Restart);

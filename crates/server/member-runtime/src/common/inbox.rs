@@ -1,9 +1,10 @@
 //! The queue in front of a member's thread. It has many producers, and one consumer that takes all
 //! items at once.
 //!
-//! Taking the whole queue under one lock creates batches: the next batch accumulates while the thread
-//! works on the current one. [`Inbox::push`] respects the inbox's limit. The other push methods ignore
-//! it, and are for items that must not be lost, such as the acknowledgement of a WAL sync.
+//! Taking the whole queue under one lock creates batches: the next batch accumulates while the
+//! thread works on the current one. [`Inbox::push`] respects the inbox's limit. The other push
+//! methods ignore it, and are for items that must not be lost, such as the acknowledgement of a WAL
+//! sync.
 //!
 //! A consumer may register a [`StandIn`], through which a producer handles an item itself.
 
@@ -120,8 +121,8 @@ impl<T> Inbox<T> {
         }
     }
 
-    /// Handles an item on this thread if possible. Otherwise it leaves the item to a stand-in that is at
-    /// work, or works like [`Inbox::push_always`].
+    /// Handles an item on this thread if possible. Otherwise it leaves the item to a stand-in that
+    /// is at work, or works like [`Inbox::push_always`].
     pub(crate) fn handle_or_push(&self, item: T) {
         let Some(stand_in) = self.stand_in_for(&item) else { return self.push_always(item) };
         let Err(item) = stand_in.try_handle(item) else { return };
@@ -134,9 +135,9 @@ impl<T> Inbox<T> {
         }
     }
 
-    /// Takes the items from [`Inbox::push_quietly`], if the consumer is asleep and there are no others.
-    /// Handling them and a new item then changes no order, provided that the consumer is locked out.
-    /// The caller must then call [`Inbox::take_more`] until that returns `None`.
+    /// Takes the items from [`Inbox::push_quietly`], if the consumer is asleep and there are no
+    /// others. Handling them and a new item then changes no order, provided that the consumer is
+    /// locked out. The caller must then call [`Inbox::take_more`] until that returns `None`.
     pub(crate) fn take_if_asleep(&self) -> Option<Vec<T>> {
         let mut state = self.state.lock();
         let is_idle = state.is_waiting && state.queue.is_empty() && state.urgent.is_empty();
@@ -144,8 +145,8 @@ impl<T> Inbox<T> {
         is_idle.then(|| std::mem::take(&mut state.quiet))
     }
 
-    /// Takes the items that were left to a stand-in, if it `has_time` and the consumer is still asleep.
-    /// Otherwise the stand-in's turn ends, and the consumer is woken for any such items.
+    /// Takes the items that were left to a stand-in, if it `has_time` and the consumer is still
+    /// asleep. Otherwise the stand-in's turn ends, and the consumer is woken for any such items.
     pub(crate) fn take_more(&self, has_time: bool) -> Option<Vec<T>> {
         let mut state = self.state.lock();
         if !state.urgent.is_empty() && !state.woken {

@@ -8,8 +8,8 @@ use std::{
 /// The file systems that container runtimes build a container's root directory with.
 const LAYERED: [&str; 3] = ["overlay", "fuse.fuse-overlayfs", "aufs"];
 
-/// Returns a sentence that says why files under `path` will not last. If the data directory will not last
-/// either, the member is a temporary one, and nothing is reported.
+/// Returns a sentence that says why files under `path` will not last. If the data directory will
+/// not last either, the member is a temporary one, and nothing is reported.
 pub(crate) fn risk(path: &Path, data_dir: &Path) -> Option<String> {
     let read = |file| String::from_utf8_lossy(&fs::read(file).unwrap_or_default()).into_owned();
     let mountinfo = read("/proc/self/mountinfo");

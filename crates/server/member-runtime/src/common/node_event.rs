@@ -25,7 +25,8 @@ pub(crate) enum NodeEvent {
         /// The applied index at which it was checked.
         checked_at: RaftIndex,
     },
-    /// This leader proposes a membership change of its own. See [`raft_node::Input::ChangeAsLeader`].
+    /// This leader proposes a membership change of its own. See
+    /// [`raft_node::Input::ChangeAsLeader`].
     ChangeAsLeader {
         /// The change. Its ID is the ticket.
         change: raftpb::ConfChange,
@@ -54,8 +55,8 @@ pub(crate) enum NodeEvent {
     SnapshotStatus { to: MemberId, delivered: bool },
     /// The election timer is to be advanced by this many ticks at startup.
     AdvanceTicks(usize),
-    /// The apply thread has created a Raft snapshot, which is recorded once the backend has caught up
-    /// with it.
+    /// The apply thread has created a Raft snapshot, which is recorded once the backend has caught
+    /// up with it.
     SnapshotCreated(Box<raftpb::Snapshot>),
     /// The set of Raft snapshots that may be recorded has changed.
     Recording(member_core::snapshots::Recording),
@@ -94,7 +95,8 @@ pub(crate) enum NodeEvent {
 pub struct Inspection {
     /// The term, role, leader and log positions.
     pub status: raft_node::Status,
-    /// The replication status of all members, including this one. It is empty unless this member leads.
+    /// The replication status of all members, including this one. It is empty unless this member
+    /// leads.
     pub peers: Vec<PeerProgress>,
 }
 

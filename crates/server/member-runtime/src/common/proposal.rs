@@ -1,7 +1,8 @@
 //! A request that is about to be proposed.
 //!
 //! Every request is encoded as an `InternalRaftRequest`. That struct has a field for every kind of
-//! request and is expensive to move, so the frequent kinds are encoded directly from a [`Proposal`].
+//! request and is expensive to move, so the frequent kinds are encoded directly from a
+//! [`Proposal`].
 
 use api::etcdserverpb::{
     DeleteRangeRequest, InternalRaftRequest, PutRequest, RequestHeader, TxnRequest,

@@ -58,8 +58,9 @@ metric_types! {
 /// Declares groups of metrics. Each group becomes a struct, whose `new` registers its metrics.
 ///
 /// A row is `field: Type "name" ["label", ..] (buckets) "help";`. The labels and the buckets are
-/// optional. The name of a group is followed by the parameters of `new`, starting with the registry. A
-/// `=> with` block adds other fields, whose initializers can use these parameters and the rows.
+/// optional. The name of a group is followed by the parameters of `new`, starting with the
+/// registry. A `=> with` block adds other fields, whose initializers can use these parameters and
+/// the rows.
 macro_rules! series {
     ($(
         $(#[$doc:meta])* $group:ident($registry:ident $(, $parameter:ident: $parameter_type:ty)*) {

@@ -48,15 +48,16 @@ impl Reversible {
         Reversible { release, activity, state: Mutex::new(start), ..Reversible::default() }
     }
 
-    /// Returns the release of etcd that this member can be swapped for, which it also reports as its
-    /// version to its peers. That holds the cluster version, whichever program leads.
+    /// Returns the release of etcd that this member can be swapped for, which it also reports as
+    /// its version to its peers. That holds the cluster version, whichever program leads.
     pub fn release(&self, members: &Membership) -> Option<Version> {
         let first = self.release.filter(|_| !self.is_finalized.load(Ordering::SeqCst))?;
         let is_decided = members.cluster_version() >= Some(repair::export::OLDEST);
         Some(if is_decided { repair::export::release_of(members) } else { first })
     }
 
-    /// Returns whether etcd can start now, if the migration is reversible. It never waits for a disk.
+    /// Returns whether etcd can start now, if the migration is reversible. It never waits for a
+    /// disk.
     pub fn report(&self) -> Option<Reversibility> {
         let published = self.published.lock();
         let (status, facts) = published.as_ref()?;

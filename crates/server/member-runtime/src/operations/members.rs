@@ -1,8 +1,8 @@
 //! The membership changes that clients request (`docs/internals/spec/grpc.md`, section 7). Each is
 //! proposed together with its check from [`member_core::reconfig`].
 //!
-//! Only the leader knows whether a learner has caught up, so a promotion at another member involves the
-//! leader, and is retried until the request times out.
+//! Only the leader knows whether a learner has caught up, so a promotion at another member involves
+//! the leader, and is retried until the request times out.
 
 use std::time::Duration;
 
@@ -34,8 +34,8 @@ pub fn new_member(peer_urls: &[String], is_learner: bool) -> Result<Member, Fail
     new_member_at(clock::since_epoch(), peer_urls, is_learner)
 }
 
-/// Derives the ID from the Unix time in nanoseconds. With whole seconds, as in etcd, a member that is added,
-/// removed and added again within one second would get the removed ID, and be refused.
+/// Derives the ID from the Unix time in nanoseconds. With whole seconds, as in etcd, a member that
+/// is added, removed and added again within one second would get the removed ID, and be refused.
 pub(crate) fn new_member_at(
     now: Duration,
     peer_urls: &[String],
@@ -109,8 +109,8 @@ pub async fn update(
     }
 }
 
-/// Promotes a learner for a caller whose permission was checked, and returns all members. If the caller
-/// sent a `token`, the leader checks it too.
+/// Promotes a learner for a caller whose permission was checked, and returns all members. If the
+/// caller sent a `token`, the leader checks it too.
 pub async fn promote(
     handle: &Handle,
     id: MemberId,
@@ -242,8 +242,8 @@ async fn propose(
     handle.proposer.propose_conf_change(change, check, || leader_discards(handle)).await
 }
 
-/// Returns whether the leader is known to discard a change that another has overtaken. The releases that do
-/// so are those that can report on a learner.
+/// Returns whether the leader is known to discard a change that another has overtaken. The releases
+/// that do so are those that can report on a learner.
 async fn leader_discards(handle: &Handle) -> bool {
     let deadline = Deadline::now() + handle.limits().request_timeout;
     let Ok(leader) = handle.status.wait_leader(deadline).await else { return false };

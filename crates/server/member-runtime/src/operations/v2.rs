@@ -87,7 +87,8 @@ pub async fn put_cluster_key(
     proposer.outcome(proposer.send_entry(id, request.to_entry().into(), None)?).await
 }
 
-/// Returns the rows of the v2 store that came with a snapshot. Data without one means an empty store.
+/// Returns the rows of the v2 store that came with a snapshot. Data without one means an empty
+/// store.
 pub fn rows_of(data: &[u8]) -> Vec<Op> {
     member_core::transfer::v2_rows(data).unwrap_or_else(|error| {
         tracing::warn!(%error, "a snapshot came without a v2 store");

@@ -44,8 +44,8 @@ pub fn send(handle: &Handle, mut messages: Vec<Message>) {
     handle.status.network.send(messages);
 }
 
-/// Returns the writes that make the members in the received database `db` those of `snapshot`. A leader
-/// that runs etcd 3.5 or older sends its `members` bucket as it is, and that may be stale.
+/// Returns the writes that make the members in the received database `db` those of `snapshot`. A
+/// leader that runs etcd 3.5 or older sends its `members` bucket as it is, and that may be stale.
 ///
 /// A file that cannot be read needs no corrections: its import fails and reports why.
 pub fn member_corrections(db: &Path, snapshot: &Snapshot) -> Vec<Op> {

@@ -19,8 +19,8 @@ use crate::{
 const TOO_SLOW: &str = "the transfer was so slow that it prevented too much free space \
                         in the backend from being reused";
 
-/// The rate in bytes per second at which a backend of a few gigabytes is scanned to plan the snapshot.
-/// Without a limit, the scan would occupy a whole CPU.
+/// The rate in bytes per second at which a backend of a few gigabytes is scanned to plan the
+/// snapshot. Without a limit, the scan would occupy a whole CPU.
 const PLAN_RATE_MIN: u64 = 256 << 20;
 
 /// Chunks that may wait for the connection.

@@ -35,16 +35,16 @@ impl MemberSink {
         missing.is_none()
     }
 
-    /// Returns whether the WAL or the state machine is so far behind that no more entries are accepted.
-    /// The state machine falls behind, for example, while it installs a snapshot.
+    /// Returns whether the WAL or the state machine is so far behind that no more entries are
+    /// accepted. The state machine falls behind, for example, while it installs a snapshot.
     fn is_behind(&self) -> bool {
         let progress = self.0.progress();
         let backlog = progress.peer_bytes() + progress.unsynced() + progress.unapplied();
         backlog > self.0.limits().backlog_bytes_max()
     }
 
-    /// Returns whether the backend is so far behind that a follower accepts no more entries. A leader
-    /// makes its clients wait for its own backend, but not for those of its followers.
+    /// Returns whether the backend is so far behind that a follower accepts no more entries. A
+    /// leader makes its clients wait for its own backend, but not for those of its followers.
     fn is_backend_behind(&self) -> bool {
         let limits = self.0.limits();
         let bytes_max = (2 * limits.window_bytes_wait()).min(limits.queue_bytes_max());

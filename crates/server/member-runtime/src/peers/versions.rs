@@ -52,8 +52,8 @@ pub fn cluster_version(
         // A member may already run the target version, such as this release in a newer cluster.
         let is_own = lowest.minor_only() == server().minor_only();
         let oldest = if is_own { Some(OLDEST_TARGET) } else { below(lowest) };
-        // The target was one below the cluster version when it was checked, but the version may have
-        // risen since. It then falls in several steps.
+        // The target was one below the cluster version when it was checked, but the version may
+        // have risen since. It then falls in several steps.
         let next = below(current).filter(|next| target <= *next && Some(target) >= oldest);
         return next.map(Some).ok_or(InvalidTarget);
     }

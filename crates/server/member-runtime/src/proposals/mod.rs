@@ -1,4 +1,5 @@
-//! The [`Proposer`], which encodes a request, passes it to the node thread and waits for its result.
+//! The [`Proposer`], which encodes a request, passes it to the node thread and waits for its
+//! result.
 
 mod raft_control;
 mod waiters;
@@ -32,8 +33,8 @@ use crate::{
     telemetry::Observers,
 };
 
-/// While at most this many proposals are pending, the proposer's thread stands in for the node thread.
-/// With more, the node thread combines proposals into fewer messages.
+/// While at most this many proposals are pending, the proposer's thread stands in for the node
+/// thread. With more, the node thread combines proposals into fewer messages.
 const STAND_IN_PENDING_MAX: usize = 4;
 
 /// The outcome of a proposal: the state machine's response, or the reason why there is none.
@@ -110,9 +111,9 @@ impl Proposer {
         self.ids.next()
     }
 
-    /// Proposes one of the member's own requests, and returns the result of applying it. The steps are
-    /// those of etcd (`docs/internals/spec/raft-server.md`, section 4): check backpressure, check the size,
-    /// propose and wait. The requests of clients go through `admission` instead.
+    /// Proposes one of the member's own requests, and returns the result of applying it. The steps
+    /// are those of etcd (`docs/internals/spec/raft-server.md`, section 4): check backpressure,
+    /// check the size, propose and wait. The requests of clients go through `admission` instead.
     pub fn propose(
         &self,
         request: InternalRaftRequest,
@@ -126,7 +127,8 @@ impl Proposer {
         }
     }
 
-    /// Proposes an alarm for a member, or for the whole cluster if the ID is 0. A failure is only logged.
+    /// Proposes an alarm for a member, or for the whole cluster if the ID is 0. A failure is only
+    /// logged.
     pub async fn raise_alarm(self: Arc<Self>, member: MemberId, kind: AlarmType) {
         let action = AlarmAction::Activate as i32;
         let alarm = Some(AlarmRequest { action, member_id: member.0, alarm: kind as i32 });
@@ -186,7 +188,8 @@ impl Proposer {
         let header = RequestHeader { id, username: who.user, auth_revision: who.revision };
         let data = proposal.encode(header, self.status.limits.request_bytes_max);
         let data = Bytes::from(data.ok_or(Error::RequestTooLarge)?);
-        // The request counts as pending from before the push until its future finishes or is cancelled.
+        // The request counts as pending from before the push until its future finishes or is
+        // cancelled.
         let pending = Pending::new(&self.pending, &self.observers.metrics.proposals_pending, kind);
         calls::note(|call| call.set_request(CallRequest::Proposal(data.clone())));
         crate::telemetry::trace::event("Send raft proposal");
@@ -240,13 +243,14 @@ impl Proposer {
         }
     }
 
-    /// Applies backpressure: fails while the WAL, the state machine or the backend is too far behind.
+    /// Applies backpressure: fails while the WAL, the state machine or the backend is too far
+    /// behind.
     pub(crate) fn check_pressure(&self) -> Result<(), Failure> {
         self.check_gap(self.status.limits.apply_gap_max)
     }
 
-    /// Applies backpressure to one request. With the PriorityRequest feature gate, lease revocations
-    /// tolerate twice the apply lag.
+    /// Applies backpressure to one request. With the PriorityRequest feature gate, lease
+    /// revocations tolerate twice the apply lag.
     pub(crate) fn check_pressure_on(&self, proposal: &Proposal) -> Result<(), Failure> {
         let goes_first = self.status.limits.priority_requests && proposal.revokes();
         let factor = if goes_first { 2 } else { 1 };
@@ -267,8 +271,9 @@ impl Proposer {
         Ok(())
     }
 
-    /// Returns the error for a proposal that timed out (`docs/internals/spec/raft-server.md`, section
-    /// 2). It may still be applied. Only the node thread can tell that a proposal was never sent.
+    /// Returns the error for a proposal that timed out (`docs/internals/spec/raft-server.md`,
+    /// section 2). It may still be applied. Only the node thread can tell that a proposal was never
+    /// sent.
     fn timed_out(&self, began_ms: u64) -> Failure {
         let grace_ms = 2 * self.status.limits.election_timeout.as_millis() as u64;
         let since = self.status.progress.leader_since_ms();

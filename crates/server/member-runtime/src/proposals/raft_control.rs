@@ -1,5 +1,5 @@
-//! Membership changes and leadership transfers (`docs/internals/spec/raft-server.md`, sections 6 and
-//! 7).
+//! Membership changes and leadership transfers (`docs/internals/spec/raft-server.md`, sections 6
+//! and 7).
 
 use std::{pin::pin, time::Duration};
 
@@ -19,8 +19,9 @@ use crate::common::{
 };
 
 impl Proposer {
-    /// Proposes a membership change if `check` permits it, and returns the members after it. The change's
-    /// ID is assigned here. A leader that is about to be removed transfers leadership first.
+    /// Proposes a membership change if `check` permits it, and returns the members after it. The
+    /// change's ID is assigned here. A leader that is about to be removed transfers leadership
+    /// first.
     ///
     /// Another change may take effect first. If `leader_discards` reports that the leader then
     /// drops this one, it is checked and proposed again, within the same request timeout. etcd and
@@ -64,8 +65,8 @@ impl Proposer {
         self.conclude(proposed, outcome.await)
     }
 
-    /// Proposes a change that this leader decided on when its status was `seen`. Fails with "too many
-    /// requests" if the term or the membership has changed since, or is changing.
+    /// Proposes a change that this leader decided on when its status was `seen`. Fails with "too
+    /// many requests" if the term or the membership has changed since, or is changing.
     pub async fn change_as_leader(
         &self,
         mut change: ConfChange,
@@ -121,8 +122,8 @@ impl Proposer {
         Ok(())
     }
 
-    /// Transfers leadership to the voter that has been connected longest, before this member stops. A
-    /// failure is only logged, because the others will hold an election.
+    /// Transfers leadership to the voter that has been connected longest, before this member stops.
+    /// A failure is only logged, because the others will hold an election.
     pub async fn hand_over_leadership(&self) {
         if self.status.progress.leader() != self.status.member {
             return;

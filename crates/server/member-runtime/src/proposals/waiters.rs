@@ -50,7 +50,8 @@ impl Hasher for ById {
     }
 }
 
-/// A registered waiter. Dropping it, as happens when a client disconnects, removes the registration.
+/// A registered waiter. Dropping it, as happens when a client disconnects, removes the
+/// registration.
 pub(crate) struct Wait<'a, T> {
     waiters: &'a Waiters<T>,
     id: u64,
@@ -85,8 +86,8 @@ impl<T: Send + 'static> Waiters<T> {
         Wait { waiters: self, id, receiver }
     }
 
-    /// Delivers results, and discards those for which no task waits. Each thread that has waiting tasks
-    /// is woken once.
+    /// Delivers results, and discards those for which no task waits. Each thread that has waiting
+    /// tasks is woken once.
     pub(crate) fn deliver(&self, results: impl IntoIterator<Item = (u64, T)>) {
         let mut batch = JobBatch::default();
         for (id, result) in results {
@@ -100,7 +101,8 @@ impl<T: Send + 'static> Waiters<T> {
         });
     }
 
-    /// Fails the waiters whose deadline has passed, and returns the earliest deadline of the others.
+    /// Fails the waiters whose deadline has passed, and returns the earliest deadline of the
+    /// others.
     pub(crate) fn expire(&self, now_ms: u64) -> Option<u64> {
         let mut next_ms = None::<u64>;
         for shard in &self.shards {

@@ -1,9 +1,10 @@
 //! Reads the chunks of a `RangeStream` (`docs/internals/spec/grpc.md`, section 4.3).
 //!
 //! A cursor returns key-values in pages, and this module regroups them into chunks, each of which
-//! becomes one response. As in etcd, the number of keys in a chunk adapts, so that its size stays near
-//! the request size limit. A chunk also ends at a memory limit, which is one page while memory is
-//! scarce. A chunk that meets a value which is not in memory stays unfinished until that is loaded.
+//! becomes one response. As in etcd, the number of keys in a chunk adapts, so that its size stays
+//! near the request size limit. A chunk also ends at a memory limit, which is one page while memory
+//! is scarce. A chunk that meets a value which is not in memory stays unfinished until that is
+//! loaded.
 
 use std::sync::Arc;
 
@@ -68,7 +69,8 @@ enum Filled {
 }
 
 impl RangeReaders {
-    /// Reads a range for the current call in chunks of about `target_bytes`. The flag marks the last one.
+    /// Reads a range for the current call in chunks of about `target_bytes`. The flag marks the
+    /// last one.
     pub fn chunks(
         self: &Arc<Self>,
         store: &Arc<Store>,
@@ -149,8 +151,8 @@ impl Chunks {
     }
 }
 
-/// Doubles the number of keys after a chunk that was far too small, and halves it after one that was
-/// far too large.
+/// Doubles the number of keys after a chunk that was far too small, and halves it after one that
+/// was far too large.
 fn next_keys_max(last: ListSize, target_bytes: usize) -> usize {
     if last.bytes < target_bytes / 2 {
         2 * last.keys

@@ -1,7 +1,7 @@
 //! The threads that wait for the disk on behalf of reads.
 //!
-//! A read that needs values which are not in memory gives up its thread and its turn, has them loaded here,
-//! and tries again. Reads from memory therefore do not queue behind it.
+//! A read that needs values which are not in memory gives up its thread and its turn, has them
+//! loaded here, and tries again. Reads from memory therefore do not queue behind it.
 
 use std::sync::Arc;
 
@@ -13,7 +13,8 @@ use watch::hub::{Budget, Load};
 
 /// The most values in a short load.
 const SHORT_VALUES: usize = 8;
-/// The loads that run at a time in each queue of the [`Loader`]. A sync of the WAL waits behind them.
+/// The loads that run at a time in each queue of the [`Loader`]. A sync of the WAL waits behind
+/// them.
 const LOADS: [usize; 3] = [16, 4, 4];
 
 pub(crate) struct Loader {

@@ -1,7 +1,8 @@
 //! The first pass of a long read, which finds the length of its response.
 //!
-//! It keeps the first values, so that a response for which there is enough memory is read only once.
-//! From the first page that it cannot keep, it looks up only lengths, and leaves the values to `lists.rs`.
+//! It keeps the first values, so that a response for which there is enough memory is read only
+//! once. From the first page that it cannot keep, it looks up only lengths, and leaves the values
+//! to `lists.rs`.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -37,7 +38,8 @@ const LONG_BYTES: usize = 1 << 20;
 /// The length of the longest gRPC message.
 const MESSAGE_BYTES_MAX: usize = i32::MAX as usize;
 
-/// Measures the response to `queries` for the current call, and starts the second pass if it needs one.
+/// Measures the response to `queries` for the current call, and starts the second pass if it needs
+/// one.
 pub(super) async fn read(
     readers: &Arc<RangeReaders>,
     store: &Arc<Store>,
@@ -73,7 +75,8 @@ pub(super) async fn read(
                 continue;
             }
             let expected = held + sorted_keys(store, &query) * (SELECTED_KEY_BYTES + 8);
-            // The estimate may be too high, so a sort is refused only after the most memory was too little.
+            // The estimate may be too high, so a sort is refused only after the most memory was too
+            // little.
             let most = if sorting_bytes < bytes_max { bytes_max } else { usize::MAX };
             sorting_bytes = expected.max(2 * sorting_bytes).min(most);
             if let Some(payer) = payer.as_ref().filter(|_| sorting_bytes > bytes_max) {
@@ -118,8 +121,8 @@ fn sorted_keys(store: &Store, query: &RangeQuery) -> usize {
     all.min(2 * limited(query, all) + SORTED_KEYS)
 }
 
-/// Estimates the work of a read that returns at most `bytes_max`, from the current number of keys in its
-/// range and the size of the first of them.
+/// Estimates the work of a read that returns at most `bytes_max`, from the current number of keys
+/// in its range and the size of the first of them.
 fn cost(store: &Store, query: &RangeQuery, bytes_max: usize) -> u64 {
     let all = store.keys_in(&query.range);
     if query.count_only {
@@ -203,7 +206,8 @@ impl FirstPass {
                 );
                 return Err(Failure::new(Code::OutOfRange, text.into()));
             }
-            // The turn of the values that are kept lasts while they are sent. Other steps take their own.
+            // The turn of the values that are kept lasts while they are sent. Other steps take
+            // their own.
             pass.turn.take_if(|_| !pass.deferred.is_empty());
             if cursor.is_done() {
                 pass.sizes.push(size);

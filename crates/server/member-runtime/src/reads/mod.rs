@@ -1,13 +1,14 @@
 //! Reads ranges of any size in bounded memory, without letting long ones delay other requests.
 //!
-//! The connection's thread first tries a read within a small allowance, which completes most of them. A
-//! longer read pins its revision, waits for its turn in the fair queue, and runs in steps on background
-//! threads that short requests preempt (`executor::priority`).
+//! The connection's thread first tries a read within a small allowance, which completes most of
+//! them. A longer read pins its revision, waits for its turn in the fair queue, and runs in steps
+//! on background threads that short requests preempt (`executor::priority`).
 //!
 //! A gRPC message begins with its length, so a first pass (`measure.rs`) goes over all keys before
-//! anything is sent. It keeps the values while memory is plentiful, and only adds up the lengths of the
-//! others. A second pass (`lists.rs`) reads those as fast as the client takes them, in the loop of `pages.rs`.
-//! Range streams (`chunks.rs`) and large watch revisions (`events.rs`) use the same loop.
+//! anything is sent. It keeps the values while memory is plentiful, and only adds up the lengths of
+//! the others. A second pass (`lists.rs`) reads those as fast as the client takes them, in the loop
+//! of `pages.rs`. Range streams (`chunks.rs`) and large watch revisions (`events.rs`) use the same
+//! loop.
 //!
 //! Values that are not in memory are fetched by the threads of `loader.rs`.
 //!
@@ -160,14 +161,16 @@ impl RangeReaders {
         }
         loop {
             match Box::pin(measure::read(self, store, queries, None)).await {
-                // To its client, the read happened after the snapshot that has removed its revision.
+                // To its client, the read happened after the snapshot that has removed its
+                // revision.
                 Err(failure) if failure.is(Error::Compacted) && query.revision <= 0 => {}
                 read => return Ok(read?.map(|mut results| results.swap_remove(0))),
             }
         }
     }
 
-    /// Reads all ranges for the response of the current call. The reads of a write bring their `pin`.
+    /// Reads all ranges for the response of the current call. The reads of a write bring their
+    /// `pin`.
     pub async fn ranges(
         self: &Arc<Self>,
         store: &Arc<Store>,

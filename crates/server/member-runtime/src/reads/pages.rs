@@ -1,5 +1,5 @@
-//! The paging loop of everything that is read while it is sent: large ranges, range streams, and the events
-//! of large revisions.
+//! The paging loop of everything that is read while it is sent: large ranges, range streams, and
+//! the events of large revisions.
 //!
 //! While memory is plentiful, a task stays one page ahead of the sender. Otherwise it reads only
 //! what the sender asks for, so that a response which is not read holds little. For each page it
@@ -53,8 +53,8 @@ pub trait Source: Send + 'static {
 
 type Item<T> = Result<(T, Option<Reservation>), Failure>;
 
-/// The pages of a [`Source`]. Dropping this drops the source, and lets the next response take memory
-/// beyond the budget, so it must be kept until the last page has been sent.
+/// The pages of a [`Source`]. Dropping this drops the source, and lets the next response take
+/// memory beyond the budget, so it must be kept until the last page has been sent.
 pub struct Pages<T> {
     pages: mpsc::Receiver<Item<T>>,
     /// The number of pages that have been asked for, and that have been returned.
@@ -63,8 +63,8 @@ pub struct Pages<T> {
 }
 
 impl<T> Pages<T> {
-    /// Returns the next page, which the caller must count against the memory budget before it waits. It is
-    /// an error to ask for more than the source has.
+    /// Returns the next page, which the caller must count against the memory budget before it
+    /// waits. It is an error to ask for more than the source has.
     pub async fn next(&mut self) -> Result<T, Failure> {
         let missing = Failure::new(Code::Internal, "etcdserver: the response ended early".into());
         self.wanted.send_replace(self.taken + 1);

@@ -1,5 +1,5 @@
-//! The last committed entry that this member's own WAL has synced. The applied state may be ahead of it, but
-//! the backend and the backup must not be.
+//! The last committed entry that this member's own WAL has synced. The applied state may be ahead
+//! of it, but the backend and the backup must not be.
 
 use std::time::Duration;
 

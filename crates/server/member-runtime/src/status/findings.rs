@@ -26,7 +26,8 @@ pub struct Findings {
     pub has_lost_log: bool,
     /// The names of the former members that this recovered cluster still expects.
     pub expected: Vec<String>,
-    /// A warning for each other cluster that was recovered from the same original, once it has been seen.
+    /// A warning for each other cluster that was recovered from the same original, once it has been
+    /// seen.
     pub twins: Vec<String>,
 }
 

@@ -1,4 +1,5 @@
-//! Turns away the calls and streams of clients that require a leader, once there has been none for a while.
+//! Turns away the calls and streams of clients that require a leader, once there has been none for
+//! a while.
 
 use std::{sync::Arc, time::Duration};
 

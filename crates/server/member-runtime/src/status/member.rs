@@ -1,5 +1,5 @@
-//! The port for a member's local state: its IDs, the leader, indexes and the replicated state. Nothing
-//! here sends a request to Raft or to another member.
+//! The port for a member's local state: its IDs, the leader, indexes and the replicated state.
+//! Nothing here sends a request to Raft or to another member.
 
 use std::time::Duration;
 
@@ -67,8 +67,8 @@ impl MemberStatus {
         membership.member(self.member).is_some_and(|member| member.is_learner)
     }
 
-    /// Waits until `deadline` for a leader, and returns its membership record. Fails if it has no peer
-    /// URLs.
+    /// Waits until `deadline` for a leader, and returns its membership record. Fails if it has no
+    /// peer URLs.
     pub async fn wait_leader(&self, deadline: Instant) -> Result<Member, Failure> {
         let mut leader = self.progress.watch_leader();
         loop {
@@ -96,8 +96,8 @@ impl MemberStatus {
         }
     }
 
-    /// Returns whether this member was disconnected at any time since `began_ms`: from a quorum if it
-    /// is the leader, and otherwise from the leader.
+    /// Returns whether this member was disconnected at any time since `began_ms`: from a quorum if
+    /// it is the leader, and otherwise from the leader.
     pub(crate) fn was_cut_off_since(&self, began_ms: u64) -> bool {
         let age = Duration::from_millis(self.clock.now_ms().saturating_sub(began_ms));
         if self.leads() {
@@ -126,7 +126,8 @@ impl MemberStatus {
         }
     }
 
-    /// Returns a response header with the given revision, or with the current revision if that is 0.
+    /// Returns a response header with the given revision, or with the current revision if that
+    /// is 0.
     pub fn header(&self, revision: i64) -> ResponseHeader {
         let revision = if revision == 0 { self.shared.store.revision() } else { revision };
         ResponseHeader { revision, ..self.header_without_revision() }

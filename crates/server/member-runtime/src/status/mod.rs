@@ -1,4 +1,5 @@
-//! The state that a member publishes: its IDs, the leader, log positions and the results of periodic checks.
+//! The state that a member publishes: its IDs, the leader, log positions and the results of
+//! periodic checks.
 
 mod changes;
 mod connections;

@@ -35,8 +35,9 @@ pub struct Progress {
     pub(super) leader_lost_at: Mutex<Option<Instant>>,
     db_allocated: AtomicU64,
     db_in_use: AtomicU64,
-    /// The logical size, including uncommitted revisions, is the sum of these two. Commits leave the
-    /// first unchanged unless they remove rows or write metadata, so the sum never counts a row twice.
+    /// The logical size, including uncommitted revisions, is the sum of these two. Commits leave
+    /// the first unchanged unless they remove rows or write metadata, so the sum never counts a row
+    /// twice.
     db_logical_base: AtomicI64,
     db_growth: AtomicU64,
     db_free: AtomicU64,
@@ -73,8 +74,8 @@ impl Progress {
         MemberId(self.leader_now.load(Ordering::Acquire))
     }
 
-    /// Returns the clock time in milliseconds at which this member last became the leader, or 0 if it
-    /// never did.
+    /// Returns the clock time in milliseconds at which this member last became the leader, or 0 if
+    /// it never did.
     pub(crate) fn leader_since_ms(&self) -> u64 {
         self.leader_since_ms.load(Ordering::Acquire)
     }
@@ -143,7 +144,8 @@ impl Progress {
         self.appends.get().expect("the backup starts the recording when it opens the log")
     }
 
-    /// Records that entries are being appended. The node thread calls this before they can be committed.
+    /// Records that entries are being appended. The node thread calls this before they can be
+    /// committed.
     pub(crate) fn record_append(&self, entries: &[Entry]) {
         if let Some(appends) = self.appends.get() {
             let time_ms = crate::common::clock::unix_ms();
@@ -151,8 +153,8 @@ impl Progress {
         }
     }
 
-    /// Makes the WAL retain all entries from this index on. With `None`, it retains only what a restart
-    /// needs.
+    /// Makes the WAL retain all entries from this index on. With `None`, it retains only what a
+    /// restart needs.
     pub(crate) fn hold_log(&self, from: Option<RaftIndex>) {
         self.log_held_from.store(from.map_or(u64::MAX, |from| from.0), Ordering::Release);
     }
@@ -206,8 +208,8 @@ impl Progress {
         (self.db_allocated.load(Ordering::Acquire), self.db_in_use.load(Ordering::Acquire))
     }
 
-    /// Returns the size that counts against the quota (see [`backend::Size::counted`]). It includes the
-    /// revisions that are applied but not committed yet.
+    /// Returns the size that counts against the quota (see [`backend::Size::counted`]). It includes
+    /// the revisions that are applied but not committed yet.
     pub fn db_counted(&self) -> u64 {
         let base = self.db_logical_base.load(Ordering::Acquire);
         let logical = self.db_growth.load(Ordering::Acquire).saturating_add_signed(base);
@@ -236,7 +238,8 @@ impl Progress {
         self.db_free.store(size.free, Ordering::Release);
     }
 
-    /// Returns the size of the proposals and entries that wait for the node thread or for a WAL sync.
+    /// Returns the size of the proposals and entries that wait for the node thread or for a WAL
+    /// sync.
     pub fn unsynced(&self) -> usize {
         self.unsynced.load(Ordering::Acquire)
     }
@@ -275,14 +278,15 @@ impl Progress {
         self.unapplied.fetch_sub(bytes, Ordering::AcqRel);
     }
 
-    /// Marks a flush as scheduled, after operations were added to the window. Returns `true` if none
-    /// was scheduled with this urgency or a higher one, in which case the caller must notify the storage
-    /// thread.
+    /// Marks a flush as scheduled, after operations were added to the window. Returns `true` if
+    /// none was scheduled with this urgency or a higher one, in which case the caller must notify
+    /// the storage thread.
     pub fn arm_flush(&self, urgency: Urgency) -> bool {
         self.flush_armed.fetch_max(urgency as u8, Ordering::SeqCst) < urgency as u8
     }
 
-    /// Clears that mark before a flush takes the window, so that later operations schedule a new flush.
+    /// Clears that mark before a flush takes the window, so that later operations schedule a new
+    /// flush.
     pub(crate) fn disarm_flush(&self) {
         self.flush_armed.store(0, Ordering::SeqCst);
     }
@@ -316,7 +320,8 @@ impl Progress {
         stopping.wait_for(|stopping| *stopping).await.expect("the sender is in self");
     }
 
-    /// Waits for `pause`. Returns `false`, without waiting any longer, if the member begins to stop.
+    /// Waits for `pause`. Returns `false`, without waiting any longer, if the member begins to
+    /// stop.
     pub async fn runs_after(&self, pause: impl Future) -> bool {
         tokio::select! {
             _ = pause => true,

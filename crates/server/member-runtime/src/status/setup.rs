@@ -62,8 +62,8 @@ impl Setup {
         }
     }
 
-    /// Returns the flags that must be the same on all members. `backup_key` is the fingerprint of the keys
-    /// that the backup uses now, or 0 if there are none.
+    /// Returns the flags that must be the same on all members. `backup_key` is the fingerprint of
+    /// the keys that the backup uses now, or 0 if there are none.
     pub fn shared_settings(&self, backup_key: u64) -> Vec<SharedSetting> {
         let setting = |(flag, value): &(&str, String)| {
             let value = match *flag {
@@ -89,8 +89,9 @@ impl Setup {
         (differ && !self.peer_urls.is_empty()).then(|| [self.peer_urls.join(","), stored.join(",")])
     }
 
-    /// Returns the members in `--initial-cluster` that have never belonged to the cluster. The names of
-    /// removed members are not stored, so this finds nothing once any member has been removed.
+    /// Returns the members in `--initial-cluster` that have never belonged to the cluster. The
+    /// names of removed members are not stored, so this finds nothing once any member has been
+    /// removed.
     pub fn absent(&self, members: &Membership) -> Vec<Member> {
         // The default value lists one member, whatever the cluster looks like.
         if self.listed.len() < 2 || members.removed().next().is_some() {
@@ -107,7 +108,8 @@ impl Setup {
         self.listed.iter().filter(|_| is_short).filter(is_absent).cloned().collect()
     }
 
-    /// Describes the setup for `Inspect`. `members` is `None` while the member may still be catching up.
+    /// Describes the setup for `Inspect`. `members` is `None` while the member may still be
+    /// catching up.
     pub fn to_proto(&self, members: Option<&Membership>, is_admin: bool) -> MemberSetup {
         let secret = |dir: &String| if is_admin { dir.clone() } else { String::new() };
         MemberSetup {

@@ -45,8 +45,8 @@ impl Observers {
         }
     }
 
-    /// Returns the duration above which an apply or a read is logged as slow, and the counter of such
-    /// warnings.
+    /// Returns the duration above which an apply or a read is logged as slow, and the counter of
+    /// such warnings.
     pub fn slow_apply(&self) -> (Duration, &IntCounter) {
         (self.slow_apply, &self.metrics.slow_applies)
     }

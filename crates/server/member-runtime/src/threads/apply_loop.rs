@@ -1,7 +1,8 @@
 //! The apply thread, which runs committed entries through the state machine.
 //!
-//! [`ApplyLoop::apply_batch`] calls [`Applier::run`], which applies the entries and then publishes the
-//! results through the methods of [`MemberHooks`], in the order in which they appear in this file.
+//! [`ApplyLoop::apply_batch`] calls [`Applier::run`], which applies the entries and then publishes
+//! the results through the methods of [`MemberHooks`], in the order in which they appear in this
+//! file.
 
 use std::{
     sync::{Arc, mpsc},
@@ -280,14 +281,15 @@ impl BatchTime {
     }
 }
 
-/// Makes this member responsible for lease expiry if it is the leader of `term`, in which it has now
-/// applied an entry. An entry from an earlier term does not prove that this leader has caught up.
+/// Makes this member responsible for lease expiry if it is the leader of `term`, in which it has
+/// now applied an entry. An entry from an earlier term does not prove that this leader has caught
+/// up.
 fn promote_lessor(handle: &Handle, term: Term) {
     let extend =
         member_core::renewals::extension_ms(handle.limits().election_timeout.as_millis() as u64);
     let now = handle.status.clock.now_ms();
-    // The check is made under the lock, because the node thread publishes a new leader before it takes
-    // the lock to demote. The term is read last, because it is published before the leader.
+    // The check is made under the lock, because the node thread publishes a new leader before it
+    // takes the lock to demote. The term is read last, because it is published before the leader.
     let mut lessor = handle.shared().lessor.lock();
     if handle.progress().leader() == handle.member() && handle.progress().term() == term {
         lessor.promote(term, extend, now);

@@ -1,8 +1,8 @@
 //! Passes applied changes to the watchers, and bounds those that are queued for the watch thread.
 //!
-//! Waking that thread costs more than delivering a few events. While it is idle, the thread that has
-//! applied them therefore delivers them itself. It does so only if every earlier command has been
-//! executed, so watchers see the same order either way.
+//! Waking that thread costs more than delivering a few events. While it is idle, the thread that
+//! has applied them therefore delivers them itself. It does so only if every earlier command has
+//! been executed, so watchers see the same order either way.
 
 use std::{
     collections::BTreeMap,
@@ -89,8 +89,8 @@ impl Backlog {
         self.watchers.lock()
     }
 
-    /// Delivers changes on this thread, if the watch thread is idle and they are little work, and then
-    /// updates `stats`. Returns whether it did so. It never waits for the watch thread.
+    /// Delivers changes on this thread, if the watch thread is idle and they are little work, and
+    /// then updates `stats`. Returns whether it did so. It never waits for the watch thread.
     pub(crate) fn try_deliver(
         &self,
         inbox: &Inbox<WatchCommand>,
@@ -114,8 +114,8 @@ impl Backlog {
         true
     }
 
-    /// Queues changes for the watch thread. If more than `bytes_max` are already queued, it drops them
-    /// and sends a single [`WatchCommand::Lagged`] instead.
+    /// Queues changes for the watch thread. If more than `bytes_max` are already queued, it drops
+    /// them and sends a single [`WatchCommand::Lagged`] instead.
     pub(crate) fn hand_over(
         &self,
         inbox: &Inbox<WatchCommand>,
@@ -251,7 +251,8 @@ mod tests {
                     }
                 }
             });
-            // The large change always goes to the watch thread, and later ones must not overtake it.
+            // The large change always goes to the watch thread, and later ones must not overtake
+            // it.
             for changes in [1, 1 << 17, 1, 1].map(|bytes| put(store, bytes)) {
                 if !backlog.try_deliver(inbox, &changes, store, &parking_lot::Mutex::default()) {
                     backlog.hand_over(inbox, changes, usize::MAX);

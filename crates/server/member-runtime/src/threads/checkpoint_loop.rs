@@ -18,8 +18,8 @@ use crate::handle::Handle;
 /// Runs work on several threads at once, and waits for them.
 type RunOnThreads = fn(&(dyn Fn() + Sync));
 
-/// The ways to build the index at startup, by the number of CPUs. Only one thread at a time reads the
-/// checkpoint, which is an eighth of the work, so more than eight would wait.
+/// The ways to build the index at startup, by the number of CPUs. Only one thread at a time reads
+/// the checkpoint, which is an eighth of the work, so more than eight would wait.
 const OPENERS: [RunOnThreads; 8] =
     [on::<1>, on::<2>, on::<3>, on::<4>, on::<5>, on::<6>, on::<7>, on::<8>];
 

@@ -1,5 +1,5 @@
-//! The threads of a member. Each one runs a deterministic component, and supplies the clocks, disks and
-//! channels that it needs. A write takes this path:
+//! The threads of a member. Each one runs a deterministic component, and supplies the clocks, disks
+//! and channels that it needs. A write takes this path:
 //!
 //! ```text
 //! Proposer
@@ -15,8 +15,8 @@
 //! ```
 //!
 //! A lightly loaded single member runs the WAL and apply jobs inline on the node thread (see
-//! [`worker`]). On a member with peers, the thread that has an event for a sleeping node thread handles
-//! it itself (`stand_in.rs`).
+//! [`worker`]). On a member with peers, the thread that has an event for a sleeping node thread
+//! handles it itself (`stand_in.rs`).
 
 pub(crate) mod apply_loop;
 mod backlog;

@@ -1,9 +1,10 @@
 //! The node thread, which runs Raft.
 //!
-//! Each round of [`NodeLoop::run`] has two phases. First it drains the inbox and passes the events to
-//! [`Consensus`]. Then it calls [`Consensus::settle`], which passes each resulting [`Job`] to the
-//! `execute` method of [`Workers`], further down in this file. In a cluster of several members, this
-//! thread never waits for a disk, and other threads may stand in for it while it sleeps (`stand_in.rs`).
+//! Each round of [`NodeLoop::run`] has two phases. First it drains the inbox and passes the events
+//! to [`Consensus`]. Then it calls [`Consensus::settle`], which passes each resulting [`Job`] to
+//! the `execute` method of [`Workers`], further down in this file. In a cluster of several members,
+//! this thread never waits for a disk, and other threads may stand in for it while it sleeps
+//! (`stand_in.rs`).
 
 use std::{
     convert::Infallible,
@@ -47,9 +48,9 @@ pub(crate) struct NodeLoop {
 }
 
 impl NodeLoop {
-    /// Decides how long proposals are delayed for group commit. When many clients wait, a batch is a
-    /// third of them. By Little's law, collecting it costs a third of the latency that clients see
-    /// anyway, and it saves most syncs and wake-ups.
+    /// Decides how long proposals are delayed for group commit. When many clients wait, a batch is
+    /// a third of them. By Little's law, collecting it costs a third of the latency that clients
+    /// see anyway, and it saves most syncs and wake-ups.
     fn gather(handle: &Handle) -> Gather {
         let pending = handle.proposer.pending();
         if pending >= handle.limits().batch_pending_min {
@@ -105,8 +106,8 @@ impl NodeLoop {
         let Ok(()) = self.consensus.settle(now_ms, &mut self.workers);
     }
 
-    /// Returns when this thread must look for work that is due. It never sleeps longer than a commit index
-    /// may stay buffered, because a stand-in can commit entries meanwhile.
+    /// Returns when this thread must look for work that is due. It never sleeps longer than a
+    /// commit index may stay buffered, because a stand-in can commit entries meanwhile.
     fn due_at(&self, handle: &Handle) -> Instant {
         let due_in_ms = self.consensus.due_in_ms(handle.status.clock.now_ms());
         let ms = due_in_ms.map_or(COMMIT_SYNC_MS, |ms| ms.min(COMMIT_SYNC_MS));
@@ -220,8 +221,8 @@ impl NodeLoop {
     }
 }
 
-/// Executes the jobs of [`Consensus`]. It passes WAL and apply jobs to their workers, and does the short
-/// jobs itself.
+/// Executes the jobs of [`Consensus`]. It passes WAL and apply jobs to their workers, and does the
+/// short jobs itself.
 pub(crate) struct Workers {
     pub(crate) handle: Handle,
     pub(crate) wal: Worker<WalLoop, WalJob<RestoreSignal>>,
@@ -307,8 +308,8 @@ impl JobRunner for Workers {
 }
 
 impl Workers {
-    /// Runs a WAL job inline, or sends it to the WAL thread. After an inline job, [`Consensus::step`]
-    /// passes [`Input::Persisted`] to Raft itself.
+    /// Runs a WAL job inline, or sends it to the WAL thread. After an inline job,
+    /// [`Consensus::step`] passes [`Input::Persisted`] to Raft itself.
     fn submit_to_wal(&mut self, job: WalJob<RestoreSignal>) {
         match self.wal.inline() {
             Some(wal) => wal.run_jobs(&self.handle, std::iter::once(job), |_| ()),
@@ -376,8 +377,8 @@ fn leader_changed(handle: &Handle, leader: MemberId) {
         handle.observers().metrics.leader_changes.inc();
     }
     log_leader_change(handle, before, leader);
-    // The apply thread may hold this lock for long, so only a former leader takes it. A stand-in never
-    // gets here with that role, because it declines the events that end a leadership.
+    // The apply thread may hold this lock for long, so only a former leader takes it. A stand-in
+    // never gets here with that role, because it declines the events that end a leadership.
     if before == handle.member() {
         handle.shared().lessor.lock().demote();
     }

@@ -124,14 +124,14 @@ impl Outlet {
         }
     }
 
-    /// Returns whether the budget has refused a delivery. Nothing reports when it has capacity again, so
-    /// the watch thread asks [`Outlet::has_memory`] until it has.
+    /// Returns whether the budget has refused a delivery. Nothing reports when it has capacity
+    /// again, so the watch thread asks [`Outlet::has_memory`] until it has.
     pub(super) fn lacks_memory(&self) -> bool {
         self.wanted.load(Ordering::Relaxed) > 0
     }
 
-    /// Returns whether the refused delivery would fit now, after other streams have taken `promised`
-    /// bytes. If so, it is added to those.
+    /// Returns whether the refused delivery would fit now, after other streams have taken
+    /// `promised` bytes. If so, it is added to those.
     pub(super) fn has_memory(&self, promised: &mut usize) -> bool {
         let wanted = self.wanted.load(Ordering::Relaxed);
         let fits = |connection: &Arc<Connection>| {

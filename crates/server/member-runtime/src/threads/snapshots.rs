@@ -17,8 +17,8 @@ pub fn remove_covered(snap_dir: &Path, applied: RaftIndex) {
     }
 }
 
-/// Unlinks a file on another thread, because freeing gigabytes can take long. If that fails, the next
-/// start removes it. The file is never truncated, because another program may be copying it.
+/// Unlinks a file on another thread, because freeing gigabytes can take long. If that fails, the
+/// next start removes it. The file is never truncated, because another program may be copying it.
 fn remove_in_background(path: PathBuf) -> io::Result<()> {
     let aside = path.clone();
     match executor::spawn_thread("snap-gone", move || drop(fs::remove_file(aside))) {

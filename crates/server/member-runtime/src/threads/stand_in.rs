@@ -1,13 +1,14 @@
 //! Lets the thread that has an event for Raft run it, instead of waking the node thread.
 //!
-//! A Raft step takes a few microseconds, which is less than a wake-up costs. While the node thread sleeps,
-//! a connection thread with a request, a peer's reader with a message, or the WAL thread with a finished
-//! sync therefore *stands in* for it. Under load the node thread is awake, and events are queued for it
-//! and batched as usual. Ticks always run on the node thread.
+//! A Raft step takes a few microseconds, which is less than a wake-up costs. While the node thread
+//! sleeps, a connection thread with a request, a peer's reader with a message, or the WAL thread
+//! with a finished sync therefore *stands in* for it. Under load the node thread is awake, and
+//! events are queued for it and batched as usual. Ticks always run on the node thread.
 //!
 //! Invariants:
 //! - A stand-in never waits for the node or for a disk (`Consensus::is_threaded_for_peers`).
-//! - It never takes the lessor's lock, which the apply thread may hold for long ([`may_lock_lessor`]).
+//! - It never takes the lessor's lock, which the apply thread may hold for long
+//!   ([`may_lock_lessor`]).
 //! - It runs only while the node thread sleeps and no event is due, so it overtakes nothing.
 //! - It holds none of the member's other locks.
 
@@ -24,8 +25,8 @@ use crate::{
     handle::Handle,
 };
 
-/// A stand-in also handles the events that arrive meanwhile, but returns to its own work after this many
-/// steps.
+/// A stand-in also handles the events that arrive meanwhile, but returns to its own work after this
+/// many steps.
 const STEPS_MAX: usize = 3;
 
 /// The node thread's state, which other threads may use while that thread sleeps.
@@ -62,8 +63,8 @@ impl StandIn<NodeEvent> for SharedNode {
     }
 }
 
-/// Returns whether an event that is offered to a stand-in in `term` may need the lessor. Expiries and
-/// checkpoints are checked against it, and a message from a later term demotes it.
+/// Returns whether an event that is offered to a stand-in in `term` may need the lessor. Expiries
+/// and checkpoints are checked against it, and a message from a later term demotes it.
 fn may_lock_lessor(event: &NodeEvent, term: Term) -> bool {
     match event {
         NodeEvent::Propose { as_leader_of, .. } => as_leader_of.is_some(),

@@ -1,6 +1,6 @@
-//! The storage thread. It commits the window to the backend when `member_core::commits` says so, and
-//! runs compaction steps in between. Responses do not wait for it, because the WAL already holds every
-//! applied entry.
+//! The storage thread. It commits the window to the backend when `member_core::commits` says so,
+//! and runs compaction steps in between. Responses do not wait for it, because the WAL already
+//! holds every applied entry.
 
 use std::{
     sync::{Arc, mpsc},
@@ -24,8 +24,8 @@ use crate::{
     telemetry::metrics::Compactions,
 };
 
-/// The interval at which free space is measured while idle, because other programs can fill the disks
-/// too.
+/// The interval at which free space is measured while idle, because other programs can fill the
+/// disks too.
 const IDLE_LOOK: Duration = Duration::from_secs(1);
 
 /// An event in the inbox of the storage thread.
@@ -119,7 +119,8 @@ pub(crate) fn run(handle: &Handle, inbox: &Arc<Inbox<StorageEvent>>) {
     }
 }
 
-/// The time since which compactions have had to wait for readers, and the smallest size of the backend in it.
+/// The time since which compactions have had to wait for readers, and the smallest size of the
+/// backend in it.
 #[derive(Default)]
 struct Waiting(Option<(u64, u64)>);
 
@@ -163,8 +164,8 @@ fn first_step(handle: &Handle) -> Option<Instant> {
     handle.shared().store.compacting().map(|_| Instant::now() + pause)
 }
 
-/// Takes one step of the oldest compaction and commits what it removes. Returns when to take the next
-/// step, if any compaction is left.
+/// Takes one step of the oldest compaction and commits what it removes. Returns when to take the
+/// next step, if any compaction is left.
 fn compaction_step(handle: &Handle, pace: &mut Pace) -> Option<Instant> {
     // The commit includes what clients have written, which takes up to twice its size in pages.
     let of_clients = 2 * handle.store.window.pending_bytes() as u64;
@@ -194,8 +195,8 @@ fn compaction_step(handle: &Handle, pace: &mut Pace) -> Option<Instant> {
     handle.shared().store.compacting().map(|_| Instant::now() + pause)
 }
 
-/// Runs `work` and returns the bytes that it passed to write calls, which LMDB does not report. The result
-/// is 0 if the kernel does not count them.
+/// Runs `work` and returns the bytes that it passed to write calls, which LMDB does not report. The
+/// result is 0 if the kernel does not count them.
 fn bytes_written_by(work: impl FnOnce()) -> u64 {
     let count = || -> Option<u64> {
         let counters = std::fs::read_to_string("/proc/thread-self/io").ok()?;
@@ -213,7 +214,8 @@ fn count_step(compactions: &Compactions, began: Instant, removed: usize) {
 }
 
 /// Replaces the backend with a received snapshot. Nothing else writes meanwhile, because the apply
-/// thread waits for this and the window is locked. It is never paced, because this member's clients wait too.
+/// thread waits for this and the window is locked. It is never paced, because this member's clients
+/// wait too.
 fn restore(handle: &Handle, at: (RaftIndex, Term), v2: Vec<Op>) -> Vec<(LeaseId, Bytes)> {
     let (index, term) = at;
     let path = received::received_path(&handle.snap_dir, index);
@@ -226,7 +228,8 @@ fn restore(handle: &Handle, at: (RaftIndex, Term), v2: Vec<Op>) -> Vec<(LeaseId,
     drop(comparing);
     let imported = backend::image::import(&db).inspect(|_| handle.store.disks.store_pulse.beat());
     let store = &handle.shared().store;
-    // The window is discarded along with its scheduled flush, so later writes must schedule a new one.
+    // The window is discarded along with its scheduled flush, so later writes must schedule a new
+    // one.
     handle.progress().disarm_flush();
     let replaced = parts(&handle.store).install(at, imported, v2);
     let replaced = replaced.unwrap_or_else(|error| broken(&error));

@@ -22,8 +22,8 @@ pub(crate) type RestoreSignal = mpsc::Sender<()>;
 
 /// The next segment is prepared once this many bytes have been written to the current one.
 const PREPARE_AFTER_BYTES: u64 = 24 << 20;
-/// With more bytes than this waiting, the WAL thread starts the next sync instead of standing in for the
-/// node thread.
+/// With more bytes than this waiting, the WAL thread starts the next sync instead of standing in
+/// for the node thread.
 const STAND_IN_BACKLOG_BYTES: usize = 16 << 10;
 /// A write and sync that takes longer than this is logged.
 const SYNC_SLOW: Duration = Duration::from_secs(1);
@@ -61,8 +61,8 @@ impl WalLoop {
         WalLoop { writer, segment_began_at: 0, segments_cut: 0, awaits_snapshot: false }
     }
 
-    /// Runs jobs to completion. After each group commit, it calls `on_persisted` with the number of the
-    /// last ready.
+    /// Runs jobs to completion. After each group commit, it calls `on_persisted` with the number of
+    /// the last ready.
     pub(crate) fn run_jobs(
         &mut self,
         handle: &Handle,
@@ -84,7 +84,8 @@ impl WalLoop {
                     tracing::warn!("skipped a Raft snapshot: no space left on device");
                 }
                 WalStep::Released(index, purged) => {
-                    // The backend has passed this index, so snapshots received earlier are obsolete.
+                    // The backend has passed this index, so snapshots received earlier are
+                    // obsolete.
                     snapshots::remove_covered(&handle.snap_dir, index);
                     finish_purge(purged);
                 }

@@ -15,7 +15,8 @@ use super::outlet::Outlet;
 pub enum WatchCommand {
     /// These changes were applied.
     Changed(Vec<Changes>),
-    /// Changes were dropped because the backlog was full, so watchers must read them from the history.
+    /// Changes were dropped because the backlog was full, so watchers must read them from the
+    /// history.
     Lagged,
     /// A client opened a stream.
     Open(StreamId, Arc<Outlet>),
@@ -24,13 +25,15 @@ pub enum WatchCommand {
     Create(WatcherKey, Box<WatcherSpec>, i64),
     /// Remove a watcher. The reply confirms that it will send no more events.
     Cancel(WatcherKey, oneshot::Sender<()>),
-    /// A client requests a progress notification. The reply confirms that the request was processed.
+    /// A client requests a progress notification. The reply confirms that the request was
+    /// processed.
     Progress(StreamId, oneshot::Sender<()>),
     /// A stream that was full has capacity again.
     HasCapacity(StreamId),
     /// What streams were waiting for has been read from the disk.
     Loaded(Load),
-    /// Another thread has delivered changes or applied a compaction, and has left work for this one.
+    /// Another thread has delivered changes or applied a compaction, and has left work for this
+    /// one.
     Resume,
     /// A task asks for a list of all watchers.
     Survey(oneshot::Sender<Vec<Surveyed>>),

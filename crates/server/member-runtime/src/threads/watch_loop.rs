@@ -1,6 +1,6 @@
-//! The watch thread. It passes applied changes and the requests of streams to the hub, and lets watchers
-//! that are behind catch up in between. While it is idle, the apply thread may use the hub (see
-//! [`backlog`](super::backlog)).
+//! The watch thread. It passes applied changes and the requests of streams to the hub, and lets
+//! watchers that are behind catch up in between. While it is idle, the apply thread may use the hub
+//! (see [`backlog`](super::backlog)).
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -22,8 +22,8 @@ use super::{
 };
 use crate::{common::fatal, handle::Handle};
 
-/// The interval at which streams that lack memory check the budget again, and a compaction that waits for
-/// watchers learns of their progress.
+/// The interval at which streams that lack memory check the budget again, and a compaction that
+/// waits for watchers learns of their progress.
 const MEMORY_RETRY: Duration = Duration::from_millis(20);
 
 fn history(handle: &Handle) -> StoreHistory<'_> {

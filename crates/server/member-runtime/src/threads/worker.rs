@@ -1,10 +1,10 @@
 //! A worker whose jobs run either on its own thread or inline on the node thread.
 //!
-//! The WAL and the state machine are such workers. The node thread runs them inline when waking another
-//! thread would cost more than the job itself (see `member_core::consensus`).
+//! The WAL and the state machine are such workers. The node thread runs them inline when waking
+//! another thread would cost more than the job itself (see `member_core::consensus`).
 //!
-//! One thread at a time owns the worker's state, and the state moves only after all earlier jobs have
-//! finished. Jobs therefore run in the order in which the node thread issues them.
+//! One thread at a time owns the worker's state, and the state moves only after all earlier jobs
+//! have finished. Jobs therefore run in the order in which the node thread issues them.
 
 use std::sync::Arc;
 #[cfg(not(test))]
@@ -84,7 +84,8 @@ impl<S, J> Worker<S, J> {
 }
 
 impl<S, J> WorkerThread<S, J> {
-    /// Passes batches of jobs to `run_batch` until the worker is stopped. A batch may end with `None`.
+    /// Passes batches of jobs to `run_batch` until the worker is stopped. A batch may end with
+    /// `None`.
     pub(crate) fn run(self, mut run_batch: impl FnMut(&mut S, &mut Vec<Option<J>>)) {
         let mut batch = Vec::new();
         while let Ok(mut state) = self.from_node.recv() {

@@ -1,4 +1,5 @@
-//! Tests of Lock and Campaign calls that are cancelled or repeated. A call advances only while a test polls it.
+//! Tests of Lock and Campaign calls that are cancelled or repeated. A call advances only while a
+//! test polls it.
 
 use api::{
     v3electionpb::CampaignRequest,

@@ -33,7 +33,8 @@ async fn members_join_learn_vote_and_leave() {
     rig.put(3, "c", "3").await;
     rig.assert_equal().await;
 
-    // A leader that is removed may be cut off before it has handed over, which costs an election timeout.
+    // A leader that is removed may be cut off before it has handed over, which costs an election
+    // timeout.
     rig.make_leader(2).await;
     let gone = rig.handle(1).member();
     retry("remove the first member", || members::remove(rig.handle(2), gone)).await;

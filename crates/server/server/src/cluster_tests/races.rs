@@ -30,7 +30,8 @@ async fn wait_for_version(handle: &Handle, version: &str) {
     eventually("the cluster has the expected version", has_it).await;
 }
 
-/// Starts a cluster in which nothing more is proposed, and gives its leader a lessor with short times.
+/// Starts a cluster in which nothing more is proposed, and gives its leader a lessor with short
+/// times.
 async fn with_quick_leases() -> (Rig, usize) {
     let rig = Rig::new(2).launch().await;
     let leader = rig.leader().await;

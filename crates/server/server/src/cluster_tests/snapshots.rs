@@ -45,8 +45,8 @@ async fn fill(rig: &Rig, leader: usize) {
     tokio::time::timeout(TIMEOUT, trimmed).await.expect("the log is cut");
 }
 
-/// Starts a member that will get a snapshot. If that contains the member's first proposal, the proposal
-/// has to time out before the member is ready.
+/// Starts a member that will get a snapshot. If that contains the member's first proposal, the
+/// proposal has to time out before the member is ready.
 async fn start_behind(rig: &mut Rig, number: usize) {
     rig.start_with(number, |it| it.limits.request_timeout = Duration::from_secs(2)).await;
 }

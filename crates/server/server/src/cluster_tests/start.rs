@@ -199,8 +199,8 @@ async fn sizes_include_writes_that_wait_for_their_commit() {
     let flush = || disk::flush(&handle.store);
     // The metadata of the startup is applied before the first write.
     rig.put(1, "a", "1").await;
-    // The size can be too low while two threads commit, so a round counts only if no commit that was
-    // left over from the startup took part in it.
+    // The size can be too low while two threads commit, so a round counts only if no commit that
+    // was left over from the startup took part in it.
     let counted = loop {
         flush();
         for _ in 0..20 {

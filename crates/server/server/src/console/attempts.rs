@@ -30,8 +30,8 @@ pub(crate) struct Attempts {
 }
 
 impl Attempts {
-    /// Counts an attempt before its password is checked, so that concurrent ones are limited too. Fails
-    /// with the time until the next attempt is allowed.
+    /// Counts an attempt before its password is checked, so that concurrent ones are limited too.
+    /// Fails with the time until the next attempt is allowed.
     pub(crate) fn begin(
         &mut self,
         address: Option<IpAddr>,

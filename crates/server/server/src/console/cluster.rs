@@ -211,7 +211,8 @@ impl Cluster {
         }
     }
 
-    /// Asks the members whose reports are due. If `waits` is set, the result is current for every member.
+    /// Asks the members whose reports are due. If `waits` is set, the result is current for every
+    /// member.
     pub(crate) async fn poll(self: &Arc<Self>, token: Option<&str>, waits: bool) -> Snapshot {
         let members = self.peers.members();
         self.refresh(&members, token);
@@ -268,7 +269,8 @@ impl Cluster {
         }
     }
 
-    /// This is a request of its own, so that a link that times out does not delay the member's report.
+    /// This is a request of its own, so that a link that times out does not delay the member's
+    /// report.
     async fn check_links(self: Arc<Self>, member: Member, link_targets: Vec<u64>) {
         let wanted = ReportRequest { link_targets, ..ReportRequest::default() };
         let report = self.peers.ask_once(&member, wanted, None).await.unwrap_or_default();

@@ -7,7 +7,8 @@ use member_runtime::calls::Ends;
 
 use crate::console::reply::ApiError;
 
-/// Only the console's own scripts, styles and requests are allowed, and no string may become markup.
+/// Only the console's own scripts, styles and requests are allowed, and no string may become
+/// markup.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
     connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
     require-trusted-types-for 'script'; trusted-types 'none'";
@@ -37,8 +38,8 @@ impl Link {
     }
 }
 
-/// The host names under which the console may be opened. Checking them defeats DNS rebinding, in which
-/// a foreign page makes its own name resolve to this listener.
+/// The host names under which the console may be opened. Checking them defeats DNS rebinding, in
+/// which a foreign page makes its own name resolve to this listener.
 pub(crate) struct Hosts {
     own: Vec<String>,
     /// The names in `--console-allowed-hosts`, which may belong to a proxy that rewrites `Host`.
@@ -92,7 +93,8 @@ fn host_of(authority: &str) -> Option<String> {
     Some(parsed.host().trim_matches(['[', ']']).to_ascii_lowercase())
 }
 
-/// Rejects an API request that another site has caused. Browsers send no `Origin` for some of those.
+/// Rejects an API request that another site has caused. Browsers send no `Origin` for some of
+/// those.
 pub(crate) fn check_site(headers: &HeaderMap) -> Result<(), ApiError> {
     match headers.get("sec-fetch-site") {
         Some(site) if site != "same-origin" && site != "none" => Err(foreign()),

@@ -36,8 +36,8 @@ const OF_ADDRESS_MAX: usize = 32;
 const ARRIVAL: Duration = Duration::from_secs(20);
 /// How long a connection may wait for the head of its next request.
 const IDLE: Duration = Duration::from_secs(20);
-/// After this time a connection is closed, so that a certificate is verified again, and a client that
-/// does not read cannot keep a response in memory.
+/// After this time a connection is closed, so that a certificate is verified again, and a client
+/// that does not read cannot keep a response in memory.
 const LIFETIME: Duration = Duration::from_secs(300);
 /// How long the last request of a connection may then take.
 const GRACE: Duration = Duration::from_secs(30);

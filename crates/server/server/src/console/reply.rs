@@ -108,7 +108,8 @@ pub(crate) fn ok(body: &Value) -> Reply {
     Ok(reply(StatusCode::OK, "application/json", body.to_string()))
 }
 
-/// Describes a key or prefix: as etcdctl prints it, and as a query parameter that denotes its bytes.
+/// Describes a key or prefix: as etcdctl prints it, and as a query parameter that denotes its
+/// bytes.
 pub(crate) fn key(bytes: &[u8]) -> Value {
     json!({ "text": text::key(bytes), "url": percent_encode(bytes, ESCAPED).to_string() })
 }

@@ -74,8 +74,9 @@ impl Series {
     }
 }
 
-/// Returns the mean and the 99th percentile, in milliseconds, of what was observed between two readings.
-/// The percentile is interpolated within its bucket. In the first bucket, it is the upper bound.
+/// Returns the mean and the 99th percentile, in milliseconds, of what was observed between two
+/// readings. The percentile is interpolated within its bucket. In the first bucket, it is the upper
+/// bound.
 fn latency(old: &Latency, new: &Latency) -> Option<(f64, f64)> {
     let count = new.count.checked_sub(old.count).filter(|count| *count > 0)? as f64;
     let rank = count * 0.99;

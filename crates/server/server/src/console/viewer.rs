@@ -27,7 +27,8 @@ pub(crate) struct Credentials {
     pub(crate) session: Option<String>,
     pub(crate) token: Option<String>,
     pub(crate) common_name: Option<Arc<str>>,
-    /// Whether the connection bypasses the requirement of a client certificate, and so may see no keys.
+    /// Whether the connection bypasses the requirement of a client certificate, and so may see no
+    /// keys.
     pub(crate) hides_keys: bool,
 }
 
@@ -98,7 +99,8 @@ impl Credentials {
     }
 }
 
-/// Returns the name of the session cookie. Cookies ignore ports, and several members may share a host.
+/// Returns the name of the session cookie. Cookies ignore ports, and several members may share a
+/// host.
 pub(crate) fn cookie_name(state: &State, link: &Link) -> String {
     let prefix = if link.is_tls { "__Host-" } else { "" };
     format!("{prefix}oxetcd-{}", state.handle.member())

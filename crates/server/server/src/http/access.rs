@@ -49,7 +49,8 @@ impl Access {
         }
     }
 
-    /// Checks `--host-whitelist`. The name that stands in for all invalid authorities never matches.
+    /// Checks `--host-whitelist`. The name that stands in for all invalid authorities never
+    /// matches.
     fn allows(&self, host: &str) -> bool {
         self.hosts.as_ref().is_none_or(|hosts| host != INVALID_AUTHORITY && hosts.contains(host))
     }

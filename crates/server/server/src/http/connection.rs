@@ -21,8 +21,8 @@ use crate::{
 /// How long connections may finish their requests once the member stops.
 const DRAIN: Duration = Duration::from_secs(7);
 
-/// Serves a listener until the member stops, and then drains its connections. Each connection runs on
-/// one of the threads of `cores`.
+/// Serves a listener until the member stops, and then drains its connections. Each connection runs
+/// on one of the threads of `cores`.
 pub(crate) async fn serve(
     bound: Bound,
     handle: Handle,
@@ -34,8 +34,8 @@ pub(crate) async fn serve(
     announce(handle.clone(), surface, &acceptor, address);
     let router = Router::new(surface, &handle, access);
     let free = Arc::new(Semaphore::new(connections_max));
-    // Each connection holds a clone of `alive` and `cut`. Nothing is sent on `alive`, which only counts
-    // them.
+    // Each connection holds a clone of `alive` and `cut`. Nothing is sent on `alive`, which only
+    // counts them.
     let (alive, mut all_gone) = mpsc::channel::<()>(1);
     let (cut_off, cut) = watch::channel(());
     loop {

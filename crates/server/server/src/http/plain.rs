@@ -91,7 +91,8 @@ async fn versions(handle: &StoreHandle, server: &str, more: &str) -> String {
         handle.status.shared.membership().cluster_version().map(|version| version.to_string());
     let cluster = cluster.as_deref().unwrap_or("not_decided");
     // Peers rely on the server and cluster versions, so those are reported even if this row is
-    // corrupt. A read transaction can block on a stalled disk, which a connection's thread must not.
+    // corrupt. A read transaction can block on a stalled disk, which a connection's thread must
+    // not.
     let store = handle.clone();
     let read = move || match stalls::troubles(&store).next() {
         None => storage::version(&store).ok().flatten().map(|version| version.to_string()),

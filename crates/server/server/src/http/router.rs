@@ -183,7 +183,8 @@ impl Application for Router {
 
     fn hold_unread(&self, bytes: usize, has_grown: bool) -> Held {
         let held = self.connection.hold_unsent(bytes);
-        // Flow control cannot take back what it has already allowed. A client with a few waiting requests is spared.
+        // Flow control cannot take back what it has already allowed. A client with a few waiting
+        // requests is spared.
         let is_large = bytes > 4 * self.stream_window().max(64 << 10);
         if has_grown && is_large && !self.connection.could_take(0, 0, Need::Urgent) {
             self.connection.evict();

@@ -22,7 +22,8 @@ pub(super) use repair::life::Reply;
 pub(super) const HEAL_PATH: &str = "/oxetcd/heal";
 /// The path on the peer port that takes a fenced or empty member's [`Request`].
 pub(super) const REJOIN_PATH: &str = "/oxetcd/rejoin";
-/// The path on the peer port that takes the [`MemberReport`] of a member whose cluster has replaced the receiver's.
+/// The path on the peer port that takes the [`MemberReport`] of a member whose cluster has replaced
+/// the receiver's.
 pub(super) const FENCE_PATH: &str = "/oxetcd/fence";
 /// The time for a member to send its report. A start waits this long for a peer that drops packets.
 pub(super) const REPORT_LIMIT: Duration = Duration::from_secs(1);
@@ -55,7 +56,8 @@ pub(super) async fn reports(
     ask(client, urls, quorum).await.into_iter().filter_map(Reply::into_report).collect()
 }
 
-/// Asks all of these URLs at once. With `quorum`, each member has that long to find out whether it has quorum.
+/// Asks all of these URLs at once. With `quorum`, each member has that long to find out whether it
+/// has quorum.
 pub(super) async fn ask(
     client: &PeerClient,
     urls: &[String],
@@ -110,8 +112,9 @@ async fn ask_member(client: &PeerClient, peer: &Peer) -> Result<MemberReport, St
 
 /// Returns the cluster of the etcd member at `url`, if that cluster was recovered from `own`.
 ///
-/// A recovery lists the old cluster's ID among the removed members, and etcd responds with 410 to a removed
-/// member that opens a stream. A different cluster ID alone proves nothing, because addresses are reused.
+/// A recovery lists the old cluster's ID among the removed members, and etcd responds with 410 to a
+/// removed member that opens a stream. A different cluster ID alone proves nothing, because
+/// addresses are reused.
 pub(super) async fn recovered_etcd(
     client: &PeerClient,
     url: &str,
@@ -135,7 +138,8 @@ pub(super) async fn recovered_etcd(
     (response.status == StatusCode::GONE).then_some(other)
 }
 
-/// Sends this member's report to one whose cluster must stop, and which may not know this member's address.
+/// Sends this member's report to one whose cluster must stop, and which may not know this member's
+/// address.
 pub(super) async fn fence(client: &PeerClient, url: &str, own: &MemberReport) {
     send(client, post(url, FENCE_PATH, own, REPORT_LIMIT)).await;
 }

@@ -1,4 +1,5 @@
-//! Records the member's WAL directory, certificate paths and backup in its data dir, where `etcdutl` finds them.
+//! Records the member's WAL directory, certificate paths and backup in its data dir, where
+//! `etcdutl` finds them.
 
 use config::TlsConfig;
 use datadir::{BackupLocation, TlsFiles};

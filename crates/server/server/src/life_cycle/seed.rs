@@ -105,8 +105,8 @@ pub(crate) fn remove_database(settings: &Settings) {
     }
 }
 
-/// Fills `staged` with a restored cluster of one member, or returns false if the cluster is to start
-/// empty. After a failure, it passes the reason to `waiting` and pauses before it returns.
+/// Fills `staged` with a restored cluster of one member, or returns false if the cluster is to
+/// start empty. After a failure, it passes the reason to `waiting` and pauses before it returns.
 pub(crate) async fn seed(
     settings: &Settings,
     staged: &Staged,

@@ -1,7 +1,7 @@
 //! Responds to peers and probes while the member examines or replaces its data, or waits to.
 //!
-//! A port that accepts connections and never responds could belong to a member with quorum, so it would make
-//! `etcdutl recover` refuse to run.
+//! A port that accepts connections and never responds could belong to a member with quorum, so it
+//! would make `etcdutl recover` refuse to run.
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 

@@ -1,9 +1,10 @@
 //! Reports corrupt backend rows, which are found by ordinary reads and by a slow scrub of all rows.
 //!
-//! A corrupt row is never served; its readers get etcd's "corrupt cluster" error. The member logs the row,
-//! fails `/readyz` and `/health`, and transfers leadership. It does not raise the CORRUPT alarm, which makes
-//! *every* member refuse requests, because the checksum proves that the fault is local. If applying an entry
-//! depends on a corrupt row, the member exits rather than diverge. Self-healing or `etcdutl rebuild` repairs it.
+//! A corrupt row is never served; its readers get etcd's "corrupt cluster" error. The member logs
+//! the row, fails `/readyz` and `/health`, and transfers leadership. It does not raise the CORRUPT
+//! alarm, which makes *every* member refuse requests, because the checksum proves that the fault is
+//! local. If applying an entry depends on a corrupt row, the member exits rather than diverge.
+//! Self-healing or `etcdutl rebuild` repairs it.
 
 use std::{
     collections::BTreeSet,

@@ -1,7 +1,8 @@
-//! The Auth service: logins, users, roles and permissions (`docs/internals/spec/grpc.md`, section 9).
+//! The Auth service: logins, users, roles and permissions (`docs/internals/spec/grpc.md`, section
+//! 9).
 //!
-//! Every request but a login is proposed to Raft, even one that only reads, and its permissions are checked
-//! when it is applied. Passwords are hashed first, so that they never reach the WAL.
+//! Every request but a login is proposed to Raft, even one that only reads, and its permissions are
+//! checked when it is applied. Passwords are hashed first, so that they never reach the WAL.
 
 use api::etcdserverpb::{self as pb, InternalRaftRequest, ResponseHeader};
 use apply::Response as Applied;
@@ -31,7 +32,8 @@ async fn change(
     }
 }
 
-/// Defines a method that proposes its request as `$field`, and responds with the result of applying it.
+/// Defines a method that proposes its request as `$field`, and responds with the result of applying
+/// it.
 macro_rules! read {
     ($function:ident($request:ident) -> $response:ident, $field:ident, $applied:ident) => {
         pub(crate) async fn $function(
@@ -56,7 +58,8 @@ read!(user_list(AuthUserListRequest) -> AuthUserListResponse, auth_user_list, Us
 read!(role_get(AuthRoleGetRequest) -> AuthRoleGetResponse, auth_role_get, RoleGet);
 read!(role_list(AuthRoleListRequest) -> AuthRoleListResponse, auth_role_list, RoleList);
 
-/// Defines a method that proposes its request as `$field`, and then logs `$text` with fields of the request.
+/// Defines a method that proposes its request as `$field`, and then logs `$text` with fields of the
+/// request.
 macro_rules! change {
     ($function:ident($request:ident) -> $response:ident, $field:ident, $text:tt $(, $key:tt = $logged:ident)*) => {
         pub(crate) async fn $function(

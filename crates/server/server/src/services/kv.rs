@@ -222,7 +222,8 @@ fn note_response(count: i64, succeeded: bool, header: Option<ResponseHeader>) {
     calls::note(|call| call.set_response(ResponseSummary { count, succeeded, revision }));
 }
 
-/// Returns the first key that a transaction's operations name, or otherwise the first that it compares.
+/// Returns the first key that a transaction's operations name, or otherwise the first that it
+/// compares.
 fn first_key(txn: &TxnRequest) -> Option<&Bytes> {
     let mut ops = txn.success.iter().chain(&txn.failure);
     let named = ops.find_map(|op| match op.request.as_ref()? {
@@ -234,8 +235,8 @@ fn first_key(txn: &TxnRequest) -> Option<&Bytes> {
     named.or_else(|| txn.compare.first().map(|compare| &compare.key))
 }
 
-/// Waits for a read index if the range is linearizable, checks the caller's permissions, and reads the
-/// range.
+/// Waits for a read index if the range is linearizable, checks the caller's permissions, and reads
+/// the range.
 async fn read(
     member: &Handle,
     caller: &Caller,

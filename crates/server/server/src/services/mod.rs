@@ -1,8 +1,8 @@
 //! The gRPC services, with one module for each service and one function for each method.
 //!
-//! The table in `http/grpc/methods.rs` maps paths to these functions. A function validates its request,
-//! calls the member and fills in the response header. It fails with a [`Failure`], which the dispatcher
-//! converts to a gRPC status.
+//! The table in `http/grpc/methods.rs` maps paths to these functions. A function validates its
+//! request, calls the member and fills in the response header. It fails with a [`Failure`], which
+//! the dispatcher converts to a gRPC status.
 
 pub(crate) mod auth;
 pub(crate) mod backup;

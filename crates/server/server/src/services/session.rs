@@ -213,9 +213,10 @@ pub(super) struct Place {
 
 /// One call's claim to a name. Its key is withdrawn if the call fails, times out or is cancelled.
 ///
-/// All calls with one lease share the key, and none may delete it once another, on any member, has reported
-/// success. So every call writes the key, and only the last writer may withdraw it. A call that finds the key
-/// already the oldest never does, and a winner that is not the last writer writes it again.
+/// All calls with one lease share the key, and none may delete it once another, on any member, has
+/// reported success. So every call writes the key, and only the last writer may withdraw it. A call
+/// that finds the key already the oldest never does, and a winner that is not the last writer
+/// writes it again.
 pub(super) struct Contender {
     session: Session,
     prefix: Bytes,
@@ -264,8 +265,9 @@ impl Contender {
         }
     }
 
-    /// Writes the key and waits until all older ones are deleted. Also returns the header of the request that
-    /// then found the key. Returns `None` if the key has lost its place, even if it was created again.
+    /// Writes the key and waits until all older ones are deleted. Also returns the header of the
+    /// request that then found the key. Returns `None` if the key has lost its place, even if it
+    /// was created again.
     pub(super) async fn win(mut self) -> Result<Option<(Place, Option<ResponseHeader>)>> {
         let place = self.entry.clone().await?;
         let mut header = place.header;

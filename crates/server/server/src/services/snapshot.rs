@@ -31,8 +31,8 @@ use super::{Result, failure};
 /// The number of messages that may wait for the connection.
 const QUEUED_MAX: usize = 8;
 
-/// A transfer is aborted if its client reads nothing for this long while it is in the way of another
-/// snapshot or of a defragmentation.
+/// A transfer is aborted if its client reads nothing for this long while it is in the way of
+/// another snapshot or of a defragmentation.
 const STALLED_MAX: Duration = Duration::from_secs(120);
 /// The interval at which a blocked sender checks whether to abort.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);

@@ -81,9 +81,9 @@ pub(crate) async fn watch(
     })
 }
 
-/// Handles requests until one cannot be read. A client that closes only its side of the stream keeps its
-/// watchers, so this function then never returns. The larger steps have their own boxes, which an
-/// idle stream does not keep.
+/// Handles requests until one cannot be read. A client that closes only its side of the stream
+/// keeps its watchers, so this function then never returns. The larger steps have their own boxes,
+/// which an idle stream does not keep.
 async fn serve_requests(
     commands: &Commands,
     caller: &Caller,
@@ -201,8 +201,8 @@ pub(crate) struct Responses {
     payer: Payer,
     /// The rest of a large revision.
     large: Option<Messages<Part>>,
-    /// The watchers that were canceled in place of a large revision. As after a compaction, they keep their
-    /// IDs until the client cancels them, but nothing more is sent for them.
+    /// The watchers that were canceled in place of a large revision. As after a compaction, they
+    /// keep their IDs until the client cancels them, but nothing more is sent for them.
     dropped: HashSet<i64>,
     sent: SentEvents,
 }

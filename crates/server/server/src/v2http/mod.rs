@@ -1,5 +1,5 @@
-//! The v2 API on the client port, with `--enable-v2` (`docs/internals/spec/http.md`, section 5): keys,
-//! members, machines, statistics, users and roles.
+//! The v2 API on the client port, with `--enable-v2` (`docs/internals/spec/http.md`, section 5):
+//! keys, members, machines, statistics, users and roles.
 
 mod auth;
 mod call;

@@ -45,7 +45,8 @@ impl<'s> ReadOnly<'s> {
         ReadOnly { store, revision, with_leases: false }
     }
 
-    /// Returns whether a compaction has removed the revision, so that the transaction must start again.
+    /// Returns whether a compaction has removed the revision, so that the transaction must start
+    /// again.
     fn is_compacted(&self) -> bool {
         self.store.compact_revision() > self.revision
     }

@@ -12,8 +12,8 @@ impl Membership {
         &self.autopilot
     }
 
-    /// Returns a checksum of the autopilot's settings and the quotas. Members can differ in these, because
-    /// etcd skips the entries that change them.
+    /// Returns a checksum of the autopilot's settings and the quotas. Members can differ in these,
+    /// because etcd skips the entries that change them.
     pub fn settings_hash(&self) -> u32 {
         let quotas = self.quotas.iter().map(Message::encode_length_delimited_to_vec);
         let autopilot = crc32c::crc32c(&self.autopilot.encode_length_delimited_to_vec());

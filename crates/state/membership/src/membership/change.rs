@@ -32,8 +32,8 @@ pub enum Invalid {
 }
 
 impl Membership {
-    /// Returns the conf change that adds a member. It carries this member's learner limit, so that all
-    /// members reach the same result whatever their own `--max-learners` is.
+    /// Returns the conf change that adds a member. It carries this member's learner limit, so that
+    /// all members reach the same result whatever their own `--max-learners` is.
     pub fn addition(&self, member: &Member) -> ConfChange {
         let kind = match member.is_learner {
             true => ConfChangeType::ConfChangeAddLearnerNode,
@@ -43,8 +43,8 @@ impl Membership {
         ConfChange { id: 0, r#type: kind as i32, node_id: member.id.0, context }
     }
 
-    /// Returns the limit for the learners that this member adds. etcd 3.4 and 3.5 have no such flag and
-    /// would reject a second learner, so the limit is 1 while the cluster has their version.
+    /// Returns the limit for the learners that this member adds. etcd 3.4 and 3.5 have no such flag
+    /// and would reject a second learner, so the limit is 1 while the cluster has their version.
     pub fn learner_limit(&self) -> usize {
         match self.cluster_version().map(|version| (version.major, version.minor)) {
             Some((3, 4 | 5)) => self.max_learners.min(1),
@@ -98,7 +98,8 @@ impl Membership {
             return Err(Invalid::Refused(Error::MemberExist));
         }
         self.require_free_urls(&member, None)?;
-        // Entries from etcd and from earlier releases carry no limit. Their proposers use the local flag.
+        // Entries from etcd and from earlier releases carry no limit. Their proposers use the local
+        // flag.
         let max_learners = max_learners.unwrap_or(self.max_learners);
         if member.is_learner && as_learner && self.learners().count() >= max_learners {
             return Err(Invalid::Refused(Error::TooManyLearners));

@@ -1,8 +1,9 @@
 //! Derives the membership from a Raft snapshot and the WAL entries after it.
 //!
 //! Up to 3.5, etcd reads its members from there and only writes the `members` and `members_removed`
-//! buckets, so the buckets are often stale: a restore by 3.4 keeps the former members in them, 3.5.1 to
-//! 3.5.19 do not record the promotion of a learner, and in 3.4 they run ahead of the consistent index.
+//! buckets, so the buckets are often stale: a restore by 3.4 keeps the former members in them,
+//! 3.5.1 to 3.5.19 do not record the promotion of a learner, and in 3.4 they run ahead of the
+//! consistent index.
 
 use api::{
     error::Error,

@@ -13,7 +13,8 @@ use prost::Message;
 use crate::Membership;
 
 impl Membership {
-    /// Returns the quotas that were set at run time, ordered by pattern. Every change allocates a new list.
+    /// Returns the quotas that were set at run time, ordered by pattern. Every change allocates a
+    /// new list.
     pub fn quotas(&self) -> &Arc<[Quota]> {
         &self.quotas
     }
@@ -27,15 +28,15 @@ impl Membership {
         quotas
     }
 
-    /// Checks that a request does not add a quota beyond the limits. Stored data may already exceed them,
-    /// so existing quotas can always be changed and removed.
+    /// Checks that a request does not add a quota beyond the limits. Stored data may already exceed
+    /// them, so existing quotas can always be changed and removed.
     pub fn check_quota(&self, request: &SetQuotaRequest) -> Result<(), String> {
         let quotas = self.quotas_after(request);
         if quotas.len() > self.quotas.len() { prefix::check_quotas(&quotas) } else { Ok(()) }
     }
 
-    /// Sets or removes a quota. The limits are checked again here, because concurrent requests have all
-    /// passed the check before their proposal.
+    /// Sets or removes a quota. The limits are checked again here, because concurrent requests have
+    /// all passed the check before their proposal.
     pub fn set_quota(
         &mut self,
         request: &SetQuotaRequest,

@@ -70,7 +70,8 @@ impl CheckpointRules {
     }
 
     /// Returns whether the writing must hurry to finish before writers have `added` a third of the
-    /// interval. Removals do not count, because the file cannot be sealed before their compaction ends.
+    /// interval. Removals do not count, because the file cannot be sealed before their compaction
+    /// ends.
     pub(crate) fn is_late(&self, versions: u64, written: u64, added: i64) -> bool {
         3 * i128::from(added) * i128::from(versions)
             > i128::from(written) * i128::from(self.interval(versions))

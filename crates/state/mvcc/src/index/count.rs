@@ -47,8 +47,8 @@ impl Index {
         count
     }
 
-    /// Counts entries of the bounds, including those of deleted keys. Also returns the part of the bounds
-    /// that is still to be counted.
+    /// Counts entries of the bounds, including those of deleted keys. Also returns the part of the
+    /// bounds that is still to be counted.
     pub(crate) fn entries(&self, bounds: &Bounds) -> (usize, Option<Bounds>) {
         let from = self.seek(&bounds.start);
         let to = self.seek_end(bounds);

@@ -89,7 +89,8 @@ impl Loader {
         self.chunks.is_sorted_by(|chunk, next| !next.starts_at_or_before(&last_key(chunk)))
     }
 
-    /// Adds the record of a revision, unless a stored chunk has it. Revisions come in ascending order.
+    /// Adds the record of a revision, unless a stored chunk has it. Revisions come in ascending
+    /// order.
     pub(crate) fn add(&mut self, revision: Revision, deleted: bool, record: &Record<'_>) {
         let version = if deleted {
             Version::delete(revision)

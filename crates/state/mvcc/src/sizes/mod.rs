@@ -93,8 +93,8 @@ impl Sizes {
         self.complete.as_ref().is_some_and(|ledger| pattern.is_none_or(|it| ledger.has(it)))
     }
 
-    /// Returns the size of a prefix that `pattern` matches. The prefixes that do not fit in the pattern's
-    /// table have one size together.
+    /// Returns the size of a prefix that `pattern` matches. The prefixes that do not fit in the
+    /// pattern's table have one size together.
     pub fn of(&self, pattern: &[u8], prefix: &[u8]) -> Size {
         let size = self.ledgers().find_map(|ledger| match ledger.wildcards.get(pattern) {
             Some(table) => Some(table.get(prefix)),
@@ -167,7 +167,8 @@ impl Sizes {
         self.outdated = None;
     }
 
-    /// Returns whether no count is in progress, and a new one would list more prefixes individually.
+    /// Returns whether no count is in progress, and a new one would list more prefixes
+    /// individually.
     pub(crate) fn is_coarse(&self) -> bool {
         let is_coarse =
             |it: &Ledger| it.wildcards.values().chain([&it.groups]).any(Table::is_coarse);

@@ -1,7 +1,7 @@
 //! The sizes of a family of prefixes, in bounded memory.
 //!
-//! Invariant: if a prefix has a row, that row contains all of its counted versions. Prefixes that do not
-//! fit are summed up in `others`, so no row may be added until `others` is empty again.
+//! Invariant: if a prefix has a row, that row contains all of its counted versions. Prefixes that
+//! do not fit are summed up in `others`, so no row may be added until `others` is empty again.
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
@@ -70,8 +70,8 @@ pub(super) struct Table {
 }
 
 impl Table {
-    /// Creates an empty table. If it succeeds another, it starts with rows for the prefixes that were
-    /// largest there, in up to half of its memory.
+    /// Creates an empty table. If it succeeds another, it starts with rows for the prefixes that
+    /// were largest there, in up to half of its memory.
     pub(super) fn new(memory_max: usize, previous: Option<&Table>) -> Table {
         let mut table = Table { memory_max, ..Table::default() };
         let Some(previous) = previous.filter(|it| it.others.versions > 0) else { return table };
@@ -130,13 +130,14 @@ impl Table {
         }
     }
 
-    /// Returns the size of a prefix. For a prefix without a row, that is the sum of all such prefixes.
+    /// Returns the size of a prefix. For a prefix without a row, that is the sum of all such
+    /// prefixes.
     pub(super) fn get(&self, prefix: &[u8]) -> Size {
         self.rows.get(shortened(prefix)).copied().unwrap_or(self.others)
     }
 
-    /// Returns whether a new count would give a row to a prefix that deserves one: there is memory for
-    /// it again, or it holds a noticeable share of all bytes.
+    /// Returns whether a new count would give a row to a prefix that deserves one: there is memory
+    /// for it again, or it holds a noticeable share of all bytes.
     pub(super) fn is_coarse(&self) -> bool {
         let is_large = |bytes: &u64| *bytes > self.total.bytes / 200;
         self.candidates.values().any(is_large)

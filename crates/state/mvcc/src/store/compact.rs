@@ -200,10 +200,11 @@ impl Store {
         Ok(if self.compacting().is_some() { Compaction::More } else { Compaction::Done })
     }
 
-    /// Advances the oldest unfinished compaction. A step hashes about `batch_limit` revisions, removes
-    /// as many from the index, or deletes `deletions` of them from the backend. The operations that it
-    /// adds to `out` must be committed in the order of the steps, but may be in any order with those of
-    /// entries. It may read from the disk, so the apply thread must not call it.
+    /// Advances the oldest unfinished compaction. A step hashes about `batch_limit` revisions,
+    /// removes as many from the index, or deletes `deletions` of them from the backend. The
+    /// operations that it adds to `out` must be committed in the order of the steps, but may be in
+    /// any order with those of entries. It may read from the disk, so the apply thread must not
+    /// call it.
     pub fn advance_compaction(
         &self,
         batch_limit: usize,

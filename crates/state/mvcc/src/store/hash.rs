@@ -75,8 +75,8 @@ impl Store {
         }
     }
 
-    /// Returns a hasher for the rows of an open read transaction that is at `revision` and has the compact
-    /// revision `compacted`. Returns `None` if the store has been compacted since.
+    /// Returns a hasher for the rows of an open read transaction that is at `revision` and has the
+    /// compact revision `compacted`. Returns `None` if the store has been compacted since.
     pub fn hasher(&self, revision: i64, compacted: i64) -> Option<Hasher> {
         let generation = self.generations.now();
         let is_covered = revision <= self.revision() && self.compact_revision() == compacted;
@@ -236,7 +236,8 @@ impl Kept {
         let piece = index.read().piece(&bounds, PIECE_KEYS);
         self.rest = piece.walk(|entry| {
             let compacted = self.compacted;
-            // A delete that precedes a put at the compact revision is in the index only until it is pruned.
+            // A delete that precedes a put at the compact revision is in the index only until it is
+            // pruned.
             let newest =
                 |main| if main == compacted { entry.at(main) } else { entry.hashed_at(main) };
             let old = |main| newest(main).filter(|version| version.main <= compacted);

@@ -47,8 +47,9 @@ impl Batch {
 }
 
 impl Store {
-    /// Returns the main revisions up to `through` that changed a key, newest first and at most `limit`.
-    /// Only the index is read. The list ends with the version that the last compaction kept.
+    /// Returns the main revisions up to `through` that changed a key, newest first and at most
+    /// `limit`. Only the index is read. The list ends with the version that the last compaction
+    /// kept.
     pub fn revisions_of(&self, key: &[u8], through: i64, limit: usize) -> Vec<i64> {
         let through = through.min(self.revision());
         let compacted = self.compact_revision();
@@ -72,7 +73,8 @@ impl Store {
     }
 
     /// Reads whole transactions from main revision `from`, oldest first, until a limit is reached.
-    /// It returns at least one if there is any. Fails if `from` is below [`Store::oldest_watchable`].
+    /// It returns at least one if there is any. Fails if `from` is below
+    /// [`Store::oldest_watchable`].
     pub fn events(
         &self,
         from: i64,
@@ -88,8 +90,9 @@ impl Store {
         }
     }
 
-    /// Reads about `max_bytes` of one transaction's events, from the sub revision of `from`. It returns at
-    /// least one if there is any. Fails if a compaction has begun to remove the revision.
+    /// Reads about `max_bytes` of one transaction's events, from the sub revision of `from`. It
+    /// returns at least one if there is any. Fails if a compaction has begun to remove the
+    /// revision.
     pub fn events_of(&self, from: Revision, max_bytes: usize) -> Result<Vec<Event>, ReadError> {
         loop {
             let generation = self.generations.now();

@@ -7,7 +7,8 @@ use super::Store;
 use crate::Meter;
 
 impl Store {
-    /// Returns the first revision whose value would have to be read from the disk. This is only a hint.
+    /// Returns the first revision whose value would have to be read from the disk. This is only a
+    /// hint.
     pub fn first_uncached(&self, revisions: impl Iterator<Item = Revision>) -> Option<Revision> {
         self.backend.first_uncached(&mut revisions.filter(|it| !self.is_in_memory(*it)))
     }
@@ -17,8 +18,8 @@ impl Store {
         self.backend.load(revisions, Access::Lookup);
     }
 
-    /// Returns how many of the first values are in memory. If none is, it loads some, or leaves that to the
-    /// owner of a `meter` that does not wait.
+    /// Returns how many of the first values are in memory. If none is, it loads some, or leaves
+    /// that to the owner of a `meter` that does not wait.
     pub fn prepare(
         &self,
         revisions: impl ExactSizeIterator<Item = Revision> + Clone,
@@ -38,7 +39,8 @@ impl Store {
         }
     }
 
-    /// Iterates over `items`, and loads the value at the `revision` of each shortly before it is returned.
+    /// Iterates over `items`, and loads the value at the `revision` of each shortly before it is
+    /// returned.
     pub(super) fn loading<T>(
         &self,
         items: Vec<T>,

@@ -1,9 +1,11 @@
 //! Keeps revisions readable for the responses and watchers that have begun before their compaction.
 //!
-//! A compaction takes effect for new requests at once, but removes nothing while an older revision is
-//! pinned. Pins are overridden when the member needs the space, and by a snapshot from the leader.
+//! A compaction takes effect for new requests at once, but removes nothing while an older revision
+//! is pinned. Pins are overridden when the member needs the space, and by a snapshot from the
+//! leader.
 //!
-//! Invariant: `oldest` rises before anything is removed, so a read that checks it afterwards was complete.
+//! Invariant: `oldest` rises before anything is removed, so a read that checks it afterwards was
+//! complete.
 
 use std::{
     collections::BTreeMap,
@@ -88,8 +90,9 @@ impl Store {
         }
     }
 
-    /// Keeps `revision` and all later ones for watchers, until the next call. Any later compaction waits
-    /// for that call too, because a new watcher may start at any revision that is not compacted.
+    /// Keeps `revision` and all later ones for watchers, until the next call. Any later compaction
+    /// waits for that call too, because a new watcher may start at any revision that is not
+    /// compacted.
     pub fn pin_for_watchers(&self, revision: i64) {
         self.pins.watched.store(revision.min(self.compact_revision()), SeqCst);
     }

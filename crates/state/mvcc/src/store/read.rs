@@ -28,7 +28,8 @@ impl Store {
         Ok(result.expect("the meter has no limit"))
     }
 
-    /// Reads a range like [`Store::range`], or returns `None` if that exceeds the allowance of `meter`.
+    /// Reads a range like [`Store::range`], or returns `None` if that exceeds the allowance of
+    /// `meter`.
     pub fn range_within(
         &self,
         query: &RangeQuery,
@@ -37,8 +38,8 @@ impl Store {
         self.read_within(query, meter, |view, at, meter| view.read(query, at, meter))
     }
 
-    /// Runs `read` at the revision of `query`, and repeats it if a compaction or a snapshot interferes
-    /// and the revision is still valid.
+    /// Runs `read` at the revision of `query`, and repeats it if a compaction or a snapshot
+    /// interferes and the revision is still valid.
     fn read_within<T>(
         &self,
         query: &RangeQuery,

@@ -48,8 +48,8 @@ impl Stored {
 }
 
 impl Store {
-    /// Returns the number of keys that a pass over a range visits. It includes the keys that have been
-    /// deleted but not compacted.
+    /// Returns the number of keys that a pass over a range visits. It includes the keys that have
+    /// been deleted but not compacted.
     pub fn entries_in(&self, range: &KeyRange) -> usize {
         let mut total = 0;
         let mut rest = Some(Bounds::from(range));
@@ -66,9 +66,9 @@ impl Store {
         self.sizes.lock()
     }
 
-    /// Tracks sizes from now on, for all keys and for each of `patterns` ([`api::prefix`]). The groups of
-    /// keys and each pattern with a wildcard use about `table_bytes` of memory at most. The versions that
-    /// exist already are counted by [`Store::count_sizes`].
+    /// Tracks sizes from now on, for all keys and for each of `patterns` ([`api::prefix`]). The
+    /// groups of keys and each pattern with a wildcard use about `table_bytes` of memory at most.
+    /// The versions that exist already are counted by [`Store::count_sizes`].
     pub fn track_sizes(&self, patterns: impl IntoIterator<Item = Bytes>, table_bytes: usize) {
         let patterns = patterns.into_iter().collect();
         let mut sizes = self.sizes.lock();
@@ -129,8 +129,8 @@ impl Store {
         Ok(SizeStep::Advanced)
     }
 
-    /// Adds the events of a transaction to the sizes and makes its revision the current one. One lock
-    /// covers both, so that a new ledger counts each revision exactly once.
+    /// Adds the events of a transaction to the sizes and makes its revision the current one. One
+    /// lock covers both, so that a new ledger counts each revision exactly once.
     pub(super) fn publish(&self, changes: &Changes, runs: &[Arc<Run>]) {
         let mut sizes = self.sizes.lock();
         if sizes.is_tracked() {
@@ -151,7 +151,8 @@ impl Store {
         self.current.store(changes.revision, Ordering::Release);
     }
 
-    /// Subtracts versions that a compaction has removed from the index, but not from the backend yet.
+    /// Subtracts versions that a compaction has removed from the index, but not from the backend
+    /// yet.
     pub(super) fn subtract_sizes(&self, versions: &[Stored]) -> Result<(), Error> {
         if versions.is_empty() {
             return Ok(());
@@ -173,8 +174,8 @@ impl Store {
     }
 }
 
-/// Reads up to `limit` versions from `from` to the main revision `through`. Also returns the revision of
-/// the next one, if there is one.
+/// Reads up to `limit` versions from `from` to the main revision `through`. Also returns the
+/// revision of the next one, if there is one.
 fn read_versions(
     tx: &dyn ReadTx,
     from: Revision,

@@ -90,8 +90,8 @@ impl WriteTxn<'_> {
         RangeQuery { revision: self.revision(), changes_visible, ..query }
     }
 
-    /// Checks, before anything is executed, that a range in this transaction may read `revision`. It
-    /// must be 0, or neither in the future nor compacted.
+    /// Checks, before anything is executed, that a range in this transaction may read `revision`.
+    /// It must be 0, or neither in the future nor compacted.
     pub fn check_revision(&self, revision: i64) -> Result<(), ReadError> {
         match revision {
             0 => Ok(()),
@@ -115,8 +115,8 @@ impl WriteTxn<'_> {
         metas
     }
 
-    /// Returns whether the current version of every key in a range passes `test`. It visits them in key
-    /// order, and stops at the first that fails.
+    /// Returns whether the current version of every key in a range passes `test`. It visits them in
+    /// key order, and stops at the first that fails.
     pub fn all_current(&self, range: &KeyRange, mut test: impl FnMut(KeyMeta) -> bool) -> bool {
         if let KeyRange::Single(key) = range {
             return self.key_meta(key).is_none_or(test);
@@ -133,8 +133,8 @@ impl WriteTxn<'_> {
         passed
     }
 
-    /// Returns the key-value that this or an earlier transaction put at `revision`, or `None` if it has
-    /// been compacted.
+    /// Returns the key-value that this or an earlier transaction put at `revision`, or `None` if it
+    /// has been compacted.
     pub fn value(&self, revision: Revision) -> Result<Option<RawKeyValue>, ReadError> {
         self.view().value(revision)
     }
@@ -173,8 +173,8 @@ impl WriteTxn<'_> {
         before
     }
 
-    /// Deletes the existing keys of a range in key order, and returns their number. Each deletion has its
-    /// own sub revision.
+    /// Deletes the existing keys of a range in key order, and returns their number. Each deletion
+    /// has its own sub revision.
     pub fn delete_range(&mut self, range: &KeyRange) -> i64 {
         self.delete_each(range, |_, _| ())
     }
@@ -206,7 +206,8 @@ impl WriteTxn<'_> {
         self.count - before
     }
 
-    /// Returns the revision of this transaction's changes, or the current revision if it has made none.
+    /// Returns the revision of this transaction's changes, or the current revision if it has made
+    /// none.
     pub fn revision(&self) -> i64 {
         if self.changed() { self.main } else { self.main - 1 }
     }

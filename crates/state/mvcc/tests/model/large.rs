@@ -1,8 +1,8 @@
-//! The model test at real size: thousands of keys on LMDB, with the shipped chunk sizes, batch limits and
-//! checkpoint rules. Only the number of versions at which checkpoints begin is lowered.
+//! The model test at real size: thousands of keys on LMDB, with the shipped chunk sizes, batch
+//! limits and checkpoint rules. Only the number of versions at which checkpoints begin is lowered.
 //!
-//! Checkpoints, compactions and defragmentations advance step by step, in a random order with each other
-//! and with the writes.
+//! Checkpoints, compactions and defragmentations advance step by step, in a random order with each
+//! other and with the writes.
 
 #![allow(clippy::disallowed_methods, reason = "tests may use threads")]
 
@@ -114,7 +114,8 @@ impl Case {
         let dir = tempfile::tempdir().unwrap();
         let fs = MemFs::new();
         let mut random = Random::new(!seed);
-        // As after a restore that bumps the revision. A column of the index widens a few revisions later.
+        // As after a restore that bumps the revision. A column of the index widens a few revisions
+        // later.
         let start = (1 << random.pick(&[8, 16, 24, 32, 40])) - 1 - random.below(100) as i64;
         let backend = lmdb(&dir);
         backend.commit(&[meta::put_scheduled_compact(start)]).unwrap();
@@ -318,8 +319,9 @@ fn very_long_keys_match_the_model() {
     run(2, 1000..=4200);
 }
 
-/// A start merges rows in batches of 2^18, and gives each thread 1024 chunks at a time. This key space
-/// has a second batch, and by then two such runs of chunks. It has no values, which a start does not read.
+/// A start merges rows in batches of 2^18, and gives each thread 1024 chunks at a time. This key
+/// space has a second batch, and by then two such runs of chunks. It has no values, which a start
+/// does not read.
 #[test]
 fn a_start_on_threads_finds_every_key_of_a_large_index() {
     const KEYS: usize = 210_000;

@@ -68,8 +68,8 @@ impl Model {
         state.filter(|kv| kv.lease != 0).map(|kv| (LeaseId(kv.lease), kv.key)).collect()
     }
 
-    /// Counts the versions that remain after compaction: all later ones, and each key's last one up to
-    /// the compact revision, unless that is an earlier delete.
+    /// Counts the versions that remain after compaction: all later ones, and each key's last one up
+    /// to the compact revision, unless that is an earlier delete.
     pub fn kept_versions(&self) -> u64 {
         let next = Revision { main: self.compacted + 1, sub: 0 };
         let last = self.keys.values().filter_map(|changes| self.last_before(changes, next));

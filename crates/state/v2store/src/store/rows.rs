@@ -1,5 +1,5 @@
-//! Persists the store in [`Bucket::V2`]. Each node and event has its own row, so a change writes only
-//! what it has changed.
+//! Persists the store in [`Bucket::V2`]. Each node and event has its own row, so a change writes
+//! only what it has changed.
 //!
 //! ```text
 //! e<index>   an event, as JSON

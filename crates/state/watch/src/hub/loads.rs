@@ -1,8 +1,8 @@
 //! Keeps the hub from waiting for the disk, which would delay every watcher.
 //!
-//! A stream that needs something from the disk is blocked as if its queue were full, while the hub's owner
-//! loads that on another thread. A watcher is then served at least one revision, whether or not it is still in
-//! memory.
+//! A stream that needs something from the disk is blocked as if its queue were full, while the
+//! hub's owner loads that on another thread. A watcher is then served at least one revision,
+//! whether or not it is still in memory.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -39,7 +39,8 @@ pub(super) struct Loads {
     pub(super) streams: BTreeSet<StreamId>,
     /// The number of revisions in the last read from history, if its bytes have limited it.
     pub(super) fitting: Option<usize>,
-    /// The streams whose watchers were synced until they needed a load, and have not all caught up again.
+    /// The streams whose watchers were synced until they needed a load, and have not all caught up
+    /// again.
     pub(super) delayed: BTreeSet<StreamId>,
     /// Those of them that have requested a progress notification meanwhile.
     pub(super) owed_progress: BTreeSet<StreamId>,
@@ -62,7 +63,8 @@ impl WatchHub {
         }
     }
 
-    /// Blocks a waiting watcher's stream if its next events are not in memory, and returns whether it did.
+    /// Blocks a waiting watcher's stream if its next events are not in memory, and returns whether
+    /// it did.
     pub(super) fn waits_for_events(&mut self, slot: Slot, history: &dyn History) -> bool {
         let cursor = self.watcher(slot).cursor;
         let loaded = self.watcher(slot).events_loaded;
@@ -77,8 +79,9 @@ impl WatchHub {
         waits
     }
 
-    /// Returns a watcher's events before the first revision that needs a previous value from the disk. They are
-    /// empty if the stream must read that revision itself, and `None` if the stream is now blocked.
+    /// Returns a watcher's events before the first revision that needs a previous value from the
+    /// disk. They are empty if the stream must read that revision itself, and `None` if the stream
+    /// is now blocked.
     pub(super) fn ready_events<'p>(
         &mut self,
         slot: Slot,

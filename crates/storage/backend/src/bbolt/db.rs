@@ -44,7 +44,8 @@ impl<S: Source> Db<S> {
         Ok(db)
     }
 
-    /// Returns whether [`Writer`](crate::bbolt::Writer) created the file, and bbolt has not committed to it since.
+    /// Returns whether [`Writer`](crate::bbolt::Writer) created the file, and bbolt has not
+    /// committed to it since.
     pub fn is_unmodified(&self) -> bool {
         // A new file that bbolt created reaches this transaction ID too, but its two roots differ.
         let older = read_meta(&self.source, self.meta.page_size.into());

@@ -1,10 +1,10 @@
 //! The bbolt file format: a validating reader and a streaming writer, which do no I/O of their own.
 //!
 //! A file is an array of pages, and all numbers are little-endian. Pages 0 and 1 each hold a meta
-//! record. The valid one with the higher transaction ID points to the root bucket's tree. Each entry
-//! of the root bucket is itself a bucket, which is either the root page of another tree or, if it is
-//! small, an inline page. Trees are B+trees of branch and leaf pages. A page that needs more space
-//! is followed by overflow pages.
+//! record. The valid one with the higher transaction ID points to the root bucket's tree. Each
+//! entry of the root bucket is itself a bucket, which is either the root page of another tree or,
+//! if it is small, an inline page. Trees are B+trees of branch and leaf pages. A page that needs
+//! more space is followed by overflow pages.
 //!
 //! ```text
 //! page    | id u64 | flags u16 | count u16 | overflow u32 | elements ... | keys and values ...
@@ -16,9 +16,9 @@
 //! ```
 //!
 //! Invariants:
-//! - Reading terminates without a panic and in bounded memory for any input. Every ID, count, offset
-//!   and length is validated before use, the depth of trees is limited, and unsorted keys stop an
-//!   iteration, so no page is visited twice.
+//! - Reading terminates without a panic and in bounded memory for any input. Every ID, count,
+//!   offset and length is validated before use, the depth of trees is limited, and unsorted keys
+//!   stop an iteration, so no page is visited twice.
 //! - Writing takes the same input twice. [`Writer::measure`] computes the layout, and
 //!   [`Writer::stream`] then writes the pages in order, holding one page per level in memory.
 //!

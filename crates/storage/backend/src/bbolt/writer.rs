@@ -1,8 +1,8 @@
 //! Writes a bbolt file sequentially from sorted input, in bounded memory.
 //!
-//! The meta pages come first but point to the root, which is known last. So the input is read twice:
-//! the first pass only counts, and the second writes. Both run the same code, whose decisions depend
-//! only on the lengths of keys and values.
+//! The meta pages come first but point to the root, which is known last. So the input is read
+//! twice: the first pass only counts, and the second writes. Both run the same code, whose
+//! decisions depend only on the lengths of keys and values.
 //!
 //! ```text
 //! page 0, 1   meta, with transactions 2 and 1

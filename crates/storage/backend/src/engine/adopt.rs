@@ -12,7 +12,8 @@
 //! So a backend cannot go stale because etcd ran after an interrupted attempt. After a crash
 //! between steps 3 and 4, the next attempt renames `db.adopted` back and starts over.
 //!
-//! A reversible migration omits step 3. The caller must then find out at every start whether etcd has run.
+//! A reversible migration omits step 3. The caller must then find out at every start whether etcd
+//! has run.
 
 use std::{
     fs,
@@ -114,8 +115,8 @@ impl Adoption {
         Ok((backend, Adopted { consistent, bytes }))
     }
 
-    /// Makes the imported backend the member's own. `db` is renamed unless `keeps_db` is set, and is
-    /// back in place after an error.
+    /// Makes the imported backend the member's own. `db` is renamed unless `keeps_db` is set, and
+    /// is back in place after an error.
     pub fn commit(mut self, keeps_db: bool) -> Result<(), Error> {
         let dir = &self.snap_dir;
         unlock_for_rename(dir, &mut self.locks);

@@ -47,9 +47,9 @@ impl LmdbBackend {
         self.current.file().map_or(0, |file| file.map_bytes())
     }
 
-    /// Whether the process has enough address space for the largest file that a quota allows: the pages
-    /// in use, and as many again while a snapshot from the leader is installed. A map of the default size
-    /// means that address space is not limited.
+    /// Whether the process has enough address space for the largest file that a quota allows: the
+    /// pages in use, and as many again while a snapshot from the leader is installed. A map of the
+    /// default size means that address space is not limited.
     pub fn can_map(&self, quota: u64) -> bool {
         let needed = quota.saturating_mul(2 * Size::EXPANSION_MAX).min(MAP_BYTES as u64);
         self.current.file().is_ok_and(|file| file.can_map(needed as usize))

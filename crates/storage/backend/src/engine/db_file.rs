@@ -93,8 +93,8 @@ impl Source for DbFile {
         self.file.read_exact_at(buf, offset)
     }
 
-    /// The pages of a file that etcd has used for long are scattered. Reading them one at a time would
-    /// cost two round trips to the disk for each.
+    /// The pages of a file that etcd has used for long are scattered. Reading them one at a time
+    /// would cost two round trips to the disk for each.
     fn read_ahead(&self, pages: &mut dyn Iterator<Item = u64>, page_size: u64) {
         if self.len <= vfs::os::SMALL_FILE_BYTES {
             return;

@@ -8,9 +8,9 @@
 //! - The old file is only closed, never truncated, because another program may be copying it.
 //!   Closing it frees its space, which can be slow, so a step of the defragmentation does that
 //!   after the last read transaction has ended.
-//! - Where open files cannot be renamed, both are closed for the swap, and the old one is moved aside
-//!   first: SMB would delete it if another program had it open. If a crash then leaves no `data.mdb`,
-//!   the next process that locks the directory moves the old file back.
+//! - Where open files cannot be renamed, both are closed for the swap, and the old one is moved
+//!   aside first: SMB would delete it if another program had it open. If a crash then leaves no
+//!   `data.mdb`, the next process that locks the directory moves the old file back.
 
 use std::{
     fs::{self, File},

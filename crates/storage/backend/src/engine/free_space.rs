@@ -4,12 +4,12 @@ use std::{collections::BTreeMap, fs, os::unix::fs::MetadataExt, path::Path};
 
 use parking_lot::Mutex;
 
-/// The most blocks that ext4 keeps for its own metadata. It reports them as free, but not even root can
-/// use them.
+/// The most blocks that ext4 keeps for its own metadata. It reports them as free, but not even root
+/// can use them.
 const EXT4_OWN_BLOCKS_MAX: u64 = 4096;
 
-/// Returns the bytes that the calling thread can still write to the file system of `path`. Returns `None`
-/// if that is unknown, which must never be treated as a full disk.
+/// Returns the bytes that the calling thread can still write to the file system of `path`. Returns
+/// `None` if that is unknown, which must never be treated as a full disk.
 pub fn free_disk_space(path: &Path) -> Option<u64> {
     let stat = rustix::fs::statvfs(path).ok()?;
     // ramfs, a tmpfs without a limit, and some FUSE file systems report no blocks at all.
@@ -29,7 +29,8 @@ fn may_use_reserve(path: &Path) -> Option<bool> {
     let read = |file| fs::read(file).ok().map(|text| String::from_utf8_lossy(&text).into_owned());
     let device = fs::metadata(path).ok()?.dev();
     let owner = (*RESERVED_FOR.lock().entry(device).or_insert_with(|| {
-        // In a user namespace, the IDs of this process may not be those that the file system checks.
+        // In a user namespace, the IDs of this process may not be those that the file system
+        // checks.
         let ids = read("/proc/self/uid_map");
         if ids.is_some_and(|ids| !ids.split_whitespace().eq(["0", "0", "4294967295"])) {
             return None;
@@ -37,13 +38,15 @@ fn may_use_reserve(path: &Path) -> Option<bool> {
         let device = format!("{}:{}", rustix::fs::major(device), rustix::fs::minor(device));
         reserved_for(&read("/proc/self/mountinfo")?, &device)
     }))?;
-    // The last ID is the one for files. It differs from the others while root repairs a user's data dir.
+    // The last ID is the one for files. It differs from the others while root repairs a user's data
+    // dir.
     let status = read("/proc/thread-self/status")?;
     let ids = status.lines().find_map(|line| line.strip_prefix("Uid:"))?;
     Some(ids.split_whitespace().last()?.parse::<u32>() == Ok(owner))
 }
 
-/// Returns the user who may write to the reserved blocks of a device, if it holds ext2, ext3 or ext4.
+/// Returns the user who may write to the reserved blocks of a device, if it holds ext2, ext3 or
+/// ext4.
 fn reserved_for(mountinfo: &str, device: &str) -> Option<u32> {
     let mount = mountinfo.lines().find(|line| line.split(' ').nth(2) == Some(device))?;
     let (kind, rest) = mount.split_once(" - ")?.1.split_once(' ')?;

@@ -2,8 +2,8 @@
 //!
 //! LMDB has two more. A key has at most 511 bytes, so `long` stores longer ones separately. A
 //! transaction keeps at most 4,095 dirty pages (16 MiB) in memory, and writes the others to unused
-//! parts of the file before it commits. With the default of 512 MiB, one large deletion would exhaust a
-//! small member.
+//! parts of the file before it commits. With the default of 512 MiB, one large deletion would
+//! exhaust a small member.
 
 use crate::Bucket;
 

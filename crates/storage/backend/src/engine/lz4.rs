@@ -66,8 +66,8 @@ pub(super) fn decompress(compressed: &[u8]) -> Option<Vec<u8>> {
     Some(value)
 }
 
-/// Works like `decompress`, but appends the value to `out`, which must have reserved its [`length`].
-/// After a failure, `out` is unchanged.
+/// Works like `decompress`, but appends the value to `out`, which must have reserved its
+/// [`length`]. After a failure, `out` is unchanged.
 pub(crate) fn append_decompressed(compressed: &[u8], out: &mut impl BufMut) -> Option<()> {
     let length = length(compressed)?;
     let block = &compressed[LENGTH_BYTES..];

@@ -47,8 +47,8 @@ pub(super) fn freed_by_last_commit(file: &File, page_bytes: usize) -> Option<Fre
     None
 }
 
-/// Returns the file offset of the first key of the main database, as transaction `txn_id` sees it. The
-/// caller must block commits.
+/// Returns the file offset of the first key of the main database, as transaction `txn_id` sees it.
+/// The caller must block commits.
 pub(super) fn first_name_offset(file: &File, page_bytes: usize, txn_id: usize) -> Option<usize> {
     // LMDB selects a transaction's meta page in the same way.
     let meta = Page::read(file, page_bytes, txn_id as u64 % 2)?;

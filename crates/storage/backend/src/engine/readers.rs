@@ -1,8 +1,9 @@
 //! Keeps LMDB's reader table in memory.
 //!
-//! Every read transaction writes to that table through a memory map. If it were on a full file system
-//! that copies on write, a read would raise SIGBUS. LMDB derives the table's path from that of the data,
-//! so the data is opened through a link in `/dev/shm`. The link and the table are unlinked at once.
+//! Every read transaction writes to that table through a memory map. If it were on a full file
+//! system that copies on write, a read would raise SIGBUS. LMDB derives the table's path from that
+//! of the data, so the data is opened through a link in `/dev/shm`. The link and the table are
+//! unlinked at once.
 
 use std::{
     fs::{self, File, Permissions},
@@ -63,8 +64,8 @@ fn allocate(table: &Path, readers: u32) -> heed::Result<()> {
     Ok(file.write_all(&vec![0; (readers as usize + 2) * SLOT_BYTES])?)
 }
 
-/// Keeps LMDB's own tools out of `dir` while the result lives, because commits would not see their read
-/// transactions. They fail on a table that is in use and empty.
+/// Keeps LMDB's own tools out of `dir` while the result lives, because commits would not see their
+/// read transactions. They fail on a table that is in use and empty.
 pub(super) fn exclude_others(dir: &Path) -> Result<Option<File>, Error> {
     let mut options = File::options();
     options.read(true).write(true).create(true).truncate(false).mode(0o600);

@@ -40,8 +40,9 @@ impl Drop for Explained {
     }
 }
 
-/// Makes the process report that the backend in `data_dir` is corrupt, and print `remedy`, if reading it
-/// raises a signal. It applies to the whole process, and only the first call sets the message.
+/// Makes the process report that the backend in `data_dir` is corrupt, and print `remedy`, if
+/// reading it raises a signal. It applies to the whole process, and only the first call sets the
+/// message.
 pub fn explain_signals(data_dir: &Path, remedy: &str) -> Explained {
     let dir = data_dir.display();
     let text = format!(

@@ -49,8 +49,8 @@ impl std::ops::Deref for RevisionKey {
     }
 }
 
-/// Returns the revision of a key and whether it is a tombstone, or `None` if the bytes are not a revision
-/// key or the revision is out of range.
+/// Returns the revision of a key and whether it is a tombstone, or `None` if the bytes are not a
+/// revision key or the revision is out of range.
 pub fn decode(key: &[u8]) -> Option<(Revision, bool)> {
     let tombstone = match key.len() {
         KEY_BYTES => false,

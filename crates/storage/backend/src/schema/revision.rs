@@ -44,9 +44,9 @@ impl Record<'_> {
     }
 }
 
-/// Builds the two rows of each new revision. Their revision keys and records share buffers, so that a
-/// write allocates nothing for them. Rows are dropped in order once they are committed, so none keeps
-/// a buffer alive for long.
+/// Builds the two rows of each new revision. Their revision keys and records share buffers, so that
+/// a write allocates nothing for them. Rows are dropped in order once they are committed, so none
+/// keeps a buffer alive for long.
 #[derive(Debug, Default)]
 pub struct RowBuilder(BytesMut);
 

@@ -11,8 +11,8 @@ pub const SMALL_FILE_BYTES: u64 = 512 << 20;
 /// Pages are dropped whenever a read or write reaches a multiple of this offset.
 const DROP_BYTES: u64 = 32 << 20;
 
-/// Sends a file to the disk while it is written from start to end, because one sync of the whole file
-/// would stall the WAL. It does not make anything durable.
+/// Sends a file to the disk while it is written from start to end, because one sync of the whole
+/// file would stall the WAL. It does not make anything durable.
 #[derive(Debug, Default)]
 pub struct WriteBehind {
     /// The final size of the file, or 0 if that is unknown.
@@ -24,8 +24,8 @@ pub struct WriteBehind {
 }
 
 impl WriteBehind {
-    /// Writeback starts after this many bytes. Two such steps of a large file are in flight at most,
-    /// unless single writes are larger.
+    /// Writeback starts after this many bytes. Two such steps of a large file are in flight at
+    /// most, unless single writes are larger.
     pub const STEP_BYTES: usize = 512 << 10;
 
     /// Writes as fast as the disk allows.
@@ -51,7 +51,8 @@ impl WriteBehind {
         let began = Instant::now();
         let size = self.expected.max(end);
         if let Err(error) = sync_range(file, from, end - from, libc::SYNC_FILE_RANGE_WRITE) {
-            // Pipes and some sandboxes lack the call. Without waiting, it has consumed no error of a write.
+            // Pipes and some sandboxes lack the call. Without waiting, it has consumed no error of
+            // a write.
             let lacking = [libc::ENOSYS, libc::EPERM, libc::EINVAL, libc::ESPIPE, libc::EOPNOTSUPP];
             return if lacking.map(Some).contains(&error.raw_os_error()) {
                 Ok(())
@@ -87,7 +88,8 @@ fn drop_pages(file: &File, from: u64, end: u64, size: impl FnOnce() -> u64) {
 
 /// Calls `sync_file_range`.
 pub(super) fn sync_range(file: &File, from: u64, bytes: u64, flags: u32) -> io::Result<()> {
-    // SAFETY: The call takes no pointers, and the descriptor is open. Neither std nor `rustix` wraps it.
+    // SAFETY: The call takes no pointers, and the descriptor is open. Neither std nor `rustix`
+    // wraps it.
     if unsafe { libc::sync_file_range(file.as_raw_fd(), from as i64, bytes as i64, flags) } == 0 {
         return Ok(());
     }

@@ -1,8 +1,8 @@
 //! File locks that end when their holder is dropped.
 //!
-//! Closing the file is not enough. A lock belongs to the open file description, which a child process
-//! shares from its `fork` until its `exec`. If any thread is just starting a program, the next attempt to
-//! take the lock would therefore fail.
+//! Closing the file is not enough. A lock belongs to the open file description, which a child
+//! process shares from its `fork` until its `exec`. If any thread is just starting a program, the
+//! next attempt to take the lock would therefore fail.
 
 use std::{
     fs::File,
@@ -27,7 +27,8 @@ impl Lockable {
         Lockable { file, has_flock: AtomicBool::new(false), has_range_lock: AtomicBool::new(false) }
     }
 
-    /// Takes a `flock` lock. Returns false if the operation does not block and another handle has it.
+    /// Takes a `flock` lock. Returns false if the operation does not block and another handle has
+    /// it.
     pub fn flock(&self, operation: FlockOperation) -> io::Result<bool> {
         match rustix::fs::flock(&self.file, operation) {
             Ok(()) => {

@@ -1,7 +1,8 @@
 //! Finds a write rate somewhat below the limit of a disk.
 //!
-//! A cloud volume accepts writes quickly until its allowance is used up, and then stalls all of them,
-//! including those of the WAL. The rate is cut after repeated stalls, and rises slowly without them.
+//! A cloud volume accepts writes quickly until its allowance is used up, and then stalls all of
+//! them, including those of the WAL. The rate is cut after repeated stalls, and rises slowly
+//! without them.
 
 use std::time::Duration;
 

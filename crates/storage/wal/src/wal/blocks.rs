@@ -1,11 +1,12 @@
 //! Reduces the number of blocks that a sync of the WAL writes.
 //!
-//! - **Padding.** A write that crosses the end of a block costs one more block. If the next write is
-//!   unlikely to fit into the rest of the current block, a record that repeats the hard state fills it.
-//! - **Zero-filling.** The first write to a reserved block makes a sync commit the file system's journal,
-//!   which costs another round trip to the disk, and three more blocks on ext4. Writing zeros ahead of
-//!   the records pays that only once for many blocks. The space already reads as zeros, so a crash finds
-//!   the same contents either way.
+//! - **Padding.** A write that crosses the end of a block costs one more block. If the next write
+//!   is unlikely to fit into the rest of the current block, a record that repeats the hard state
+//!   fills it.
+//! - **Zero-filling.** The first write to a reserved block makes a sync commit the file system's
+//!   journal, which costs another round trip to the disk, and three more blocks on ext4. Writing
+//!   zeros ahead of the records pays that only once for many blocks. The space already reads as
+//!   zeros, so a crash finds the same contents either way.
 
 use api::raftpb::HardState;
 
@@ -15,7 +16,8 @@ use crate::{Error, error::is_full};
 /// The usual size of a file system block.
 const BLOCK_BYTES: u64 = 4096;
 
-/// The pieces of zeros double from the first size to the second. One sync has to wait for each piece.
+/// The pieces of zeros double from the first size to the second. One sync has to wait for each
+/// piece.
 const ZERO_AHEAD_BYTES_MIN: u64 = 64 << 10;
 const ZERO_AHEAD_BYTES_MAX: u64 = 1 << 20;
 
@@ -25,7 +27,8 @@ const ZERO_FILL_SYNC_BYTES_MAX: u64 = 8 << 10;
 /// The state of padding and zero-filling.
 #[derive(Default)]
 pub(super) struct Blocks {
-    /// The offset at which the next piece of zeros is due, or `None` if the last segment gets no more.
+    /// The offset at which the next piece of zeros is due, or `None` if the last segment gets no
+    /// more.
     pub(super) zeroed_to: Option<u64>,
     /// The counters at the time when the last piece was due.
     stats_before: Stats,
@@ -66,8 +69,8 @@ impl Wal {
         self.blocks.zeroed_to = is_wanted.then_some(self.offset);
     }
 
-    /// Writes the next piece of zeros once the records have used up the last one. Filling a whole segment
-    /// in advance would be a burst of writes on all members at once.
+    /// Writes the next piece of zeros once the records have used up the last one. Filling a whole
+    /// segment in advance would be a burst of writes on all members at once.
     pub(super) fn zero_ahead(&mut self) -> Result<(), Error> {
         if self.blocks.zeroed_to.is_none_or(|zeroed_to| self.offset <= zeroed_to) {
             return Ok(());

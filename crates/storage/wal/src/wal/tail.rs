@@ -179,7 +179,8 @@ impl Wal {
             at += read as u64;
         }
         self.file().sync_data().attempt("sync", &path)?;
-        // These syncs cover the segment's name, deleted segments, and the name of the WAL directory.
+        // These syncs cover the segment's name, deleted segments, and the name of the WAL
+        // directory.
         self.fs.sync_dir(&self.dir).attempt("sync", &self.dir)?;
         let parent = self.dir.parent().unwrap_or(Path::new(""));
         if is_on(Mutant::LogDirNotSynced) {
@@ -190,8 +191,8 @@ impl Wal {
 
     /// Zeroes everything after the last record, and reserves the space of a whole segment.
     ///
-    /// A crash can leave sectors of an unfinished write after the last record. New records could run
-    /// into them, so they are durably zeroed first.
+    /// A crash can leave sectors of an unfinished write after the last record. New records could
+    /// run into them, so they are durably zeroed first.
     pub(super) fn clear_tail(&mut self) -> Result<(), Error> {
         let path = self.tail_path();
         let length = self.file().len().attempt("measure", &path)?;
@@ -202,7 +203,8 @@ impl Wal {
         }
         if length < self.options.segment_bytes {
             match self.file().preallocate(self.options.segment_bytes) {
-                // On a full disk the segment grows as it is written. Any part that was reserved is freed.
+                // On a full disk the segment grows as it is written. Any part that was reserved is
+                // freed.
                 Err(error) if is_full(&error) => {
                     self.file().truncate(length).attempt("truncate", &path)?;
                 }

@@ -132,8 +132,8 @@ impl Bucket {
         true
     }
 
-    /// Whether two timelines have lost their key markers. Nothing distinguishes such timelines from those of a
-    /// release without markers, whose relation is inferred from their revisions.
+    /// Whether two timelines have lost their key markers. Nothing distinguishes such timelines from
+    /// those of a release without markers, whose relation is inferred from their revisions.
     pub(super) fn resembles_earlier_release(&self) -> bool {
         self.lost_keys.len() > 1
     }

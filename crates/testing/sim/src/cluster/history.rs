@@ -134,7 +134,8 @@ impl History {
         (self.operations.len() as u64, self.completed)
     }
 
-    /// Returns the longest time that a write or a linearizable read has taken, or `None` if one has failed.
+    /// Returns the longest time that a write or a linearizable read has taken, or `None` if one has
+    /// failed.
     pub(super) fn longest_wait_us(&self) -> Option<u64> {
         let needs_quorum = |it: &&Operation| matches!(it.call, Call::Change(_) | Call::Read(_));
         self.operations.iter().filter(needs_quorum).try_fold(0, |longest, it| match it.ended {

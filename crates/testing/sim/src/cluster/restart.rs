@@ -1,7 +1,8 @@
 //! A scripted run for a sequence of crashes that random runs almost never produce.
 //!
-//! A follower is killed between writing an entry and syncing it. After its restart it finds the entry in the
-//! page cache and acknowledges it without another write. Its machine then loses power before any later sync.
+//! A follower is killed between writing an entry and syncing it. After its restart it finds the
+//! entry in the page cache and acknowledges it without another write. Its machine then loses power
+//! before any later sync.
 
 use api::{
     etcdserverpb::{InternalRaftRequest, PutRequest, RequestHeader},
@@ -73,7 +74,8 @@ fn last(member: &Live) -> RaftIndex {
     member.consensus.node().status().positions.last
 }
 
-/// Lets one member finish its work, and passes its messages to the other. Returns whether there were any.
+/// Lets one member finish its work, and passes its messages to the other. Returns whether there
+/// were any.
 fn deliver(from: &mut Live, to: &mut Live) -> Result<bool, Failure> {
     while from.must_write() || from.must_apply() {
         from.write(0)?;

@@ -1,4 +1,5 @@
-//! Runs the [`Mirror`] of a reversible member, and checks at every start that etcd could have started too.
+//! Runs the [`Mirror`] of a reversible member, and checks at every start that etcd could have
+//! started too.
 
 use std::{io, sync::Arc};
 
@@ -47,8 +48,8 @@ pub(super) fn open(
     Ok(Some(mirror))
 }
 
-/// Starts from the files as etcd does, if the member has claimed that it can, and compares the result
-/// with the member's own state.
+/// Starts from the files as etcd does, if the member has claimed that it can, and compares the
+/// result with the member's own state.
 pub(super) fn check_swap(identity: &Identity, disk: &Disk, own: &StateMachine) -> Checked<()> {
     if !disk.is_swappable {
         return Ok(());
@@ -86,7 +87,8 @@ pub(super) fn check_swap(identity: &Identity, disk: &Disk, own: &StateMachine) -
 }
 
 impl Live {
-    /// Checks that etcd can read the WAL of a member that has just started and reports no error in it.
+    /// Checks that etcd can read the WAL of a member that has just started and reports no error in
+    /// it.
     pub(super) fn check_wal_for_etcd(&self) -> Result<(), Failure> {
         let env = &self.workers.env;
         if env.mirror.as_ref().is_some_and(|mirror| mirror.status.wal_error.is_none()) {

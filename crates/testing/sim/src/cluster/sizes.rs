@@ -1,5 +1,6 @@
-//! Sizes by prefix. Members begin to track them at varying times, change their patterns, and count in
-//! small steps between writes, compactions and snapshots. The result must equal a full count of the rows.
+//! Sizes by prefix. Members begin to track them at varying times, change their patterns, and count
+//! in small steps between writes, compactions and snapshots. The result must equal a full count of
+//! the rows.
 
 use std::ops::ControlFlow;
 

@@ -1,4 +1,5 @@
-//! Sends, receives and installs snapshots with `member_core::transfer`, at the same points as the server.
+//! Sends, receives and installs snapshots with `member_core::transfer`, at the same points as the
+//! server.
 
 use std::{io, sync::Arc};
 

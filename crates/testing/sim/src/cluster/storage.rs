@@ -1,5 +1,5 @@
-//! The background work on a member's backend: compactions, index checkpoints and defragmentations. It also
-//! checks the requests that wait for that work, and the size that the quota counts.
+//! The background work on a member's backend: compactions, index checkpoints and defragmentations.
+//! It also checks the requests that wait for that work, and the size that the quota counts.
 
 use std::ops::ControlFlow;
 
@@ -17,7 +17,8 @@ use crate::verdict::{Check, Failure, fail};
 /// The size of bbolt's header for a row.
 const ELEMENT_BYTES: usize = 16;
 
-/// The requests that wait for compactions, as in the server: physical compactions and defragmentations.
+/// The requests that wait for compactions, as in the server: physical compactions and
+/// defragmentations.
 #[derive(Default)]
 pub(super) struct Waiters {
     /// The last compaction that was reported as finished.
@@ -62,7 +63,8 @@ impl Live {
         self.run_storage(steps, now_ms)
     }
 
-    /// Takes the steps of the background work that is under way, and commits the window if that is due.
+    /// Takes the steps of the background work that is under way, and commits the window if that is
+    /// due.
     pub(super) fn run_storage(&mut self, steps: Steps, now_ms: u64) -> Result<(), Failure> {
         let applied = self.applied();
         if self.workers.env.durable.0 < *self.storage_awaits.get_or_insert(applied) {
@@ -126,7 +128,8 @@ impl Live {
         }
     }
 
-    /// Requests a defragmentation. It commits the window, and starts after the compactions before it.
+    /// Requests a defragmentation. It commits the window, and starts after the compactions before
+    /// it.
     pub(super) fn defragment(&mut self, now_ms: u64) -> Result<(), Failure> {
         if is_on(Mutant::DefragIndex) {
             let (index, term) = self.workers.apply.at();
@@ -138,8 +141,9 @@ impl Live {
         self.flush_store(now_ms)
     }
 
-    /// Checks that LMDB's running count equals the size of the rows, and that the quota counts no more than
-    /// etcd's file would take. The documented exception is a file whose pages are mostly empty.
+    /// Checks that LMDB's running count equals the size of the rows, and that the quota counts no
+    /// more than etcd's file would take. The documented exception is a file whose pages are mostly
+    /// empty.
     pub(super) fn check_size(&self) -> Result<(), Failure> {
         let backend = &*self.workers.env.backend;
         let size = backend.size()?;

@@ -1,5 +1,5 @@
-//! A few seeds of each kind; `cargo xtask sim` runs many. Any change to the simulator changes what a seed
-//! does, so these tests select seeds by what they draw.
+//! A few seeds of each kind; `cargo xtask sim` runs many. Any change to the simulator changes what
+//! a seed does, so these tests select seeds by what they draw.
 
 use rand::{SeedableRng, rngs::StdRng};
 

@@ -1,5 +1,5 @@
-//! The tuning constants of the members of a run. They are either the shipped ones, or drawn so that a short
-//! run reaches limits that the shipped ones reach only after hours.
+//! The tuning constants of the members of a run. They are either the shipped ones, or drawn so that
+//! a short run reaches limits that the shipped ones reach only after hours.
 
 use member_core::{commits, snapshots, wal_writer::Keep};
 use mvcc::{CheckpointRules, RecentLimits};
@@ -42,8 +42,8 @@ fn one_of<T: Copy>(rng: &mut StdRng, values: &[T]) -> T {
 }
 
 impl Tuning {
-    /// The defaults of the server, on LMDB. Only WAL segments are smaller, because the simulated disk
-    /// holds all of their bytes in memory.
+    /// The defaults of the server, on LMDB. Only WAL segments are smaller, because the simulated
+    /// disk holds all of their bytes in memory.
     pub fn shipped() -> Tuning {
         Tuning {
             is_shipped: true,
@@ -112,7 +112,8 @@ impl Tuning {
                 segments: one_of(rng, &[1, 1, 1, 2, 5]),
                 snapshots: one_of(rng, &[1, 1, 5]),
             },
-            // This follows from another draw, so that it does not change the other constants of a seed.
+            // This follows from another draw, so that it does not change the other constants of a
+            // seed.
             commits: match max_revisions {
                 2 => commits::Rule { lazy_interval: shipped.commits.interval, ..shipped.commits },
                 5 => commits::Rule { prompt_ops: 5, full_ops: 20, ..shipped.commits },
@@ -145,8 +146,9 @@ impl Tuning {
         }
     }
 
-    /// Draws the rules for index checkpoints in one life of a member. Tiny chunks give the next life an
-    /// index of many chunks. Even the shipped rules start early, because no run has a million versions.
+    /// Draws the rules for index checkpoints in one life of a member. Tiny chunks give the next
+    /// life an index of many chunks. Even the shipped rules start early, because no run has a
+    /// million versions.
     pub(super) fn checkpoint_rules(&self, rng: &mut StdRng) -> CheckpointRules {
         let versions_min = rng.random_range(8..65);
         let shipped = CheckpointRules::default().starting_at(versions_min);

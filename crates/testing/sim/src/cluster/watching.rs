@@ -65,7 +65,8 @@ impl Watching {
         Watching { hub, queues, sending, opened_at, overridden: -1, list: None, listed: 0 }
     }
 
-    /// Tells compactions what watchers still need. If `is_scarce`, they stop waiting for any reader.
+    /// Tells compactions what watchers still need. If `is_scarce`, they stop waiting for any
+    /// reader.
     pub(super) fn pin(&mut self, store: &Store, is_scarce: bool) {
         if store.oldest_watchable() < store.compact_revision() {
             store.pin_for_watchers(self.hub.oldest_needed(&history(store)));
@@ -159,7 +160,8 @@ impl Watching {
         self.hub.progress(stream, &history(store), &mut self.queues);
     }
 
-    /// Takes some deliveries. A large revision takes a step for each page, and is returned as its events.
+    /// Takes some deliveries. A large revision takes a step for each page, and is returned as its
+    /// events.
     pub(super) fn take(
         &mut self,
         stream: StreamId,

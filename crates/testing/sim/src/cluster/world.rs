@@ -219,7 +219,8 @@ pub(crate) struct World {
     next_member: u64,
     faulty: bool,
     single_fault: Option<single_fault::SingleFault>,
-    /// Whether members alternate, with each start, between this release and one without fenced proposals.
+    /// Whether members alternate, with each start, between this release and one without fenced
+    /// proposals.
     is_mixed: bool,
     /// When the last message on each link arrives, if links keep the order of messages.
     arrivals_us: BTreeMap<(u64, u64), u64>,

@@ -51,8 +51,8 @@ pub(crate) struct LoadArgs {
     /// Write the report as JSON to this file; - prints JSON to standard output instead of text.
     #[arg(long)]
     pub(crate) json: Option<PathBuf>,
-    /// Comma-separated process IDs of the servers, in the order of the endpoints; the report includes
-    /// their CPU time, context switches, disk writes and memory usage.
+    /// Comma-separated process IDs of the servers, in the order of the endpoints; the report
+    /// includes their CPU time, context switches, disk writes and memory usage.
     #[arg(long, value_delimiter = ',')]
     pub(crate) server_pid: Vec<u32>,
     /// An endpoint without TLS for the metrics of a member that this process has started.
@@ -293,8 +293,8 @@ pub(crate) struct TxnMixedArgs {
     pub(crate) fill: bool,
 }
 
-/// Options of `watch` and `watch-latency`. --total, --duration and --rate count puts. Without --rate
-/// the next put waits until the events of the last one are all delivered.
+/// Options of `watch` and `watch-latency`. --total, --duration and --rate count puts. Without
+/// --rate the next put waits until the events of the last one are all delivered.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct WatchArgs {
     #[command(flatten)]

@@ -1,5 +1,5 @@
-//! Describes the machine that a comparison runs on, and waits for it to become idle. Other processes
-//! are the largest source of error in a comparison.
+//! Describes the machine that a comparison runs on, and waits for it to become idle. Other
+//! processes are the largest source of error in a comparison.
 
 use crate::probe::procfs;
 use std::{

@@ -224,7 +224,8 @@ impl Load<'_> {
         )
     }
 
-    /// Watches `w/` on a new connection. It waits for the response to begin, and never reads the events.
+    /// Watches `w/` on a new connection. It waits for the response to begin, and never reads the
+    /// events.
     async fn stalled_watcher(&mut self, through_gateway: bool) -> Result<()> {
         let mut socket = narrow_socket(self.endpoint).await?;
         if through_gateway {
@@ -255,8 +256,8 @@ impl Load<'_> {
     }
 }
 
-/// Connects with small segments and a small receive buffer. On the loopback interface, the kernel would
-/// otherwise buffer megabytes for each connection and hide the server's own behaviour.
+/// Connects with small segments and a small receive buffer. On the loopback interface, the kernel
+/// would otherwise buffer megabytes for each connection and hide the server's own behaviour.
 async fn narrow_socket(endpoint: &Endpoint) -> Result<TcpStream> {
     let socket = TcpSocket::new_v4()?;
     socket.set_recv_buffer_size(16 << 10)?;
@@ -264,7 +265,8 @@ async fn narrow_socket(endpoint: &Endpoint) -> Result<TcpStream> {
     socket.connect(endpoint.authority.parse()?).await.context("failed to connect a watcher")
 }
 
-/// Sends one request and reads its response, which must state its length. Returns whether it succeeded.
+/// Sends one request and reads its response, which must state its length. Returns whether it
+/// succeeded.
 async fn exchange(socket: &mut TcpStream, request: &str) -> Result<bool> {
     socket.write_all(request.as_bytes()).await?;
     let mut received = Vec::with_capacity(4096);

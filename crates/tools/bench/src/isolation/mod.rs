@@ -34,7 +34,8 @@ const RETRY: Duration = Duration::from_millis(10);
 const WARM_UP: Duration = Duration::from_millis(200);
 /// The longest wait for a server to finish the remaining requests of a greedy client.
 const SETTLE_MAX: Duration = Duration::from_secs(20);
-/// The number of rounds and of operations in each, and the requests in flight, for measuring CPU time.
+/// The number of rounds and of operations in each, and the requests in flight, for measuring CPU
+/// time.
 const CPU_ROUNDS: usize = 3;
 const CPU_OPERATIONS: usize = 50_000;
 const CPU_AT_ONCE: usize = 200;
@@ -116,8 +117,8 @@ impl Member {
         Ok((seen.await?, counts, memory_kib / 1024))
     }
 
-    /// Returns the requests per second of a greedy client that is alone. The time runs from one response
-    /// to another, because some clients get only a few.
+    /// Returns the requests per second of a greedy client that is alone. The time runs from one
+    /// response to another, because some clients get only a few.
     async fn throughput(&self, greedy: Greedy, args: &IsolationArgs) -> Result<f64> {
         let counts = Arc::new(Counts::default());
         let mut tasks = greedy.start(&self.server.endpoint, 0, &counts).await?;

@@ -1,5 +1,5 @@
-//! The modest client, which makes 200 puts and 200 linearizable gets a second whether or not the server
-//! keeps up. It has its own thread, because a greedy client saturates the generator's.
+//! The modest client, which makes 200 puts and 200 linearizable gets a second whether or not the
+//! server keeps up. It has its own thread, because a greedy client saturates the generator's.
 
 use super::greedy::{Counts, put};
 use crate::grpc::{Channel, Endpoint, Keep, Method, framed};

@@ -103,8 +103,8 @@ impl MutualTls {
         Ok(Self { cert, key, _dir: dir })
     }
 
-    /// Makes a server listen on a new port with TLS, and returns that endpoint. The plain port stays
-    /// open for the readiness check and the metrics.
+    /// Makes a server listen on a new port with TLS, and returns that endpoint. The plain port
+    /// stays open for the readiness check and the metrics.
     pub(crate) fn serve(&self, program: &mut Program, ports: Ports) -> Result<Endpoint> {
         let url = format!("https://{}", test_ports::reserve().context("failed to reserve a port")?);
         let plain = ports.client;

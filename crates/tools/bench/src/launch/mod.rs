@@ -1,8 +1,8 @@
-//! Starts, probes and stops the servers that `compare`, `capacity`, `scale`, `isolation`, `idle` and
-//! `restart` measure. Each server has its own ports and a temporary directory.
+//! Starts, probes and stops the servers that `compare`, `capacity`, `scale`, `isolation`, `idle`
+//! and `restart` measure. Each server has its own ports and a temporary directory.
 //!
-//! A server never outlives its [`Server`] value or this process: dropping the value kills it, and so
-//! does the kernel if this process dies first.
+//! A server never outlives its [`Server`] value or this process: dropping the value kills it, and
+//! so does the kernel if this process dies first.
 
 mod dir;
 pub(crate) mod members;

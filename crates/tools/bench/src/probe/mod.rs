@@ -161,8 +161,8 @@ pub(crate) struct Costs {
     /// The bytes per operation that the server sent to the block layer.
     pub(crate) write_bytes_per_op: Option<f64>,
     /// Bytes written to the devices of the WALs and backends per operation, including the file
-    /// system's journal. The previous figure counts a whole folio of the page cache for each changed
-    /// page, whereas this one counts what is written.
+    /// system's journal. The previous figure counts a whole folio of the page cache for each
+    /// changed page, whereas this one counts what is written.
     #[serde(default)]
     pub(crate) disk_bytes_per_op: Option<f64>,
     /// Whether those devices hold other files too, so that other processes' writes are included.

@@ -21,7 +21,8 @@ pub(crate) fn row(first: &str, cells: &[impl Borrow<str>]) -> String {
     format!("| {first} | {} |\n", cells.join(" | "))
 }
 
-/// Returns a Markdown cell with the medians of all servers, multiplied by `factor`, and their ratio.
+/// Returns a Markdown cell with the medians of all servers, multiplied by `factor`, and their
+/// ratio.
 pub(crate) fn cell(row: Option<&Row>, factor: f64) -> String {
     let Some(row) = row else { return "-".to_owned() };
     let median =

@@ -258,9 +258,9 @@ async fn query<M: Message + Default>(
     M::decode(reply.message).context("failed to decode a response")
 }
 
-/// Starts `watchers` watchers that each watch one key from revision `from`, until they have received
-/// all its events. They are then replaced by new ones, until `stop` is set. Returns how many have
-/// caught up.
+/// Starts `watchers` watchers that each watch one key from revision `from`, until they have
+/// received all its events. They are then replaced by new ones, until `stop` is set. Returns how
+/// many have caught up.
 async fn catch_up(
     target: &Target,
     space: &KeySpace,

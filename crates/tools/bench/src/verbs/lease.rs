@@ -17,7 +17,8 @@ use tokio::{task::JoinSet, time::timeout};
 #[derive(Debug)]
 pub(crate) struct Grants {
     pub(crate) ttl: i64,
-    /// The last lease ID, from which the next ones count up, or `None` if the server chooses the IDs.
+    /// The last lease ID, from which the next ones count up, or `None` if the server chooses the
+    /// IDs.
     pub(crate) last_id: Option<i64>,
 }
 

@@ -1,4 +1,5 @@
-//! `autopilot`: shows and changes the settings by which the leader changes members (docs/operate/autopilot.md).
+//! `autopilot`: shows and changes the settings by which the leader changes members
+//! (docs/operate/autopilot.md).
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! `backup`: commands for continuous backup (docs/operate/backup.md). Some query running members, and some
-//! read object storage directly. The v2 tool has an unrelated command with the same name.
+//! `backup`: commands for continuous backup (docs/operate/backup.md). Some query running members,
+//! and some read object storage directly. The v2 tool has an unrelated command with the same name.
 
 mod apply;
 mod bucket;

@@ -54,8 +54,8 @@ fn run(invocation: &Invocation) -> Outcome {
     }
 }
 
-/// Describes how the commands in remedies reach the cluster. `given` are the flags on the command line,
-/// without those from the environment.
+/// Describes how the commands in remedies reach the cluster. `given` are the flags on the command
+/// line, without those from the environment.
 pub(super) fn commands(given: &Flags, session: &Session) -> Commands {
     let all = &session.flags;
     let spec = &session.spec;

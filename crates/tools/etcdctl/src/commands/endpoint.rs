@@ -125,7 +125,8 @@ fn hash_kv(invocation: &Invocation) -> Outcome {
     failure.map_or(Ok(()), |error| Err(error.into()))
 }
 
-/// Queries the endpoints in turn, and prints each failure. Returns the responses and the last error.
+/// Queries the endpoints in turn, and prints each failure. Returns the responses and the last
+/// error.
 fn query_each<T>(
     session: &Session,
     what: &str,

@@ -69,7 +69,8 @@ fn run(invocation: &Invocation) -> Outcome {
     Ok(())
 }
 
-/// Says on standard error what clients notice when the cluster version changes between these releases.
+/// Says on standard error what clients notice when the cluster version changes between these
+/// releases.
 pub(super) fn announce_changes(from: &str, to: &str) {
     let changes = changes_for_clients(from, to);
     if changes.is_empty() {

@@ -243,7 +243,8 @@ const AT_REV: Flag = Flag::new(
     "comma-separated list of revisions; the read is repeated at each of them",
 );
 
-/// Returns whether a flag is set that etcd lacks: for decoded values, or reads at several revisions.
+/// Returns whether a flag is set that etcd lacks: for decoded values, or reads at several
+/// revisions.
 fn is_extended(flags: &Flags) -> bool {
     [&DECODE, &REVEAL, &MANAGED_FIELDS, &AT_REV].iter().any(|flag| flags.changed(flag.name))
 }

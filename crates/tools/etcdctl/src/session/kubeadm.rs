@@ -1,4 +1,5 @@
-//! kubeadm's client certificate, as the default of every command that is typed into `sh` on a terminal.
+//! kubeadm's client certificate, as the default of every command that is typed into `sh` on a
+//! terminal.
 //!
 //! The shell does not export `ETCDCTL_CERT` and the like, because a command that passes `--cert`
 //! would then fail with a conflict. It exports the directory, and each command decides for itself.

@@ -93,7 +93,8 @@ impl Transport {
     }
 
     /// Sends a request and reads the whole response. Sets `sent` once the request may have left.
-    /// `header_timeout` limits the wait for the headers, and `deadline` that for the whole response.
+    /// `header_timeout` limits the wait for the headers, and `deadline` that for the whole
+    /// response.
     pub(crate) fn exchange(
         &self,
         outgoing: &HttpRequest,
@@ -110,7 +111,8 @@ impl Transport {
             let deadline = deadline.unwrap_or(far);
             let until_head = header_timeout.map_or(far, |time| Instant::now() + time).min(deadline);
             let response = match timeout_at(until_head, send(connector, outgoing, sent)).await {
-                // Check the time again, because a timeout can be shorter than the timer's resolution.
+                // Check the time again, because a timeout can be shorter than the timer's
+                // resolution.
                 Ok(response) if Instant::now() < until_head => response?,
                 _ if until_head == deadline => return Err(Error::Deadline),
                 _ => return Err(Error::HeaderTimeout),

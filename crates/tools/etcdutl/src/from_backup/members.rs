@@ -30,8 +30,8 @@ pub(super) fn names<'a>(members: impl IntoIterator<Item = &'a Member>) -> String
     names.join(", ")
 }
 
-/// Gives a restore without membership flags the voting members of the restored state, if it is clear which of
-/// them is meant. Otherwise only the default cluster of one member is accepted.
+/// Gives a restore without membership flags the voting members of the restored state, if it is
+/// clear which of them is meant. Otherwise only the default cluster of one member is accepted.
 pub(super) fn adopt(
     member: &mut snapshot::Restore,
     is_named: bool,
@@ -90,7 +90,8 @@ fn peer_urls(initial_cluster: &str) -> BTreeMap<&str, BTreeSet<&str>> {
     members
 }
 
-/// Returns a text that is the same for all members of one cluster, whatever the order of their flags.
+/// Returns a text that is the same for all members of one cluster, whatever the order of their
+/// flags.
 pub(super) fn cluster(member: &snapshot::Restore) -> String {
     let members = peer_urls(&member.initial_cluster);
     let entries =

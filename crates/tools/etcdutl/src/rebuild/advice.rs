@@ -1,5 +1,5 @@
-//! Builds the commands that the messages of `rebuild` suggest, so that they work exactly as printed. They
-//! repeat the flags that it was given, but never a password.
+//! Builds the commands that the messages of `rebuild` suggest, so that they work exactly as
+//! printed. They repeat the flags that it was given, but never a password.
 
 use api::{error::Error as Etcd, ids::MemberId};
 use client::{endpoint::Endpoint, error::Error};
@@ -38,8 +38,8 @@ impl<'a> Advice<'a> {
         )
     }
 
-    /// Returns the remedy for a request that was denied. Only root may ask whether a user has a password,
-    /// so it covers both ways to authenticate.
+    /// Returns the remedy for a request that was denied. Only root may ask whether a user has a
+    /// password, so it covers both ways to authenticate.
     pub(super) fn as_root(&self) -> String {
         let command = &self.command;
         let certificates = &self.config.certificates;
@@ -58,8 +58,8 @@ impl<'a> Advice<'a> {
 pub(super) struct Etcdctl(pub(super) Vec<(&'static str, String)>);
 
 impl Etcdctl {
-    /// Returns a command line. etcdctl rejects a flag whose environment variable is set, so the line
-    /// overrides such a variable instead.
+    /// Returns a command line. etcdctl rejects a flag whose environment variable is set, so the
+    /// line overrides such a variable instead.
     pub(super) fn command(&self, words: &str) -> String {
         let mut variables = String::new();
         let mut flags = String::new();

@@ -1,4 +1,5 @@
-//! Connects to another member's client port, and downloads a snapshot as `etcdctl snapshot save` does.
+//! Connects to another member's client port, and downloads a snapshot as `etcdctl snapshot save`
+//! does.
 
 use std::{cmp::Reverse, fs::File, io::Write, path::Path, time::Duration};
 
@@ -58,7 +59,8 @@ impl<'a> Dialer<'a> {
         let mut choices = Vec::new();
         if let Some(record) = dir.record().filter(|record| record.client_tls != TlsFiles::default())
         {
-            // A server certificate may not be valid for clients, whereas one CA often signs both kinds.
+            // A server certificate may not be valid for clients, whereas one CA often signs both
+            // kinds.
             let with_peer_key =
                 TlsFiles { key_pair: record.peer_tls.key_pair, ..record.client_tls.clone() };
             choices = vec![given.or(record.client_tls), given.or(with_peer_key)];
@@ -72,7 +74,8 @@ impl<'a> Dialer<'a> {
             let connector = choice.connector(Some(dir), options.clone());
             (choice, connector)
         };
-        // The flags name client certificates. They serve for peer ports only if nothing is recorded.
+        // The flags name client certificates. They serve for peer ports only if nothing is
+        // recorded.
         let for_peers = if dir.record().is_some() { &Certificates::default() } else { given };
         Ok(Dialer {
             config,
@@ -115,8 +118,9 @@ impl<'a> Dialer<'a> {
             };
             failures.push(format!("{url}: {why}"));
         }
-        // A member without quorum has only applied committed entries, so its snapshot is valid too. Stopping
-        // the member that is to be rebuilt may have cost the quorum, or started an election.
+        // A member without quorum has only applied committed entries, so its snapshot is valid too.
+        // Stopping the member that is to be rebuilt may have cost the quorum, or started an
+        // election.
         reports.sort_by_key(|one| {
             (Reverse(one.removed.len()), one.fault.is_some(), one.state != State::Serving)
         });

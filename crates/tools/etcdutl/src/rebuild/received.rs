@@ -1,4 +1,5 @@
-//! A snapshot that was downloaded from a peer: its verification, and its installation in a data dir.
+//! A snapshot that was downloaded from a peer: its verification, and its installation in a data
+//! dir.
 
 use std::{
     fs,

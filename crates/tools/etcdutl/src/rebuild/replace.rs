@@ -1,12 +1,14 @@
-//! `etcdutl rebuild --replace`: a member rejoins as a new member, with its old addresses and a peer's data.
+//! `etcdutl rebuild --replace`: a member rejoins as a new member, with its old addresses and a
+//! peer's data.
 //!
-//! A member whose WAL is corrupt has lost the entries that it acknowledged and the votes that it cast, so its
-//! ID must never vote again. The same goes for one that was removed, or whose cluster was recovered without
-//! it. Its flags need not change, because an existing data dir determines a member's identity.
+//! A member whose WAL is corrupt has lost the entries that it acknowledged and the votes that it
+//! cast, so its ID must never vote again. The same goes for one that was removed, or whose cluster
+//! was recovered without it. Its flags need not change, because an existing data dir determines a
+//! member's identity.
 //!
-//! Everything is checked and staged before the membership changes. After an interruption the command
-//! continues where it was: the addresses are in the data dir's roster before the member is removed, and a
-//! member that has those addresses and has never started is the one that was added.
+//! Everything is checked and staged before the membership changes. After an interruption the
+//! command continues where it was: the addresses are in the data dir's roster before the member is
+//! removed, and a member that has those addresses and has never started is the one that was added.
 
 use std::time::{Duration, Instant};
 
@@ -34,7 +36,8 @@ use super::{
 };
 use crate::{lost_writes, member_dir::MemberDir, peer_query::Reply};
 
-/// The time for the other members to become a healthy cluster, which is required to change the membership.
+/// The time for the other members to become a healthy cluster, which is required to change the
+/// membership.
 const HEALTHY_LIMIT: Duration = Duration::from_secs(15);
 
 /// Replaces the member, and returns the output.
@@ -217,8 +220,8 @@ impl Replacement<'_> {
         (running, reports)
     }
 
-    /// Checks that the member may join this cluster. For a cluster that has replaced the member's own,
-    /// returns the writes that are given up.
+    /// Checks that the member may join this cluster. For a cluster that has replaced the member's
+    /// own, returns the writes that are given up.
     fn check_cluster(
         &self,
         cluster: ClusterId,
@@ -278,8 +281,9 @@ impl Replacement<'_> {
     }
 }
 
-/// Retries a membership change while the members have not been connected for long enough, or while the new
-/// ID is that of a removed member: etcd and earlier releases derive it from the current second.
+/// Retries a membership change while the members have not been connected for long enough, or while
+/// the new ID is that of a removed member: etcd and earlier releases derive it from the current
+/// second.
 fn with_retries<T>(
     source: &Source,
     change: impl AsyncFn(client::client::Client) -> Result<T, client::error::Error>,

@@ -1,4 +1,5 @@
-//! Collects Raft states: from the data dirs that were specified, and from every member that they know.
+//! Collects Raft states: from the data dirs that were specified, and from every member that they
+//! know.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -46,7 +46,8 @@ enum Verdict {
 }
 
 impl Comparison {
-    /// Lists the backup that the survivor, or else another member whose data dir was specified, has recorded.
+    /// Lists the backup that the survivor, or else another member whose data dir was specified, has
+    /// recorded.
     pub(super) fn of(found: &Found, plan: &Plan, survivor_revision: i64) -> Comparison {
         let unknown = |why| Comparison { verdict: Verdict::Unknown(why), ..Comparison::default() };
         let own = found.dirs.get_key_value(&plan.order.survivor.id);
@@ -83,8 +84,8 @@ impl Comparison {
             committed: RaftIndex(plan.certain),
             revision: survivor_revision,
         };
-        // Several heads have different Raft logs, so only their revisions can be compared. Each entry that
-        // the survivor has yet to commit adds one revision at most.
+        // Several heads have different Raft logs, so only their revisions can be compared. Each
+        // entry that the survivor has yet to commit adds one revision at most.
         let uncommitted = point.index.0.saturating_sub(point.committed.0);
         let is_higher = revision > survivor_revision.saturating_add_unsigned(uncommitted);
         let has_rivals = heads.len() > 1;
@@ -154,8 +155,8 @@ impl Comparison {
     }
 }
 
-/// Returns those of the sorted timelines that none of the others supersedes. There are several if members have
-/// started without their data, and formed another cluster under the same ID.
+/// Returns those of the sorted timelines that none of the others supersedes. There are several if
+/// members have started without their data, and formed another cluster under the same ID.
 fn heads_among(catalog: &Catalog, timelines: &[Timeline]) -> Vec<Timeline> {
     let mut heads = Vec::new();
     let mut superseded = BTreeSet::new();

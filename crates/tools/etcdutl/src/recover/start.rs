@@ -1,5 +1,5 @@
-//! Decides at which revision a recovered cluster starts. The revision itself comes from [`revisions::above`],
-//! as that of a restore does.
+//! Decides at which revision a recovered cluster starts. The revision itself comes from
+//! [`revisions::above`], as that of a restore does.
 
 use backup::revisions::{self, Earlier};
 use repair::{member_report::MemberReport, record::Recovery};

@@ -75,7 +75,8 @@ pub(crate) enum StartRevision {
     At(i64),
 }
 
-/// Makes root create files as the owner of the data dir or, if that is new, of its nearest existing parent.
+/// Makes root create files as the owner of the data dir or, if that is new, of its nearest existing
+/// parent.
 pub(crate) fn act_as_owner(config: &Restore) -> datadir::Acting {
     let dir = DataDir::new(&config.data_dir, None);
     datadir::create_files_like(nearest_existing(dir.root()))
@@ -219,7 +220,8 @@ impl Creation {
         sync_dir(data_dir)
     }
 
-    /// Lets a member start on the data dir. `user` is the user that it runs as, or 0 if that is unknown.
+    /// Lets a member start on the data dir. `user` is the user that it runs as, or 0 if that is
+    /// unknown.
     pub(crate) fn finish(self, user: u32) -> Result<(), Failure> {
         self.commit()?;
         self.scratch.finish()?;

@@ -1,4 +1,5 @@
-//! Restores from a member's backend instead of a snapshot file. This is the last resort when the WAL is lost.
+//! Restores from a member's backend instead of a snapshot file. This is the last resort when the
+//! WAL is lost.
 //!
 //! The backend is only read: all work is done on a copy in the working directory of the restore.
 
@@ -48,8 +49,8 @@ pub(super) fn file_of(path: &Path) -> Option<PathBuf> {
     is_backend(&file).then_some(file)
 }
 
-/// Passes the data of the backend in `file` to `write`, which returns its revision, and reports which writes
-/// it may lack.
+/// Passes the data of the backend in `file` to `write`, which returns its revision, and reports
+/// which writes it may lack.
 pub(super) fn restore(
     config: &Restore,
     file: &Path,
@@ -102,7 +103,8 @@ pub(super) fn restore(
     Ok(())
 }
 
-/// Keeps the member from running while the result lives, because a copy of a changing file is corrupt.
+/// Keeps the member from running while the result lives, because a copy of a changing file is
+/// corrupt.
 fn exclude_member(file: &Path) -> Result<Option<Lockable>, Failure> {
     let path = file.with_file_name("LOCK");
     let lock = match File::open(&path) {

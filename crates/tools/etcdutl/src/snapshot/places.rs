@@ -27,7 +27,8 @@ pub(super) fn owner(path: &Path) -> u32 {
     fs::metadata(path).map_or(0, |file| file.uid())
 }
 
-/// Returns an entry that a directory already has. A new file system has `lost+found`, which does not count.
+/// Returns an entry that a directory already has. A new file system has `lost+found`, which does
+/// not count.
 fn first_of(entries: fs::ReadDir, is_own: impl Fn(&str) -> bool) -> Option<String> {
     let mut names = entries.flatten().map(|entry| entry.file_name().to_string_lossy().into_owned());
     names.find(|name| name != "lost+found" && name != RESTORE_DIR && !is_own(name.as_str()))
@@ -53,7 +54,8 @@ pub(super) struct Places {
     has_left_wal: bool,
     /// Whether an earlier release was interrupted while it wrote `member`.
     has_left_member: bool,
-    /// The outermost directories that the restore creates or, if they exist, the data dir and the WAL's.
+    /// The outermost directories that the restore creates or, if they exist, the data dir and the
+    /// WAL's.
     outermost: [PathBuf; 2],
     /// The owner of the WAL directory or of its nearest parent, before the restore.
     wal_user: u32,
@@ -134,8 +136,8 @@ impl Places {
         })
     }
 
-    /// Prints the command that gives the restored files to the member's user, if they belong to root.
-    /// `user` is that user, or 0 if it is unknown.
+    /// Prints the command that gives the restored files to the member's user, if they belong to
+    /// root. `user` is that user, or 0 if it is unknown.
     pub(super) fn advise_chown(&self, user: u32) {
         if owner(&self.wal_dir.join(SEGMENT)) != 0 {
             return;

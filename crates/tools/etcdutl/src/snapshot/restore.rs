@@ -1,4 +1,5 @@
-//! `etcdutl snapshot restore`: creates a data dir from a snapshot file, and logs what etcd's command logs.
+//! `etcdutl snapshot restore`: creates a data dir from a snapshot file, and logs what etcd's
+//! command logs.
 
 use std::path::Path;
 

@@ -21,7 +21,8 @@ use crate::{
 pub(super) const WAL_MARKER: &str = "separate-wal";
 const MARKERS: [&str; 2] = [WAL_MARKER, RESTORE_MARKER];
 
-/// The working directory. Dropping it removes it, unless the data dir must stay marked as unfinished.
+/// The working directory. Dropping it removes it, unless the data dir must stay marked as
+/// unfinished.
 pub(crate) struct Scratch {
     pub(crate) path: PathBuf,
     data_dir: PathBuf,
@@ -109,8 +110,9 @@ impl Drop for Scratch {
     }
 }
 
-/// Returns the marker's content: the WAL directory, relative to the data dir if it is inside. It is only
-/// ever compared, so that it cannot lead a restore to a path that the caller has not specified.
+/// Returns the marker's content: the WAL directory, relative to the data dir if it is inside. It is
+/// only ever compared, so that it cannot lead a restore to a path that the caller has not
+/// specified.
 fn marker_for(data_dir: &Path, wal_dir: &Path) -> Vec<u8> {
     let dir = DataDir::new(data_dir, Some(wal_dir));
     dir.wal().strip_prefix(dir.root()).unwrap_or(dir.wal()).as_os_str().as_bytes().to_vec()

@@ -4,7 +4,8 @@
 //! watchers. A watcher changes its broadcast in three ways:
 //!
 //! - A new watcher joins a broadcast that is not ahead of it, or else begins one.
-//! - A slow watcher moves to a broadcast of its own, which waits for it, so that it delays no others.
+//! - A slow watcher moves to a broadcast of its own, which waits for it, so that it delays no
+//!   others.
 //! - A broadcast that has caught up with another hands its watchers over, and ends.
 //!
 //! This file has what the clients' streams call. `broadcast/feed.rs` is the task that reads an
@@ -125,8 +126,8 @@ impl Broadcasts {
     }
 
     /// Sends one progress notification for all watchers of a stream, if there is a revision of at
-    /// least `wanted` that is true for all of them. Returns whether it was sent. The notification is
-    /// queued under the same lock as events, so it cannot overtake any.
+    /// least `wanted` that is true for all of them. Returns whether it was sent. The notification
+    /// is queued under the same lock as events, so it cannot overtake any.
     pub(crate) fn report_progress(
         &self,
         outlet: &Outlet,

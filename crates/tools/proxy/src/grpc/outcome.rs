@@ -1,5 +1,5 @@
-//! Ends the calls of the proxy: rewrites tonic's errors, closes streams at their deadline, and reports each
-//! call's status.
+//! Ends the calls of the proxy: rewrites tonic's errors, closes streams at their deadline, and
+//! reports each call's status.
 
 use std::{
     pin::Pin,
@@ -18,8 +18,8 @@ use super::forward::REQUEST_MAX;
 /// The error text of a call whose deadline has passed.
 pub(crate) const EXPIRED: &str = "context deadline exceeded";
 
-/// Replaces the errors of tonic's own layers with those of etcd's gRPC library. `encoding` is that of the
-/// request.
+/// Replaces the errors of tonic's own layers with those of etcd's gRPC library. `encoding` is that
+/// of the request.
 pub(crate) fn translate(path: &str, encoding: Option<&HeaderValue>, response: &mut HeaderMap) {
     let Some(status) = Status::from_header_map(response) else { return };
     match (status.code(), status.message()) {
@@ -47,7 +47,8 @@ fn oversized_bytes(text: &str) -> Option<usize> {
     tail.split(' ').next()?.parse().ok()
 }
 
-/// Reports the status of a call once. A call that is dropped without one was canceled by its client.
+/// Reports the status of a call once. A call that is dropped without one was canceled by its
+/// client.
 pub(crate) struct Outcome(Option<Box<dyn FnOnce(Code) + Send>>);
 
 impl Outcome {
@@ -55,8 +56,8 @@ impl Outcome {
         Outcome(Some(Box::new(report)))
     }
 
-    /// Takes the status from the headers of a response, or later from its trailers. The body is closed
-    /// early when `expiry` resolves.
+    /// Takes the status from the headers of a response, or later from its trailers. The body is
+    /// closed early when `expiry` resolves.
     pub(crate) fn follow(
         mut self,
         response: Response<Body>,

@@ -17,7 +17,8 @@ use super::{caller::Caller, receiver::Outlet, upstream::Upstream};
 
 /// The time allowed for reading the current revision.
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
-/// The interval at which members are asked again. They ignore requests while a watch is catching up.
+/// The interval at which members are asked again. They ignore requests while a watch is catching
+/// up.
 const RETRY: Duration = Duration::from_millis(100);
 /// The time after which a request is dropped.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -33,8 +34,8 @@ pub(crate) struct Position {
     pub(crate) store: i64,
 }
 
-/// Returns the highest revision that may be reported to all of these watchers, if it is at least `wanted`.
-/// `wanted` is a revision that the cluster has reached, or 0.
+/// Returns the highest revision that may be reported to all of these watchers, if it is at least
+/// `wanted`. `wanted` is a revision that the cluster has reached, or 0.
 pub(crate) fn common_revision(positions: &[Position], wanted: i64) -> Option<i64> {
     // A watcher that starts in the future is complete beyond the end of the store.
     let reached = positions.iter().map(|position| position.store).fold(wanted, i64::max);
@@ -72,7 +73,8 @@ impl Progress {
         Progress { upstream, caller, outlet, state: State::Idle, queued: None }
     }
 
-    /// Records a request. `key` is the start of a watched range, which the caller has permission to read.
+    /// Records a request. `key` is the start of a watched range, which the caller has permission to
+    /// read.
     pub(crate) fn request(&mut self, key: &Bytes) {
         self.queued = Some(if key.is_empty() { Bytes::from_static(b"\0") } else { key.clone() });
     }
@@ -118,8 +120,9 @@ impl Progress {
     }
 }
 
-/// Returns the cluster's revision, or 0 if it cannot be read, for example without quorum or with an expired
-/// token. Watches continue in both cases, and their progress is then reported as far as the proxy knows it.
+/// Returns the cluster's revision, or 0 if it cannot be read, for example without quorum or with an
+/// expired token. Watches continue in both cases, and their progress is then reported as far as the
+/// proxy knows it.
 async fn current_revision(upstream: Arc<Upstream>, caller: Caller, key: Bytes) -> i64 {
     let request = RangeRequest { key, count_only: true, ..RangeRequest::default() };
     match timeout(READ_TIMEOUT, upstream.range(&caller, request)).await {

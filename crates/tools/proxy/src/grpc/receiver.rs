@@ -101,8 +101,8 @@ pub(crate) struct Receiver {
     pub(crate) watch_id: i64,
     /// The first revision that has not been sent, or 0 to start at the current one.
     pub(crate) next_revision: i64,
-    /// The revision of the last requested progress notification. It filters no events, because etcd 3.4
-    /// reports progress before a watcher has caught up.
+    /// The revision of the last requested progress notification. It filters no events, because etcd
+    /// 3.4 reports progress before a watcher has caught up.
     pub(crate) reported: i64,
     /// The header of the last response that was sent.
     pub(crate) header: Option<ResponseHeader>,
@@ -145,8 +145,8 @@ impl Receiver {
             next = shared.header.revision + 1;
         }
         if shared.is_progress() {
-            // The shared watch may be behind this watcher. A client resumes from the revision of the
-            // last notification, so that revision must not go back.
+            // The shared watch may be behind this watcher. A client resumes from the revision of
+            // the last notification, so that revision must not go back.
             let is_behind = shared.header.revision < self.reported.max(next - 1);
             if !self.progress || shared.requested || is_behind {
                 return (None, next);

@@ -1,10 +1,10 @@
-//! Counts the requests and bytes of the real shipper with the shipped settings. `docs/reference/backup.md` quotes
-//! these counts; `--nocapture` prints them.
+//! Counts the requests and bytes of the real shipper with the shipped settings.
+//! `docs/reference/backup.md` quotes these counts; `--nocapture` prints them.
 
 use super::*;
 
-/// Runs a leader that commits an entry of `bytes` every `every_ms`, and returns its traffic after the first
-/// minute. The verification falls just before the end, where it has the most to read.
+/// Runs a leader that commits an entry of `bytes` every `every_ms`, and returns its traffic after
+/// the first minute. The verification falls just before the end, where it has the most to read.
 fn traffic(cut_ms: u64, every_ms: u64, bytes: usize, duration_ms: u64) -> Traffic {
     let verify_first_ms = duration_ms - MINUTE_MS;
     let settings = Settings { verify_first_ms, ..Settings::uploading_every(cut_ms) };

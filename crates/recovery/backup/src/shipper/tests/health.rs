@@ -1,4 +1,5 @@
-//! A backup is reported as healthy only if it can be restored, and each problem is reported within a minute.
+//! A backup is reported as healthy only if it can be restored, and each problem is reported within
+//! a minute.
 
 use super::*;
 

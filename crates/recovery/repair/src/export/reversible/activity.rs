@@ -42,8 +42,8 @@ pub(super) struct Totals {
     pub(super) changes: u64,
 }
 
-/// Counters, and the indexes of the last entries of some kinds. The apply thread updates them before
-/// it responds to a client.
+/// Counters, and the indexes of the last entries of some kinds. The apply thread updates them
+/// before it responds to a client.
 #[derive(Debug, Default)]
 pub struct Activity {
     bytes: Rising,
@@ -126,7 +126,8 @@ impl Activity {
         self.bytes.add(entry.data.len() as u64 + ENTRY_BYTES);
     }
 
-    /// Reports a new cluster version or a snapshot from the leader, after which the file is renewed.
+    /// Reports a new cluster version or a snapshot from the leader, after which the file is
+    /// renewed.
     pub fn add_change(&self) {
         self.changes.add(1);
     }
@@ -168,7 +169,8 @@ mod tests {
 
     use super::*;
 
-    /// Returns the commits, and the last login, v2 request and change of the cluster, after entry 7.
+    /// Returns the commits, and the last login, v2 request and change of the cluster, after
+    /// entry 7.
     fn after(entry_type: EntryType, kind: Option<RequestKind>) -> [u64; 4] {
         let activity = Activity::default();
         let entry = Entry { index: 7, r#type: entry_type.into(), ..Entry::default() };

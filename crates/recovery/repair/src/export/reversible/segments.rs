@@ -1,4 +1,5 @@
-//! Verifies the WAL as etcd would at its start, and removes corrupt segments once they are obsolete.
+//! Verifies the WAL as etcd would at its start, and removes corrupt segments once they are
+//! obsolete.
 
 use std::io::ErrorKind;
 
@@ -38,7 +39,8 @@ impl Segments {
         self.corrupt = Some(segment);
     }
 
-    /// Reads the next part of the WAL if that is due, or removes the corrupt segment and returns it.
+    /// Reads the next part of the WAL if that is due, or removes the corrupt segment and returns
+    /// it.
     pub(super) fn step(
         &mut self,
         files: &Files,

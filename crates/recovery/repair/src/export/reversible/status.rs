@@ -11,11 +11,12 @@ const HOUR_MS: u64 = 3_600_000;
 /// Renewals that only the passing of time causes write about this much per hour at most. It is the
 /// default quota.
 const HOURLY_BYTES: u64 = 2 << 30;
-/// The number of etcd's synced commits that a renewal must save, and the bytes that it may write for
-/// each of them.
+/// The number of etcd's synced commits that a renewal must save, and the bytes that it may write
+/// for each of them.
 const COMMITS_MIN: u64 = 2_000;
 const BYTES_PER_COMMIT: u64 = 16 << 10;
-/// On a disk that is low on space, the WAL may grow to this size, which is that of one small segment.
+/// On a disk that is low on space, the WAL may grow to this size, which is that of one small
+/// segment.
 const LOW_DISK_WAL_BYTES: u64 = 8 << 20;
 /// What etcd allocates ahead: a WAL segment, and a step of its database file.
 const ETCD_RESERVE_BYTES: u64 = 80 << 20;
@@ -38,9 +39,9 @@ pub struct Limits {
 }
 
 impl Limits {
-    /// Returns the size of the WAL at which a database of `size` bytes is renewed. Twice its size bounds
-    /// the extra writes. Near the quota it is less, because etcd replays faster than it compacts, so its
-    /// file can grow by the whole WAL and the overhead of its pages.
+    /// Returns the size of the WAL at which a database of `size` bytes is renewed. Twice its size
+    /// bounds the extra writes. Near the quota it is less, because etcd replays faster than it
+    /// compacts, so its file can grow by the whole WAL and the overhead of its pages.
     pub(super) fn wal_bytes_max(&self, size: u64) -> u64 {
         let within_quota = self.quota.map_or(u64::MAX, |quota| quota.saturating_sub(size) / 2);
         within_quota.clamp(size / 4, size.saturating_mul(2))
@@ -98,7 +99,8 @@ pub struct Status {
     /// The index and the byte counter from which etcd loads the WAL. After a restart, that can be
     /// before the file's last entry.
     pub(super) wal_start: (RaftIndex, u64),
-    /// The wall times at which the file was written, last had every write, and last had every login.
+    /// The wall times at which the file was written, last had every write, and last had every
+    /// login.
     pub(super) written_ms: u64,
     pub(super) had_writes_ms: u64,
     pub(super) had_logins_ms: u64,

@@ -61,7 +61,8 @@ impl Browser {
         Browser::at(&member.console_urls()[0], None)
     }
 
-    /// Sends a request with these headers and no others. Returns `None` if the connection is refused.
+    /// Sends a request with these headers and no others. Returns `None` if the connection is
+    /// refused.
     pub(super) async fn try_send(
         &self,
         line: &str,

@@ -9,7 +9,8 @@ use serde_json::Value;
 use super::browser::{Browser, builder, enable_auth};
 use crate::Builder;
 
-/// Writes a CA, and a certificate for 127.0.0.1 with each of the names `member`, `root` and `alice`.
+/// Writes a CA, and a certificate for 127.0.0.1 with each of the names `member`, `root` and
+/// `alice`.
 fn write_certificates(dir: &Path) {
     let mut params = CertificateParams::default();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);

@@ -1,7 +1,7 @@
 //! Objects that kube-apiserver stores in CBOR (RFC 8949).
 //!
-//! Kubernetes writes text, including the names of fields, as byte strings. It marks binary data with the tag
-//! for base 64, and never uses indefinite lengths.
+//! Kubernetes writes text, including the names of fields, as byte strings. It marks binary data
+//! with the tag for base 64, and never uses indefinite lengths.
 
 use ciborium_ll::{Decoder, Header, simple};
 
@@ -23,8 +23,8 @@ pub(super) fn read(mut bytes: &[u8]) -> Option<Node> {
     item(&mut bytes, None, 0).filter(|_| bytes.is_empty())
 }
 
-/// Reads the next item, which follows `tag`. Every item takes at least one byte, so a declared length cannot
-/// cause more work than the size of the input allows.
+/// Reads the next item, which follows `tag`. Every item takes at least one byte, so a declared
+/// length cannot cause more work than the size of the input allows.
 fn item(rest: &mut &[u8], tag: Option<u64>, depth: usize) -> Option<Node> {
     let mut decoder = Decoder::from(*rest);
     let header = decoder.pull().ok().filter(|_| depth < DEPTH_MAX)?;

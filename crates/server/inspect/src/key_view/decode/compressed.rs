@@ -1,8 +1,8 @@
 //! Values that kube-apiserver compressed, in the format of Kubernetes 1.38.
 //!
-//! A frame is `\0k8s`, an algorithm byte, the little-endian CRC-32C of all its other bytes, and a body. With
-//! algorithm 0 the body is the value itself. With algorithm 1 it is the length of the value in LEB128,
-//! followed by a raw DEFLATE stream.
+//! A frame is `\0k8s`, an algorithm byte, the little-endian CRC-32C of all its other bytes, and a
+//! body. With algorithm 0 the body is the value itself. With algorithm 1 it is the length of the
+//! value in LEB128, followed by a raw DEFLATE stream.
 
 use std::{borrow::Cow, io::Read};
 
@@ -12,8 +12,8 @@ const MAGIC: &[u8] = b"\0k8s";
 /// The format allows three bytes for the length, which keeps an inflated value below 2 MiB.
 const LENGTH_BYTES_MAX: usize = 3;
 
-/// Returns the value inside a frame, or any other value unchanged. An error says why a frame cannot be
-/// decoded. Its body must not be shown then, because it may contain a Secret.
+/// Returns the value inside a frame, or any other value unchanged. An error says why a frame cannot
+/// be decoded. Its body must not be shown then, because it may contain a Secret.
 pub(super) fn unframed(value: &[u8]) -> Result<Cow<'_, [u8]>, String> {
     let Some([algorithm, rest @ ..]) = value.strip_prefix(MAGIC) else { return Ok(value.into()) };
     let (checksum, body) = rest.split_first_chunk().ok_or("the header is incomplete")?;

@@ -18,7 +18,8 @@ impl Screen {
     /// A pipe or a file.
     pub const PIPE: Screen = Screen { paint: Paint::OFF, terminal: false };
 
-    /// Enables colours if standard output is a terminal that supports them, and `NO_COLOR` is not set.
+    /// Enables colours if standard output is a terminal that supports them, and `NO_COLOR` is not
+    /// set.
     pub fn stdout() -> Screen {
         let refused = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
         let dumb = std::env::var_os("TERM").is_some_and(|value| value == "dumb");

@@ -22,8 +22,9 @@ impl Connection {
 
     /// Waits until a request of `bytes` may be read. Meanwhile flow control stops its client.
     ///
-    /// Clients send the frames of their requests in turns, so the waiting ones need memory too before any
-    /// other completes. Beyond half of the budget, requests therefore pass through a narrow lane.
+    /// Clients send the frames of their requests in turns, so the waiting ones need memory too
+    /// before any other completes. Beyond half of the budget, requests therefore pass through a
+    /// narrow lane.
     pub async fn wait_to_receive(self: Arc<Self>, bytes: usize) -> Result<Reservation, Failure> {
         self.check_fits("the request", bytes)?;
         if bytes <= SMALL_BYTES || self.could_take(bytes, 0, Need::Ahead) {
@@ -70,7 +71,8 @@ impl Connection {
                 return Ok(memory);
             } else if fits && self.account.unsent.load(Relaxed) >= CONNECTION_WINDOW_BYTES as usize
             {
-                // The waiting requests have used up the connection's window, so no other can complete.
+                // The waiting requests have used up the connection's window, so no other can
+                // complete.
                 break;
             }
         }

@@ -46,8 +46,8 @@ impl Reservation {
         Ok(())
     }
 
-    /// Grows with a request body, of which `received` bytes have arrived and at least `left` follow. It
-    /// waits once, when the body turns out to be large.
+    /// Grows with a request body, of which `received` bytes have arrived and at least `left`
+    /// follow. It waits once, when the body turns out to be large.
     pub async fn receive(&mut self, received: usize, left: usize) -> Result<(), Failure> {
         // A buffer that grows doubles its capacity.
         let bytes = 2 * (received + left);

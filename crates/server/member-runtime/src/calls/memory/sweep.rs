@@ -92,7 +92,8 @@ impl Connection {
         self.account.evicted.notify_waiters();
     }
 
-    /// Resolves when the connection must be closed, because it has stalled with memory that others need.
+    /// Resolves when the connection must be closed, because it has stalled with memory that others
+    /// need.
     pub async fn evicted(&self) {
         let notified = self.account.evicted.notified();
         if !self.account.is_evicted.load(SeqCst) {

@@ -70,8 +70,8 @@ pub fn is_requested(handle: &StoreHandle) -> bool {
     !handle.disks.requests.lock().is_empty()
 }
 
-/// Returns how many bytes a requested defragmentation would release. Returns 0 if its copy would not fit,
-/// or if the backend would soon take those bytes again.
+/// Returns how many bytes a requested defragmentation would release. Returns 0 if its copy would
+/// not fit, or if the backend would soon take those bytes again.
 pub fn gain(handle: &StoreHandle) -> u64 {
     let (allocated, in_use) = handle.status.progress.db_size();
     let fits = handle.disks.store_free.load(Ordering::Relaxed)
@@ -80,7 +80,8 @@ pub fn gain(handle: &StoreHandle) -> u64 {
     if fits && gain >= 2 * COMMIT_BYTES { gain } else { 0 }
 }
 
-/// Returns the space that a copy must leave free, which is less once puts are being rejected anyway.
+/// Returns the space that a copy must leave free, which is less once puts are being rejected
+/// anyway.
 fn spare(handle: &StoreHandle, usual: u64) -> u64 {
     if keeper::trouble(handle).is_some() { COMMIT_BYTES } else { usual }
 }
@@ -222,8 +223,8 @@ fn take_steps(handle: &Handle, spare: u64) -> Result<(), Failure> {
     Err(Error::Stopped.into())
 }
 
-/// Returns the pause after a step. While a full disk rejects puts, clients wait for the space, so only a
-/// step that could do nothing is followed by one.
+/// Returns the pause after a step. While a full disk rejects puts, clients wait for the space, so
+/// only a step that could do nothing is followed by one.
 fn rest(step: Defragmented, took: Duration, is_disk_full: bool) -> Duration {
     let hurries = is_disk_full && !matches!(step, Defragmented::Held);
     if hurries { Duration::ZERO } else { pause(step, took) }

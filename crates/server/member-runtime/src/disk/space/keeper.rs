@@ -45,8 +45,9 @@ pub(crate) fn fits(handle: &StoreHandle, bytes: u64) -> bool {
 }
 
 impl StoreHandle {
-    /// Rejects a write that does not fit. Like etcd, callers check this before anything else. Exceeding
-    /// the quota raises the NOSPACE alarm. A full disk affects only this member, until there is space.
+    /// Rejects a write that does not fit. Like etcd, callers check this before anything else.
+    /// Exceeding the quota raises the NOSPACE alarm. A full disk affects only this member, until
+    /// there is space.
     pub async fn check_quota(&self, cost: u64) -> Result<(), Failure> {
         if self.disks.count_write(cost) {
             Box::pin(measure_in_background(self)).await;
@@ -59,7 +60,8 @@ impl StoreHandle {
     }
 }
 
-/// Measures on another thread, because the disk may stall. A stall then blocks only one such thread.
+/// Measures on another thread, because the disk may stall. A stall then blocks only one such
+/// thread.
 async fn measure_in_background(handle: &StoreHandle) {
     if handle.disks.volumes.is_locked() {
         return;
@@ -91,10 +93,11 @@ async fn recheck(handle: &StoreHandle, cost: u64) -> Result<(), Failure> {
     Err(Error::NoSpace.into())
 }
 
-/// Measures the space that deletes and compactions have freed. Callers take turns, and one skips the work
-/// if `known` is true when its turn comes.
+/// Measures the space that deletes and compactions have freed. Callers take turns, and one skips
+/// the work if `known` is true when its turn comes.
 pub async fn count(handle: &StoreHandle, known: impl Fn() -> bool) {
-    // The time in the queue counts, so that the callers do not wait for a compaction one after another.
+    // The time in the queue counts, so that the callers do not wait for a compaction one after
+    // another.
     let deadline = tokio::time::Instant::now() + WAIT_MAX;
     let _one_counts = handle.disks.counting.lock().await;
     if known() {
@@ -112,8 +115,8 @@ pub async fn count(handle: &StoreHandle, known: impl Fn() -> bool) {
     let _in_time = tokio::time::timeout(WAIT_MAX, work).await;
 }
 
-/// Commits, and retries while the disk is full and the pending changes are within their limit. Those
-/// changes are safe in the WAL. Meanwhile puts are rejected and reads continue.
+/// Commits, and retries while the disk is full and the pending changes are within their limit.
+/// Those changes are safe in the WAL. Meanwhile puts are rejected and reads continue.
 pub(crate) fn while_full<T>(
     handle: &StoreHandle,
     commit: impl Fn() -> Result<T, backend::Error>,
@@ -133,8 +136,8 @@ pub(crate) fn while_full<T>(
     }
 }
 
-/// Measures the backend and the disks. The logical size is taken only after rows have changed, because
-/// during a commit it would lack the revisions that are being written.
+/// Measures the backend and the disks. The logical size is taken only after rows have changed,
+/// because during a commit it would lack the revisions that are being written.
 pub(crate) fn measure(handle: &StoreHandle, rows_changed: bool) -> Result<(), backend::Error> {
     // Held throughout: an older measurement must not take the place of a newer one.
     let mut volumes = handle.disks.volumes.lock();

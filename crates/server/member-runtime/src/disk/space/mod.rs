@@ -1,16 +1,17 @@
-//! Disk space and the quota: whether a write fits, and how much space a long read transaction may pin.
-//! [`keeper`] enforces that, [`defrag`] returns free pages to the file system, and [`stalls`] detects
-//! stalled disks.
+//! Disk space and the quota: whether a write fits, and how much space a long read transaction may
+//! pin. [`keeper`] enforces that, [`defrag`] returns free pages to the file system, and [`stalls`]
+//! detects stalled disks.
 //!
-//! The quota limits the logical size, and the pages in use take at most [`backend::Size::EXPANSION_MAX`]
-//! times as much. A read transaction that keeps more than the quota of freed pages from being reused is
-//! aborted. A snapshot from the leader is stored next to the old data until it replaces it. Free disk
-//! space is checked against the real pages, independently of the quota.
+//! The quota limits the logical size, and the pages in use take at most
+//! [`backend::Size::EXPANSION_MAX`] times as much. A read transaction that keeps more than the
+//! quota of freed pages from being reused is aborted. A snapshot from the leader is stored next to
+//! the old data until it replaces it. Free disk space is checked against the real pages,
+//! independently of the quota.
 //!
-//! The backend file shrinks only through a copy, which does not fit on a full disk. So a member must be
-//! able to continue with the free pages inside that file, and for that the WAL must still be able to
-//! write. On a disk that is low on space, the WAL therefore cycles through small segments, and the backend
-//! stops growing early enough to leave it the space for them.
+//! The backend file shrinks only through a copy, which does not fit on a full disk. So a member
+//! must be able to continue with the free pages inside that file, and for that the WAL must still
+//! be able to write. On a disk that is low on space, the WAL therefore cycles through small
+//! segments, and the backend stops growing early enough to leave it the space for them.
 
 pub mod defrag;
 pub mod keeper;
@@ -41,12 +42,13 @@ pub(crate) const SMALL_SEGMENT_BYTES: u64 = 8 << 20;
 /// again for the writes in progress and for the tombstones of deleted keys.
 const WAL_HEADROOM_BYTES: u64 = 3 * SMALL_SEGMENT_BYTES;
 
-/// The disks are measured again after this many bytes of writes, even during a commit, because another
-/// program may have filled them. Only one write waits for that. If concurrent ones do not fit, their
-/// commit waits for space.
+/// The disks are measured again after this many bytes of writes, even during a commit, because
+/// another program may have filled them. Only one write waits for that. If concurrent ones do not
+/// fit, their commit waits for space.
 const MEASURE_EVERY_BYTES: u64 = COMMIT_BYTES / 2;
 
-/// Without a quota, a read transaction may pin this much, or the size of the backend if that is more.
+/// Without a quota, a read transaction may pin this much, or the size of the backend if that is
+/// more.
 const PINNED_BYTES_WITHOUT_QUOTA: u64 = 2 << 30;
 /// With less free space than this, commits need the pinned pages, so read transactions are aborted.
 const DISK_SHORT_BYTES: u64 = 64 << 20;

@@ -118,8 +118,8 @@ impl Volume {
     }
 }
 
-/// Makes sure that the reserve occupies disk blocks. OpenZFS accepts `fallocate` without allocating any,
-/// and does not store zeros or duplicates, so it gets data that cannot be compressed.
+/// Makes sure that the reserve occupies disk blocks. OpenZFS accepts `fallocate` without allocating
+/// any, and does not store zeros or duplicates, so it gets data that cannot be compressed.
 fn fill_if_sparse(file: &File) -> io::Result<()> {
     if file.metadata()?.blocks() >= RESERVE_BYTES / 512 {
         return Ok(());

@@ -1,5 +1,6 @@
-//! Forwards lease renewals from a follower to the leader. All waiting renewals share one request, and
-//! slow requests [overlap](member_core::overlap). A stream has only one attempt open, so its order holds.
+//! Forwards lease renewals from a follower to the leader. All waiting renewals share one request,
+//! and slow requests [overlap](member_core::overlap). A stream has only one attempt open, so its
+//! order holds.
 //!
 //! A leader that runs etcd accepts only one renewal per request, so it gets several requests
 //! concurrently.

@@ -53,7 +53,8 @@ impl From<Failure> for LeaseFailure {
     }
 }
 
-/// Returns etcd's error for a member that is not the primary lessor. Forwarding members retry after it.
+/// Returns etcd's error for a member that is not the primary lessor. Forwarding members retry after
+/// it.
 pub fn not_primary() -> Failure {
     Failure::new(Code::Unknown, "not a primary lessor".into())
 }
@@ -94,8 +95,8 @@ pub async fn time_to_live(
     Err(Error::Timeout.into())
 }
 
-/// Returns a lease's remaining time by this member's clock, if it is the primary. Reports a lease as
-/// unknown only after a quorum has confirmed that this member leads.
+/// Returns a lease's remaining time by this member's clock, if it is the primary. Reports a lease
+/// as unknown only after a quorum has confirmed that this member leads.
 pub async fn time_to_live_here(
     handle: &Handle,
     request: LeaseTimeToLiveRequest,

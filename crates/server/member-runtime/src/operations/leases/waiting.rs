@@ -62,7 +62,8 @@ impl Waiting {
         (result, state.overlap.join())
     }
 
-    /// Tells the sending task what to do. `began_ms` has the starts of its open batches, oldest first.
+    /// Tells the sending task what to do. `began_ms` has the starts of its open batches, oldest
+    /// first.
     pub(super) fn turn(&self, began_ms: &VecDeque<u64>, now_ms: u64) -> Turn {
         let ends = began_ms.front().copied().zip(began_ms.back().copied());
         let open = ends.map(|(oldest_ms, newest_ms)| Open { oldest_ms, newest_ms });

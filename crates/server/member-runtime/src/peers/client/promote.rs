@@ -9,7 +9,8 @@ use membership::Member;
 use super::{PeerClient, PeerRequest, PeerResponse};
 use crate::common::Failure;
 
-/// The peer route at which an oxetcd leader reports whether the learner whose ID follows has caught up.
+/// The peer route at which an oxetcd leader reports whether the learner whose ID follows has caught
+/// up.
 pub const IN_SYNC: &str = "/members/in-sync/";
 
 /// The outcome of a promotion that was forwarded to the leader.

@@ -1,5 +1,6 @@
-//! Limits the records of clients without credentials, so that they can neither rotate the log away nor fill
-//! its queue. Calls beyond the limits are counted, and the counts are written every few minutes.
+//! Limits the records of clients without credentials, so that they can neither rotate the log away
+//! nor fill its queue. Calls beyond the limits are counted, and the counts are written every few
+//! minutes.
 //!
 //! Together, the records and the counts add less than 5 MB a day.
 

@@ -11,7 +11,8 @@ use go_text::quote::quote;
 
 use crate::calls::{CallKind, KeyOp, KeyUse, short_method};
 
-/// Whether a method is audited as a read or a write, and when `--audit-log-on-failure=reject` rejects it.
+/// Whether a method is audited as a read or a write, and when `--audit-log-on-failure=reject`
+/// rejects it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Class {
     /// It changes nothing and copies no snapshot.
@@ -89,7 +90,8 @@ impl Filter {
         by_class || self.methods.iter().any(|method| method == name_of(path))
     }
 
-    /// Returns whether a client is audited. `origin` is the certificate or address of its connection.
+    /// Returns whether a client is audited. `origin` is the certificate or address of its
+    /// connection.
     ///
     /// An origin selects every user of its connections, but excludes only the user that it names,
     /// so that nobody escapes the log by logging in through an excluded proxy.

@@ -15,8 +15,8 @@ use crate::{
 const INFALLIBLE: &str = "writing to a string cannot fail";
 /// Longer keys and names are cut.
 const TEXT_BYTES_MAX: usize = 1024;
-/// A request that had no effect has a short record: its texts are cut earlier, and it lists keys only up to
-/// this number and until the line has this length.
+/// A request that had no effect has a short record: its texts are cut earlier, and it lists keys
+/// only up to this number and until the line has this length.
 const FAILED_TEXT_BYTES_MAX: usize = 128;
 const FAILED_KEYS_MAX: usize = 16;
 const FAILED_LINE_BYTES: usize = 1024;
@@ -119,8 +119,8 @@ fn cut_text(out: &mut String, lead: &str, bytes: &[u8], bytes_max: usize) {
 }
 
 impl Line<'_> {
-    /// Formats the record in `out`, and passes each of its lines to `push`. Only a record with very many
-    /// changed keys has more than one.
+    /// Formats the record in `out`, and passes each of its lines to `push`. Only a record with very
+    /// many changed keys has more than one.
     pub(super) fn write(&self, out: &mut String, member: &str, mut push: impl FnMut(&str)) {
         let keys_max = if self.event.lists_changes() { CHANGED_KEYS_MAX } else { usize::MAX };
         let mut parts = self.keys.chunks(keys_max);
@@ -168,7 +168,8 @@ impl Line<'_> {
     /// Returns whether the request was proposed and may have taken effect although the call failed.
     fn is_uncertain(&self) -> bool {
         use Code::{Cancelled, DeadlineExceeded, Unavailable, Unknown};
-        // Locks and elections report every error as `Unknown`, even a denial or a failed comparison.
+        // Locks and elections report every error as `Unknown`, even a denial or a failed
+        // comparison.
         let is_open = |code| matches!(code, Cancelled | DeadlineExceeded | Unavailable | Unknown);
         let known = self.error.and_then(Error::from_message);
         let is_refused = known.is_some_and(|error| !is_open(Code::from(error.code() as i32)));

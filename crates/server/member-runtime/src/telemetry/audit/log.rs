@@ -109,13 +109,14 @@ impl Log {
         }
     }
 
-    /// Queues a record, or counts it if its client has no credentials and has used up its allowance.
+    /// Queues a record, or counts it if its client has no credentials and has used up its
+    /// allowance.
     pub(super) fn push(&self, line: &Line<'_>) {
         thread_local! {
             static TEXT: RefCell<String> = const { RefCell::new(String::new()) };
         }
-        // Under the policy to reject, the records of admitted calls are never dropped. Calls that are not
-        // held back could grow the queue without bound.
+        // Under the policy to reject, the records of admitted calls are never dropped. Calls that
+        // are not held back could grow the queue without bound.
         let may_drop = !self.rejects
             || match self.filter.class(line.method) {
                 Class::Diagnosis | Class::Login => true,
@@ -138,8 +139,9 @@ impl Log {
         });
     }
 
-    /// Returns whether authentication is enabled, the client is not a known user, and the call has neither
-    /// changed a key nor logged in. The v2 API has its own users, so its successful writes always count.
+    /// Returns whether authentication is enabled, the client is not a known user, and the call has
+    /// neither changed a key nor logged in. The v2 API has its own users, so its successful writes
+    /// always count.
     fn is_anonymous(&self, line: &Line<'_>) -> bool {
         let has_changed = line.details.deleted > 0
             || line.details.revision != 0 && line.keys.iter().any(|used| used.op == KeyOp::Put);

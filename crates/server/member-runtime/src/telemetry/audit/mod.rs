@@ -73,8 +73,8 @@ impl Audit {
         Audit { member: member.to_owned(), writes: Writes::default(), log: OnceLock::new() }
     }
 
-    /// Opens the file and starts its thread, if the flags ask for an audit log. `has_served` says whether
-    /// the member may have served requests before this start.
+    /// Opens the file and starts its thread, if the flags ask for an audit log. `has_served` says
+    /// whether the member may have served requests before this start.
     pub(crate) fn open(
         &self,
         config: &Config,
@@ -101,7 +101,8 @@ impl Audit {
         Ok(())
     }
 
-    /// Writes the queued records. It blocks until they are written or a write fails, for ten seconds at most.
+    /// Writes the queued records. It blocks until they are written or a write fails, for ten
+    /// seconds at most.
     pub fn close(&self) {
         if let Some(log) = self.log.get() {
             log.close();
@@ -140,8 +141,8 @@ impl Audit {
         if is_audited == Some(true) { log.reject() } else { Ok(()) }
     }
 
-    /// Records that a client read a key outside of the API, as in the console, regardless of the filters.
-    /// After an error, the key must not be shown.
+    /// Records that a client read a key outside of the API, as in the console, regardless of the
+    /// filters. After an error, the key must not be shown.
     pub fn record(
         &self,
         client: &str,

@@ -22,8 +22,8 @@ use crate::{
 };
 
 impl Audit {
-    /// Registers the sender of the request `id`, which is about to be proposed. Outside of a call, the
-    /// sender is this member.
+    /// Registers the sender of the request `id`, which is about to be proposed. Outside of a call,
+    /// the sender is this member.
     pub(crate) fn proposed(&self, id: u64, proposal: &Proposal) {
         let (kind, lease) = match proposal {
             Proposal::Put(_) => (WriteKind::Put, None),

@@ -45,7 +45,8 @@ pub(crate) fn of_txn(txn: &TxnRequest, place: &[(bool, usize)], keys: &mut Vec<K
     }
 }
 
-/// Removes the keys in the branches that a transaction did not take, and notes what its deletions did.
+/// Removes the keys in the branches that a transaction did not take, and notes what its deletions
+/// did.
 pub(crate) fn keep_taken(keys: &mut Vec<KeyUse>, response: &TxnResponse) {
     keys.retain_mut(|used| {
         let mut txn = response;

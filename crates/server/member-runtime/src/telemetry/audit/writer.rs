@@ -1,8 +1,8 @@
 //! The queue of audit records, and the thread that writes them.
 //!
 //! Calls never wait for the file. Records that cannot be written stay queued and are retried. What
-//! happens then depends on the policy: either new records are dropped once the queue is full, or the
-//! caller asks [`Queue::is_failing`] and admits no further calls.
+//! happens then depends on the policy: either new records are dropped once the queue is full, or
+//! the caller asks [`Queue::is_failing`] and admits no further calls.
 
 use std::{
     io,

@@ -64,8 +64,8 @@ impl Writes {
         writes.insert(id, (write, None));
     }
 
-    /// Notes the result of a request, and passes its write to `attribute` if it has changed keys. Returns
-    /// the write if no call will report those changes.
+    /// Notes the result of a request, and passes its write to `attribute` if it has changed keys.
+    /// Returns the write if no call will report those changes.
     pub(crate) fn applied(
         &self,
         id: u64,
@@ -82,7 +82,8 @@ impl Writes {
         None
     }
 
-    /// Notes that the call of a write has stopped waiting. Returns the write if it has already changed keys.
+    /// Notes that the call of a write has stopped waiting. Returns the write if it has already
+    /// changed keys.
     pub(crate) fn release(&self, id: u64) -> Option<(Write, Changes)> {
         let mut writes = self.0.lock();
         let (write, changes) = writes.remove(&id)?;

@@ -1,5 +1,5 @@
-//! Caches the histograms of the most frequent requests, so that their labels need not be hashed each
-//! time.
+//! Caches the histograms of the most frequent requests, so that their labels need not be hashed
+//! each time.
 
 use std::sync::OnceLock;
 
@@ -10,13 +10,14 @@ use super::READ_ONLY_TXN;
 
 const NAMES: [&str; 5] = [Put.name(), Txn.name(), Range.name(), DeleteRange.name(), READ_ONLY_TXN];
 
-/// The histograms of one vector, by request name and success. A series appears when it is first used.
+/// The histograms of one vector, by request name and success. A series appears when it is first
+/// used.
 #[derive(Default)]
 pub(super) struct HistogramCache([[OnceLock<Histogram>; 2]; NAMES.len()]);
 
 impl HistogramCache {
-    /// Records a duration in the histogram of `of` that has these `labels`. `name` and `success` are
-    /// its cache key.
+    /// Records a duration in the histogram of `of` that has these `labels`. `name` and `success`
+    /// are its cache key.
     pub(super) fn observe(
         &self,
         of: &HistogramVec,

@@ -1,7 +1,7 @@
 //! The Prometheus metrics of a member, with etcd's names (`docs/reference/metrics.md`).
 //!
-//! [`series`] declares them. Lower layers keep their own counters, which [`exposition`] reads at each
-//! scrape.
+//! [`series`] declares them. Lower layers keep their own counters, which [`exposition`] reads at
+//! each scrape.
 
 mod backup;
 pub mod exposition;
@@ -36,7 +36,8 @@ pub use self::{
     series::Metrics,
 };
 
-/// The label of a transaction that only reads. It has no [`RequestKind`], because it is not proposed.
+/// The label of a transaction that only reads. It has no [`RequestKind`], because it is not
+/// proposed.
 pub const READ_ONLY_TXN: &str = "ReadonlyTxn";
 
 impl Metrics {

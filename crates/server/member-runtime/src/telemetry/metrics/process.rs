@@ -1,6 +1,6 @@
 //! Process metrics, and the Go runtime metrics that etcd dashboards use, filled with their closest
-//! equivalents. Values are read from `/proc` and the allocators at each scrape; a metric whose source
-//! is unavailable has no sample.
+//! equivalents. Values are read from `/proc` and the allocators at each scrape; a metric whose
+//! source is unavailable has no sample.
 
 use std::{
     fmt::{Display, Write as _},

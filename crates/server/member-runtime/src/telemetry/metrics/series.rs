@@ -1,8 +1,8 @@
 //! The table of a member's metrics. To add a metric, add a row and regenerate
 //! `docs/reference/metrics.md`.
 //!
-//! The metrics of the peer transport and of the process are rendered directly as text, in `network.rs` and
-//! `process.rs`.
+//! The metrics of the peer transport and of the process are rendered directly as text, in
+//! `network.rs` and `process.rs`.
 
 use std::{collections::BTreeSet, time::Instant};
 
@@ -91,7 +91,8 @@ series! {
         pub events_taken: IntCounter = IntCounter::new("events_taken", "Not shown.").expect("valid");
         /// When the running compaction started.
         pub(crate) compaction_began: Mutex<Option<Instant>> = Mutex::default();
-        /// The labels of all alarms seen so far. A disarmed alarm keeps its series, with the value 0.
+        /// The labels of all alarms seen so far. A disarmed alarm keeps its series, with the
+        /// value 0.
         pub(super) alarms_shown: Mutex<BTreeSet<(String, &'static str)>> = Mutex::default();
     }
 

@@ -105,8 +105,8 @@ pub(crate) async fn sample(length: Duration) -> Result<Vec<u8>, ProfileError> {
     encoded.map_err(|error| ProfileError::Io(io::Error::other(error)))
 }
 
-/// Stops a CPU profile before the process executes another program. The timer would survive `exec` but
-/// the handler would not, so the next `SIGPROF` would kill the new program.
+/// Stops a CPU profile before the process executes another program. The timer would survive `exec`
+/// but the handler would not, so the next `SIGPROF` would kill the new program.
 pub fn stop_before_exec() {
     // SAFETY: `SIG_IGN` installs no handler, so no code runs in signal context. Ignoring the signal
     // also discards a pending one.

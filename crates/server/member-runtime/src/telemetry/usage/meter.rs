@@ -1,8 +1,8 @@
 //! The recent load of a member by client, prefix and method.
 //!
-//! Load is counted in slots of five seconds, and a report covers the current slot and the two before it.
-//! Each thread first sums up its calls in a short list of its own, so the common call takes one
-//! uncontended lock, and neither hashes nor allocates.
+//! Load is counted in slots of five seconds, and a report covers the current slot and the two
+//! before it. Each thread first sums up its calls in a short list of its own, so the common call
+//! takes one uncontended lock, and neither hashes nor allocates.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -60,7 +60,8 @@ pub(super) struct Meter {
 }
 
 impl Meter {
-    /// Counts load for a client and method, for a prefix, or for both. Only the former adds to the total.
+    /// Counts load for a client and method, for a prefix, or for both. Only the former adds to the
+    /// total.
     pub(super) fn add(
         &self,
         now_ms: u64,

@@ -68,7 +68,8 @@ async fn count(handle: &Handle) {
             match store.count_sizes(BATCH) {
                 Ok(SizeStep::Advanced) if turn.elapsed() < TURN => {}
                 Ok(SizeStep::Blocked) => {
-                    // The count reads the backend, which must have every revision from before its start.
+                    // The count reads the backend, which must have every revision from before its
+                    // start.
                     disk::flush(&backend);
                     return store.count_sizes(BATCH);
                 }

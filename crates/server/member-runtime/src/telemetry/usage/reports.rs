@@ -34,7 +34,8 @@ use crate::{
 /// How long a report waits for a count of sizes, which is enough for a small backend.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(1);
 const POLL: Duration = Duration::from_millis(10);
-/// The prefixes that are listed with their sizes. Those that are left out have less than 0.5 % each.
+/// The prefixes that are listed with their sizes. Those that are left out have less than 0.5 %
+/// each.
 const SIZES_MAX: usize = 200;
 const WATCHERS_DEFAULT: u32 = 1000;
 /// The client of a watcher that the member has created itself.

@@ -1,9 +1,10 @@
-//! Counts load by name in bounded memory, with the Misra-Gries algorithm for three measures at once.
+//! Counts load by name in bounded memory, with the Misra-Gries algorithm for three measures at
+//! once.
 //!
-//! Each row has a *credit* for requests, bytes and cost. When the table is full, every credit is reduced
-//! by the ([`KEPT`] + 1)th largest of its measure, and rows without any credit are removed. The
-//! reductions of a measure add up to at most 1/([`KEPT`] + 1) of its total. No name is ever overcounted,
-//! and none is undercounted by more than that, whatever the order of the names.
+//! Each row has a *credit* for requests, bytes and cost. When the table is full, every credit is
+//! reduced by the ([`KEPT`] + 1)th largest of its measure, and rows without any credit are removed.
+//! The reductions of a measure add up to at most 1/([`KEPT`] + 1) of its total. No name is ever
+//! overcounted, and none is undercounted by more than that, whatever the order of the names.
 
 use std::collections::HashMap;
 
@@ -35,8 +36,8 @@ impl Counts {
         [self.requests, self.bytes, self.cost]
     }
 
-    /// Returns whether this is at least 0.01 % of `total` in some measure. Leaving out the rest adds at
-    /// most 1 % to the error of a name that has 1 % of a cluster's load.
+    /// Returns whether this is at least 0.01 % of `total` in some measure. Leaving out the rest
+    /// adds at most 1 % to the error of a name that has 1 % of a cluster's load.
     pub(super) fn is_notable_in(&self, total: &Counts) -> bool {
         let mut shares = self.measures().into_iter().zip(total.measures());
         shares.any(|(own, total)| own > 0 && own >= total / 10_000)
@@ -112,7 +113,8 @@ mod tests {
 
     #[test]
     fn the_error_is_bounded_for_adversarial_distributions() {
-        // A client with 1 % of the requests, all tiny, among large requests that never repeat a name.
+        // A client with 1 % of the requests, all tiny, among large requests that never repeat a
+        // name.
         check(|number| if number % 100 == 0 { (0, 1) } else { (number, 1 << 20) });
         // A client that is large only in bytes, and starts after the table has filled.
         check(|number| if number > 30_000 && number % 5000 == 0 { (0, 9000) } else { (number, 1) });

@@ -46,7 +46,8 @@ impl Drop for WatchStream {
 }
 
 impl Usage {
-    /// Counts events for the prefix of their first key. The stream's record counts them for its client.
+    /// Counts events for the prefix of their first key. The stream's record counts them for its
+    /// client.
     pub fn delivered(&self, delivery: &Delivery) {
         let Delivery::Events { events, .. } = delivery else { return };
         let Some(kv) = events.first().and_then(|event| event.kv.as_ref()) else { return };

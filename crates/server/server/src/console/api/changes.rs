@@ -21,9 +21,9 @@ const KEY_BYTES_MAX: usize = 128 << 10;
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(50);
 const TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Lists the changes under `prefix` since the revision `after`, newest first. The response's `revision`
-/// is the `after` of the next request. Each request has a watch of its own, so the permission is checked
-/// each time.
+/// Lists the changes under `prefix` since the revision `after`, newest first. The response's
+/// `revision` is the `after` of the next request. Each request has a watch of its own, so the
+/// permission is checked each time.
 pub(crate) async fn changes(call: &Call<'_>) -> Reply {
     let late = |_| Err(Error::DeadlineExceeded { connecting: None }.into());
     timeout(TIMEOUT, replay(call)).await.unwrap_or_else(late)

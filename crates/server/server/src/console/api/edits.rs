@@ -25,7 +25,8 @@ pub(crate) enum Edit {
     Delete {},
 }
 
-/// Returns the key, the `mod_revision` that it must still have (0 if it must not exist), and its new value.
+/// Returns the key, the `mod_revision` that it must still have (0 if it must not exist), and its
+/// new value.
 async fn resolve(call: &Call<'_>, edit: Edit) -> Result<(Vec<u8>, i64, Option<Bytes>), ApiError> {
     let key = call.query.key()?;
     let seen = call.query.number("mod_revision")?;

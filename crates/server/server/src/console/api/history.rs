@@ -17,9 +17,10 @@ use crate::console::{
 
 const VERSIONS_MAX: usize = 25;
 
-/// Names the Kubernetes field manager that wrote a version: the one whose entry `before` lacks. If that
-/// does not single out one, the manager with the latest entry is named, but is not certain. This happens
-/// after a compaction, for two writes in one second, and for writes that Kubernetes does not record.
+/// Names the Kubernetes field manager that wrote a version: the one whose entry `before` lacks. If
+/// that does not single out one, the manager with the latest entry is named, but is not certain.
+/// This happens after a compaction, for two writes in one second, and for writes that Kubernetes
+/// does not record.
 fn manager(now: &[Manager], before: Option<&[Manager]>) -> Option<Value> {
     let is_new = |entry: &&Manager| before.is_some_and(|before| !before.contains(entry));
     let new: Vec<_> = now.iter().filter(is_new).collect();
@@ -32,9 +33,9 @@ fn manager(now: &[Manager], before: Option<&[Manager]>) -> Option<Value> {
     }))
 }
 
-/// Lists the versions of `key` before the revision `before`, newest first. The revisions come from the key
-/// index, so the history of other keys is not read. With `writers=true` it also asks the members who wrote
-/// them, which only administrators may know.
+/// Lists the versions of `key` before the revision `before`, newest first. The revisions come from
+/// the key index, so the history of other keys is not read. With `writers=true` it also asks the
+/// members who wrote them, which only administrators may know.
 pub(crate) async fn history(call: &Call<'_>) -> Reply {
     let key = call.query.key()?;
     // This read checks the permission, even if there turns out to be no version.

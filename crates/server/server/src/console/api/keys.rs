@@ -17,7 +17,8 @@ pub(super) async fn read(
     revision: i64,
 ) -> Result<Option<KeyValue>, client::Error> {
     match get(call, key, revision).await {
-        // A compaction keeps the version that was current then, but only its own revision can read it.
+        // A compaction keeps the version that was current then, but only its own revision can read
+        // it.
         Err(error) if error.is(Etcd::Compacted) => {
             let compacted = call.state.handle.shared().store.compact_revision();
             let kept = get(call, key, compacted).await?;
@@ -63,8 +64,8 @@ pub(crate) async fn key(call: &Call<'_>, reveals: bool) -> Reply {
     reply
 }
 
-/// Responds with the changes to `key` between the revisions `from` and `to`. Without `from`, they are
-/// those that `to` made.
+/// Responds with the changes to `key` between the revisions `from` and `to`. Without `from`, they
+/// are those that `to` made.
 pub(crate) async fn diff(call: &Call<'_>, reveals: bool) -> Reply {
     let key = call.query.key()?;
     let to = call.query.number("to")?.filter(|to| *to > 1);

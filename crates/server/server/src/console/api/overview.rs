@@ -20,7 +20,8 @@ use crate::console::{
 /// The maximum number of rows in each list of `top`.
 const TOP_ROWS: usize = 40;
 
-/// Responds with the overview. With `partial=true` it does not wait for members that are slow to respond.
+/// Responds with the overview. With `partial=true` it does not wait for members that are slow to
+/// respond.
 pub(crate) async fn overview(call: &Call<'_>) -> Reply {
     let state = call.state;
     let is_admin = call.viewer.is_admin;
@@ -189,7 +190,8 @@ fn usage(snapshot: &Snapshot) -> inspect::top::Report {
     )
 }
 
-/// Returns the backup as the leader sees it, or else as the member that knows the latest restore point.
+/// Returns the backup as the leader sees it, or else as the member that knows the latest restore
+/// point.
 fn backup(snapshot: &Snapshot, visits: &Visits) -> Option<Value> {
     let all = snapshot.members.iter().filter_map(|(member, known)| {
         let received = known.current(snapshot.now)?.ok()?;

@@ -37,8 +37,8 @@ fn span(key: Bytes, range_end: Bytes) -> Span {
     }
 }
 
-/// Returns the parts of a prefix that the user may read, sorted by their start. They only select what to
-/// read, because the member still checks each read.
+/// Returns the parts of a prefix that the user may read, sorted by their start. They only select
+/// what to read, because the member still checks each read.
 fn readable(call: &Call<'_>, prefix: &[u8]) -> Vec<Span> {
     let (start, end) = range_of(prefix);
     let (start, end) = span(start, end);
@@ -61,8 +61,9 @@ fn readable(call: &Call<'_>, prefix: &[u8]) -> Vec<Span> {
     spans
 }
 
-/// Lists the keys under `prefix` whose names contain `text` in any case, starting at the key `from`. It
-/// reads no values, and only a bounded number of names. `next` in the response is where to continue.
+/// Lists the keys under `prefix` whose names contain `text` in any case, starting at the key
+/// `from`. It reads no values, and only a bounded number of names. `next` in the response is where
+/// to continue.
 pub(crate) async fn search(call: &Call<'_>) -> Reply {
     let lowercase = |bytes: &[u8]| String::from_utf8_lossy(bytes).to_lowercase();
     let text = call.query.bytes("text").filter(|text| !text.is_empty());

@@ -1,5 +1,5 @@
-//! Turns values into the text that the console shows. Every value passes through here, so this is the one
-//! place that hides secrets.
+//! Turns values into the text that the console shows. Every value passes through here, so this is
+//! the one place that hides secrets.
 
 use std::fmt::Write;
 
@@ -99,7 +99,8 @@ impl Shown {
         Shown { form, kind, text, is_secret, is_hidden }
     }
 
-    /// Describes the value. With `is_editable`, the result has its source if that is text and not hidden.
+    /// Describes the value. With `is_editable`, the result has its source if that is text and not
+    /// hidden.
     pub(super) fn describe(&self, value: &[u8], is_whole: bool, is_editable: bool) -> Value {
         let limit = if is_whole { WHOLE_BYTES_MAX } else { TEXT_BYTES_MAX };
         let text = &self.text[..self.text.floor_char_boundary(limit)];
@@ -123,8 +124,8 @@ pub(super) fn compare(key: &[u8], values: [Option<&[u8]>; 2], show: Show) -> Val
     compare_as(key, values, show, false)
 }
 
-/// Like [`compare`], but compares texts exactly as they are stored, so that an edit shows every byte
-/// that it changes.
+/// Like [`compare`], but compares texts exactly as they are stored, so that an edit shows every
+/// byte that it changes.
 pub(super) fn compare_sources(key: &[u8], values: [Option<&[u8]>; 2], show: Show) -> Value {
     compare_as(key, values, show, values.iter().flatten().all(|value| is_text(value)))
 }

@@ -65,7 +65,8 @@ pub(super) fn metadata(request: &HeaderMap) -> Result<HeaderMap, Status> {
     Ok(metadata)
 }
 
-/// Checks a timeout, which is any number and a unit, and converts it to gRPC's limit of eight digits.
+/// Checks a timeout, which is any number and a unit, and converts it to gRPC's limit of eight
+/// digits.
 fn checked_timeout(value: &HeaderValue) -> Result<HeaderValue, Status> {
     /// Each unit, and how many of it make the next one.
     const UNITS: [(&str, u64); 6] =

@@ -146,7 +146,8 @@ pub(super) fn stream(
                 }
                 Err(_) if values.is_broken => {
                     let _dropped = leave.send(()).await;
-                    // The call is about to be canceled, and must not see a regular end of its requests.
+                    // The call is about to be canceled, and must not see a regular end of its
+                    // requests.
                     return frames.closed().await;
                 }
                 Err(status) => {
@@ -189,8 +190,8 @@ impl Responses {
         }
     }
 
-    /// Returns the next line of a stream's JSON, or the next piece of a long line. Only the end of a line
-    /// has a newline.
+    /// Returns the next line of a stream's JSON, or the next piece of a long line. Only the end of
+    /// a line has a newline.
     pub(super) async fn next_line(&mut self, method: &Method) -> Result<Option<String>, Status> {
         let mut json = String::new();
         loop {

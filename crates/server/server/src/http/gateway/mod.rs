@@ -110,8 +110,8 @@ impl Gateway {
         Ok(success(Body::new(body)))
     }
 
-    /// Converts the gRPC body of a long response to JSON while it is sent. If the call fails meanwhile,
-    /// neither the JSON nor the HTTP body is completed.
+    /// Converts the gRPC body of a long response to JSON while it is sent. If the call fails
+    /// meanwhile, neither the JSON nor the HTTP body is completed.
     fn pieces(&self, method: &'static Method, body: Body) -> Body {
         let connection = self.connection.clone();
         let mut prefix = PREFIX_BYTES;

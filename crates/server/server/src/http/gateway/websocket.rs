@@ -120,7 +120,8 @@ async fn serve(gateway: Gateway, upgrade: OnUpgrade, uri: http::Uri, headers: He
     let socket = WebSocketStream::from_raw_socket(io, Role::Server, Some(limits)).await;
     let (mut sink, mut source) = socket.split();
     let (requests, body) = mpsc::channel::<Bytes>(1);
-    // `requests` outlives the response, so a client that leaves cancels the call instead of finishing it.
+    // `requests` outlives the response, so a client that leaves cancels the call instead of
+    // finishing it.
     let read = async {
         while let Some(Ok(message)) = source.next().await {
             let data = match message {
@@ -146,8 +147,8 @@ async fn serve(gateway: Gateway, upgrade: OnUpgrade, uri: http::Uri, headers: He
     let write = async {
         let (head, mut body) = gateway.serve_json(request).await.into_parts();
         if head.extensions.get::<InPieces>().is_some() {
-            // A long response or line is one message in many frames, which lacks its last one after a
-            // failure.
+            // A long response or line is one message in many frames, which lacks its last one after
+            // a failure.
             let mut kind = Data::Text;
             loop {
                 let (mut data, mut is_last) = match body.frame().await {

@@ -1,7 +1,8 @@
 //! Serves Range, Put, DeleteRange and Txn without HTTP bodies, which saves allocations and copies.
 //!
-//! The connection passes the whole request message, and the response is written straight to the HTTP/2
-//! stream. A call whose message is compressed, too large or not the only one goes to [`Grpc::call`].
+//! The connection passes the whole request message, and the response is written straight to the
+//! HTTP/2 stream. A call whose message is compressed, too large or not the only one goes to
+//! [`Grpc::call`].
 
 use std::{
     future::{Future, poll_fn},
@@ -43,8 +44,9 @@ pub(in crate::http) fn method(head: &Parts) -> Option<Method> {
     (is_protobuf && head.method == http::Method::POST).then_some(method)
 }
 
-/// Returns whether a call is polled before the connection takes the next one. A write always has to wait,
-/// but a read may complete at once. A large request must reserve its memory before the next is decoded.
+/// Returns whether a call is polled before the connection takes the next one. A write always has to
+/// wait, but a read may complete at once. A large request must reserve its memory before the next
+/// is decoded.
 pub(in crate::http) fn starts_at_once(method: Method, call: &UnaryCall) -> bool {
     method == Method::Range || call.message.len() > BUFFER_BYTES
 }

@@ -1,8 +1,9 @@
 //! The table of how each gRPC method is served, and the dispatch to the service functions.
 //!
 //! A row has the [`Method`], its kind, its [`Permission`], its audit [`Class`], its service
-//! function, its [`Flag`]s, and its paths in the JSON gateway below `/v3/`. The function is called as
-//! `function(member, caller, request)`, followed by the fields of [`Call`] that the row names in parentheses.
+//! function, its [`Flag`]s, and its paths in the JSON gateway below `/v3/`. The function is called
+//! as `function(member, caller, request)`, followed by the fields of [`Call`] that the row names in
+//! parentheses.
 //!
 //! | Kind | The function takes | It returns |
 //! |---|---|---|
@@ -35,17 +36,19 @@ pub(in crate::http) enum Flag {
     /// The method is served when the memory budget is exhausted, and its responses overtake large
     /// ones.
     Urgent,
-    /// A small request is urgent. It may renew a Kubernetes Lease object, which is known only later, when
-    /// it reserves the memory of its entry.
+    /// A small request is urgent. It may renew a Kubernetes Lease object, which is known only
+    /// later, when it reserves the memory of its entry.
     UrgentIfSmall,
     /// The method is served before the member has joined a quorum, to diagnose why it has not.
     BeforeReady,
-    /// The stream has a last message, so it may still succeed while the member stops. Any other stream then
-    /// ends with `server stopped`, whatever its service returns, because clients take OK as final.
+    /// The stream has a last message, so it may still succeed while the member stops. Any other
+    /// stream then ends with `server stopped`, whatever its service returns, because clients take
+    /// OK as final.
     Finite,
     /// The call writes and then waits. Repeating it with the same lease has no further effect.
     Idempotent,
-    /// As in etcd, the stream closes with OK if its service fails. Only the call's record has the error.
+    /// As in etcd, the stream closes with OK if its service fails. Only the call's record has the
+    /// error.
     HidesFailure,
 }
 
@@ -56,8 +59,9 @@ pub(in crate::http) enum Kind {
     BidiStream,
 }
 
-/// Who may call a method while authentication is enabled. A row may add a function in parentheses that runs
-/// before the check, to keep etcd's order of errors or to name the subject of a denial in the audit log.
+/// Who may call a method while authentication is enabled. A row may add a function in parentheses
+/// that runs before the check, to keep etcd's order of errors or to name the subject of a denial in
+/// the audit log.
 #[derive(Clone, Copy)]
 enum Permission {
     Open,

@@ -2,8 +2,8 @@
 //! error to a status. `methods.rs` has the table of methods.
 //!
 //! A call arrives in one of two ways, which differ only in how its bytes are moved:
-//! - [`Grpc::call`] takes and returns HTTP bodies (`requests.rs`, `responses.rs`). The JSON gateway and the
-//!   web console use it too.
+//! - [`Grpc::call`] takes and returns HTTP bodies (`requests.rs`, `responses.rs`). The JSON gateway
+//!   and the web console use it too.
 //! - `fast_path.rs` takes the whole request from the connection, and writes to the HTTP/2 stream.
 
 pub(super) mod fast_path;
@@ -39,8 +39,8 @@ use self::{
 };
 use crate::services::stricter;
 
-/// The memory of the two buffers of a call that has HTTP bodies. It is also the size up to which a request
-/// counts as small.
+/// The memory of the two buffers of a call that has HTTP bodies. It is also the size up to which a
+/// request counts as small.
 const BUFFER_BYTES: usize = 16 << 10;
 
 /// Serves the gRPC calls of one listener.
@@ -94,8 +94,8 @@ impl Call<'_> {
     }
 }
 
-/// The accounting of a call that has been served, until its response has been sent. If this is dropped
-/// before [`Accounts::end`], the call counts as canceled.
+/// The accounting of a call that has been served, until its response has been sent. If this is
+/// dropped before [`Accounts::end`], the call counts as canceled.
 struct Accounts {
     record: Record,
     /// `None` for a method without metrics, which is any that etcd does not have.
@@ -174,11 +174,11 @@ impl Grpc {
         Call { path, method, caller, metadata, deadline, connection }
     }
 
-    /// Runs a call in etcd's order: counts it, starts its span, admits or rejects it, and runs its service
-    /// function until the client's deadline.
+    /// Runs a call in etcd's order: counts it, starts its span, admits or rejects it, and runs its
+    /// service function until the client's deadline.
     ///
-    /// The first three steps run before the future is created, which keeps it small and frees it from
-    /// `headers`.
+    /// The first three steps run before the future is created, which keeps it small and frees it
+    /// from `headers`.
     fn serve<'a>(
         &'a self,
         call: &'a Call<'a>,
@@ -237,8 +237,8 @@ impl Grpc {
         }
     }
 
-    /// Checks a call before its request is decoded, in etcd's order, and reserves `bytes` for the request.
-    /// Returns the API version that the client reports.
+    /// Checks a call before its request is decoded, in etcd's order, and reserves `bytes` for the
+    /// request. Returns the API version that the client reports.
     fn admit<'a>(
         &self,
         call: &Call<'_>,
@@ -266,8 +266,9 @@ impl Grpc {
         Ok(version)
     }
 
-    /// Returns a future that resolves when a response stream must be closed: at its deadline, or after three
-    /// election timeouts without a leader if it requires one (`docs/internals/spec/grpc.md`, section 3.1).
+    /// Returns a future that resolves when a response stream must be closed: at its deadline, or
+    /// after three election timeouts without a leader if it requires one
+    /// (`docs/internals/spec/grpc.md`, section 3.1).
     fn cutoff(&self, call: &Call<'_>) -> Option<BoxFuture<'static, Failure>> {
         let events = &self.member.status.events;
         let leaderless = requires_leader(call.headers()).then(|| events.watch_leaderless());

@@ -92,8 +92,8 @@ pub(super) fn check_encoding(headers: &HeaderMap) -> Result<(), Failure> {
     }
 }
 
-/// Decodes a request. A transaction that is nested too deeply for the decoder gets the same error as one
-/// that is nested too deeply for validation.
+/// Decodes a request. A transaction that is nested too deeply for the decoder gets the same error
+/// as one that is nested too deeply for validation.
 fn decode<M: Message + Default>(message: Bytes) -> Result<M, Failure> {
     M::decode(message).map_err(|error| match api::error::is_nested_too_deeply(&error) {
         true => Error::TooManyOps.into(),
@@ -152,7 +152,8 @@ impl Requests {
         }
     }
 
-    /// Returns the next message, uncompressed and without its prefix, or `None` at the end of the body.
+    /// Returns the next message, uncompressed and without its prefix, or `None` at the end of the
+    /// body.
     fn poll_message(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<Bytes>, Failure>> {
         loop {
             if let Some(message) = ready!(self.take_message(cx))? {
@@ -169,8 +170,8 @@ impl Requests {
         }
     }
 
-    /// Removes the next message from the buffer, if all of it has arrived. It is pending while the message
-    /// waits for memory.
+    /// Removes the next message from the buffer, if all of it has arrived. It is pending while the
+    /// message waits for memory.
     fn take_message(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<Bytes>, Failure>> {
         if self.current.is_none()
             && let Some((flag, length)) = framing::prefix(&self.buffer)

@@ -1,7 +1,8 @@
-//! Encodes the response messages of a call as an HTTP body, and accounts for them while they are sent.
+//! Encodes the response messages of a call as an HTTP body, and accounts for them while they are
+//! sent.
 //!
-//! The messages of a frame share a buffer, which leaves with that frame. An idle stream therefore holds
-//! none, whatever it has sent before.
+//! The messages of a frame share a buffer, which leaves with that frame. An idle stream therefore
+//! holds none, whatever it has sent before.
 
 use std::{
     io::Write as _,
@@ -241,8 +242,8 @@ fn large(
     }))
 }
 
-/// Returns the HTTP response of a call that has succeeded so far. As in etcd, it is compressed only if the
-/// request was, regardless of the encodings that the client accepts.
+/// Returns the HTTP response of a call that has succeeded so far. As in etcd, it is compressed only
+/// if the request was, regardless of the encodings that the client accepts.
 pub(super) fn respond(
     member: &Handle,
     call: &Call<'_>,
@@ -322,8 +323,8 @@ impl Responses {
         }
         let data = self.encoder.take_frame();
         if let Some(record) = &mut self.record {
-            // A write has taken effect when its response begins. Its record must not depend on whether
-            // the client reads the rest.
+            // A write has taken effect when its response begins. Its record must not depend on
+            // whether the client reads the rest.
             let whole = framing::prefix(&data).filter(|_| self.is_write);
             let sent = whole.map_or(data.len(), |(_, length)| PREFIX_BYTES + length);
             record.transferred(self.received.lock().take_bytes(), sent as u64);
@@ -391,7 +392,8 @@ impl HttpBody for Responses {
             this.failure = Some(Error::Stopped.into());
         }
         Poll::Ready(Some(match this.failure.take() {
-            // No status can follow a part of a message. The stream is reset, and the client resumes.
+            // No status can follow a part of a message. The stream is reset, and the client
+            // resumes.
             Some(failure) if this.is_stream && this.encoder.is_incomplete => {
                 this.is_finished = true;
                 Err(failure.into())

@@ -1,5 +1,6 @@
-//! `--force-new-cluster`: the member continues alone with the data it has. Entries that are not known to
-//! be committed are discarded, and all other members are removed by entries that are committed immediately.
+//! `--force-new-cluster`: the member continues alone with the data it has. Entries that are not
+//! known to be committed are discarded, and all other members are removed by entries that are
+//! committed immediately.
 
 use anyhow::{Context, Result, ensure};
 use api::{
@@ -16,8 +17,8 @@ use crate::life_cycle;
 const PEER_URL: &str = "http://localhost:2380";
 
 /// Whether the flag applies to a member whose WAL ends at `last`. It is meant for the data that the
-/// operator started the process on, so it does not apply to an empty WAL or after a restart in place:
-/// a member that self-healing has just replaced would split off as an empty cluster.
+/// operator started the process on, so it does not apply to an empty WAL or after a restart in
+/// place: a member that self-healing has just replaced would split off as an empty cluster.
 pub(super) fn applies(last: u64) -> bool {
     let applies = last > 0 && !life_cycle::has_restarted();
     if !applies {

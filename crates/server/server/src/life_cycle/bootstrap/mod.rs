@@ -255,7 +255,8 @@ fn make_wal(settings: &Settings, fs: &Arc<dyn vfs::Fs>, identity: &Identity) -> 
     }
     let metadata =
         api::walpb::Metadata { node_id: identity.member.0, cluster_id: identity.cluster.0 };
-    // Opening the WAL reserves the rest of the segment, which then need not be written or read first.
+    // Opening the WAL reserves the rest of the segment, which then need not be written or read
+    // first.
     let options = wal::Options { segment_bytes: NEW_WAL_BYTES, ..wal_options(settings) };
     Wal::create(fs.clone(), &settings.wal_dir, &metadata, options)
         .context("failed to create the WAL")?;

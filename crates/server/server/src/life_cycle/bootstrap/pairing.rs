@@ -1,8 +1,8 @@
 //! Refuses a WAL and a backend that come from different histories.
 //!
-//! A restore gives the members the same IDs as before, so the IDs cannot tell an old `--wal-dir` from
-//! the right one, and replaying it would undo the restore. Neither etcd nor earlier releases mark their
-//! files, so each rule rests on evidence that the files of a single history do not show.
+//! A restore gives the members the same IDs as before, so the IDs cannot tell an old `--wal-dir`
+//! from the right one, and replaying it would undo the restore. Neither etcd nor earlier releases
+//! mark their files, so each rule rests on evidence that the files of a single history do not show.
 
 use std::path::Path;
 
@@ -16,7 +16,8 @@ use wal::{Keep, Wal};
 
 use crate::settings::Settings;
 
-/// The term of a cluster's first entries, which add its members. A restored backend has applied only those.
+/// The term of a cluster's first entries, which add its members. A restored backend has applied
+/// only those.
 const FIRST_TERM: u64 = 1;
 
 /// The positions of the backend and the WAL that are compared.
@@ -28,7 +29,8 @@ pub(super) struct Pair<'a> {
     pub(super) has_revisions: bool,
     /// The index of the WAL's newest snapshot record.
     pub(super) snapshot: u64,
-    /// The position before `entries`, which include every unapplied entry, and the WAL's commit index.
+    /// The position before `entries`, which include every unapplied entry, and the WAL's commit
+    /// index.
     pub(super) start: (RaftIndex, Term),
     pub(super) entries: &'a [Entry],
     pub(super) commit: u64,
@@ -39,7 +41,8 @@ pub(super) struct Pair<'a> {
 struct Restore {
     /// The `.snap` file at the applied index.
     has_snap_file: bool,
-    /// A WAL that ends at the applied index and is not the one in use, while no member has run here.
+    /// A WAL that ends at the applied index and is not the one in use, while no member has run
+    /// here.
     has_unused_wal: bool,
 }
 
@@ -104,7 +107,8 @@ fn conflict(pair: Pair<'_>, restore: Restore) -> Option<String> {
     }
     // Entries are left out only if they fill megabytes, which takes requests.
     let has_requests = pair.start.0.0 > pair.snapshot || before.iter().any(is_request);
-    // A restore records a snapshot in its own WAL, because those first entries do not produce the data.
+    // A restore records a snapshot in its own WAL, because those first entries do not produce the
+    // data.
     let lacks_record = restore.has_snap_file && pair.snapshot == 0;
     if lacks_record && pair.has_revisions && !has_requests {
         return Some(
@@ -124,7 +128,8 @@ mod tests {
     const RESTORED: Restore = Restore { has_snap_file: true, has_unused_wal: false };
     const ELSEWHERE: Restore = Restore { has_snap_file: true, has_unused_wal: true };
 
-    /// Three additions of members in term 1, and then writes in term 2, of which 8 entries are committed.
+    /// Three additions of members in term 1, and then writes in term 2, of which 8 entries are
+    /// committed.
     fn is_refused(
         snapshot: u64,
         applied: (u64, u64),

@@ -1,4 +1,5 @@
-//! Decides whether a starting member's migration is reversible, and prepares it (docs/start/rollback.md).
+//! Decides whether a starting member's migration is reversible, and prepares it
+//! (docs/start/rollback.md).
 
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -69,7 +70,8 @@ pub(super) async fn mark_new_member(settings: &Settings, client: &PeerClient) ->
     release.map_or(Ok(()), |release| mark(settings, release))
 }
 
-/// Examines etcd's database, if the data dir is reversible. `log` is the WAL after its newest snapshot.
+/// Examines etcd's database, if the data dir is reversible. `log` is the WAL after its newest
+/// snapshot.
 pub(super) fn open(
     settings: &Settings,
     backend: &dyn Backend,
@@ -102,8 +104,8 @@ pub(super) fn open(
     Ok(Some(Start { dir, release, mirror }))
 }
 
-/// Returns the rows of the run-time quotas and autopilot settings as of entry `applied`, if oxetcd has
-/// run here before. etcd skips the entries that change them, so its database has older ones.
+/// Returns the rows of the run-time quotas and autopilot settings as of entry `applied`, if oxetcd
+/// has run here before. etcd skips the entries that change them, so its database has older ones.
 pub(super) fn own_settings(settings: &Settings, applied: RaftIndex) -> Vec<Op> {
     let path = settings.dir().snap().join(EXPORTED_NAME);
     let mut rows = Vec::new();

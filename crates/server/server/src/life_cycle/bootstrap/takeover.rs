@@ -1,8 +1,9 @@
 //! Takes over a data dir that etcd, a restore or an export wrote.
 //!
-//! Everything up to [`Adoption::commit`] only reads etcd's files, so etcd still starts from the data dir
-//! after a failed check or a crash. If the rest of the start fails, [`Takeover::revert`] undoes the commit.
-//! The one earlier write is a snapshot record after a crash of etcd, from which etcd starts too.
+//! Everything up to [`Adoption::commit`] only reads etcd's files, so etcd still starts from the
+//! data dir after a failed check or a crash. If the rest of the start fails, [`Takeover::revert`]
+//! undoes the commit. The one earlier write is a snapshot record after a crash of etcd, from which
+//! etcd starts too.
 
 mod alignment;
 mod plan;
@@ -91,7 +92,8 @@ pub(super) fn run(
     }
     let plan = Plan::make(settings, snap_dir, &mut adoption)?;
     let (backend, adopted) = match import(&adoption, snap_dir, options) {
-        // Every restart during a downgrade exports and takes over, and `db` is newer than both copies.
+        // Every restart during a downgrade exports and takes over, and `db` is newer than both
+        // copies.
         Err(backend::Error::Full(_)) if snap_dir.join(repair::export::EXPORTED_NAME).exists() => {
             tracing::warn!(
                 "not enough disk space to import the database; removing the backends from before \
@@ -151,8 +153,9 @@ pub(super) fn run(
     }))
 }
 
-/// Records a database that is ahead of the WAL as if the leader had sent it. That is safe because etcd
-/// applies only committed entries, and has synced every vote and every entry that it acknowledged.
+/// Records a database that is ahead of the WAL as if the leader had sent it. That is safe because
+/// etcd applies only committed entries, and has synced every vote and every entry that it
+/// acknowledged.
 fn record(settings: &Settings, snap_dir: &Path, snapshot: &Snapshot) -> Result<()> {
     let fs = &settings.fs;
     let at = snapshot.metadata.clone().unwrap_or_default();

@@ -56,8 +56,9 @@ async fn enable(handle: &Handle, target: &str) -> Result<Version, Failure> {
     cluster_version(handle)
 }
 
-/// Returns whether a reversible migration has kept the cluster from ever exceeding `target`, and every
-/// member supports it. The steps of a rollback begin at 3.7, and must also work in such a cluster.
+/// Returns whether a reversible migration has kept the cluster from ever exceeding `target`, and
+/// every member supports it. The steps of a rollback begin at 3.7, and must also work in such a
+/// cluster.
 async fn is_above_held_version(handle: &Handle, target: Version) -> Result<bool, Failure> {
     handle.reader.linearizable().await?;
     let members = handle.shared().membership().clone();

@@ -29,8 +29,8 @@ pub(crate) fn version(handle: &StoreHandle) -> Result<Option<Version>, Failure> 
 /// Brings the storage version in line with the cluster version, logs a change from `reported`, and
 /// returns the version to compare with next time. May block for a commit.
 ///
-/// The entry that sets the cluster version writes the storage version too. This covers a backend that
-/// came from etcd or from a restore without one.
+/// The entry that sets the cluster version writes the storage version too. This covers a backend
+/// that came from etcd or from a restore without one.
 pub(crate) fn follow_cluster(
     handle: &StoreHandle,
     reported: Option<Version>,

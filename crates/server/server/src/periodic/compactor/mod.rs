@@ -45,8 +45,8 @@ impl Compactor {
         })
     }
 
-    /// Proposes a compaction, and logs it as etcd does. It counts as a success if the revision is already
-    /// compacted.
+    /// Proposes a compaction, and logs it as etcd does. It counts as a success if the revision is
+    /// already compacted.
     async fn compact(&self, proposer: &Proposer, revision: i64) -> bool {
         let (mode, period, retention, retry_ms) = match self {
             Compactor::Periodic(it) => {

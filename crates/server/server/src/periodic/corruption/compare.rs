@@ -28,8 +28,9 @@ pub(super) enum Compared {
     Different { corrupt: Vec<MemberId> },
 }
 
-/// Returns the peers' hashes that must equal `own`. If the member has been `compacted` up to its revision since,
-/// a peer may have sent the hash of that compaction, which treats an empty key space differently.
+/// Returns the peers' hashes that must equal `own`. If the member has been `compacted` up to its
+/// revision since, a peer may have sent the hash of that compaction, which treats an empty key
+/// space differently.
 pub(super) fn comparable(
     own: HashKv,
     compacted: i64,

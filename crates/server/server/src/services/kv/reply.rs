@@ -1,12 +1,12 @@
 //! The responses of the KV service. A long one is encoded piece by piece while it is sent.
 //!
 //! The message of a long response lacks its lists of key-values (`member_runtime::reads::Kvs`).
-//! Everything around them is encoded in advance, with the lengths
-//! that the lists will have. Large values are not copied into their piece, and compressed ones are
-//! decompressed straight into it, so that it is encrypted and sent while it is still in the CPU's cache.
+//! Everything around them is encoded in advance, with the lengths that the lists will have. Large
+//! values are not copied into their piece, and compressed ones are decompressed straight into it,
+//! so that it is encrypted and sent while it is still in the CPU's cache.
 //!
-//! Invariant: the pieces together are the message as prost encodes it, behind gRPC's prefix. After a
-//! failure they are shorter than that prefix says, so no client accepts them.
+//! Invariant: the pieces together are the message as prost encodes it, behind gRPC's prefix. After
+//! a failure they are shorter than that prefix says, so no client accepts them.
 
 use std::{collections::VecDeque, vec::IntoIter};
 
@@ -31,7 +31,8 @@ use prost::{
     encoding::{WireType, encode_key, encode_varint, encoded_len_varint},
 };
 
-/// A piece ends with a page of key-values, unless it is shorter than this and the next page is ready.
+/// A piece ends with a page of key-values, unless it is shorter than this and the next page is
+/// ready.
 const PIECE_BYTES_MIN: usize = 96 << 10;
 /// The most bytes that the tag and the length of a field take.
 const FIELD_BYTES: usize = 6;
@@ -94,7 +95,8 @@ impl Pieces {
                 Part::Bytes(bytes) => piece.short().put_slice(bytes),
                 Part::List(field, size) => {
                     if self.page.len() == 0 {
-                        // A piece is not counted against the memory budget yet, so it must not wait.
+                        // A piece is not counted against the memory budget yet, so it must not
+                        // wait.
                         let enough = if self.lists.has_page_ready() { PIECE_BYTES_MIN } else { 1 };
                         if piece.length() >= enough {
                             break;
@@ -243,7 +245,8 @@ mod tests {
         RangeResult { kvs: (0..keys).map(kv).collect(), ..RangeResult::default() }
     }
 
-    /// Returns a transaction with the first five lists in every possible place, and one that is complete.
+    /// Returns a transaction with the first five lists in every possible place, and one that is
+    /// complete.
     fn txn(lists: &[RangeResult]) -> TxnResponse {
         let header = Some(ResponseHeader { revision: 3, ..ResponseHeader::default() });
         let range =

@@ -1,8 +1,8 @@
 //! Sends the events of a large revision while it reads them from history (see [`watch::large`]).
 //!
-//! Unless the watcher accepts fragments, the events are read twice: first for the length of their message,
-//! and then page by page as the client takes them. The message is never compressed, because its prefix would
-//! need the compressed length. gRPC allows that on any stream.
+//! Unless the watcher accepts fragments, the events are read twice: first for the length of their
+//! message, and then page by page as the client takes them. The message is never compressed,
+//! because its prefix would need the compressed length. gRPC allows that on any stream.
 
 use std::sync::Arc;
 
@@ -34,8 +34,8 @@ fn only(events: Vec<Event>) -> WatchResponse {
 }
 
 impl Sending {
-    /// Returns the parts to send. They are a single cancellation if the events cannot be sent. After an
-    /// error, the stream ends and its client resumes.
+    /// Returns the parts to send. They are a single cancellation if the events cannot be sent.
+    /// After an error, the stream ends and its client resumes.
     pub(super) fn parts(self) -> Messages<Part> {
         let parts = match self.large.spec.fragment {
             true => self.fragments(),
@@ -70,9 +70,10 @@ impl Sending {
         fragments.try_flatten().boxed()
     }
 
-    /// Cancels the watcher as if the revision had been compacted. Every client then reads the keys again and
-    /// watches from a later revision, whereas it would resume at the same one after any other error.
-    /// As after a compaction, the header has no revision, so no client resumes behind the events.
+    /// Cancels the watcher as if the revision had been compacted. Every client then reads the keys
+    /// again and watches from a later revision, whereas it would resume at the same one after any
+    /// other error. As after a compaction, the header has no revision, so no client resumes behind
+    /// the events.
     fn cancel(self, cancel_reason: String) -> Messages<Part> {
         let compact_revision =
             self.member.shared().store.compact_revision().max(self.large.first.main + 1);

@@ -1,5 +1,5 @@
-//! A stream in the watch hub. Both the watch streams of clients and the watchers of locks and elections
-//! reach the watch thread through this module.
+//! A stream in the watch hub. Both the watch streams of clients and the watchers of locks and
+//! elections reach the watch thread through this module.
 
 use std::{
     sync::{

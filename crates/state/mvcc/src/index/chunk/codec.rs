@@ -70,7 +70,8 @@ impl Chunk {
         (is_within && chunk.is_consistent()).then_some(chunk)
     }
 
-    /// Returns whether keys and versions ascend, and each list of older versions belongs to one key.
+    /// Returns whether keys and versions ascend, and each list of older versions belongs to one
+    /// key.
     fn is_consistent(&self) -> bool {
         let mut is_owned = [false; CHUNK_KEYS_MAX + 1];
         let mut owned = 0;

@@ -2,8 +2,8 @@
 //!
 //! A cursor works through *batches* of chosen keys, and looks up their values only when it returns
 //! them. In key order, it takes one short batch from the index at a time (`cursor/walk.rs`). In any
-//! other order, it sorts first, and its only batch has all keys that it will return. Between two pages
-//! it holds no lock and no read transaction, so it does not delay a defragmentation.
+//! other order, it sorts first, and its only batch has all keys that it will return. Between two
+//! pages it holds no lock and no read transaction, so it does not delay a defragmentation.
 //!
 //! Invariant: a cursor and its clones return what [`Store::range`] would have, or fail. A
 //! compaction makes it fail unless its revision is pinned. So does a snapshot that is compacted
@@ -80,8 +80,8 @@ pub struct Cursor {
     revision: i64,
 }
 
-/// Chosen keys, in the order of the result. Those before `next` have been returned. Those from there up
-/// to `loaded` are *ready*, which means that reading them does not wait for the disk.
+/// Chosen keys, in the order of the result. Those before `next` have been returned. Those from
+/// there up to `loaded` are *ready*, which means that reading them does not wait for the disk.
 #[derive(Clone, Default)]
 struct Batch {
     keys: Arc<Vec<Chosen>>,
@@ -158,8 +158,8 @@ impl Cursor {
     }
 
     /// Reads the next key-values. Without the last one, they need less than `bytes` of memory. The
-    /// page may be empty although the cursor is not done, if the filters reject many keys or `meter`
-    /// does not wait.
+    /// page may be empty although the cursor is not done, if the filters reject many keys or
+    /// `meter` does not wait.
     pub fn read(
         &mut self,
         store: &Store,
@@ -182,8 +182,8 @@ impl Cursor {
 
     /// Makes the next keys ready, and lets `take` consume some of them.
     ///
-    /// It works on a copy, which replaces the cursor only if the revision was readable throughout. An
-    /// attempt that fails during the installation of a snapshot is repeated.
+    /// It works on a copy, which replaces the cursor only if the revision was readable throughout.
+    /// An attempt that fails during the installation of a snapshot is repeated.
     fn advance<T>(
         &mut self,
         store: &Store,
@@ -221,8 +221,8 @@ impl Cursor {
         walked.visited
     }
 
-    /// Finds out how many of the next keys are ready, unless some still are. After a long pause, their
-    /// values may have left memory, so they are checked again.
+    /// Finds out how many of the next keys are ready, unless some still are. After a long pause,
+    /// their values may have left memory, so they are checked again.
     fn make_ready(&mut self, store: &Store, meter: &mut Meter) {
         if meter.is_current && !self.batch.ready().is_empty() {
             return;

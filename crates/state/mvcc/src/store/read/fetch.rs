@@ -16,8 +16,8 @@ const RING_KEYS: usize = 8;
 /// The number of values from which a trial read estimates the size of the others.
 const SAMPLE_KEYS: usize = 16;
 
-/// Looks up values in quick succession. It holds a read transaction and may hold the lock of the ring,
-/// so it must not be kept during other work.
+/// Looks up values in quick succession. It holds a read transaction and may hold the lock of the
+/// ring, so it must not be kept during other work.
 pub(super) struct Values<'a> {
     view: &'a View<'a>,
     query: &'a RangeQuery,

@@ -1,7 +1,8 @@
-//! Sorts the keys that a range read has chosen. The sort is stable, so equal keys stay in key order.
+//! Sorts the keys that a range read has chosen. The sort is stable, so equal keys stay in key
+//! order.
 //!
-//! A sort by value never holds all values. It sorts runs of them in memory, and then merges the runs
-//! in pairs, for which it reads the values again.
+//! A sort by value never holds all values. It sorts runs of them in memory, and then merges the
+//! runs in pairs, for which it reads the values again.
 
 use std::cmp::{Ordering, Reverse};
 

@@ -1,7 +1,8 @@
 //! Requests the pages of a scan before it needs them.
 //!
-//! A database's pages lie between those of others, and after some compactions in no order at all. So this
-//! follows the tree instead of the file. When the scan enters a batch of rows, the next batch is requested.
+//! A database's pages lie between those of others, and after some compactions in no order at all.
+//! So this follows the tree instead of the file. When the scan enters a batch of rows, the next
+//! batch is requested.
 
 use std::collections::VecDeque;
 
@@ -21,8 +22,8 @@ pub(in crate::engine) struct Ahead<'t> {
     tree: Option<Tree<'t>>,
     /// The first key of the newest batch.
     mark: Option<&'t [u8]>,
-    /// The rows after that batch: the rest of a leaf, the leaves that have been requested, and the rest of
-    /// one branch for each level.
+    /// The rows after that batch: the rest of a leaf, the leaves that have been requested, and the
+    /// rest of one branch for each level.
     leaf: Node<'t>,
     leaves: VecDeque<u64>,
     path: Vec<Node<'t>>,
@@ -32,7 +33,8 @@ pub(in crate::engine) struct Ahead<'t> {
 }
 
 impl LmdbRead {
-    /// Returns the readahead for a position of `DataFile::databases`. It does nothing if the kernel's is on.
+    /// Returns the readahead for a position of `DataFile::databases`. It does nothing if the
+    /// kernel's is on.
     pub(in crate::engine) fn ahead(&self, database: usize) -> Ahead<'_> {
         Ahead::new(self.file.cache.is_exceeded().then(|| self.tree(database)).flatten())
     }

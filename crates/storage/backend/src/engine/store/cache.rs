@@ -1,9 +1,9 @@
 //! Decides what the kernel reads into the page cache, and what stays there.
 //!
-//! While the file fits into memory, the kernel reads around each page fault, which is the quickest way to
-//! load it. In a larger file those pages would be evicted before anyone used them. Readahead is then off, and
-//! readers request exactly their pages (`rows.rs`, `ahead.rs`). What a scan has loaded is dropped again soon,
-//! so that it does not displace what clients read.
+//! While the file fits into memory, the kernel reads around each page fault, which is the quickest
+//! way to load it. In a larger file those pages would be evicted before anyone used them. Readahead
+//! is then off, and readers request exactly their pages (`rows.rs`, `ahead.rs`). What a scan has
+//! loaded is dropped again soon, so that it does not displace what clients read.
 
 use std::{
     cell::Cell,
@@ -18,7 +18,8 @@ use rustix::fs::{Advice, fadvise};
 use super::{DataFile, tree::Extent};
 use crate::Access;
 
-/// The bytes that a reader requests at a time. A sync of the WAL may have to wait for twice as many.
+/// The bytes that a reader requests at a time. A sync of the WAL may have to wait for twice as
+/// many.
 pub(super) const BATCH_BYTES: usize = 256 << 10;
 /// The kernel may shorten a longer request to the device's readahead.
 const REQUEST_BYTES: usize = 128 << 10;
@@ -29,8 +30,8 @@ const SCANNED_BYTES: usize = 16 << 20;
 /// The file is compared with the memory after this much growth, or this many commits and misses.
 const REVIEW_BYTES: usize = 8 << 20;
 const REVIEW_EVENTS: usize = 64;
-/// Asking the kernel about a row takes longer than reading it. So once this many rows in succession of a
-/// file that fits were in memory, only every [`SAMPLE`]th read asks.
+/// Asking the kernel about a row takes longer than reading it. So once this many rows in succession
+/// of a file that fits were in memory, only every [`SAMPLE`]th read asks.
 const HITS_TRUSTED: usize = 50_000;
 const SAMPLE: u8 = 64;
 
@@ -149,8 +150,8 @@ impl DataFile {
         }
     }
 
-    /// Runs `work`, which appends rows of `source` to this file. If the source is too large for the memory,
-    /// the new pages are dropped like those of a scan.
+    /// Runs `work`, which appends rows of `source` to this file. If the source is too large for the
+    /// memory, the new pages are dropped like those of a scan.
     pub(in crate::engine) fn copying<T>(&self, source: &DataFile, work: impl FnOnce() -> T) -> T {
         let before = self.cache.file_bytes();
         let done = work();

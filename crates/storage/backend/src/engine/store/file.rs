@@ -42,7 +42,8 @@ pub struct LmdbOptions {
     pub max_readers: u32,
     /// Whether new values are compressed if that saves pages. Compressed values can always be read.
     pub compress: bool,
-    /// The size of the page cache to assume, instead of asking the system. A file that fits counts as cached.
+    /// The size of the page cache to assume, instead of asking the system. A file that fits counts
+    /// as cached.
     pub cache_bytes: Option<u64>,
 }
 
@@ -269,8 +270,8 @@ fn open_with_map(path: &Path, max_readers: u32, map_size: usize) -> heed::Result
     readers::with_table(path, max_readers, |path, flags| {
         let mut open = EnvOpenOptions::new().read_txn_without_tls();
         open.map_size(round_up(map_size)).max_readers(max_readers).max_dbs(DATABASES_MAX);
-        // SAFETY: Nothing else may modify the file while it is mapped. This process holds `LOCK` and
-        // writes only through LMDB, and no unsafe flag is set.
+        // SAFETY: Nothing else may modify the file while it is mapped. This process holds `LOCK`
+        // and writes only through LMDB, and no unsafe flag is set.
         unsafe { open.flags(flags).open(path) }
     })
 }

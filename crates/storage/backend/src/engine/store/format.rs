@@ -2,8 +2,8 @@
 //!
 //! Format 1 had no checksums and no format number, and is refused. Earlier versions upgraded it to
 //! format 2 by recording the last revision without a checksum. Such rows are still read, until they
-//! are compacted. Format 3 adds values in pieces and format 4 compressed values. A backend gets these
-//! numbers with its first such value.
+//! are compacted. Format 3 adds values in pieces and format 4 compressed values. A backend gets
+//! these numbers with its first such value.
 
 use heed::{Database, RwTxn, types::Bytes};
 

@@ -1,18 +1,18 @@
 //! Tracks the logical size of the backend, which is what the quota counts.
 //!
-//! The logical size is the sum, over all rows, of the key, the uncompressed value and bbolt's header for
-//! an element. etcd cannot store the same rows in less. It does not depend on the page size, on
-//! compression or on the order of writes, so all members at one index have the same size.
+//! The logical size is the sum, over all rows, of the key, the uncompressed value and bbolt's
+//! header for an element. etcd cannot store the same rows in less. It does not depend on the page
+//! size, on compression or on the order of writes, so all members at one index have the same size.
 //!
-//! Each commit updates the size in the same transaction as the rows. Earlier releases do not, and the
-//! next start of this release notices that and recounts:
-//! - A release that knows format 4 keeps a count of its own, of another length, under the same key. It
-//!   finds ours invalid and overwrites it.
+//! Each commit updates the size in the same transaction as the rows. Earlier releases do not, and
+//! the next start of this release notices that and recounts:
+//! - A release that knows format 4 keeps a count of its own, of another length, under the same key.
+//!   It finds ours invalid and overwrites it.
 //! - An older release leaves the record alone, but changes the consistent index or the number of
 //!   revisions, which the record's stamp covers.
 //!
-//! A row that is corrupt when it is deleted is subtracted with its stored length, unless that is longer
-//! than the file. A size that would become negative is discarded.
+//! A row that is corrupt when it is deleted is subtracted with its stored length, unless that is
+//! longer than the file. A size that would become negative is discarded.
 
 use std::sync::Arc;
 
@@ -46,8 +46,8 @@ pub(super) fn of_row(bucket: Bucket, key_bytes: usize, value_bytes: usize) -> u6
 }
 
 impl DataFile {
-    /// Returns the logical size of a stored row. A row of format 1 is not `sealed` with a checksum. The
-    /// transaction has added `unwritten` bytes, which the file may not contain yet.
+    /// Returns the logical size of a stored row. A row of format 1 is not `sealed` with a checksum.
+    /// The transaction has added `unwritten` bytes, which the file may not contain yet.
     pub(super) fn logical_size_of(
         &self,
         bucket: Bucket,
@@ -60,8 +60,8 @@ impl DataFile {
             return of_row(bucket, key.len(), row.len());
         }
         let stored = row.len().saturating_sub(SEAL_BYTES);
-        // A longer row is a plain value of format 2 or under a key that is too long for pieces, or has a
-        // corrupt length. None of them needs to be read.
+        // A longer row is a plain value of format 2 or under a key that is too long for pieces, or
+        // has a corrupt length. None of them needs to be read.
         if stored > WHOLE_BYTES_MAX {
             let fits =
                 self.data.metadata().is_ok_and(|file| stored as u64 <= file.len() + unwritten);
@@ -75,7 +75,8 @@ impl DataFile {
         of_row(bucket, key.len(), length.unwrap_or(stored))
     }
 
-    /// Reads the logical size of a generation. Returns `None` if the record is missing, corrupt or stale.
+    /// Reads the logical size of a generation. Returns `None` if the record is missing, corrupt or
+    /// stale.
     pub(super) fn logical_size(
         &self,
         txn: &RoTxn<'_, WithoutTls>,
@@ -90,7 +91,8 @@ impl DataFile {
         Ok((stamp == self.stamp(txn, generation)?).then_some(u64::from_le_bytes(*size)))
     }
 
-    /// Records the logical size of a generation. Call it after the transaction's last change to a row.
+    /// Records the logical size of a generation. Call it after the transaction's last change to a
+    /// row.
     pub(super) fn set_logical_size(
         &self,
         txn: &mut RwTxn<'_>,
@@ -113,7 +115,8 @@ impl DataFile {
         self.state.delete(txn, KEYS[generation]).map(drop)
     }
 
-    /// Returns the number of revisions and the consistent index. Every write changes at least one of them.
+    /// Returns the number of revisions and the consistent index. Every write changes at least one
+    /// of them.
     fn stamp(
         &self,
         txn: &RoTxn<'_, WithoutTls>,
@@ -126,12 +129,13 @@ impl DataFile {
         Ok(stamp)
     }
 
-    /// Computes the logical size from the rows unless the record is valid. The file is not shared yet.
+    /// Computes the logical size from the rows unless the record is valid. The file is not shared
+    /// yet.
     pub(super) fn recount_if_stale(self: &Arc<Self>) -> Result<(), Error> {
         let view = self.view()?;
         let active = view.generation;
-        // The backend must open even if it has a corrupt page or the disk is full. Reads and commits
-        // report those, and the next start tries again.
+        // The backend must open even if it has a corrupt page or the disk is full. Reads and
+        // commits report those, and the next start tries again.
         if let Ok(None) = self.logical_size(&view.txn, active)
             && let Ok(size) = view.add_up_rows()
         {

@@ -1,5 +1,5 @@
-//! Manages the memory map: unmaps scanned pages, controls readahead, finds the pages that are in memory,
-//! and locks the file there (`--memory-mlock`).
+//! Manages the memory map: unmaps scanned pages, controls readahead, finds the pages that are in
+//! memory, and locks the file there (`--memory-mlock`).
 
 use std::{collections::BTreeSet, io, ops::Range};
 
@@ -59,7 +59,8 @@ impl DataFile {
         self.advise(addresses.into_iter(), libc::MADV_DONTNEED);
     }
 
-    /// Returns the parts of an extent that are not in the page cache, or none if the kernel does not tell.
+    /// Returns the parts of an extent that are not in the page cache, or none if the kernel does
+    /// not tell.
     pub(super) fn missing(&self, extent: &Extent) -> Vec<Extent> {
         let page_bytes = rustix::param::page_size();
         let mut missing = Vec::new();
@@ -82,7 +83,8 @@ impl DataFile {
     pub(super) fn wait_for(&self, extent: &Extent) {
         let Some(map) = self.map_start() else { return };
         for at in (extent.start..extent.end.min(self.cache.file_bytes())).step_by(self.page_bytes) {
-            // SAFETY: The byte lies within the file and the map, which cannot move while the gate is held.
+            // SAFETY: The byte lies within the file and the map, which cannot move while the gate
+            // is held.
             unsafe { ((map + at) as *const u8).read_volatile() };
         }
     }
@@ -106,8 +108,8 @@ impl DataFile {
 
     /// Computes the address of the map. No commit may run meanwhile.
     ///
-    /// LMDB reports the address only with `MDB_FIXEDMAP`. But it returns keys as pointers into the map,
-    /// so the address is that of a key minus the key's offset in the file.
+    /// LMDB reports the address only with `MDB_FIXEDMAP`. But it returns keys as pointers into the
+    /// map, so the address is that of a key minus the key's offset in the file.
     fn compute_map_start(&self) -> Option<usize> {
         let txn = self.env.read_txn().ok()?;
         let (name, _) = self.main.first(&txn).ok()??;
@@ -145,8 +147,8 @@ impl DataFile {
             return Ok(());
         }
         let start = self.map_start().ok_or_else(|| refused(io::ErrorKind::NotFound.into()))?;
-        // SAFETY: The range lies within the map, which cannot move while `writer` is held, and within
-        // the file, which never shrinks while it is open. Locking does not change memory.
+        // SAFETY: The range lies within the map, which cannot move while `writer` is held, and
+        // within the file, which never shrinks while it is open. Locking does not change memory.
         if unsafe { libc::mlock((start + *locked) as *const libc::c_void, bytes - *locked) } != 0 {
             return Err(refused(io::Error::last_os_error()));
         }

@@ -53,8 +53,8 @@ impl DataFile {
         Some(done)
     }
 
-    /// Loads the rows that the first operations delete, because LMDB would read them page by page. Returns
-    /// the number of those operations.
+    /// Loads the rows that the first operations delete, because LMDB would read them page by page.
+    /// Returns the number of those operations.
     pub(super) fn load_deleted(self: &Arc<Self>, ops: &[&Op]) -> Option<usize> {
         let first = ops.first()?.bucket();
         let keys = ops.iter().map_while(|op| match op {
@@ -119,8 +119,8 @@ impl<'t> Probe<'t> {
         }
     }
 
-    /// Visits the rows from `first` to `last` below a page. Returns the length of the last value, if it has
-    /// reached that.
+    /// Visits the rows from `first` to `last` below a page. Returns the length of the last value,
+    /// if it has reached that.
     fn descend(
         &mut self,
         tree: Tree<'t>,

@@ -23,8 +23,8 @@ use crate::{
 /// A disk with less free space than this counts as full.
 pub(in crate::engine) const DISK_FULL_BYTES: u64 = 1 << 20;
 
-/// Halves `wanted` until it is at most a quarter of the available address space, but never returns less
-/// than `least`. The rest is for the heap and for the copy of a defragmentation.
+/// Halves `wanted` until it is at most a quarter of the available address space, but never returns
+/// less than `least`. The rest is for the heap and for the copy of a defragmentation.
 pub(super) fn affordable(wanted: usize, least: usize) -> usize {
     let mut bytes = wanted;
     while bytes > least && !are_addresses_free(bytes.saturating_mul(4)) {

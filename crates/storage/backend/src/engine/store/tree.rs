@@ -1,7 +1,7 @@
 //! Finds the pages of rows without touching them, which LMDB's API cannot do.
 //!
-//! The results are only hints. A page that does not look as expected ends a walk, and LMDB reports it when it
-//! gets there.
+//! The results are only hints. A page that does not look as expected ends a walk, and LMDB reports
+//! it when it gets there.
 
 use std::ops::Range;
 
@@ -66,7 +66,8 @@ impl<'t> Tree<'t> {
         (end <= file.cache.file_bytes() || end <= file.measure()).then_some(start..end)
     }
 
-    /// Reads a page of a level, where the leaves have level 1. This waits if the page is not in memory.
+    /// Reads a page of a level, where the leaves have level 1. This waits if the page is not in
+    /// memory.
     pub(super) fn node(&self, page: u64, level: usize) -> Option<Node<'t>> {
         let extent = self.extent(page)?;
         let start = (self.map_start + extent.start) as *const u8;

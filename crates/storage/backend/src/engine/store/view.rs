@@ -73,7 +73,8 @@ impl ReadTx for LmdbRead {
         from: i64,
         visit: &mut Visit<'_>,
     ) -> Result<(), Error> {
-        // With large values, the kernel's readahead would load the whole file for the 1% that is needed.
+        // With large values, the kernel's readahead would load the whole file for the 1% that is
+        // needed.
         self.scan_with(Ahead::new(self.tree(bucket as usize)), bucket, &start_of(from), visit)
     }
 

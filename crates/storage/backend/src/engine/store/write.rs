@@ -66,7 +66,8 @@ impl DataFile {
         Ok(shortened)
     }
 
-    /// Applies changes to a generation. Returns the bytes by which compression has shortened their values.
+    /// Applies changes to a generation. Returns the bytes by which compression has shortened their
+    /// values.
     pub(super) fn apply<'o>(
         &self,
         txn: &mut RwTxn<'_>,
@@ -138,8 +139,8 @@ impl DataFile {
         Ok(shortened)
     }
 
-    /// Deletes the pieces of a row that is about to be overwritten or deleted. Returns the row's logical
-    /// size, which is 0 if there is no such row.
+    /// Deletes the pieces of a row that is about to be overwritten or deleted. Returns the row's
+    /// logical size, which is 0 if there is no such row.
     fn retire(
         &self,
         txn: &mut RwTxn<'_>,

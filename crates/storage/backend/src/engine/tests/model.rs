@@ -1,5 +1,5 @@
-//! Compares the engine and the in-memory backend with plain maps, at real sizes and with the shipped
-//! constants, across flushes, crashes, compactions, defragmentations and snapshots.
+//! Compares the engine and the in-memory backend with plain maps, at real sizes and with the
+//! shipped constants, across flushes, crashes, compactions, defragmentations and snapshots.
 
 mod rows;
 
@@ -78,7 +78,8 @@ fn bytes_of(rows: &Rows, includes: impl Fn(Bucket) -> bool) -> u64 {
 struct Case {
     draw: Generator,
     lmdb: LmdbBackend,
-    /// Whether the map has its shipped size. A smaller one must grow, which waits for read transactions.
+    /// Whether the map has its shipped size. A smaller one must grow, which waits for read
+    /// transactions.
     is_map_large: bool,
     memory: MemBackend,
     /// The windows of `lmdb` and `memory`.
@@ -92,8 +93,8 @@ struct Case {
     snapshot: Option<(Vec<u8>, Rows)>,
     /// The size of etcd's file, which does not shrink until it is defragmented or replaced.
     bbolt_bytes: u64,
-    /// The size of the values that were overwritten in the window. LMDB may keep their pages, as bbolt
-    /// does if it commits between the two writes.
+    /// The size of the values that were overwritten in the window. LMDB may keep their pages, as
+    /// bbolt does if it commits between the two writes.
     overwritten_bytes: u64,
 }
 
@@ -188,7 +189,8 @@ impl Case {
         let size = self.lmdb.size().unwrap();
         let logical = bytes_of(&self.committed, |it| it.is_of_etcd() || it == Bucket::V2);
         assert_eq!(size.logical, logical);
-        // etcd has nothing like the rows of a checkpoint, which only in this test can be most of the backend.
+        // etcd has nothing like the rows of a checkpoint, which only in this test can be most of
+        // the backend.
         let file = Image::plan_with_v2(&*self.memory.read().unwrap()).unwrap().bytes();
         let own = bytes_of(&self.committed, |it| it == Bucket::Checkpoint);
         self.bbolt_bytes = self.bbolt_bytes.max(file + own);

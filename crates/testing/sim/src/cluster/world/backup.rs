@@ -1,6 +1,6 @@
-//! Continuous backup in a simulated cluster: every member runs a shipper, and all share a bucket that fails.
-//! `backup/promises.rs` checks the shippers throughout the run, and `restore.rs` checks at the end what can be
-//! restored.
+//! Continuous backup in a simulated cluster: every member runs a shipper, and all share a bucket
+//! that fails. `backup/promises.rs` checks the shippers throughout the run, and `restore.rs` checks
+//! at the end what can be restored.
 //!
 //! The backup has its own random generator, so runs without a backup do not depend on it.
 
@@ -295,8 +295,8 @@ impl World {
                 if never_had || is_corrupt {
                     backup.may_have_gap = true;
                 }
-                // A comparison may ask for a purged entry if it ends another cluster's timeline, or a segment
-                // that arrived late and that others cover.
+                // A comparison may ask for a purged entry if it ends another cluster's timeline, or
+                // a segment that arrived late and that others cover.
                 let is_comparison = from == to
                     && (!backup.promises.rivals.is_empty() || backup.continues_after(from));
                 if backup.may_have_gap

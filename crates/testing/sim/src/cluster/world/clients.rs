@@ -232,8 +232,9 @@ impl World {
             live.workers.env.waiting.insert(id);
             self.feed(member, Input::ProposeAsLeader { ticket: id, data, term })?;
         }
-        // Any empty entry of the term promotes the lessor again, which must have no effect. This is the worst
-        // moment for one, and the leader's queue of membership changes keeps random runs from reaching it.
+        // Any empty entry of the term promotes the lessor again, which must have no effect. This is
+        // the worst moment for one, and the leader's queue of membership changes keeps random runs
+        // from reaching it.
         if let Some(live) = self.live(member) {
             let mut lessor = live.workers.env.shared.lessor.lock();
             if lessor.primary_term() == Some(term) {

@@ -1,9 +1,9 @@
-//! A short run in which the leader is cut off together with one other member, often in the middle of a
-//! membership change. The leader does not notice, while the others elect a successor and accept a write.
-//! No member may then serve a read that lacks this write.
+//! A short run in which the leader is cut off together with one other member, often in the middle
+//! of a membership change. The leader does not notice, while the others elect a successor and
+//! accept a write. No member may then serve a read that lacks this write.
 //!
-//! A leader responds to some reads without asking anybody. Random faults rarely combine all that it takes
-//! to show a mistake in that rule.
+//! A leader responds to some reads without asking anybody. Random faults rarely combine all that it
+//! takes to show a mistake in that rule.
 
 use api::etcdserverpb::{InternalRaftRequest, PutRequest, RangeRequest};
 use rand::{Rng, seq::IndexedRandom};
@@ -40,7 +40,8 @@ pub(super) fn run(seed: u64) -> Result<(), Failure> {
     let stall_us = if is_leaving { 2 * CHANGE_US } else { 60 * SECOND_US };
     world.slot(leader).stalled_until_us = world.now_us + stall_us;
     if is_leaving {
-        // The companion would forget a removed leader, so it applies the change after its read has begun.
+        // The companion would forget a removed leader, so it applies the change after its read has
+        // begun.
         world.slot(companion).stalled_until_us = world.now_us + ELECTION_US + SECOND_US / 2;
     }
     if let Some(change) = change {

@@ -1,5 +1,5 @@
-//! `--leader-priority` in one seed of sixteen. Leadership must only move upwards, not in quick succession,
-//! and must end up at the highest priority once the faults have stopped.
+//! `--leader-priority` in one seed of sixteen. Leadership must only move upwards, not in quick
+//! succession, and must end up at the highest priority once the faults have stopped.
 
 use std::collections::BTreeMap;
 
@@ -54,8 +54,8 @@ impl World {
         Ok(())
     }
 
-    /// Returns whether no voter has a higher priority than the leader. A slow disk is a lasting fault
-    /// that may rightly keep leadership elsewhere.
+    /// Returns whether no voter has a higher priority than the leader. A slow disk is a lasting
+    /// fault that may rightly keep leadership elsewhere.
     pub(super) fn has_preferred_leader(&self) -> bool {
         if self.priorities.is_none() || self.swarm.slow_disk.is_some() || self.swarm.slow_syncs > 0
         {

@@ -1,5 +1,5 @@
-//! Membership changes. Operators request several at once through any members, and only the product's
-//! own checks keep them from costing the quorum.
+//! Membership changes. Operators request several at once through any members, and only the
+//! product's own checks keep them from costing the quorum.
 
 use std::time::Duration;
 
@@ -73,7 +73,8 @@ impl World {
         Ok(())
     }
 
-    /// Checks a request at a member as the server does, and proposes it. Returns `false` if it is refused.
+    /// Checks a request at a member as the server does, and proposes it. Returns `false` if it is
+    /// refused.
     pub(super) fn request_change(
         &mut self,
         member: u64,
@@ -112,7 +113,8 @@ impl World {
         let Some(live) = self.live(member) else { return Ok(()) };
         let checked_at = live.applied();
         let change = ConfChange { id: self.id(), ..change };
-        // A member that has applied nothing yet knows of no leader's address, and serves no requests.
+        // A member that has applied nothing yet knows of no leader's address, and serves no
+        // requests.
         if checked_at.0 == 0 {
             return Ok(());
         }
@@ -121,8 +123,8 @@ impl World {
         self.feed(member, Input::ProposeConfChange { change, checked_at })
     }
 
-    /// Has every member propose an update that changes nothing. A leader that did not queue them would
-    /// append empty entries in the middle of its term.
+    /// Has every member propose an update that changes nothing. A leader that did not queue them
+    /// would append empty entries in the middle of its term.
     pub(super) fn update_at_once(&mut self, leader: u64) -> Result<(), Failure> {
         self.count("changes of members at once");
         let update = ConfChange {
@@ -135,7 +137,8 @@ impl World {
         members.into_iter().try_for_each(|member| self.propose_change(member, update.clone()))
     }
 
-    /// Sometimes cuts a follower off from its leader just before it would learn that a change is committed.
+    /// Sometimes cuts a follower off from its leader just before it would learn that a change is
+    /// committed.
     pub(super) fn change_appended(&mut self, member: u64) {
         let may_cut = self.faulty && self.swarm.partition_ms.is_some();
         if let Some(leader) = self.leader().filter(|leader| may_cut && *leader != member)
@@ -148,8 +151,8 @@ impl World {
         }
     }
 
-    /// Checks that a change takes effect in the membership for which it was checked. The member may have
-    /// acknowledged it now, so it sometimes loses power at once.
+    /// Checks that a change takes effect in the membership for which it was checked. The member may
+    /// have acknowledged it now, so it sometimes loses power at once.
     pub(super) fn change_applied(&mut self, member: u64, entry: &Entry) -> Result<(), Failure> {
         let id = ConfChange::decode(entry.data.clone())
             .map_err(|error| Failure::new(Check::LogsMatch, error))?

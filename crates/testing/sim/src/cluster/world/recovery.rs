@@ -66,7 +66,8 @@ impl World {
             let survivor = left.iter().find(|(one, _)| one.member == plan.order.survivor.id);
             let (survivor, disk) = survivor.expect("the survivor was found");
             if survivor.fault.is_some() {
-                // The copy of a backend is made from a snapshot, which a corrupt one cannot produce.
+                // The copy of a backend is made from a snapshot, which a corrupt one cannot
+                // produce.
                 self.count("recoveries of a corrupt survivor that are not carried out");
                 continue;
             }

@@ -1,7 +1,7 @@
 //! Checks what can be restored from the backup after a run.
 //!
-//! - A restore returns the state that was asked for, or fails. It may fail only for a reason that the run
-//!   provides, and the nearest restore points that it names can be restored.
+//! - A restore returns the state that was asked for, or fails. It may fail only for a reason that
+//!   the run provides, and the nearest restore points that it names can be restored.
 //! - Every span that a listing shows can be restored by its first and its last time.
 //! - No restore would remove the WAL of a member that has run.
 
@@ -41,8 +41,8 @@ use crate::{
     verdict::{Check, Failure, fail},
 };
 
-/// Once faults have stopped, the backup is complete within this time. It allows for a request that stalls,
-/// the longest backoff and some listings.
+/// Once faults have stopped, the backup is complete within this time. It allows for a request that
+/// stalls, the longest backoff and some listings.
 const CATCH_UP_US: u64 = 60_000_000;
 /// The number of times and of revisions that are restored.
 const TRIES: usize = 4;
@@ -120,7 +120,8 @@ impl World {
 
         let mut own = all.clone();
         let lineage = all.lineage(timeline);
-        // The objects of a twin are placeholders. `backup/promises.rs` checks that they are not superseded.
+        // The objects of a twin are placeholders. `backup/promises.rs` checks that they are not
+        // superseded.
         own.timelines.retain(|it, _| lineage.contains(it) && !backup.is_rival(it));
         backup.check_listed(&own, now_ms)?;
         for _ in 0..TRIES {
@@ -167,8 +168,8 @@ impl World {
         Ok(())
     }
 
-    /// Checks that the latest state is that of the members. If other clusters have written to the prefix, the
-    /// restore may ask for a timeline, but must not choose one of theirs.
+    /// Checks that the latest state is that of the members. If other clusters have written to the
+    /// prefix, the restore may ask for a timeline, but must not choose one of theirs.
     fn check_latest(
         &mut self,
         backup: &Backup,
@@ -199,7 +200,8 @@ impl World {
         Ok(())
     }
 
-    /// Checks that a state has every write that was acknowledged before a time, and none that was sent after.
+    /// Checks that a state has every write that was acknowledged before a time, and none that was
+    /// sent after.
     fn check_time(
         &self,
         backup: &Backup,

@@ -1,5 +1,5 @@
-//! Scripted runs for interleavings that random faults rarely produce. Each runs with several seeds, which
-//! only vary the timing, and ends with the checks of every run.
+//! Scripted runs for interleavings that random faults rarely produce. Each runs with several seeds,
+//! which only vary the timing, and ends with the checks of every run.
 
 use rand::{SeedableRng, rngs::StdRng};
 

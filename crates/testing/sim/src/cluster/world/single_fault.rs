@@ -1,5 +1,5 @@
-//! A short run with one fault in an otherwise healthy cluster. No write or linearizable read on a member of
-//! the quorum may fail, or wait longer than the manual promises.
+//! A short run with one fault in an otherwise healthy cluster. No write or linearizable read on a
+//! member of the quorum may fail, or wait longer than the manual promises.
 
 use api::ids::MemberId;
 use raft_node::Input;
@@ -13,7 +13,8 @@ use crate::{
 
 pub(super) const SECOND_US: u64 = 1_000_000;
 pub(super) const SLOW_SYNC_US: u64 = 300_000;
-/// For how long a link between two members is broken. Without pre-votes, a longer time deposes the leader.
+/// For how long a link between two members is broken. Without pre-votes, a longer time deposes the
+/// leader.
 const BROKEN_US: u64 = 500_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,7 +80,8 @@ pub(in crate::cluster) fn run(seed: u64) -> Result<(), Failure> {
     }
 }
 
-/// Returns a cluster within one data centre that has the shipped constants, and whose clients are still idle.
+/// Returns a cluster within one data centre that has the shipped constants, and whose clients are
+/// still idle.
 pub(super) fn healthy_world(seed: u64) -> World {
     let mut rng = StdRng::seed_from_u64(!seed);
     let mut draws = std::iter::repeat_with(|| Swarm::draw(&mut rng));

@@ -32,7 +32,8 @@ impl Deliveries {
         Self { members, pending: BTreeMap::new() }
     }
 
-    /// Notes a write that was due at `start`. Returns the latencies of its events if it is complete.
+    /// Notes a write that was due at `start`. Returns the latencies of its events if it is
+    /// complete.
     pub(super) fn written(&mut self, revision: i64, start: Instant) -> Vec<Duration> {
         self.pending.entry(revision).or_default().start = Some(start);
         self.settle(revision)

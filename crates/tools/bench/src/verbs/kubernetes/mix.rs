@@ -215,8 +215,8 @@ impl Mix {
         Request { action, method: Method::Txn, message: framed(&txn), written }
     }
 
-    /// Returns the request for `action`, or `None` if it belongs on a watch stream. A write for which
-    /// no object is idle becomes a create.
+    /// Returns the request for `action`, or `None` if it belongs on a watch stream. A write for
+    /// which no object is idle becomes a create.
     pub(super) fn request(&mut self, action: Action) -> Option<Request> {
         let mut written = 0..0;
         let (method, message) = match action {

@@ -254,8 +254,8 @@ async fn receive(mut receiver: Receiver, state: &RefCell<State>) -> Result<Infal
     }
 }
 
-/// Compacts once in each interval, to the revision of a few seconds ago, and counts the compactions that
-/// have finished, until one fails. The revisions that a watcher still needs are kept.
+/// Compacts once in each interval, to the revision of a few seconds ago, and counts the compactions
+/// that have finished, until one fails. The revisions that a watcher still needs are kept.
 async fn compact(mut channel: Channel, interval: Duration, state: &RefCell<State>) -> Failure {
     let mut compacted = 0;
     let kept = (interval / 2).min(Duration::from_secs(5));

@@ -92,8 +92,9 @@ impl Trials {
         self.fleet = Fleet::connect(&plane.targets, self.fleet.len()).await?;
         for index in 0..self.fleet.len() {
             create(self.fleet.channel(index), Rc::clone(&plane.state), PODS, 1).await?;
-            // The compactions of abandoned trials must not pile up. etcd refuses this request if the
-            // revision is already compacted, but only after the earlier compactions have finished.
+            // The compactions of abandoned trials must not pile up. etcd refuses this request if
+            // the revision is already compacted, but only after the earlier compactions have
+            // finished.
             let barrier = CompactionRequest { revision: 1, physical: true };
             let mut channel = self.fleet.channel(index);
             let call = channel.call(Method::Compact, &barrier);

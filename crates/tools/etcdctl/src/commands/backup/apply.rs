@@ -1,5 +1,5 @@
-//! The steps that `restore-keys` and `restore-namespace` share: checking that the cluster will accept the
-//! changes, asking for confirmation, writing them, and reporting what was not written.
+//! The steps that `restore-keys` and `restore-namespace` share: checking that the cluster will
+//! accept the changes, asking for confirmation, writing them, and reporting what was not written.
 
 use std::io::{IsTerminal, stdin};
 
@@ -83,8 +83,8 @@ fn check_quotas(
     quotas::check(session, &commands(&invocation.flags, session), &puts)
 }
 
-/// Checks the quotas again, the permissions and the request size, and then writes the changes in order. Fails
-/// unless all of them were written.
+/// Checks the quotas again, the permissions and the request size, and then writes the changes in
+/// order. Fails unless all of them were written.
 pub(super) fn write(invocation: &Invocation, session: &Session, changes: &[Change]) -> Outcome {
     check_quotas(invocation, session, changes)?;
     let ops_max = usize::try_from(session.flags.uint(MAX_TXN_OPS.name)).unwrap_or(usize::MAX);

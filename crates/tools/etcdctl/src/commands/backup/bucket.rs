@@ -218,7 +218,8 @@ struct Row {
     segments: u64,
     /// The size of its full backups and segments.
     bytes: u64,
-    /// The time between the end of the preceding span of its lineage and its start, in milliseconds.
+    /// The time between the end of the preceding span of its lineage and its start, in
+    /// milliseconds.
     gap_ms: u64,
     /// Whether the timeline has later segments that no full backup leads to.
     is_cut_off: bool,

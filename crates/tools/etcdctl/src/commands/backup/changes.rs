@@ -1,8 +1,9 @@
-//! Compares the keys of two states, and writes the differences in transactions that never overwrite a
-//! concurrent write.
+//! Compares the keys of two states, and writes the differences in transactions that never overwrite
+//! a concurrent write.
 //!
-//! A transaction has at most one object of each Kubernetes resource. The clients of kube-apiserver resume a
-//! watch after the last revision that they saw, so they would miss the other objects with that revision.
+//! A transaction has at most one object of each Kubernetes resource. The clients of kube-apiserver
+//! resume a watch after the last revision that they saw, so they would miss the other objects with
+//! that revision.
 
 use std::{cmp::Ordering, collections::HashSet};
 
@@ -17,7 +18,8 @@ use prost::Message;
 
 use super::{object::is_kubernetes, source::Keys};
 
-/// The maximum size of the keys and values in one transaction. It is well below etcd's request limit.
+/// The maximum size of the keys and values in one transaction. It is well below etcd's request
+/// limit.
 const BYTES_MAX: usize = 1 << 20;
 
 /// A key in both states.
@@ -40,9 +42,9 @@ impl Change {
         (self.now.as_ref().map(|kv| &kv.value[..]), self.then.as_ref().map(|kv| &kv.value[..]))
     }
 
-    /// Returns the part of the key that all objects of its resource share, if it holds a Kubernetes object.
-    /// That is the key without the namespace and the name. All cluster-scoped resources of a group count as
-    /// one, because an encrypted value does not show whether it has a namespace.
+    /// Returns the part of the key that all objects of its resource share, if it holds a Kubernetes
+    /// object. That is the key without the namespace and the name. All cluster-scoped resources of
+    /// a group count as one, because an encrypted value does not show whether it has a namespace.
     fn resource(&self) -> Option<&[u8]> {
         let kv = self.then.iter().chain(&self.now).find(|kv| is_kubernetes(kv))?;
         Some(kv.key.rsplitn(3, |byte| *byte == b'/').nth(2).unwrap_or_default())
@@ -79,9 +81,9 @@ pub(super) struct Written {
     pub(super) conflicts: Vec<Bytes>,
 }
 
-/// Writes the changes in order, at most `ops_max` in a transaction. `commit` returns whether the comparisons
-/// of a transaction held. If not, the transaction is halved until the modified keys are found, and all others
-/// are still written.
+/// Writes the changes in order, at most `ops_max` in a transaction. `commit` returns whether the
+/// comparisons of a transaction held. If not, the transaction is halved until the modified keys are
+/// found, and all others are still written.
 pub(super) fn write(
     changes: &[Change],
     ops_max: usize,
@@ -108,7 +110,8 @@ pub(super) fn write(
     Ok(())
 }
 
-/// Returns a transaction that needs the same permissions as the changes, but whose comparison never holds.
+/// Returns a transaction that needs the same permissions as the changes, but whose comparison never
+/// holds.
 pub(super) fn probe(batch: &[Change]) -> TxnRequest {
     let put = |change: &Change| put_op(PutRequest { key: change.key(), ..PutRequest::default() });
     let delete =
@@ -118,7 +121,8 @@ pub(super) fn probe(batch: &[Change]) -> TxnRequest {
     txn(never.collect(), writes.collect(), Vec::new())
 }
 
-/// Returns the largest transaction that [`write`] would send, but with a comparison that never holds.
+/// Returns the largest transaction that [`write`] would send, but with a comparison that never
+/// holds.
 pub(super) fn largest_probe(
     changes: &[Change],
     ops_max: usize,

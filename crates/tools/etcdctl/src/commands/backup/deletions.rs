@@ -1,10 +1,11 @@
 //! Finds the writes in a backup with which the deletions of Kubernetes objects began.
 //!
-//! Kubernetes first marks an object that has finalizers or a grace period, and deletes its key later. An object
-//! that is restored with that mark is deleted again, so a useful restore point precedes the mark.
+//! Kubernetes first marks an object that has finalizers or a grace period, and deletes its key
+//! later. An object that is restored with that mark is deleted again, so a useful restore point
+//! precedes the mark.
 //!
-//! The backup is read in periods that reach from one full backup to the next, newest first, so a recent
-//! deletion is found without reading older objects.
+//! The backup is read in periods that reach from one full backup to the next, newest first, so a
+//! recent deletion is found without reading older objects.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -226,8 +227,8 @@ impl<'a> Search<'a> {
     }
 }
 
-/// Lists deleted objects below the revisions that have them, each on a new line. One revision is enough unless
-/// an object was created after the deletion of another.
+/// Lists deleted objects below the revisions that have them, each on a new line. One revision is
+/// enough unless an object was created after the deletion of another.
 pub(super) fn advice(mut deletions: Vec<Deletion>, verb: &str) -> String {
     deletions.sort_by_key(|of| of.at.revision);
     let mut text = String::new();

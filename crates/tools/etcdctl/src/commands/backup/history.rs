@@ -119,7 +119,8 @@ struct Versions {
 }
 
 impl Versions {
-    /// Marks a gap or a restore, after which the key can be back at a version that is already listed.
+    /// Marks a gap or a restore, after which the key can be back at a version that is already
+    /// listed.
     fn interrupt(&mut self) {
         self.seen.clear();
     }
@@ -130,7 +131,8 @@ impl Versions {
         self.interrupt();
     }
 
-    /// Fails if an unread part may have one of the latest `limit` versions, or any version if it is 0.
+    /// Fails if an unread part may have one of the latest `limit` versions, or any version if it
+    /// is 0.
     fn check(&self, limit: usize) -> Outcome {
         let matters = |(before, _): &&(usize, _)| limit == 0 || self.list.len() - before < limit;
         let message: String =
@@ -141,8 +143,8 @@ impl Versions {
         Err(Failure::error(format!("the history is incomplete:{message}")))
     }
 
-    /// Adds a version unless it is known. Consecutive timelines can overlap, and a full backup usually
-    /// repeats the last version.
+    /// Adds a version unless it is known. Consecutive timelines can overlap, and a full backup
+    /// usually repeats the last version.
     fn add(&mut self, version: Version) {
         let value = version.kv.as_ref().map(|kv| kv.value.clone());
         let is_absent = self.list.last().is_none_or(|last| last.kv.is_none());
@@ -302,7 +304,8 @@ fn json_line(version: &Version, event: &str, show: Option<Show>) -> serde_json::
     line
 }
 
-/// Prints a line about a version, and with `show` its value or its difference from the previous one.
+/// Prints a line about a version, and with `show` its value or its difference from the previous
+/// one.
 fn print(
     version: &Version,
     event: &str,

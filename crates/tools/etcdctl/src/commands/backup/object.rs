@@ -76,7 +76,8 @@ impl Object {
         ips.chain(self.text("/spec/clusterIP")).filter(|ip| !["", "None"].contains(ip)).collect()
     }
 
-    /// Returns the addresses of an EndpointSlice or Endpoints that belong to pods, each with the pod's UID.
+    /// Returns the addresses of an EndpointSlice or Endpoints that belong to pods, each with the
+    /// pod's UID.
     pub(super) fn endpoints(&self) -> Vec<(&str, &str)> {
         let subsets = self.list("/subsets").iter();
         let lists = subsets.flat_map(|subset| [&subset["addresses"], &subset["notReadyAddresses"]]);

@@ -1,5 +1,5 @@
-//! Selects keys by name, prefix or wildcard pattern. In a pattern, `*` matches any bytes and `?` matches one,
-//! but neither matches `/`.
+//! Selects keys by name, prefix or wildcard pattern. In a pattern, `*` matches any bytes and `?`
+//! matches one, but neither matches `/`.
 
 use api::etcdserverpb::RangeRequest;
 use bytes::Bytes;

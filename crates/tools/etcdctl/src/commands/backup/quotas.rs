@@ -30,8 +30,8 @@ struct Findings {
     warnings: Vec<String>,
 }
 
-/// Asks a member for its quotas, and fails if the puts do not fit. Returns warnings about what could not be
-/// checked.
+/// Asks a member for its quotas, and fails if the puts do not fit. Returns warnings about what
+/// could not be checked.
 pub(super) fn check(
     session: &Session,
     commands: &Commands,

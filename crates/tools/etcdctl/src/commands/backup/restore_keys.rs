@@ -1,6 +1,7 @@
 //! `backup restore-keys`: restores keys in a running cluster to an earlier point in time.
 //!
-//! The backup is restored to a temporary directory. The differences are shown, and written after confirmation.
+//! The backup is restored to a temporary directory. The differences are shown, and written after
+//! confirmation.
 
 use std::{
     collections::BTreeMap,
@@ -108,7 +109,8 @@ struct Comparison {
     modified: usize,
     /// The deleted keys that had a lease, whether or not they are among the changes.
     leased: Vec<Bytes>,
-    /// The pods that a prefix or wildcard matches, but that are left out because they were terminating.
+    /// The pods that a prefix or wildcard matches, but that are left out because they were
+    /// terminating.
     terminating_pods: Vec<Bytes>,
     /// The other Kubernetes objects that were marked for deletion.
     marked: Vec<KeyValue>,

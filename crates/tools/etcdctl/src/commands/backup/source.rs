@@ -33,8 +33,8 @@ impl<'a> Source<'a> {
         Ok(Source { read: Box::new(move |request| keys.range(request)) })
     }
 
-    /// Reads the running cluster at its current revision, which is also returned. The user must have
-    /// permission to read `key`.
+    /// Reads the running cluster at its current revision, which is also returned. The user must
+    /// have permission to read `key`.
     pub(super) fn cluster(session: &'a Session, key: &[u8]) -> Result<(Source<'a>, i64), Failure> {
         let client = session.client()?;
         let request = RangeRequest { count_only: true, ..get(Bytes::copy_from_slice(key)) };

@@ -1,5 +1,5 @@
-//! `check datascale`: measures how much memory a member needs for a data set, as its `/metrics` page
-//! reports it.
+//! `check datascale`: measures how much memory a member needs for a data set, as its `/metrics`
+//! page reports it.
 
 use client::endpoint::{Address, Endpoint as Parsed, Security};
 use go_flags::{

@@ -10,7 +10,8 @@ const ROWS_MAX: usize = 20;
 const NAME_WIDTH_MIN: usize = 16;
 const NAME_WIDTH_MAX: usize = 60;
 
-/// Renders the report with the longest lists that fit in a terminal, unless `limit` sets their length.
+/// Renders the report with the longest lists that fit in a terminal, unless `limit` sets their
+/// length.
 pub(super) fn fitted(
     report: impl Fn(usize) -> Report,
     limit: Option<usize>,

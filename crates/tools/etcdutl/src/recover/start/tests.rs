@@ -17,7 +17,8 @@ enum Step {
     Restore,
     /// Recovers from a member of the running cluster, which may be behind.
     Recover(Index),
-    /// Continues from a member of any earlier cluster. If that was the survivor, this undoes its recovery.
+    /// Continues from a member of any earlier cluster. If that was the survivor, this undoes its
+    /// recovery.
     Overrule {
         from: Index,
         responds: bool,
@@ -66,8 +67,8 @@ fn backup_at(revision: i64) -> Catalog {
 }
 
 proptest! {
-    /// Either the clocks are right and no cluster leaves a trace, or the backup is nearly current and each
-    /// command may run on a machine whose clock is behind.
+    /// Either the clocks are right and no cluster leaves a trace, or the backup is nearly current
+    /// and each command may run on a machine whose clock is behind.
     #[test]
     fn revisions_never_go_back(
         has_backup: bool,

@@ -20,8 +20,8 @@ use crate::grpc::{
     receiver::{Outlet, Shared},
 };
 
-/// The task's view of its broadcast. The broadcast itself is in the registry, and leaves it when its
-/// last watcher does.
+/// The task's view of its broadcast. The broadcast itself is in the registry, and leaves it when
+/// its last watcher does.
 pub(super) struct Feed {
     pub(super) broadcasts: Arc<Broadcasts>,
     pub(super) watched: WatchedRange,

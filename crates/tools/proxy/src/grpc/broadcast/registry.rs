@@ -88,8 +88,8 @@ impl Registry {
         Some((receiver, self.remove(watched, number).map(|broadcast| broadcast.task)))
     }
 
-    /// Moves the watchers of a broadcast to another that is not ahead of it, if there is one. Returns
-    /// whether it did, which ends the broadcast.
+    /// Moves the watchers of a broadcast to another that is not ahead of it, if there is one.
+    /// Returns whether it did, which ends the broadcast.
     pub(super) fn merge(&mut self, watched: &WatchedRange, number: u64) -> bool {
         let Some(target) = self.merge_target(watched, number) else { return false };
         let merged = self.remove(watched, number).expect("a broadcast with a target exists");

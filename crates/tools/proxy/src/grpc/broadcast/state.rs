@@ -166,7 +166,8 @@ struct Unsent {
     next_revision: i64,
 }
 
-/// Queues a watcher's part of an upstream response. If its queue is full, the watcher does not advance.
+/// Queues a watcher's part of an upstream response. If its queue is full, the watcher does not
+/// advance.
 fn offer(receiver: &mut Receiver, shared: &Shared) -> Result<(), Unsent> {
     receiver.outlet.advanced.notify_one();
     let (response, next_revision) = receiver.filter(shared);

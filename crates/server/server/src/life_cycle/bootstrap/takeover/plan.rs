@@ -150,9 +150,9 @@ impl EtcdWal {
     }
 }
 
-/// Returns the database to import, and the last entry that it has applied. If `db` is older than the
-/// WAL's `newest` snapshot, etcd was stopped while it installed that snapshot from the leader, and
-/// the received file takes the place of `db`.
+/// Returns the database to import, and the last entry that it has applied. If `db` is older than
+/// the WAL's `newest` snapshot, etcd was stopped while it installed that snapshot from the leader,
+/// and the received file takes the place of `db`.
 fn choose_database(
     snap_dir: &Path,
     adoption: &mut Adoption,
@@ -193,8 +193,8 @@ fn find_swap(settings: &Settings, snap_dir: &Path, applied: u64) -> Swap {
     }
 }
 
-/// Returns the entry after which the member continues, and the repair that this needs. Returns `None`
-/// if only the operator can decide.
+/// Returns the entry after which the member continues, and the repair that this needs. Returns
+/// `None` if only the operator can decide.
 fn starting_point(evidence: &Evidence) -> Option<(Position, Option<GapRepair>)> {
     let Evidence { applied, logged, .. } = *evidence;
     match evidence.alignment() {
@@ -226,13 +226,14 @@ fn has_reliable_members(stored: &Stored, gap: Option<GapRepair>, is_past_snapsho
         // The WAL lacks entries that the member keeps.
         Some(GapRepair::RecordSnapshot(..)) => true,
         // 3.6 can write a snapshot whose members are ahead of its index, so its buckets are
-        // preferred. Not at the snapshot itself, though: an older etcdctl may have restored the file.
+        // preferred. Not at the snapshot itself, though: an older etcdctl may have restored the
+        // file.
         Some(GapRepair::LowerIndex) | None => stored.is_recent && is_past_snapshot,
     }
 }
 
-/// Allows a lower consistent index only where no other member depends on the indexes. Without it, the
-/// member would silently skip its next writes, as etcd does.
+/// Allows a lower consistent index only where no other member depends on the indexes. Without it,
+/// the member would silently skip its next writes, as etcd does.
 fn check_lowering(members: &Membership, member: MemberId, evidence: &Evidence) -> Result<()> {
     let applied = evidence.applied.index;
     ensure!(

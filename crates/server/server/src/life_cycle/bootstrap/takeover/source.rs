@@ -1,7 +1,8 @@
 //! Reads the state of the cluster from etcd's files: the database, the snapshots and the WAL.
 //!
-//! The members are recorded twice. [`Stored`] has those in the database's buckets, which can be stale
-//! before 3.6. [`members_at`] replays a [`RaftLog`] instead, as those releases do when they start.
+//! The members are recorded twice. [`Stored`] has those in the database's buckets, which can be
+//! stale before 3.6. [`members_at`] replays a [`RaftLog`] instead, as those releases do when they
+//! start.
 
 use std::path::Path;
 
@@ -175,7 +176,8 @@ pub(super) fn members_at(
         if entry.index > applied {
             break;
         }
-        // Stale buckets have too many members, not too few, so they tell which learners were admitted.
+        // Stale buckets have too many members, not too few, so they tell which learners were
+        // admitted.
         members.replay(&entry, |id| stored.member(id).is_some() || stored.is_removed(id));
     }
     Ok(members)

@@ -62,8 +62,9 @@ pub(crate) fn repair_members(
     Ok(())
 }
 
-/// Whether an entry added a current member that was a voter of the snapshot already. Only stale members
-/// allow that: the operator has repaired them, as `--force-new-cluster` does, and that repair must stay.
+/// Whether an entry added a current member that was a voter of the snapshot already. Only stale
+/// members allow that: the operator has repaired them, as `--force-new-cluster` does, and that
+/// repair must stay.
 fn readds_a_voter(entry: &Entry, at_snapshot: &Membership, stored: &Membership) -> bool {
     let is_change = entry.r#type == EntryType::EntryConfChange as i32;
     let change = is_change.then(|| ConfChange::decode(&entry.data[..]).ok()).flatten();

@@ -41,7 +41,8 @@ fn scattered(value_bytes: usize) -> (Arc<DataFile>, Vec<Revision>, tempfile::Tem
     (file, revisions, dir)
 }
 
-/// Returns the bytes that `work` reads from the disk, and its faults on pages that it had not requested.
+/// Returns the bytes that `work` reads from the disk, and its faults on pages that it had not
+/// requested.
 fn cost(work: impl FnOnce()) -> (usize, usize) {
     let counts = || {
         let bytes = vfs::memory::field(&vfs::memory::read, "/proc/thread-self/io", "read_bytes:");

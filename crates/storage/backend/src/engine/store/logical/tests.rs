@@ -127,7 +127,8 @@ fn a_start_recounts_only_after_another_release_or_corruption() {
     backend.commit(&meta::put_consistent(RaftIndex(5), Term(1))).unwrap();
     let right = backend.size().unwrap().logical;
     drop(backend);
-    // Plants a wrong but valid record, makes a change that bypasses it, and opens the backend again.
+    // Plants a wrong but valid record, makes a change that bypasses it, and opens the backend
+    // again.
     let after = |change: &dyn Fn(&super::DataFile, &mut heed::RwTxn<'_>) -> heed::Result<()>| {
         let backend = open(dir.path(), true);
         let file = backend.file();

@@ -31,8 +31,8 @@ pub(super) struct Cluster {
     root: u64,
     /// The roots of the volumes that its founder neither listed nor was called from.
     unseen: BTreeSet<u64>,
-    /// The recoveries that have led to it, each with the ID of its cluster and the round since which
-    /// the old one has done without the survivor.
+    /// The recoveries that have led to it, each with the ID of its cluster and the round since
+    /// which the old one has done without the survivor.
     recoveries: Vec<(u64, u64)>,
     /// The round in which it last committed an entry.
     last_commit: u64,

@@ -1,10 +1,11 @@
 //! Checks two promises of the backup throughout a run.
 //!
-//! - **Healthy means restorable.** A restore reaches the point that a member reports, and a member reports no
-//!   problem only if that point is recent. Once the faults are over, the problems clear, except that another
-//!   cluster's data under the prefix is reported.
-//! - **Nothing automatic destroys the last good copy.** No object of another cluster is deleted or superseded, and
-//!   no full backup is deleted before a newer one is really as old as the retention period.
+//! - **Healthy means restorable.** A restore reaches the point that a member reports, and a member
+//!   reports no problem only if that point is recent. Once the faults are over, the problems clear,
+//!   except that another cluster's data under the prefix is reported.
+//! - **Nothing automatic destroys the last good copy.** No object of another cluster is deleted or
+//!   superseded, and no full backup is deleted before a newer one is really as old as the retention
+//!   period.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -69,8 +70,8 @@ impl Backup {
             claims.joined_ms = Some(now_ms);
         }
         let is_new = std::mem::replace(&mut claims.checked, claim) != claim;
-        // A new leader reports an earlier point until it has read its predecessor's segments. It may report health
-        // during that time, but only if a restore really reaches the entry.
+        // A new leader reports an earlier point until it has read its predecessor's segments. It
+        // may report health during that time, but only if a restore really reaches the entry.
         let is_rereading =
             claim.1 && claims.joined_ms.is_some_and(|at_ms| now_ms <= at_ms + limit_ms);
         let is_restorable = |timeline| is_rereading && due <= self.reach(timeline, true);
@@ -102,15 +103,16 @@ impl Backup {
         self.promises.rivals.contains(timeline)
     }
 
-    /// The last entry that a restore of a timeline reaches, optionally through intact segments only.
+    /// The last entry that a restore of a timeline reaches, optionally through intact segments
+    /// only.
     fn reach(&self, timeline: Timeline, only_intact: bool) -> RaftIndex {
         let usable =
             self.bucket.all().filter(|(name, _)| !only_intact || self.bucket.is_intact(name));
         let catalog = Catalog::read(usable);
         let own = catalog.timelines.iter().filter(|(it, _)| !self.promises.rivals.contains(it));
         let mut usable = catalog.lineage(timeline);
-        // Until a new timeline has a full backup, a restore uses the previous one, even if the marker that links
-        // them is still being uploaded.
+        // Until a new timeline has a full backup, a restore uses the previous one, even if the
+        // marker that links them is still being uploaded.
         if catalog.timelines.get(&timeline).is_none_or(|it| it.full_backups.is_empty()) {
             usable.extend(catalog.heads());
         }
@@ -120,8 +122,8 @@ impl Backup {
         reaches.max().unwrap_or_default()
     }
 
-    /// Whether an own timeline has all these entries both in segments and in its first full backup. No
-    /// restore needs those segments, so the WAL need not wait until a listing shows them.
+    /// Whether an own timeline has all these entries both in segments and in its first full backup.
+    /// No restore needs those segments, so the WAL need not wait until a listing shows them.
     pub(super) fn has_before_first_full_backup(&self, first: RaftIndex, last: RaftIndex) -> bool {
         let before = RaftIndex(first.0.saturating_sub(1));
         Catalog::read(self.bucket.all()).timelines.iter().any(|(timeline, contents)| {
@@ -130,8 +132,8 @@ impl Backup {
         })
     }
 
-    /// Whether an own timeline continues after an entry, through segments that have it or from a later
-    /// full backup.
+    /// Whether an own timeline continues after an entry, through segments that have it or from a
+    /// later full backup.
     pub(super) fn continues_after(&self, index: RaftIndex) -> bool {
         let before = RaftIndex(index.0.saturating_sub(1));
         Catalog::read(self.bucket.all()).timelines.iter().any(|(timeline, contents)| {
@@ -165,8 +167,8 @@ impl Backup {
         Ok(())
     }
 
-    /// Checks what retention would delete if the leader's clock jumped a year ahead now. Few of the jumps during
-    /// a run meet both an audit and a full backup that could be deleted.
+    /// Checks what retention would delete if the leader's clock jumped a year ahead now. Few of the
+    /// jumps during a run meet both an audit and a full backup that could be deleted.
     fn check_jump(&self, catalog: &Catalog, own: Timeline, now_us: u64) -> Result<(), Failure> {
         let time_ms = (EPOCH_MS + now_us / 1000).saturating_add_signed(YEAR_MS);
         let expired = retention::expired(catalog, own, time_ms, &self.settings.keep);
@@ -197,8 +199,8 @@ impl World {
                 );
             }
             let mut aspects: Vec<Aspect> = status.problems.iter().map(|it| it.aspect).collect();
-            // The limit of some runs is below the size of a WAL file, and verifications and deletions are
-            // retried only much later.
+            // The limit of some runs is below the size of a WAL file, and verifications and
+            // deletions are retried only much later.
             aspects.retain(|it| !matches!(it, Aspect::WalLimit | Aspect::Verify | Aspect::Delete));
             // Only an operator clears the report that a whole timeline was lost.
             aspects.retain(|it| *it != Aspect::Vanished || !backup.bucket.has_lost);

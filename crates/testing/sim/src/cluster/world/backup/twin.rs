@@ -1,8 +1,9 @@
-//! Another cluster with the same ID and the same backup URL. It runs the real shipper on a synthetic Raft log.
+//! Another cluster with the same ID and the same backup URL. It runs the real shipper on a
+//! synthetic Raft log.
 //!
-//! It is either the cluster's earlier life, so that the simulated cluster is one that has restarted empty, or a
-//! twin that starts during the run. After the run, it also stands for a restored cluster, which has
-//! another ID.
+//! It is either the cluster's earlier life, so that the simulated cluster is one that has restarted
+//! empty, or a twin that starts during the run. After the run, it also stands for a restored
+//! cluster, which has another ID.
 
 use ::backup::{
     catalog::Catalog,

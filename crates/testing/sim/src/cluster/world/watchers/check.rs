@@ -73,8 +73,9 @@ pub(super) fn is_expected(event: &mvccpb::Event, expected: &Watched) -> bool {
     deleted == expected.change.deleted && event.kv == Some(expected.change.kv.to_raw())
 }
 
-/// Checks the previous value of an event that arrived when `compacted` was the highest compaction. As in etcd,
-/// it is read at the revision before the event, so only a compaction at or above the event excuses its absence.
+/// Checks the previous value of an event that arrived when `compacted` was the highest compaction.
+/// As in etcd, it is read at the revision before the event, so only a compaction at or above the
+/// event excuses its absence.
 pub(super) fn check_previous(
     event: &mvccpb::Event,
     expected: &Watched,

@@ -1,7 +1,9 @@
-//! Finds the objects that conflict with what the cluster has defined or allocated since their deletion.
+//! Finds the objects that conflict with what the cluster has defined or allocated since their
+//! deletion.
 //!
-//! A restore bypasses kube-apiserver and the scheduler, which would otherwise prevent these conflicts. Each
-//! check changes the actions of the items, and returns warnings about what it could not check.
+//! A restore bypasses kube-apiserver and the scheduler, which would otherwise prevent these
+//! conflicts. Each check changes the actions of the items, and returns warnings about what it could
+//! not check.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -80,8 +82,8 @@ fn definitions(
     Ok(Vec::from_iter(warning))
 }
 
-/// One object in a version that its definition lacks makes every list of that resource fail. Kubernetes allows
-/// the removal of any version that is not among the stored ones.
+/// One object in a version that its definition lacks makes every list of that resource fail.
+/// Kubernetes allows the removal of any version that is not among the stored ones.
 fn version_problem(name: &str, definition: &Object, object: &Object) -> Option<String> {
     let version = object.text("/apiVersion")?.rsplit('/').next()?;
     let defined = definition.list("/spec/versions");
@@ -160,8 +162,8 @@ fn devices(items: &mut [Item], layout: &Layout, now: &Source<'_>) -> Warnings {
     Ok(warnings)
 }
 
-/// Leaves out the EndpointSlices and Endpoints that would send traffic to a pod that now has the IP address of
-/// a deleted one. Their controllers create them again.
+/// Leaves out the EndpointSlices and Endpoints that would send traffic to a pod that now has the IP
+/// address of a deleted one. Their controllers create them again.
 fn endpoints(items: &mut [Item], layout: &Layout, now: &Source<'_>) -> Warnings {
     // Each address that the pod has to itself, and the UID of the pod.
     let allocations = |pod: &Object| -> Vec<(String, String)> {

@@ -1,5 +1,5 @@
-//! Finds the last state of a backup before a namespace was deleted or marked for deletion, and reports the
-//! reasons why an earlier state may be the right one.
+//! Finds the last state of a backup before a namespace was deleted or marked for deletion, and
+//! reports the reasons why an earlier state may be the right one.
 
 use backup::plan::{Moment, Point, Selection};
 use go_flags::{exit::Failure, flag::Flags};
@@ -31,8 +31,8 @@ pub(super) fn is_reported(layout: &Layout, key: &[u8]) -> bool {
     layout.resource(key).is_some_and(|resource| !SHORT_LIVED.contains(&&*resource))
 }
 
-/// Returns the last deletion of the namespace, and the state before it. `is_gone` is whether the running
-/// cluster lacks the namespace.
+/// Returns the last deletion of the namespace, and the state before it. `is_gone` is whether the
+/// running cluster lacks the namespace.
 pub(super) fn find(
     search: &mut Search<'_>,
     selection: &Selection,
@@ -99,8 +99,9 @@ fn encrypted(key: &str, flags: &Flags) -> Failure {
     ))
 }
 
-/// Warns about the objects that the plan lacks because their deletion had begun, and about earlier deletions
-/// of the namespace. `deletion` is the one that [`find`] returned, unless the user selected the state.
+/// Warns about the objects that the plan lacks because their deletion had begun, and about earlier
+/// deletions of the namespace. `deletion` is the one that [`find`] returned, unless the user
+/// selected the state.
 pub(super) fn warnings(
     search: &mut Search<'_>,
     layout: &Layout,
@@ -137,8 +138,9 @@ pub(super) fn warnings(
     warnings
 }
 
-/// Returns the objects whose deletion began just before that of their namespace, as with `kubectl delete -f`
-/// and `helm uninstall`. The objects of an earlier namespace with the same name do not count.
+/// Returns the objects whose deletion began just before that of their namespace, as with
+/// `kubectl delete -f` and `helm uninstall`. The objects of an earlier namespace with the same name
+/// do not count.
 fn recent_objects(search: &mut Search<'_>, namespace: &Deletion) -> Result<Vec<Deletion>, Failure> {
     let Point { revision, time_ms, .. } = namespace.at;
     let mut objects = search.since(time_ms.saturating_sub(RECENT_MS), revision - 1)?;
@@ -147,8 +149,8 @@ fn recent_objects(search: &mut Search<'_>, namespace: &Deletion) -> Result<Vec<D
     Ok(objects)
 }
 
-/// Lists the deletions that preceded the creation of the namespace. A GitOps tool creates a deleted namespace
-/// again, and an operator may delete that copy before the restore.
+/// Lists the deletions that preceded the creation of the namespace. A GitOps tool creates a deleted
+/// namespace again, and an operator may delete that copy before the restore.
 fn earlier(
     search: &mut Search<'_>,
     layout: &Layout,

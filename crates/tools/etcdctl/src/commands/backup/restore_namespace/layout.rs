@@ -6,8 +6,9 @@
 //! | Services and Endpoints | services/specs/NAMESPACE/NAME, services/endpoints/NAMESPACE/NAME | |
 //! | Custom resources | GROUP/RESOURCE/NAMESPACE/NAME | GROUP/RESOURCE/NAME |
 //!
-//! The group of a custom resource always contains a dot, and a built-in resource never does. No name contains
-//! a slash. The key therefore determines the namespace, even if the value is encrypted.
+//! The group of a custom resource always contains a dot, and a built-in resource never does. No
+//! name contains a slash. The key therefore determines the namespace, even if the value is
+//! encrypted.
 
 use go_flags::exit::Failure;
 
@@ -49,7 +50,8 @@ impl Layout {
         resource.contains('.').then(|| self.key(&path))
     }
 
-    /// Returns the resource of a key that is in the namespace, as in `pods` or `orders.example.com`.
+    /// Returns the resource of a key that is in the namespace, as in `pods` or
+    /// `orders.example.com`.
     pub(super) fn resource(&self, key: &[u8]) -> Option<String> {
         let path = std::str::from_utf8(key).ok()?.strip_prefix(&self.root)?;
         let segments: Vec<&str> = path.split('/').collect();

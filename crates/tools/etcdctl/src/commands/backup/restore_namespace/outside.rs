@@ -1,5 +1,5 @@
-//! Warns about what a namespace depends on but does not contain, which the restore does not change, and about
-//! objects that cannot be checked.
+//! Warns about what a namespace depends on but does not contain, which the restore does not change,
+//! and about objects that cannot be checked.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -160,8 +160,8 @@ impl Plan {
         Ok(Plan { items, warnings: Vec::from_iter(warning) })
     }
 
-    /// Leaves out the objects that the garbage collector would delete because none of their owners will
-    /// exist, and sorts owners before their dependents.
+    /// Leaves out the objects that the garbage collector would delete because none of their owners
+    /// will exist, and sorts owners before their dependents.
     fn follow_owners(&mut self, now: &Source<'_>, names: &Names) -> Outcome {
         let owners = self.owners(now, names)?;
         let items = &mut self.items;
@@ -235,8 +235,9 @@ enum Owner {
     Outside { exists: bool },
 }
 
-/// Returns the depth of an object before its owners are considered. The owners of an unreadable object are
-/// unknown, so it comes after the readable ones, in the order in which built-in resources own each other.
+/// Returns the depth of an object before its owners are considered. The owners of an unreadable
+/// object are unknown, so it comes after the readable ones, in the order in which built-in
+/// resources own each other.
 fn least_depth(item: &Item) -> usize {
     match item.resource.as_str() {
         _ if item.object.is_readable() => 0,
