@@ -15,6 +15,7 @@ mod paths;
 mod peers;
 mod shell;
 mod sim;
+mod style;
 mod tidy;
 mod torture;
 mod upgrade;
@@ -25,7 +26,8 @@ const USAGE: &str = "\
 cargo xtask TASK
   ci                format, lint, tidy, generated code: what a machine checks besides tests
   tidy              check dependencies between folders, module comments, paths in documents and
-                    comments, the rows of COMPAT.md, and tests that skip silently
+                    comments, the rows of COMPAT.md, tests that skip silently, statements that
+                    bind several values, and the width of comments
   ignored [--strict] [-p PACKAGE].. [FILTER..]
                     run the tests that need more than Rust (root, FUSE, etcd, S3 and so on), and list
                     those that this machine cannot run; with --strict, fail if there are any

@@ -13,6 +13,7 @@ use crate::{
     ignored,
     paths::Files,
     shell::root,
+    style,
 };
 
 /// Runs every check and reports all that they find.
@@ -32,6 +33,7 @@ pub(crate) fn run() -> Result<()> {
         let text = fs::read_to_string(&file).with_context(|| format!("read {file:?}"))?;
         let name = file.strip_prefix(root()).expect("listed below the root").display().to_string();
         source(&name, &text, &mut findings);
+        style::check(&name, &text, &mut findings);
         ignored::rule::check(&name, &text, &mut findings);
         files.check(&name, &text, &mut findings);
     }
