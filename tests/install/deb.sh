@@ -8,6 +8,7 @@ apt install "$package"
 run host etcdctl put greeting hello
 serves hello
 prints '^enabled$' host systemctl is-enabled etcd
+has_manual
 
 say "an upgrade starts the member anew"
 before=$(host systemctl show -P MainPID etcd)

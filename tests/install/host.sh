@@ -49,3 +49,12 @@ serves() {
   prints "\"etcdserver\":\"$VERSION\"" curl -fsS http://127.0.0.1:2379/version
   prints "^$1$" host etcdctl get greeting
 }
+
+# Checks that the package has installed the manual, and that the unit and the doctor refer to it.
+has_manual() {
+  run python3 "$SOURCE/tests/install/links.py" host/usr/share/doc/oxetcd
+  prints 'file:/usr/share/doc/oxetcd/README.md .*/docs/operate/emergency\.' \
+    host systemctl show -P Documentation etcd
+  lose_quorum
+  doctor_names /usr/share/doc/oxetcd host etcdctl
+}

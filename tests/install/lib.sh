@@ -15,7 +15,9 @@ mount -t tmpfs -o mode=755 tmpfs /run
 WORK=/run/work
 mkdir $WORK $WORK/bin
 cd $WORK
-export HOME=$WORK PYTHONPATH=$TOOLS/python
+export HOME=$WORK PYTHONPATH=$TOOLS/python:$TOOLS/markdown
+# Packing asks git for the manual's files, and the checkout may belong to another user.
+git config --global --add safe.directory "$SOURCE"
 PATH=$WORK/bin:$PATH:$TOOLS/helm/bin:$TOOLS/python/bin
 tar -xzf "$ARCHIVE" -C bin --strip-components=1
 ip link set lo up
@@ -56,6 +58,24 @@ eventually() {
     sleep 0.3
   done
   [ -z "$output" ] || echo "$output"
+}
+
+# Starts a member on a port of its own, and adds a second one that never comes.
+lose_quorum() {
+  NO_QUORUM=http://127.0.0.1:22379
+  $WORK/bin/etcd --data-dir $WORK/no-quorum --listen-peer-urls http://127.0.0.1:22380 \
+    --listen-client-urls $NO_QUORUM --advertise-client-urls $NO_QUORUM &>$WORK/no-quorum.log &
+  # It ends with the namespace, so `wait` must not wait for it.
+  disown
+  eventually $WORK/bin/etcdctl --endpoints $NO_QUORUM member add absent \
+    --peer-urls http://127.0.0.1:22381 >/dev/null
+}
+# doctor_names DIRECTORY ETCDCTL..: after lose_quorum, the doctor refers to the manual there.
+doctor_names() { eventually advice_has "see $1/docs/operate/emergency.md" "${@:2}"; }
+advice_has() {
+  local advice
+  advice=$("${@:2}" --endpoints "$NO_QUORUM" --command-timeout 2s doctor 2>&1) || true
+  grep -F -- "$1" <<<"$advice" || { echo "$advice" && false; }
 }
 
 # Makes nodes 0 to N-1 with the addresses 192.0.2.10 and up, each with a loopback of its own.

@@ -13,6 +13,7 @@ echo ETCD_NAME=chosen >>host/etc/default/etcd
 run host systemctl enable --now etcd
 run host etcdctl put greeting hello
 serves hello
+has_manual
 
 say "an upgrade keeps the settings and starts the member anew"
 before=$(host systemctl show -P MainPID etcd)

@@ -23,6 +23,7 @@ conda() { micromamba create -q -y --no-deps -c conda-forge -p "$PWD/$1" "$2"; }
 
 command -v helm >/dev/null || once helm conda helm kubernetes-helm
 once python python3 -m pip install -q --root-user-action=ignore --target python kubernetes-validate==1.37.0
+once markdown python3 -m pip install -q --root-user-action=ignore --target markdown markdown-it-py==4.0.0
 # A Debian of the machine's release, with the packages of its etcd in /opt.
 once debian unshare --mount mmdebstrap --quiet --mode=root --variant=apt --include=systemd,adduser,rpm \
   --dpkgopt=force-unsafe-io '--dpkgopt=path-exclude=/usr/share/locale/*' \

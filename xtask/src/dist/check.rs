@@ -7,14 +7,24 @@ use std::{fs, path::PathBuf, time::Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 
+use super::manual::URL_VARIABLE;
 use crate::{
     peers,
     shell::{command, root, run as sh},
 };
 
 /// The scripts, in the order in which they run.
-const PARTS: &[&str] =
-    &["reproducible", "image", "deb", "rpm", "chart", "kubespray", "bitnami", "manual"];
+const PARTS: &[&str] = &[
+    "reproducible",
+    "documents",
+    "image",
+    "deb",
+    "rpm",
+    "chart",
+    "kubespray",
+    "bitnami",
+    "manual",
+];
 
 /// The timeout of a script. Each normally takes less than a minute.
 const PART_SECONDS_MAX: &str = "600";
@@ -60,7 +70,7 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
         ]);
         script.args(["bash", &format!("tests/install/{part}.sh")]);
         // Variables such as ETCDCTL_ENDPOINTS or HTTPS_PROXY must not reach the programs.
-        let kept = ["PATH", "CARGO_HOME", "RUSTUP_HOME", "RUSTUP_TOOLCHAIN"];
+        let kept = ["PATH", "CARGO_HOME", "RUSTUP_HOME", "RUSTUP_TOOLCHAIN", URL_VARIABLE];
         script
             .env_clear()
             .envs(std::env::vars_os().filter(|(name, _)| kept.iter().any(|kept| name == kept)));
