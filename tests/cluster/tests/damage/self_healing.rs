@@ -86,7 +86,7 @@ fn root_recovers_members_that_run_as_their_own_user() -> Result<()> {
 fn healing_and_rejoining_continue_after_a_kill_at_each_step() -> Result<()> {
     const STAGED: &str = "staged a new data dir";
     const ADDED: &str = r#""change":"ConfChangeAddLearnerNode""#;
-    const LATER: [&str; 2] = ["replaced the data dir", "is promoted when it has caught up"];
+    const LATER: [&str; 2] = ["joining as a new member", "is promoted when it has caught up"];
     Cluster::with(healing()?, async |cluster| {
         spread(cluster, "key", VALUE).await?;
         let old = cluster.id_of(2).await?;

@@ -214,11 +214,15 @@ impl Starting for Driver<Stopped<'_>> {
     async fn replace(&self, staged: (Staged, Held), new: Replacement) -> Result<(), String> {
         let id = MemberId(new.member);
         let aside = blocking(move || staging::replace(staged, new)).await?;
-        tracing::warn!(
-            "local-member-id" = %id,
-            "old-data" = aside,
-            "replaced the data dir; joining as a new member"
-        );
+        if aside.is_empty() {
+            tracing::info!("local-member-id" = %id, "created the data dir; joining as a new member");
+        } else {
+            tracing::warn!(
+                "local-member-id" = %id,
+                "old-data" = aside,
+                "replaced the data dir; joining as a new member"
+            );
+        }
         Ok(())
     }
 
