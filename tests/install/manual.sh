@@ -122,6 +122,7 @@ greets sha256sum 'etcdctl put'
 
 new_directory install
 mkdir -p ~/.cargo/bin
+refuses '^$' "$(block install 'etcdctl put')"
 download
 . "$(blocks install)" >output
 prints '^hello$' cat output

@@ -56,8 +56,8 @@ cargo xtask TASK
                     --revision N, --trial (packaging/README.md)
   image [OPTION..]  only the images; options are those of dist
   dist-check [--from DIR | --binary PATH] [PART..]
-                    install and run these files, as root in namespaces; parts: reproducible, image,
-                    deb, rpm, chart, kubespray, bitnami, manual
+                    install and run these files, as root in namespaces; parts: reproducible,
+                    documents, image, deb, rpm, chart, kubespray, bitnami, manual
   peers [etcd]      only fetch what interop needs, or only etcd 3.5, check the versions of etcd,
                     and print where it is";
 
