@@ -7,8 +7,8 @@
 
 /// Commands that the process starts inherit this setting.
 pub(crate) fn disable() {
-    let on = 1 as libc::c_ulong;
-    let unused = 0;
+    let on: libc::c_ulong = 1;
+    let unused: libc::c_ulong = 0;
     // SAFETY: this sets a flag of the process, and takes no pointer.
     let _refused = unsafe { libc::prctl(libc::PR_SET_THP_DISABLE, on, unused, unused, unused) };
 }
