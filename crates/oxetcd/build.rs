@@ -4,6 +4,9 @@
 
 use std::{env, path::Path, process::Command};
 
+const ROOT: &str = "../..";
+const SOURCES: [&str; 3] = ["crates", "Cargo.toml", "Cargo.lock"];
+
 fn main() {
     println!("cargo::rerun-if-env-changed=OXETCD_GIT_SHA");
     if let Some(commit) = env::var("OXETCD_GIT_SHA").ok().or_else(commit_of_clone) {
@@ -11,27 +14,33 @@ fn main() {
     }
 }
 
-/// Returns the commit that is checked out, followed by `-dirty` if files have changed since.
+/// Returns the commit that is checked out, followed by `-dirty` if the sources have changed since.
 fn commit_of_clone() -> Option<String> {
-    let root = Path::new("../..");
     // Unpacked sources may lie inside another project's repository.
-    if !root.join(".git").exists() {
+    if !Path::new(ROOT).join(".git").exists() {
         return None;
     }
-    // Every commit and checkout changes one of the first two.
-    let head = git(root, &["rev-parse", "--git-path", "HEAD"])?;
-    let reflog = git(root, &["rev-parse", "--git-path", "logs/HEAD"])?;
-    for name in [&head, &reflog, "crates", "Cargo.toml", "Cargo.lock"] {
-        let path = root.join(name);
-        // Cargo would run this script for every build if a path were missing.
-        if path.exists() {
-            println!("cargo::rerun-if-changed={}", path.display());
-        }
+    SOURCES.into_iter().for_each(watch);
+    // Every commit and checkout changes one of these files.
+    for name in ["HEAD", "logs/HEAD"] {
+        watch(&git(&["rev-parse", "--git-path", name])?);
     }
-    git(root, &["describe", "--always", "--dirty", "--abbrev=7", "--exclude=*"])
+    let commit = git(&["rev-parse", "--short=7", "HEAD"])?;
+    // A lock on the index could make the user's own command fail.
+    let status = ["--no-optional-locks", "status", "--porcelain", "--untracked-files=no"];
+    let changes = git(&[&status[..], &SOURCES].concat())?;
+    Some(if changes.is_empty() { commit } else { commit + "-dirty" })
 }
 
-fn git(root: &Path, args: &[&str]) -> Option<String> {
-    let output = Command::new("git").current_dir(root).args(args).output().ok()?;
+/// Makes Cargo run this script again when a path changes. A missing one would make it run always.
+fn watch(name: &str) {
+    let path = Path::new(ROOT).join(name);
+    if path.exists() {
+        println!("cargo::rerun-if-changed={}", path.display());
+    }
+}
+
+fn git(args: &[&str]) -> Option<String> {
+    let output = Command::new("git").current_dir(ROOT).args(args).output().ok()?;
     output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }

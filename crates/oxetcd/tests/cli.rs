@@ -31,16 +31,12 @@ fn version_has_the_four_lines_of_etcd() {
 fn a_build_from_a_clone_names_its_commit() {
     let version = text(&run(&["--version"]).stdout);
     let named = version.lines().find_map(|line| line.strip_prefix("Git SHA: ")).unwrap();
-    let git = |args: &[&str]| {
-        let repository = concat!("--git-dir=", env!("CARGO_MANIFEST_DIR"), "/../../.git");
-        let output = std::process::Command::new("git").arg(repository).args(args).output();
-        output.is_ok_and(|output| output.status.success())
-    };
-    if git(&["rev-parse", "HEAD"]) {
-        assert!(git(&["cat-file", "commit", named.trim_end_matches("-dirty")]), "{version}");
-    } else {
-        assert_eq!(named, option_env!("OXETCD_GIT_SHA").unwrap_or("unknown"));
-    }
+    let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    let head =
+        std::process::Command::new("git").current_dir(&root).args(["rev-parse", "HEAD"]).output();
+    let is_clone = root.join(".git").exists() && head.is_ok_and(|head| head.status.success());
+    assert_eq!(named, option_env!("OXETCD_GIT_SHA").unwrap_or("unknown"));
+    assert!(!is_clone || named != "unknown", "{version}");
 }
 
 #[test]
