@@ -19,14 +19,16 @@ func main() {
 		log.Fatal("usage: worker NAME")
 	}
 	client, err := clientv3.New(clientv3.Config{
-		Endpoints:         []string{"127.0.0.1:2379", "127.0.0.1:22379", "127.0.0.1:32379"},
-		DialKeepAliveTime: 10 * time.Second,
+		Endpoints: []string{"127.0.0.1:2379", "127.0.0.1:22379", "127.0.0.1:32379"},
+		// A silent member must be left before the lease expires.
+		DialKeepAliveTime:    10 * time.Second,
+		DialKeepAliveTimeout: 3 * time.Second,
 	})
 	if err != nil {
 		log.Fatal(err)
 	}
 	// The session renews its lease. Its context ends when the lease is lost.
-	session, err := concurrency.NewSession(client, concurrency.WithTTL(20))
+	session, err := concurrency.NewSession(client, concurrency.WithTTL(30))
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -9,7 +9,7 @@ from base64 import b64decode, b64encode
 import etcd3gw
 from etcd3gw.exceptions import Etcd3Exception
 
-TTL = 20
+TTL = 30
 # "0" is the byte after "/", so this range is the prefix.
 WORKERS = {
     "key": b64encode(b"/workers/").decode(),
@@ -35,6 +35,9 @@ def follow(client: etcd3gw.Etcd3Client, seen: int) -> int:
                 if "compact_revision" in result:
                     print("compacted")
                     return 0
+                if not result or result.get("canceled"):
+                    print(line.decode(), file=sys.stderr)
+                    break
                 for event in result.get("events", []):
                     print(event.get("type", "PUT"), b64decode(event["kv"]["key"]).decode())
                     seen = int(event["kv"]["mod_revision"])

@@ -112,12 +112,30 @@ check_workers_on_three_members() {
   done
 }
 
+# Any member may carry a worker's renewals. Only the programs that know all members can survive this.
+check_workers_with_a_silent_member() {
+  local member others=127.0.0.1:22379 WORKERS=(alice carol)
+  say "the workers keep their leases while a member is silent"
+  kill "${PID[bob]}"
+  all_print "DELETE /workers/bob"
+  for member in m1 m2 m3; do
+    quietly docker compose pause $member
+    sleep $((TTL + 5))
+    quietly etcdctl --endpoints $others put /workers/$member x
+    all_print "PUT /workers/$member"
+    quietly docker compose unpause $member
+    cluster_is_whole
+    others=127.0.0.1:2379
+  done
+}
+
 check_containers() {
   start_engine
   prints 'localhost/oxetcd/etcd:3.7.1-0' block 1
   check_one_member
   check_three_members
   check_workers_on_three_members
+  check_workers_with_a_silent_member
 
   say "down --volumes deletes the data"
   quietly docker compose down --volumes

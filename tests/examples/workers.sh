@@ -5,7 +5,7 @@
 WORKERS=(alice bob carol)
 declare -A SECTION=([alice]=Go [bob]=Python [carol]=Java)
 declare -A PID
-TTL=20
+TTL=30
 
 # The last line of a block runs the program. The lines before it need the network.
 build_workers() {

@@ -7,6 +7,7 @@ import io.etcd.jetcd.lease.LeaseKeepAliveResponse;
 import io.etcd.jetcd.op.*;
 import io.etcd.jetcd.options.*;
 import io.etcd.jetcd.support.Observers;
+import java.time.Duration;
 import java.util.concurrent.*;
 import java.util.concurrent.atomic.AtomicLong;
 
@@ -17,8 +18,11 @@ public class Worker {
   public static void main(String[] args) throws Exception {
     Client client = Client.builder()
         .endpoints("http://127.0.0.1:2379", "http://127.0.0.1:22379", "http://127.0.0.1:32379")
+        // A silent member must be left before the lease expires.
+        .keepaliveTime(Duration.ofSeconds(10))
+        .keepaliveTimeout(Duration.ofSeconds(5))
         .build();
-    long lease = client.getLeaseClient().grant(20).get(10, SECONDS).getID();
+    long lease = client.getLeaseClient().grant(30).get(10, SECONDS).getID();
     // jetcd retries after other errors, and completes when the TTL has passed.
     client.getLeaseClient().keepAlive(lease, Observers.<LeaseKeepAliveResponse>builder()
         .onError(error -> {
