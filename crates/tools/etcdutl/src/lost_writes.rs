@@ -214,6 +214,8 @@ fn history(dir: &DataDir, after: i64, writes: &mut Vec<Write>) -> Result<()> {
     let mut failure = Ok(());
     backend.read()?.scan(Bucket::Key, &from, &mut |stored, value| {
         match key_value(stored, &Bytes::copy_from_slice(value)) {
+            // A restore or recovery raises the revision with a row that no client has written.
+            Ok((.., kv)) if kv.key.is_empty() => {}
             Ok((revision, is_deletion, kv)) => writes.push(Write {
                 revision: revision.main,
                 is_committed: true,
@@ -349,6 +351,28 @@ mod tests {
             .into_iter()
             .map(|write| Write { index: 7, is_committed: true, ..write }.line())
             .collect()
+    }
+
+    #[test]
+    fn the_row_that_raises_the_revision_is_not_a_write() {
+        use api::{ids::Revision, kv::KeyValue};
+        use backend::{Op, schema::key::RevisionKey};
+
+        let root = tempfile::tempdir().unwrap();
+        let dir = DataDir::new(root.path(), None);
+        let store = dir.snap().join(STORE_NAME);
+        std::fs::create_dir_all(&store).unwrap();
+        let row = |main, value: Vec<u8>| {
+            let key = RevisionKey::new(Revision { main, sub: 0 }, false).to_bytes();
+            Op::Put { bucket: Bucket::Key, key, value: value.into() }
+        };
+        let written = KeyValue { key: "k".into(), mod_revision: 2, ..KeyValue::default() };
+        let rows = [row(2, written.encode_to_vec()), row(1000, Vec::new())];
+        LmdbBackend::open(&store, LmdbOptions::default()).unwrap().commit(&rows).unwrap();
+
+        let mut writes = Vec::new();
+        history(&dir, 0, &mut writes).unwrap();
+        assert_eq!(writes.iter().map(|write| write.revision).collect::<Vec<_>>(), [2]);
     }
 
     #[test]
