@@ -272,7 +272,8 @@ fn an_old_member_can_overrule_a_recovery_and_an_export_warns_of_old_members() {
     first.terminate();
     let refusal = check(&second, RECOVER, false, "has already been recovered");
     let overrule = format!("{} --yes", remedy(&refusal, "--overrule"));
-    check(&second, &overrule, true, "Recovered: m1");
+    let output = check(&second, &overrule, true, "Recovered: m1");
+    assert!(output.contains("--discard-writes"), "{output}");
     second.restart();
     eventually(&second, "etcdctl put b new", "OK");
     let members = eventually(&second, "etcdctl member list", "m1");

@@ -116,10 +116,14 @@ pub(super) fn plan(found: &Found, proposal: &Proposal) -> String {
     }
     if !plan.order.unheard.is_empty() {
         let names: Vec<String> = plan.order.unheard.iter().map(|id| found.label(*id)).collect();
+        let which = match plan.order.overrule.map(ClusterId) {
+            Some(cluster) => format!("those that have not joined cluster {cluster}"),
+            None => "those members".to_owned(),
+        };
         text += &format!(
             "At risk: writes after entry {} that did not reach {name}; the Raft logs of {} \
-             could not be read.\n  Make sure that those members are down, and not just \
-             unreachable from this machine.\n",
+             could not be read.\n  Make sure that {which} are down, and not just unreachable \
+             from this machine.\n",
             plan.certain,
             names.join(", ")
         );
@@ -206,7 +210,11 @@ pub(super) fn done(
     new: &MemberReport,
     aside: &str,
     dropped: &[String],
+    has_overruled: bool,
 ) -> String {
+    // The plan has named the overruled cluster's writes as lost.
+    let rebuild =
+        if has_overruled { "rebuild --replace --discard-writes" } else { "rebuild --replace" };
     let state = match new.state {
         State::Serving => "It accepts writes.",
         _ => "Its new data directory was verified. Start it with the same flags as before.",
@@ -231,7 +239,7 @@ pub(super) fn done(
             "If all members run with --self-heal, the others rejoin automatically. Otherwise add \
              them one at a time. On the machine of each, run `{}` with that member's paths, or add \
              a new machine as a learner.\n",
-            dir.command("rebuild --replace")
+            dir.command(rebuild)
         ),
     }
 }
