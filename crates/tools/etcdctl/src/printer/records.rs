@@ -158,8 +158,10 @@ fn heading(name: &str) -> String {
         "hashes" => "hashes compared",
         "history" => "timeline",
         "restored" => "last test restore",
+        "revision" => "restorable revision",
         "silent_ms" => "since last contact",
         "source" => "set by",
+        "time" => "restorable time",
         "took_ms" => "duration",
         _ => name.strip_suffix("_ms").unwrap_or(name),
     };
@@ -202,7 +204,7 @@ mod tests {
                       \"Bytes\" : 2000000\n\"MemberId\" : ab\n\n";
         assert_eq!(shown(&Records::List(&list), Format::Fields), fields);
         let table = shown(&Records::List(&list), Format::Table);
-        assert!(table.contains("LAG │ LAST FULL BACKUP │"), "{table}");
+        assert!(table.contains("│ ENDPOINT │ LAG  │ LAST FULL BACKUP │"), "{table}");
         assert!(Records::List(&list).text(Format::Protobuf).is_err());
     }
 }
