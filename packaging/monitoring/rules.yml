@@ -30,6 +30,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} cannot be scraped."
+          runbook: "/usr/share/doc/oxetcd/docs/operate/monitoring.md#availability"
 
       - alert: EtcdNoFailureTolerance
         expr: |
@@ -43,6 +44,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.job }} loses quorum if one more member fails."
+          runbook: "/usr/share/doc/oxetcd/docs/operate/monitoring.md#availability"
 
       - alert: EtcdMemberNotInSync
         expr: count by (job, member_id) (oxetcd_member_state{job=~".*etcd.*", state!~"leader|in_sync"})
@@ -51,6 +53,7 @@ groups:
           severity: warning
         annotations:
           summary: "Member {{ $labels.member_id }} of {{ $labels.job }} is not in sync with the leader."
+          runbook: "/usr/share/doc/oxetcd/docs/operate/monitoring.md#availability"
 
       - alert: EtcdFrequentLeaderChanges
         expr: max by (job) (increase(etcd_server_leader_changes_seen_total{job=~".*etcd.*"}[15m])) > 3
@@ -59,6 +62,7 @@ groups:
           severity: warning
         annotations:
           summary: "The leader of {{ $labels.job }} changes frequently."
+          runbook: "/usr/share/doc/oxetcd/docs/operate/monitoring.md#availability"
 
       - alert: EtcdProposalsFailing
         expr: rate(etcd_server_proposals_failed_total{job=~".*etcd.*"}[5m]) > 0
@@ -67,6 +71,7 @@ groups:
           severity: warning
         annotations:
           summary: "Writes through {{ $labels.instance }} are timing out."
+          runbook: "/usr/share/doc/oxetcd/docs/operate/monitoring.md#availability"
 
       - alert: EtcdRequestsFailing
         expr: |
@@ -80,6 +85,7 @@ groups:
           severity: warning
         annotations:
           summary: "More than 5% of the requests to {{ $labels.instance }} fail."
+          runbook: "/usr/share/doc/oxetcd/docs/operate/monitoring.md#availability"
 
       - alert: EtcdHealthCheckFailing
         expr: rate(etcd_server_healthchecks_total{job=~".*etcd.*", status="error", name!="non_learner"}[5m]) > 0
@@ -107,6 +113,7 @@ groups:
           severity: warning
         annotations:
           summary: "The backend of {{ $labels.instance }} uses more than 80% of its quota."
+          runbook: "/usr/share/doc/oxetcd/docs/operate/monitoring.md#storage"
 
       - alert: EtcdPrefixQuotaNearlyFull
         expr: max by (job, prefix) (oxetcd_prefix_quota_used_bytes{job=~".*etcd.*"} / (oxetcd_prefix_quota_bytes > 0)) > 0.8
@@ -115,6 +122,7 @@ groups:
           severity: warning
         annotations:
           summary: "The prefix {{ $labels.prefix }} uses more than 80% of its quota."
+          runbook: "/usr/share/doc/oxetcd/docs/operate/monitoring.md#storage"
 
       - alert: EtcdCompactionWaiting
         expr: oxetcd_store_compaction_waiting_seconds{job=~".*etcd.*"} > 600
@@ -122,6 +130,7 @@ groups:
           severity: warning
         annotations:
           summary: "A slow reader or watcher has delayed a compaction on {{ $labels.instance }} for more than 10 minutes."
+          runbook: "/usr/share/doc/oxetcd/docs/operate/monitoring.md#storage"
 
       - alert: EtcdRequestsRefused
         # A client of the old etcd may log in after its first refusal, or after its token has expired.
@@ -133,6 +142,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} has refused requests of {{ $labels.client }} because of the limit {{ $labels.limit }}."
+          runbook: "/usr/share/doc/oxetcd/docs/operate/monitoring.md#storage"
 
       - alert: EtcdAuditLogFailing
         expr: oxetcd_audit_failing{job=~".*etcd.*"} == 1 or increase(oxetcd_audit_dropped_records_total{job=~".*etcd.*"}[10m]) > 0
@@ -141,6 +151,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} cannot write its audit log, or has dropped records."
+          runbook: "/usr/share/doc/oxetcd/docs/operate/monitoring.md#storage"
 
       - alert: EtcdDiskSpaceLow
         expr: min by (job, instance) (oxetcd_disk_free_bytes{job=~".*etcd.*"}) < 2^30
@@ -149,6 +160,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} has less than 1 GiB of free disk space."
+          runbook: "/usr/share/doc/oxetcd/docs/operate/monitoring.md#storage"
 
       - alert: EtcdDiskStalled
         expr: max by (job, instance) (oxetcd_disk_stalled_seconds{job=~".*etcd.*"}) > 5
@@ -156,6 +168,7 @@ groups:
           severity: critical
         annotations:
           summary: "A disk write on {{ $labels.instance }} has stalled for more than 5 seconds."
+          runbook: "/usr/share/doc/oxetcd/docs/operate/monitoring.md#storage"
 
       - alert: EtcdSlowWALSync
         expr: histogram_quantile(0.99, rate(etcd_disk_wal_fsync_duration_seconds_bucket{job=~".*etcd.*"}[5m])) > 0.1
@@ -164,6 +177,7 @@ groups:
           severity: warning
         annotations:
           summary: "The 99th percentile of WAL sync latency on {{ $labels.instance }} is above 100 ms."
+          runbook: "/usr/share/doc/oxetcd/docs/operate/monitoring.md#storage"
 
       - alert: EtcdSlowBackendCommit
         expr: histogram_quantile(0.99, rate(etcd_disk_backend_commit_duration_seconds_bucket{job=~".*etcd.*"}[5m])) > 0.5
@@ -172,6 +186,7 @@ groups:
           severity: warning
         annotations:
           summary: "The 99th percentile of backend commit latency on {{ $labels.instance }} is above 500 ms."
+          runbook: "/usr/share/doc/oxetcd/docs/operate/monitoring.md#storage"
 
   - name: oxetcd-backup
     rules:
@@ -264,6 +279,7 @@ groups:
           severity: warning
         annotations:
           summary: "The {{ $labels.kind }} certificate {{ $labels.common_name }} on {{ $labels.instance }} expires within 30 days."
+          runbook: "/usr/share/doc/oxetcd/docs/operate/monitoring.md#certificates-and-resources"
 
       - alert: EtcdCertificateExpiryImminent
         expr: oxetcd_certificate_days_left{job=~".*etcd.*", kind="own"} < 7
@@ -272,6 +288,7 @@ groups:
           severity: critical
         annotations:
           summary: "The certificate {{ $labels.file }} of {{ $labels.instance }} expires within 7 days."
+          runbook: "/usr/share/doc/oxetcd/docs/operate/monitoring.md#certificates-and-resources"
 
       - alert: EtcdFileDescriptorsLow
         expr: process_open_fds{job=~".*etcd.*"} / process_max_fds > 0.8
@@ -280,3 +297,4 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} uses more than 80% of its file descriptors."
+          runbook: "/usr/share/doc/oxetcd/docs/operate/monitoring.md#certificates-and-resources"

@@ -20,6 +20,7 @@ const PHONE = { viewport: { width: 390, height: 800 } };
 test("every page is reached, and every link, anchor, image and runbook resolves", async (t) => {
   const rules = await (await fetch(`${site.url}packaging/monitoring/rules.yml`)).text();
   const runbooks = [...rules.matchAll(/runbook: "(.*)"/g)].map((match) => match[1] ?? "");
+  assert.equal(runbooks.length, rules.match(/- alert: /g)?.length);
   assert.ok(runbooks.length > 0 && runbooks.every((runbook) => runbook.startsWith(site.url)));
 
   const page = await open(t, browser, site.url, PHONE);
