@@ -60,6 +60,10 @@ test("a wrong address leads back to the manual", async (t) => {
 /** What operators type, and a page that must be among the first five results. */
 const SEARCHES = {
   "no leader": "docs/operate/emergency.html",
+  "quorum lost": "docs/operate/emergency.html",
+  "context deadline exceeded": "docs/operate/emergency.html",
+  "cluster ID mismatch": "docs/operate/emergency.html",
+  "restore snapshot": "docs/operate/emergency.html",
   "quorum loss": "docs/operate/recovery.html",
   "restore namespace": "docs/operate/restore-keys.html",
   "certificate expiry": "docs/operate/security.html",
