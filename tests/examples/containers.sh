@@ -114,7 +114,9 @@ check_workers_on_three_members() {
 
 # Any member may carry a worker's renewals. Only the programs that know all members can survive this.
 check_workers_with_a_silent_member() {
-  local member others=127.0.0.1:22379 WORKERS=(alice carol)
+  local member others=127.0.0.1:22379
+  # shellcheck disable=SC2034 # all_print reads it.
+  local WORKERS=(alice carol)
   say "the workers keep their leases while a member is silent"
   kill "${PID[bob]}"
   all_print "DELETE /workers/bob"
