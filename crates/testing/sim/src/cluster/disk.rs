@@ -149,6 +149,9 @@ impl Disk {
         let last = names.len().saturating_sub(1);
         let near_end = rng.random_bool(0.7);
         let Some(name) = names.get(if near_end { last } else { any }) else { return false };
+        // etcd reads every segment, so a member that offers a swap must notice this in an old one.
+        let oldest = names.iter().find(|name| name.ends_with(".wal"));
+        let name = oldest.filter(|_| self.is_swappable && rng.random_bool(0.7)).unwrap_or(name);
         let path = dir.join(name);
         let Ok(content) = self.fs.read(&path) else { return false };
         // The file is zero-filled after the last record.
