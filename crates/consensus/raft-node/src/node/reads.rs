@@ -63,7 +63,9 @@ impl Node {
             let context = &mut read.entries[0].data;
             *context = [&context[..], &self.numbered_reads.to_be_bytes()].concat().into();
         }
-        if self.is_quorum_with(read.from) && self.replicates_to(read.from) {
+        // Before its first commit, a leader is usually still probing its followers.
+        let is_early = is_on(Mutant::PairBeforeFirstCommit) && self.defers_reads();
+        if self.is_quorum_with(read.from) && (self.replicates_to(read.from) || is_early) {
             return self.respond_to_read(read);
         }
         // Without a leader the request is lost. That is not an error, because the caller retries.
