@@ -9,6 +9,7 @@
 //! - A new file belongs to the member's user from the moment that it exists.
 
 mod advice;
+mod aside;
 mod examine;
 mod notes;
 mod own_copy;
@@ -21,6 +22,7 @@ mod restoring;
 mod reversible;
 mod swap;
 
+pub use aside::set_aside;
 pub use examine::open_checked;
 pub use go_text::quote::shell_word;
 pub use notes::{Failure, Note, Roster};

@@ -188,7 +188,7 @@ impl DataDir {
     fn old_copies(&self) -> String {
         let is_old = |path: &PathBuf| {
             let name = path.file_name().unwrap_or_default().to_string_lossy();
-            [".damaged", ".before-recovery", ".exported", ".adopted"]
+            [".damaged", ".before-recovery", ".exported", ".adopted", ".interrupted", "member.~"]
                 .iter()
                 .any(|s| name.contains(s))
         };

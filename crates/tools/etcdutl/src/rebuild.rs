@@ -49,12 +49,9 @@ use self::{
     fetch::{Dialer, Refused},
     received::Received,
 };
-use crate::{certificates::Certificates, defrag::sync_dir, member_dir::MemberDir, open::Timeout};
+use crate::{certificates::Certificates, member_dir::MemberDir, open::Timeout};
 
 pub(crate) use replace::{has_pending_snapshot, replace};
-
-/// The name that the corrupt backend is renamed to.
-const CORRUPT_NAME: &str = "oxetcd.damaged";
 
 pub(crate) struct Rebuild {
     pub(crate) dir: DataDir,
@@ -227,16 +224,6 @@ fn kept(aside: Option<PathBuf>) -> String {
 
 /// Renames the backend, if there is one, and returns its new path.
 fn set_backend_aside(dir: &DataDir) -> Result<Option<PathBuf>> {
-    let snap = dir.snap();
     let backend = dir.snap().join(STORE_NAME);
-    if !backend.is_dir() {
-        return Ok(None);
-    }
-    let names =
-        [CORRUPT_NAME.to_owned()].into_iter().chain((1..).map(|n| format!("{CORRUPT_NAME}.{n}")));
-    let aside =
-        names.map(|name| snap.join(name)).find(|path| !path.exists()).expect("some number is free");
-    fs::rename(&backend, &aside).with_context(|| format!("rename {}", backend.display()))?;
-    sync_dir(&snap).map_err(|why| anyhow!("{why}"))?;
-    Ok(Some(aside))
+    backend.is_dir().then(|| datadir::set_aside(&backend, "damaged")).transpose()
 }

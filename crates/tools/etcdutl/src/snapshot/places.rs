@@ -16,8 +16,8 @@ use crate::{defrag::sync_dir, exit::io};
 
 /// The only segment of a restored WAL.
 const SEGMENT: &str = "0000000000000000-0000000000000000.wal";
-/// The new name of a `member` that an earlier release may have left incomplete.
-const ASIDE: &str = "member.interrupted";
+/// The suffix for a `member` that an earlier release may have left incomplete.
+const ASIDE: &str = "interrupted";
 
 pub(super) fn nearest_existing(path: &Path) -> &Path {
     path.ancestors().find(|dir| dir.exists()).unwrap_or(path)
@@ -79,7 +79,10 @@ impl Places {
             |name: &str| dir.wal().starts_with(dir.root().join(name.trim_end_matches(".tmp")));
         let is_own = |name: &str| match name {
             "member" => has_left_member,
-            _ => is_unfinished && (leads_to_wal(name) || name.starts_with(ASIDE)),
+            _ => {
+                is_unfinished
+                    && (leads_to_wal(name) || name.starts_with(&format!("member.{ASIDE}")))
+            }
         };
         let remedy = match is_unfinished {
             true => format!(
@@ -162,10 +165,8 @@ impl Places {
     pub(super) fn clear_leftovers(&self) -> Result<(), Failure> {
         let member = self.data_dir.join("member");
         if self.has_left_member && member.exists() {
-            let mut names = (1..).map(|number| self.data_dir.join(format!("{ASIDE}.{number}")));
-            let aside = names.find(|name| !name.exists()).expect("some number is free");
-            fs::rename(&member, &aside).map_err(|error| io("rename", &member, &error))?;
-            sync_dir(&self.data_dir)?;
+            let aside = datadir::set_aside(&member, ASIDE)
+                .map_err(|error| Failure::error(format!("{error:#}")))?;
             warn(&format!(
                 "moved the member directory of the interrupted restore to {}, which you can delete \
                  unless you had put it there",

@@ -119,6 +119,6 @@ fn the_marker_of_an_earlier_release_does_not_let_a_restore_delete_a_member() {
     // Without a WAL, it looks like the beginning of that release's restore.
     fs::remove_dir_all(member.wal()).unwrap();
     restore(&config).unwrap();
-    let kept = fs::read(config.data_dir.join("member.interrupted.1/snap/db"));
+    let kept = fs::read(config.data_dir.join("member.interrupted/snap/db"));
     assert_eq!(kept.unwrap(), b"old data");
 }
