@@ -9,7 +9,7 @@ use api::{
 };
 use apply::{OpenError, Shared, StateMachine};
 use backend::{Backend, scrub};
-use membership::Member;
+use membership::{Member, Membership};
 use mvcc::RangeQuery;
 use serde::{Deserialize, Serialize};
 use vfs::Fs;
@@ -152,11 +152,10 @@ pub struct MemberReport {
     pub last: Option<Position>,
     /// The last entry that it knows to be committed.
     pub commit: u64,
-    /// The last entry in its backend. The fields below, except `revision` and `kubernetes`, are as
-    /// of that entry.
+    /// The last entry in its backend. The revision, the membership and the alarm of a stopped
+    /// member also reflect the later committed entries in its WAL, as far as they can be applied.
     pub applied: u64,
-    /// Its revision, which includes the committed entries in its WAL; 0 if the backend cannot be
-    /// read.
+    /// Its revision; 0 if the backend cannot be read.
     pub revision: i64,
     pub members: Vec<Peer>,
     /// The IDs of removed members, and of the clusters that this one was recovered from.
@@ -282,6 +281,11 @@ impl MemberReport {
             Err(error) if !error.is_corruption() => return Err(error.into()),
             _ => {}
         }
+        if let Some(log) = log {
+            let members = tail::membership(&machine.shared().membership(), applied, log);
+            self.read_members(&members);
+            self.expected = rejoin::expected(&self.recoveries, &members);
+        }
         // An entry cannot be applied if its result depends on a corrupt row.
         if let Some(log) = log.filter(|_| matches!(self.fault, None | Some(Fault::Alarm))) {
             self.read_tail(&mut machine, log);
@@ -296,6 +300,7 @@ impl MemberReport {
         let shared = machine.shared();
         let _ = tail::apply(machine, log, Until::Committed, None);
         self.revision = shared.store.revision();
+        self.fault = has_corrupt_alarm(&shared, self.member).then_some(Fault::Alarm);
         let _ = tail::apply(machine, log, Until::Index(log.last.index), None);
         self.kubernetes |= has_kubernetes_keys(&shared);
     }
@@ -316,12 +321,14 @@ impl MemberReport {
         self.applied = applied;
         self.commit = self.commit.max(applied);
         self.revision = shared.store.revision();
-        let own = self.member;
-        if shared.alarms().list(AlarmType::Corrupt as i32).any(|alarm| alarm.member_id == own) {
+        if has_corrupt_alarm(shared, self.member) {
             self.note(Fault::Alarm);
         }
         self.kubernetes = has_kubernetes_keys(shared);
-        let members = shared.membership();
+        self.read_members(&shared.membership());
+    }
+
+    fn read_members(&mut self, members: &Membership) {
         let started = members.members().filter(|member| !member.client_urls.is_empty());
         self.client_urls =
             started.map(|member| (member.id.0, member.client_urls.clone())).collect();
@@ -352,6 +359,10 @@ impl MemberReport {
     pub fn supersedes(&self, cluster: u64) -> bool {
         self.cluster != cluster && self.removed.contains(&cluster)
     }
+}
+
+fn has_corrupt_alarm(shared: &Shared, member: u64) -> bool {
+    shared.alarms().list(AlarmType::Corrupt as i32).any(|alarm| alarm.member_id == member)
 }
 
 fn has_kubernetes_keys(shared: &Shared) -> bool {

@@ -9,7 +9,7 @@ use std::{ops::RangeInclusive, sync::Arc};
 use api::{
     etcdserverpb::InternalRaftRequest,
     ids::{ClusterId, MemberId, RaftIndex, Term},
-    raftpb::{ConfChange, Entry, EntryType},
+    raftpb::{ConfChange, ConfChangeType, Entry, EntryType},
 };
 use apply::{CHECKPOINTS_STORED_FROM, Context, OpenError, Shared, StateMachine};
 use backend::{Backend, Window, schema};
@@ -134,6 +134,32 @@ pub fn load(backend: Arc<dyn Backend>, log: &Log) -> Result<(Shared, Tail), Erro
     let shared = machine.shared();
     let tail = describe(machine.applied().0, log, &shared.membership())?;
     Ok((shared, tail))
+}
+
+/// Returns the membership after the committed tail, which needs no rows of keys. `stored` is as of
+/// the entry `applied`.
+///
+/// It stops before the member's own removal, so that a cluster can still be recovered from its
+/// data. A learner that `--max-learners` may have refused counts as a member.
+pub(crate) fn membership(stored: &Membership, applied: u64, log: &Log) -> Membership {
+    let own = MemberId(log.owner.node_id);
+    let mut members = stored.clone();
+    if check_overlap(applied, log).is_err() {
+        return members;
+    }
+    let removes_own = |entry: &Entry| {
+        entry.r#type() == EntryType::EntryConfChange
+            && ConfChange::decode(entry.data.clone()).is_ok_and(|change| {
+                change.r#type() == ConfChangeType::ConfChangeRemoveNode && change.node_id == own.0
+            })
+    };
+    for entry in log.entries(applied).map_while(Result::ok) {
+        if !is_committed(entry.index, log.commit, &members, own) || removes_own(&entry) {
+            break;
+        }
+        members.replay(&entry, |_| true);
+    }
+    members
 }
 
 pub(crate) fn open(backend: Arc<dyn Backend>, log: &Log) -> Result<StateMachine, OpenError> {
