@@ -273,7 +273,7 @@ fn an_old_member_can_overrule_a_recovery_and_an_export_warns_of_old_members() {
     let refusal = check(&second, RECOVER, false, "has already been recovered");
     let overrule = format!("{} --yes", remedy(&refusal, "--overrule"));
     let output = check(&second, &overrule, true, "Recovered: m1");
-    assert!(output.contains("--discard-writes"), "{output}");
+    assert!(!remedy(&output, "rebuild").contains("--discard-writes"), "{output}");
     second.restart();
     eventually(&second, "etcdctl put b new", "OK");
     let members = eventually(&second, "etcdctl member list", "m1");

@@ -114,6 +114,49 @@ fn neither_an_overrule_nor_an_undo_lowers_the_revision() {
 }
 
 #[test]
+fn an_undo_from_too_old_a_copy_names_the_cluster_in_between() {
+    let [mut first, mut second] = pair(&FAST_ELECTIONS);
+    let mut clusters = Vec::new();
+    for key in ["between", "latest"] {
+        first.kill();
+        second.kill();
+        let output = check(&first, RECOVER, true, "Recovered");
+        let (_, rest) = output.split_once("only member of cluster ").unwrap();
+        clusters.push(rest.split(',').next().unwrap().to_owned());
+        first.restart();
+        eventually(&first, "etcdctl get a", "kept");
+        let output = check(&second, REPLACE, true, "member promote");
+        second.restart();
+        eventually(&first, remedy(&output, "promote"), "promoted");
+        put(&first, key);
+        eventually(&second, &format!("etcdctl get {key}"), "x");
+    }
+    second.kill();
+    let put_back = |suffix: &str| {
+        for dir in ["data/member", "wal"] {
+            fs::remove_dir_all(second.path(dir)).unwrap();
+            fs::rename(second.path(&format!("{dir}.{suffix}")), second.path(dir)).unwrap();
+        }
+    };
+    let overrule = format!("{RECOVER} --overrule {}", clusters[1]);
+    put_back("before-recovery");
+    let warning = format!("Lost: also every write of cluster {}", clusters[0]);
+    check(&second, &format!("{overrule} --dry-run"), true, &warning);
+
+    put_back("before-recovery.1");
+    let output = check(&second, &overrule, true, "Recovered");
+    assert!(!output.contains("Lost: also"), "{output}");
+    first.kill();
+    second.restart();
+    eventually(&second, "etcdctl get between", "x");
+    // The advice is to use the other member's paths.
+    let output = output.replace(second.path("data").to_str().unwrap(), "data");
+    check(&first, remedy(&output, "rebuild"), false, "--discard-writes");
+    check(&first, remedy(&output, "lost-writes"), true, "latest");
+    check(&first, remedy(&output, "--discard-writes"), true, "member promote");
+}
+
+#[test]
 fn a_request_is_dropped_if_a_quorum_has_returned_before_it_is_carried_out() {
     let [mut survivor, mut other] = pair(&FAST_ELECTIONS);
     let roster = fs::read(survivor.path("data/member/oxetcd.members")).unwrap();

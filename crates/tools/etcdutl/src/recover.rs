@@ -124,7 +124,10 @@ pub(crate) fn recover(config: &Recover) -> Result<String> {
     let dropped = dir.read::<DroppedRows>().ok().flatten().unwrap_or_default();
     let others = found.dirs.iter().filter(|(other, _)| **other != id);
     let others = others.filter_map(|(id, dir)| Some((dir.clone(), found.state_of(*id)?.clone())));
-    print!("{}", report::done(&name, dir, &new, &aside, &dropped.0, config.overrule.is_some()));
+    print!("{}", report::done(&name, dir, &new, &aside, &dropped.0));
+    if let Some(overruled) = proposal.plan.order.overrule {
+        print!("{}", report::after_overrule(dir, overruled));
+    }
     if proposal.backup.has_more() {
         println!(
             "The backup has writes that the recovered cluster lacks. It keeps them, and reports a \

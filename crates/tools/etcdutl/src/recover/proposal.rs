@@ -1,5 +1,7 @@
 //! Combines the plan of a recovery with the comparison of the backup and the start revision.
 
+use std::collections::BTreeSet;
+
 use anyhow::{Result, anyhow, ensure};
 use repair::{
     member_report::Fault,
@@ -20,6 +22,9 @@ pub(super) struct Proposal {
     pub(super) plan: Plan,
     pub(super) backup: Comparison,
     pub(super) start: Start,
+    /// The recovered clusters, apart from the overruled one, that the survivor's data has never
+    /// belonged to.
+    pub(super) skipped: BTreeSet<u64>,
     now_ms: u64,
 }
 
@@ -49,6 +54,12 @@ impl Proposal {
             overrules: options.overrule.is_some(),
             may_lose: !plan.loses_nothing() || backup.has_more(),
         };
+        let is_skipped = |cluster: &u64| {
+            Some(*cluster) != options.overrule
+                && *cluster != survivor.cluster
+                && survivor.recoveries.iter().all(|own| own.from != *cluster)
+        };
+        let skipped = seen.rivals.iter().map(|rival| rival.to).filter(is_skipped).collect();
         let now_ms = restore::now_ms();
         let start = start::decide(&seen, config.bump_revision, now_ms);
         ensure!(
@@ -57,12 +68,13 @@ impl Proposal {
              have seen, and nothing was changed: stop that member, and run this command again",
             plan.order.survivor.label()
         );
-        Ok(Proposal { plan, backup, start, now_ms })
+        Ok(Proposal { plan, backup, start, skipped, now_ms })
     }
 
     /// Returns whether the operator's consent to an earlier proposal applies to this one.
     pub(super) fn is_covered_by(&self, confirmed: &Proposal) -> bool {
         self.plan == confirmed.plan
+            && self.skipped.is_subset(&confirmed.skipped)
             && self.start.bump == confirmed.start.bump
             && !self.backup.is_worse_than(&confirmed.backup)
     }

@@ -143,6 +143,13 @@ pub(super) fn plan(found: &Found, proposal: &Proposal) -> String {
             ClusterId(cluster)
         );
     }
+    for cluster in &proposal.skipped {
+        text += &format!(
+            "Lost: also every write of cluster {}, which another recovery created. Check that the \
+             data of {name} is not an older copy than the one that you want.\n",
+            ClusterId(*cluster)
+        );
+    }
     for id in &plan.order.impostors {
         text += &format!("Ignored: {}, which was started without its data.\n", found.label(*id));
     }
@@ -210,11 +217,7 @@ pub(super) fn done(
     new: &MemberReport,
     aside: &str,
     dropped: &[String],
-    has_overruled: bool,
 ) -> String {
-    // The plan has named the overruled cluster's writes as lost.
-    let rebuild =
-        if has_overruled { "rebuild --replace --discard-writes" } else { "rebuild --replace" };
     let state = match new.state {
         State::Serving => "It accepts writes.",
         _ => "Its new data directory was verified. Start it with the same flags as before.",
@@ -239,9 +242,22 @@ pub(super) fn done(
             "If all members run with --self-heal, the others rejoin automatically. Otherwise add \
              them one at a time. On the machine of each, run `{}` with that member's paths, or add \
              a new machine as a learner.\n",
-            dir.command(rebuild)
+            dir.command("rebuild --replace")
         ),
     }
+}
+
+/// Describes how members rejoin whose writes the plan has given up. It could not name those of a
+/// member that was down and never joined the overruled cluster.
+pub(super) fn after_overrule(dir: &DataDir, overruled: u64) -> String {
+    format!(
+        "However, a member with writes that this cluster lacks does not rejoin by itself. Stop each \
+         one that had joined cluster {}, and run `{}` with its paths. For any other, first list \
+         those writes with `{}`.\n",
+        ClusterId(overruled),
+        dir.command("rebuild --replace --discard-writes"),
+        dir.command("lost-writes")
+    )
 }
 
 /// Describes what a fenced member would lose, and how it rejoins the recovered cluster.
