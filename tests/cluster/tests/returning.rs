@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use cluster::{
     binary::Binary,
     cluster::{Cluster, Options, READY_LIMIT, patiently},
-    process::{command, stdout_of},
+    process::{all_output, command, run_async, stdout_of},
     recovery::etcdutl,
 };
 
@@ -127,6 +127,15 @@ fn a_follower_on_an_older_copy_or_without_its_wal_waits_and_says_why() -> Result
         waits(&start(cluster, 2, 3)?, "the WAL is missing").await?;
         put_back(cluster, 2, &copy)?;
         waits(&start(cluster, 2, 3)?, "entries that its Raft log no longer has").await?;
+        let flags = cluster.client_flags(&[0]);
+        patiently(async || {
+            let mut doctor = command(&Binary::under_test()?.path);
+            doctor.args(["ctl", "doctor"]).args(&flags);
+            let printed = all_output(&run_async(doctor, b"").await?);
+            ensure!(printed.contains("is down or waiting"), "{printed}");
+            Ok(())
+        })
+        .await?;
         rejoins_empty(cluster, 2).await
     })
 }

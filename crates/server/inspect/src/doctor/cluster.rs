@@ -9,7 +9,7 @@ use super::{
         Level::{Critical, Note, Unknown, Warning},
         list, seconds,
     },
-    visits::{Visits, cause},
+    visits::{Port, Visits, cause},
 };
 
 /// The largest acceptable difference between clocks. etcd warns at the same threshold.
@@ -32,9 +32,11 @@ pub(super) fn unknown(visits: &Visits) -> Option<Finding> {
         let remedy = "authenticate with --user, or with --cert and --key";
         return Some(Unknown.of("denied", problem, remedy));
     }
-    let failed = visits.failed.iter().map(|failure| match failure.is_unresponsive {
-        true => format!("{}: accepts connections but does not respond", failure.endpoint),
-        false => format!("{}: {}", failure.endpoint, cause(&failure.error)),
+    let failed = visits.failed.iter().map(|failure| match failure.port {
+        Port::Unresponsive => {
+            format!("{}: accepts connections but does not respond", failure.endpoint)
+        }
+        Port::Unreached | Port::Open => format!("{}: {}", failure.endpoint, cause(&failure.error)),
     });
     let new =
         visits.responded.iter().map(|visit| format!("{}: returned no member list", visit.endpoint));

@@ -15,7 +15,7 @@ use super::{
         Level::{Note, Warning},
         seconds,
     },
-    visits::{Visit, Visits, cause},
+    visits::{Port, Visit, Visits, cause},
 };
 
 /// A member is behind if it has lacked a committed entry for longer than this.
@@ -70,7 +70,7 @@ fn participation(visits: &Visits, member: &Member) -> Option<Finding> {
     let peers = member.peer_urls.join(", ");
     let visit = visits.of(member.id);
     let failure = visits.failure(member);
-    if visit.is_none() && failure.is_some_and(|failure| failure.is_unresponsive) {
+    if visit.is_none() && failure.is_some_and(|failure| failure.port == Port::Unresponsive) {
         let problem = format!(
             "{name} accepts connections but does not respond, so its process exists: its disk may \
              be stalled, or it may be suspended, starting or healing itself. With password \
@@ -217,9 +217,17 @@ fn down(visits: &Visits, member: &Member, why: &str) -> Finding {
         "start it, or if it is permanently lost, run {} and add a new member",
         visits.removal(member.id)
     );
+    let (state, first_step) = match visits.failure(member).map(|failure| failure.port) {
+        Some(Port::Open) => (
+            "is down or waiting",
+            "its client port accepts connections, so first read its server log, where a member that \
+             waits gives the reason. If it is not running, ",
+        ),
+        _ => ("is down", ""),
+    };
     if member.is_learner {
-        let remedy = automatic.unwrap_or(removal);
-        return Warning.of("down", format!("learner {name} is down ({why})"), &remedy);
+        let remedy = format!("{first_step}{}", automatic.unwrap_or(removal));
+        return Warning.of("down", format!("learner {name} {state} ({why})"), &remedy);
     }
     // An etcd leader does not report which followers keep up, so those that respond are assumed to.
     let is_assumed = |id| visits.unreported.contains(&id) && visits.replication(id).is_none();
@@ -255,7 +263,8 @@ fn down(visits: &Visits, member: &Member, why: &str) -> Finding {
             "start it, or add a learner, which the autopilot promotes in its place after {time}"
         )
     });
-    Warning.of("down", format!("{name} is down ({why}) {margin}"), &automatic.unwrap_or(remedy))
+    let remedy = format!("{first_step}{}", automatic.unwrap_or(remedy));
+    Warning.of("down", format!("{name} {state} ({why}) {margin}"), &remedy)
 }
 
 fn learner(visits: &Visits, member: &Member) -> Option<Finding> {

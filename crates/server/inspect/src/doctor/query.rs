@@ -32,7 +32,7 @@ use tokio::{
 use super::{
     finding::list,
     remedy::Commands,
-    visits::{FailedVisit, Visit, Visits},
+    visits::{FailedVisit, Port, Visit, Visits},
 };
 
 /// How long the doctor waits before it reports what it is waiting for, and between further reports.
@@ -226,32 +226,33 @@ async fn connect_and_visit(
         Ok(visited) => return Ok(visited),
         Err(error) => error,
     };
-    let is_unresponsive = match &Endpoint::parse(&endpoint).address {
-        Address::Tcp(address) => is_blocked(TcpStream::connect(address.as_str()), &error).await,
-        Address::Unix(path) => is_blocked(UnixStream::connect(path), &error).await,
+    let port = match &Endpoint::parse(&endpoint).address {
+        Address::Tcp(address) => probe(TcpStream::connect(address.as_str()), &error).await,
+        Address::Unix(path) => probe(UnixStream::connect(path), &error).await,
     };
-    Err(FailedVisit { endpoint, error, is_unresponsive })
+    Err(FailedVisit { endpoint, error, port })
 }
 
-/// Returns whether a visit failed because the process is blocked. The kernel accepts connections
+/// Finds out whether a visit failed because the process is blocked. The kernel accepts connections
 /// for such a process, but not for one that has exited.
-async fn is_blocked<S: AsyncRead + AsyncWrite + Unpin>(
+async fn probe<S: AsyncRead + AsyncWrite + Unpin>(
     connect: impl Future<Output = std::io::Result<S>>,
     error: &Error,
-) -> bool {
+) -> Port {
     let timed_out = match error.etcd() {
         Some(Etcd::Timeout | Etcd::TimeoutDueToLeaderFail | Etcd::TimeoutDueToConnectionLost) => {
             true
         }
-        Some(_) => return false,
+        Some(_) => return Port::Open,
         None => matches!(error, Error::DeadlineExceeded { connecting: None }),
     };
-    let Ok(Ok(mut socket)) = timeout(PROBE_TIMEOUT, connect).await else { return false };
+    let Ok(Ok(mut socket)) = timeout(PROBE_TIMEOUT, connect).await else { return Port::Unreached };
     // A handshake or a connection can fail for other reasons too. A process that runs closes a
     // connection once the client has.
-    timed_out
+    let is_blocked = timed_out
         || socket.shutdown().await.is_ok()
-            && timeout(PROBE_TIMEOUT, socket.read_u8()).await.is_err()
+            && timeout(PROBE_TIMEOUT, socket.read_u8()).await.is_err();
+    if is_blocked { Port::Unresponsive } else { Port::Open }
 }
 
 async fn visit(endpoint: String, client: &Client, limit: Duration) -> Result<Visit, Error> {
@@ -307,9 +308,12 @@ mod tests {
     async fn a_failed_handshake_is_judged_by_the_socket_and_not_by_its_text() {
         let error = |why: &str| Error::DeadlineExceeded { connecting: Some(why.to_owned()) };
         let (silent, _server) = tokio::io::duplex(1);
-        assert!(is_blocked(async { Ok(silent) }, &error("no")).await);
+        assert_eq!(probe(async { Ok(silent) }, &error("no")).await, Port::Unresponsive);
         let (closed, server) = tokio::io::duplex(1);
         drop(server);
-        assert!(!is_blocked(async { Ok(closed) }, &error("not valid for timeout.example")).await);
+        assert_eq!(
+            probe(async { Ok(closed) }, &error("not valid for timeout.example")).await,
+            Port::Open
+        );
     }
 }

@@ -115,8 +115,19 @@ impl Visit {
 pub struct FailedVisit {
     pub endpoint: String,
     pub error: Error,
-    /// Whether it accepts connections but does not respond, which means that the process exists.
-    pub is_unresponsive: bool,
+    pub port: Port,
+}
+
+/// What a plain connection to an endpoint shows after a call to it has failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Port {
+    /// No connection was made.
+    Unreached,
+    /// It accepts connections. A member that waits to join does so, but also a proxy in front of
+    /// one that has exited.
+    Open,
+    /// It accepts connections but does not respond, which means that the process exists.
+    Unresponsive,
 }
 
 /// Why the data of a member was not compared.

@@ -7,7 +7,7 @@ use api::{
 use go_text::quote::shell_word;
 use http::StatusCode;
 use http_stack::reply::reply;
-use inspect::doctor::{Commands, FailedVisit, Finding, Skipped, Visit, Visits, unix_ms};
+use inspect::doctor::{Commands, FailedVisit, Finding, Port, Skipped, Visit, Visits, unix_ms};
 use inspect::top::Absence;
 use serde_json::{Value, json};
 
@@ -68,7 +68,7 @@ fn visits(snapshot: &Snapshot, own: u64, user: Option<&str>) -> Visits {
                 visits.failed.push(FailedVisit {
                     endpoint: endpoint(member),
                     error,
-                    is_unresponsive: false,
+                    port: Port::Unreached,
                 });
             }
             None => {}
