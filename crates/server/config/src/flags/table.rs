@@ -537,7 +537,8 @@ flags! {
         "Maximum number of revisions deleted in one compaction batch; 0 means 1000.";
         "compaction-sleep-interval" => compaction_sleep_interval: GoDuration = GoDuration::ZERO,
         Duration, AS_IN_ETCD,
-        "Pause between compaction batches; 0 means 10ms.";
+        "Pause between compaction batches. 0 means 10ms if --compaction-batch-limit is set, and \
+         otherwise a pause that follows the bytes written.";
         "watch-progress-notify-interval" =>
         watch_progress_notify_interval: GoDuration = GoDuration::ZERO, Duration, AS_IN_ETCD,
         "Interval between progress notifications to idle watchers that requested them; 0 means \

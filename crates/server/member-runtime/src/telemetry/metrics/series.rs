@@ -203,7 +203,7 @@ series! {
         save: Histogram "etcd_debugging_snap_save_total_duration_seconds" (DISK)
             "Time taken to save a Raft snapshot file.";
         fsync: Histogram "etcd_snap_fsync_duration_seconds" (DISK)
-            "Latency of syncing a Raft snapshot file to disk.";
+            "Latency of writing and syncing a Raft snapshot file.";
         db_fsync: Histogram "etcd_snap_db_fsync_duration_seconds" (DISK)
             "Latency of syncing a snapshot received from the leader to disk.";
         db_save: Histogram "etcd_snap_db_save_total_duration_seconds" (TRANSFER)
