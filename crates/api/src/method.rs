@@ -9,7 +9,7 @@ macro_rules! methods {
         extensions { $($own_name:ident $own_path:literal)+ }
     ) => {
         /// A gRPC method.
-        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
         pub enum Method {
             $(#[doc = concat!("`", $path, "`")] $name,)+
             $(#[doc = concat!("`", $own_path, "`")] $own_name,)+

@@ -54,8 +54,8 @@ use crate::{
 pub struct Options {
     pub config: Config,
     pub limits: Limits,
-    /// The path and the audit class of each gRPC method.
-    pub audit_classes: &'static [(&'static str, crate::telemetry::audit::Class)],
+    /// The audit class of each gRPC method.
+    pub audit_classes: &'static [(api::method::Method, crate::telemetry::audit::Class)],
 
     /// `--initial-advertise-peer-urls`.
     pub peer_urls: Vec<String>,

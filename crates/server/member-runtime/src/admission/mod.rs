@@ -21,6 +21,7 @@ pub(crate) use self::quotas::PrefixQuotas;
 use self::{demand::Demand, quotas::Reserved, turns::WriteTurn};
 use crate::{
     auth::{Authenticator, Caller},
+    calls::CallKind,
     common::{Failure, Proposal},
     disk::StoreHandle,
     proposals::{Outcome, Proposer},
@@ -168,8 +169,8 @@ impl Admission {
 
     /// Refuses a call to any method, before its request is decoded, if it must be audited and
     /// cannot be.
-    pub fn admit_call(&self, path: &str) -> Result<(), Failure> {
-        self.audit.admit(path)
+    pub fn admit_call(&self, kind: CallKind) -> Result<(), Failure> {
+        self.audit.admit(kind)
     }
 
     /// Notes that a client reads, so that long writes leave time for others.

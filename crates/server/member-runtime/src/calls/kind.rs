@@ -3,7 +3,7 @@
 use api::method::Method;
 
 /// A gRPC method, or an HTTP method of the v2 API.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum CallKind {
     Grpc(Method),
     /// `GET` or `HEAD`.

@@ -24,7 +24,7 @@ impl V2 {
             Method::DELETE => CallKind::V2Delete,
             _ => CallKind::Unknown,
         };
-        if let Err(refusal) = self.handle.admission.admit_call(kind.path()) {
+        if let Err(refusal) = self.handle.admission.admit_call(kind) {
             let mut response = Response::new(Body::new(format!("{}\n", refusal.message())));
             *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
             return response;

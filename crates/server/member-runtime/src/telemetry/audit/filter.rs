@@ -3,13 +3,14 @@
 use std::collections::HashMap;
 
 use api::{
+    method::Method,
     prefix,
     range::{KeyRange, prefix_end},
 };
 use config::{AuditConfig, AuditFilters};
 use go_text::quote::quote;
 
-use crate::calls::{CallKind, KeyOp, KeyUse, short_method};
+use crate::calls::{CallKind, KeyOp, KeyUse};
 
 /// Whether a method is audited as a read or a write, and when `--audit-log-on-failure=reject`
 /// rejects it.
@@ -27,23 +28,24 @@ pub enum Class {
 }
 
 /// The calls that are not gRPC methods.
-const OTHERS: &[(&str, Class)] = &[
-    (CallKind::V2Get.path(), Class::Read),
-    (CallKind::V2Put.path(), Class::Write),
-    (CallKind::V2Post.path(), Class::Write),
-    (CallKind::V2Delete.path(), Class::Write),
-    (CallKind::Unknown.path(), Class::Read),
+const OTHERS: &[(CallKind, Class)] = &[
+    (CallKind::V2Get, Class::Read),
+    (CallKind::V2Put, Class::Write),
+    (CallKind::V2Post, Class::Write),
+    (CallKind::V2Delete, Class::Write),
+    (CallKind::Unknown, Class::Read),
 ];
 
 /// Returns the last segment of a method's path, such as `Put`.
-fn name_of(path: &str) -> &str {
+fn name_of(kind: CallKind) -> &'static str {
+    let path = kind.path();
     path.rsplit_once('/').map_or(path, |(_, name)| name)
 }
 
 /// The filters of the flags.
 #[derive(Debug, Default)]
 pub(super) struct Filter {
-    classes: HashMap<&'static str, Class>,
+    classes: HashMap<CallKind, Class>,
     writes: bool,
     reads: bool,
     methods: Vec<String>,
@@ -52,10 +54,7 @@ pub(super) struct Filter {
 
 impl Filter {
     /// Reads the flags. The error names a method that does not exist.
-    pub(super) fn new(
-        config: &AuditConfig,
-        rpcs: &[(&'static str, Class)],
-    ) -> Result<Filter, String> {
+    pub(super) fn new(config: &AuditConfig, rpcs: &[(Method, Class)]) -> Result<Filter, String> {
         let mut methods = config.methods.clone();
         methods.retain(|word| !word.is_empty());
         let has = |class| methods.iter().any(|word| word == class || word == "all");
@@ -65,9 +64,9 @@ impl Filter {
             return Err("--audit-log-methods is empty, so nothing would be audited".to_owned());
         }
         methods.retain(|word| !["writes", "reads", "all"].contains(&word.as_str()));
-        let classes: HashMap<_, _> =
-            rpcs.iter().chain(OTHERS).map(|&(path, class)| (short_method(path), class)).collect();
-        let exists = |name: &str| classes.keys().any(|path| name_of(path) == name);
+        let rpcs = rpcs.iter().map(|&(method, class)| (CallKind::Grpc(method), class));
+        let classes: HashMap<_, _> = rpcs.chain(OTHERS.iter().copied()).collect();
+        let exists = |name: &str| classes.keys().any(|kind| name_of(*kind) == name);
         if let Some(name) = methods.iter().find(|name| !exists(name)) {
             return Err(format!(
                 "invalid --audit-log-methods {}: expected writes, reads, all, or the name of a \
@@ -78,16 +77,15 @@ impl Filter {
         Ok(Filter { classes, writes, reads, methods, lists: config.filters()? })
     }
 
-    pub(super) fn class(&self, path: &str) -> Class {
-        let short = if path.starts_with('/') { short_method(path) } else { path };
-        self.classes.get(short).copied().unwrap_or(Class::Write)
+    pub(super) fn class(&self, kind: CallKind) -> Class {
+        self.classes.get(&kind).copied().unwrap_or(Class::Write)
     }
 
     /// Returns whether a method is audited. `is_read` marks a call that is known to change nothing.
-    pub(super) fn has_method(&self, path: &str, is_read: bool) -> bool {
-        let is_read = is_read || matches!(self.class(path), Class::Read | Class::Diagnosis);
+    pub(super) fn has_method(&self, kind: CallKind, is_read: bool) -> bool {
+        let is_read = is_read || matches!(self.class(kind), Class::Read | Class::Diagnosis);
         let by_class = if is_read { self.reads } else { self.writes };
-        by_class || self.methods.iter().any(|method| method == name_of(path))
+        by_class || self.methods.iter().any(|method| method == name_of(kind))
     }
 
     /// Returns whether a client is audited. `origin` is the certificate or address of its
@@ -147,26 +145,25 @@ mod tests {
     #[test]
     fn methods_are_selected_by_class_and_name() {
         let rpcs = [
-            ("/etcdserverpb.KV/Put", Class::Proposal),
-            ("/etcdserverpb.KV/Range", Class::Read),
-            ("/etcdserverpb.Lease/LeaseKeepAlive", Class::Read),
-            ("/oxetcdpb.Usage/Top", Class::Diagnosis),
-            ("/new.Service/Top", Class::Write),
+            (Method::Put, Class::Proposal),
+            (Method::Range, Class::Read),
+            (Method::LeaseKeepAlive, Class::Read),
+            (Method::Top, Class::Diagnosis),
         ];
         let of =
             |text| Filter::new(&AuditConfig { methods: words(text), ..Default::default() }, &rpcs);
         let filter = of("writes,Range").unwrap();
-        for (path, is_read, audited) in [
-            ("/etcdserverpb.KV/Put", false, true),
-            ("/etcdserverpb.KV/Txn", true, false),
-            ("/etcdserverpb.KV/Range", true, true),
-            ("/etcdserverpb.Maintenance/Snapshot", false, true),
-            ("/etcdserverpb.Lease/LeaseKeepAlive", false, false),
-            ("/v2/DELETE", false, true),
-            ("/oxetcdpb.Usage/Top", false, false),
-            ("/new.Service/Top", false, true),
+        for (kind, is_read, audited) in [
+            (CallKind::Grpc(Method::Put), false, true),
+            (CallKind::Grpc(Method::Txn), true, false),
+            (CallKind::Grpc(Method::Range), true, true),
+            (CallKind::Grpc(Method::Snapshot), false, true),
+            (CallKind::Grpc(Method::LeaseKeepAlive), false, false),
+            (CallKind::V2Delete, false, true),
+            (CallKind::Unknown, false, false),
+            (CallKind::Grpc(Method::Top), false, false),
         ] {
-            assert_eq!(filter.has_method(path, is_read), audited, "{path}");
+            assert_eq!(filter.has_method(kind, is_read), audited, "{kind:?}");
         }
         assert!(of("Put,Top,POST").is_ok());
         assert!(of("put").unwrap_err().contains("\"put\""));

@@ -47,7 +47,7 @@ impl Log {
     pub(super) fn open(
         member: &str,
         config: &AuditConfig,
-        rpcs: &[(&'static str, Class)],
+        rpcs: &[(Method, Class)],
         status: &Arc<MemberStatus>,
         note: Note,
         lost: Option<u64>,
@@ -117,15 +117,16 @@ impl Log {
         }
         // Under the policy to reject, the records of admitted calls are never dropped. Calls that
         // are not held back could grow the queue without bound.
-        let may_drop = !self.rejects
-            || match self.filter.class(line.method) {
+        let may_drop = match line.event {
+            _ if !self.rejects => true,
+            Event::Call(CallKind::Grpc(Method::Watch | Method::HealthWatch)) => true,
+            Event::Call(kind) => match self.filter.class(kind) {
                 Class::Diagnosis | Class::Login => true,
                 Class::Proposal => !line.details.is_proposed,
-                Class::Read | Class::Write => matches!(
-                    line.event,
-                    Event::Call(CallKind::Grpc(Method::Watch | Method::HealthWatch))
-                ),
-            };
+                Class::Read | Class::Write => false,
+            },
+            Event::Reveal | Event::Expiry | Event::Applied => false,
+        };
         let is_limited = self.is_anonymous(line);
         let kind = [line.client, line.method, client::error::code_name(line.code)];
         TEXT.with_borrow_mut(|text| {

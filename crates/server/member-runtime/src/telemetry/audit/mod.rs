@@ -78,7 +78,7 @@ impl Audit {
     pub(crate) fn open(
         &self,
         config: &Config,
-        rpcs: &[(&'static str, Class)],
+        rpcs: &[(Method, Class)],
         status: &Arc<MemberStatus>,
         snap_dir: &Path,
         has_served: bool,
@@ -117,10 +117,10 @@ impl Audit {
     }
 
     /// Rejects a call to an audited method while the log cannot be written, if that is the policy.
-    pub fn admit(&self, path: &str) -> Result<(), Failure> {
+    pub fn admit(&self, kind: CallKind) -> Result<(), Failure> {
         match self.log.get() {
-            Some(log) if log.must_reject(path) => log.reject().map_err(|failure| {
-                if Method::find(path) == Some(Method::Snapshot) { NO_SNAPSHOT } else { failure }
+            Some(log) if log.must_reject(kind) => log.reject().map_err(|failure| {
+                if kind == CallKind::Grpc(Method::Snapshot) { NO_SNAPSHOT } else { failure }
             }),
             _ => Ok(()),
         }
@@ -133,8 +133,8 @@ impl Audit {
         };
         let is_audited = calls::note(|call| {
             let Some(details) = call.details() else { return false };
-            log.filter.class(&call.method) == Class::Proposal
-                && log.filter.has_method(&call.method, details.is_read)
+            log.filter.class(call.kind) == Class::Proposal
+                && log.filter.has_method(call.kind, details.is_read)
                 && log.filter.has_client(&call.client().name, &call.connection.anonymous.name)
                 && log.filter.has_keys(&details.keys)
         });
@@ -194,7 +194,7 @@ impl Audit {
         let Some(log) = self.log.get() else { return };
         let keys = [key_use(KeyOp::Watch, range.start(), &range.end())];
         let filter = &log.filter;
-        if filter.has_method(WATCH.path(), true)
+        if filter.has_method(WATCH, true)
             && filter.has_client(client, &connection.anonymous.name)
             && filter.has_keys(&keys)
         {
@@ -230,7 +230,7 @@ impl Audit {
         // Calls that were rejected because the log is failing are only counted, so that they cannot
         // fill the queue.
         if call.kind == WATCH
-            || !log.filter.has_method(&call.method, is_read)
+            || !log.filter.has_method(call.kind, is_read)
             || !log.filter.has_client(&call.client().name, &call.connection.anonymous.name)
             || call.refusal.is_some_and(|refusal| refusal.limit == Limit::Audit)
         {
@@ -275,11 +275,11 @@ impl Audit {
 }
 
 impl Log {
-    fn must_reject(&self, path: &str) -> bool {
+    fn must_reject(&self, kind: CallKind) -> bool {
         self.rejects
             && self.queue.is_failing()
-            && self.filter.has_method(path, false)
-            && matches!(self.filter.class(path), Class::Read | Class::Write)
+            && self.filter.has_method(kind, false)
+            && matches!(self.filter.class(kind), Class::Read | Class::Write)
     }
 
     fn reject(&self) -> Result<(), Failure> {

@@ -16,7 +16,7 @@ use super::{
     writes::{Write, WriteKind},
 };
 use crate::{
-    calls::{self, Details},
+    calls::{self, CallKind, Details},
     common::Proposal,
     telemetry::usage::Usage,
 };
@@ -92,9 +92,8 @@ impl Audit {
     /// Records the changes of a write that no call reports, if the filters select it.
     pub(super) fn record_changes(&self, write: &Write, changes: &Changes) {
         let is_expiry = write.kind == WriteKind::Expiry;
-        let filtered_as = if is_expiry { WriteKind::Revocation } else { write.kind };
         let Some(log) = self.log.get().filter(|log| {
-            log.filter.has_method(filtered_as.name(), false)
+            log.filter.has_method(CallKind::Grpc(write.kind.method()), false)
                 && log.filter.has_client(&write.client, &write.origin)
         }) else {
             return;

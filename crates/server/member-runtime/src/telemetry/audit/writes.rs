@@ -6,7 +6,7 @@
 
 use std::{collections::BTreeMap, net::SocketAddr, sync::Arc};
 
-use api::event::Changes;
+use api::{event::Changes, method::Method};
 use parking_lot::Mutex;
 
 /// The most writes that are tracked. A write that Raft has dropped is evicted when it becomes the
@@ -25,6 +25,16 @@ pub(crate) enum WriteKind {
 }
 
 impl WriteKind {
+    /// Returns the method by which the audit log's filters select it.
+    pub(super) fn method(self) -> Method {
+        match self {
+            WriteKind::Put => Method::Put,
+            WriteKind::DeleteRange => Method::DeleteRange,
+            WriteKind::Txn => Method::Txn,
+            WriteKind::Revocation | WriteKind::Expiry => Method::LeaseRevoke,
+        }
+    }
+
     /// Returns the method in the audit log and in the history of a key.
     pub(crate) fn name(self) -> &'static str {
         match self {

@@ -84,8 +84,8 @@ macro_rules! methods {
     ($($name:ident $kind:ident $permission:ident $(($before:path))? $class:ident
         $service:ident::$function:ident $(($($field:ident),+))?
         $([$($flag:ident),+])? $($route:literal)*;)+) => {
-        pub(crate) const AUDIT_CLASSES: &[(&str, Class)] =
-            &[$((Method::$name.path(), Class::$class)),+];
+        pub(crate) const AUDIT_CLASSES: &[(Method, Class)] =
+            &[$((Method::$name, Class::$class)),+];
         /// Each path of the JSON gateway, with the path of its method.
         pub(in crate::http) const ROUTES: &[(&str, &str)] =
             &[$($(($route, Method::$name.path()),)*)+];

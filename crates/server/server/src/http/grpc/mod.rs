@@ -259,7 +259,7 @@ impl Grpc {
         {
             return Err(Error::NoLeader.into());
         }
-        self.member.admission.admit_call(call.path)?;
+        self.member.admission.admit_call(record.kind)?;
         // A larger message has had its memory since its first frame.
         record.reserve(bytes.min(BUFFER_BYTES), call.need(bytes))?;
         record.memory.resize(calls::CALL_BYTES + bytes);
