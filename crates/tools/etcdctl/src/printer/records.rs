@@ -70,8 +70,7 @@ impl Records<'_> {
                 list.iter().map(|record| record.cells().join(", ") + "\n").collect()
             }
             (Format::Table, _) => {
-                let columns = list.first().map_or(&[][..], |record| &record.columns);
-                let headings: Vec<_> = columns.iter().map(|(name, _)| heading(name)).collect();
+                let headings = list.first().map(Record::headings).unwrap_or_default();
                 let headings: Vec<&str> = headings.iter().map(String::as_str).collect();
                 table(&headings, &list.iter().map(Record::cells).collect::<Vec<_>>())
             }
@@ -90,6 +89,10 @@ impl Records<'_> {
 }
 
 impl Record {
+    pub(crate) fn headings(&self) -> Vec<String> {
+        self.columns.iter().map(|(name, _)| heading(name)).collect()
+    }
+
     fn cells(&self) -> Vec<String> {
         self.columns.iter().map(|(_, value)| value.human_readable()).collect()
     }

@@ -32,9 +32,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The number of consecutive failed uploads that counts as an error. Single requests fail at every
 /// provider.
 const FAILURES: u64 = 3;
-/// The labels of the columns in [`record`].
-const LABELS: &str = "endpoint, activity, restorable revision, restorable time, lag, last full backup, \
-                      last test restore, consecutive failures, problems";
 
 pub(super) fn status(invocation: &Invocation) -> Outcome {
     let session = Session::open(invocation)?;
@@ -61,8 +58,10 @@ pub(super) fn status(invocation: &Invocation) -> Outcome {
     if stdout().is_terminal() {
         Records::WithText(&list, &text).print(session.format)?;
     } else {
-        if matches!(session.format, Format::Simple) && !list.is_empty() {
-            eprintln!("{LABELS}");
+        if matches!(session.format, Format::Simple)
+            && let Some(first) = list.first()
+        {
+            eprintln!("{}", first.headings().join(", ").to_lowercase());
         }
         Records::List(&list).print(session.format)?;
     }
