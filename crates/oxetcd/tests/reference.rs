@@ -58,12 +58,18 @@ pub(crate) fn subcommands(help: &str) -> Vec<&str> {
 /// Formats a help text as a code block, without the parts that every command repeats.
 fn block(help: &str, words: &str) -> String {
     let text = help.split("\n\nGlobal Flags:").next().unwrap_or(help);
-    let lines = text.lines().filter(|line| {
-        !line.starts_with("Use \"") && !line.trim_start().starts_with("-h, --help ")
-    });
+    let text = text.trim_start_matches(&format!("NAME:\n   {words} - "));
+    let is_about_help = |line: &str| {
+        let starts = ["Use \"", "-h, --help ", "--help, -h "];
+        starts.iter().any(|start| line.trim_start().starts_with(start))
+    };
+    let lines = text.lines().filter(|line| !is_about_help(line));
     let text = lines.map(str::trim_end).collect::<Vec<_>>().join("\n");
-    let paragraphs = text.trim_end().trim_end_matches("\n\nFlags:").split("\n\n");
-    let kept: Vec<_> = paragraphs.filter(|paragraph| !is_repeated(paragraph, words)).collect();
+    let paragraphs = text.trim_end().split("\n\n");
+    let mut kept: Vec<_> = paragraphs.filter(|paragraph| !is_repeated(paragraph, words)).collect();
+    if text.starts_with("Alias of ") {
+        kept.truncate(1);
+    }
     format!("\n```text\n{}\n```\n", kept.join("\n\n"))
 }
 
@@ -73,8 +79,14 @@ fn is_repeated(paragraph: &str, words: &str) -> bool {
         Some(("Available Commands:" | "COMMANDS:", _)) => words.contains(' '),
         Some(("Usage:" | "USAGE:", usage)) => matches!(
             usage.trim().strip_prefix(words),
-            Some("" | " [flags]" | " [command]" | " [command options]")
+            Some(
+                "" | " [flags]"
+                    | " [command]"
+                    | " [command options]"
+                    | " command [command options] [arguments...]"
+            )
         ),
+        None => matches!(paragraph, "Flags:" | "OPTIONS:"),
         _ => false,
     }
 }
