@@ -27,8 +27,15 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	// The session renews its lease. Its context ends when the lease is lost.
-	session, err := concurrency.NewSession(client, concurrency.WithTTL(30))
+	// Without a deadline, a call waits for as long as no member runs.
+	startup, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	lease, err := client.Grant(startup, 30)
+	cancel()
+	if err != nil {
+		log.Fatal(err)
+	}
+	// The session renews the lease. Its context ends when the lease is lost.
+	session, err := concurrency.NewSession(client, concurrency.WithLease(lease.ID))
 	if err != nil {
 		log.Fatal(err)
 	}
