@@ -111,11 +111,73 @@ fn neither_an_overrule_nor_an_undo_lowers_the_revision() {
     let undone = put(&second, "d");
     assert!(undone > overruled, "{undone} after {overruled}");
     assert_eq!(eventually(&second, "etcdctl get c", ""), "");
+
+    // The first recovery is the earliest of the three, but stays overruled.
+    let members = eventually(&second, "etcdctl member list", "m1");
+    let peer_url = members.split(", ").nth(3).unwrap();
+    check(&first, &format!("{RECOVER} --peer-urls {peer_url}"), true, "Marked");
+}
+
+#[test]
+fn a_voter_that_only_the_wal_has_counts_for_the_quorum() {
+    let mut member = Process::member(&FLAGS);
+    put(&member, "a");
+    keep(&mut member);
+    member.restart();
+    let down = test_ports::reserve().unwrap();
+    let add = format!("etcdctl member add lost --peer-urls http://{down}");
+    eventually(&member, &add, "added");
+    member.kill();
+    // The crash came before the backend was committed.
+    member.copy(&["saved/data/member/snap/oxetcd", "data/member/snap"]);
+    let output = check(&member, RECOVER, true, "Recovered");
+    assert!(output.contains("At risk"), "{output}");
+    member.restart();
+    put(&member, "b");
+}
+
+#[test]
+fn a_removal_that_only_one_member_has_applied_does_not_prevent_a_recovery() {
+    let [mut staying, mut removed] = pair(&[]);
+    for member in [&mut staying, &mut removed] {
+        keep(member);
+        member.restart();
+    }
+    let members = eventually(&staying, "etcdctl member list", "m1");
+    let line = members.lines().find(|line| line.contains(", m1,")).unwrap();
+    let id = line.split(',').next().unwrap();
+    eventually(&staying, &format!("etcdctl member remove {id}"), "removed");
+    removed.wait();
+    reset(&mut staying);
+    let both = format!("{RECOVER} --dry-run --data-dir {}", removed.path("data").display());
+    check(&staying, &both, false, "use --force");
+    check(&staying, &format!("{both} --force --from m0"), true, "Plan: m0");
+
+    removed.copy(&["saved/data/member/snap/oxetcd", "data/member/snap"]);
+    check(&removed, RECOVER, true, "Recovered: m1");
+}
+
+#[test]
+fn a_corrupt_alarm_that_only_the_wal_has_makes_a_member_unusable() {
+    let mut member = Process::member(&FLAGS);
+    put(&member, "a");
+    keep(&mut member);
+    let dir = datadir::DataDir::new(&member.path("data"), Some(&member.path("wal")));
+    let id = dir.hold().unwrap().examine().unwrap().unwrap().member;
+    member.restart();
+    let alarm = json!({"action": "ACTIVATE", "alarm": "CORRUPT", "memberID": id.to_string()});
+    let address = member.address();
+    let body = alarm.to_string();
+    let request = cluster::http::ask(&address, "POST /v3/maintenance/alarm", &[], &body);
+    tokio::runtime::Runtime::new().unwrap().block_on(request).unwrap();
+    member.kill();
+    member.copy(&["saved/data/member/snap/oxetcd", "data/member/snap"]);
+    check(&member, RECOVER, false, "it has the CORRUPT alarm");
 }
 
 #[test]
 fn an_undo_from_too_old_a_copy_names_the_cluster_in_between() {
-    let [mut first, mut second] = pair(&FAST_ELECTIONS);
+    let [mut first, mut second] = pair(&[]);
     let mut clusters = Vec::new();
     for key in ["between", "latest"] {
         first.kill();
@@ -139,14 +201,21 @@ fn an_undo_from_too_old_a_copy_names_the_cluster_in_between() {
         }
     };
     let overrule = format!("{RECOVER} --overrule {}", clusters[1]);
+    check(&second, &overrule, false, "first put back");
     put_back("before-recovery");
     let warning = format!("Lost: also every write of cluster {}", clusters[0]);
-    check(&second, &format!("{overrule} --dry-run"), true, &warning);
+    check(&second, &overrule, true, &warning);
+    let dir = datadir::DataDir::new(&second.path("data"), Some(&second.path("wal")));
+    let recovered = dir.hold().unwrap().examine().unwrap().unwrap();
+    for cluster in &clusters {
+        assert!(recovered.supersedes(u64::from_str_radix(cluster, 16).unwrap()), "{cluster}");
+    }
 
     put_back("before-recovery.1");
     let output = check(&second, &overrule, true, "Recovered");
     assert!(!output.contains("Lost: also"), "{output}");
     first.kill();
+    check(&second, &overrule, false, "has already been replaced");
     second.restart();
     eventually(&second, "etcdctl get between", "x");
     // The advice is to use the other member's paths.

@@ -4,7 +4,10 @@
 //! entire Raft log: a follower learns of a commit after the client does, so its last entries may be
 //! acknowledged although it does not know them to be committed.
 
-use std::{cmp::Reverse, collections::BTreeMap};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+};
 
 use api::ids::MemberId;
 use mutants::{Mutant, is_on};
@@ -61,6 +64,10 @@ pub struct Order {
     /// See [`PlanOptions::overrule`].
     #[serde(default)]
     pub overrule: Option<u64>,
+    /// The clusters of other recoveries that the survivor's data has never belonged to. They are
+    /// fenced like the overruled one, because as earlier twins they would otherwise win.
+    #[serde(default)]
+    pub skipped: BTreeSet<u64>,
     /// See [`PlanOptions::force`].
     #[serde(default)]
     pub force: bool,
@@ -72,6 +79,13 @@ pub struct Order {
     /// ID.
     #[serde(default)]
     pub impostors: Vec<u64>,
+}
+
+impl Order {
+    /// Returns the clusters, apart from the survivor's own, that the recovered one fences.
+    pub(crate) fn overruled(&self) -> impl Iterator<Item = u64> {
+        self.overrule.iter().chain(&self.skipped).copied()
+    }
 }
 
 /// A recovery and the data that it loses.
@@ -130,8 +144,10 @@ pub enum Refusal {
 pub fn members(found: &[MemberReport]) -> Vec<Peer> {
     let mut oldest_first: Vec<&MemberReport> = found.iter().collect();
     oldest_first.sort_by_key(|one| (one.applied, one.member));
-    let known = oldest_first.into_iter().flat_map(|one| &one.members);
-    let known: BTreeMap<u64, &Peer> = known.map(|peer| (peer.id, peer)).collect();
+    let mut known: Vec<&Peer> = oldest_first.into_iter().flat_map(|one| &one.members).collect();
+    // A promotion is never undone, and may be only in the WAL of a member with an older backend.
+    known.sort_by_key(|peer| !peer.is_learner);
+    let known: BTreeMap<u64, &Peer> = known.into_iter().map(|peer| (peer.id, peer)).collect();
     let stays = |peer: &&Peer| !found.iter().any(|one| one.removed.contains(&peer.id));
     known.into_values().filter(stays).cloned().collect()
 }
@@ -228,6 +244,7 @@ pub fn plan(found: &[MemberReport], options: PlanOptions, salt: u64) -> Result<P
         drop_corrupt_rows: options.salvage || options.force,
         decided_ms: options.now_ms,
         overrule: options.overrule,
+        skipped: BTreeSet::new(),
         force: options.force,
         unheard: unheard.collect(),
         impostors,

@@ -40,6 +40,9 @@ pub struct Recovery {
     pub expected: Vec<Expected>,
     /// The number of removed IDs immediately after the recovery.
     pub removed: usize,
+    /// The clusters that it has overruled. They stay overruled if it is overruled in turn.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub overruled: Vec<u64>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -137,6 +137,7 @@ fn describe(
         start_revision: Some(order.start_revision.map_or(bumped, |start| start.max(revision + 1))),
         expected: rejoin::reserve(&members, &order.survivor, earlier),
         removed: 0,
+        overruled: order.overruled().collect(),
     }
 }
 
@@ -146,7 +147,7 @@ fn replace_members(order: &Order, shared: &Shared) -> Vec<Op> {
     let old: Vec<MemberId> = members.members().map(|member| member.id).collect();
     let client_urls =
         members.member(MemberId(order.survivor.id)).map(|own| own.client_urls.clone());
-    let clusters = [order.cluster].into_iter().chain(order.overrule).map(MemberId);
+    let clusters = [order.cluster].into_iter().chain(order.overruled()).map(MemberId);
     for id in old.into_iter().chain(clusters) {
         members.apply(&Change::Remove(id), &mut ops);
     }

@@ -42,6 +42,13 @@ fn the_later_term_wins_over_the_longer_log_and_a_learner_may_win() {
 }
 
 #[test]
+fn a_promotion_counts_even_if_the_member_with_the_older_backend_reports_it() {
+    let mut found = [at(1, 2, 9), MemberReport { applied: 4, ..at(2, 2, 4) }, at(3, 2, 4)];
+    found[0].members[5].is_learner = false;
+    assert_eq!(plan(&found, PlanOptions::default(), 1).unwrap().order.unheard, [4, 5, 6]);
+}
+
+#[test]
 fn an_order_is_dropped_if_members_return_with_a_quorum_or_with_newer_data() {
     let running = |id, index| MemberReport { state: State::Running, ..at(id, 2, index) };
     let order = |force| {

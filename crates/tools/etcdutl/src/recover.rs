@@ -162,14 +162,21 @@ fn changed_members(before: &Found, after: &Found) -> String {
 /// started.
 fn nothing_to_do(found: &Found, config: &Recover) -> Option<String> {
     let cluster = ClusterId(found.cluster());
+    // A voter that has not learned of the others' removal still needs their votes.
+    let members = plan::members(&found.states);
+    let mut voters =
+        members.iter().filter(|it| !it.is_learner).filter_map(|it| found.state_of(it.id));
+    let is_alone = voters.all(|one| one.voters().count() <= 1);
     match plan::plan(&found.states, PlanOptions::default(), 0) {
         Err(Refusal::HasQuorum) => {
             Some(format!("Cluster {cluster} has quorum: nothing to recover.\n"))
         }
-        Err(Refusal::QuorumFound { voters: 1, .. }) if config.overrule.is_none() => Some(format!(
-            "The only voter of cluster {cluster} has intact data: nothing to recover. Start it \
+        Err(Refusal::QuorumFound { voters: 1, .. }) if is_alone && config.overrule.is_none() => {
+            Some(format!(
+                "The only voter of cluster {cluster} has intact data: nothing to recover. Start it \
              if it is stopped.\n"
-        )),
+            ))
+        }
         _ => None,
     }
 }
@@ -251,7 +258,8 @@ fn apply(
     // Remove a request that was not picked up, so that a later start does not act on it.
     let _owner = dir.act_as_owner()?;
     dir.remove::<Order>()?;
-    let mut aside = format!("{}/member.before-recovery*", dir.root().display());
+    let mut aside =
+        format!("the highest-numbered {}/member.before-recovery*", dir.root().display());
     if !dir.wal().starts_with(dir.root().join("member")) {
         aside += &format!(" and {}.before-recovery*", dir.wal().display());
     }

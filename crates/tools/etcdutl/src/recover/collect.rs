@@ -164,12 +164,26 @@ pub(super) fn collect(config: &Recover, peers: &PeerQuery) -> Result<Found> {
         let is_marked =
             local.iter().any(|(.., mark)| mark.as_ref().is_some_and(|m| m.by == overruled));
         let is_seen = found.states.iter().any(|one| one.cluster == overruled);
-        let is_own = local.iter().any(|(_, ids, ..)| ids.cluster_id == overruled);
-        ensure!(
-            (is_marked || is_seen) && !is_own,
-            "--overrule: cluster {} is not known to have replaced this member's cluster",
-            ClusterId(overruled)
-        );
+        let id = ClusterId(overruled);
+        if let Some((dir, ..)) = local.iter().find(|(_, ids, ..)| ids.cluster_id == overruled) {
+            bail!(
+                "--overrule: the WAL in {} belongs to cluster {id} itself: to undo its recovery, \
+                 first put back the member directory and any separate WAL directory from before it",
+                dir.wal().display()
+            );
+        }
+        if !is_marked && !is_seen {
+            let successor = found.states.iter().find(|one| one.supersedes(overruled));
+            match successor.map(|one| ClusterId(one.cluster)) {
+                Some(by) => bail!(
+                    "--overrule: cluster {id} has already been replaced by cluster {by}, and \
+                     nothing was changed"
+                ),
+                None => bail!(
+                    "--overrule: cluster {id} is not known to have replaced this member's cluster"
+                ),
+            }
+        }
         (found.overruled, found.states) =
             found.states.into_iter().partition(|one| one.cluster == overruled);
     }

@@ -1,7 +1,5 @@
 //! Combines the plan of a recovery with the comparison of the backup and the start revision.
 
-use std::collections::BTreeSet;
-
 use anyhow::{Result, anyhow, ensure};
 use repair::{
     member_report::Fault,
@@ -22,9 +20,6 @@ pub(super) struct Proposal {
     pub(super) plan: Plan,
     pub(super) backup: Comparison,
     pub(super) start: Start,
-    /// The recovered clusters, apart from the overruled one, that the survivor's data has never
-    /// belonged to.
-    pub(super) skipped: BTreeSet<u64>,
     now_ms: u64,
 }
 
@@ -37,7 +32,7 @@ impl Proposal {
             overrule: config.overrule.or(found.marks.last().map(|mark| mark.by)),
             ..PlanOptions::default()
         };
-        let plan =
+        let mut plan =
             plan::plan(&found.states, options, salt).map_err(|why| explain(found, config, why))?;
         let survivor = found.state_of(plan.order.survivor.id).expect("the survivor was found");
         let backup = Comparison::of(found, &plan, survivor.revision);
@@ -59,7 +54,9 @@ impl Proposal {
                 && *cluster != survivor.cluster
                 && survivor.recoveries.iter().all(|own| own.from != *cluster)
         };
-        let skipped = seen.rivals.iter().map(|rival| rival.to).filter(is_skipped).collect();
+        let clusters =
+            seen.rivals.iter().flat_map(|rival| rival.overruled.iter().chain([&rival.to]));
+        plan.order.skipped = clusters.copied().filter(is_skipped).collect();
         let now_ms = restore::now_ms();
         let start = start::decide(&seen, config.bump_revision, now_ms);
         ensure!(
@@ -68,13 +65,12 @@ impl Proposal {
              have seen, and nothing was changed: stop that member, and run this command again",
             plan.order.survivor.label()
         );
-        Ok(Proposal { plan, backup, start, skipped, now_ms })
+        Ok(Proposal { plan, backup, start, now_ms })
     }
 
     /// Returns whether the operator's consent to an earlier proposal applies to this one.
     pub(super) fn is_covered_by(&self, confirmed: &Proposal) -> bool {
         self.plan == confirmed.plan
-            && self.skipped.is_subset(&confirmed.skipped)
             && self.start.bump == confirmed.start.bump
             && !self.backup.is_worse_than(&confirmed.backup)
     }

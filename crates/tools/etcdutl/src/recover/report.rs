@@ -143,10 +143,10 @@ pub(super) fn plan(found: &Found, proposal: &Proposal) -> String {
             ClusterId(cluster)
         );
     }
-    for cluster in &proposal.skipped {
+    for cluster in &plan.order.skipped {
         text += &format!(
-            "Lost: also every write of cluster {}, which another recovery created. Check that the \
-             data of {name} is not an older copy than the one that you want.\n",
+            "Lost: also every write of cluster {}, which another recovery created. Its members stop \
+             too. Check that the data of {name} is not an older copy than the one that you want.\n",
             ClusterId(*cluster)
         );
     }
