@@ -52,7 +52,7 @@ impl Proposal {
         let is_skipped = |cluster: &u64| {
             Some(*cluster) != options.overrule
                 && *cluster != survivor.cluster
-                && survivor.recoveries.iter().all(|own| own.from != *cluster)
+                && !survivor.supersedes(*cluster)
         };
         let clusters =
             seen.rivals.iter().flat_map(|rival| rival.overruled.iter().chain([&rival.to]));

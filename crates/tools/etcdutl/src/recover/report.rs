@@ -150,6 +150,9 @@ pub(super) fn plan(found: &Found, proposal: &Proposal) -> String {
             ClusterId(*cluster)
         );
     }
+    if plan.order.overrule.is_some() {
+        text += "  Any cluster that was recovered from a lost one stops and is lost too.\n";
+    }
     for id in &plan.order.impostors {
         text += &format!("Ignored: {}, which was started without its data.\n", found.label(*id));
     }
