@@ -6,6 +6,7 @@ use anyhow::{Result, ensure};
 use cluster::{
     binary::Binary,
     cluster::{Cluster, Options, READY_LIMIT, patiently},
+    http::ask,
     process::{all_output, command, run_async, stdout_of},
     recovery::etcdutl,
 };
@@ -40,6 +41,25 @@ async fn rejoins_empty(cluster: &mut Cluster, slot: usize) -> Result<()> {
     cluster.member(slot).wipe()?;
     start(cluster, slot, 3)?;
     all_have(cluster, "later").await
+}
+
+#[test]
+fn a_serving_member_names_the_unlisted_voters_that_it_lacks_until_they_return() -> Result<()> {
+    Cluster::with(automatic(1)?, async |cluster| {
+        let metrics = start(cluster, 0, 1)?;
+        grow(cluster).await?;
+        cluster.member(1).kill();
+        cluster.member(2).kill();
+        waits(&metrics, "voters that --initial-cluster lacks").await?;
+        ensure!(ask(&metrics, "GET /health?serializable=true", &[], "").await?.status == 200);
+        start(cluster, 1, 3)?;
+        patiently(async || {
+            let ready = ask(&metrics, "GET /readyz", &[], "").await?;
+            ensure!(ready.status == 200, "{ready:?}");
+            Ok(())
+        })
+        .await
+    })
 }
 
 #[test]

@@ -62,7 +62,8 @@ fn short_list(flags: &Flags, view: &View) -> Option<Advice> {
         "the member has no quorum, and its cluster has voters that --initial-cluster lacks ({})",
         Vec::from_iter(absent.iter().map(Peer::label)).join(", ")
     );
-    (is_stuck(view) && !absent.is_empty()).then(|| Advice::new(reason, Remedy::StartUnlisted))
+    let lacks_quorum = is_stuck(view) || is_cut_off(view);
+    (lacks_quorum && !absent.is_empty()).then(|| Advice::new(reason, Remedy::StartUnlisted))
 }
 
 /// Explains that the member has joined a cluster, and never heard from it.
