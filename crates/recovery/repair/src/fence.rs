@@ -8,6 +8,8 @@
 //! A recovery that another cluster has done without may be a **leftover**, which nobody has used
 //! since. It stops that cluster only while it has a quorum.
 
+use std::collections::BTreeSet;
+
 use mutants::{Mutant, is_on};
 use serde::{Deserialize, Serialize};
 
@@ -71,6 +73,21 @@ pub fn are_twins(one: &MemberReport, other: &MemberReport) -> bool {
 fn overrules_origin(one: &MemberReport, other: &MemberReport) -> bool {
     let is_foreign = |id: u64| one.recoveries.iter().all(|ours| ours.to != id);
     other.recoveries.iter().any(|theirs| is_foreign(theirs.to) && one.supersedes(theirs.to))
+}
+
+/// Returns [`Order::skipped`]. `rivals` are the recoveries that led to the `overruled` cluster.
+pub fn skipped(
+    survivor: &MemberReport,
+    overruled: Option<u64>,
+    rivals: &[&Recovery],
+) -> BTreeSet<u64> {
+    let is_skipped = |cluster: &u64| {
+        Some(*cluster) != overruled
+            && *cluster != survivor.cluster
+            && !survivor.supersedes(*cluster)
+    };
+    let clusters = rivals.iter().flat_map(|rival| rival.overruled.iter().chain([&rival.to]));
+    clusters.copied().filter(is_skipped).collect()
 }
 
 /// Returns whether `own` must stop because of the cluster that `other` belongs to.

@@ -13,11 +13,13 @@ use membership::{Change, Member, Membership};
 
 use crate::{
     admission::{self, Route},
+    fence,
     founding::Stage,
     healing::{self, Decision, Request, Step},
     leader::{Contact, Health, View},
     member_report::{Activity, Fault, MemberReport, Peer, Position, State},
     plan::{Outdated, PlanOptions, Refusal, plan, recheck},
+    record::Recovery,
 };
 
 /// Members 1 to 5 vote, and 6 is a learner.
@@ -46,6 +48,15 @@ fn a_promotion_counts_even_if_the_member_with_the_older_backend_reports_it() {
     let mut found = [at(1, 2, 9), MemberReport { applied: 4, ..at(2, 2, 4) }, at(3, 2, 4)];
     found[0].members[5].is_learner = false;
     assert_eq!(plan(&found, PlanOptions::default(), 1).unwrap().order.unheard, [4, 5, 6]);
+}
+
+#[test]
+fn stored_recoveries_with_and_without_overruled_clusters_name_the_skipped_ones() {
+    let stored = r#"[{"from":8,"to":9,"overruled":[7]},{"from":9,"to":20},
+                     {"from":20,"to":30,"overruled":[25]}]"#;
+    let rivals: Vec<Recovery> = serde_json::from_str(stored).unwrap();
+    let survivor = MemberReport { removed: vec![7, 8], ..at(1, 2, 9) };
+    assert_eq!(fence::skipped(&survivor, Some(30), &Vec::from_iter(&rivals)), [20, 25].into());
 }
 
 #[test]

@@ -174,7 +174,7 @@ fn nothing_to_do(found: &Found, config: &Recover) -> Option<String> {
         Err(Refusal::QuorumFound { voters: 1, .. }) if is_alone && config.overrule.is_none() => {
             Some(format!(
                 "The only voter of cluster {cluster} has intact data: nothing to recover. Start it \
-             if it is stopped.\n"
+                 if it is stopped.\n"
             ))
         }
         _ => None,

@@ -2,6 +2,7 @@
 
 use anyhow::{Result, anyhow, ensure};
 use repair::{
+    fence,
     member_report::Fault,
     outdated,
     plan::{self, Order, Plan, PlanOptions, Refusal},
@@ -49,14 +50,7 @@ impl Proposal {
             overrules: options.overrule.is_some(),
             may_lose: !plan.loses_nothing() || backup.has_more(),
         };
-        let is_skipped = |cluster: &u64| {
-            Some(*cluster) != options.overrule
-                && *cluster != survivor.cluster
-                && !survivor.supersedes(*cluster)
-        };
-        let clusters =
-            seen.rivals.iter().flat_map(|rival| rival.overruled.iter().chain([&rival.to]));
-        plan.order.skipped = clusters.copied().filter(is_skipped).collect();
+        plan.order.skipped = fence::skipped(survivor, options.overrule, &seen.rivals);
         let now_ms = restore::now_ms();
         let start = start::decide(&seen, config.bump_revision, now_ms);
         ensure!(
