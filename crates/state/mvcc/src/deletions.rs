@@ -25,7 +25,7 @@ use parking_lot::RwLock;
 use prost::encoding::encoded_len_varint;
 
 use crate::{
-    index::{Bounds, Entry, Index},
+    index::{Bounds, Entry, Index, Wanted},
     raw::{self, Parts},
 };
 
@@ -143,7 +143,8 @@ impl Run {
         let mut buffer = Vec::new();
         let mut flow = ControlFlow::Continue(());
         while let Some(bounds) = rest {
-            let piece = self.index.read().piece(&bounds, thresholds::RANGE_PIECE_KEYS);
+            let wanted = Wanted::LiveSince(self.first.main - 1);
+            let piece = self.index.read().piece(&bounds, wanted, thresholds::RANGE_PIECE_KEYS);
             rest = piece.walk(|entry| {
                 let revisions = entry.versions_through(self.first.main).map(|it| it.revision());
                 let own =

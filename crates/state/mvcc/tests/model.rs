@@ -3,6 +3,7 @@
 //! It runs random transactions, compactions, flushes and crashes, and between them compares random
 //! reads, counts and histories.
 
+mod age;
 mod checkpoints;
 mod large;
 mod naive;

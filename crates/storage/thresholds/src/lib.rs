@@ -126,6 +126,8 @@ thresholds! {
     Count SNAPSHOT_COUNT = 10_000;
     /// The operations in one transaction of a snapshot that is being installed.
     Count REPLACE_BATCH_OPS = 1 << 17;
+    /// The versions that a compaction removes in one round.
+    Count COMPACTION_ROUND_VERSIONS = 1 << 17;
     /// The versions at which a backend gets an index checkpoint.
     Count CHECKPOINT_VERSIONS_MIN = 1_000_000;
 }

@@ -44,7 +44,7 @@ impl CheckpointDir {
 /// How the index was built when the store was opened.
 #[derive(Debug)]
 pub enum Origin {
-    /// From all rows, because there was no checkpoint.
+    /// From all rows, because there was no checkpoint, or compactions have removed too much of it.
     Rows,
     /// From all rows, because the checkpoint was unusable.
     Refused(CheckpointError),

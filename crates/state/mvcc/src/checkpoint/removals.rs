@@ -16,6 +16,8 @@ use super::seal;
 /// The most removals in a record, of at most 14 bytes each. The backend would split a longer value
 /// into pieces, which an earlier release would leak when it drops the bucket.
 const RECORD_REMOVALS_MAX: usize = thresholds::CHECKPOINT_REMOVALS_MAX;
+/// The most memory that a removal takes in [`Removals`].
+const BYTES_PER_REMOVAL: u64 = 20;
 
 /// Returns the operations that record the sorted removals of the compaction at revision
 /// `compaction`.
@@ -66,8 +68,19 @@ pub(crate) struct Removals {
 }
 
 impl Removals {
-    pub(crate) fn read(tx: &dyn ReadTx) -> Result<Removals, Error> {
-        let mut sorted = Vec::new();
+    /// Returns `None` if they would take more than `bytes_max` of memory.
+    pub(crate) fn read(tx: &dyn ReadTx, bytes_max: u64) -> Result<Option<Removals>, Error> {
+        let mut count = 0;
+        tx.scan(Bucket::Checkpoint, b"", &mut |_, value| {
+            // The last byte of a varint is the only one without the high bit.
+            count += value.iter().filter(|byte| **byte < 0x80).count() / 2;
+            ControlFlow::Continue(())
+        })?;
+        if count as u64 * BYTES_PER_REMOVAL > bytes_max {
+            return Ok(None);
+        }
+
+        let mut sorted = Vec::with_capacity(count);
         tx.scan(Bucket::Checkpoint, b"", &mut |key, mut value| {
             let mut main = 0_i64;
             while key != seal::KEY
@@ -80,12 +93,13 @@ impl Removals {
             ControlFlow::Continue(())
         })?;
         sorted.sort_unstable();
+
         let mut filter = vec![0; (sorted.len() / 4).next_power_of_two()];
         for revision in &sorted {
             let (word, bits) = bits_of(*revision, filter.len());
             filter[word] |= bits;
         }
-        Ok(Removals { sorted, filter })
+        Ok(Some(Removals { sorted, filter }))
     }
 
     pub(crate) fn len(&self) -> usize {

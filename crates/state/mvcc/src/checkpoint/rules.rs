@@ -20,6 +20,12 @@ pub(crate) const PAUSE_MAX: Duration = Duration::from_millis(100);
 /// The polling interval of a store that gets no checkpoint.
 pub(crate) const PAUSE_UNUSED: Duration = Duration::from_secs(1);
 
+/// Returns the memory that a start may use for the removals since a checkpoint of `file_bytes`.
+/// After more removals it reads all rows, so that it needs little more memory than the index.
+pub(crate) fn removal_bytes_max(file_bytes: u64) -> u64 {
+    (file_bytes / 4).max(10 << 20)
+}
+
 /// The thresholds and step sizes for writing checkpoints.
 #[derive(Clone, Copy, Debug)]
 pub struct CheckpointRules {
@@ -55,6 +61,11 @@ impl CheckpointRules {
     /// Changes the number of bytes that a step writes, so that a small store takes several steps.
     pub fn in_steps_of(self, step_bytes: usize) -> CheckpointRules {
         CheckpointRules { step_bytes: step_bytes.max(1), ..self }
+    }
+
+    /// Returns the size at which a step ends even in the middle of a chunk.
+    pub(crate) fn step_bytes_max(&self) -> usize {
+        self.step_bytes.saturating_mul(2).max(256)
     }
 
     /// Returns the number of index changes between the starts of two checkpoints.

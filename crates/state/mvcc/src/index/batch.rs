@@ -33,6 +33,11 @@ impl Batch {
         self.records.len()
     }
 
+    /// Returns the memory that the records and their keys take.
+    pub(super) fn bytes(&self) -> usize {
+        size_of_val(&self.records[..]) + self.keys.len()
+    }
+
     pub(super) fn push(&mut self, key: &[u8], version: Version, lease: i64) {
         let range = self.keys.len()..self.keys.len() + key.len();
         self.keys.extend_from_slice(key);

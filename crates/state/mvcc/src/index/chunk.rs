@@ -3,12 +3,12 @@
 //! A key is stored in three parts: the prefix that all keys of the chunk share, the *hint*, which
 //! is the next eight bytes as a number, and the remaining *tail*. A search compares hints, and
 //! reads tails only if those are equal. A key's newest version is a row of a [`Table`]. Its older
-//! versions, which most keys do not have, are in a separate vector.
+//! versions, which most keys do not have, are in an [`Older`].
 //!
 //! Invariants:
 //! - `hints` and `rows` are parallel. Hints are sorted, and can be equal because they are padded
 //!   with zeros.
-//! - Each vector in `older` belongs to one row, is sorted, and is not empty.
+//! - Each item of `older` belongs to one row, and is not empty.
 
 mod codec;
 
@@ -16,7 +16,9 @@ use std::{cmp::Ordering, mem, ops::Range};
 
 use api::ids::Revision;
 
+pub(crate) use self::codec::Encoder;
 use super::{
+    older::Older,
     table::{COLUMNS, Row, Table, remove_runs, reserve_gradually},
     version::Version,
 };
@@ -58,7 +60,7 @@ pub(super) struct Chunk {
     text: Vec<u8>,
     /// The length of the prefix.
     common: usize,
-    older: Vec<Vec<Version>>,
+    older: Vec<Older>,
 }
 
 impl Clone for Chunk {
@@ -110,12 +112,6 @@ impl<'a> Entry<'a> {
     }
 
     #[inline]
-    pub(super) fn oldest(&self) -> Revision {
-        let own = || Revision { main: self.main(), sub: (self.get(SUB) >> 1) as i64 };
-        self.older().first().map_or_else(own, Version::revision)
-    }
-
-    #[inline]
     pub(super) fn main(&self) -> i64 {
         self.get(MAIN) as i64
     }
@@ -135,10 +131,10 @@ impl<'a> Entry<'a> {
         self.get(OLDER) != 0
     }
 
-    /// Returns the versions before the newest, in ascending order.
+    /// Returns the versions before the newest, if there are any.
     #[inline]
-    pub(super) fn older(&self) -> &'a [Version] {
-        (self.get(OLDER) as usize).checked_sub(1).map_or(&[], |at| &self.chunk.older[at])
+    pub(super) fn older(&self) -> Option<&'a Older> {
+        (self.get(OLDER) as usize).checked_sub(1).map(|at| &self.chunk.older[at])
     }
 
     #[inline]
@@ -227,7 +223,7 @@ impl Chunk {
     }
 
     pub(super) fn versions(&self) -> u64 {
-        (self.len() + self.older.iter().map(Vec::len).sum::<usize>()) as u64
+        (self.len() + self.older.iter().map(Older::len).sum::<usize>()) as u64
     }
 
     /// Returns the highest main revision in the chunk.
@@ -302,7 +298,8 @@ impl Chunk {
         let before = self.entry(slot).head();
         debug_assert!(head.revision() > before.revision(), "versions of a key ascend");
         if row[OLDER] == 0 {
-            self.older.push(vec![before]);
+            reserve_gradually(&mut self.older, 1);
+            self.older.push(Older::of(before));
             row[OLDER] = self.older.len() as u64;
         } else {
             self.older[row[OLDER] as usize - 1].push(before);
@@ -330,20 +327,12 @@ impl Chunk {
                 self.text.extend_from_slice(&rest[HINT_BYTES.min(rest.len())..]);
                 self.rows.set_one(at, LENGTH, rest.len() as u64);
             }
-            if entry.has_older() {
-                self.adopt_older(at, &mut from.older);
+            if let Some(position) = (entry.get(OLDER) as usize).checked_sub(1) {
+                reserve_gradually(&mut self.older, 1);
+                self.older.push(mem::take(&mut from.older[position]));
+                self.rows.set_one(at, OLDER, self.older.len() as u64);
             }
         }
-    }
-
-    /// Moves a key's older versions, if any remain, from the list that its row still refers to.
-    fn adopt_older(&mut self, slot: usize, from: &mut [Vec<Version>]) {
-        let older = mem::take(&mut from[self.rows.get(slot, OLDER) as usize - 1]);
-        if older.is_empty() {
-            return self.rows.set_one(slot, OLDER, 0);
-        }
-        self.older.push(older);
-        self.rows.set_one(slot, OLDER, self.older.len() as u64);
     }
 
     /// Moves some keys into a new chunk. They must not be read from this one afterwards.
@@ -375,44 +364,59 @@ impl Chunk {
         *self = both;
     }
 
-    /// Drops the `count(entry)` oldest versions of each key, and the keys that have none left.
-    pub(super) fn prune(&mut self, mut count: impl FnMut(&Entry<'_>) -> usize) {
-        let mut removed = Vec::new();
-        let mut emptied = false;
+    /// Drops each key's versions below `kept_from(entry)`, and the keys that have none left.
+    /// Returns the number of dropped versions.
+    pub(super) fn prune(&mut self, kept_from: impl Fn(&Entry<'_>) -> Option<Revision>) -> usize {
+        let mut dropped_older = 0;
+        let mut dropped_keys = Vec::new();
         for slot in 0..self.len() {
             let entry = self.entry(slot);
-            let count = count(&entry);
-            if count == 0 {
-                continue;
+            let Some(kept) = kept_from(&entry) else { continue };
+            if entry.head().revision() < kept {
+                dropped_keys.push(slot);
             }
-            if count > entry.older().len() {
-                removed.push(slot);
-                emptied |= entry.has_older();
-                continue;
-            }
-            let at = entry.get(OLDER) as usize - 1;
-            let older = &mut self.older[at];
-            older.drain(..count);
-            emptied |= older.is_empty();
-            if older.capacity() > 4 * older.len() {
-                older.shrink_to_fit();
+            if let Some(position) = (entry.get(OLDER) as usize).checked_sub(1) {
+                let older = &mut self.older[position];
+                let before = older.len();
+                older.remove_before(kept);
+                dropped_older += before - older.len();
             }
         }
-        if !removed.is_empty() {
-            self.rows.remove(&removed);
-            remove_runs(&mut self.hints, &removed, 1);
-            let tails: usize = self.entries().map(|entry| entry.tail().len()).sum();
-            if self.len() > 0 && self.common + tails < self.text.len() / 4 * 3 {
-                *self = self.extract(0..self.len());
-            }
+
+        if dropped_older > 0 {
+            self.remove_empty_older();
         }
-        if emptied {
-            let mut before = mem::take(&mut self.older);
-            for slot in 0..self.len() {
-                if self.entry(slot).has_older() {
-                    self.adopt_older(slot, &mut before);
-                }
-            }
+        if !dropped_keys.is_empty() {
+            self.remove_keys(&dropped_keys);
+        }
+        dropped_older + dropped_keys.len()
+    }
+
+    fn remove_empty_older(&mut self) {
+        // This maps each value of the column to its new one.
+        let mut renumbered = [0; CHUNK_KEYS_MAX + 1];
+        let kept = self.older.iter().enumerate().filter(|(_, older)| older.len() > 0);
+        for (new, (old, _)) in kept.enumerate() {
+            renumbered[old + 1] = new as u8 + 1;
+        }
+        for slot in 0..self.len() {
+            self.rows.set_one(slot, OLDER, renumbered[self.rows.get(slot, OLDER) as usize].into());
+        }
+
+        self.older.retain(|older| older.len() > 0);
+        if self.older.capacity() > 4 * self.older.len() {
+            self.older.shrink_to_fit();
+        }
+    }
+
+    /// Removes keys that have no older versions. `slots` is in ascending order.
+    fn remove_keys(&mut self, slots: &[usize]) {
+        self.rows.remove(slots);
+        remove_runs(&mut self.hints, slots, 1);
+
+        let tails: usize = self.entries().map(|entry| entry.tail().len()).sum();
+        if self.len() > 0 && self.common + tails < self.text.len() / 4 * 3 {
+            *self = self.extract(0..self.len());
         }
     }
 }

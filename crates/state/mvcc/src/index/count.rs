@@ -2,10 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{Bounds, Chunk, Index, Position};
-
-/// The most chunks that are examined while the lock is held once.
-const CHUNKS_MAX: usize = 512;
+use super::{Bounds, CHUNKS_PER_LOCK, Chunk, Index, Position};
 
 /// A partial count of keys, and the chunks that must still be walked to complete it.
 #[derive(Default)]
@@ -27,7 +24,7 @@ impl Index {
         let mut to_walk = 0;
         let mut at = from;
         while at < to {
-            if to_walk >= walk_max || at.chunk - from.chunk >= CHUNKS_MAX {
+            if to_walk >= walk_max || at.chunk - from.chunk >= CHUNKS_PER_LOCK {
                 let start = self.chunks[at.chunk].entry(at.slot).key().into();
                 count.rest = Some(Bounds { start, end: bounds.end.clone() });
                 break;
@@ -45,23 +42,6 @@ impl Index {
             at = Position { chunk: at.chunk + 1, slot: 0 };
         }
         count
-    }
-
-    /// Counts entries of the bounds, including those of deleted keys. Also returns the part of the
-    /// bounds that is still to be counted.
-    pub(crate) fn entries(&self, bounds: &Bounds) -> (usize, Option<Bounds>) {
-        let from = self.seek(&bounds.start);
-        let to = self.seek_end(bounds);
-        if from >= to {
-            return (0, None);
-        }
-        let last = to.chunk.min(from.chunk + CHUNKS_MAX);
-        let whole: usize = self.chunks[from.chunk..last].iter().map(|chunk| chunk.len()).sum();
-        if last == to.chunk {
-            return (whole + to.slot - from.slot, None);
-        }
-        let start = self.chunks[last].entry(0).key().into();
-        (whole - from.slot, Some(Bounds { start, end: bounds.end.clone() }))
     }
 }
 

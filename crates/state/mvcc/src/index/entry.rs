@@ -10,18 +10,22 @@ use super::{
 
 impl Entry<'_> {
     /// Returns all versions in ascending order.
-    pub(super) fn versions(&self) -> impl Iterator<Item = Version> {
-        self.older().iter().copied().chain([self.head()])
+    pub(crate) fn versions(&self) -> impl Iterator<Item = Version> {
+        let older = self.older().into_iter().flat_map(|older| older.since(Revision::default()));
+        older.chain([self.head()])
     }
 
     /// Returns the versions up to main revision `main`, newest first.
     pub(crate) fn versions_through(&self, main: i64) -> impl Iterator<Item = Version> {
-        let older = self.older();
-        let older = &older[..older.partition_point(|version| version.main <= main)];
-        Some(self.head())
-            .filter(|head| head.main <= main)
-            .into_iter()
-            .chain(older.iter().rev().copied())
+        let mut end = end_of(main);
+        std::iter::from_fn(move || self.last_before(end).inspect(|it| end = it.revision()))
+    }
+
+    /// Returns the newest version below `end`, which can be a tombstone.
+    #[inline]
+    pub(super) fn last_before(&self, end: Revision) -> Option<Version> {
+        let head = self.head();
+        if head.revision() < end { Some(head) } else { self.older()?.last_before(end) }
     }
 
     /// Whether a compaction may find something to remove.
@@ -44,14 +48,13 @@ impl Entry<'_> {
     /// Returns the newest version at main revision `main`, unless the key did not exist then.
     #[inline]
     pub(crate) fn at(&self, main: i64) -> Option<Version> {
-        let newest = if self.main() <= main { self.head() } else { self.older_at(main)? };
-        (!newest.deleted).then_some(newest)
+        self.version_before(end_of(main))
     }
 
     /// Whether [`Entry::at`] finds a version.
     #[inline]
     pub(super) fn exists_at(&self, main: i64) -> bool {
-        if self.has_older() {
+        if self.has_older() && self.main() > main {
             return self.at(main).is_some();
         }
         (self.main() <= main) & !self.is_deleted()
@@ -59,10 +62,8 @@ impl Entry<'_> {
 
     /// Whether the key was deleted in main revision `main`, even if it was then put again.
     pub(crate) fn is_deleted_in(&self, main: i64) -> bool {
-        let older = self.older();
-        let from = older.partition_point(|version| version.main < main);
-        let since = older[from..].iter().copied().chain([self.head()]);
-        since.take_while(|version| version.main == main).any(|version| version.deleted)
+        let newest = self.versions_through(main);
+        newest.take_while(|version| version.main == main).any(|version| version.deleted)
     }
 
     /// Returns the version that etcd's hash treats as the newest at main revision `main`. etcd
@@ -71,26 +72,14 @@ impl Entry<'_> {
         self.at(main).filter(|version| version.main < main || !self.is_deleted_in(main))
     }
 
-    fn older_at(&self, main: i64) -> Option<Version> {
-        let older = self.older();
-        let after = older.partition_point(|version| version.main <= main);
-        after.checked_sub(1).map(|at| older[at])
-    }
-
     pub(crate) fn before(&self, revision: Revision) -> Option<Revision> {
         self.version_before(revision).map(|version| version.revision())
     }
 
     /// Returns the version just before `revision`, unless it is compacted or a tombstone.
+    #[inline]
     pub(crate) fn version_before(&self, revision: Revision) -> Option<Version> {
-        let version = if self.head().revision() < revision {
-            self.head()
-        } else {
-            let older = self.older();
-            let after = older.partition_point(|version| version.revision() < revision);
-            older[after.checked_sub(1)?]
-        };
-        (!version.deleted).then_some(version)
+        self.last_before(revision).filter(|version| !version.deleted)
     }
 
     /// Returns the revision of the previous value that a watcher gets with the change at
@@ -104,18 +93,24 @@ impl Entry<'_> {
         self.before(Revision { main: revision.main, sub: 0 })
     }
 
-    /// Returns how many of the oldest versions a compaction at `main` removes.
-    pub(super) fn compacted_at(&self, main: i64) -> usize {
-        let drops = |kept: Version, at_once: bool| {
-            usize::from(kept.deleted && (kept.main < main || at_once))
-        };
-        let older = self.older();
-        if self.main() <= main {
-            return older.len() + drops(self.head(), is_on(Mutant::LastDeleteLost));
+    /// Returns the revision below which a compaction at `main` removes this key's versions, or
+    /// `None` if the key is not affected.
+    #[inline]
+    pub(crate) fn kept_from(&self, main: i64) -> Option<Revision> {
+        if !self.is_stale() {
+            return None;
         }
-        let kept = older.partition_point(|version| version.main <= main).checked_sub(1);
-        kept.map_or(0, |kept| kept + drops(older[kept], is_on(Mutant::DeleteLost)))
+
+        let newest = self.last_before(end_of(main))?;
+        let mutant = if self.main() <= main { Mutant::LastDeleteLost } else { Mutant::DeleteLost };
+        let is_removed = newest.deleted && (newest.main < main || is_on(mutant));
+        Some(if is_removed { end_of(newest.main) } else { newest.revision() })
     }
+}
+
+/// Returns a revision that follows all changes of main revision `main`, and precedes later ones.
+fn end_of(main: i64) -> Revision {
+    Revision { main, sub: i64::MAX }
 }
 
 #[cfg(test)]
@@ -181,12 +176,12 @@ mod tests {
         ];
         for (main, kept) in cases {
             let mut chunk = chunk();
-            chunk.prune(|entry| entry.compacted_at(main));
+            chunk.prune(|entry| entry.kept_from(main));
             let mains: Vec<i64> = chunk.entry(0).versions().map(|version| version.main).collect();
             assert_eq!(mains, kept, "compacted at {main}");
         }
         let mut dead = Chunk::of(b"k", Version::put(rev(2), 2, 1), 0);
         dead.push(0, Version::delete(rev(3)), 0);
-        assert_eq!([3, 4].map(|main| dead.entry(0).compacted_at(main)), [1, 2]);
+        assert_eq!([3, 4].map(|main| dead.clone().prune(|it| it.kept_from(main))), [1, 2]);
     }
 }

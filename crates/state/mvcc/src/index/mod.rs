@@ -6,7 +6,8 @@
 //! revision.
 //!
 //! Long reads hold no lock (`piece`). They share the chunks, and a writer copies a shared chunk
-//! before changing it.
+//! before changing it. The copy shares the older versions of its keys (`older`), so its cost does
+//! not depend on the length of the history.
 //!
 //! Invariants:
 //! - No chunk is empty, and keys ascend within and across chunks.
@@ -18,7 +19,9 @@ mod chunk;
 mod count;
 mod entry;
 mod first;
+mod older;
 mod piece;
+mod prune;
 mod restore;
 mod table;
 #[cfg(test)]
@@ -26,19 +29,19 @@ mod tests;
 mod version;
 
 use api::ids::Revision;
-use bytes::Bytes;
 use std::sync::Arc;
 
 pub(crate) use bounds::Bounds;
 use chunk::Chunk;
-pub(crate) use chunk::Entry;
+pub(crate) use chunk::{Encoder, Entry};
 use first::FirstKey;
+pub(crate) use piece::Wanted;
 pub(crate) use restore::{Loader, Run};
 pub use version::KeyMeta;
 pub(crate) use version::Version;
 
-/// The number of chunks that a compaction processes while it holds the lock once.
-const COMPACT_CHUNKS: usize = 32;
+/// The most summaries that are examined while the lock is held once.
+const CHUNKS_PER_LOCK: usize = 512;
 
 /// The summary of a chunk, which saves walking it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -77,6 +80,11 @@ impl Index {
         self.added - self.removed
     }
 
+    /// Counts the keys with older versions or a tombstone.
+    pub(crate) fn stale_keys(&self) -> usize {
+        self.info.iter().map(|info| info.stale as usize).sum()
+    }
+
     /// Counts the versions that were ever loaded, added or removed.
     pub(crate) fn changes(&self) -> i64 {
         (self.added + self.removed) as i64
@@ -95,7 +103,7 @@ impl Index {
     pub(crate) fn has_same_contents(&self, other: &Index) -> bool {
         let [own, others] = [self, other].map(|index| {
             let entries = index.chunks.iter().flat_map(|chunk| chunk.entries());
-            entries.map(|entry| (entry.key(), entry.head(), entry.lease(), entry.older()))
+            entries.map(|entry| (entry.key(), entry.lease(), Vec::from_iter(entry.versions())))
         });
         (self.keys, self.versions()) == (other.keys, other.versions()) && own.eq(others)
     }
@@ -108,9 +116,9 @@ impl Index {
 
     /// Returns whether the index has the version of `key` at `revision`.
     pub(crate) fn has(&self, key: &[u8], revision: Revision) -> bool {
-        let oldest = self.get(key).and_then(|entry| entry.versions().next());
         // Compactions remove the oldest versions of a key.
-        oldest.is_some_and(|oldest| oldest.revision() <= revision)
+        let next = Revision { sub: revision.sub + 1, ..revision };
+        self.get(key).is_some_and(|entry| entry.last_before(next).is_some())
     }
 
     /// Records a put. Returns the key's previous and new version.
@@ -163,63 +171,6 @@ impl Index {
         info.changed = revision.main;
         Arc::make_mut(&mut self.chunks[chunk]).push(slot, Version::delete(revision), 0);
         Some(before)
-    }
-
-    /// Compacts a few chunks, starting with the one for `from`, and calls `removed` for each
-    /// removed version. Returns the key at which to continue.
-    pub(crate) fn compact(
-        &mut self,
-        from: &[u8],
-        main: i64,
-        mut removed: impl FnMut(&Entry<'_>, Version),
-    ) -> Option<Bytes> {
-        let begin = self.seek(from).chunk;
-        let end = (begin + COMPACT_CHUNKS).min(self.chunks.len());
-        let mut shrunk = false;
-        for at in begin..end {
-            if self.info[at].stale == 0 {
-                continue;
-            }
-            let chunk = Arc::make_mut(&mut self.chunks[at]);
-            let before = chunk.len();
-            chunk.prune(|entry| {
-                if !entry.is_stale() {
-                    return 0;
-                }
-                let count = entry.compacted_at(main);
-                entry.versions().take(count).for_each(|version| removed(entry, version));
-                self.removed += count as u64;
-                count
-            });
-            shrunk |= chunk.len() < before;
-            self.info[at] = summarize(chunk, self.info[at].changed);
-        }
-        let next = self.chunks.get(end).map(|chunk| chunk.entry(0).key().into());
-        if shrunk {
-            self.merge(begin, end);
-        }
-        next
-    }
-
-    /// Drops empty chunks of `begin..end` and joins small ones with their neighbours.
-    fn merge(&mut self, begin: usize, end: usize) {
-        let mut merged: Vec<(Arc<Chunk>, Summary)> = Vec::with_capacity(end - begin);
-        let old = self.chunks.drain(begin..end).zip(self.info.drain(begin..end));
-        for (chunk, info) in old.filter(|(chunk, _)| chunk.len() > 0) {
-            match merged.last_mut() {
-                Some((last, sum)) if last.can_join(&chunk) => {
-                    Arc::make_mut(last).append(Arc::unwrap_or_clone(chunk));
-                    sum.live += info.live;
-                    sum.stale += info.stale;
-                    sum.changed = sum.changed.max(info.changed);
-                }
-                _ => merged.push((chunk, info)),
-            }
-        }
-        let (chunks, info): (Vec<Arc<Chunk>>, Vec<Summary>) = merged.into_iter().unzip();
-        self.firsts.splice(begin..end, chunks.iter().map(|chunk| FirstKey::of(chunk)));
-        self.chunks.splice(begin..begin, chunks);
-        self.info.splice(begin..begin, info);
     }
 
     /// Returns the position of a key, or as an error the position at which to insert it.

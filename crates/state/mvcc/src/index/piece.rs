@@ -2,24 +2,46 @@
 //! and writers copy a shared chunk before changing it.
 //!
 //! Invariants:
-//! - A piece is a snapshot of the index between its bounds. Only its first and last chunk can be
-//!   partial.
+//! - A piece is a snapshot of the index between its bounds, without the chunks that have nothing
+//!   [`Wanted`]. It can therefore be empty although the bounds are not exhausted.
 //! - A chunk is copied only if it is changed while pieces hold it, and then once for all of them.
 
-use std::{ops::ControlFlow, sync::Arc};
+use std::{
+    ops::{ControlFlow, Range},
+    sync::Arc,
+};
 
 use mutants::{Mutant, is_on};
 
-use super::{Bounds, Chunk, Entry, Index, Position};
+use super::{Bounds, CHUNKS_PER_LOCK, Chunk, Encoder, Entry, Index, Position, Summary};
+
+/// The entries that a piece must have. It may have others too.
+#[derive(Clone, Copy)]
+pub(crate) enum Wanted {
+    All,
+    /// The keys that exist at this main revision, or at any moment after it.
+    LiveSince(i64),
+    /// The keys with older versions or a tombstone.
+    Stale,
+}
+
+impl Wanted {
+    /// The keys that exist now.
+    pub(crate) const LIVE: Wanted = Wanted::LiveSince(i64::MAX);
+
+    fn may_be_in(self, chunk: Summary) -> bool {
+        match self {
+            Wanted::All => true,
+            Wanted::LiveSince(main) => chunk.live > 0 || chunk.changed > main,
+            Wanted::Stale => chunk.stale > 0,
+        }
+    }
+}
 
 #[derive(Default)]
 pub(crate) struct Piece {
-    /// In ascending order, or in descending order for [`Piece::walk_back`].
-    chunks: Vec<Arc<Chunk>>,
-    /// The first slot in the lowest chunk.
-    from: usize,
-    /// The end slot in the highest chunk.
-    to: usize,
+    /// Chunks and their slots, in ascending order, or in descending order for [`Piece::walk_back`].
+    parts: Vec<(Arc<Chunk>, Range<usize>)>,
     /// The part of the bounds that this piece does not cover.
     pub(crate) rest: Option<Bounds>,
 }
@@ -27,104 +49,102 @@ pub(crate) struct Piece {
 impl Index {
     /// Returns the first entries within the bounds. It takes chunks until it has at least `max`
     /// entries.
-    pub(crate) fn piece(&self, bounds: &Bounds, max: usize) -> Piece {
-        let from = self.seek(&bounds.start);
-        let to = self.seek_end(bounds);
-        if from >= to {
-            return Piece::default();
-        }
-        let mut piece = Piece { from: from.slot, ..Piece::default() };
-        let mut entries = 0;
-        let mut at = from;
-        while at < to && (entries < max || entries == 0) {
-            let chunk = &self.chunks[at.chunk];
-            piece.to = if at.chunk == to.chunk { to.slot } else { chunk.len() };
-            entries += piece.to - at.slot;
-            piece.chunks.push(chunk.clone());
-            at = Position { chunk: at.chunk + 1, slot: 0 };
-        }
-        if at < to {
-            let start = self.chunks[at.chunk].entry(0).key().into();
-            piece.rest = Some(Bounds { start, end: bounds.end.clone() });
-        }
-        piece
+    pub(crate) fn piece(&self, bounds: &Bounds, wanted: Wanted, max: usize) -> Piece {
+        let span = self.seek(&bounds.start)..self.seek_end(bounds);
+        let mut chunks = chunks_of(&span);
+        let parts = self.take_parts(&mut chunks, &span, wanted, max);
+
+        let start = chunks.next().map(|next| self.chunks[next].entry(0).key().into());
+        Piece { parts, rest: start.map(|start| Bounds { start, end: bounds.end.clone() }) }
     }
 
     /// Works like [`Index::piece`], but returns the last entries.
-    pub(crate) fn piece_back(&self, bounds: &Bounds, max: usize) -> Piece {
-        let from = self.seek(&bounds.start);
-        let to = self.seek_end(bounds);
-        if from >= to {
-            return Piece::default();
-        }
-        // Slot 0 of a chunk is the same position as the end of the previous chunk.
-        let mut at = match to {
-            Position { chunk, slot: 0 } => {
-                Position { chunk: chunk - 1, slot: self.chunks[chunk - 1].len() }
-            }
-            _ => to,
-        };
-        let mut piece = Piece { to: at.slot, ..Piece::default() };
+    pub(crate) fn piece_back(&self, bounds: &Bounds, wanted: Wanted, max: usize) -> Piece {
+        let span = self.seek(&bounds.start)..self.seek_end(bounds);
+        let mut chunks = chunks_of(&span).rev();
+        let parts = self.take_parts(&mut chunks, &span, wanted, max);
+
+        let end = chunks.next().map(|next| self.chunks[next + 1].entry(0).key().into());
+        Piece { parts, rest: end.map(|end| Bounds { start: bounds.start.clone(), end: Some(end) }) }
+    }
+
+    /// Consumes at least one of `chunks`, and returns the parts of the wanted ones within `span`.
+    fn take_parts(
+        &self,
+        chunks: &mut impl Iterator<Item = usize>,
+        span: &Range<Position>,
+        wanted: Wanted,
+        max: usize,
+    ) -> Vec<(Arc<Chunk>, Range<usize>)> {
+        let mut parts = Vec::new();
         let mut entries = 0;
-        loop {
-            let chunk = &self.chunks[at.chunk];
-            piece.from = if at.chunk == from.chunk { from.slot } else { 0 };
-            entries += at.slot - piece.from;
-            piece.chunks.push(chunk.clone());
-            if at.chunk == from.chunk {
-                return piece;
-            }
+        for at in chunks.take(CHUNKS_PER_LOCK).filter(|at| wanted.may_be_in(self.info[*at])) {
+            let slots = self.slots_of(at, span);
+            entries += slots.len();
+            parts.push((self.chunks[at].clone(), slots));
             if entries >= max {
-                let end = chunk.entry(0).key().into();
-                piece.rest = Some(Bounds { start: bounds.start.clone(), end: Some(end) });
-                return piece;
+                break;
             }
-            at = Position { chunk: at.chunk - 1, slot: self.chunks[at.chunk - 1].len() };
         }
+        parts
+    }
+
+    /// Counts the entries that pieces of live keys would have, which include some deleted keys.
+    /// Also returns the part of the bounds that is still to be counted.
+    pub(crate) fn entries(&self, bounds: &Bounds) -> (usize, Option<Bounds>) {
+        let span = self.seek(&bounds.start)..self.seek_end(bounds);
+        let mut chunks = chunks_of(&span);
+        let examined = chunks.by_ref().take(CHUNKS_PER_LOCK);
+        let live = examined.filter(|at| Wanted::LIVE.may_be_in(self.info[*at]));
+        let entries = live.map(|at| self.slots_of(at, &span).len()).sum();
+
+        let start = chunks.next().map(|next| self.chunks[next].entry(0).key().into());
+        (entries, start.map(|start| Bounds { start, end: bounds.end.clone() }))
+    }
+
+    fn slots_of(&self, chunk: usize, span: &Range<Position>) -> Range<usize> {
+        let from = if chunk == span.start.chunk { span.start.slot } else { 0 };
+        let to = if chunk == span.end.chunk { span.end.slot } else { self.chunks[chunk].len() };
+        from..to
     }
 }
 
+/// Returns the chunks that have entries within `span`.
+fn chunks_of(span: &Range<Position>) -> Range<usize> {
+    if span.is_empty() {
+        return 0..0;
+    }
+    span.start.chunk..span.end.chunk + usize::from(span.end.slot > 0)
+}
+
 impl Piece {
-    /// Encodes an ascending piece in chunks of at most `keys_max` keys. Returns its number of
-    /// versions and its highest main revision.
-    pub(crate) fn encode(&self, keys_max: usize, out: &mut Vec<u8>) -> (u64, i64) {
-        let mut versions = 0;
-        let mut newest = 0;
-        let mut encode = |chunk: &Chunk| {
-            chunk.encode(out);
-            versions += chunk.versions();
-            newest = newest.max(chunk.newest());
-        };
-        for (number, chunk) in self.chunks.iter().enumerate() {
-            let from = if number == 0 { self.from } else { 0 };
-            let to = if number + 1 == self.chunks.len() { self.to } else { chunk.len() };
-            if to - from == chunk.len() && chunk.len() <= keys_max {
-                encode(chunk);
+    /// Prepares to encode an ascending piece in chunks of at most `keys_max` keys.
+    pub(crate) fn encoder(&self, keys_max: usize) -> Encoder {
+        let mut chunks = Vec::new();
+        for (chunk, slots) in &self.parts {
+            if slots.len() == chunk.len() && chunk.len() <= keys_max {
+                chunks.push(chunk.clone());
                 continue;
             }
+
             let mut copy = Chunk::clone(chunk);
-            for from in (from..to).step_by(keys_max) {
+            for from in slots.clone().step_by(keys_max) {
                 let end = match is_on(Mutant::CheckpointOverflow) {
                     true => from.wrapping_add(keys_max),
                     false => from.saturating_add(keys_max),
                 };
-                encode(&copy.extract(from..to.min(end)));
+                chunks.push(Arc::new(copy.extract(from..slots.end.min(end))));
             }
         }
-        (versions, newest)
+        Encoder::new(chunks)
     }
 
     /// Visits the entries in ascending order. Returns the remaining bounds, or `None` if the
     /// visitor breaks.
     pub(crate) fn walk(self, mut visit: impl FnMut(&Entry) -> ControlFlow<()>) -> Option<Bounds> {
-        let last = self.chunks.len().saturating_sub(1);
-        for (number, chunk) in self.chunks.iter().enumerate() {
-            let from = if number == 0 { self.from } else { 0 };
-            let to = if number == last { self.to } else { chunk.len() };
-            for slot in from..to {
-                if visit(&chunk.entry(slot)).is_break() {
-                    return None;
-                }
+        for (chunk, slots) in self.parts {
+            for slot in slots {
+                visit(&chunk.entry(slot)).continue_value()?;
             }
         }
         self.rest
@@ -135,14 +155,9 @@ impl Piece {
         self,
         mut visit: impl FnMut(&Entry) -> ControlFlow<()>,
     ) -> Option<Bounds> {
-        let lowest = self.chunks.len().saturating_sub(1);
-        for (number, chunk) in self.chunks.iter().enumerate() {
-            let from = if number == lowest { self.from } else { 0 };
-            let to = if number == 0 { self.to } else { chunk.len() };
-            for slot in (from..to).rev() {
-                if visit(&chunk.entry(slot)).is_break() {
-                    return None;
-                }
+        for (chunk, slots) in self.parts {
+            for slot in slots.rev() {
+                visit(&chunk.entry(slot)).continue_value()?;
             }
         }
         self.rest

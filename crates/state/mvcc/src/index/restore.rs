@@ -7,15 +7,15 @@ use std::mem;
 
 use api::ids::Revision;
 use backend::schema::revision::Record;
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 
 use super::{Index, batch::Batch, chunk::Chunk, summarize, version::Version};
 use crate::Threads;
 
 /// The smallest batch. A record takes about 100 bytes.
-const BATCH_MIN: usize = if cfg!(test) { 1000 } else { 1 << 18 };
-/// The batch grows by this many records per chunk, because a merge has to load every chunk.
-const BATCH_PER_CHUNK: usize = 24;
+const BATCH_BYTES_MIN: usize = if cfg!(test) { 100_000 } else { 2 << 20 };
+/// The batch grows by this much per chunk, because a merge has to load every chunk.
+const BATCH_BYTES_PER_CHUNK: usize = 2048;
 /// The chunks that a thread takes at a time, which is a few milliseconds of work. A smaller index
 /// needs no threads.
 const RUN_CHUNKS: usize = if cfg!(test) { 2 } else { 1024 };
@@ -25,9 +25,9 @@ pub(crate) struct Run(Vec<Chunk>);
 
 impl Run {
     /// Decodes stored chunks, or returns `None` if they are malformed.
-    pub(crate) fn decode(mut stored: &[u8]) -> Option<Run> {
+    pub(crate) fn decode(mut stored: impl Buf) -> Option<Run> {
         let mut chunks = Vec::new();
-        while !stored.is_empty() {
+        while stored.has_remaining() {
             chunks.push(Chunk::decode(&mut stored)?);
         }
         Some(Run(chunks))
@@ -37,10 +37,9 @@ impl Run {
     pub(crate) fn remove(&mut self, is_removed: impl Fn(Revision) -> bool) {
         self.0.retain_mut(|chunk| {
             chunk.prune(|entry| {
-                if !is_removed(entry.oldest()) {
-                    return 0;
-                }
-                1 + entry.versions().skip(1).take_while(|next| is_removed(next.revision())).count()
+                let revisions = entry.versions().map(|version| version.revision());
+                let last = revisions.take_while(|revision| is_removed(*revision)).last()?;
+                Some(Revision { sub: last.sub + 1, ..last })
             });
             chunk.len() > 0
         });
@@ -98,7 +97,7 @@ impl Loader {
             Version::put(revision, record.create_revision, record.version)
         };
         self.batch.push(record.key, version, record.lease);
-        if self.batch.len() >= BATCH_MIN.max(BATCH_PER_CHUNK * self.chunks.len()) {
+        if self.batch.bytes() >= BATCH_BYTES_MIN.max(BATCH_BYTES_PER_CHUNK * self.chunks.len()) {
             self.merge();
         }
     }

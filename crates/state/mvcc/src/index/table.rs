@@ -5,6 +5,8 @@
 
 use std::ops::Range;
 
+use bytes::Buf;
+
 pub(super) const COLUMNS: usize = 8;
 /// The bytes after the last row, which allow an eight-byte load at every number.
 const PADDING: usize = 8;
@@ -140,15 +142,15 @@ impl Table {
     }
 
     /// Decodes a table of `rows` rows from the start of `input`, with capacity for `spare` more.
-    pub(super) fn decode(input: &mut &[u8], rows: usize, spare: usize) -> Option<Table> {
-        let widths: [u8; COLUMNS] = input.split_off(..COLUMNS)?.try_into().ok()?;
+    pub(super) fn decode(input: &mut impl Buf, rows: usize, spare: usize) -> Option<Table> {
+        let mut widths = [0; COLUMNS];
+        input.try_copy_to_slice(&mut widths).ok()?;
         if !matches!(widths.iter().max(), Some(1..=8)) {
             return None;
         }
         let mut table = Table::new(widths, rows + spare);
-        table.bytes.clear();
-        table.bytes.extend_from_slice(input.split_off(..rows * table.stride)?);
-        table.bytes.extend_from_slice(&[0; PADDING]);
+        table.bytes.resize(rows * table.stride + PADDING, 0);
+        input.try_copy_to_slice(&mut table.bytes[..rows * table.stride]).ok()?;
         Some(table)
     }
 }

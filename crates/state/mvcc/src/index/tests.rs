@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, ops::ControlFlow};
 
 use api::range::KeyRange;
 use backend::schema::revision::Record;
+use bytes::Bytes;
 
 use super::{
     chunk::{CHUNK_KEYS_MAX, COPIES},
@@ -11,11 +12,13 @@ use super::{
 };
 use crate::Threads;
 
+const END: Revision = Revision { main: i64::MAX, sub: 0 };
+
 /// A seeded generator, so that failures are reproducible.
-struct Random(u64);
+pub(super) struct Random(pub(super) u64);
 
 impl Random {
-    fn below(&mut self, bound: usize) -> usize {
+    pub(super) fn below(&mut self, bound: usize) -> usize {
         self.0 ^= self.0 << 13;
         self.0 ^= self.0 >> 7;
         self.0 ^= self.0 << 17;
@@ -61,9 +64,9 @@ fn walked(index: &Index, bounds: &Bounds, main: i64, max: usize, back: bool) -> 
             ControlFlow::Continue(())
         };
         rest = if back {
-            index.piece_back(&bounds, max).walk_back(visit)
+            index.piece_back(&bounds, Wanted::LiveSince(main), max).walk_back(visit)
         } else {
-            index.piece(&bounds, max).walk(visit)
+            index.piece(&bounds, Wanted::LiveSince(main), max).walk(visit)
         };
     }
     if back {
@@ -140,18 +143,38 @@ fn agrees_with_a_plain_map() {
             oldest = main - random.below(1000) as i64;
             let mut from = Some(Bytes::new());
             while let Some(key) = from {
-                from = index.compact(&key, oldest, |_, _| {});
+                from = index.prune(&key, oldest, END);
             }
         }
         check(&index, &model, &mut random, oldest, main);
     }
 }
 
+fn older(entry: Entry) -> Vec<Version> {
+    entry.versions().filter(|version| *version != entry.head()).collect()
+}
+
+/// Encodes an index at once, and checks that the smallest steps give the same bytes.
+fn encoded(index: &Index) -> Vec<u8> {
+    let [whole, in_steps] = [usize::MAX, 0].map(|bytes_max| {
+        let mut encoder = index.piece(&Bounds::all(), Wanted::All, usize::MAX).encoder(usize::MAX);
+        let mut out = Vec::new();
+        let mut versions = 0;
+        while !encoder.is_done() {
+            versions += encoder.write(bytes_max, &mut out);
+        }
+        assert_eq!(versions, index.versions());
+        out
+    });
+    assert!(whole == in_steps);
+    whole
+}
+
 /// Loads a new index from every version of `index`, as if from the `revision` bucket.
 fn load(index: &Index) -> (Index, Vec<(i64, Bytes)>) {
     let mut versions: Vec<(Version, i64, Entry)> = Vec::new();
     for entry in index.chunks.iter().flat_map(|chunk| chunk.entries()) {
-        versions.extend(entry.older().iter().map(|version| (*version, 0, entry)));
+        versions.extend(older(entry).into_iter().map(|version| (version, 0, entry)));
         versions.push((entry.head(), entry.lease(), entry));
     }
     versions.sort_by_key(|(version, ..)| version.revision());
@@ -170,8 +193,7 @@ type Contents = (Box<[u8]>, Version, i64, Vec<Version>);
 
 fn contents(index: &Index) -> Vec<Contents> {
     let entries = index.chunks.iter().flat_map(|chunk| chunk.entries());
-    let parts =
-        |entry: Entry| (entry.key().into(), entry.head(), entry.lease(), entry.older().to_vec());
+    let parts = |entry: Entry| (entry.key().into(), entry.head(), entry.lease(), older(entry));
     entries.map(parts).collect()
 }
 
@@ -205,6 +227,26 @@ fn a_loaded_index_is_the_same() {
 }
 
 #[test]
+fn walks_skip_only_the_chunks_that_have_no_key_at_their_revision() {
+    let mut random = Random(3);
+    let mut index = Index::default();
+    let mut model = Model::new();
+    for key in (0..5000).map(key).collect::<std::collections::BTreeSet<_>>() {
+        index.put(&key, Revision { main: 2, sub: 0 }, 0);
+        model.insert(key, vec![(2, true)]);
+    }
+    for main in 3..10 {
+        for (key, history) in model.iter_mut().skip(random.below(2500)).take(700) {
+            if index.delete(key, Revision { main, sub: 0 }).is_some() {
+                history.push((main, false));
+            }
+        }
+        check(&index, &model, &mut random, 2, main);
+    }
+    assert!(index.entries(&Bounds::all()).0 < model.len() - 2 * CHUNK_KEYS_MAX);
+}
+
+#[test]
 fn ascending_keys_leave_full_chunks() {
     let mut index = Index::default();
     for number in 0..2000_i64 {
@@ -222,7 +264,7 @@ fn change(index: &mut Index, model: &mut Model, random: &mut Random, main: i64, 
     let key = key(random.below(5000));
     let revision = Revision { main, sub: 0 };
     match random.below(100) {
-        0 => drop(index.compact(&key, oldest, |_, _| {})),
+        0 => drop(index.prune(&key, oldest, END)),
         1..40 => {
             if index.delete(&key, revision).is_some() {
                 model.entry(key).or_default().push((main, false));
@@ -259,8 +301,8 @@ fn a_piece_is_not_affected_by_later_changes() {
         let mut to_count = Some(bounds);
         while rest.is_some() || to_count.is_some() {
             let piece = rest.take().map(|bounds| match back {
-                true => index.piece_back(&bounds, max),
-                false => index.piece(&bounds, max),
+                true => index.piece_back(&bounds, Wanted::LiveSince(at), max),
+                false => index.piece(&bounds, Wanted::LiveSince(at), max),
             });
             let count = to_count.take().map(|bounds| index.count(&bounds, at, max));
             let before = COPIES.get();
@@ -303,7 +345,7 @@ fn only_shared_chunks_are_copied_and_only_once() {
     let before = COPIES.get();
     let copied = || COPIES.get() - before;
     // Without readers, no put, split, delete, compaction or merge copies a chunk.
-    drop(index.piece(&Bounds::all(), 1000));
+    drop(index.piece(&Bounds::all(), Wanted::All, 1000));
     (1000..2000).for_each(|number| put(&mut index, number));
     for number in 0..1200_u64 {
         index.delete(&number.to_be_bytes(), Revision { main: 9_000, sub: 0 });
@@ -311,13 +353,13 @@ fn only_shared_chunks_are_copied_and_only_once() {
     let chunks = index.chunks.len();
     let mut from = Some(Bytes::new());
     while let Some(key) = from {
-        from = index.compact(&key, 9_001, |_, _| {});
+        from = index.prune(&key, 9_001, END);
     }
     assert!(index.chunks.len() < chunks);
     assert_eq!(copied(), 0);
     // Two readers hold three chunks.
-    let first = index.piece(&Bounds::all(), index.chunks[0].len() + 1);
-    let second = index.piece_back(&Bounds::all(), 1);
+    let first = index.piece(&Bounds::all(), Wanted::All, index.chunks[0].len() + 1);
+    let second = index.piece_back(&Bounds::all(), Wanted::All, 1);
     let read = index.chunks.iter().filter(|chunk| Arc::strong_count(chunk) > 1).count();
     assert!(read == 3, "{read}");
     (3000..3500).for_each(|number| put(&mut index, number));
@@ -358,9 +400,8 @@ fn numbers_of_every_width_and_keys_of_every_length_are_kept() {
             assert!(entry.key() == *key && (entry.head(), entry.lease()) == *expected);
         }
     }
-    let mut stored = Vec::new();
-    index.piece(&Bounds::all(), 1000).encode(1000, &mut stored);
-    let loader = Loader::new(Run::decode(&stored), Threads::three());
+    let stored = encoded(&index);
+    let loader = Loader::new(Run::decode(&stored[..]), Threads::three());
     assert!(
         loader.finish().0.has_same_contents(&index) && load(&index).0.has_same_contents(&index)
     );
@@ -374,7 +415,7 @@ fn long_keys_get_small_chunks_when_put_merged_and_loaded() {
         index.put(&key(number), Revision { main: number + 2, sub: 0 }, 0);
     }
     index.delete(&key(0), Revision { main: 62, sub: 0 });
-    index.compact(b"", 63, |_, _| {});
+    index.prune(b"", 63, END);
     for index in [&index, &load(&index).0] {
         assert!(index.chunks.iter().all(|chunk| chunk.len() <= 3));
         assert!(index.get(&key(0)).is_none() && (1..60).all(|at| index.get(&key(at)).is_some()));
@@ -385,12 +426,11 @@ fn long_keys_get_small_chunks_when_put_merged_and_loaded() {
 fn keys_of_32_bytes_are_packed_into_less_than_32_with_their_numbers() {
     let mut random = Random(5);
     let mut index = Index::default();
-    let mut stored = Vec::new();
     for main in 1_000_000_000..1_000_010_000 {
         let key = format!("/registry/pods/a{:016x}", random.below(usize::MAX));
         index.put(key.as_bytes(), Revision { main, sub: 0 }, 0);
     }
-    index.piece(&Bounds::all(), 10_000).encode(10_000, &mut stored);
+    let stored = encoded(&index);
     assert!(stored.len() < 32 * 10_000, "{}", stored.len());
 }
 
@@ -398,17 +438,16 @@ fn keys_of_32_bytes_are_packed_into_less_than_32_with_their_numbers() {
 fn malformed_chunks_are_rejected_or_decode_in_order() {
     let mut random = Random(9);
     let mut index = Index::default();
-    let mut stored = Vec::new();
     for main in 2..30 {
         index.put(&key(random.below(12)), Revision { main, sub: 0 }, main % 2);
     }
-    index.piece(&Bounds::all(), 100).encode(100, &mut stored);
+    let stored = encoded(&index);
     for at in 1..stored.len() {
         assert!(Run::decode(&stored[..at]).is_none());
         for byte in [0, 1, 9, 0x7f, 0xff] {
             let mut changed = stored.clone();
             changed[at - 1] = byte;
-            if let Some(run) = Run::decode(&changed) {
+            if let Some(run) = Run::decode(&changed[..]) {
                 let found = contents(&Loader::new([run], Threads::default()).finish().0);
                 assert!(found.is_sorted_by(|key, next| key.0 < next.0));
                 for (_, head, _, older) in found {

@@ -24,12 +24,6 @@ pub enum SizeStep {
     Done,
 }
 
-pub(crate) struct Stored {
-    pub(crate) key: Vec<u8>,
-    pub(crate) revision: Revision,
-    pub(crate) deleted: bool,
-}
-
 /// The sizes of all versions that were counted so far.
 #[derive(Debug)]
 pub(crate) struct Ledger {

@@ -12,7 +12,7 @@ use crate::{
         rules::{self, CheckpointRules},
         seal::Seal,
     },
-    index::Bounds,
+    index::{Bounds, Encoder, Wanted},
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,7 +21,7 @@ pub enum CheckpointStep {
     Unused,
     /// The checkpoint is recent enough.
     Current,
-    /// A block was written.
+    /// A block, or a part of one, was written.
     Wrote {
         /// Whether the index grows faster than it is written.
         is_late: bool,
@@ -68,12 +68,14 @@ pub struct Checkpointer {
 
 enum Phase {
     Idle,
-    Writing(Writing),
+    Writing(Box<Writing>),
     Written(Seal, Marks),
 }
 
 struct Writing {
     file: file::Writer,
+    /// The chunk that is being written, and the keys after it.
+    encoder: Encoder,
     rest: Option<Bounds>,
     versions: u64,
     /// The number of versions in the index when the file was begun.
@@ -171,35 +173,43 @@ impl Checkpointer {
         let finished = meta::read_finished_compact(&*store.backend.read()?)?.unwrap_or(-1);
         let revision = store.revision();
         let is_second = self.sealed.is_some_and(|sealed| !sealed.is_second);
-        self.phase = Phase::Writing(Writing {
+        self.phase = Phase::Writing(Box::new(Writing {
             file: file::Writer::open(&self.dir, is_second, revision)?,
+            encoder: Encoder::default(),
             rest: Some(Bounds::all()),
             versions: 0,
             versions_before,
             block: Vec::new(),
             marks: Marks { newest: revision, pruned: -1, finished },
-        });
+        }));
         Ok(())
     }
 
-    /// Writes a block. No chunk is held during the disk write.
-    fn write(&mut self, store: &Store, mut writing: Writing) -> Result<(), CheckpointError> {
+    /// Writes a block, or the next part of one that ends with a long history.
+    fn write(&mut self, store: &Store, mut writing: Box<Writing>) -> Result<(), CheckpointError> {
+        let bytes_max = self.rules.step_bytes_max();
         writing.block.clear();
-        while writing.block.len() < self.rules.step_bytes
-            && let Some(bounds) = &writing.rest
-        {
-            let piece = store.index.read().piece(bounds, 1);
-            let (versions, newest) = piece.encode(self.rules.chunk_keys, &mut writing.block);
-            writing.versions += versions;
-            writing.marks.newest = writing.marks.newest.max(newest);
-            writing.rest = piece.rest;
+        if writing.encoder.is_done() {
+            while writing.block.len() < self.rules.step_bytes
+                && let Some(bounds) = &writing.rest
+            {
+                let piece = store.index.read().piece(bounds, Wanted::All, 1);
+                writing.encoder = piece.encoder(self.rules.chunk_keys);
+                writing.rest = piece.rest;
+                writing.marks.newest = writing.marks.newest.max(writing.encoder.newest());
+                writing.versions += writing.encoder.write(bytes_max, &mut writing.block);
+            }
+            writing.marks.pruned = store.pruned.load(Ordering::Acquire);
+        } else {
+            writing.versions += writing.encoder.write(bytes_max, &mut writing.block);
         }
-        writing.marks.pruned = store.pruned.load(Ordering::Acquire);
-        writing.file.append(&writing.block)?;
+
+        let ends_block = writing.encoder.is_done();
+        writing.file.append(&writing.block, ends_block)?;
         self.version_bytes = writing.file.bytes().div_ceil(writing.versions.max(1));
-        self.phase = match writing.rest {
-            Some(_) => Phase::Writing(writing),
-            None => Phase::Written(writing.file.finish(&self.dir)?, writing.marks),
+        self.phase = match ends_block && writing.rest.is_none() {
+            true => Phase::Written(writing.file.finish(&self.dir)?, writing.marks),
+            false => Phase::Writing(writing),
         };
         Ok(())
     }

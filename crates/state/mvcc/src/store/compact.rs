@@ -3,15 +3,17 @@
 //! Invariants:
 //! - The compact revision rises as soon as the entry is applied. Nothing is removed before the
 //!   backend has `scheduledCompactRev`, and thus every revision up to it.
-//! - There are three phases. The history since the last compaction is hashed for `HashKV`. Then
-//!   versions are removed from the index under short locks. Finally their rows are deleted in
-//!   revision order, which frees whole pages. Only the first phase reads long values.
+//! - The history since the last compaction is first hashed for `HashKV`. Versions are then removed
+//!   in [rounds](round) of bounded size. A round selects the oldest ones, removes them from the
+//!   index under short locks, and deletes their rows in revision order, which frees whole pages.
 //! - `finishedCompactRev` is committed with the last delete. After an earlier crash, the compaction
 //!   starts again when the store is opened.
 //! - One compaction runs at a time, and a few can wait. Each hash is computed as if the previous
 //!   compaction had finished, so it does not depend on the member's speed.
 
-use std::{collections::VecDeque, iter::Peekable, sync::atomic::Ordering};
+mod round;
+
+use std::{collections::VecDeque, sync::atomic::Ordering};
 
 use api::ids::Revision;
 use backend::{
@@ -21,19 +23,16 @@ use backend::{
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLockWriteGuard};
 
+pub(super) use self::round::Removed;
+use self::round::Selection;
 use super::{
     Store,
     hash::{HashKv, Hasher, Kept, REMEMBERED_MAX},
 };
-use crate::{
-    ReadError,
-    checkpoint::removals,
-    runs::{Merge, Runs},
-    sizes::Stored,
-};
+use crate::{ReadError, checkpoint::removals};
 
-/// How often a step locks the index. That covers about a million keys if nothing is removed.
-const LOCKS_MAX: usize = 128;
+/// How often a step locks the index to remove versions.
+const LOCKS_MAX: usize = 16;
 /// The pieces of the index that a step walks to select the revisions to hash. That takes about as
 /// long as hashing a default batch.
 const KEEP_PIECES: usize = 8;
@@ -103,24 +102,12 @@ enum Phase {
     Keep(Kept),
     /// Hashing, with the revision at which to continue.
     Hash(Hasher, Revision),
-    /// Removing from the index, with the key at which to continue and the versions removed so far.
-    Index(Bytes, Runs<Removed>),
-    /// Deleting the rows of the removed versions.
-    Delete(Peekable<Merge<Removed>>),
-}
-
-/// The revision of a removed version, in a compact form.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Removed {
-    main: i64,
-    sub: u32,
-    deleted: bool,
-}
-
-impl Phase {
-    fn of_index() -> Phase {
-        Phase::Index(Bytes::new(), Runs::new())
-    }
+    /// Selecting the versions of a round, which begins with the first step.
+    Select(Option<Selection>),
+    /// Removing the versions below `end` from the index, from the key `from` on.
+    Prune { from: Bytes, end: Revision },
+    /// Deleting their rows.
+    Delete { is_last_round: bool },
 }
 
 impl State {
@@ -201,7 +188,7 @@ impl Store {
     }
 
     /// Advances the oldest unfinished compaction. A step hashes about `batch_limit` revisions,
-    /// removes as many from the index, or deletes `deletions` of them from the backend. The
+    /// walks a part of the index, or deletes up to `deletions` revisions from the backend. The
     /// operations that it adds to `out` must be committed in the order of the steps, but may be in
     /// any order with those of entries. It may read from the disk, so the apply thread must not
     /// call it.
@@ -217,7 +204,8 @@ impl Store {
         }
         let Some(job) = &mut *running else { return Ok(CompactionStep::Idle) };
         loop {
-            let limit = if matches!(job.phase, Phase::Delete(_)) { deletions } else { batch_limit };
+            let deletes = matches!(job.phase, Phase::Delete { .. });
+            let limit = if deletes { deletions } else { batch_limit };
             let progress = self.phase_step(job, limit.max(1), out)?;
             job.steps += 1;
             match progress {
@@ -232,7 +220,7 @@ impl Store {
             }
             // The next phase starts at once if this one took a single piece, so a small store is
             // compacted in one step.
-            if std::mem::take(&mut job.steps) > 1 {
+            if std::mem::take(&mut job.steps) > 1 || deletes {
                 return Ok(CompactionStep::Advanced);
             }
         }
@@ -257,41 +245,34 @@ impl Store {
                 }
                 Ok(None) => {
                     self.end_hash(Some(hasher.finish()));
-                    Progress::Next(Phase::of_index())
+                    Progress::Next(Phase::Select(None))
                 }
                 // The compaction continues without a hash, because it may remove the corrupt row.
                 Err(error) if error.is_corruption() => {
                     self.end_hash(None);
-                    Progress::Next(Phase::of_index())
+                    Progress::Next(Phase::Select(None))
                 }
                 Err(error) => return Err(error),
             },
-            Phase::Index(from, removed) => {
-                let _sizing = self.sizing.lock();
-                self.pruned.store(revision, Ordering::Release);
-                match self.compact_index(from, revision, batch_limit, removed)? {
-                    Some(next) => {
-                        *from = next;
-                        Progress::Continue
-                    }
-                    None => {
-                        let removed = std::mem::replace(removed, Runs::new());
-                        Progress::Next(Phase::Delete(removed.merge().peekable()))
-                    }
-                }
-            }
-            Phase::Delete(removed) => {
-                let mut recorded = self.records_removals.load(Ordering::Acquire).then(Vec::new);
-                for version in removed.by_ref().take(batch_limit) {
-                    let revision = Revision { main: version.main, sub: i64::from(version.sub) };
-                    out.extend(key::delete(revision, version.deleted));
-                    if let Some(recorded) = &mut recorded {
-                        recorded.push(revision);
-                    }
-                }
-                out.extend(removals::record(revision, &recorded.unwrap_or_default()));
-                if removed.peek().is_some() {
+            Phase::Select(selection) => {
+                let begin = || Selection::new(&self.index.read(), revision, batch_limit);
+                let selection = selection.get_or_insert_with(begin);
+                let Some(versions) = selection.step(&self.index) else {
                     return Ok(Progress::Continue);
+                };
+                *self.removing.lock() = versions.into();
+                Progress::Next(Phase::Prune { from: Bytes::new(), end: selection.end })
+            }
+            Phase::Prune { from, end } => match self.prune_index(from, revision, *end) {
+                true => Progress::Next(Phase::Delete { is_last_round: *end == round::LAST }),
+                false => Progress::Continue,
+            },
+            Phase::Delete { is_last_round } => {
+                if !self.delete_rows(revision, batch_limit, out)? {
+                    return Ok(Progress::Continue);
+                }
+                if !*is_last_round {
+                    return Ok(Progress::Next(Phase::Select(None)));
                 }
                 out.push(meta::put_finished_compact(revision));
                 Progress::Finished
@@ -332,42 +313,45 @@ impl Store {
         self.pins.oldest.fetch_max(request.revision, Ordering::SeqCst);
         let phase = match request.hashed {
             true => Phase::Keep(Kept::of_compaction(request.revision, request.previous)),
-            false => Phase::of_index(),
+            false => Phase::Select(None),
         };
         Ok(Some(Job { request, phase, steps: 0 }))
     }
 
-    /// Compacts the index from key `from` until about `limit` versions are removed or [`LOCKS_MAX`]
-    /// is reached. Returns the key at which to continue.
-    fn compact_index(
-        &self,
-        from: &[u8],
-        main: i64,
-        limit: usize,
-        removed: &mut Runs<Removed>,
-    ) -> Result<Option<Bytes>, Error> {
-        let enough = removed.len().saturating_add(limit);
-        let mut next = Bytes::copy_from_slice(from);
-        let is_sized = self.sizes.lock().is_tracked();
-        let mut sized = Vec::new();
+    /// Removes the round's versions from the index, starting at the key `from`, which it advances.
+    /// Returns whether it has reached the last key.
+    fn prune_index(&self, from: &mut Bytes, main: i64, end: Revision) -> bool {
+        self.pruned.store(main, Ordering::Release);
         for _ in 0..LOCKS_MAX {
             let mut index = self.index.write();
-            let after = index.compact(&next, main, |entry, version| {
-                let deleted = version.deleted;
-                removed.push(Removed { main: version.main, sub: version.sub, deleted });
-                if is_sized {
-                    sized.push(Stored { key: entry.key(), revision: version.revision(), deleted });
-                }
-            });
+            let next = index.prune(from, main, end);
             // A waiting put or range gets the lock before this loop takes it again.
             RwLockWriteGuard::unlock_fair(index);
-            self.subtract_sizes(&std::mem::take(&mut sized))?;
-            let Some(after) = after else { return Ok(None) };
-            next = after;
-            if removed.len() >= enough {
-                break;
-            }
+
+            let Some(next) = next else { return true };
+            *from = next;
         }
-        Ok(Some(next))
+        false
+    }
+
+    /// Deletes the rows of up to `limit` of the round's versions. Returns whether none is left.
+    fn delete_rows(&self, main: i64, limit: usize, out: &mut Vec<Op>) -> Result<bool, Error> {
+        let mut removing = self.removing.lock();
+        let next = removing.make_contiguous();
+        let count = self.subtract_sizes(&next[..next.len().min(limit)])?;
+
+        let mut revisions = Vec::with_capacity(count);
+        for version in removing.drain(..count) {
+            out.extend(key::delete(version.revision(), version.deleted));
+            revisions.push(version.revision());
+        }
+        if self.records_removals.load(Ordering::Acquire) {
+            out.extend(removals::record(main, &revisions));
+        }
+
+        if removing.is_empty() {
+            removing.shrink_to_fit();
+        }
+        Ok(removing.is_empty())
     }
 }

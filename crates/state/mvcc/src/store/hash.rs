@@ -18,7 +18,7 @@ use parking_lot::RwLock;
 use super::{PIECE_KEYS, Store};
 use crate::{
     ReadError,
-    index::{Bounds, Index},
+    index::{Bounds, Index, Wanted},
     raw::Parts,
     runs::{Merge, Runs},
 };
@@ -52,7 +52,7 @@ impl Store {
             let current = self.revision();
             let compacted = self.compact_revision();
             if revision < 0 {
-                return Ok(Hasher::new(revision, compacted, Runs::new()).finish());
+                return Ok(Hasher::new(revision, compacted, Runs::default()).finish());
             }
             let kept = match previous {
                 Some(previous) => Kept::of_compaction(revision, previous),
@@ -205,9 +205,9 @@ pub(super) struct Kept {
     /// Whether a key that is deleted at `at` counts as existing. It does in a compaction's hash.
     counts_deletes: bool,
     any: bool,
-    found: Runs<Revision>,
+    found: Runs,
     /// The revisions that the compaction has kept.
-    left: Runs<Revision>,
+    left: Runs,
     rest: Option<Bounds>,
 }
 
@@ -219,8 +219,8 @@ impl Kept {
             compacted,
             counts_deletes: false,
             any: false,
-            found: Runs::new(),
-            left: Runs::new(),
+            found: Runs::default(),
+            left: Runs::default(),
             rest: Some(Bounds::all()),
         }
     }
@@ -233,7 +233,7 @@ impl Kept {
     /// Walks the next piece of the index, and returns whether it was the last.
     pub(super) fn step(&mut self, index: &RwLock<Index>) -> bool {
         let Some(bounds) = self.rest.take() else { return true };
-        let piece = index.read().piece(&bounds, PIECE_KEYS);
+        let piece = index.read().piece(&bounds, Wanted::All, PIECE_KEYS);
         self.rest = piece.walk(|entry| {
             let compacted = self.compacted;
             // A delete that precedes a put at the compact revision is in the index only until it is
@@ -247,7 +247,7 @@ impl Kept {
                 self.found.push(version.revision());
             }
             if self.any {
-                self.left = Runs::new();
+                self.left = Runs::default();
             } else if let Some(version) = old(compacted) {
                 self.left.push(version.revision());
             }
@@ -259,7 +259,7 @@ impl Kept {
     pub(super) fn hasher(&mut self) -> Hasher {
         debug_assert!(self.rest.is_none(), "the whole index is walked first");
         let kept = if self.any { &mut self.found } else { &mut self.left };
-        Hasher::new(self.at, self.compacted, std::mem::replace(kept, Runs::new()))
+        Hasher::new(self.at, self.compacted, std::mem::take(kept))
     }
 }
 
@@ -269,11 +269,11 @@ pub struct Hasher {
     at: i64,
     compacted: i64,
     /// The selected revisions that have not been passed yet, in ascending order.
-    kept: Peekable<Merge<Revision>>,
+    kept: Peekable<Merge>,
 }
 
 impl Hasher {
-    fn new(at: i64, compacted: i64, kept: Runs<Revision>) -> Hasher {
+    fn new(at: i64, compacted: i64, kept: Runs) -> Hasher {
         let crc = crc32c::crc32c(Bucket::Key.name().as_bytes());
         Hasher { crc, at, compacted, kept: kept.merge().peekable() }
     }

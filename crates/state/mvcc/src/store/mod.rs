@@ -14,9 +14,12 @@ mod sizes;
 mod tests;
 mod write;
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering},
+use std::{
+    collections::VecDeque,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering},
+    },
 };
 
 use api::ids::{LeaseId, Revision};
@@ -75,8 +78,9 @@ pub struct Store {
     /// -1.
     pruned: AtomicI64,
     sizes: Mutex<Sizes>,
-    /// Held while versions are counted for `sizes`, removed from the index, or replaced.
-    sizing: Mutex<()>,
+    /// The versions of a compaction's current round whose rows it has yet to delete, in ascending
+    /// order. It is held while versions are counted for `sizes`, deleted, or replaced.
+    removing: Mutex<VecDeque<compact::Removed>>,
 }
 
 pub struct Opened {

@@ -13,7 +13,7 @@ pub use self::cursor::{Cursor, ListSize, Value};
 use super::{PIECE_KEYS, Store};
 use crate::{
     Meter, RangeQuery, RangeResult, ReadError, SELECTED_KEY_BYTES, SortOrder, SortTarget,
-    index::{Bounds, Entry, Version},
+    index::{Bounds, Entry, Version, Wanted},
     meter::Stop,
     raw::Parts,
 };
@@ -171,7 +171,7 @@ impl View<'_> {
         while let Some(bounds) = rest {
             if query.changes_visible.is_some() {
                 // The index has no counts for the middle of a transaction.
-                let piece = self.store.index.read().piece(&bounds, PIECE_KEYS);
+                let piece = self.store.index.read().piece(&bounds, wanted(query, at), PIECE_KEYS);
                 rest = piece.walk(|entry| {
                     total += i64::from(visible(entry, query, at).is_some());
                     ControlFlow::Continue(())
@@ -234,8 +234,8 @@ impl View<'_> {
             } else if let Some(bounds) = rest {
                 let index = self.store.index.read();
                 let piece = match back {
-                    true => index.piece_back(&bounds, PIECE_KEYS.min(enough)),
-                    false => index.piece(&bounds, PIECE_KEYS.min(enough)),
+                    true => index.piece_back(&bounds, wanted(query, at), PIECE_KEYS.min(enough)),
+                    false => index.piece(&bounds, wanted(query, at), PIECE_KEYS.min(enough)),
                 };
                 // No lock is held while keys are walked.
                 drop(index);
@@ -284,6 +284,11 @@ fn visible(entry: &Entry, query: &RangeQuery, at: i64) -> Option<Version> {
         None => entry.at(at),
         Some(sub) => entry.version_before(Revision { main: at, sub }),
     }
+}
+
+/// Returns the entries in which [`visible`] can find a version.
+fn wanted(query: &RangeQuery, at: i64) -> Wanted {
+    Wanted::LiveSince(at - i64::from(query.changes_visible.is_some()))
 }
 
 fn limit_of(query: &RangeQuery) -> usize {

@@ -132,7 +132,7 @@ impl Store {
         let _writer = self.writer.try_lock().expect("the store has one writer at a time");
         let _replacing = self.generations.replacing.lock();
         let mut job = self.compaction.lock_job();
-        let _sizing = self.sizing.lock();
+        let mut removing = self.removing.lock();
         let mut indexing = IndexingOps {
             ops,
             store: self,
@@ -164,6 +164,7 @@ impl Store {
         self.current.store(current, Ordering::Release);
         self.sizes.lock().replaced(current);
         *job = None;
+        *removing = Default::default();
         self.pruned.store(-1, Ordering::Release);
         self.compaction.reset(unfinished_compaction);
         self.generations.count.fetch_add(1, Ordering::AcqRel);

@@ -16,7 +16,7 @@ use parking_lot::{Mutex, RwLock};
 use super::{Opened, Store, compact};
 use crate::{
     checkpoint::{
-        CheckpointDir, CheckpointError, Origin, file::Blocks, removals::Removals, seal::Seal,
+        CheckpointDir, CheckpointError, Origin, file::Blocks, removals::Removals, rules, seal::Seal,
     },
     index::{Loader, Run},
     recent::{Recent, RecentLimits},
@@ -82,7 +82,7 @@ impl Store {
             records_removals: opened_from.is_some().into(),
             pruned: (-1).into(),
             sizes: Mutex::default(),
-            sizing: Mutex::new(()),
+            removing: Mutex::default(),
         };
         let attachments = attached.into_iter().map(|(lease, key)| (LeaseId(lease), key)).collect();
         Ok(Opened { store, attachments, unfinished_compaction })
@@ -100,10 +100,13 @@ struct Resumed {
 /// Loads the sealed checkpoint, and applies the changes since.
 fn resume(tx: &dyn ReadTx, dir: &CheckpointDir) -> Result<Option<Resumed>, CheckpointError> {
     let Some(seal) = Seal::read(tx)? else { return Ok(None) };
-    let removals = Removals::read(tx)?;
+    let Some(removals) = Removals::read(tx, rules::removal_bytes_max(seal.bytes))? else {
+        return Ok(None);
+    };
+
     let removed = removals.len() as u64;
     let runs = dir.threads.map(Blocks::open(dir, seal)?, |block| {
-        let mut run = Run::decode(&block?).ok_or(CheckpointError::Mismatch)?;
+        let mut run = block?.decode(|block| Run::decode(block))?;
         if removed > 0 {
             run.remove(|revision| removals.has(revision));
         }
@@ -115,6 +118,7 @@ fn resume(tx: &dyn ReadTx, dir: &CheckpointDir) -> Result<Option<Resumed>, Check
     if !loader.is_ordered() {
         return Err(CheckpointError::Mismatch);
     }
+
     let added = load_rows(tx, seal.revision.saturating_add(1), &mut loader)?;
     let versions = loader.versions();
     let rows = tx.count_revisions()?;

@@ -1,10 +1,12 @@
-//! Keeps [`Sizes`] equal to the versions in the key index.
+//! Keeps [`Sizes`] equal to the rows that the backend has once everything is committed.
 //!
 //! The index does not know the sizes of values, so the background count and compactions read them
-//! from the backend. A version counts while it is in the index. Both hold `Store::sizing`, so that
-//! the count never adds a version whose removal was already skipped.
+//! from the backend. A version counts until a compaction issues the deletion of its row, which is
+//! while it is in the index or in `Store::removing`. Both hold the lock of the latter, so that the
+//! count never adds a version whose removal was already skipped.
 
 use std::{
+    borrow::Cow,
     ops::{ControlFlow, Deref},
     sync::{Arc, atomic::Ordering},
 };
@@ -12,6 +14,7 @@ use std::{
 use api::{
     event::{Changes, EventKind},
     ids::Revision,
+    kv::RawKeyValue,
     range::KeyRange,
 };
 use backend::{
@@ -23,33 +26,49 @@ use backend::{
 };
 use bytes::Bytes;
 
-use super::Store;
+use super::{Store, compact::Removed};
 use crate::{
     deletions::{Run, row_bytes},
     index::Bounds,
-    sizes::{Change, SizeStep, Sizes, Stored},
+    raw,
+    sizes::{Change, SizeStep, Sizes},
 };
 
 /// The size of bbolt's header for each row, which the backend quota counts too.
 const ELEMENT_BYTES: usize = 16;
 /// A step of the count ends once it has read this many bytes.
 const STEP_BYTES_MAX: usize = 2 << 20;
+/// A step of a compaction ends once it has read this many bytes. Their pages are then still cached
+/// when the rows are deleted.
+const SUBTRACTED_BYTES_MAX: u64 = 16 << 20;
 
-impl Stored {
-    /// Reads the size of its row. Returns `None` if the row is corrupt or missing.
-    fn size(&self, tx: &dyn ReadTx) -> Result<Option<u64>, Error> {
-        let stored = RevisionKey::new(self.revision, self.deleted);
-        match tx.get(Bucket::Key, &stored) {
-            Ok(value) => Ok(value.map(|value| (ELEMENT_BYTES + stored.len() + value.len()) as u64)),
-            Err(error) if error.is_corruption() => Ok(None),
-            Err(error) => Err(error),
-        }
-    }
+/// A version that the count has found in the `revision` bucket.
+struct Stored {
+    key: Vec<u8>,
+    revision: Revision,
+    deleted: bool,
+}
+
+/// A row of the `key` bucket.
+struct Row<'t> {
+    value: Cow<'t, [u8]>,
+    /// The size that the quota counts for it.
+    size: u64,
+}
+
+/// Returns `None` if the row is corrupt or missing.
+fn read_row(tx: &dyn ReadTx, revision: Revision, deleted: bool) -> Result<Option<Row<'_>>, Error> {
+    let stored = RevisionKey::new(revision, deleted);
+    let value = match tx.get(Bucket::Key, &stored) {
+        Err(error) if error.is_corruption() => None,
+        value => value?,
+    };
+    Ok(value.map(|value| Row { size: (ELEMENT_BYTES + stored.len() + value.len()) as u64, value }))
 }
 
 impl Store {
-    /// Returns the number of keys that a pass over a range visits. It includes the keys that have
-    /// been deleted but not compacted.
+    /// Returns the number of keys that a pass over a range visits. It includes the deleted keys
+    /// that lie between live ones and are not compacted yet.
     pub fn entries_in(&self, range: &KeyRange) -> usize {
         let mut total = 0;
         let mut rest = Some(Bounds::from(range));
@@ -88,13 +107,14 @@ impl Store {
 
     /// Counts up to `batch` versions. It reads from the disk, so the apply thread must not call it.
     pub fn count_sizes(&self, batch: usize) -> Result<SizeStep, Error> {
-        let _sizing = self.sizing.lock();
+        let removing = self.removing.lock();
         let position =
             self.sizes.lock().counting.as_ref().map(|it| (it.number, it.through, it.cursor));
         let Some((number, through, cursor)) = position else { return Ok(SizeStep::Done) };
         if !self.recent.read().is_committed(through) {
             return Ok(SizeStep::Blocked);
         }
+
         let tx = self.backend.read()?;
         let (versions, mut next) = read_versions(&*tx, cursor, through, batch.max(1))?;
         let mut counted = Vec::new();
@@ -107,13 +127,16 @@ impl Store {
             }
             if version.revision.main > pruned
                 || self.index.read().has(&version.key, version.revision)
+                || removing.binary_search_by_key(&version.revision, Removed::revision).is_ok()
             {
-                let size = version.size(&*tx)?.unwrap_or(0);
+                let row = read_row(&*tx, version.revision, version.deleted)?;
+                let size = row.map_or(0, |row| row.size);
                 bytes += size;
                 counted.push((version.key, size));
             }
         }
         drop(tx);
+
         let mut sizes = self.sizes.lock();
         let Some(ledger) = sizes.counting.as_mut().filter(|ledger| ledger.number == number) else {
             return Ok(SizeStep::Advanced);
@@ -151,26 +174,38 @@ impl Store {
         self.current.store(changes.revision, Ordering::Release);
     }
 
-    /// Subtracts versions that a compaction has removed from the index, but not from the backend
-    /// yet.
-    pub(super) fn subtract_sizes(&self, versions: &[Stored]) -> Result<(), Error> {
-        if versions.is_empty() {
-            return Ok(());
+    /// Subtracts the first of `versions`, whose rows the caller must then delete. Returns their
+    /// number, which is at least one if there is any.
+    pub(super) fn subtract_sizes(&self, versions: &[Removed]) -> Result<usize, Error> {
+        if versions.is_empty() || !self.sizes.lock().is_tracked() {
+            return Ok(versions.len());
         }
+
         let tx = self.backend.read()?;
-        let loaded =
-            self.loading(versions.iter().collect(), Access::Scan, |version| version.revision);
-        let read: Result<Vec<_>, _> = loaded.map(|version| version.size(&*tx)).collect();
-        let read = read?;
-        drop(tx);
-        let mut sizes = self.sizes.lock();
-        for (version, size) in versions.iter().zip(&read) {
-            sizes.change(&version.key, version.revision, Change::Remove(size.unwrap_or(0)));
+        let mut subtracted = 0;
+        let mut bytes = 0;
+        let mut is_exact = true;
+        for version in self.loading(versions.to_vec(), Access::Scan, Removed::revision) {
+            if let Some(Row { value, size }) = read_row(&*tx, version.revision(), version.deleted)?
+                && let Some(key) = raw::key(&RawKeyValue(backend::to_bytes(value)))
+            {
+                self.sizes.lock().change(&key, version.revision(), Change::Remove(size));
+                bytes += size;
+            } else {
+                is_exact = false;
+            }
+
+            subtracted += 1;
+            if bytes >= SUBTRACTED_BYTES_MAX {
+                break;
+            }
         }
-        if read.contains(&None) {
+
+        if !is_exact {
+            let mut sizes = self.sizes.lock();
             sizes.recount(self.revision());
         }
-        Ok(())
+        Ok(subtracted)
     }
 }
 

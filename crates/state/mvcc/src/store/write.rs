@@ -22,7 +22,7 @@ use super::{PIECE_KEYS, Store, read::View};
 use crate::{
     KeyMeta, Meter, RangeQuery, RangeResult, ReadError,
     deletions::{self, Listing, Run},
-    index::Bounds,
+    index::{Bounds, Wanted},
     raw::{self, Parts},
 };
 
@@ -124,7 +124,7 @@ impl WriteTxn<'_> {
         let mut rest = Some(Bounds::from(range));
         let mut passed = true;
         while let Some(bounds) = rest {
-            let piece = self.store.index.read().piece(&bounds, PIECE_KEYS);
+            let piece = self.store.index.read().piece(&bounds, Wanted::LIVE, PIECE_KEYS);
             rest = piece.walk(|entry| {
                 passed = entry.current().is_none_or(&mut test);
                 if passed { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
@@ -188,20 +188,22 @@ impl WriteTxn<'_> {
         if let KeyRange::Single(key) = range {
             return self.delete(key).inspect(|meta| deleted(key, *meta)).is_some().into();
         }
+
         let mut rest = Some(Bounds::from(range));
-        let mut buffer = Vec::new();
+        let mut keys = Vec::new();
         let before = self.count;
         while let Some(bounds) = rest {
-            // The piece keeps the old state of one chunk, which the first deletion copies.
-            let piece = self.store.index.read().piece(&bounds, 1);
+            // The piece is dropped before the first deletion, which would otherwise copy its chunk.
+            let piece = self.store.index.read().piece(&bounds, Wanted::LIVE, 1);
             rest = piece.walk(|entry| {
-                if let Some(meta) = entry.current() {
-                    let key = entry.key_in(&mut buffer);
-                    self.delete(key);
-                    deleted(key, meta);
-                }
+                keys.extend(entry.current().map(|meta| (entry.key(), meta)));
                 ControlFlow::Continue(())
             });
+
+            for (key, meta) in keys.drain(..) {
+                self.delete(&key);
+                deleted(&key, meta);
+            }
         }
         self.count - before
     }

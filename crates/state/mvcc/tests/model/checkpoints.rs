@@ -358,3 +358,37 @@ fn writes_hurry_a_checkpoint_but_a_compaction_does_not() {
         assert_eq!(step, CheckpointStep::Wrote { is_late: !is_compacted });
     }
 }
+
+#[test]
+fn a_start_reads_all_rows_rather_than_hold_very_many_removals() {
+    let node = Node::sealed(MemBackend::new(), "a");
+    for (records, is_used) in [(10_u64, true), (600, false)] {
+        // Each record has 1,000 removals of revisions that came after the checkpoint.
+        let record = |number: u64| {
+            let key = number.to_be_bytes().repeat(3).into();
+            Op::Put { bucket: Bucket::Checkpoint, key, value: vec![100; 2000].into() }
+        };
+        node.member.backend.commit(&Vec::from_iter((0..records).map(record))).unwrap();
+        let restarted = node.restarted();
+        assert_eq!(matches!(restarted.origin(), Origin::Checkpoint { .. }), is_used);
+        assert_eq!(matches!(restarted.origin(), Origin::Rows), !is_used);
+    }
+}
+
+/// Commit d4a580e1 wrote the fixture for the same history.
+#[test]
+fn a_checkpoint_has_the_bytes_of_format_1_and_is_loaded() {
+    let mut node = Node::open(Arc::new(MemBackend::new()), MemFs::new(), 8);
+    node.fill("a");
+    for number in 0..200 {
+        match number % 7 {
+            0 => node.member.delete("a00", "a03"),
+            _ => node.member.put(&format!("a0{}", number % 2), "v"),
+        }
+    }
+    node.seal();
+
+    let written = node.fs.read(Path::new("/index.0")).unwrap();
+    assert!(written == include_bytes!("../../testdata/d4a580e1.index"));
+    assert!(matches!(node.restarted().origin(), Origin::Checkpoint { added: 0, .. }));
+}

@@ -100,7 +100,7 @@ fn a_large_prefix_is_found_among_more_small_ones_than_fit_in_memory() {
 }
 
 #[test]
-fn deleted_keys_count_as_entries_until_they_are_compacted() {
+fn deleted_keys_next_to_live_ones_count_as_entries_until_they_are_compacted() {
     let mut member = Member::open(Arc::new(MemBackend::new()));
     for number in 0..3000 {
         member.put(&format!("{number:04}"), "");
@@ -110,7 +110,8 @@ fn deleted_keys_count_as_entries_until_they_are_compacted() {
         [("0", "\0"), ("0500", "2001"), ("1500", ""), ("2", "1"), ("4", "\0")]
             .map(|(key, end)| member.store.entries_in(&crate::common::key_range(key, end)))
     };
-    assert_eq!(entries(&member), [3000, 1501, 1, 0, 0]);
+    let skipped = 3 * thresholds::INDEX_CHUNK_KEYS_MAX;
+    assert_eq!(entries(&member), [3000 - skipped, 1501 - skipped, 0, 0, 0]);
     member.put("0000", "");
     member.compact(member.store.revision()).unwrap();
     member.settle();

@@ -7,7 +7,7 @@ use api::kv::RawKeyValue;
 use crate::{
     RangeQuery, SortOrder, Store,
     index::{Bounds, Entry},
-    store::read::{Chosen, key_only, visible},
+    store::read::{Chosen, key_only, visible, wanted},
 };
 
 /// The most keys that a walk visits.
@@ -48,8 +48,11 @@ pub(super) fn walk(
     };
     let is_descending = query.order == SortOrder::Descend;
     let index = store.index.read();
-    let piece =
-        if is_descending { index.piece_back(&bounds, keys) } else { index.piece(&bounds, keys) };
+    let piece = if is_descending {
+        index.piece_back(&bounds, wanted(query, at), keys)
+    } else {
+        index.piece(&bounds, wanted(query, at), keys)
+    };
     // No lock is held while keys are walked.
     drop(index);
     let visit = |entry: &Entry| walker.visit(entry);
