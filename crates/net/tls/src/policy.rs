@@ -7,7 +7,7 @@
 use std::sync::{Arc, LazyLock};
 
 use rustls::{
-    SupportedCipherSuite, SupportedProtocolVersion,
+    CipherSuiteCommon, SupportedCipherSuite, SupportedProtocolVersion, Tls12CipherSuite,
     crypto::{CryptoProvider, WebPkiSupportedAlgorithms, aws_lc_rs},
     version::{TLS12, TLS13},
 };
@@ -17,6 +17,24 @@ use crate::error::Error;
 /// The signature algorithms that certificates and handshakes may use.
 pub(crate) static ALGORITHMS: LazyLock<WebPkiSupportedAlgorithms> =
     LazyLock::new(|| aws_lc_rs::default_provider().signature_verification_algorithms);
+
+/// All supported suites. As in Go, those of TLS 1.2 have no limit on the records of a connection.
+///
+/// rustls retires an AES-GCM key after 2^24 records. TLS 1.3 then changes the key, but TLS 1.2 can
+/// only close the connection, which fails the requests in flight. That limit assumes records of the
+/// largest size, and keeps the chance of telling the ciphertext from random data below 2^-60. After
+/// `n` blocks the chance is about `n^2 / 2^129`, which is 2^-37 after a pebibyte. A nonce never
+/// repeats, because rustls still closes a connection before its sequence number wraps.
+static SUITES: LazyLock<Vec<SupportedCipherSuite>> = LazyLock::new(|| {
+    let without_limit = |suite| match suite {
+        SupportedCipherSuite::Tls12(suite) => {
+            let common = CipherSuiteCommon { confidentiality_limit: u64::MAX, ..suite.common };
+            SupportedCipherSuite::Tls12(Box::leak(Box::new(Tls12CipherSuite { common, ..*suite })))
+        }
+        SupportedCipherSuite::Tls13(_) => suite,
+    };
+    aws_lc_rs::default_provider().cipher_suites.into_iter().map(without_limit).collect()
+});
 
 /// The TLS 1.3 suites. Go accepts their names, but they cannot be disabled.
 const TLS13_SUITES: [&str; 3] =
@@ -71,7 +89,8 @@ impl Policy {
             let text = "cipher suites cannot be configured when only TLS1.3 is enabled";
             return Err(Error::Options(text.to_owned()));
         }
-        let mut provider = aws_lc_rs::default_provider();
+        let mut provider =
+            CryptoProvider { cipher_suites: SUITES.clone(), ..aws_lc_rs::default_provider() };
         // TLS 1.3 offers AES-128 before AES-256, as Go does: it has fewer rounds.
         provider.cipher_suites.swap(0, 1);
         // X25519MLKEM768 comes first by default. Go also accepts this second hybrid group.
@@ -165,6 +184,22 @@ mod tests {
     #[test]
     fn the_first_suite_is_that_of_go() {
         assert_eq!(suites(&[], "", "").unwrap()[0], CipherSuite::TLS13_AES_128_GCM_SHA256);
+    }
+
+    #[test]
+    fn only_suites_that_can_change_their_keys_limit_the_records() {
+        let limit = |suite: &SupportedCipherSuite| match suite {
+            SupportedCipherSuite::Tls12(suite) => suite.common.confidentiality_limit,
+            SupportedCipherSuite::Tls13(suite) => suite.common.confidentiality_limit,
+        };
+        for names in [vec![], vec!["TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256".to_owned()]] {
+            let provider = Policy::new(&names, "", "").unwrap().provider;
+            let limited = provider.cipher_suites.iter().filter(|suite| limit(suite) < u64::MAX);
+            assert_eq!(
+                Vec::from_iter(limited.map(|suite| suite.suite())),
+                [CipherSuite::TLS13_AES_128_GCM_SHA256, CipherSuite::TLS13_AES_256_GCM_SHA384]
+            );
+        }
     }
 
     #[test]
