@@ -5,7 +5,7 @@ use std::{collections::VecDeque, sync::Arc};
 use api::error::Code;
 use mvcc::{Cursor, ListSize, Meter, Pin, RangeResult, Store, Value};
 
-use super::{PAGE_BYTES, Pages, Source, bytes_of};
+use super::{PAGE_BYTES, PAGE_KEYS, Pages, Source, bytes_of};
 use crate::{
     calls::{Reservation, Share},
     common::Failure,
@@ -93,7 +93,7 @@ impl Lists {
     }
 
     /// Returns the next key-values, which the caller must count against the memory budget before it
-    /// waits. It is an error to ask for more than the lists have.
+    /// waits. They may belong to several lists. It is an error to ask for more than the lists have.
     pub async fn next_page(&mut self) -> Result<Vec<Value>, Failure> {
         if let Some(page) = self.kept.pop_front() {
             let bytes = bytes_of(&page);
@@ -139,9 +139,21 @@ impl Source for SecondPass {
         store: &Store,
         meter: &mut Meter,
     ) -> Result<Option<(Self::Page, usize)>, Failure> {
-        let page = self.cursors[0].read(store, PAGE_BYTES, meter)?;
-        self.cursors.pop_front_if(|cursor| cursor.is_done());
-        let bytes = bytes_of(&page);
+        let mut page = Vec::new();
+        let mut bytes = 0;
+        let keys_max = meter.keys + PAGE_KEYS;
+
+        // Short lists share a page.
+        for _ in 0..self.cursors.len().min(PAGE_KEYS) {
+            let part = self.cursors[0].read(store, PAGE_BYTES - bytes, meter)?;
+            bytes += bytes_of(&part);
+            page.extend(part);
+
+            let is_done = self.cursors.pop_front_if(|cursor| cursor.is_done()).is_some();
+            if !is_done || bytes >= PAGE_BYTES || meter.keys >= keys_max {
+                break;
+            }
+        }
         Ok((!page.is_empty() || !meter.has_missing() || self.is_done()).then_some((page, bytes)))
     }
 }

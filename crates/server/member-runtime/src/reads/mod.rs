@@ -58,6 +58,11 @@ pub const WHOLE_BYTES_MAX: usize = 256 << 10;
 /// The size of the key-values that are read, encoded and sent at a time.
 const PAGE_BYTES: usize = 128 << 10;
 
+/// About the keys that a cursor visits for one page.
+const PAGE_KEYS: usize = 250;
+/// The ranges of a transaction share a turn and a change of threads until they have this cost.
+const BATCH_COST: u64 = 2_000;
+
 /// A result, and the key-values that it lacks because they are sent in pages.
 pub struct Read<A> {
     pub result: A,
@@ -109,6 +114,9 @@ fn bytes_of(page: &[Value]) -> usize {
 /// The threads for long reads. They stop when this is dropped.
 pub struct RangeReaders {
     readers: Workers,
+    /// The number of jobs that `readers` were given.
+    #[cfg(test)]
+    jobs: std::sync::atomic::AtomicUsize,
     pub(crate) loader: loader::Loader,
 }
 
@@ -117,6 +125,8 @@ impl RangeReaders {
     pub(crate) fn new(threads: usize) -> RangeReaders {
         RangeReaders {
             readers: Workers::new("range", threads, priority::set_background),
+            #[cfg(test)]
+            jobs: 0.into(),
             loader: loader::Loader::new(),
         }
     }
@@ -125,6 +135,8 @@ impl RangeReaders {
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Failure> {
+        #[cfg(test)]
+        self.jobs.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
         self.readers.run(work).await.ok_or_else(|| Error::Stopped.into())
     }
 
@@ -202,7 +214,6 @@ impl RangeReaders {
         revision: i64,
         txn: &TxnRequest,
     ) -> Result<bool, Failure> {
-        // Each range takes its own turn, so that other clients' reads can run in between.
         let mut by_range = BTreeMap::<_, TxnRequest>::new();
         for compare in &txn.compare {
             if !compare.range_end.is_empty() {
@@ -224,15 +235,25 @@ impl RangeReaders {
                 return Ok(false);
             }
         }
-        for ((key, end), same) in by_range {
-            let keys = store.keys_in(&KeyRange::new(key.clone(), end.clone()));
-            calls::note(|call| call.visited(keys as u64));
-            let cost = fair::cost(0, 0, 4 * keys as u64);
+
+        // Each batch takes its own turn, so that other clients' reads can run in between.
+        while !by_range.is_empty() {
+            let mut batch = TxnRequest::default();
+            let mut cost = 0;
+            while cost < BATCH_COST
+                && let Some(((key, end), same)) = by_range.pop_first()
+            {
+                let keys = store.keys_in(&KeyRange::new(key.clone(), end.clone())) as u64;
+                calls::note(|call| call.visited(keys));
+                cost += fair::cost(0, 0, 4 * keys);
+                batch.compare.extend(same.compare);
+            }
+
             let turn = take_turn(Payer::current().as_ref(), cost).await;
             let store = store.clone();
             let holds = self.run(move || {
                 let _turn = turn;
-                ReadOnly::at(&store, revision).all_hold(&same)
+                ReadOnly::at(&store, revision).all_hold(&batch)
             });
             if !holds.await?? {
                 return Ok(false);

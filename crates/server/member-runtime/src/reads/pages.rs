@@ -16,7 +16,7 @@ use member_core::fair;
 use mvcc::{Meter, Store};
 use tokio::sync::{mpsc, watch};
 
-use super::{Paid, Payer, RangeReaders, take_turn};
+use super::{PAGE_KEYS, Paid, Payer, RangeReaders, take_turn};
 use crate::{
     calls::{Limit, Reservation},
     common::Failure,
@@ -152,7 +152,11 @@ impl Pager {
             }
             let page;
             (page, bytes) = loop {
-                let turn = take_turn(payer.as_ref(), fair::cost(0, bytes as u64, 250)).await;
+                if meter.has_missing() {
+                    self.readers.loader.values(&self.store, meter.take_missing()).await;
+                }
+                let turn =
+                    take_turn(payer.as_ref(), fair::cost(0, bytes as u64, PAGE_KEYS as u64)).await;
                 let store = self.store.clone();
                 let read = self.readers.run(move || {
                     let _turn = turn;
@@ -160,9 +164,8 @@ impl Pager {
                 });
                 let page;
                 (page, source, meter) = read.await.flatten().map_err(Abort::Read)?;
-                match page {
-                    Some(page) => break page,
-                    None => self.readers.loader.values(&self.store, meter.take_missing()).await,
+                if let Some(page) = page {
+                    break page;
                 }
             };
             if let Some(of_source) = &mut of_source {

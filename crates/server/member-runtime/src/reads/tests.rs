@@ -88,11 +88,15 @@ async fn complete(
 ) -> Result<Vec<RangeResult>, Failure> {
     let Some(mut lists) = lists else { return Ok(results) };
     let mut sizes = lists.sizes.clone().into_iter();
+    let mut page = Vec::new().into_iter();
     for result in &mut results {
         let measured = sizes.next().unwrap();
         let mut size = mvcc::ListSize::default();
         while size.keys < measured.keys {
-            for value in lists.next_page().await? {
+            if page.len() == 0 {
+                page = lists.next_page().await?.into_iter();
+            }
+            for value in page.by_ref().take(measured.keys - size.keys) {
                 size.add(value.length());
                 let Value::Plain(kv) = value else { panic!("this backend does not compress") };
                 result.kvs.push(kv);
@@ -137,6 +141,44 @@ async fn two_passes_return_what_one_read_returns() {
     assert_eq!(second_passes, 7);
     let future = RangeQuery { revision: revision + 1, ..all() };
     assert!(begin(&connection, &store, &[future]).await.err().unwrap().is(Error::FutureRev));
+}
+
+#[tokio::test]
+async fn the_gets_of_a_transaction_change_threads_in_batches() {
+    let store = store(9000);
+    let get = |number: usize| RangeQuery::new(KeyRange::Single(key(number * 7 % 10_000)));
+    let gets: Vec<_> = (0..10_000).map(get).collect();
+    let expected: Vec<_> = gets.iter().map(|query| store.range(query).unwrap()).collect();
+
+    for (budget, is_in_memory) in [(64 * BUDGET, true), (2 * BUDGET, false)] {
+        let readers = readers();
+        let record = Record::new(connect(budget), crate::calls::CallKind::Unknown, false);
+        let read = calls::within(record, readers.ranges(&store, &gets, None)).await.0.unwrap();
+        assert_eq!(read.lists.as_ref().unwrap().is_in_memory(), is_in_memory);
+        assert!(complete(read).await.unwrap() == expected);
+
+        let jobs = readers.jobs.load(Ordering::Relaxed);
+        assert!((50..=100).contains(&jobs), "{jobs} jobs");
+    }
+}
+
+#[tokio::test]
+async fn the_compared_ranges_of_a_transaction_change_threads_in_batches() {
+    use api::etcdserverpb::{Compare, compare::TargetUnion};
+
+    let store = store(999);
+    let is_new = |number| Compare {
+        key: key(number),
+        range_end: key(number + 1),
+        target_union: Some(TargetUnion::Version(1)),
+        ..Compare::default()
+    };
+    for (ranges, holds) in [(999, true), (1000, false)] {
+        let readers = readers();
+        let txn = TxnRequest { compare: (0..ranges).map(is_new).collect(), ..Default::default() };
+        assert_eq!(readers.all_hold(&store, store.revision(), &txn).await, Ok(holds));
+        assert_eq!(readers.jobs.load(Ordering::Relaxed), 5);
+    }
 }
 
 #[tokio::test]
