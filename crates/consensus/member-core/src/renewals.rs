@@ -56,10 +56,11 @@ pub fn extension_ms(election_timeout_ms: u64) -> u64 {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Renewed {
-    /// The lease was renewed for this many seconds.
+    /// The lease was renewed, and has this many seconds left, rounded up.
     Alive(i64),
     Gone,
-    /// A revocation, grant or checkpoint of the lease is in progress. The caller retries.
+    /// A revocation, grant or checkpoint of the lease is in progress, or the confirmation has
+    /// outlasted the TTL. The caller retries.
     Undecided,
 }
 
@@ -193,11 +194,22 @@ impl Renewals {
         for (at, (id, renewed)) in ids.iter().zip(all).enumerate() {
             yield_lock(&mut lessor, at);
             *renewed = match (&renewed, lessor.time_to_live(*id, now_ms)) {
-                (Renewed::Alive(_), Some(found)) => Renewed::Alive(found.granted_ttl),
+                (Renewed::Alive(_), Some(found)) => {
+                    time_left(found.granted_ttl, now_ms.saturating_sub(asked_ms))
+                }
                 (_, None) => Renewed::Gone,
                 (Renewed::Gone | Renewed::Undecided, Some(_)) => Renewed::Undecided,
             };
         }
+    }
+}
+
+/// Returns the result of a renewal for `ttl` seconds that has waited for its confirmation.
+fn time_left(ttl: i64, waited_ms: u64) -> Renewed {
+    match ttl.saturating_sub_unsigned(waited_ms / 1000) {
+        // Clients take a TTL of 0 for an expiry, but another renewal may have kept the lease alive.
+        ..=0 => Renewed::Undecided,
+        left => Renewed::Alive(left),
     }
 }
 

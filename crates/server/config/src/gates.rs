@@ -38,7 +38,8 @@ pub const GATES: [Gate; 12] = [
         "FastLeaseKeepAlive",
         true,
         Stage::Beta,
-        "The leader renews a known lease without waiting for pending entries to be applied.",
+        "A renewal at the leader does not fail if pending entries take more than a second to \
+         apply. Unlike in etcd, it still waits for them.",
     ),
     gate(
         "InitialCorruptCheck",

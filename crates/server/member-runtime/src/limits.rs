@@ -83,8 +83,8 @@ pub struct Limits {
     pub slow_apply: Duration,
     /// A unary call that takes longer is logged (`--warning-unary-request-duration`).
     pub slow_request: Duration,
-    /// Whether the leader applies all committed entries before it renews a lease. The feature gate
-    /// FastLeaseKeepAlive turns this off.
+    /// Whether a renewal fails if the leader has not applied the committed entries within a second.
+    /// The feature gate FastLeaseKeepAlive turns this off.
     pub slow_keep_alive: bool,
     /// Whether lease revocations tolerate twice the `apply_gap_max` (feature gate PriorityRequest).
     pub priority_requests: bool,

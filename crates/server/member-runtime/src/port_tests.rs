@@ -81,7 +81,11 @@ fn member(change: impl FnOnce(&mut Limits)) -> (Handle, TempDir) {
 
 /// Returns a leader that has granted lease 1 for an hour.
 fn leader() -> (Handle, TempDir) {
-    let (handle, dir) = member(|_| {});
+    leader_with(|_| {})
+}
+
+fn leader_with(change: impl FnOnce(&mut Limits)) -> (Handle, TempDir) {
+    let (handle, dir) = member(change);
     handle.progress().set_leader(handle.member(), Some(0));
     handle.shared().lessor.lock().promote(Term(1), 0, 0);
     handle.shared().lessor.lock().grant(LeaseId(1), 3600, 0, &mut Vec::new()).unwrap();
@@ -207,6 +211,34 @@ async fn the_first_renewal_waits_for_a_quorum_and_the_next_does_not() {
     handle.progress().set_applied(RaftIndex(5));
     assert_eq!(first.await, Ok(3600));
     assert_eq!(leases::renew_one_here(&handle, LeaseId(1)).now_or_never(), Some(Ok(3600)));
+}
+
+#[tokio::test]
+async fn a_slow_renewal_reports_the_time_that_is_left_and_never_zero() {
+    use member_core::renewals::Renewed::{Alive, Undecided};
+
+    let (handle, _dir) = leader();
+    let confirmed_after = |waited_ms: u64| {
+        let mut all = Vec::new();
+        handle.renewals.renew(handle.shared(), &[LeaseId(1)], 700, &mut all).unwrap();
+        handle.renewals.confirm(handle.shared(), &[LeaseId(1)], (700, 700 + waited_ms), &mut all);
+        all[0]
+    };
+    assert_eq!([0, 999, 4100].map(confirmed_after), [3600, 3600, 3596].map(Alive));
+    assert_eq!([3_599_999, 3_600_000].map(confirmed_after), [Alive(1), Undecided]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_backlog_fails_a_renewal_only_without_fast_lease_keep_alive() {
+    for is_slow in [false, true] {
+        let (handle, _dir) = leader_with(|limits| limits.slow_keep_alive = is_slow);
+        handle.renewals.trust(0);
+        handle.progress().set_serves_reads(true);
+        handle.progress().set_committed(RaftIndex(5), Term(1));
+
+        let renewed = leases::renew(&handle, &[LeaseId(1)], |_| Ok(())).await;
+        assert_eq!(renewed.err(), is_slow.then(|| Error::TimeoutWaitAppliedIndex.into()));
+    }
 }
 
 #[tokio::test(start_paused = true)]
