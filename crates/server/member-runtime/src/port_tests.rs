@@ -1,5 +1,7 @@
 //! Tests of a member whose threads have not started: the test plays the node thread.
 
+mod write_turns;
+
 use std::{
     pin::pin,
     sync::Arc,

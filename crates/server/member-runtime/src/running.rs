@@ -152,8 +152,11 @@ impl Threads {
         let storage = Arc::new(Inbox::new(usize::MAX));
         let outputs = Outputs { storage: storage.clone(), tasks: handle.tasks().clone() };
         let (wal, wal_thread) = Worker::new(WalLoop::new(handle, wal));
-        let (apply, apply_thread) =
-            Worker::new(ApplyLoop { applier: Applier::new(machine, at, cuts), outputs });
+        let (apply, apply_thread) = Worker::new(ApplyLoop {
+            applier: Applier::new(machine, at, cuts),
+            outputs,
+            laps: Vec::new(),
+        });
         let workers = Workers { handle: handle.clone(), wal, apply };
         let node_loop = node_loop(options, (member, members), recovered, workers)?;
         let inbox = storage.clone();

@@ -15,8 +15,6 @@ pub const WRITE_WINDOW_MIN: u64 = 6_000;
 const WRITE_WINDOW_MAX: u64 = 200_000;
 /// The window for long reads, for each thread that runs them.
 pub const READ_WINDOW: u64 = 32_000;
-/// The window for long writes, which therefore run one at a time.
-pub const LONG_WRITE_WINDOW: u64 = 1;
 /// The cost of the waiting writes that are served in a narrowed window after each light one.
 pub const NARROWED_COST: u64 = 1_000_000;
 /// A transaction may always visit a key this often: to compare its revisions, to compare its value,
@@ -26,8 +24,6 @@ pub const OVERLAP_MAX: usize = 3;
 pub const VISITS_MAX: u64 = 1_000_000;
 /// The bytes of values that it may compare.
 pub const COMPARED_BYTES_MAX: u64 = 1 << 30;
-/// The longest pause between two long writes, in microseconds.
-const REST_MAX: u64 = 4_000_000;
 /// The size of the largest write to a Kubernetes Lease object that counts as urgent.
 const LEASE_OBJECT_BYTES_MAX: usize = 16 << 10;
 
@@ -115,12 +111,6 @@ pub fn overlap<'a>(ranges: impl IntoIterator<Item = &'a KeyRange>) -> usize {
         Some(*depth)
     });
     depths.max().unwrap_or(0)
-}
-
-/// Returns how long the next long write waits after one that took `took` microseconds. While the
-/// member has other requests, long writes get a fifth of the time, so that they delay few of them.
-pub fn pause_after_long_write(took: u64, has_others: bool) -> u64 {
-    if has_others { took.saturating_mul(4).min(REST_MAX) } else { 0 }
 }
 
 /// Returns whether a write of `bytes` to `key` renews a Kubernetes Lease object or an API server's

@@ -2,10 +2,12 @@
 //!
 //! Requests are compared by their cost, which is an estimate of the member's work in microseconds.
 //! [`admission`] decides whether a request starts immediately, [`queue`] orders the waiting
-//! requests, and [`memory`] shares the memory budget. All of them act before a request is proposed
-//! or after it has been applied, so they never change the effect of an entry.
+//! requests, [`long_writes`] shares the apply thread, and [`memory`] shares the memory budget. All
+//! of them act before a request is proposed or after it has been applied, so they never change the
+//! effect of an entry.
 
 pub mod admission;
+pub mod long_writes;
 pub mod memory;
 pub mod queue;
 

@@ -178,6 +178,11 @@ impl Demand {
         fair::cost(self.bytes as u64, 0, self.keys) + self.operations as u64
     }
 
+    /// Returns the part of the cost that visits keys.
+    pub(super) fn cost_of_visits(&self) -> u64 {
+        fair::cost(0, 0, self.keys) - fair::CALL_COST
+    }
+
     pub(super) fn is_long(&self) -> bool {
         is_long_write(self.keys)
     }

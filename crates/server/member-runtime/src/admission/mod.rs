@@ -11,7 +11,7 @@ mod quotas;
 mod rules;
 mod turns;
 
-use std::sync::{Arc, atomic::Ordering::Relaxed};
+use std::sync::Arc;
 
 use api::error::Error;
 use apply::{compat, quota, validate};
@@ -45,7 +45,7 @@ pub struct Admission {
 /// A write that may be proposed, and what it holds until it has been applied.
 struct Admitted<'a> {
     who: Identity,
-    turn: WriteTurn,
+    turn: WriteTurn<'a>,
     reserved: Option<Box<Reserved<'a>>>,
 }
 
@@ -81,10 +81,10 @@ impl Admission {
         let proposal = request.into();
         async move {
             let Admitted { who, mut turn, reserved } = self.admit(caller, &proposal).await?;
-            self.proposer.begin_turn(&mut turn);
+            turn.begin();
             let outcome = self.proposer.propose_for(who, proposal).await;
             drop(reserved);
-            self.proposer.end_turn(turn, outcome.is_ok());
+            turn.end(outcome.is_ok());
             outcome
         }
     }
@@ -175,10 +175,7 @@ impl Admission {
 
     /// Notes that a client reads, so that long writes leave time for others.
     pub fn note_read(&self) {
-        // Reads on all threads share this flag, so it is written only when it changes.
-        if !self.proposer.has_reads.load(Relaxed) {
-            self.proposer.has_reads.store(true, Relaxed);
-        }
+        self.proposer.apply_load.note_other();
     }
 
     fn validate(&self, write: &Proposal) -> Result<(), Error> {
@@ -228,9 +225,9 @@ pub(crate) async fn propose_v2(
     // The record of a v2 call ends with an HTTP status, which does not name the limit.
     let report = |failure: &Failure| _ = crate::calls::note(|call| call.failed(failure));
     let mut turn = admitted.await.inspect_err(report)?;
-    proposer.begin_turn(&mut turn);
+    turn.begin();
     let outcome = through_raft.await;
-    proposer.end_turn(turn, outcome.is_ok());
+    turn.end(outcome.is_ok());
     outcome
 }
 

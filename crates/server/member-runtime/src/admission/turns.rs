@@ -1,52 +1,63 @@
 //! Makes a client's write wait for its turn in the fair queue, and holds the turn until it is
 //! applied.
 
-use std::{
-    pin::pin,
-    sync::atomic::Ordering::Relaxed,
-    time::{Duration, Instant},
-};
+use std::{pin::pin, time::Duration};
 
-use api::{error::Error, ids::RaftIndex};
-use member_core::fair::admission::{WRITE_WINDOW_MIN, pause_after_long_write};
+use api::error::Error;
+use member_core::fair::{admission::WRITE_WINDOW_MIN, long_writes};
+use tokio::time::Instant;
 
 use super::demand::Demand;
 use crate::{
     calls::{self, Queue, Turn},
     common::Failure,
-    proposals::Proposer,
+    proposals::{LongWrite, Proposer},
 };
 
 /// A write below this cost is used to measure the cluster's latency, and is not worth delaying.
 const SMALL_COST: u64 = WRITE_WINDOW_MIN / 32;
+/// The most that is charged for a write whose work is not known.
+const ESTIMATE_MAX: u64 = WRITE_WINDOW_MIN << 10;
 /// The interval at which a large write checks whether the backend has caught up.
 const BACKEND_POLL: Duration = Duration::from_millis(2);
 
 /// The turn of a write that may be proposed.
-pub(super) struct WriteTurn {
+pub(super) struct WriteTurn<'a> {
+    proposer: &'a Proposer,
     /// `None` outside of a call, and if fair queuing is off.
     turn: Option<Turn>,
     is_long: bool,
-    /// The time and the commit index of its proposal.
-    proposed: Option<(Instant, RaftIndex)>,
+    proposed: Option<Proposed>,
+}
+
+/// The state of the member when a write was proposed.
+struct Proposed {
+    at: Instant,
+    /// The work of the apply thread until then.
+    total_work: u64,
+    long: Option<LongWrite>,
 }
 
 impl Proposer {
     /// Waits until the current call's write may be proposed.
-    pub(super) async fn take_turn(&self, demand: &Demand) -> Result<WriteTurn, Failure> {
+    pub(super) async fn take_turn(&self, demand: &Demand) -> Result<WriteTurn<'_>, Failure> {
         let cost = demand.cost();
         let is_long = demand.is_long();
         let queue = if is_long { Queue::LongWrite } else { Queue::Write };
         let request =
             || calls::note(|call| Turn::request(&call.connection, queue, cost, demand.is_urgent));
-        let turn = match if demand.is_exempt { None } else { request().flatten() } {
+        let mut turn = match if demand.is_exempt { None } else { request().flatten() } {
             Some(turn) if !turn.has_started() || self.must_wait_for_backend(&turn) => {
                 // Boxing keeps the futures of writes that do not wait small.
                 Some(Box::pin(self.wait_for_turn(turn)).await?)
             }
             turn => turn,
         };
-        Ok(WriteTurn { turn, is_long, proposed: None })
+
+        if let Some(turn) = &mut turn {
+            turn.add_visits(demand.cost_of_visits());
+        }
+        Ok(WriteTurn { proposer: self, turn, is_long, proposed: None })
     }
 
     /// Waits for as long as the member makes progress. Without that, the write times out as it
@@ -74,40 +85,63 @@ impl Proposer {
         turn.cost() > SMALL_COST
             && self.window.pending_bytes() > self.status.limits.window_bytes_wait()
     }
+}
 
+impl WriteTurn<'_> {
     /// Notes that the write is about to be proposed.
-    pub(super) fn begin_turn(&self, write: &mut WriteTurn) {
-        let mut committed = RaftIndex(0);
-        if write.is_long {
-            self.has_reads.store(false, Relaxed);
-            committed = self.status.progress.committed();
+    pub(super) fn begin(&mut self) {
+        if self.turn.is_none() {
+            return;
         }
-        write.proposed = Some((Instant::now(), committed));
+
+        let load = &self.proposer.apply_load;
+        if !self.is_long {
+            load.note_other();
+        }
+        let long = self.is_long.then(|| load.begin_long(self.proposer.status.progress.committed()));
+        self.proposed = Some(Proposed { at: Instant::now(), total_work: load.total_work(), long });
     }
 
     /// Ends the turn of a write that has its outcome.
-    pub(super) fn end_turn(&self, mut write: WriteTurn, succeeded: bool) {
-        let (Some(turn), Some((began, committed))) = (write.turn.take(), write.proposed) else {
+    pub(super) fn end(mut self, succeeded: bool) {
+        let (Some(turn), Some(proposed)) = (self.turn.take(), self.proposed.take()) else { return };
+        let load = &self.proposer.apply_load;
+        let took = proposed.at.elapsed().as_micros() as u64;
+        let waited = took.saturating_sub(load.total_work() - proposed.total_work);
+
+        let Some(long) = proposed.long else {
+            if succeeded && turn.replication_cost() <= SMALL_COST {
+                turn.observe_write(took, waited);
+            }
             return;
         };
-        if write.is_long {
-            let has_others = self.has_reads.load(Relaxed)
-                || self.status.progress.committed() > committed.next()
-                || self.pending() > 0;
-            keep_for(turn, pause_after_long_write(began.elapsed().as_micros() as u64, has_others));
-        } else if succeeded && turn.cost() <= SMALL_COST {
-            turn.observe_write(began.elapsed());
-        }
+
+        let measured = calls::note(|call| call.work.take()).flatten();
+        turn.set_window(match measured {
+            // A write that has failed says nothing about the work of those that succeed.
+            Some(work) if succeeded => long_writes::window(turn.cost(), work, waited),
+            _ => long_writes::WINDOW_MIN,
+        });
+
+        let committed = self.proposer.status.progress.committed();
+        let has_others = load.has_others(&long, committed, self.proposer.pending());
+        let work = measured.unwrap_or(turn.cost().min(ESTIMATE_MAX));
+        keep_for(turn, load.end_long(long, has_others.then_some(work)));
     }
 }
 
-impl Drop for WriteTurn {
+impl Drop for WriteTurn<'_> {
     /// The entry of a cancelled write is still applied, so its turn lasts for the estimated time.
     fn drop(&mut self) {
-        let is_worth_keeping = |turn: &Turn| self.proposed.is_some() && turn.cost() > SMALL_COST;
-        let Some(turn) = self.turn.take().filter(is_worth_keeping) else { return };
-        let cost = turn.cost().min(WRITE_WINDOW_MIN << 10);
-        keep_for(turn, cost + pause_after_long_write(cost, self.is_long));
+        let (Some(turn), Some(proposed)) = (self.turn.take(), self.proposed.take()) else { return };
+        let work = turn.cost().min(ESTIMATE_MAX);
+
+        if let Some(long) = proposed.long {
+            turn.set_window(long_writes::WINDOW_MIN);
+            keep_for(turn, work + self.proposer.apply_load.end_long(long, Some(work)));
+        } else if work > SMALL_COST {
+            keep_for(turn, work);
+        }
     }
 }
 

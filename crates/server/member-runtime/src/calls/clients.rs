@@ -15,7 +15,10 @@ use std::{
 };
 
 use config::Config;
-use member_core::fair::admission::{LONG_WRITE_WINDOW, READ_WINDOW, WRITE_WINDOW_MIN};
+use member_core::fair::{
+    admission::{READ_WINDOW, WRITE_WINDOW_MIN},
+    long_writes,
+};
 use parking_lot::Mutex;
 use prometheus::Registry;
 
@@ -125,7 +128,7 @@ impl Clients {
         readers: usize,
         metrics: Isolation,
     ) -> Clients {
-        let windows = [WRITE_WINDOW_MIN, LONG_WRITE_WINDOW, READ_WINDOW * readers as u64];
+        let windows = [WRITE_WINDOW_MIN, long_writes::WINDOW_MIN, READ_WINDOW * readers as u64];
         Clients {
             next_id: AtomicU64::new(0),
             by_name: Mutex::default(),

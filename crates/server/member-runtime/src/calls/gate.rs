@@ -12,7 +12,7 @@ use std::{
             Ordering::{Relaxed, SeqCst},
         },
     },
-    time::{Duration, Instant},
+    time::Instant,
 };
 
 use member_core::fair::{
@@ -56,6 +56,8 @@ pub(super) struct Gate {
     narrowed: AtomicU64,
     /// The latency of the last write that ran alone, in microseconds.
     last_alone: AtomicU64,
+    /// The sum of [`Turn::visits`] over the running writes.
+    visits: AtomicU64,
 }
 
 impl Gate {
@@ -93,6 +95,11 @@ impl Gate {
         }
     }
 
+    /// Returns the cost that the running writes put on the network and the WAL.
+    fn replicating(&self, load: &Load) -> u64 {
+        load.running.iter().sum::<u64>().saturating_sub(self.visits.load(Relaxed))
+    }
+
     /// Starts waiting requests while there is capacity.
     ///
     /// No wake-up is lost: a request that begins to wait sets `has_waiting` before it reads
@@ -126,7 +133,9 @@ pub struct Turn {
     /// The epoch and the lane in which the request runs, or `None` until it has started.
     lane: Option<(usize, Lane)>,
     cost: u64,
-    /// Whether little else was running when the request started.
+    /// The part of a write's cost that visits keys, and so delays no commit.
+    visits: u64,
+    /// Whether little else was being replicated when the request started.
     is_alone: bool,
 }
 
@@ -151,8 +160,8 @@ impl Turn {
         {
             gate.narrowed.store(NARROWED_COST, Relaxed);
         }
-        let is_alone = load.is_light(load.running.iter().sum()) && !has_long_write(gates);
-        Some(Turn { connection: connection.clone(), queue, lane, cost, is_alone })
+        let is_alone = load.is_light(gate.replicating(&load)) && !has_long_write(gates);
+        Some(Turn { connection: connection.clone(), queue, lane, cost, visits: 0, is_alone })
     }
 
     /// Returns whether the request may run.
@@ -206,30 +215,59 @@ impl Turn {
         }
     }
 
-    /// Adapts the window to the latency of a small write. Any write can show that the cluster has
-    /// become faster, but only two in a row that ran alone show that it has become slower. A write
-    /// that a flood or a long write has delayed must not widen the window, because that would delay
-    /// all others.
-    pub(crate) fn observe_write(&self, took: Duration) {
+    /// Notes that this part of a running write's cost visits keys.
+    pub(crate) fn add_visits(&mut self, cost: u64) {
+        if cost > 0 {
+            self.visits += cost;
+            gate(&self.connection, self.queue).visits.fetch_add(cost, Relaxed);
+        }
+    }
+
+    /// Returns the cost that a write puts on the network and the WAL.
+    pub(crate) fn replication_cost(&self) -> u64 {
+        self.cost - self.visits
+    }
+
+    /// Sets the window of this turn's queue.
+    pub(crate) fn set_window(&self, window: u64) {
+        let gate = gate(&self.connection, self.queue);
+        if gate.window.swap(window, Relaxed) < window && gate.has_waiting.load(SeqCst) {
+            gate.dispatch();
+        }
+    }
+
+    /// Adapts the window to the latency of a small entry's commit. That is at most the microseconds
+    /// that the write `took`, and at least those that it `waited` while the apply thread was idle.
+    ///
+    /// Any write can show that the cluster has become faster, but only two in a row that ran alone
+    /// show that it has become slower. A write that a flood or a long write has delayed must not
+    /// widen the window, because that would delay all others.
+    pub(crate) fn observe_write(&self, took: u64, waited: u64) {
         let Some(gates) = &self.connection.clients.gates else { return };
         let gate = &gates[self.queue as usize];
-        let took = took.as_micros() as u64;
         let is_still_alone = || {
             let load = gate.load();
-            let others = load.running.iter().sum::<u64>().saturating_sub(self.cost);
+            let others = gate.replicating(&load).saturating_sub(self.replication_cost());
             load.is_light(others) && !has_long_write(gates)
         };
-        if self.is_alone && is_still_alone() {
-            let latency = took.min(gate.last_alone.swap(took, Relaxed));
-            gate.window.store(write_window(latency), Relaxed);
-        } else if write_window(took) < gate.window.load(Relaxed) {
-            gate.window.store(write_window(took), Relaxed);
+        let least = match self.is_alone && is_still_alone() {
+            true => waited.min(gate.last_alone.swap(waited, Relaxed)),
+            false => 0,
+        };
+
+        let before = gate.window.load(Relaxed);
+        let window = before.max(write_window(least)).min(write_window(took));
+        if window != before {
+            self.set_window(window);
         }
     }
 }
 
 impl Drop for Turn {
     fn drop(&mut self) {
+        if self.visits > 0 {
+            gate(&self.connection, self.queue).visits.fetch_sub(self.visits, Relaxed);
+        }
         self.release(self.cost);
     }
 }
@@ -309,16 +347,16 @@ mod tests {
     fn only_writes_that_nothing_has_delayed_widen_the_window() {
         let clients = Arc::new(Clients::default());
         let connection = connect(&clients, "a");
-        let slow = Duration::from_millis(20);
+        let slow = 20_000;
         let window = || gate(&connection, Queue::Write).load().window;
         let usual = window();
         for queue in [Queue::Write, Queue::LongWrite] {
             let write = enter(&connection, 10).now_or_never().unwrap();
             let _delay = Turn::request(&connection, queue, LARGE, false);
-            write.observe_write(slow);
+            write.observe_write(slow, slow);
             assert_eq!(window(), usual);
         }
-        enter(&connection, 10).now_or_never().unwrap().observe_write(slow);
+        enter(&connection, 10).now_or_never().unwrap().observe_write(slow, slow);
         assert_eq!(window(), 80_000);
     }
 

@@ -113,6 +113,8 @@ pub struct Record {
     request: Option<CallRequest>,
     /// Whether the call has passed a proposal to Raft or to the leader.
     pub has_proposed: bool,
+    /// The microseconds for which its last proposal occupied the apply thread, if that is known.
+    pub(crate) work: Option<u64>,
     /// The summary of a successful response of the KV service.
     pub response: Option<ResponseSummary>,
     pub cost: Cost,
@@ -138,6 +140,7 @@ impl Record {
             key: None,
             request: None,
             has_proposed: false,
+            work: None,
             response: None,
             cost: Cost::default(),
             code: Code::Cancelled,

@@ -1,13 +1,14 @@
 //! The [`Proposer`], which encodes a request, passes it to the node thread and waits for its
 //! result.
 
+mod apply_load;
 mod raft_control;
 mod waiters;
 
 use std::{
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
+        atomic::{AtomicUsize, Ordering::Relaxed},
     },
     time::Instant,
 };
@@ -25,6 +26,7 @@ use backend::Window;
 use bytes::Bytes;
 use prometheus::IntGauge;
 
+pub(crate) use self::apply_load::{ApplyLoad, LongWrite};
 use self::waiters::{Ended, Wait, Waiters};
 use crate::{
     calls::{self, CallRequest},
@@ -79,8 +81,7 @@ pub struct Proposer {
     ids: RequestIds,
     pub(crate) waiters: Waiters<Outcome>,
     pending: AtomicUsize,
-    /// Whether a client has read since the last long write began.
-    pub(crate) has_reads: AtomicBool,
+    pub(crate) apply_load: ApplyLoad,
     /// The inbox of the node thread, for tests that play that thread.
     pub(crate) node_inbox: Arc<Inbox<NodeEvent>>,
     /// Only its size is read, because proposals are rejected while the backend is far behind.
@@ -97,8 +98,8 @@ impl Proposer {
         let ids = RequestIds::new(status.member, clock::unix_ms());
         let waiters = Waiters::new();
         let pending = AtomicUsize::new(0);
-        let has_reads = AtomicBool::new(false);
-        Proposer { status, observers, ids, waiters, pending, has_reads, node_inbox, window }
+        let apply_load = ApplyLoad::new();
+        Proposer { status, observers, ids, waiters, pending, apply_load, node_inbox, window }
     }
 
     /// Returns the number of v3 requests that have been proposed and wait for their results.
@@ -222,11 +223,12 @@ impl Proposer {
     pub(crate) async fn outcome(&self, mut sent: Sent<'_>) -> Outcome {
         let ended = sent.wait.result().await;
         if let Some(Pending { kind, began, .. }) = &sent.pending {
-            let has_result = matches!(ended, Ended::Completed(_));
+            let has_result = matches!(ended, Ended::Completed(..));
             self.observers.metrics.observe_request(kind.name(), has_result, began.elapsed());
         }
         match ended {
-            Ended::Completed(mut outcome) => {
+            Ended::Completed(mut outcome, work) => {
+                calls::note(|call| call.work = work);
                 crate::telemetry::trace::event("Receive raft result");
                 if let (Some(rewrite), Ok(response)) = (&sent.rewrite, &mut outcome) {
                     rewrite.undo(response);

@@ -25,7 +25,7 @@ pub(crate) struct Waiters<T> {
 type Shard<T> = HashMap<u64, Waiter<T>, BuildHasherDefault<ById>>;
 
 struct Waiter<T> {
-    sender: oneshot::Sender<Option<T>>,
+    sender: oneshot::Sender<Ended<T>>,
     /// The thread that runs the waiting task.
     home: Option<Arc<ThreadQueue>>,
     deadline_ms: u64,
@@ -55,13 +55,13 @@ impl Hasher for ById {
 pub(crate) struct Wait<'a, T> {
     waiters: &'a Waiters<T>,
     id: u64,
-    receiver: oneshot::Receiver<Option<T>>,
+    receiver: oneshot::Receiver<Ended<T>>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Ended<T> {
-    /// The result arrived.
-    Completed(T),
+    /// The result arrived, with the microseconds that applying took if there was an entry.
+    Completed(T, Option<u64>),
     /// The deadline passed.
     Expired,
     /// The member stopped, so no result will arrive.
@@ -86,9 +86,20 @@ impl<T: Send + 'static> Waiters<T> {
         Wait { waiters: self, id, receiver }
     }
 
+    /// Delivers the results of requests that were not applied.
+    pub(crate) fn deliver(&self, results: impl IntoIterator<Item = (u64, T)>) {
+        self.end(results.into_iter().map(|(id, result)| (id, Ended::Completed(result, None))));
+    }
+
+    /// Delivers the results of entries, each with the microseconds that applying it took.
+    pub(crate) fn deliver_applied(&self, results: impl IntoIterator<Item = ((u64, T), u64)>) {
+        let completed = |((id, result), work)| (id, Ended::Completed(result, Some(work)));
+        self.end(results.into_iter().map(completed));
+    }
+
     /// Delivers results, and discards those for which no task waits. Each thread that has waiting
     /// tasks is woken once.
-    pub(crate) fn deliver(&self, results: impl IntoIterator<Item = (u64, T)>) {
+    fn end(&self, results: impl Iterator<Item = (u64, Ended<T>)>) {
         let mut batch = JobBatch::default();
         for (id, result) in results {
             let waiter = self.shard(id).lock().remove(&id);
@@ -97,7 +108,7 @@ impl<T: Send + 'static> Waiters<T> {
             }
         }
         batch.deliver(|(sender, result)| {
-            let _gone = sender.send(Some(result));
+            let _gone = sender.send(result);
         });
     }
 
@@ -114,7 +125,7 @@ impl<T: Send + 'static> Waiters<T> {
             };
             let expired: Vec<_> = shard.lock().extract_if(late).collect();
             for (_, waiter) in expired {
-                let _gone = waiter.sender.send(None);
+                let _gone = waiter.sender.send(Ended::Expired);
             }
         }
         next_ms
@@ -134,11 +145,7 @@ impl<T: Send + 'static> Waiters<T> {
 impl<T> Wait<'_, T> {
     /// Waits for the result from [`Waiters::deliver`].
     pub(crate) async fn result(&mut self) -> Ended<T> {
-        match (&mut self.receiver).await {
-            Ok(Some(result)) => Ended::Completed(result),
-            Ok(None) => Ended::Expired,
-            Err(_) => Ended::Dropped,
-        }
+        (&mut self.receiver).await.unwrap_or(Ended::Dropped)
     }
 }
 
@@ -160,7 +167,7 @@ mod tests {
         waiters.deliver([(8, "other")]);
         assert!(waiters.waits(7));
         waiters.deliver([(9, "other"), (7, "mine")]);
-        assert_eq!(wait.result().await, Ended::Completed("mine"));
+        assert_eq!(wait.result().await, Ended::Completed("mine", None));
         drop(waiters.register(9, 100));
         assert!(!waiters.waits(9));
     }

@@ -56,6 +56,8 @@ pub(crate) struct Outputs {
 pub(crate) struct ApplyLoop {
     pub(crate) applier: Applier,
     pub(crate) outputs: Outputs,
+    /// The duration of each entry whose result has not been delivered yet.
+    pub(crate) laps: Vec<Duration>,
 }
 
 /// The memory that an entry uses in addition to its data.
@@ -91,7 +93,7 @@ impl ApplyLoop {
             self.applier.request_snapshot();
         }
         self.applier.cuts.bytes_max = handle.limits().raft_log_bytes_max() as u64;
-        self.applier.run(entries, &mut MemberHooks::new(handle, &self.outputs));
+        self.applier.run(entries, &mut MemberHooks::new(handle, &self.outputs, &mut self.laps));
         if entries.iter().any(|entry| entry.r#type() == EntryType::EntryConfChange) {
             handle.progress().set_members_changed(self.applier.at().0);
         }
@@ -121,7 +123,7 @@ impl ApplyLoop {
             self.outputs.storage.push_always(StorageEvent::Restore { at, v2, done });
             replaced.recv().expect("the storage thread outlives this one")
         };
-        let mut hooks = MemberHooks::new(handle, &self.outputs);
+        let mut hooks = MemberHooks::new(handle, &self.outputs, &mut self.laps);
         if let Err(error) = self.applier.restore(at, &*handle.store.backend, &mut hooks, install) {
             fatal("failed to restore the snapshot received from the leader", &error);
         }
@@ -141,11 +143,16 @@ struct MemberHooks<'a> {
     handle: &'a Handle,
     outputs: &'a Outputs,
     time: BatchTime,
+    laps: &'a mut Vec<Duration>,
 }
 
 impl<'a> MemberHooks<'a> {
-    fn new(handle: &'a Handle, outputs: &'a Outputs) -> MemberHooks<'a> {
-        MemberHooks { handle, outputs, time: BatchTime::now(handle) }
+    fn new(
+        handle: &'a Handle,
+        outputs: &'a Outputs,
+        laps: &'a mut Vec<Duration>,
+    ) -> MemberHooks<'a> {
+        MemberHooks { handle, outputs, time: BatchTime::now(handle), laps }
     }
 }
 
@@ -161,6 +168,7 @@ impl ApplyHooks for MemberHooks<'_> {
 
     fn observe(&mut self, entry: &Entry, kind: Option<RequestKind>, applied: &Applied) {
         let took = self.time.lap();
+        self.laps.push(took);
         if let Some(activity) = self.handle.store.reversible.activity() {
             activity.add_entry(entry, kind, !applied.ops.is_empty());
         }
@@ -240,10 +248,16 @@ impl ApplyHooks for MemberHooks<'_> {
     }
 
     fn respond(&mut self, results: impl ExactSizeIterator<Item = RequestResult>) {
-        self.handle
-            .proposer
-            .waiters
-            .deliver(results.map(|(id, result)| (id, result.map_err(Into::into))));
+        let proposer = &self.handle.proposer;
+        let applying: Duration = self.laps.iter().sum();
+        let total = (applying + self.time.lap()).as_micros() as u64;
+        proposer.apply_load.add_work(total);
+
+        // The entries share the time of publishing their changes in proportion to their own.
+        let scale = total as f64 / applying.as_secs_f64().max(1e-9);
+        let work = self.laps.drain(..).map(|lap| (lap.as_secs_f64() * scale) as u64);
+        let results = results.map(|(id, result)| (id, result.map_err(Into::into)));
+        proposer.waiters.deliver_applied(results.zip(work));
     }
 
     fn create_snapshot(&mut self, at: At) {
