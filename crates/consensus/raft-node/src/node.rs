@@ -344,6 +344,7 @@ impl Node {
             // that too, so the membership stays unchanged.
             let changed = self.raw.apply_conf_change(&change);
             self.leaving &= changed.is_ok();
+            self.heartbeats.retain(|id, _| self.raw.raft.prs().get(*id).is_some());
             self.keep_next_above_match();
             if self.leaving {
                 self.hand_over();

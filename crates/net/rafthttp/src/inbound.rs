@@ -7,7 +7,12 @@ use api::{
     raftpb::{Message, MessageType},
 };
 
-use crate::{codec::is_link_heartbeat, log_limiter::LogLimiter, sink::Sink, stats::Stats};
+use crate::{
+    codec::is_link_heartbeat,
+    log_limiter::LogLimiter,
+    sink::Sink,
+    stats::{PeerStats, Stats},
+};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Rejected {
@@ -95,8 +100,13 @@ impl Inbound {
         Ok(())
     }
 
+    /// Returns the counters of a message's sender. Those of a removed member are not kept.
+    pub(crate) fn stats_of(&self, from: MemberId) -> Arc<PeerStats> {
+        if self.sink.is_removed(from) { Arc::new(PeerStats::new()) } else { self.stats.peer(from) }
+    }
+
     fn dropped(&self, from: MemberId, kind: MessageType, count: usize) {
-        let failures = &self.stats.peer(from).received_failures;
+        let failures = &self.stats_of(from).received_failures;
         failures.add(count as u64);
         if self.log_limiter.may_log() {
             tracing::warn!(

@@ -138,7 +138,7 @@ pub struct PeerStats {
 }
 
 impl PeerStats {
-    fn new() -> PeerStats {
+    pub(crate) fn new() -> PeerStats {
         PeerStats {
             active: Gauge::default(),
             disconnected: Counter::default(),
@@ -159,7 +159,7 @@ impl PeerStats {
     }
 }
 
-/// The counters of all peers, those of removed ones included.
+/// The counters of all peers that have not been removed from the cluster.
 #[derive(Debug, Default)]
 pub struct Stats {
     peers: RwLock<BTreeMap<MemberId, Arc<PeerStats>>>,
@@ -180,6 +180,10 @@ impl Stats {
         let mut peers = self.peers.write();
         let id = if peers.len() < COUNTED_MEMBERS_MAX { id } else { MemberId(0) };
         peers.entry(id).or_insert_with(|| Arc::new(PeerStats::new())).clone()
+    }
+
+    pub(crate) fn forget(&self, id: MemberId) {
+        self.peers.write().remove(&id);
     }
 
     /// Returns the counters of all members, sorted by ID. As in etcd, member 0 stands for link

@@ -126,6 +126,8 @@ impl Transport {
     /// Removes a peer, closes its streams and drops its queued messages.
     pub fn remove_peer(&self, id: MemberId) {
         let removed = self.shared.members.write().peers.remove(&id);
+        self.forget_removed();
+
         if removed.is_some() {
             tracing::info!(
                 "local-member-id" = %self.shared.config.member,
@@ -138,6 +140,18 @@ impl Transport {
                 "removed-remote-peer-id" = %id,
                 "skipped removing already removed peer"
             );
+        }
+    }
+
+    /// Drops the remotes and the counters of all members that have been removed from the cluster.
+    pub fn forget_removed(&self) {
+        let Shared { inbound, members, .. } = &*self.shared;
+        let mut known: Vec<MemberId> = members.read().remotes.keys().copied().collect();
+        known.extend(inbound.stats.peers().iter().map(|(id, _)| *id));
+
+        for id in known.into_iter().filter(|id| inbound.sink.is_removed(*id)) {
+            let _remote = members.write().remotes.remove(&id);
+            inbound.stats.forget(id);
         }
     }
 
@@ -256,7 +270,8 @@ impl Transport {
 
     /// Adds the sender of a request as a remote, in case this member does not know it yet.
     pub(crate) fn note_sender(&self, id: MemberId, urls: &[String]) {
-        if let Err(error) = self.add_remote(id, urls)
+        if !self.shared.inbound.sink.is_removed(id)
+            && let Err(error) = self.add_remote(id, urls)
             && self.shared.log_limiter.may_log()
         {
             tracing::warn!("remote-peer-id" = %id, %error, "failed to add remote peer");

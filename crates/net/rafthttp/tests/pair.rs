@@ -171,6 +171,25 @@ async fn a_removed_member_is_rejected_on_streams_and_posts() {
     a.transport.send(vec![message(MessageType::MsgHeartbeat, &a, &b, 0)]);
     until("500 to the post", || !a.sink.unreachable.lock().is_empty()).await;
     assert!(b.received().is_empty());
+    assert!(b.transport.stats().peers().is_empty(), "it has counters or a remote again");
+}
+
+#[tokio::test]
+async fn removed_members_leave_no_counters_and_no_remotes() {
+    let a = Member::start(1).await;
+    let counted = || Vec::from_iter(a.transport.stats().peers().iter().map(|(id, _)| id.0));
+    a.transport.add_peer(MemberId(2), &nowhere()).unwrap();
+
+    for number in 0..=rafthttp::config::REMOTES_MAX as u64 {
+        let [peer, remote] = [100 + number, 200 + number].map(MemberId);
+        a.transport.add_peer(peer, &nowhere()).unwrap();
+        a.transport.add_remote(remote, &nowhere()).unwrap();
+        assert_eq!(counted(), [2, peer.0, remote.0]);
+
+        a.sink.removed.lock().extend([peer, remote]);
+        a.transport.remove_peer(peer);
+        assert_eq!(counted(), [2]);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -199,6 +199,7 @@ impl Node {
             && message.index > self.fences.closed(message.from, message.term)
             && self.raw.raft.prs().get(message.from).is_some()
         {
+            self.fences.closed.retain(|_, (term, _)| *term == message.term);
             self.fences.closed.insert(message.from, (message.term, message.index));
         }
     }

@@ -94,7 +94,7 @@ impl Transport {
             let log = "failed to unmarshal Raft message";
             failed("error unmarshalling raft message", log, error.to_string())
         })?;
-        inbound.stats.peer(MemberId(message.from)).received_bytes.add(size);
+        inbound.stats_of(MemberId(message.from)).received_bytes.add(size);
         match inbound.post(message) {
             Ok(()) => Ok(no_content()),
             Err(error) => {

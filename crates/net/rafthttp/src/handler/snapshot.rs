@@ -76,7 +76,7 @@ impl Transport {
             text(StatusCode::BAD_REQUEST, &format!("failed to decode raft message ({error})"))
         })?;
         let from = MemberId(message.from);
-        let stats = inbound.stats.peer(from);
+        let stats = inbound.stats_of(from);
         stats.received_bytes.add(message.encoded_len() as u64);
         if message.r#type() != MessageType::MsgSnap {
             tracing::warn!(

@@ -88,6 +88,8 @@ impl Connections {
             }
         }
         former.into_iter().for_each(|id| transport.remove_peer(id));
+        // A member may have come and gone without ever being a peer of this one.
+        transport.forget_removed();
     }
 
     pub fn send(&self, messages: Vec<Message>) {

@@ -125,6 +125,10 @@ impl V2Stats {
         }
     }
 
+    pub(crate) fn forget_removed(&self, membership: &Membership) {
+        self.state.lock().followers.retain(|id, _| !membership.is_removed(*id));
+    }
+
     pub fn sent(&self, messages: &[Message], size: impl Fn(&Message) -> usize) {
         if !self.enabled {
             return;

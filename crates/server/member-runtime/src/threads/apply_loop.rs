@@ -216,7 +216,10 @@ impl ApplyHooks for MemberHooks<'_> {
                 handle.status.events.cluster_version();
             }
             Effect::UnknownRequest => tracing::warn!("skipped a Raft entry of unknown type"),
-            Effect::Member(change, member) => handle.status.member_changed(change, &member),
+            Effect::Member(change, member) => {
+                handle.status.member_changed(change, &member);
+                handle.observers().v2_stats.forget_removed(&handle.shared().membership());
+            }
             Effect::RemovedSelf => super::node_loop::announce_removal(handle),
         }
     }
