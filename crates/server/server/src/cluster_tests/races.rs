@@ -109,7 +109,7 @@ async fn a_renewal_waits_for_a_checkpoint_that_is_not_applied_yet() {
     assert_eq!(renewed, Err(RenewError::Checkpointed));
     rig.rejoin(leader);
     let renewed = tokio::time::timeout(TIMEOUT, leases::renew_one_here(handle, LeaseId(7))).await;
-    assert_eq!(renewed, Ok(Ok(600)));
+    assert!(matches!(renewed, Ok(Ok(1..=600))), "{renewed:?}");
     rig.end().await;
 }
 

@@ -16,6 +16,13 @@ use super::{
 /// More renewals than the server reads ahead from a stream.
 const BURST: usize = 70_000;
 const GRANTED: i64 = 5;
+/// The difference between the TTLs of two leases, which is longer than any wait of a test.
+const TTL_STEP: i64 = 1000;
+
+/// Returns the TTL of a lease that has this time `left`, which is less after a slow renewal.
+fn granted_ttl(left: i64) -> i64 {
+    left + (-left).rem_euclid(TTL_STEP)
+}
 
 /// Sends one renewal per frame without reading any response, as etcd's client may, and then returns
 /// the responses.
@@ -40,7 +47,7 @@ async fn bursts_of_renewals_get_ordered_responses_from_any_member() {
     let leader = rig.leader().await;
     let follower = rig.follower().await;
     for id in 1..=GRANTED {
-        let grant = LeaseGrantRequest { id, ttl: 600 + id };
+        let grant = LeaseGrantRequest { id, ttl: TTL_STEP * id };
         rig.client(leader).await.lease_grant(grant).await.unwrap();
     }
     // The last ID is not a lease.
@@ -48,8 +55,11 @@ async fn bursts_of_renewals_get_ordered_responses_from_any_member() {
     for number in [follower, leader] {
         let port = rig.client_ports[number - 1];
         let responses = tokio::time::timeout(TIMEOUT, burst(port, &ids)).await.expect("responses");
-        let actual: Vec<_> = responses.iter().map(|response| (response.id, response.ttl)).collect();
-        let ttl = |id| if id <= GRANTED { 600 + id } else { 0 };
+        let actual: Vec<_> = responses
+            .iter()
+            .map(|response| (response.id, granted_ttl(granted_ttl(response.ttl))))
+            .collect();
+        let ttl = |id| if id <= GRANTED { TTL_STEP * id } else { 0 };
         let expected: Vec<_> = ids.iter().map(|id| (*id, ttl(*id))).collect();
         assert!(actual == expected, "through member {number}: {} responses", actual.len());
     }
@@ -63,10 +73,10 @@ async fn streams_whose_renewals_are_batched_get_their_own_responses() {
     let client = rig.client(1).await;
     let mut streams = JoinSet::new();
     for id in 1..=40 {
-        client.lease_grant(LeaseGrantRequest { id, ttl: 600 + id }).await.unwrap();
+        client.lease_grant(LeaseGrantRequest { id, ttl: TTL_STEP * id }).await.unwrap();
         streams.spawn(async move {
             for response in burst(port, &[id; 50]).await {
-                assert_eq!((response.id, response.ttl), (id, 600 + id));
+                assert_eq!((response.id, response.ttl), (id, TTL_STEP * id));
             }
         });
     }
