@@ -5,6 +5,7 @@ use api::{
     event::{Changes, Event},
     ids::Revision,
     kv::RawKeyValue,
+    range::KeyRange,
 };
 use mvcc::{ReadError, Store};
 use watch::history::{History, HistoryError};
@@ -55,6 +56,10 @@ impl History for StoreHistory<'_> {
 
     fn events_of(&self, from: Revision, max_bytes: usize) -> Result<Vec<Event>, HistoryError> {
         self.store.events_of(from, max_bytes).map_err(|error| self.error(error))
+    }
+
+    fn next_change(&self, range: &KeyRange, from: i64, keys_max: usize) -> Option<i64> {
+        self.store.next_change(range, from, keys_max)
     }
 
     fn first_uncached(&self, revisions: &mut dyn Iterator<Item = Revision>) -> Option<Revision> {

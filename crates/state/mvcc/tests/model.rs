@@ -228,8 +228,25 @@ impl Pair {
         }
     }
 
+    fn check_next_change(&self, from: i64) {
+        let Model { history, revision, compacted, .. } = &self.model;
+        let later = &history[history.partition_point(|it| it.revision.main < from)..];
+
+        for key in history.iter().rev().step_by(7).take(5).map(|it| &it.kv.key) {
+            for range in [KeyRange::Single(key.clone()), KeyRange::From(key.clone())] {
+                let next = later.iter().find(|it| range.contains(&it.kv.key));
+                let next = next.map_or(revision + 1, |it| it.revision.main);
+                let found = |keys_max| self.member.store.next_change(&range, from, keys_max);
+
+                assert_eq!(found(usize::MAX), (from >= *compacted).then_some(next));
+                assert!(found(100).is_none_or(|found| found == next));
+            }
+        }
+    }
+
     fn check_history(&mut self) {
         let from = (self.model.revision - self.random.below(60) as i64 + 1).max(0);
+        self.check_next_change(from);
         if from < self.model.compacted {
             let result = self.member.store.events(from, 10, 1000);
             assert!(matches!(result, Err(ReadError::Compacted)));

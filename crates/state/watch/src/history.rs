@@ -4,6 +4,7 @@ use api::{
     event::{Changes, Event},
     ids::Revision,
     kv::RawKeyValue,
+    range::KeyRange,
 };
 
 /// The history of the key space.
@@ -33,6 +34,11 @@ pub trait History {
     /// Returns about `max_bytes` of one transaction's events, starting at the sub revision of
     /// `from`. It returns at least one if there is any.
     fn events_of(&self, from: Revision, max_bytes: usize) -> Result<Vec<Event>, HistoryError>;
+
+    /// Returns the first revision from `from` on that changed a key of the range, or else the one
+    /// after the newest. Returns `None` if `from` is compacted, or if finding out would cost more
+    /// than examining `keys_max` keys.
+    fn next_change(&self, range: &KeyRange, from: i64, keys_max: usize) -> Option<i64>;
 
     /// Returns the key-value that was put at `at`, or `None` if it has been compacted.
     fn value(&self, at: Revision) -> Result<Option<RawKeyValue>, HistoryError>;

@@ -20,15 +20,17 @@
 //! `sync` between batches while there is more to do.
 
 mod catch_up;
+mod lanes;
 mod large;
 mod live;
 mod loads;
 mod progress;
+mod skip;
 #[cfg(test)]
 mod tests;
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     sync::Weak,
 };
 
@@ -41,14 +43,15 @@ use crate::{
     group::Group,
     history::History,
     large::Large,
-    scheduler::Scheduler,
-    watcher::{Slot, State, Watcher, WatcherSpec},
+    scheduler::{Place, Scheduler},
+    watcher::{Skip, Slot, State, Watcher, WatcherSpec},
 };
 
 /// The limits on the work of one call, and on the size of one delivery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Budget {
-    /// The most waiting watchers that one `sync` serves.
+    /// The most waiting watchers to which one `sync` delivers events, and the most that it
+    /// looks up in the key index.
     pub max_watchers: usize,
     /// The most revisions in one read from history, and in one delivery. A revision with more
     /// events than this is large (see `hub/large.rs`).
@@ -111,6 +114,9 @@ pub struct WatchHub {
     streams: BTreeMap<StreamId, Stream>,
     synced: Group,
     scheduler: Scheduler,
+    lanes: lanes::Lanes,
+    /// The watchers with a planned skip, in order. Some may have been synced or removed since.
+    skips: VecDeque<Slot>,
     loads: loads::Loads,
     /// See `unreadable()`.
     unreadable: Option<StreamId>,
@@ -133,6 +139,8 @@ impl WatchHub {
             streams: BTreeMap::new(),
             synced: Group::new(),
             scheduler: Scheduler::default(),
+            lanes: lanes::Lanes::default(),
+            skips: VecDeque::new(),
             loads: loads::Loads::default(),
             unreadable: None,
             delivered_events: 0,
@@ -177,11 +185,11 @@ impl WatchHub {
         let watcher = Watcher {
             key,
             spec,
-            state: State::Serving,
+            state: State::Synced,
             cursor,
             compacted,
             quiet: true,
-            events_loaded: None,
+            skip: Skip::Possible,
             values_loaded: None,
             located: None,
         };
@@ -197,7 +205,13 @@ impl WatchHub {
         let before = stream.watchers.insert(key.watch_id, slot);
         let fresh = before.is_none() && !stream.dropped.contains(&key.watch_id);
         assert!(fresh, "watch hub: a watch id is given out twice on a stream");
-        self.enlist(slot);
+
+        if cursor > self.revision && cursor >= compacted {
+            self.make_synced(slot);
+        } else {
+            self.make_waiting(slot, cursor);
+            self.plan_skip(slot);
+        }
         true
     }
 
@@ -232,6 +246,7 @@ impl WatchHub {
     pub fn needs_sync(&self) -> bool {
         self.behind
             || self.scheduler.is_ready()
+            || !self.skips.is_empty()
             || self.loads.delayed.iter().any(|stream| self.scheduler.is_idle(*stream))
     }
 
@@ -253,7 +268,7 @@ impl WatchHub {
             streams: self.streams.len(),
             watchers: self.watchers.len() - self.free.len(),
             slow_watchers: self.scheduler.len(),
-            blocked_streams: self.scheduler.blocked().count(),
+            blocked_streams: self.scheduler.blocked().len(),
             delivered_events: self.delivered_events,
         }
     }
@@ -274,28 +289,43 @@ impl WatchHub {
         self.watchers[slot.0 as usize].as_mut().expect("watch hub: a slot in use holds a watcher")
     }
 
-    /// Makes a watcher synced or waiting, depending on its cursor.
-    fn enlist(&mut self, slot: Slot) {
-        let stream = self.watcher(slot).key.stream;
-        let cursor = self.watcher(slot).cursor;
-        self.watcher_mut(slot).located.take_if(|located| located.matches.main < cursor);
-        let state = if cursor > self.revision && cursor >= self.watcher(slot).compacted {
-            self.synced.add(&self.watcher(slot).spec.range.clone(), slot);
-            State::Synced
-        } else {
-            State::Waiting(self.scheduler.join(stream, slot))
+    fn make_synced(&mut self, slot: Slot) {
+        self.synced.add(&self.watcher(slot).spec.range.clone(), slot);
+        let watcher = self.watcher_mut(slot);
+        watcher.state = State::Synced;
+        watcher.skip = Skip::Possible;
+    }
+
+    fn make_waiting(&mut self, slot: Slot, cursor: i64) {
+        let ticket = self.scheduler.join(self.watcher(slot).key.stream, slot, cursor);
+        let watcher = self.watcher_mut(slot);
+        watcher.cursor = cursor;
+        watcher.state = State::Waiting(ticket);
+    }
+
+    /// Advances a waiting watcher, and makes it synced if it has caught up.
+    fn move_cursor(&mut self, slot: Slot, cursor: i64) {
+        let watcher = self.watcher_mut(slot);
+        let State::Waiting(ticket) = watcher.state else {
+            panic!("watch hub: only a waiting watcher is moved")
         };
-        self.watcher_mut(slot).state = state;
+        let stream = watcher.key.stream;
+        let place = Place { cursor: watcher.cursor, ticket };
+        watcher.cursor = cursor;
+        watcher.located.take_if(|located| located.matches.main < cursor);
+
+        if cursor > self.revision {
+            self.scheduler.leave(stream, place);
+            self.make_synced(slot);
+        } else {
+            self.scheduler.shift(stream, place, cursor);
+        }
     }
 
     /// Makes a synced watcher wait. `cursor` is the first revision that it has not received.
     fn unsync(&mut self, slot: Slot, cursor: i64) {
-        let range = self.watcher(slot).spec.range.clone();
-        self.synced.remove(&range, slot);
-        let ticket = self.scheduler.join(self.watcher(slot).key.stream, slot);
-        let watcher = self.watcher_mut(slot);
-        watcher.cursor = cursor;
-        watcher.state = State::Waiting(ticket);
+        self.synced.remove(&self.watcher(slot).spec.range.clone(), slot);
+        self.make_waiting(slot, cursor);
     }
 
     /// Frees a watcher that has been removed from its stream.
@@ -304,8 +334,9 @@ impl WatchHub {
         let watcher = watcher.expect("watch hub: a slot in use holds a watcher");
         match watcher.state {
             State::Synced => self.synced.remove(&watcher.spec.range, slot),
-            State::Waiting(ticket) => self.scheduler.leave(watcher.key.stream, ticket),
-            State::Serving => {}
+            State::Waiting(ticket) => {
+                self.scheduler.leave(watcher.key.stream, Place { cursor: watcher.cursor, ticket });
+            }
         }
         self.free.push(slot);
     }
@@ -332,9 +363,7 @@ impl WatchHub {
             self.delivered_events += count as u64;
         } else {
             // What was loaded may be evicted before the client reads on.
-            let watcher = self.watcher_mut(slot);
-            watcher.events_loaded = None;
-            watcher.values_loaded = None;
+            self.watcher_mut(slot).values_loaded = None;
         }
         taken
     }

@@ -1,39 +1,32 @@
-//! Schedules the watchers that must read history: streams take turns, and each serves its watchers
-//! in order.
+//! The watchers that must read history, by stream and in the order of their cursors.
 //!
-//! A stream whose queue is full is skipped at no cost until it is unblocked.
+//! A stream whose queue is full costs nothing until it is unblocked, however many watchers it has.
+//! A search goes over the other streams, so the hub makes only a few for each read from history.
 //!
-//! Invariant: a stream has a turn exactly if it is not blocked and has a waiting watcher.
+//! Invariant: a stream is ready exactly if it is not blocked and has a waiting watcher.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, ops::RangeInclusive};
 
 use crate::{delivery::StreamId, watcher::Slot};
 
-/// A watcher that was taken from the queue, with the position to which it can be returned.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Turn {
-    pub(crate) slot: Slot,
-    /// The watcher's position in its stream's queue.
+/// A waiting watcher's position in the order.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Place {
+    pub(crate) cursor: i64,
+    /// Tickets are issued in ascending order, and a watcher keeps its own until it is synced.
     pub(crate) ticket: u64,
-    /// The stream's position in the rotation.
-    turn: u64,
 }
 
-/// The waiting watchers of one stream, by ticket.
-#[derive(Debug, Default)]
-struct Queue {
-    waiting: BTreeMap<u64, Slot>,
-    blocked: bool,
-    turn: Option<u64>,
-}
+type Queue = BTreeMap<Place, Slot>;
 
-/// Every waiting watcher in the order in which it will be served.
 #[derive(Debug, Default)]
 pub(crate) struct Scheduler {
-    /// The last number that was issued as a ticket or a turn.
-    last: u64,
-    queues: BTreeMap<StreamId, Queue>,
-    turns: BTreeMap<u64, StreamId>,
+    pub(crate) last_ticket: u64,
+    /// Whether all ready watchers wait for the disk. Any that joins, moves or is unblocked ends
+    /// that.
+    pub(crate) is_stalled: bool,
+    ready: BTreeMap<StreamId, Queue>,
+    blocked: BTreeMap<StreamId, Queue>,
     waiting: usize,
 }
 
@@ -44,109 +37,122 @@ impl Scheduler {
     }
 
     pub(crate) fn waiting(&self) -> impl Iterator<Item = Slot> {
-        self.queues.values().flat_map(|queue| queue.waiting.values().copied())
+        self.ready.values().chain(self.blocked.values()).flat_map(Queue::values).copied()
     }
 
     /// Whether a watcher can be served now.
     pub(crate) fn is_ready(&self) -> bool {
-        !self.turns.is_empty()
+        !self.ready.is_empty() && !self.is_stalled
     }
 
     /// Returns the blocked streams in order.
-    pub(crate) fn blocked(&self) -> impl Iterator<Item = StreamId> {
-        self.queues.iter().filter(|(_, queue)| queue.blocked).map(|(stream, _)| *stream)
+    pub(crate) fn blocked(&self) -> impl ExactSizeIterator<Item = StreamId> {
+        self.blocked.keys().copied()
     }
 
     pub(crate) fn is_blocked(&self, stream: StreamId) -> bool {
-        self.queues.get(&stream).is_some_and(|queue| queue.blocked)
+        self.blocked.contains_key(&stream)
     }
 
     /// Whether a stream is not blocked and has no waiting watcher.
     pub(crate) fn is_idle(&self, stream: StreamId) -> bool {
-        !self.queues.contains_key(&stream)
+        !self.ready.contains_key(&stream) && !self.is_blocked(stream)
     }
 
     /// Skips the stream until [`Scheduler::unblock`].
     pub(crate) fn block(&mut self, stream: StreamId) {
-        self.queues.entry(stream).or_default().blocked = true;
-        self.settle(stream);
+        let queue = self.ready.remove(&stream).unwrap_or_default();
+        self.blocked.entry(stream).or_insert(queue);
     }
 
     pub(crate) fn unblock(&mut self, stream: StreamId) {
-        if let Some(queue) = self.queues.get_mut(&stream) {
-            queue.blocked = false;
-            self.settle(stream);
+        if let Some(queue) = self.blocked.remove(&stream).filter(|queue| !queue.is_empty()) {
+            self.ready.insert(stream, queue);
+            self.is_stalled = false;
         }
     }
 
-    /// Appends a watcher to its stream's queue, and returns its ticket.
-    pub(crate) fn join(&mut self, stream: StreamId, slot: Slot) -> u64 {
-        self.last += 1;
-        let ticket = self.last;
-        self.insert(stream, slot, ticket);
+    /// Adds a watcher, and returns its ticket.
+    pub(crate) fn join(&mut self, stream: StreamId, slot: Slot, cursor: i64) -> u64 {
+        self.last_ticket += 1;
+        self.waiting += 1;
+        self.is_stalled = false;
+
+        let ticket = self.last_ticket;
+        self.queue(stream).insert(Place { cursor, ticket }, slot);
         ticket
     }
 
-    /// Returns an unserved watcher and its stream to their previous positions.
-    pub(crate) fn put_back(&mut self, stream: StreamId, turn: Turn) {
-        self.insert(stream, turn.slot, turn.ticket);
-        let queue =
-            self.queues.get_mut(&stream).expect("watch scheduler: the queue was just created");
-        if let Some(later) = queue.turn.filter(|later| *later > turn.turn) {
-            self.turns.remove(&later);
-            self.turns.insert(turn.turn, stream);
-            queue.turn = Some(turn.turn);
-        }
-    }
-
-    fn insert(&mut self, stream: StreamId, slot: Slot, ticket: u64) {
-        let queue = self.queues.entry(stream).or_default();
-        let taken = queue.waiting.insert(ticket, slot);
-        assert!(taken.is_none(), "watch scheduler: a ticket is held by two watchers");
-        self.waiting += 1;
-        self.settle(stream);
+    /// Gives a watcher another cursor.
+    pub(crate) fn shift(&mut self, stream: StreamId, place: Place, cursor: i64) {
+        let queue = self.queue(stream);
+        let slot = queue.remove(&place).expect("watch scheduler: a watcher is in its place");
+        queue.insert(Place { cursor, ..place }, slot);
+        self.is_stalled = false;
     }
 
     /// Removes a watcher that no longer waits.
-    pub(crate) fn leave(&mut self, stream: StreamId, ticket: u64) {
-        let queue =
-            self.queues.get_mut(&stream).expect("watch scheduler: a waiting watcher has a queue");
-        let taken = queue.waiting.remove(&ticket);
-        assert!(taken.is_some(), "watch scheduler: a waiting watcher is in its queue");
-        self.waiting -= 1;
-        self.settle(stream);
-    }
-
-    /// Takes the next watcher to serve, and moves its stream to the end of the rotation.
-    pub(crate) fn next(&mut self) -> Option<Turn> {
-        let (turn, stream) = self.turns.pop_first()?;
-        let queue = self.queues.get_mut(&stream).expect("watch scheduler: every turn has a queue");
-        queue.turn = None;
-        let (ticket, slot) =
-            queue.waiting.pop_first().expect("watch scheduler: a stream with a turn has a watcher");
-        self.waiting -= 1;
-        self.settle(stream);
-        Some(Turn { slot, ticket, turn })
-    }
-
-    /// Restores the invariant after a stream has changed, and removes a queue that has no state.
-    fn settle(&mut self, stream: StreamId) {
-        let Some(queue) = self.queues.get_mut(&stream) else { return };
-        let wants_turn = !queue.blocked && !queue.waiting.is_empty();
-        match (wants_turn, queue.turn) {
-            (true, None) => {
-                self.last += 1;
-                queue.turn = Some(self.last);
-                self.turns.insert(self.last, stream);
-            }
-            (false, Some(turn)) => {
-                queue.turn = None;
-                self.turns.remove(&turn);
-            }
-            (true, Some(_)) | (false, None) => {}
+    pub(crate) fn leave(&mut self, stream: StreamId, place: Place) {
+        let queue = self.queue(stream);
+        queue.remove(&place).expect("watch scheduler: a watcher is in its place");
+        if queue.is_empty() {
+            self.ready.remove(&stream);
         }
-        if !queue.blocked && queue.waiting.is_empty() {
-            self.queues.remove(&stream);
+        self.waiting -= 1;
+    }
+
+    fn queue(&mut self, stream: StreamId) -> &mut Queue {
+        self.blocked.get_mut(&stream).unwrap_or_else(|| self.ready.entry(stream).or_default())
+    }
+
+    /// Returns the oldest cursor, from `first` on, of the ready watchers that pass `test`.
+    pub(crate) fn oldest(&self, first: i64, test: impl Fn(Place) -> bool) -> Option<i64> {
+        let start = Place { cursor: first, ticket: 0 };
+        let queues = self.ready.values();
+        let found = queues.filter_map(|queue| queue.range(start..).find(|(at, _)| test(**at)));
+        found.map(|(place, _)| place.cursor).min()
+    }
+
+    /// Returns the newest cursor, up to `last`, of the ready watchers.
+    pub(crate) fn newest(&self, last: i64) -> Option<i64> {
+        let end = Place { cursor: last, ticket: u64::MAX };
+        let found = self.ready.values().filter_map(|queue| queue.range(..end).next_back());
+        found.map(|(place, _)| place.cursor).max()
+    }
+
+    /// Begins to visit the ready watchers that have one of these cursors.
+    pub(crate) fn visit(&self, cursors: RangeInclusive<i64>) -> Visit {
+        let start = Place { cursor: *cursors.start(), ticket: 0 };
+        let firsts = self.ready.iter().filter_map(|(stream, queue)| {
+            let (place, _) = queue.range(start..).next()?;
+            cursors.contains(&place.cursor).then_some((*place, *stream))
+        });
+
+        let mut streams = Vec::from_iter(firsts);
+        streams.sort_unstable_by(|a, b| b.cmp(a));
+        Visit { streams, last: *cursors.end() }
+    }
+}
+
+/// Goes over watchers while they are being served, stream by stream and beginning with the oldest.
+/// It leaves a stream as soon as that is blocked.
+pub(crate) struct Visit {
+    /// The place at which each stream continues. The current stream is the last.
+    streams: Vec<(Place, StreamId)>,
+    /// The newest cursor to visit.
+    last: i64,
+}
+
+impl Visit {
+    pub(crate) fn next(&mut self, scheduler: &Scheduler) -> Option<Slot> {
+        loop {
+            let (start, stream) = self.streams.last_mut()?;
+            let next = scheduler.ready.get(stream).and_then(|queue| queue.range(*start..).next());
+            if let Some((place, slot)) = next.filter(|(place, _)| place.cursor <= self.last) {
+                *start = Place { ticket: place.ticket + 1, ..*place };
+                return Some(*slot);
+            }
+            self.streams.pop();
         }
     }
 }
@@ -155,53 +161,40 @@ impl Scheduler {
 mod tests {
     use super::*;
 
-    fn order(scheduler: &mut Scheduler) -> Vec<u32> {
-        std::iter::from_fn(|| scheduler.next()).map(|turn| turn.slot.0).collect()
+    /// Returns two streams with watchers whose slots equal their cursors.
+    fn scheduler() -> Scheduler {
+        let mut scheduler = Scheduler::default();
+        for (stream, cursor) in [(1, 9), (1, 4), (2, 5), (2, 3), (1, 2)] {
+            scheduler.join(StreamId(stream), Slot(cursor), cursor.into());
+        }
+        scheduler
+    }
+
+    fn rest(mut visit: Visit, scheduler: &Scheduler) -> Vec<u32> {
+        std::iter::from_fn(|| visit.next(scheduler)).map(|slot| slot.0).collect()
     }
 
     #[test]
-    fn streams_take_turns_however_many_watchers_they_have() {
-        let mut scheduler = Scheduler::default();
-        for slot in 0..4 {
-            scheduler.join(StreamId(1), Slot(slot));
-        }
-        scheduler.join(StreamId(2), Slot(10));
-        assert_eq!(order(&mut scheduler), [0, 10, 1, 2, 3]);
-        assert_eq!(scheduler.len(), 0);
-        assert!(scheduler.queues.is_empty());
-    }
-
-    #[test]
-    fn an_unserved_watcher_keeps_its_turn() {
-        let mut scheduler = Scheduler::default();
-        for (stream, slot) in [(1, 0), (1, 1), (2, 10), (2, 11), (3, 20)] {
-            scheduler.join(StreamId(stream), Slot(slot));
-        }
-        let turns: Vec<Turn> = (0..4).map(|_| scheduler.next().unwrap()).collect();
-        assert_eq!(turns.iter().map(|turn| turn.slot.0).collect::<Vec<_>>(), [0, 10, 20, 1]);
-        // Only the first is served, and it has more to read.
-        scheduler.join(StreamId(1), Slot(0));
-        for (turn, stream) in turns[1..].iter().zip([2, 3, 1]) {
-            scheduler.put_back(StreamId(stream), *turn);
-        }
-        assert_eq!(order(&mut scheduler), [10, 20, 1, 11, 0]);
+    fn watchers_are_found_by_their_cursors() {
+        let scheduler = scheduler();
+        assert_eq!(rest(scheduler.visit(3..=8), &scheduler), [3, 5, 4]);
+        assert_eq!(scheduler.oldest(3, |_| true), Some(3));
+        assert_eq!(scheduler.oldest(0, |place| place.ticket <= 3), Some(4));
+        assert_eq!([1, 8, 9].map(|last| scheduler.newest(last)), [None, Some(5), Some(9)]);
     }
 
     #[test]
     fn a_blocked_stream_is_skipped_and_keeps_its_order() {
-        let mut scheduler = Scheduler::default();
-        scheduler.join(StreamId(1), Slot(0));
-        scheduler.join(StreamId(1), Slot(1));
-        let last = scheduler.join(StreamId(1), Slot(2));
-        let first = scheduler.next().unwrap();
-        assert_eq!(first.slot, Slot(0));
+        let mut scheduler = scheduler();
+        let mut visit = scheduler.visit(0..=9);
+        assert_eq!(visit.next(&scheduler), Some(Slot(2)));
+
         scheduler.block(StreamId(1));
-        scheduler.put_back(StreamId(1), first);
-        assert_eq!(scheduler.next(), None);
-        assert!(!scheduler.is_ready() && scheduler.len() == 3);
-        assert_eq!(scheduler.blocked().collect::<Vec<_>>(), [StreamId(1)]);
-        scheduler.leave(StreamId(1), last);
+        assert_eq!(rest(visit, &scheduler), [3, 5]);
+        assert_eq!((scheduler.len(), scheduler.newest(9)), (5, Some(5)));
+
+        scheduler.leave(StreamId(1), Place { cursor: 4, ticket: 2 });
         scheduler.unblock(StreamId(1));
-        assert_eq!(order(&mut scheduler), [0, 1]);
+        assert_eq!(rest(scheduler.visit(0..=9), &scheduler), [2, 9, 3, 5]);
     }
 }

@@ -11,7 +11,7 @@ use api::{
 
 use mutants::{Mutant, is_on};
 
-use crate::{delivery::WatcherKey, matches::Matches};
+use crate::{delivery::WatcherKey, history::History, matches::Matches};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Start {
@@ -74,8 +74,15 @@ pub(crate) enum State {
     Synced,
     /// It is queued to read history, with this ticket.
     Waiting(u64),
-    /// It has been taken from that queue and is being served.
-    Serving,
+}
+
+/// Whether the key index is asked for a waiting watcher's next event (see `hub/skip.rs`).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Skip {
+    Possible,
+    Planned,
+    /// Its range has too many keys, so it reads every revision until it is synced.
+    TooWide,
 }
 
 #[derive(Debug)]
@@ -90,8 +97,8 @@ pub(crate) struct Watcher {
     pub(crate) compacted: i64,
     /// Whether no event was delivered since the last progress tick.
     pub(crate) quiet: bool,
-    /// The revisions for which events and previous values were last loaded from the disk.
-    pub(crate) events_loaded: Option<i64>,
+    pub(crate) skip: Skip,
+    /// The revision for which previous values were last loaded from the disk.
     pub(crate) values_loaded: Option<i64>,
     /// Where its events are in a large revision. It may have passed that since.
     pub(crate) located: Option<Box<Located>>,
@@ -107,6 +114,11 @@ pub(crate) struct Located {
 }
 
 impl Watcher {
+    /// Whether the revision at its cursor can no longer be read for it.
+    pub(crate) fn is_compacted(&self, history: &dyn History) -> bool {
+        self.cursor < history.oldest_revision().max(self.compacted)
+    }
+
     fn located_ahead(&self) -> Option<&Located> {
         self.located.as_deref().filter(|located| located.matches.main >= self.cursor)
     }

@@ -28,6 +28,15 @@ impl Entry<'_> {
         if head.revision() < end { Some(head) } else { self.older()?.last_before(end) }
     }
 
+    /// Returns the first version at or after main revision `main`.
+    #[inline]
+    pub(crate) fn version_from(&self, main: i64) -> Option<Version> {
+        (self.main() >= main).then(|| {
+            let start = Revision { main, sub: 0 };
+            self.older().and_then(|older| older.since(start).next()).unwrap_or_else(|| self.head())
+        })
+    }
+
     /// Whether a compaction may find something to remove.
     #[inline]
     pub(super) fn is_stale(&self) -> bool {

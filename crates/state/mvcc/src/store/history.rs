@@ -6,6 +6,7 @@ use api::{
     event::{Changes, Event, EventKind},
     ids::Revision,
     kv::RawKeyValue,
+    range::KeyRange,
 };
 use backend::{
     Bucket, Error,
@@ -17,10 +18,13 @@ use super::Store;
 use crate::{
     ReadError,
     deletions::{self, Listing},
+    index::{Bounds, Wanted},
     raw,
 };
 
 const PAGE_BYTES: usize = 64 << 10;
+/// Searching the versions of a key counts as examining this many keys that have not changed.
+const SEARCH_KEYS: usize = 64;
 const INVALID_ROW: &str = "invalid revision or key-value pair";
 
 /// The revision and the events of a transaction that is being read from the backend.
@@ -70,6 +74,29 @@ impl Store {
             }
         }
         revisions
+    }
+
+    /// Returns the first main revision from `from` on that changed a key of the range, or else the
+    /// one after the current. Only the index is read. Returns `None` if that would cost more than
+    /// examining `keys_max` keys, or if the history has been compacted or replaced.
+    pub fn next_change(&self, range: &KeyRange, from: i64, keys_max: usize) -> Option<i64> {
+        let generation = self.generations.now();
+        let mut next = from.max(self.revision() + 1);
+        let piece = self.index.read().piece(&Bounds::from(range), Wanted::All, keys_max);
+        if piece.rest.is_some() {
+            return None;
+        }
+
+        let mut cost = 0;
+        piece.walk(|entry| {
+            let version = entry.version_from(from);
+            next = version.map_or(next, |version| version.main.min(next));
+            cost += if version.is_some() { SEARCH_KEYS } else { 1 };
+            if cost > keys_max { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        });
+
+        self.check_watchable(from).ok()?;
+        (cost <= keys_max && !self.generations.changed_since(generation)).then_some(next)
     }
 
     /// Reads whole transactions from main revision `from`, oldest first, until a limit is reached.

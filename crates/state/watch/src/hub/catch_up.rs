@@ -1,30 +1,28 @@
-//! Serves the watchers that have not caught up from history, in turns.
+//! Serves the watchers that have not caught up from history.
 //!
-//! The first watcher of a round determines which revisions are read. Every other watcher of the
-//! round whose cursor lies in that range is served from the same read. A watcher that is far behind
-//! therefore gets one read per turn like any other, and does not delay those that have almost
-//! caught up.
+//! Each `sync` reads at most one batch for them, at a cursor that `lanes.rs` chooses. That read
+//! serves every watcher whose cursor it covers, so those have the same cursor afterwards and share
+//! all further reads. A watcher costs one binary search in the batch, plus its own events.
 
-use std::collections::VecDeque;
-
+use api::event::Changes;
 use mutants::{Mutant, is_on};
 
-use super::{Budget, SyncState, WatchHub, large::listed};
+use super::{
+    Budget, SyncState, WatchHub,
+    lanes::{LANES, Lane},
+    large::listed,
+};
 use crate::{
     chunk::Chunk,
     delivery::{Delivery, Sink, StreamId},
     history::{History, HistoryError},
-    scheduler::Turn,
-    watcher::{Slot, State},
+    watcher::Slot,
 };
 
-/// A range of revisions that was read from history.
-struct Batch<'a> {
-    chunk: Chunk<'a>,
-    first: i64,
-    /// The last revision that the read covers.
-    last: i64,
-}
+/// The watchers without events in a batch that count as one towards [`Budget::max_watchers`].
+const IDLE_PER_WATCHER: usize = 32;
+/// A watcher with this many events in a batch has little to skip before its next one.
+const DENSE_EVENTS: usize = 16;
 
 impl WatchHub {
     /// Does one budget of catch-up work: for the hub if it is behind, and for waiting watchers.
@@ -40,20 +38,10 @@ impl WatchHub {
                 outcome => outcome?,
             }
         }
-        let mut turns = VecDeque::new();
-        while turns.len() < self.budget.max_watchers
-            && let Some(turn) = self.scheduler.next()
-        {
-            self.watcher_mut(turn.slot).state = State::Serving;
-            turns.push_back(turn);
-        }
-        let outcome = self.serve(&mut turns, history, sink);
-        let first = turns.front().map(|turn| self.watcher(turn.slot).key.stream);
-        self.unreadable = if outcome.is_err() { first } else { None };
-        for turn in turns {
-            self.put_back(turn);
-        }
-        outcome?;
+
+        self.skip(history, sink);
+        self.scheduler.is_stalled = !self.take_turn(history, sink)?;
+
         self.send_owed_progress(history, sink);
         Ok(SyncState { more: self.needs_sync(), waiting: self.scheduler.len() })
     }
@@ -64,154 +52,175 @@ impl WatchHub {
         self.unreadable
     }
 
-    /// Serves watchers until none is left or the budget is used up.
+    /// Gives a turn to the next lane that can serve a watcher. Returns false if none can.
+    fn take_turn(
+        &mut self,
+        history: &dyn History,
+        sink: &mut dyn Sink,
+    ) -> Result<bool, HistoryError> {
+        for _ in 0..LANES {
+            let lane = self.lanes.rotate();
+            let loaded = self.loads.take_finished(lane);
+
+            for from in loaded.into_iter().chain(self.starts(lane, history).into_iter().flatten()) {
+                if self.serve(lane, from, loaded == Some(from), history, sink)? {
+                    self.lanes.charge(lane);
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
+    }
+
+    /// Serves the watchers at the cursor `from`, and those that can share their read. Returns false
+    /// if there are none, or if they have to wait for the disk.
     fn serve(
         &mut self,
-        turns: &mut VecDeque<Turn>,
+        lane: Lane,
+        from: i64,
+        is_loaded: bool,
+        history: &dyn History,
+        sink: &mut dyn Sink,
+    ) -> Result<bool, HistoryError> {
+        let mut visit = self.scheduler.visit(from..=from.max(history.compact_revision() - 1));
+        let mut served = 0;
+
+        while served < self.budget.max_watchers
+            && let Some(slot) = visit.next(&self.scheduler)
+        {
+            let watcher = self.watcher(slot);
+            let stream = watcher.key.stream;
+            if watcher.is_compacted(history) {
+                self.drop_compacted(slot, history, sink);
+            } else if watcher.matches_ahead().is_some_and(|it| it.main == watcher.cursor) {
+                self.serve_located(slot, history, sink);
+            } else if served > 0 || !is_loaded && self.waits_for_events(lane, from, history) {
+                break;
+            } else {
+                return match self.read_for(slot, lane, history, sink) {
+                    // A later turn notifies the watchers of the compaction.
+                    Ok(()) | Err(HistoryError::Compacted { .. }) => Ok(true),
+                    Err(error) => {
+                        self.unreadable = Some(stream);
+                        Err(error)
+                    }
+                };
+            }
+            served += 1;
+        }
+        Ok(served > 0)
+    }
+
+    /// Reads a batch at a watcher's cursor, and serves all watchers from it that it covers.
+    fn read_for(
+        &mut self,
+        slot: Slot,
+        lane: Lane,
         history: &dyn History,
         sink: &mut dyn Sink,
     ) -> Result<(), HistoryError> {
         let Budget { max_revisions, max_bytes, .. } = self.budget;
-        let mut revisions = 0;
-        let mut bytes = 0;
-        while let Some(turn) = turns.front()
-            && revisions < max_revisions
-            && bytes < max_bytes
-        {
-            let watcher = self.watcher(turn.slot);
-            let cursor = watcher.cursor;
-            let oldest = history.oldest_revision().max(watcher.compacted);
-            if self.scheduler.is_blocked(watcher.key.stream) || cursor < oldest {
-                let turn = turns.pop_front().expect("looked at above");
-                self.skip_or_drop(turn, history.compact_revision(), sink);
-                continue;
-            }
-            let located = watcher.matches_ahead().map(|matches| matches.main);
-            if located == Some(cursor) {
-                let turn = turns.pop_front().expect("looked at above");
-                self.serve_located(turn, history, sink);
-                continue;
-            }
-            if self.waits_for_events(turn.slot, history) {
-                continue;
-            }
-            let current = history.revision();
-            assert!(cursor <= current, "watch hub: a waiting watcher has history to read");
-            // The read ends before a large revision that need not be read again.
-            let wanted = located.map_or(max_revisions, |main| (main - cursor) as usize);
-            let changes = match history.events(cursor, wanted.min(max_revisions), max_bytes) {
-                Err(HistoryError::Compacted { .. }) if cursor < history.oldest_revision() => {
-                    continue;
-                }
-                outcome => outcome?,
-            };
-            match self.locate(&changes, turns, history) {
-                Err(HistoryError::Compacted { .. }) => return Ok(()),
-                outcome => outcome?,
-            }
-            if let Some(first) = changes.first().filter(|first| first.unlisted.is_some()) {
-                // The next round serves it from the located events. Revision numbers have gaps.
-                for turn in &*turns {
-                    if self.is_at(turn.slot, cursor, first.revision) {
-                        let watcher = self.watcher_mut(turn.slot);
-                        watcher.cursor = first.revision;
-                        // It may have listed all its events under an earlier memory limit.
-                        let located = watcher.located.as_deref_mut();
-                        if let Some(located) =
-                            located.filter(|it| it.matches.main == first.revision)
-                        {
-                            located.is_read_whole = false;
-                        }
-                    }
-                }
-                return Ok(());
-            }
-            let changes = listed(&changes);
-            let events = changes.iter().flat_map(|change| change.events.iter());
-            let read: usize = events.map(|event| event.kv.0.len()).sum();
-            self.loads.fitting = (read >= max_bytes).then_some(changes.len());
-            bytes += read;
-            revisions += changes.len();
-            let last = changes.last().map_or(current, |change| change.revision);
-            let chunk = Chunk::new(changes, history);
-            let mut batch = Batch { chunk, first: cursor, last };
-            self.serve_from(&mut batch, turns, sink);
+        let from = self.watcher(slot).cursor;
+        let current = history.revision();
+        assert!(from <= current, "watch hub: a waiting watcher has history to read");
+
+        // The read ends before a large revision that need not be read again.
+        let located = self.watcher(slot).matches_ahead();
+        let wanted = located.map_or(max_revisions, |matches| (matches.main - from) as usize);
+        let changes = history.events(from, wanted.min(max_revisions), max_bytes)?;
+
+        self.locate(&changes, slot, history)?;
+        if let Some(first) = changes.first().filter(|first| first.unlisted.is_some()) {
+            self.stop_at_unlisted(from, first.revision);
+            return Ok(());
         }
+
+        let changes = listed(&changes);
+        let events = changes.iter().flat_map(|change| change.events.iter());
+        let bytes: usize = events.map(|event| event.kv.0.len()).sum();
+        self.lanes.fitting[lane as usize] = (bytes >= max_bytes).then_some(changes.len());
+
+        let last = changes.last().map_or(current, |change| change.revision);
+        self.serve_batch(changes, from, last, history, sink);
         Ok(())
     }
 
-    /// Returns whether a watcher's next revision is one of `first..=last`, and it may read that.
-    fn is_at(&self, slot: Slot, first: i64, last: i64) -> bool {
-        let watcher = self.watcher(slot);
-        (first.max(watcher.compacted)..=last).contains(&watcher.cursor)
-    }
-
-    /// Serves a watcher whose next revision is the one in which its events have been located.
-    fn serve_located(&mut self, turn: Turn, history: &dyn History, sink: &mut dyn Sink) {
-        let matches = self.watcher(turn.slot).matches_ahead().expect("they are located").clone();
-        if self.offer_matches(turn.slot, &matches, history, sink) {
-            self.watcher_mut(turn.slot).cursor = matches.main + 1;
-            self.enlist(turn.slot);
-        } else {
-            self.put_back(turn);
-        }
-    }
-
-    /// Serves, in turn order, every watcher whose cursor lies in the batch.
-    fn serve_from(
-        &mut self,
-        batch: &mut Batch<'_>,
-        turns: &mut VecDeque<Turn>,
-        sink: &mut dyn Sink,
-    ) {
-        for _ in 0..turns.len() {
-            let turn = turns.pop_front().expect("as many as were counted");
-            if self.is_at(turn.slot, batch.first, batch.last) {
-                self.serve_one(turn, batch, sink);
-            } else {
-                turns.push_back(turn);
+    /// Prepares watchers to be served from their located events in the revision `main`. It is the
+    /// first revision from `from` on, because revision numbers can have gaps.
+    fn stop_at_unlisted(&mut self, from: i64, main: i64) {
+        let mut visit = self.scheduler.visit(from..=main);
+        while let Some(slot) = visit.next(&self.scheduler) {
+            let watcher = self.watcher_mut(slot);
+            // The revision may have listed all its events under an earlier memory limit.
+            if let Some(located) = watcher.located.as_mut().filter(|it| it.matches.main == main) {
+                located.is_read_whole = false;
+            }
+            if watcher.cursor >= watcher.compacted {
+                self.move_cursor(slot, main);
             }
         }
     }
 
-    /// Offers a watcher its events from the batch, and then makes it synced or waiting.
-    fn serve_one(&mut self, turn: Turn, batch: &mut Batch<'_>, sink: &mut dyn Sink) {
-        let slot = turn.slot;
-        let positions = batch.chunk.select(self.watcher(slot));
-        let through = match is_on(Mutant::HeaderAhead) {
-            true => batch.chunk.history.revision(),
-            false => batch.last,
-        };
-        if let Err(first) = self.deliver(slot, &positions, through, &mut batch.chunk, sink) {
-            self.watcher_mut(slot).cursor = first;
-            self.put_back(turn);
-            return;
+    /// Serves a watcher whose next revision is the one in which its events have been located.
+    fn serve_located(&mut self, slot: Slot, history: &dyn History, sink: &mut dyn Sink) {
+        let matches = self.watcher(slot).matches_ahead().expect("they are located").clone();
+        if self.offer_matches(slot, &matches, history, sink) {
+            self.move_cursor(slot, matches.main + 1);
+            self.plan_skip(slot);
         }
-        self.watcher_mut(slot).cursor = batch.last + 1;
-        self.enlist(slot);
     }
 
-    /// Handles a watcher that cannot be served, because its stream is blocked or its history is
-    /// compacted.
-    fn skip_or_drop(&mut self, turn: Turn, compact_revision: i64, sink: &mut dyn Sink) {
-        let slot = turn.slot;
+    /// Offers the changes of the revisions `first..=last` to one budget of their watchers.
+    fn serve_batch(
+        &mut self,
+        changes: &[Changes],
+        first: i64,
+        last: i64,
+        history: &dyn History,
+        sink: &mut dyn Sink,
+    ) {
+        let through = if is_on(Mutant::HeaderAhead) { history.revision() } else { last };
+        let mut chunk = Chunk::new(changes, history);
+        let mut visit = self.scheduler.visit(first..=last);
+        let mut work = 0;
+
+        while work / IDLE_PER_WATCHER < self.budget.max_watchers
+            && let Some(slot) = visit.next(&self.scheduler)
+        {
+            let watcher = self.watcher(slot);
+            if watcher.cursor < watcher.compacted {
+                continue;
+            }
+
+            let positions = chunk.select(watcher);
+            work += if positions.is_empty() { 1 } else { IDLE_PER_WATCHER };
+
+            let refused = self.deliver(slot, &positions, through, &mut chunk, sink).err();
+            self.move_cursor(slot, refused.unwrap_or(last + 1));
+            if refused.is_none() && positions.len() < DENSE_EVENTS {
+                self.plan_skip(slot);
+            }
+        }
+    }
+
+    /// Removes a watcher whose history is compacted, if its stream accepts the notice.
+    pub(super) fn drop_compacted(
+        &mut self,
+        slot: Slot,
+        history: &dyn History,
+        sink: &mut dyn Sink,
+    ) {
         let key = self.watcher(slot).key;
+        let compact_revision = history.compact_revision();
         let notice = Delivery::Compacted { watch_id: key.watch_id, compact_revision };
         if !self.offer(key.stream, notice, sink) {
-            self.put_back(turn);
             return;
         }
+
         let stream = self.streams.get_mut(&key.stream);
         let stream = stream.expect("watch hub: a watcher's stream is open");
         stream.watchers.remove(&key.watch_id);
         stream.dropped.insert(key.watch_id);
         self.release(slot);
-    }
-
-    /// Returns a watcher to its previous position in the queue.
-    fn put_back(&mut self, turn: Turn) {
-        let stream = self.watcher(turn.slot).key.stream;
-        self.scheduler.put_back(stream, turn);
-        self.watcher_mut(turn.slot).state = State::Waiting(turn.ticket);
     }
 }

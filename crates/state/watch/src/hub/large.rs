@@ -5,7 +5,7 @@
 //! a watcher's turn comes, the hub reads just those if they are few, and otherwise describes them
 //! to the stream (see [`crate::large`]).
 
-use std::{collections::VecDeque, sync::Arc};
+use std::sync::Arc;
 
 use api::{
     event::{Changes, Event},
@@ -20,7 +20,6 @@ use crate::{
     history::{History, HistoryError},
     large::Large,
     matches::{Matches, PAGE_BYTES},
-    scheduler::Turn,
     watcher::{Located, Slot, WatcherSpec},
 };
 
@@ -96,22 +95,21 @@ impl WatchHub {
     }
 
     /// Prepares the first large revision of a read for all watchers that will reach it, unless that
-    /// was done for the first of `turns`, whose read it is.
+    /// was done for `reader`, whose read it is.
     pub(super) fn locate(
         &mut self,
         read: &[Changes],
-        turns: &VecDeque<Turn>,
+        reader: Slot,
         history: &dyn History,
     ) -> Result<(), HistoryError> {
         let events_max = self.budget.max_revisions;
         let large = read.iter().find(|it| it.unlisted.is_some() || it.events.len() > events_max);
         let Some(large) = large else { return Ok(()) };
         let needs_it = |slot: &Slot| self.watcher(*slot).needs_locating(large.revision);
-        if !needs_it(&turns[0].slot) {
+        if !needs_it(&reader) {
             return Ok(());
         }
-        let serving = turns.iter().map(|turn| turn.slot);
-        let slots: Vec<Slot> = serving.chain(self.scheduler.waiting()).filter(needs_it).collect();
+        let slots: Vec<Slot> = self.scheduler.waiting().filter(needs_it).collect();
         let mut group = Group::new();
         for slot in &slots {
             group.add(&self.watcher(*slot).spec.range, *slot);

@@ -1,14 +1,18 @@
 //! Keeps the hub from waiting for the disk, which would delay every watcher.
 //!
-//! A stream that needs something from the disk is blocked as if its queue were full, while the
-//! hub's owner loads that on another thread. A watcher is then served at least one revision,
-//! whether or not it is still in memory.
+//! The hub's owner loads what is needed on another thread. Meanwhile, a lane that needs events stays
+//! where it is, so that its watchers stay together. A stream that needs previous values is blocked
+//! as if its queue were full. A watcher is then served at least one revision, whether or not it is
+//! still in memory.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use api::ids::Revision;
 
-use super::WatchHub;
+use super::{
+    WatchHub,
+    lanes::{LANES, Lane},
+};
 use crate::{
     chunk::Chunk,
     delivery::{Sink, StreamId},
@@ -29,21 +33,34 @@ pub enum Load {
     Values(Vec<Revision>),
 }
 
+/// A [`Load::Events`] whose lane has not read the events yet.
+#[derive(Clone, Copy, Debug)]
+struct LaneLoad {
+    from: i64,
+    is_finished: bool,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Loads {
-    /// The unfinished loads, with the streams that wait for each.
-    waiting: BTreeMap<Load, Vec<StreamId>>,
-    /// Those that the owner has not taken yet.
+    /// The loads that the owner has not taken yet.
     new: Vec<Load>,
+    lanes: [Option<LaneLoad>; LANES],
+    /// The unfinished loads of previous values, with the streams that wait for each.
+    waiting: BTreeMap<Load, Vec<StreamId>>,
     /// The streams that wait for any of them.
     pub(super) streams: BTreeSet<StreamId>,
-    /// The number of revisions in the last read from history, if its bytes have limited it.
-    pub(super) fitting: Option<usize>,
     /// The streams whose watchers were synced until they needed a load, and have not all caught up
     /// again.
     pub(super) delayed: BTreeSet<StreamId>,
     /// Those of them that have requested a progress notification meanwhile.
     pub(super) owed_progress: BTreeSet<StreamId>,
+}
+
+impl Loads {
+    /// Returns the revision from which events have been loaded for a lane, once.
+    pub(super) fn take_finished(&mut self, lane: Lane) -> Option<i64> {
+        self.lanes[lane as usize].take_if(|load| load.is_finished).map(|load| load.from)
+    }
 }
 
 impl WatchHub {
@@ -57,24 +74,37 @@ impl WatchHub {
     }
 
     pub fn loaded(&mut self, load: &Load) {
+        for started in self.loads.lanes.iter_mut().flatten() {
+            started.is_finished |= *load == Load::Events(started.from);
+        }
+        self.scheduler.is_stalled = false;
+
         for stream in self.loads.waiting.remove(load).unwrap_or_default() {
             self.loads.streams.remove(&stream);
             self.scheduler.unblock(stream);
         }
     }
 
-    /// Blocks a waiting watcher's stream if its next events are not in memory, and returns whether
-    /// it did.
-    pub(super) fn waits_for_events(&mut self, slot: Slot, history: &dyn History) -> bool {
-        let cursor = self.watcher(slot).cursor;
-        let loaded = self.watcher(slot).events_loaded;
-        let next = (cursor.max(1)..=history.revision())
-            .take(self.loads.fitting.unwrap_or(self.budget.max_revisions));
+    /// Returns whether the events from revision `from` on are not in memory. If so, it has them
+    /// loaded, unless the lane has another load.
+    pub(super) fn waits_for_events(
+        &mut self,
+        lane: Lane,
+        from: i64,
+        history: &dyn History,
+    ) -> bool {
+        if self.loads.lanes.iter().flatten().any(|load| load.from == from) {
+            return true;
+        }
+
+        let next = (from.max(1)..=history.revision()).take(self.reach(lane));
         let mut next = next.map(|main| Revision { main, sub: 0 });
-        let waits = loaded != Some(cursor) && history.first_uncached(&mut next).is_some();
-        if waits {
-            self.watcher_mut(slot).events_loaded = Some(cursor);
-            self.wait_for(slot, Load::Events(cursor));
+        let waits = history.first_uncached(&mut next).is_some();
+
+        let load = &mut self.loads.lanes[lane as usize];
+        if waits && load.is_none() {
+            *load = Some(LaneLoad { from, is_finished: false });
+            self.loads.new.push(Load::Events(from));
         }
         waits
     }

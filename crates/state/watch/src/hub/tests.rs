@@ -1,6 +1,7 @@
 //! Tests the scenarios of `docs/internals/spec/grpc.md`, section 5, through the hub's public
 //! methods.
 
+mod growth;
 mod large;
 mod loads;
 mod model;

@@ -401,11 +401,13 @@ proptest! {
         capacity in 1usize..5,
         budget in (1usize..5, 1usize..6, 40usize..400),
         listed_max in 1usize..6,
+        indexed_max in proptest::option::of(0usize..7),
     ) {
         let (max_watchers, max_revisions, max_bytes) = budget;
         let budget = Budget { max_watchers, max_revisions, max_bytes };
         let mut model = Model::new(capacity, budget);
         model.world.store.listed_max = Some(listed_max);
+        model.world.store.indexed_max = indexed_max;
         for step in &steps {
             model.step(step);
         }

@@ -29,6 +29,10 @@ pub(super) struct Store {
     /// Returns every change, including compacted ones.
     pub(super) changes: Vec<Changes>,
     live: BTreeMap<Bytes, (Revision, KeyValue)>,
+    /// The main revisions that changed each key.
+    index: BTreeMap<Bytes, Vec<i64>>,
+    /// The most keys in a range for which the index answers. By default, it never does.
+    pub(super) indexed_max: Option<usize>,
     values: BTreeMap<Revision, RawKeyValue>,
     compacted: Option<i64>,
     pub(super) broken: bool,
@@ -105,6 +109,7 @@ impl Store {
                 (EventKind::Delete, kv)
             }
         };
+        self.index.entry(key.clone()).or_default().push(main);
         Some(Event { kind, key, kv: kv.to_raw(), revision, prev })
     }
 
@@ -152,7 +157,7 @@ impl History for Store {
     ) -> Result<Vec<Changes>, HistoryError> {
         self.check_readable(from)?;
         let mut bytes = 0;
-        let found = self.changes.iter().skip_while(|change| change.revision < from);
+        let found = self.changes[self.changes.partition_point(|it| it.revision < from)..].iter();
         let found = found.take(max_revisions).take_while(|change| {
             let before = bytes;
             bytes += change.events.iter().map(|event| event.kv.0.len()).sum::<usize>();
@@ -176,6 +181,18 @@ impl History for Store {
         let page: Vec<Event> = page.take(self.listed_max.unwrap_or(usize::MAX)).cloned().collect();
         self.count_visits(page.len());
         Ok(page)
+    }
+
+    fn next_change(&self, range: &KeyRange, from: i64, keys_max: usize) -> Option<i64> {
+        let keys_max = self.indexed_max?.min(keys_max);
+        let keys = self.index.range(range.start().clone()..);
+        let keys = keys.take_while(|(key, _)| range.contains(key));
+        if keys.clone().count() > keys_max || from < self.compact_revision() {
+            return None;
+        }
+
+        let next = keys.filter_map(|(_, mains)| mains.get(mains.partition_point(|it| *it < from)));
+        Some(next.copied().fold(self.revision() + 1, i64::min))
     }
 
     fn first_uncached(

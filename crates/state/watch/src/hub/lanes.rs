@@ -1,0 +1,99 @@
+//! Decides where history is read next.
+//!
+//! Cursors that advance at the same speed never meet, so giving every watcher its turn would read
+//! the history once for each. Instead, three lanes take turns. One of them sweeps the history and
+//! collects the watchers that it passes, and the other two spare recent watchers the wait for it.
+//!
+//! A watcher whose client keeps up is served by the current sweep or the next, whatever arrives
+//! after it.
+
+use super::WatchHub;
+use crate::{history::History, scheduler::Place};
+
+/// The turns of the sweep that pay for one of [`Lane::Newest`], whose reads the sweep may repeat.
+const NEWEST_PRICE: usize = 4;
+/// The turns that [`Lane::Newest`] can take before they are paid for.
+const NEWEST_BURST: usize = 8;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Lane {
+    /// Serves the watchers that are within one read of the current revision.
+    #[default]
+    Current,
+    /// Reads at the oldest cursor of the watchers that were waiting when the sweep began.
+    Sweep,
+    /// Serves the newest of the watchers that are too old for [`Lane::Current`].
+    Newest,
+}
+
+pub(super) const LANES: usize = 3;
+
+#[derive(Debug, Default)]
+pub(super) struct Lanes {
+    next: Lane,
+    /// The revision and the last ticket when the sweep began.
+    sweep: Place,
+    /// The turns of the sweep that [`Lane::Newest`] has used in advance.
+    debt: usize,
+    /// The number of revisions in each lane's last read, if its bytes have limited it.
+    pub(super) fitting: [Option<usize>; LANES],
+}
+
+impl Lanes {
+    /// Returns the lane whose turn it is.
+    pub(super) fn rotate(&mut self) -> Lane {
+        let after = match self.next {
+            Lane::Current => Lane::Sweep,
+            Lane::Sweep => Lane::Newest,
+            Lane::Newest => Lane::Current,
+        };
+        std::mem::replace(&mut self.next, after)
+    }
+
+    /// Records that a lane has served watchers.
+    pub(super) fn charge(&mut self, lane: Lane) {
+        match lane {
+            Lane::Current => {}
+            Lane::Sweep => self.debt = self.debt.saturating_sub(1),
+            Lane::Newest => self.debt += NEWEST_PRICE,
+        }
+    }
+}
+
+impl WatchHub {
+    /// Returns the number of revisions that a lane's next read is expected to cover.
+    pub(super) fn reach(&self, lane: Lane) -> usize {
+        self.lanes.fitting[lane as usize].unwrap_or(self.budget.max_revisions)
+    }
+
+    /// Returns the cursor at which a lane should read, and another for when that needs the disk.
+    pub(super) fn starts(&mut self, lane: Lane, history: &dyn History) -> [Option<i64>; 2] {
+        let back = |last: i64, lane| last.saturating_sub_unsigned(self.reach(lane) as u64);
+        let old = back(history.revision(), Lane::Current);
+        let newest = match lane {
+            Lane::Sweep => return [self.sweep_start(history), None],
+            Lane::Current => self.scheduler.newest(i64::MAX).filter(|cursor| *cursor > old),
+            Lane::Newest if self.lanes.debt >= NEWEST_BURST * NEWEST_PRICE => None,
+            Lane::Newest => self.scheduler.newest(old),
+        };
+
+        // The read begins as early as it can without missing the newest watcher.
+        let first = newest.and_then(|it| self.scheduler.oldest(back(it, lane) + 1, |_| true));
+        [first, newest.filter(|_| newest != first)]
+    }
+
+    /// Continues the sweep, or begins another if all its watchers have finished or are blocked.
+    fn sweep_start(&mut self, history: &dyn History) -> Option<i64> {
+        let Place { cursor, ticket } = self.lanes.sweep;
+        let compacted = history.compact_revision();
+        // A watcher that delays a compaction, or must be told of one, joins at once.
+        let belongs = |it: Place| it.ticket <= ticket || it.cursor < compacted;
+
+        self.scheduler.oldest(i64::MIN, belongs).filter(|start| *start <= cursor).or_else(|| {
+            let start = self.scheduler.oldest(i64::MIN, |_| true)?;
+            let ticket = self.scheduler.last_ticket;
+            self.lanes.sweep = Place { cursor: history.revision(), ticket };
+            Some(start)
+        })
+    }
+}
