@@ -50,8 +50,10 @@ impl History for StoreHistory<'_> {
         from: i64,
         max_revisions: usize,
         max_bytes: usize,
+        is_watched: &dyn Fn(&[u8]) -> bool,
     ) -> Result<Vec<Changes>, HistoryError> {
-        self.store.events(from, max_revisions, max_bytes).map_err(|error| self.error(error))
+        let events = self.store.watched_events(from, max_revisions, max_bytes, is_watched);
+        events.map_err(|error| self.error(error))
     }
 
     fn events_of(&self, from: Revision, max_bytes: usize) -> Result<Vec<Event>, HistoryError> {

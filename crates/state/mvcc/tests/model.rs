@@ -12,7 +12,11 @@ mod sizes;
 use std::sync::Arc;
 
 use crate::common::Member;
-use api::{ids::LeaseId, range::KeyRange};
+use api::{
+    event::{Event, EventKind},
+    ids::LeaseId,
+    range::KeyRange,
+};
 use backend::{
     engine::{LmdbBackend, LmdbOptions},
     mem::MemBackend,
@@ -244,6 +248,25 @@ impl Pair {
         }
     }
 
+    fn check_watched_events(&self, from: i64, revisions: usize, bytes: usize) {
+        let store = &self.member.store;
+        let is_watched = |key: &[u8]| key.last().is_some_and(|last| last % 2 == 0);
+        let is_wanted = |it: &&Event| is_watched(&it.key) || it.kind == EventKind::Delete;
+
+        let all = store.events(from, revisions, bytes).unwrap();
+        let watched = store.watched_events(from, revisions, bytes, &is_watched).unwrap();
+        assert_eq!(all.len(), watched.len());
+        for (all, watched) in all.iter().zip(&watched) {
+            assert_eq!(all.revision, watched.revision);
+            assert!(
+                all.events.iter().filter(is_wanted).eq(watched.events.iter().filter(is_wanted))
+            );
+            assert!(
+                watched.events.iter().all(|it| is_wanted(&it) || store.is_in_memory(it.revision))
+            );
+        }
+    }
+
     fn check_history(&mut self) {
         let from = (self.model.revision - self.random.below(60) as i64 + 1).max(0);
         self.check_next_change(from);
@@ -259,6 +282,7 @@ impl Pair {
             let bytes = 1 + self.random.below(60);
             let piece = self.member.store.events(next, revisions, bytes).unwrap();
             assert!(piece.len() <= revisions);
+            self.check_watched_events(next, revisions, bytes);
             let Some(last) = piece.last() else { break };
             assert!(last.revision >= next);
             next = last.revision + 1;

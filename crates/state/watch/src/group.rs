@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use crate::{interval_map::IntervalMap, watcher::Slot};
 
-/// The watchers that live changes are matched against.
+/// The watchers that changes are matched against.
 #[derive(Debug)]
 pub(crate) struct Group {
     /// This is never iterated, so its order cannot affect determinism.
@@ -33,14 +33,19 @@ impl Group {
             KeyRange::Single(key) => self.exact.get_mut(key),
             _ => self.ranges.get_mut(range),
         };
-        let slots = slots.expect("watch group: a synced watcher is in the group");
-        assert!(slots.remove(&slot), "watch group: a synced watcher is in the group");
+        let slots = slots.expect("watch group: a watcher is in its group");
+        assert!(slots.remove(&slot), "watch group: a watcher is in its group");
         if slots.is_empty() {
             match range {
                 KeyRange::Single(key) => drop(self.exact.remove(key)),
                 _ => drop(self.ranges.remove(range)),
             }
         }
+    }
+
+    /// Whether `key` has a watcher.
+    pub(crate) fn covers(&self, key: &[u8]) -> bool {
+        self.exact.contains_key(key) || self.ranges.covers(key)
     }
 
     /// Counts the watchers of `key` without visiting each.

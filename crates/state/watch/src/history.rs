@@ -23,12 +23,14 @@ pub trait History {
     fn oldest_revision(&self) -> i64;
 
     /// Returns consecutive revisions starting at `from`, up to `max_revisions` and about
-    /// `max_bytes`. It returns at least one if there is any.
+    /// `max_bytes`. It returns at least one if there is any. It may leave out the puts of keys that
+    /// are not watched, but they count towards the limits, and their revisions are returned.
     fn events(
         &self,
         from: i64,
         max_revisions: usize,
         max_bytes: usize,
+        is_watched: &dyn Fn(&[u8]) -> bool,
     ) -> Result<Vec<Changes>, HistoryError>;
 
     /// Returns about `max_bytes` of one transaction's events, starting at the sub revision of

@@ -113,6 +113,7 @@ pub struct WatchHub {
     free: Vec<Slot>,
     streams: BTreeMap<StreamId, Stream>,
     synced: Group,
+    waiting: Group,
     scheduler: Scheduler,
     lanes: lanes::Lanes,
     /// The watchers with a planned skip, in order. Some may have been synced or removed since.
@@ -138,6 +139,7 @@ impl WatchHub {
             free: Vec::new(),
             streams: BTreeMap::new(),
             synced: Group::new(),
+            waiting: Group::new(),
             scheduler: Scheduler::default(),
             lanes: lanes::Lanes::default(),
             skips: VecDeque::new(),
@@ -297,6 +299,7 @@ impl WatchHub {
     }
 
     fn make_waiting(&mut self, slot: Slot, cursor: i64) {
+        self.waiting.add(&self.watcher(slot).spec.range.clone(), slot);
         let ticket = self.scheduler.join(self.watcher(slot).key.stream, slot, cursor);
         let watcher = self.watcher_mut(slot);
         watcher.cursor = cursor;
@@ -316,6 +319,7 @@ impl WatchHub {
 
         if cursor > self.revision {
             self.scheduler.leave(stream, place);
+            self.waiting.remove(&self.watcher(slot).spec.range.clone(), slot);
             self.make_synced(slot);
         } else {
             self.scheduler.shift(stream, place, cursor);
@@ -335,6 +339,7 @@ impl WatchHub {
         match watcher.state {
             State::Synced => self.synced.remove(&watcher.spec.range, slot),
             State::Waiting(ticket) => {
+                self.waiting.remove(&watcher.spec.range, slot);
                 self.scheduler.leave(watcher.key.stream, Place { cursor: watcher.cursor, ticket });
             }
         }

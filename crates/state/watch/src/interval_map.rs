@@ -96,6 +96,22 @@ impl<V> IntervalMap<V> {
         removed
     }
 
+    /// Whether any range contains `key`. It follows one path, however many do.
+    pub(crate) fn covers(&self, key: &[u8]) -> bool {
+        let reaches = |node: &Node<V>| node.max_end.is_after(key);
+        let mut link = &self.root;
+        while let Some(node) = link.as_deref().filter(|node| reaches(node)) {
+            if node.interval.start > key {
+                link = &node.left;
+            } else if node.interval.end.is_after(key) || node.left.as_deref().is_some_and(reaches) {
+                return true;
+            } else {
+                link = &node.right;
+            }
+        }
+        false
+    }
+
     /// Visits the value of every range that contains `key`.
     pub(crate) fn stab(&self, key: &[u8], visit: &mut impl FnMut(&V)) {
         stab(&self.root, key, visit);
@@ -295,6 +311,7 @@ mod tests {
                 let mut expected: Vec<usize> = model.iter()
                     .filter(|(range, _)| range.contains(&key)).map(|(_, number)| *number).collect();
                 expected.sort_unstable();
+                prop_assert_eq!(map.covers(&key), !expected.is_empty());
                 prop_assert_eq!(found, expected);
             }
         }

@@ -51,7 +51,9 @@ impl Loader {
             let Budget { max_revisions, max_bytes, .. } = Budget::ETCD;
             match load {
                 Load::Values(revisions) => store.load(&revisions),
-                Load::Events(from) => drop(store.events(from, max_revisions, max_bytes)),
+                Load::Events(from) => {
+                    drop(store.watched_events(from, max_revisions, max_bytes, &|_| false));
+                }
             }
         };
         self.threads.run(work).await;

@@ -1,6 +1,6 @@
 //! Reads the events of past revisions, for watchers that are catching up.
 
-use std::ops::ControlFlow;
+use std::{ops::ControlFlow, sync::Arc};
 
 use api::{
     event::{Changes, Event, EventKind},
@@ -13,6 +13,7 @@ use backend::{
     schema::key::{self, RevisionKey},
 };
 use bytes::Bytes;
+use prost::encoding::decode_varint;
 
 use super::Store;
 use crate::{
@@ -31,14 +32,15 @@ const INVALID_ROW: &str = "invalid revision or key-value pair";
 type Group = (i64, Vec<Event>, Listing);
 
 /// A batch of whole transactions that is being filled up to its limits.
-struct Batch {
+struct Batch<'a> {
     transactions: Vec<Changes>,
     bytes: usize,
     revisions_max: usize,
     bytes_max: usize,
+    is_watched: &'a dyn Fn(&[u8]) -> bool,
 }
 
-impl Batch {
+impl Batch<'_> {
     fn is_full(&self) -> bool {
         self.transactions.len() >= self.revisions_max || self.bytes >= self.bytes_max
     }
@@ -108,9 +110,22 @@ impl Store {
         max_revisions: usize,
         max_bytes: usize,
     ) -> Result<Vec<Changes>, ReadError> {
+        self.watched_events(from, max_revisions, max_bytes, &|_| true)
+    }
+
+    /// Returns the same revisions as [`Store::events`], but builds no events from the backend for
+    /// the puts of keys that are not watched. Deletions are always kept, because their number tells
+    /// the reader that a transaction is too large to be read repeatedly.
+    pub fn watched_events(
+        &self,
+        from: i64,
+        max_revisions: usize,
+        max_bytes: usize,
+        is_watched: &dyn Fn(&[u8]) -> bool,
+    ) -> Result<Vec<Changes>, ReadError> {
         loop {
             let generation = self.generations.now();
-            let events = self.events_once(from, max_revisions, max_bytes);
+            let events = self.events_once(from, max_revisions, max_bytes, is_watched);
             if !self.generations.changed_since(generation) {
                 return events;
             }
@@ -196,6 +211,7 @@ impl Store {
         from: i64,
         max_revisions: usize,
         max_bytes: usize,
+        is_watched: &dyn Fn(&[u8]) -> bool,
     ) -> Result<Vec<Changes>, ReadError> {
         self.check_watchable(from)?;
         let mut batch = Batch {
@@ -203,6 +219,7 @@ impl Store {
             bytes: 0,
             revisions_max: max_revisions.max(1),
             bytes_max: max_bytes.max(1),
+            is_watched,
         };
         let mut next = from.max(1);
         loop {
@@ -238,13 +255,13 @@ impl Store {
     }
 
     /// Reads transactions from the backend. Returns the main revision at which to continue.
-    fn replay(&self, from: i64, batch: &mut Batch) -> Result<i64, ReadError> {
+    fn replay(&self, from: i64, batch: &mut Batch<'_>) -> Result<i64, ReadError> {
         let tx = self.backend.read()?;
         let start = RevisionKey::new(Revision { main: from, sub: 0 }, false);
         let mut group: Option<Group> = None;
         let mut failure = None;
         tx.scan(Bucket::Key, &start, &mut |stored, value| {
-            let Some((revision, event)) = event(stored, value) else {
+            let Some((revision, deleted)) = key::decode(stored) else {
                 failure = Some(INVALID_ROW);
                 return ControlFlow::Break(());
             };
@@ -254,8 +271,18 @@ impl Store {
                     return ControlFlow::Break(());
                 }
             }
+
             let (_, events, listing) =
                 group.get_or_insert_with(|| (revision.main, Vec::new(), self.listing()));
+            if !deleted && leading_key(value).is_some_and(|key| !(batch.is_watched)(key)) {
+                batch.bytes += value.len();
+                return ControlFlow::Continue(());
+            }
+
+            let Some((_, event)) = event(stored, value) else {
+                failure = Some(INVALID_ROW);
+                return ControlFlow::Break(());
+            };
             if event.kind == EventKind::Put || listing.lists(&event.key) {
                 events.push(event);
             }
@@ -272,6 +299,10 @@ impl Store {
 
     /// Builds a transaction from its events, and fills in their previous revisions.
     fn transaction(&self, (revision, mut events, listing): Group) -> Changes {
+        if events.is_empty() {
+            // This takes no lock and allocates nothing.
+            return Changes { revision, events: Arc::default(), unlisted: listing.unlisted };
+        }
         if !mutants::is_on(mutants::Mutant::PrevKvDropped) {
             self.find_replaced(&mut events);
         }
@@ -288,6 +319,14 @@ impl Store {
             event.prev = index.get(&event.key).and_then(|entry| entry.replaced_by(event.revision));
         }
     }
+}
+
+/// Borrows the key of an encoded key-value, if it is the first field, as it normally is.
+fn leading_key(value: &[u8]) -> Option<&[u8]> {
+    const KEY_TAG: u8 = 0x0a;
+    let mut rest = value.strip_prefix(&[KEY_TAG])?;
+    let length = decode_varint(&mut rest).ok()?;
+    rest.get(..usize::try_from(length).ok()?)
 }
 
 /// Decodes a row of the `key` bucket into an event without its previous revision.

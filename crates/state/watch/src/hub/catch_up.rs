@@ -127,7 +127,12 @@ impl WatchHub {
         // The read ends before a large revision that need not be read again.
         let located = self.watcher(slot).matches_ahead();
         let wanted = located.map_or(max_revisions, |matches| (matches.main - from) as usize);
-        let changes = history.events(from, wanted.min(max_revisions), max_bytes)?;
+        let wanted = wanted.min(max_revisions);
+        let changes = history.events(from, wanted, max_bytes, &|key| self.waiting.covers(key))?;
+
+        let is_cut =
+            changes.len() < wanted && changes.last().is_some_and(|it| it.revision < current);
+        self.lanes.fitting[lane as usize] = is_cut.then_some(changes.len());
 
         self.locate(&changes, slot, history)?;
         if let Some(first) = changes.first().filter(|first| first.unlisted.is_some()) {
@@ -136,10 +141,6 @@ impl WatchHub {
         }
 
         let changes = listed(&changes);
-        let events = changes.iter().flat_map(|change| change.events.iter());
-        let bytes: usize = events.map(|event| event.kv.0.len()).sum();
-        self.lanes.fitting[lane as usize] = (bytes >= max_bytes).then_some(changes.len());
-
         let last = changes.last().map_or(current, |change| change.revision);
         self.serve_batch(changes, from, last, history, sink);
         Ok(())

@@ -95,7 +95,8 @@ impl WatchHub {
         } else if current > self.revision {
             let from = self.revision + 1;
             let Budget { max_revisions, max_bytes, .. } = self.budget;
-            let changes = history.events(from, max_revisions, max_bytes)?;
+            let changes =
+                history.events(from, max_revisions, max_bytes, &|key| self.synced.covers(key))?;
             self.dispatch(listed(&changes), history, sink);
             if changes.is_empty() {
                 self.revision = current;

@@ -154,6 +154,7 @@ impl History for Store {
         from: i64,
         max_revisions: usize,
         max_bytes: usize,
+        is_watched: &dyn Fn(&[u8]) -> bool,
     ) -> Result<Vec<Changes>, HistoryError> {
         self.check_readable(from)?;
         let mut bytes = 0;
@@ -163,9 +164,14 @@ impl History for Store {
             bytes += change.events.iter().map(|event| event.kv.0.len()).sum::<usize>();
             before < max_bytes
         });
-        let found: Vec<Changes> = found.map(|change| self.as_listed(change)).collect();
+        let mut found: Vec<Changes> = found.map(|change| self.as_listed(change)).collect();
         // A backend has to go over the unlisted events too.
         self.count_visits(found.iter().map(Changes::count).sum());
+
+        for change in &mut found {
+            let is_kept = |it: &&Event| it.kind == EventKind::Delete || is_watched(&it.key);
+            change.events = change.events.iter().filter(is_kept).cloned().collect();
+        }
         Ok(found)
     }
 
