@@ -11,6 +11,7 @@ use api::{
 };
 use backend::mem::MemBackend;
 use backup::{
+    buffers::Buffers,
     catalog::Catalog,
     names::{self, FullBackup, Object, Timeline},
     pack::{self, Parts},
@@ -224,8 +225,8 @@ fn replay(name: names::Segment, segments: &[Segment], target: Target) -> Result<
     let catalog = Catalog::read(objects.map(|object| (object.to_string(), 1)));
     let plan = catalog.plan(target, None).map_err(|_| REFUSED)?;
     let backend = Arc::new(MemBackend::new());
-    let mut replay =
-        Replay::open(backend.clone(), Rules::default(), &plan).expect("an empty backend opens");
+    let mut replay = Replay::open(backend.clone(), Rules::default(), &plan, Buffers::LARGEST)
+        .expect("an empty backend opens");
     for segment in segments {
         replay.apply(segment, &mut |_| {}).map_err(|_| REFUSED)?;
     }

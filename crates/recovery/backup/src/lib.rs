@@ -15,6 +15,7 @@
 //! - [`plan`]: selects the objects that a restore needs.
 //! - [`succession`]: which installation a timeline belongs to, and who may continue it.
 //! - [`replay`]: rebuilds the state from those objects.
+//! - [`buffers`]: how much memory writing and restoring may take.
 //! - [`revisions`]: the start revision of a restored cluster.
 //! - [`shipper`]: the state machine on each member that decides what to upload.
 //! - [`merge`], [`retention`]: which segments to merge, and which objects to delete.
@@ -29,6 +30,7 @@
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests may use threads and files"))]
 
 pub mod appends;
+pub mod buffers;
 pub mod catalog;
 pub mod info;
 pub mod lineage;

@@ -20,23 +20,19 @@ use api::{
 };
 use apply::{Context, Effect, OpenError, Shared, StateMachine};
 use backend::{Backend, Bucket, Window, image};
+use bytes::Bytes;
 use member_core::store::Parts;
-use mvcc::HashKv;
+use mvcc::{HashKv, RecentLimits};
 
 use self::seek::{Found, Seek};
 use crate::{
+    buffers::{Buffers, ROW_BYTES},
     names::Timeline,
     plan::{Nearest, Plan, PlanError, Point, Reason, Target},
     segment::{Frame, Joint, Mark, Segment, TOLERANCE_MS},
 };
 
-/// Changes are committed when this many bytes are pending. Each commit syncs, so larger batches are
-/// faster, but twice this amount is in memory.
-const BATCH_BYTES: usize = 16 << 20;
-/// Changes are also committed when this many are pending, because small ones cost more than their
-/// size.
-const BATCH_OPS: usize = 100_000;
-/// The number of revisions that one step of a compaction examines.
+/// The most revisions that one step of a compaction examines.
 const COMPACTION_BATCH: usize = 10_000;
 
 /// The members' settings that affect how entries are applied, from the `info.json` of a full
@@ -150,6 +146,8 @@ pub struct Replay {
     machine: StateMachine,
     shared: Shared,
     window: Window,
+    /// The memory of pending changes at which they are committed.
+    batch_bytes: usize,
     backend: Arc<dyn Backend>,
     timeline: Timeline,
     target: Target,
@@ -168,11 +166,14 @@ impl Replay {
         backend: Arc<dyn Backend>,
         rules: Rules,
         plan: &Plan,
+        buffers: Buffers,
     ) -> Result<Replay, ReplayError> {
         let Plan { timeline, full_backup, target, .. } = *plan;
+        let batch_bytes = buffers.replay_bytes;
         let config = apply::Config {
             max_learners: rules.max_learners,
             store_checkpoints: rules.store_checkpoints,
+            recent: RecentLimits { bytes: batch_bytes, ..RecentLimits::default() },
             ..apply::Config::new(MemberId(0), timeline.cluster)
         };
         let (machine, (found, _)) = StateMachine::open(backend.clone(), config)?;
@@ -206,8 +207,19 @@ impl Replay {
         let window = Window::new();
         let at = Joint { index, term, crc: None };
         let end = (plan.end(), plan.idle_ms);
-        let mut replay =
-            Replay { machine, shared, window, backend, timeline, target, end, seek, at, progress };
+        let mut replay = Replay {
+            machine,
+            shared,
+            window,
+            batch_bytes,
+            backend,
+            timeline,
+            target,
+            end,
+            seek,
+            at,
+            progress,
+        };
         replay.progress.is_reached = replay.is_at_target();
         replay.compact()?;
         Ok(replay)
@@ -239,10 +251,9 @@ impl Replay {
             let to = before.index;
             return Err(ReplayError::Missing { from, to });
         }
-        let frames: Vec<Frame> = segment.frames().collect();
-        let mut marks = frames.iter().filter_map(Frame::mark).peekable();
+        let mut marks = segment.frames().filter_map(|frame| frame.mark()).peekable();
         let mut previous = None;
-        for frame in &frames {
+        for frame in segment.frames() {
             if before.index == self.at.index && !before.fits(&self.at) {
                 return Err(ReplayError::OtherEntry { expected: self.at, found: before });
             }
@@ -251,7 +262,7 @@ impl Replay {
             }
             match frame {
                 Frame::Entry(entry) => {
-                    before = Joint::of(entry);
+                    before = Joint::of(&entry);
                     if before.index > self.at.index {
                         let next = marks.peek().copied();
                         if self.stop_at_full_backup_time(next) {
@@ -264,10 +275,10 @@ impl Replay {
                 Frame::Mark(mark) => {
                     previous = marks.next();
                     if before.index == self.at.index {
-                        self.pass(*mark)?;
+                        self.pass(mark)?;
                     }
                 }
-                Frame::Hash(hash) if before.index == self.at.index => self.compare(*hash)?,
+                Frame::Hash(hash) if before.index == self.at.index => self.compare(hash)?,
                 Frame::Hash(_) => {}
             }
         }
@@ -356,11 +367,13 @@ impl Replay {
 
     fn take(
         &mut self,
-        entry: &Entry,
+        entry: Entry,
         joint: Joint,
         (time_ms, is_time_exact): (u64, bool),
         observe: &mut dyn FnMut(&Change<'_>),
     ) -> Result<(), ReplayError> {
+        // Whatever the state machine keeps of the entry would otherwise keep its whole segment.
+        let entry = &Entry { data: Bytes::copy_from_slice(&entry.data), ..entry };
         let index = joint.index;
         self.machine.check(entry).map_err(|what| ReplayError::Entry { index, what })?;
         let unix_ns = time_ms.saturating_mul(1_000_000).try_into().unwrap_or(i64::MAX);
@@ -389,7 +402,10 @@ impl Replay {
         if applied.effects.iter().any(|effect| matches!(effect, Effect::Compact { .. })) {
             self.compact()?;
         }
-        if self.window.pending_bytes() >= BATCH_BYTES || self.window.pending_ops() >= BATCH_OPS {
+
+        // Each counted operation has a second row in the `revision` bucket.
+        let overhead = 2 * ROW_BYTES * self.window.pending_ops();
+        if self.window.pending_bytes() + overhead >= self.batch_bytes {
             self.parts().flush(|_in_backup| ())?;
         }
         Ok(())
@@ -397,10 +413,12 @@ impl Replay {
 
     /// Runs any scheduled compaction to its end.
     fn compact(&mut self) -> Result<(), ReplayError> {
+        // The pages that deletions change stay in memory until the commit.
+        let deletions = self.batch_bytes.div_ceil(thresholds::PAGE_BYTES / 4).min(COMPACTION_BATCH);
         while self.shared.store.compacting().is_some() {
             // The first step waits for the mark of the compaction to be committed.
             self.parts().flush(|_in_backup| ())?;
-            self.parts().compact(COMPACTION_BATCH, COMPACTION_BATCH)?;
+            self.parts().compact(COMPACTION_BATCH, deletions)?;
         }
         Ok(())
     }

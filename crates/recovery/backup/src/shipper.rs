@@ -65,7 +65,7 @@ pub use self::{
     settings::Settings,
     status::{Aspect, Doing, Problem, Status},
 };
-use crate::names::Timeline;
+use crate::{buffers::Buffers, names::Timeline};
 
 /// The most hashes that wait for their entry to be shipped.
 const HASHES_MAX: usize = 16;
@@ -285,6 +285,11 @@ impl Shipper {
         self.stored.clear();
         self.upkeep.leave();
         self.calls.forget_active();
+    }
+
+    /// Sizes the next segments for a member that may use this much memory.
+    pub fn fit_memory(&mut self, memory_bytes: usize) {
+        self.settings.segment_bytes = Buffers::within(memory_bytes).segment_bytes;
     }
 
     fn list(&mut self, now_ms: u64, out: &mut Vec<Request>) {

@@ -84,9 +84,7 @@ impl Bucket {
             if self.is_directory() {
                 let directory = self.directory().join(parent.trim_matches('/'));
                 let progress = Progress::current();
-                let mut entries = blocking(move || entries(&directory, &progress)).await?;
-                entries.retain(|(_, metadata)| metadata.is_dir());
-                return Ok(entries.into_iter().map(|(name, _)| name).collect());
+                return blocking(move || subdirectories(&directory, &progress)).await;
             }
             let directories =
                 self.objects().list_with_delimiter(Some(&path)).await?.common_prefixes;
@@ -110,9 +108,9 @@ fn files(root: &File, parent: String, progress: &Progress) -> io::Result<Vec<Obj
     let mut found = Vec::new();
     let mut directories = vec![parent.trim_matches('/').to_owned()];
     while let Some(parent) = directories.pop() {
-        for (name, metadata) in entries(&root.join(&parent), progress)? {
+        each_entry(&root.join(&parent), progress, |name, metadata| {
             let is_object = metadata.is_file() && !directory::is_temporary(&name);
-            let name = if parent.is_empty() { name } else { format!("{parent}/{name}") };
+            let name = if parent.is_empty() { name } else { [&parent, "/", &name].concat() };
             if metadata.is_dir() {
                 directories.push(name);
             } else if is_object {
@@ -120,15 +118,28 @@ fn files(root: &File, parent: String, progress: &Progress) -> io::Result<Vec<Obj
                 let modified_ms = u64::try_from(modified.as_millis()).unwrap_or(u64::MAX);
                 found.push(Object { name, bytes: metadata.len(), modified_ms });
             }
-        }
+            Ok(())
+        })?;
     }
+    Ok(found)
+}
+
+fn subdirectories(directory: &File, progress: &Progress) -> io::Result<Vec<String>> {
+    let mut found = Vec::new();
+    each_entry(directory, progress, |name, metadata| {
+        found.extend(metadata.is_dir().then_some(name));
+        Ok(())
+    })?;
     Ok(found)
 }
 
 /// Lists one directory, following symbolic links. Entries that are deleted concurrently are
 /// omitted.
-fn entries(directory: &File, progress: &Progress) -> io::Result<Vec<(String, fs::Metadata)>> {
-    let mut found = Vec::new();
+fn each_entry(
+    directory: &File,
+    progress: &Progress,
+    mut visit: impl FnMut(String, fs::Metadata) -> io::Result<()>,
+) -> io::Result<()> {
     for entry in if_found(fs::read_dir(directory))?.into_iter().flatten() {
         progress.report();
         let entry = entry?;
@@ -136,10 +147,10 @@ fn entries(directory: &File, progress: &Progress) -> io::Result<Vec<(String, fs:
             && PathPart::parse(&name).is_ok()
             && let Some(metadata) = if_found(fs::metadata(entry.path()))?
         {
-            found.push((name, metadata));
+            visit(name, metadata)?;
         }
     }
-    Ok(found)
+    Ok(())
 }
 
 fn if_found<T>(result: io::Result<T>) -> io::Result<Option<T>> {

@@ -1,73 +1,62 @@
 //! The backend of a restored member while the backup is replayed into it.
 //!
 //! A restore verifies a hash of all values after the full backup, and each one that the segments
-//! record. The digests of the imported values are kept in memory, so that none is read from the
-//! disk.
+//! record. The digests of the imported values are kept, so that no value is read again.
 
 use std::{borrow::Cow, ops::ControlFlow, sync::mpsc};
 
 use backend::{
-    Backend, Bucket, Digest, Error, Op, ReadTx, Size, ValueOrDigest, Visit, VisitWithDigests,
-    engine::LmdbBackend,
-    schema::key::{self, RevisionKey},
+    Backend, Bucket, Error, Op, ReadTx, Size, ValueOrDigest, Visit, VisitWithDigests,
+    engine::LmdbBackend, schema::key,
 };
+use backup::buffers::ROW_BYTES;
 
-/// A transaction is committed once it has this many bytes, or [`BATCH_OPS`] operations. Each commit
-/// waits for two syncs, and two batches are in memory at a time.
-const BATCH_BYTES: usize = 32 << 20;
-const BATCH_OPS: usize = 100_000;
+use crate::digests::Digests;
 
 const MISSING: Error = Error::Corrupt { bucket: "key", what: "a revision has no value" };
 
-/// The digests of rows of the `key` bucket, in their order.
-pub(crate) type Digests = Vec<(RevisionKey, Digest)>;
-
 /// Replaces the contents of `store`, which is left partly filled after an error. Another thread
-/// writes, while this one produces `ops`.
+/// writes, while this one produces `ops` and passes each batch of them to `observe`.
 ///
 /// [`Backend::replace`] would sync after each megabyte, because a running member shares its disk
 /// with the WAL.
 pub(crate) fn fill(
     store: &LmdbBackend,
     mut ops: impl Iterator<Item = Result<Op, Error>>,
-) -> Result<Digests, Error> {
+    batch_bytes: usize,
+    mut observe: impl FnMut(&[Op]) -> Result<(), Error>,
+) -> Result<(), Error> {
     store.replace(&mut std::iter::empty())?;
     std::thread::scope(|scope| {
         let (sender, batches) = mpsc::sync_channel::<Vec<Op>>(0);
         let writer = scope.spawn(move || batches.iter().try_for_each(|batch| store.commit(&batch)));
-        let mut digests = Digests::new();
         loop {
-            let batch = next_batch(&mut ops)?;
-            digests.extend(batch.iter().filter_map(digest_of));
+            let batch = next_batch(&mut ops, batch_bytes)?;
+            observe(&batch)?;
             // If the writer has stopped, it reports why.
             if batch.is_empty() || sender.send(batch).is_err() {
                 break;
             }
         }
         drop(sender);
-        let written = writer.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
-        written.map(|()| digests)
+        writer.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
     })
 }
 
 /// Returns the operations of the next transaction, which are none at the end.
-fn next_batch(ops: &mut impl Iterator<Item = Result<Op, Error>>) -> Result<Vec<Op>, Error> {
+fn next_batch(
+    ops: &mut impl Iterator<Item = Result<Op, Error>>,
+    batch_bytes: usize,
+) -> Result<Vec<Op>, Error> {
     let mut batch = Vec::new();
     let mut bytes = 0;
-    while bytes < BATCH_BYTES
-        && batch.len() < BATCH_OPS
+    while bytes < batch_bytes
         && let Some(op) = ops.next().transpose()?
     {
-        bytes += op.bytes();
+        bytes += op.bytes() + ROW_BYTES;
         batch.push(op);
     }
     Ok(batch)
-}
-
-fn digest_of(op: &Op) -> Option<(RevisionKey, Digest)> {
-    let Op::Put { bucket: Bucket::Key, key, value } = op else { return None };
-    let (revision, is_tombstone) = key::decode(key)?;
-    Some((RevisionKey::new(revision, is_tombstone), Digest::of(value)))
 }
 
 pub(crate) struct Digested {
@@ -121,13 +110,14 @@ impl ReadTx for DigestedRead<'_> {
         from: &[u8],
         visit: &mut VisitWithDigests<'_>,
     ) -> Result<(), Error> {
-        let first = self.digests.partition_point(|(key, _)| &key[..] < from);
-        let mut digests = self.digests[first..].iter();
+        let mut digests = self.digests.cursor();
         let mut visit_row = |key: &[u8]| {
             // Compactions have deleted the rows that this skips, and replayed rows follow all
             // others.
-            if let Some((_, digest)) = digests.find(|(known, _)| &known[..] == key) {
-                return Ok(visit(key, ValueOrDigest::Digest(*digest)));
+            if let Some((revision, _)) = key::decode(key)
+                && let Some(digest) = digests.find(revision)?
+            {
+                return Ok(visit(key, ValueOrDigest::Digest(digest)));
             }
             let value = self.view.get(Bucket::Key, key)?.ok_or(MISSING)?;
             Ok(visit(key, ValueOrDigest::Value(&value)))
@@ -167,9 +157,11 @@ mod tests {
 
     use super::*;
 
+    const BATCH_BYTES: usize = 1 << 20;
+
     fn rows(revisions: std::ops::Range<i64>) -> impl Iterator<Item = Result<Op, Error>> {
         revisions.map(|main| {
-            let key = RevisionKey::new(Revision { main, sub: 0 }, false).to_bytes();
+            let key = key::RevisionKey::new(Revision { main, sub: 0 }, false).to_bytes();
             Ok(Op::Put { bucket: Bucket::Key, key, value: vec![7; BATCH_BYTES / 16].into() })
         })
     }
@@ -188,9 +180,11 @@ mod tests {
     fn a_second_attempt_keeps_nothing_of_one_that_failed_after_a_commit() {
         let directory = tempfile::tempdir().unwrap();
         let store = LmdbBackend::open(directory.path(), LmdbOptions::default()).unwrap();
-        assert!(fill(&store, rows(100..120).chain([Err(MISSING)])).is_err());
+        assert!(
+            fill(&store, rows(100..120).chain([Err(MISSING)]), BATCH_BYTES, |_| Ok(())).is_err()
+        );
         assert_eq!(count(&store), 16);
-        assert_eq!(fill(&store, rows(1..19)).unwrap().len(), 18);
+        fill(&store, rows(1..19), BATCH_BYTES, |_| Ok(())).unwrap();
         assert_eq!(count(&store), 18);
     }
 }

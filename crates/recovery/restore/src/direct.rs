@@ -20,7 +20,7 @@ use backend::{
     placeholder,
     schema::revision,
 };
-use backup::{info::Info, names::Timeline, plan::Plan, succession::Survey};
+use backup::{buffers::Buffers, info::Info, names::Timeline, plan::Plan, succession::Survey};
 use bytes::Bytes;
 use go_flags::exit::Failure;
 use membership::Membership;
@@ -31,7 +31,8 @@ use crate::{
     Fetch, Reporter, State,
     copy::Copy,
     create::{self, NewData, NewFiles},
-    digested::{self, Digested, Digests},
+    digested::{self, Digested},
+    digests::Digests,
     fetch::{Fault, file_error},
     route::Route,
 };
@@ -100,7 +101,8 @@ pub(crate) fn write_snapshot(
     }
     let path = directory.join(STORE_NAME);
     let store = LmdbBackend::open(&path, LmdbOptions::default())?;
-    import_file(db, &store)?;
+    let batch_bytes = Buffers::within(vfs::memory::memory_bytes()).import_bytes;
+    digested::fill(&store, rows_of(db)?, batch_bytes, |_| Ok(()))?;
     backend::schema::meta::check_storage_version(&*store.read()?)?;
     let revision = mvcc::revision_of(&*store.read()?, 0)?;
     install(&store, &path, files, start(revision))?;
@@ -135,27 +137,33 @@ fn import(
     store: &LmdbBackend,
     directory: &Path,
 ) -> Result<(Info, Digests), Fault> {
-    let streamed = fetch.full_backup(plan, |_, object, reader| {
-        match digested::fill(store, Stream::new(reader)) {
+    let fill = |ops: &mut dyn Iterator<Item = Result<Op, Error>>| {
+        let mut digests = Digests::create(directory)?;
+        digested::fill(store, ops, fetch.buffers.import_bytes, |batch| digests.append(batch))?;
+        Ok(digests)
+    };
+
+    let streamed =
+        fetch.full_backup(plan, |_, object, reader| match fill(&mut Stream::new(reader)) {
             Ok(digests) => Ok(Some(digests)),
             Err(Error::Image(bbolt::Error::Io(error))) => Err(Fault::of_read(object, error)),
             Err(Error::Image(_)) => Ok(None),
             Err(error) => Err(Fault::Fatal(error.into())),
-        }
-    })?;
+        })?;
     if let (info, Some(digests)) = streamed {
         return Ok((info, digests));
     }
+
     let failed = |error| file_error("create a file in", directory, &error);
     let file = tempfile::tempfile_in(directory).map_err(failed)?;
     let info = fetch.snapshot(plan, &file, directory)?;
-    let fill = || import_file(&Db::open(DbFile::of(file, directory)?)?, store);
-    Ok((info, fill().map_err(Failure::from)?))
+    let from_file = || fill(&mut rows_of(&Db::open(DbFile::of(file, directory)?)?)?);
+    Ok((info, from_file().map_err(Failure::from)?))
 }
 
-fn import_file(db: &Db<DbFile>, store: &LmdbBackend) -> Result<Digests, Error> {
+fn rows_of(db: &Db<DbFile>) -> Result<impl Iterator<Item = Result<Op, Error>>, Error> {
     let v2 = image::import_v2(db)?.into_iter().flatten();
-    digested::fill(store, image::import(db).chain(v2))
+    Ok(image::import(db).chain(v2))
 }
 
 /// Makes the backend in the directory `store` that of the new member, and closes it.

@@ -14,6 +14,7 @@ use std::{
 use api::ids::RaftIndex;
 use aws_lc_rs::digest::{Context, SHA256};
 use backup::{
+    buffers::Buffers,
     catalog::Catalog,
     info::Info,
     names::{self, FullBackup, Object, Timeline, Verification},
@@ -33,8 +34,6 @@ use vfs::os::WriteBehind;
 
 use crate::{Advance, Reporter};
 
-/// The number of parts of a segment that are read and decrypted ahead of the one being applied.
-const AHEAD: usize = 8;
 /// The maximum size of a snapshot, which is that of a backend.
 const SNAPSHOT_BYTES_MAX: u64 = 1 << 42;
 
@@ -86,6 +85,7 @@ pub struct Fetch {
     pub bucket: Bucket,
     keys: Keys,
     pub(crate) reporter: Reporter,
+    pub(crate) buffers: Buffers,
     /// The flag that cancels the work, if that runs in the background.
     cancel: Option<Arc<AtomicBool>>,
     has_found_corruption: AtomicBool,
@@ -107,6 +107,7 @@ impl Fetch {
             bucket,
             keys,
             reporter,
+            buffers: Buffers::within(vfs::memory::memory_bytes()),
             cancel: None,
             has_found_corruption,
             is_for_founder: false,
@@ -123,9 +124,10 @@ impl Fetch {
     }
 
     /// Makes restores decode and apply on the calling thread alone, one part at a time, and fail
-    /// soon after `cancel` is set.
-    pub fn in_background(self, cancel: Arc<AtomicBool>) -> Fetch {
-        Fetch { cancel: Some(cancel), ..self }
+    /// soon after `cancel` is set. Their buffers are those of a process with `memory_bytes`.
+    pub fn in_background(self, cancel: Arc<AtomicBool>, memory_bytes: usize) -> Fetch {
+        let buffers = Buffers { parts_ahead: 0, ..Buffers::within(memory_bytes) };
+        Fetch { cancel: Some(cancel), buffers, ..self }
     }
 
     pub(crate) fn check_cancelled(&self) -> Result<(), Failure> {
@@ -334,7 +336,7 @@ impl Fetch {
             }
         };
         let mut parts = Parts::new(name, source);
-        if self.cancel.is_some() {
+        if self.buffers.parts_ahead == 0 {
             while let Some(part) = self.part(object, &mut parts, after)? {
                 self.check_cancelled()?;
                 if !take(&part)? {
@@ -344,7 +346,8 @@ impl Fetch {
             return Ok(());
         }
         std::thread::scope(|scope| {
-            let (sender, opened) = mpsc::sync_channel(AHEAD);
+            // The sending thread holds one more part than the channel.
+            let (sender, opened) = mpsc::sync_channel(self.buffers.parts_ahead - 1);
             scope.spawn(move || {
                 while let Some(part) = self.part(object, &mut parts, after).transpose() {
                     let is_fault = part.is_err();

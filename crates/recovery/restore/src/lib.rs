@@ -9,6 +9,7 @@
 pub mod copy;
 pub mod create;
 mod digested;
+mod digests;
 pub mod direct;
 mod fetch;
 pub mod flags;

@@ -16,10 +16,9 @@ use go_flags::exit::Failure;
 
 use crate::fetch::{Download, Fault, Fetch};
 
-/// The number of segments that are downloaded in parallel, which hides the latency of each request.
+/// The most segments that are downloaded in parallel, which hides the latency of each request.
 const PARALLEL: usize = 16;
-/// Larger segments are streamed when their turn comes, so that downloads take at most 128 MiB of
-/// memory.
+/// Larger segments are streamed when their turn comes.
 const DOWNLOAD_BYTES_MAX: u64 = 8 << 20;
 
 /// A plan that is revised as objects turn out to be missing or corrupt.
@@ -32,6 +31,46 @@ pub(crate) struct Route<'a> {
     avoided: Vec<names::Segment>,
     /// Descriptions of the corrupt objects that others replaced.
     pub(crate) corrupt: Vec<String>,
+}
+
+/// The segments that remain to be applied.
+struct Queue<'a> {
+    fetch: &'a Fetch,
+    timeline: names::Timeline,
+    segments: VecDeque<(names::Segment, u64)>,
+    /// The downloads of the first segments, or `None` for those that will be streamed.
+    downloads: VecDeque<Option<Download>>,
+    /// The total size of those downloads.
+    bytes: u64,
+}
+
+impl<'a> Queue<'a> {
+    /// Takes the segments out of a plan.
+    fn new(fetch: &'a Fetch, plan: &mut Plan) -> Queue<'a> {
+        let segments = std::mem::take(&mut plan.segments).into();
+        Queue { fetch, timeline: plan.timeline, segments, downloads: VecDeque::new(), bytes: 0 }
+    }
+
+    /// Starts the downloads that fit into the buffer, and returns the next segment.
+    fn pop(&mut self) -> Option<(names::Segment, Option<Download>)> {
+        let bytes_max = self.fetch.buffers.download_bytes;
+        for &(name, bytes) in self.segments.iter().take(PARALLEL).skip(self.downloads.len()) {
+            if bytes > bytes_max.min(DOWNLOAD_BYTES_MAX) {
+                self.downloads.push_back(None);
+            } else if self.bytes + bytes <= bytes_max {
+                let download = self.fetch.download(Object::Segment(self.timeline, name));
+                self.downloads.push_back(Some(download));
+                self.bytes += bytes;
+            } else {
+                break;
+            }
+        }
+
+        let (name, bytes) = self.segments.pop_front()?;
+        let download = self.downloads.pop_front().flatten();
+        self.bytes -= if download.is_some() { bytes } else { 0 };
+        Some((name, download))
+    }
 }
 
 impl Fetch {
@@ -90,15 +129,10 @@ impl<'a> Route<'a> {
         let timeline = self.plan.timeline;
         let entries = self.end.0 - self.plan.full_backup.index.0;
         let mut progress = (self.fetch.reporter.begin)("replaying entries", entries);
-        // The downloads of the first segments of the plan.
-        let mut downloads: VecDeque<Option<Download>> = VecDeque::new();
-        while !self.plan.segments.is_empty() && !replay.progress.is_reached {
-            for (name, bytes) in self.plan.segments.iter().take(PARALLEL).skip(downloads.len()) {
-                let download = || self.fetch.download(Object::Segment(timeline, *name));
-                downloads.push_back((*bytes <= DOWNLOAD_BYTES_MAX).then(download));
-            }
-            let (name, _) = self.plan.segments.remove(0);
-            let download = downloads.pop_front().flatten();
+        let mut queue = Queue::new(self.fetch, &mut self.plan);
+        while !replay.progress.is_reached
+            && let Some((name, download)) = queue.pop()
+        {
             let after = replay.progress.index;
             let applied = self.fetch.segment((timeline, name), download, after, |part| {
                 let before = replay.progress.entries;
@@ -112,13 +146,14 @@ impl<'a> Route<'a> {
                 Ok(!now.is_reached)
             });
             let Err(fault) = applied else { continue };
-            downloads.clear();
+            drop(queue);
             self.avoided.push(name);
             let (why, contents) = self.list_again(fault)?;
             let here = replay.point();
             if !self.revise(&contents, here.index) {
                 return Err(self.failure(&why, &contents, Some(here), here.index));
             }
+            queue = Queue::new(self.fetch, &mut self.plan);
         }
         Ok(())
     }

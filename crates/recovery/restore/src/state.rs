@@ -142,7 +142,7 @@ impl State {
                 error => Failure::error(error),
             }
         };
-        let replay = Replay::open(backend.clone(), info.rules(), &route.plan);
+        let replay = Replay::open(backend.clone(), info.rules(), &route.plan, fetch.buffers);
         let mut replay = replay.map_err(failed)?;
         let hash = replay.hash().map_err(failed)?;
         if (hash.hash, hash.revision) != (info.hash_kv, info.revision) {

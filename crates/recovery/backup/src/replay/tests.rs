@@ -142,7 +142,9 @@ fn follow(
     observe: &mut dyn FnMut(&Change<'_>),
 ) -> Result<(MemBackend, Progress), ReplayError> {
     let backend = original.states[plan.full_backup.index.0 as usize].0.fork();
-    let mut replay = Replay::open(Arc::new(backend.clone()), Rules::default(), plan)?;
+    // These buffers hold only a few entries.
+    let buffers = Buffers::within(100_000);
+    let mut replay = Replay::open(Arc::new(backend.clone()), Rules::default(), plan, buffers)?;
     for segment in segments {
         replay.apply(segment, observe)?;
     }
@@ -395,6 +397,7 @@ fn invalid_segments_are_rejected_with_the_reason() {
         backend,
         Rules::default(),
         &plan(original.full_backup(4), Target::Latest, &[]),
+        Buffers::LARGEST,
     );
     let text = opened.err().unwrap().to_string();
     assert_eq!(text, "the snapshot of the full backup ends at entry 3, but its name has entry 4");

@@ -38,7 +38,8 @@ pub fn seal(keys: &Keys, data: impl AsRef<[u8]>) -> Vec<u8> {
 
 /// Reverses [`seal`], and fails if the result exceeds `limit` bytes.
 pub fn open(keys: &Keys, data: impl AsRef<[u8]>, limit: u64) -> Result<Vec<u8>, Error> {
-    let mut opened = Vec::new();
+    // This is enough for incompressible data, which growing would copy several times.
+    let mut opened = Vec::with_capacity(data.as_ref().len());
     let mut opener = Opener::new(keys, data.as_ref(), limit)?;
     opener.read_to_end(&mut opened).map_err(stream::error)?;
     Ok(opened)

@@ -204,6 +204,7 @@ impl Shipping {
             let pause = Duration::from_millis(TICK_MS - now_ms % TICK_MS);
             let event = match (!is_tick).then(|| inbox.recv_timeout(pause)) {
                 None => {
+                    self.shipper.fit_memory(self.handle.limits().memory_bytes());
                     let state = self.log_state();
                     idle.tick(&self.handle, &state, &self.messages);
                     Event::Log(state)

@@ -152,7 +152,7 @@ impl Verifier {
     fn restore(&self, timeline: Timeline, cancel: Arc<AtomicBool>) -> Result<Attempt> {
         let failed = |failure| anyhow!("{failure}");
         let fetch = Fetch::open(&self.url, self.key_file.as_deref(), Reporter::SILENT);
-        let fetch = fetch.map_err(failed)?.in_background(cancel);
+        let fetch = fetch.map_err(failed)?.in_background(cancel, MEMORY_BYTES as usize);
         let began_ms = unix_ms();
         let latest =
             Selection { timeline: Some(timeline), ..Selection::new(Target::Latest, began_ms) };

@@ -10,6 +10,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use crate::model::Model;
 use ::backup::{
     appends::Appends,
+    buffers::Buffers,
     catalog::Catalog,
     names::{Idle, Object, Timeline},
     pack::Parts,
@@ -326,7 +327,8 @@ impl Backup {
         let backend = MemBackend::new();
         let snapshot: Bytes = object(Object::Snapshot(plan.timeline, plan.full_backup))?;
         replay::fill(&backend, &backend::bbolt::Db::open(&snapshot[..])?)?;
-        let mut replay = Replay::open(Arc::new(backend.clone()), Rules::default(), plan)?;
+        let mut replay =
+            Replay::open(Arc::new(backend.clone()), Rules::default(), plan, Buffers::LARGEST)?;
         for (segment, _) in &plan.segments {
             let bytes = object(Object::Segment(plan.timeline, *segment))?;
             let mut parts = Parts::new(*segment, &bytes[..]);
