@@ -4,6 +4,7 @@ package launcher
 
 import (
 	"context"
+	"fmt"
 	"log"
 	"os"
 	"os/exec"
@@ -14,10 +15,11 @@ import (
 	"oxetcd/tests/launcher/step"
 )
 
+const workVariable = "LAUNCHER_WORK"
+
 // Isolate runs the program again in new namespaces. It returns only there, with a temporary directory.
 func Isolate() string {
-	const variable = "LAUNCHER_WORK"
-	if work := os.Getenv(variable); work != "" && os.Getpid() == 1 {
+	if work := os.Getenv(workVariable); work != "" && os.Getpid() == 1 {
 		step.Check(syscall.Mount("proc", "/proc", "proc", 0, ""))
 		step.Run("ip", "link", "set", "lo", "up")
 		return work
@@ -27,7 +29,7 @@ func Isolate() string {
 	defer stop()
 	inner := exec.CommandContext(ctx, step.Must(os.Executable()), os.Args[1:]...)
 	// No ETCD_ variable or proxy reaches the clients.
-	inner.Env = []string{variable + "=" + work, "PATH=" + os.Getenv("PATH")}
+	inner.Env = []string{workVariable + "=" + work, "PATH=" + os.Getenv("PATH")}
 	inner.Stdout, inner.Stderr = os.Stdout, os.Stderr
 	inner.SysProcAttr = &syscall.SysProcAttr{
 		Cloneflags:   syscall.CLONE_NEWNET | syscall.CLONE_NEWPID,
@@ -38,6 +40,24 @@ func Isolate() string {
 		log.Printf("failed to create namespaces, which needs root: %v", err)
 	}
 	step.Check(os.RemoveAll(work))
+	for _, group := range step.Must(filepath.Glob(string(ownGroup(work, "*")))) {
+		step.Check(os.Remove(group))
+	}
 	os.Exit(inner.ProcessState.ExitCode())
 	return ""
+}
+
+func ownGroup(work, name string) Group { return TopGroup("oxetcd-" + filepath.Base(work) + "-" + name) }
+
+// LimitMemory makes the member start in a cgroup of its own, which Isolate removes at the end.
+func (m *Member) LimitMemory(bytes int64) {
+	if HasCgroupsV2() {
+		Group(Cgroups).Delegate()
+	}
+	group := ownGroup(os.Getenv(workVariable), fmt.Sprint(m.ClientPort))
+	step.Check(os.Mkdir(string(group), 0o755))
+
+	group.Limit(bytes)
+	group.forbidSwap()
+	m.Program = group.Enter(m.Program[0], m.Program[1:]...)
 }

@@ -6,6 +6,8 @@ import (
 	"context"
 	"fmt"
 	"os/exec"
+	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -21,6 +23,43 @@ func Check(err error) {
 func Must[T any](value T, err error) T {
 	Check(err)
 	return value
+}
+
+func Require(holds bool, format string, args ...any) {
+	if !holds {
+		panic(fmt.Errorf(format, args...))
+	}
+}
+
+// Try returns the panic of a failed step as an error.
+func Try(work func()) (err error) {
+	defer func() {
+		if cause := recover(); cause != nil {
+			err = fmt.Errorf("%v", cause)
+		}
+	}()
+	work()
+	return nil
+}
+
+// Parallel calls work for 0 to count-1, and stops at the first error.
+func Parallel(workers, count int, work func(int)) {
+	var next atomic.Int64
+	var failure atomic.Pointer[error]
+	var running sync.WaitGroup
+	for range workers {
+		running.Go(func() {
+			for n := int(next.Add(1)); n <= count && failure.Load() == nil; n = int(next.Add(1)) {
+				if err := Try(func() { work(n - 1) }); err != nil {
+					failure.CompareAndSwap(nil, &err)
+				}
+			}
+		})
+	}
+	running.Wait()
+	if err := failure.Load(); err != nil {
+		panic(*err)
+	}
 }
 
 func Run(program string, arguments ...string) {

@@ -1,10 +1,9 @@
-// Disks with a limited speed, and cgroups with limited memory.
+// Disks with a limited speed.
 
 package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -13,72 +12,12 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"oxetcd/tests/launcher"
 )
 
-const cgroups = "/sys/fs/cgroup"
-
-var isV2 = exists(cgroups + "/cgroup.controllers")
-
-// A group is the directory of a memory cgroup.
-type group string
-
 // runGroup is the parent of all other groups.
-func runGroup() group {
-	if isV2 {
-		return group(fmt.Sprint(cgroups, "/oxetcd-large-", os.Getpid()))
-	}
-	return group(fmt.Sprint(cgroups, "/memory/oxetcd-large-", os.Getpid()))
-}
-
-func (g group) file(name string) string { return string(g) + "/" + name }
-
-// set writes a control file in blocking mode. Go's own files do not block, so a write to memory.reclaim would
-// wait forever after EAGAIN, and newer kernels would not enforce a lower memory.max at once.
-func (g group) set(name, value string) error {
-	fd, err := syscall.Open(g.file(name), syscall.O_WRONLY|syscall.O_CLOEXEC, 0)
-	if err != nil {
-		return &os.PathError{Op: "open", Path: g.file(name), Err: err}
-	}
-	file := os.NewFile(uintptr(fd), g.file(name))
-	defer file.Close()
-	_, err = file.WriteString(value)
-	return err
-}
-
-// delegate enables the controllers of version 2 for the group's children.
-func (g group) delegate() {
-	err := g.set("cgroup.subtree_control", "+memory +io")
-	// Only the host's root group may have both processes and such children.
-	require(!errors.Is(err, syscall.EBUSY), "%s has processes, so its children cannot have limits: start the container with --cgroupns=host", g)
-	require(err == nil, "failed to enable the memory and io controllers: %v", err)
-}
-
-func (g group) limit(on bool) {
-	file, value := "memory.limit_in_bytes", "-1"
-	if isV2 {
-		file, value = "memory.max", "max"
-	}
-	if on {
-		value = fmt.Sprint(int64(*memory * (1 << 30)))
-	}
-	check(g.set(file, value))
-}
-
-// evict drops the group's page cache, including mapped pages.
-func (g group) evict() {
-	if isV2 {
-		// The kernel reports EAGAIN because it finds less than this amount.
-		err := g.set("memory.reclaim", "1T")
-		require(err == nil || errors.Is(err, syscall.EAGAIN), "failed to drop the page cache, which needs Linux 5.19: %v", err)
-	} else {
-		check(g.set("memory.force_empty", "1"))
-	}
-}
-
-// enter returns a command line that runs the program in the group.
-func (g group) enter(program string, args ...string) []string {
-	return append([]string{"sh", "-c", `echo $$ >"$0" && exec "$@"`, g.file("cgroup.procs"), program}, args...)
-}
+func runGroup() launcher.Group { return launcher.TopGroup(fmt.Sprint("oxetcd-large-", os.Getpid())) }
 
 // A disk is ext4 on a loop device, whose sparse file is named after the mount point.
 type disk struct{ path, device string }
@@ -117,11 +56,11 @@ func (d *disk) limit(on bool) {
 	device, rate := read(d.sys("dev")), "0"
 	if on {
 		rate = fmt.Sprint(int64(*speed * 1e6))
-	} else if isV2 {
+	} else if launcher.HasCgroupsV2() {
 		rate = "max"
 	}
-	if isV2 {
-		check(runGroup().set("io.max", device+" rbps="+rate+" wbps="+rate))
+	if launcher.HasCgroupsV2() {
+		check(runGroup().Set("io.max", device+" rbps="+rate+" wbps="+rate))
 		return
 	}
 	// Version 1 charges writeback to the root group, and a rule does not apply to child groups.
@@ -129,7 +68,7 @@ func (d *disk) limit(on bool) {
 	own, _, _ = strings.Cut(own, "\n")
 	for _, path := range []string{"/", own} {
 		for _, kind := range []string{"read", "write"} {
-			write(filepath.Join(cgroups, "blkio", path, "blkio.throttle."+kind+"_bps_device"), device+" "+rate)
+			write(filepath.Join(launcher.Cgroups, "blkio", path, "blkio.throttle."+kind+"_bps_device"), device+" "+rate)
 		}
 	}
 }

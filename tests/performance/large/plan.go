@@ -14,6 +14,8 @@ import (
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"oxetcd/tests/launcher"
 )
 
 // Estimated file sizes, as shares of dbSize.
@@ -24,7 +26,7 @@ type bench struct {
 	keys             int
 	disk, joinerDisk *disk
 	// The cgroups of the member, of a joining member and of commands.
-	serving, joining, tools group
+	serving, joining, tools launcher.Group
 	// These have the same ports, so only one of them runs at a time.
 	ox, etcd *member
 	rows     []*row
@@ -70,13 +72,13 @@ func (b *bench) run() {
 	require(!exists(*dir+"/member.ext4") || *keep, "%s/member.ext4 holds a kept store: pass -keep or delete it", *dir)
 	parent := runGroup()
 	b.serving, b.joining, b.tools = parent+"/member", parent+"/joiner", parent+"/tools"
-	for _, g := range []group{parent, b.serving, b.joining, b.tools} {
+	for _, g := range []launcher.Group{parent, b.serving, b.joining, b.tools} {
 		check(os.Mkdir(string(g), 0o755))
 		defer os.Remove(string(g))
 	}
-	if isV2 {
-		group(cgroups).delegate()
-		parent.delegate()
+	if launcher.HasCgroupsV2() {
+		launcher.Group(launcher.Cgroups).Delegate()
+		parent.Delegate()
 	}
 	withDisk("member", *keep, func(first *disk) {
 		withDisk("joiner", false, func(second *disk) {
@@ -170,8 +172,12 @@ func (b *bench) trim() {
 }
 
 func (b *bench) limitMemory(on bool) {
-	for _, g := range []group{b.serving, b.joining, b.tools} {
-		g.limit(on)
+	var bytes int64
+	if on {
+		bytes = int64(*memory * (1 << 30))
+	}
+	for _, g := range []launcher.Group{b.serving, b.joining, b.tools} {
+		g.Limit(bytes)
 	}
 }
 

@@ -40,7 +40,7 @@ func (b *bench) backupSize() float64  { return largest(b.backupDir() + "/v1/*/ba
 func (b *bench) hasBackup() bool { return largest(b.backupDir()+"/v1/*/base/*/info.json") > 0 }
 
 func (b *bench) tool(ctx context.Context, args ...string) {
-	output, err := launcher.Command(ctx, b.tools.enter(*oxetcd, args...)...).CombinedOutput()
+	output, err := launcher.Command(ctx, b.tools.Enter(*oxetcd, args...)...).CombinedOutput()
 	text := strings.TrimSpace(string(output))
 	require(err == nil, "%s %s failed: %v: %s", args[0], args[1], err, text[strings.LastIndex(text, "\n")+1:])
 }
@@ -83,8 +83,8 @@ func (t trial) offline(before func()) {
 // cool empties the cache of the running member, so that a step does not depend on the one before it.
 func (t trial) cool() {
 	t.store = t.m.dbSize(t.ctx)
-	t.serving.evict()
-	t.tools.evict()
+	t.serving.Evict()
+	t.tools.Evict()
 	t.disk.settle(t.ctx)
 	t.limitMemory(true)
 }

@@ -33,10 +33,10 @@ type member struct {
 }
 
 // newMember takes the number 0, or 1 for a joining member.
-func newMember(server, data string, number int, g group) *member {
-	program := g.enter(*etcd)
+func newMember(server, data string, number int, g launcher.Group) *member {
+	program := g.Enter(*etcd)
 	if server == "oxetcd" {
-		program = g.enter(*oxetcd, "--auto-defrag-percent=0")
+		program = g.Enter(*oxetcd, "--auto-defrag-percent=0")
 	}
 	m := &member{launcher.Member{Program: program, Name: fmt.Sprint("m", number), Data: data,
 		Scheme: "http", ClientPort: *port + 2*number, PeerPort: *port + 2*number + 1}, server}

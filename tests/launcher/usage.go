@@ -1,0 +1,35 @@
+// What a running process uses, according to the kernel.
+
+package launcher
+
+import (
+	"fmt"
+	"os"
+	"strconv"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"oxetcd/tests/launcher/step"
+)
+
+// CPU returns the CPU time of all threads, including those that have ended.
+func (p *Process) CPU() time.Duration {
+	// This is the clock of clock_getcpuclockid(3). The times in /proc advance in steps of 10 ms.
+	clock := int32(^p.PID()<<3 | 2)
+	var used unix.Timespec
+	err := unix.ClockGettime(clock, &used)
+	step.Require(err == nil, "failed to read the CPU time of the process, which may have exited: %v", err)
+	return time.Duration(used.Nano())
+}
+
+// PrivateBytes returns the resident memory that no file backs, or 0 if the process has exited.
+func (p *Process) PrivateBytes() int {
+	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.PID()))
+	_, rest, found := strings.Cut(string(status), "RssAnon:")
+	if !found {
+		return 0
+	}
+	return step.Must(strconv.Atoi(strings.Fields(rest)[0])) << 10
+}
