@@ -1,0 +1,89 @@
+// How CPU time and memory are sampled.
+
+package main
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"oxetcd/tests/launcher/step"
+)
+
+const (
+	// An operation is repeated until it has used this much CPU time, or else this much wall time.
+	enoughCPU  = 100 * time.Millisecond
+	enoughWall = 2 * time.Second
+)
+
+func milliseconds(m *metric, d time.Duration) reading {
+	return reading{metric: m, value: d.Seconds() * 1000}
+}
+
+func (m *member) mebibytes() float64 { return float64(m.PrivateBytes()) / (1 << 20) }
+
+// repeated measures the mean CPU time of the work.
+func repeated(work func(*member)) func(*member) []reading {
+	return func(m *member) []reading {
+		m.settle()
+
+		before := m.CPU()
+		var count time.Duration
+		for began := time.Now(); count == 0 || m.CPU()-before < enoughCPU && time.Since(began) < enoughWall; count++ {
+			work(m)
+		}
+		return []reading{milliseconds(cpuTime, (m.CPU()-before)/count)}
+	}
+}
+
+// atRest measures the memory that holds what the member was filled with.
+var atRest = operation{"at rest", linear, func(m *member) []reading {
+	m.settle()
+	return []reading{{metric: memory, value: m.mebibytes()}}
+}}
+
+// settle waits for the background work that earlier requests have caused.
+func (m *member) settle() {
+	const window = 50 * time.Millisecond
+	m.await("the member to become idle", func() bool {
+		before := m.CPU()
+		time.Sleep(window)
+		return m.CPU()-before < window/20 && !m.hasBusyThread()
+	})
+}
+
+// hasBusyThread also finds the threads that use no CPU time because they wait for a core or the disk.
+func (m *member) hasBusyThread() bool {
+	for _, path := range step.Must(filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", m.PID()))) {
+		// The thread may have ended.
+		stat, _ := os.ReadFile(path)
+		if strings.Contains(string(stat), ") R ") || strings.Contains(string(stat), ") D ") {
+			return true
+		}
+	}
+	return false
+}
+
+// during calls sample again and again while the work runs, and once more after it.
+func during(pause time.Duration, sample, work func()) {
+	working, finish := context.WithCancel(context.Background())
+	defer finish()
+	together(func() {
+		defer finish()
+		work()
+	}, func() {
+		for working.Err() == nil {
+			sample()
+			time.Sleep(pause)
+		}
+		sample()
+	})
+}
+
+// together runs the tasks at once, and waits for all of them.
+func together(tasks ...func()) {
+	step.Parallel(len(tasks), len(tasks), func(at int) { tasks[at]() })
+}
