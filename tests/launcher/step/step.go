@@ -34,7 +34,11 @@ func Require(holds bool, format string, args ...any) {
 // Try returns the panic of a failed step as an error.
 func Try(work func()) (err error) {
 	defer func() {
-		if cause := recover(); cause != nil {
+		switch cause := recover().(type) {
+		case nil:
+		case error:
+			err = cause
+		default:
 			err = fmt.Errorf("%v", cause)
 		}
 	}()

@@ -33,7 +33,7 @@ func storeOperations(ranges growth) []operation {
 		{"put", constant, repeated(func(m *member) { m.put(m.store.hotKey()) })},
 		{"put and prefix delete", constant, repeated(deletePrefix)},
 		{"100 puts and prefix deletes", constant, repeated(deletePrefixes)},
-		{"10 puts beside pages", ranges, repeated(putBesidePages)},
+		{"32 puts beside pages", ranges, repeated(putBesidePages)},
 		{"queue cycle", ranges, repeated(cycleQueue)},
 		{"compare prefix", ranges, repeated(comparePrefix)},
 		{"revocation", constant, repeated(revokeJob)},
@@ -168,8 +168,9 @@ func deletePrefixes(m *member) {
 }
 
 func putBesidePages(m *member) {
-	step.Parallel(4, 10, func(number int) {
-		m.put(nodeKey(m.store.firstLive + number*m.store.live()/10))
+	const puts = 32
+	step.Parallel(8, puts, func(number int) {
+		m.put(nodeKey(m.store.firstLive + number*m.store.live()/puts))
 		readPage(m)
 	})
 }

@@ -16,6 +16,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc/codes"
 
 	"oxetcd/tests/launcher"
 	"oxetcd/tests/launcher/step"
@@ -166,9 +167,25 @@ func (c *cluster) fill(versions int) {
 	share := versions / watchers
 	for number := range watchers {
 		c.change(m, number)
-		m.load(number*share, (number+1)*share, batch, heartbeats.put)
+		step.Check(c.writeHeartbeats(number*share, (number+1)*share))
 	}
-	expect("the version", int(m.get(nodeKey(0)).Kvs[0].Version), versions/heartbeats.keys)
+
+	stored := 0
+	for _, kv := range m.get(nodes, clientv3.WithPrefix()).Kvs {
+		stored += int(kv.Version)
+	}
+	step.Require(stored >= versions, "only %d of %d versions were stored", stored, versions)
+}
+
+// writeHeartbeats starts over after a timeout or an election, which a busy machine can cause.
+func (c *cluster) writeHeartbeats(first, end int) (err error) {
+	m := c.members[0]
+	m.await("the writes", func() bool {
+		err = step.Try(func() { m.load(first, end, batch, heartbeats.put) })
+		refusal, ok := errors.AsType[rpctypes.EtcdError](err)
+		return !ok || refusal.Code() != codes.Unavailable
+	})
+	return err
 }
 
 func (m *member) status() *clientv3.StatusResponse {
@@ -214,8 +231,8 @@ func (c *cluster) setStopped(m *member) {
 
 func (c *cluster) exhaustQuota() {
 	m := c.members[0]
-	err := step.Try(func() { m.load(0, int(c.quota)/heartbeats.valueBytes, batch, heartbeats.put) })
-	expect("the error", fmt.Sprint(err), rpctypes.ErrNoSpace.Error())
+	err := c.writeHeartbeats(0, int(c.quota)/heartbeats.valueBytes)
+	step.Require(errors.Is(err, rpctypes.ErrNoSpace), "writes beyond the quota returned %v", err)
 	m.await("the alarm", func() bool { return strings.Contains(step.Must(m.etcdctl("alarm", "list")), "NOSPACE") })
 }
 
