@@ -101,4 +101,9 @@ func (s shape) fill(m *member) {
 	m.load(0, recentPuts, length, func(number int) clientv3.Op { return s.put(keys - 1 - number%length) })
 	m.store.end = m.revision()
 	m.load(0, watchers, batch, putter(watchedKey))
+
+	// Otherwise, only the smaller store would still have its whole history in memory.
+	m.settle()
+	m.stop()
+	m.start()
 }
