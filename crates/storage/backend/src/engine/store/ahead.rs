@@ -16,6 +16,28 @@ use crate::Access;
 /// Batches double from this size, so that a short scan reads little.
 const FIRST_BATCH_BYTES: usize = 8 << 10;
 
+/// Asks the CPU for the part of the next page that a row takes in its own leaf.
+///
+/// LMDB fills a leaf from its end, so a scan moves backwards from row to row but forwards within
+/// each, which the CPU does not predict. Leaves that were written together are mostly adjacent.
+#[inline]
+pub(super) fn prefetch_next_leaf(key: &[u8], row: &[u8], page_bytes: usize) {
+    const LINE_BYTES: usize = 64;
+    // A longer row has pages of its own.
+    if row.len() > page_bytes / 2 {
+        return;
+    }
+
+    for offset in (0..key.len() + row.len() + LINE_BYTES).step_by(LINE_BYTES) {
+        let _line = key.as_ptr().wrapping_add(page_bytes + offset);
+        #[cfg(target_arch = "x86_64")]
+        // SAFETY: every x86-64 CPU has this instruction, and it ignores an invalid address.
+        unsafe {
+            std::arch::x86_64::_mm_prefetch::<{ std::arch::x86_64::_MM_HINT_T1 }>(_line.cast());
+        }
+    }
+}
+
 /// The readahead of one scan.
 pub(in crate::engine) struct Ahead<'t> {
     /// It is `None` if nothing more is to be requested.

@@ -4,7 +4,7 @@ use std::{borrow::Cow, ops::Bound, sync::atomic::Ordering};
 
 use super::{
     LmdbRead, PIECES,
-    ahead::Ahead,
+    ahead::{Ahead, prefetch_next_leaf},
     long,
     pieces::{HEAD_BYTES, Head, lmdb_key},
 };
@@ -126,6 +126,7 @@ impl LmdbRead {
                 continue;
             }
             ahead.reach(key);
+            prefetch_next_leaf(key, row, self.file.page_bytes);
             if row.len() == HEAD_BYTES
                 && bucket == Bucket::Key
                 && Head::open(&self.file.seals, bucket, key, row).is_some()
