@@ -52,6 +52,16 @@ impl Pieces {
         self.left == 0
     }
 
+    /// Reads the next events without their previous values, unless some are left from before.
+    pub fn fill(&mut self, history: &dyn History) -> Result<(), HistoryError> {
+        while self.left > 0 && self.batch.as_slice().is_empty() {
+            let batch = self.large.matches.read(&mut self.next, &self.large.spec, history)?;
+            let compact_revision = self.large.first.main + 1;
+            self.batch = batch.ok_or(HistoryError::Compacted { compact_revision })?.into_iter();
+        }
+        Ok(())
+    }
+
     /// Returns the revisions of some previous values that are needed next.
     pub fn next_values(&self) -> impl Iterator<Item = Revision> {
         self.batch
@@ -71,18 +81,15 @@ impl Pieces {
         let mut events = Vec::new();
         let mut taken = 0;
         while self.left > 0 && taken < bytes {
+            self.fill(history)?;
             let spec = &self.large.spec;
             let next = self.batch.as_slice().first().filter(|_| spec.prev_kv && taken > 0);
             if next.is_some_and(|next| history.first_uncached(&mut next.prev.into_iter()).is_some())
             {
                 break;
             }
-            let Some(event) = self.batch.next() else {
-                let batch = self.large.matches.read(&mut self.next, spec, history)?;
-                let compact_revision = self.large.first.main + 1;
-                self.batch = batch.ok_or(HistoryError::Compacted { compact_revision })?.into_iter();
-                continue;
-            };
+
+            let event = self.batch.next().expect("the batch was filled");
             let prev_kv = if spec.prev_kv { replaced_by(&event, history)? } else { None };
             let event = wire_form(&event, prev_kv);
             taken += memory_of(&event);

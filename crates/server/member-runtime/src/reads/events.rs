@@ -58,18 +58,23 @@ impl Source for Pieces {
         store: &Store,
         meter: &mut Meter,
     ) -> Result<Option<(Self::Page, usize)>, Failure> {
+        self.fill(&history(store)).map_err(failure)?;
         let next = Vec::from_iter(self.next_values().take(250));
         if !next.is_empty() && store.prepare(next.into_iter(), meter) == 0 {
             return Ok(None);
         }
-        let events =
-            Pieces::read(self, &history(store), 2 * PAGE_BYTES).map_err(|error| match error {
-                HistoryError::Compacted { .. } => Failure::from(Error::Compacted),
-                HistoryError::Failed(error) => {
-                    error.downcast::<ReadError>().map_or(Error::Corrupt.into(), |it| (*it).into())
-                }
-            })?;
+
+        let events = Pieces::read(self, &history(store), 2 * PAGE_BYTES).map_err(failure)?;
         let bytes = events.iter().map(|event| size_of::<Event>() + event.encoded_len()).sum();
         Ok(Some(((events, Pieces::is_done(self)), bytes)))
+    }
+}
+
+fn failure(error: HistoryError) -> Failure {
+    match error {
+        HistoryError::Compacted { .. } => Error::Compacted.into(),
+        HistoryError::Failed(error) => {
+            error.downcast::<ReadError>().map_or(Error::Corrupt.into(), |it| (*it).into())
+        }
     }
 }

@@ -79,7 +79,9 @@ impl Store {
         total
     }
 
-    /// Returns the key-value that was put at `revision`, or `None` if it has been compacted.
+    /// Returns the key-value that was put at `revision`, or `None` if it has been compacted. It
+    /// reads the disk page by page, unless the caller has used [`Store::prepare`] or
+    /// [`Store::load`].
     pub fn value(&self, revision: Revision) -> Result<Option<RawKeyValue>, ReadError> {
         loop {
             let generation = self.generations.now();
@@ -266,7 +268,6 @@ impl View<'_> {
         if in_memory.is_some() || revision.main < 0 || revision.sub < 0 {
             return Ok(in_memory);
         }
-        self.store.prepare([revision].into_iter(), &mut Meter::default());
         let tx = self.store.backend.read()?;
         let value = tx.get(Bucket::Key, &RevisionKey::new(revision, false))?;
         Ok(value.map(|value| RawKeyValue(backend::to_bytes(value))))

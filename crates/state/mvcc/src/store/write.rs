@@ -136,6 +136,9 @@ impl WriteTxn<'_> {
     /// Returns the key-value that this or an earlier transaction put at `revision`, or `None` if it
     /// has been compacted.
     pub fn value(&self, revision: Revision) -> Result<Option<RawKeyValue>, ReadError> {
+        if revision.main < self.main && !self.store.is_in_memory(revision) {
+            self.store.prepare([revision].into_iter(), &mut Meter::default());
+        }
         self.view().value(revision)
     }
 
