@@ -192,6 +192,7 @@ impl WatchHub {
             compacted,
             quiet: true,
             skip: Skip::Possible,
+            short_skips: 0,
             values_loaded: None,
             located: None,
         };
@@ -296,6 +297,7 @@ impl WatchHub {
         let watcher = self.watcher_mut(slot);
         watcher.state = State::Synced;
         watcher.skip = Skip::Possible;
+        watcher.short_skips = 0;
     }
 
     fn make_waiting(&mut self, slot: Slot, cursor: i64) {

@@ -98,6 +98,8 @@ pub(crate) struct Watcher {
     /// Whether no event was delivered since the last progress tick.
     pub(crate) quiet: bool,
     pub(crate) skip: Skip,
+    /// The number of its last skips in a row that have saved little reading.
+    pub(crate) short_skips: u8,
     /// The revision for which previous values were last loaded from the disk.
     pub(crate) values_loaded: Option<i64>,
     /// Where its events are in a large revision. It may have passed that since.

@@ -12,8 +12,9 @@ use crate::{history::History, scheduler::Place};
 
 /// The turns of the sweep that pay for one of [`Lane::Newest`], whose reads the sweep may repeat.
 const NEWEST_PRICE: usize = 4;
-/// The turns that [`Lane::Newest`] can take before they are paid for.
-const NEWEST_BURST: usize = 8;
+/// [`Lane::Newest`] can take eight turns before they are paid for. It takes more only while the
+/// sweep waits for the disk.
+const DEBT_MAX: usize = 8 * NEWEST_PRICE;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Lane {
@@ -55,7 +56,7 @@ impl Lanes {
         match lane {
             Lane::Current => {}
             Lane::Sweep => self.debt = self.debt.saturating_sub(1),
-            Lane::Newest => self.debt += NEWEST_PRICE,
+            Lane::Newest => self.debt = self.debt.min(DEBT_MAX) + NEWEST_PRICE,
         }
     }
 }
@@ -73,7 +74,7 @@ impl WatchHub {
         let newest = match lane {
             Lane::Sweep => return [self.sweep_start(history), None],
             Lane::Current => self.scheduler.newest(i64::MAX).filter(|cursor| *cursor > old),
-            Lane::Newest if self.lanes.debt >= NEWEST_BURST * NEWEST_PRICE => None,
+            Lane::Newest if self.lanes.debt >= DEBT_MAX && !self.loads.delays(Lane::Sweep) => None,
             Lane::Newest => self.scheduler.newest(old),
         };
 

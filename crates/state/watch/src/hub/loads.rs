@@ -57,6 +57,11 @@ pub(super) struct Loads {
 }
 
 impl Loads {
+    /// Returns whether a lane is waiting for the disk.
+    pub(super) fn delays(&self, lane: Lane) -> bool {
+        self.lanes[lane as usize].is_some_and(|load| !load.is_finished)
+    }
+
     /// Returns the revision from which events have been loaded for a lane, once.
     pub(super) fn take_finished(&mut self, lane: Lane) -> Option<i64> {
         self.lanes[lane as usize].take_if(|load| load.is_finished).map(|load| load.from)

@@ -2,7 +2,8 @@
 //!
 //! The key index knows when each key has changed. Asking it costs the keys of a watcher's range,
 //! whereas all waiting watchers share the cost of a read. The more of them there are, the narrower
-//! a range must therefore be.
+//! a range must therefore be. Each short skip halves that limit, so that a wide range with a busy key
+//! is not searched again after every read.
 
 use super::WatchHub;
 use crate::{
@@ -15,6 +16,10 @@ use crate::{
 const KEYS_PER_REVISION: usize = 256;
 /// The least share of them that a watcher gets.
 const SHARE_MIN: usize = 4;
+/// A skip over fewer reads is short.
+const SHORT_READS: usize = 4;
+/// Examining this many keys costs about as much as a delivery, so short skips do not prevent it.
+const FEW_KEYS: usize = 256;
 
 impl WatchHub {
     /// Lets a watcher skip soon, if it is waiting.
@@ -43,10 +48,18 @@ impl WatchHub {
 
             let behind = history.revision().abs_diff(watcher.cursor) as usize + 1;
             let keys_max = share.saturating_mul(behind.min(self.budget.max_revisions));
-            match history.next_change(&watcher.spec.range, watcher.cursor, keys_max) {
-                Some(next) => self.move_cursor(slot, next),
-                None => watcher.skip = Skip::TooWide,
-            }
+            let halved = keys_max.unbounded_shr(watcher.short_skips.into());
+            let keys_max = keys_max.min(halved.max(FEW_KEYS));
+            let Some(next) = history.next_change(&watcher.spec.range, watcher.cursor, keys_max)
+            else {
+                watcher.skip = Skip::TooWide;
+                continue;
+            };
+
+            let reads = next.abs_diff(watcher.cursor) as usize / self.budget.max_revisions;
+            watcher.short_skips =
+                if reads < SHORT_READS { watcher.short_skips.saturating_add(1) } else { 0 };
+            self.move_cursor(slot, next);
         }
     }
 }

@@ -151,3 +151,27 @@ fn steady_arrivals_starve_no_watcher() {
         assert!(steps_in_a_crowd(YOUNG, behind) <= 2 * 3 * YOUNG / BUDGET.max_revisions);
     }
 }
+
+#[test]
+fn a_wide_range_with_a_busy_key_is_not_searched_after_every_read() {
+    let mut world = aged(YOUNG, 1, YOUNG, BUDGET);
+    world.store.indexed_max = Some(usize::MAX);
+    (0..300).for_each(|number| world.put(&format!("idle/{number}"), ""));
+
+    world.watch(0, 0, spec("h", "j", Start::At(2)));
+    world.sync();
+    assert_eq!(world.take(0).iter().map(Delivery::count).sum::<usize>(), YOUNG + 300);
+    assert!(world.store.index_lookups.get() <= 5);
+}
+
+#[test]
+fn a_watcher_whose_events_are_in_memory_does_not_wait_for_the_loads_of_an_older_one() {
+    let mut world = aged(YOUNG, 2, 100, BUDGET);
+    world.store.cached_from = 100;
+    world.put("key", "");
+
+    world.watch(0, 0, spec("key", "", Start::At(2)));
+    world.watch(1, 0, spec("key", "", Start::At(100)));
+    world.sync();
+    assert_eq!([world.take(0).len(), world.take(1).len()], [0, 1]);
+}

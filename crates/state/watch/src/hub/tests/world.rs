@@ -41,6 +41,7 @@ pub(super) struct Store {
     pub(super) has_corrupt_values: bool,
     pub(super) value_reads: Cell<usize>,
     pub(super) event_reads: Cell<usize>,
+    pub(super) index_lookups: Cell<usize>,
     /// The events that all reads have gone over.
     pub(super) events_visited: Cell<usize>,
     /// The most events that a transaction lists, and that a page has.
@@ -190,6 +191,7 @@ impl History for Store {
     }
 
     fn next_change(&self, range: &KeyRange, from: i64, keys_max: usize) -> Option<i64> {
+        self.index_lookups.set(self.index_lookups.get() + 1);
         let keys_max = self.indexed_max?.min(keys_max);
         let keys = self.index.range(range.start().clone()..);
         let keys = keys.take_while(|(key, _)| range.contains(key));
