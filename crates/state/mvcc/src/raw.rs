@@ -2,9 +2,7 @@
 
 use api::kv::RawKeyValue;
 use bytes::{BufMut, Bytes};
-use prost::encoding::{
-    WireType, decode_key, decode_varint, encode_key, encode_varint, encoded_len_varint,
-};
+use prost::encoding::{WireType, decode_varint, encode_key, encode_varint, encoded_len_varint};
 
 /// The fields of a key-value to encode. Zero values are omitted, as in protobuf.
 #[derive(Clone, Copy, Debug, Default)]
@@ -61,19 +59,20 @@ fn put_bytes(tag: u32, bytes: &[u8], out: &mut Vec<u8>) {
 }
 
 /// Returns the key of an encoded key-value without copying it, or `None` if the message is
-/// malformed. The key is normally the first field.
+/// malformed.
 pub(crate) fn key(raw: &RawKeyValue) -> Option<Bytes> {
-    let mut rest = &raw.0[..];
-    if rest.is_empty() {
-        return Some(Bytes::new());
+    match leading_key(&raw.0) {
+        Some(key) => Some(raw.0.slice_ref(key)),
+        None => Some(raw.decode().ok()?.key),
     }
-    let (tag, wire_type) = decode_key(&mut rest).ok()?;
-    if tag != 1 || wire_type != WireType::LengthDelimited {
-        return Some(raw.decode().ok()?.key);
-    }
-    let len = usize::try_from(decode_varint(&mut rest).ok()?).ok()?;
-    let start = raw.0.len() - rest.len();
-    (len <= rest.len()).then(|| raw.0.slice(start..start + len))
+}
+
+/// Borrows the key of an encoded key-value, if it is the first field, as it normally is.
+pub(crate) fn leading_key(value: &[u8]) -> Option<&[u8]> {
+    const KEY_TAG: u8 = 0x0a;
+    let mut rest = value.strip_prefix(&[KEY_TAG])?;
+    let length = decode_varint(&mut rest).ok()?;
+    rest.get(..usize::try_from(length).ok()?)
 }
 
 /// Returns the length of the key and the value together, without decoding the message.

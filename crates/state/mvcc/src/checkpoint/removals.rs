@@ -11,7 +11,10 @@ use backend::{Bucket, Error, Op, ReadTx};
 use bytes::Bytes;
 use prost::encoding::{decode_varint, encode_varint};
 
-use super::seal;
+use super::{
+    rules::removal_bytes_max,
+    seal::{self, Seal},
+};
 
 /// The most removals in a record, of at most 14 bytes each. The backend would split a longer value
 /// into pieces, which an earlier release would leak when it drops the bucket.
@@ -68,18 +71,20 @@ pub(crate) struct Removals {
 }
 
 impl Removals {
-    /// Returns `None` if they would take more than `bytes_max` of memory.
-    pub(crate) fn read(tx: &dyn ReadTx, bytes_max: u64) -> Result<Option<Removals>, Error> {
+    /// Returns their number, or `None` if they would take too much memory next to the checkpoint.
+    pub(crate) fn count(tx: &dyn ReadTx, seal: Seal) -> Result<Option<usize>, Error> {
         let mut count = 0;
         tx.scan(Bucket::Checkpoint, b"", &mut |_, value| {
             // The last byte of a varint is the only one without the high bit.
             count += value.iter().filter(|byte| **byte < 0x80).count() / 2;
             ControlFlow::Continue(())
         })?;
-        if count as u64 * BYTES_PER_REMOVAL > bytes_max {
-            return Ok(None);
-        }
+        Ok((count as u64 * BYTES_PER_REMOVAL <= removal_bytes_max(seal.bytes)).then_some(count))
+    }
 
+    /// Returns `None` if [`Removals::count`] does.
+    pub(crate) fn read(tx: &dyn ReadTx, seal: Seal) -> Result<Option<Removals>, Error> {
+        let Some(count) = Removals::count(tx, seal)? else { return Ok(None) };
         let mut sorted = Vec::with_capacity(count);
         tx.scan(Bucket::Checkpoint, b"", &mut |key, mut value| {
             let mut main = 0_i64;

@@ -22,7 +22,7 @@ pub(crate) const PAUSE_UNUSED: Duration = Duration::from_secs(1);
 
 /// Returns the memory that a start may use for the removals since a checkpoint of `file_bytes`.
 /// After more removals it reads all rows, so that it needs little more memory than the index.
-pub(crate) fn removal_bytes_max(file_bytes: u64) -> u64 {
+pub(super) fn removal_bytes_max(file_bytes: u64) -> u64 {
     (file_bytes / 4).max(10 << 20)
 }
 

@@ -80,9 +80,10 @@ impl Index {
         self.added - self.removed
     }
 
-    /// Counts the keys with older versions or a tombstone.
-    pub(crate) fn stale_keys(&self) -> usize {
-        self.info.iter().map(|info| info.stale as usize).sum()
+    /// Counts the entries that pieces of [`Wanted::Stale`] keys have together.
+    pub(crate) fn entries_of_stale_chunks(&self) -> usize {
+        let stale = self.chunks.iter().zip(&self.info).filter(|(_, info)| info.stale > 0);
+        stale.map(|(chunk, _)| chunk.len()).sum()
     }
 
     /// Counts the versions that were ever loaded, added or removed.

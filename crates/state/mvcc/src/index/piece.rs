@@ -89,14 +89,17 @@ impl Index {
         parts
     }
 
-    /// Counts the entries that pieces of live keys would have, which include some deleted keys.
-    /// Also returns the part of the bounds that is still to be counted.
+    /// Counts the entries that pieces of live keys would have, which include some deleted keys. A
+    /// skipped chunk counts as one. Also returns the bounds that are still to be counted.
     pub(crate) fn entries(&self, bounds: &Bounds) -> (usize, Option<Bounds>) {
         let span = self.seek(&bounds.start)..self.seek_end(bounds);
         let mut chunks = chunks_of(&span);
         let examined = chunks.by_ref().take(CHUNKS_PER_LOCK);
-        let live = examined.filter(|at| Wanted::LIVE.may_be_in(self.info[*at]));
-        let entries = live.map(|at| self.slots_of(at, &span).len()).sum();
+        let cost = |at: usize| match Wanted::LIVE.may_be_in(self.info[at]) {
+            true => self.slots_of(at, &span).len(),
+            false => 1,
+        };
+        let entries = examined.map(cost).sum();
 
         let start = chunks.next().map(|next| self.chunks[next].entry(0).key().into());
         (entries, start.map(|start| Bounds { start, end: bounds.end.clone() }))

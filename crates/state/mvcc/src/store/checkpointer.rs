@@ -229,6 +229,12 @@ impl Checkpointer {
         ops.push(seal.put());
         store.backend.commit(&ops)?;
         self.sealed = Some(seal);
+
+        // The records of a compaction that ran meanwhile remain. If a start would not load that
+        // many, the next checkpoint is due at once.
+        if removals::Removals::count(&*store.backend.read()?, seal)?.is_none() {
+            self.begun_at = None;
+        }
         Ok(CheckpointStep::Sealed { revision: seal.revision, bytes: seal.bytes })
     }
 

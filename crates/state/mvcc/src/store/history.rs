@@ -13,7 +13,6 @@ use backend::{
     schema::key::{self, RevisionKey},
 };
 use bytes::Bytes;
-use prost::encoding::decode_varint;
 
 use super::Store;
 use crate::{
@@ -274,7 +273,7 @@ impl Store {
 
             let (_, events, listing) =
                 group.get_or_insert_with(|| (revision.main, Vec::new(), self.listing()));
-            if !deleted && leading_key(value).is_some_and(|key| !(batch.is_watched)(key)) {
+            if !deleted && raw::leading_key(value).is_some_and(|key| !(batch.is_watched)(key)) {
                 batch.bytes += value.len();
                 return ControlFlow::Continue(());
             }
@@ -319,14 +318,6 @@ impl Store {
             event.prev = index.get(&event.key).and_then(|entry| entry.replaced_by(event.revision));
         }
     }
-}
-
-/// Borrows the key of an encoded key-value, if it is the first field, as it normally is.
-fn leading_key(value: &[u8]) -> Option<&[u8]> {
-    const KEY_TAG: u8 = 0x0a;
-    let mut rest = value.strip_prefix(&[KEY_TAG])?;
-    let length = decode_varint(&mut rest).ok()?;
-    rest.get(..usize::try_from(length).ok()?)
 }
 
 /// Decodes a row of the `key` bucket into an event without its previous revision.

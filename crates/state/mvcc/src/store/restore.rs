@@ -16,7 +16,7 @@ use parking_lot::{Mutex, RwLock};
 use super::{Opened, Store, compact};
 use crate::{
     checkpoint::{
-        CheckpointDir, CheckpointError, Origin, file::Blocks, removals::Removals, rules, seal::Seal,
+        CheckpointDir, CheckpointError, Origin, file::Blocks, removals::Removals, seal::Seal,
     },
     index::{Loader, Run},
     recent::{Recent, RecentLimits},
@@ -100,7 +100,7 @@ struct Resumed {
 /// Loads the sealed checkpoint, and applies the changes since.
 fn resume(tx: &dyn ReadTx, dir: &CheckpointDir) -> Result<Option<Resumed>, CheckpointError> {
     let Some(seal) = Seal::read(tx)? else { return Ok(None) };
-    let Some(removals) = Removals::read(tx, rules::removal_bytes_max(seal.bytes))? else {
+    let Some(removals) = Removals::read(tx, seal)? else {
         return Ok(None);
     };
 

@@ -56,6 +56,13 @@ struct Row<'t> {
     size: u64,
 }
 
+impl Row<'_> {
+    fn key(&self) -> Option<Cow<'_, [u8]>> {
+        let decoded = || Some(raw::key(&RawKeyValue(self.value.to_vec().into()))?.to_vec().into());
+        raw::leading_key(&self.value).map(Cow::Borrowed).or_else(decoded)
+    }
+}
+
 /// Returns `None` if the row is corrupt or missing.
 fn read_row(tx: &dyn ReadTx, revision: Revision, deleted: bool) -> Result<Option<Row<'_>>, Error> {
     let stored = RevisionKey::new(revision, deleted);
@@ -186,11 +193,11 @@ impl Store {
         let mut bytes = 0;
         let mut is_exact = true;
         for version in self.loading(versions.to_vec(), Access::Scan, Removed::revision) {
-            if let Some(Row { value, size }) = read_row(&*tx, version.revision(), version.deleted)?
-                && let Some(key) = raw::key(&RawKeyValue(backend::to_bytes(value)))
+            if let Some(row) = read_row(&*tx, version.revision(), version.deleted)?
+                && let Some(key) = row.key()
             {
-                self.sizes.lock().change(&key, version.revision(), Change::Remove(size));
-                bytes += size;
+                self.sizes.lock().change(&key, version.revision(), Change::Remove(row.size));
+                bytes += row.size;
             } else {
                 is_exact = false;
             }

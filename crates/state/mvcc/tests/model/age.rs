@@ -143,7 +143,8 @@ fn compare_requests(shape: Shape) {
     assert_eq!(old.len(), 10);
     for kind in old.keys() {
         for (at, (unit, more)) in allowed.into_iter().enumerate() {
-            let [young, old] = [young[kind][at], old[kind][at]];
+            let young = young[kind][at];
+            let old = old[kind][at];
             assert!(old <= young + more, "{shape:?}: a {kind} needs {old} {unit}, not {young}");
         }
     }

@@ -361,11 +361,11 @@ fn writes_hurry_a_checkpoint_but_a_compaction_does_not() {
 
 #[test]
 fn a_start_reads_all_rows_rather_than_hold_very_many_removals() {
-    let node = Node::sealed(MemBackend::new(), "a");
+    let mut node = Node::sealed(MemBackend::new(), "a");
     for (records, is_used) in [(10_u64, true), (600, false)] {
         // Each record has 1,000 removals of revisions that came after the checkpoint.
         let record = |number: u64| {
-            let key = number.to_be_bytes().repeat(3).into();
+            let key = [2, number, 0].map(u64::to_be_bytes).concat().into();
             Op::Put { bucket: Bucket::Checkpoint, key, value: vec![100; 2000].into() }
         };
         node.member.backend.commit(&Vec::from_iter((0..records).map(record))).unwrap();
@@ -373,6 +373,13 @@ fn a_start_reads_all_rows_rather_than_hold_very_many_removals() {
         assert_eq!(matches!(restarted.origin(), Origin::Checkpoint { .. }), is_used);
         assert_eq!(matches!(restarted.origin(), Origin::Rows), !is_used);
     }
+
+    // A checkpoint that must keep those records is replaced once their compaction has finished.
+    node.fill("b");
+    node.seal();
+    node.member.compact(2).unwrap();
+    node.seal();
+    assert!(matches!(node.restarted().origin(), Origin::Checkpoint { removed: 0, .. }));
 }
 
 /// Commit d4a580e1 wrote the fixture for the same history.

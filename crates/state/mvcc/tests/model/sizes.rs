@@ -110,8 +110,8 @@ fn deleted_keys_next_to_live_ones_count_as_entries_until_they_are_compacted() {
         [("0", "\0"), ("0500", "2001"), ("1500", ""), ("2", "1"), ("4", "\0")]
             .map(|(key, end)| member.store.entries_in(&crate::common::key_range(key, end)))
     };
-    let skipped = 3 * thresholds::INDEX_CHUNK_KEYS_MAX;
-    assert_eq!(entries(&member), [3000 - skipped, 1501 - skipped, 0, 0, 0]);
+    let skipped = 3 * (thresholds::INDEX_CHUNK_KEYS_MAX - 1);
+    assert_eq!(entries(&member), [3000 - skipped, 1501 - skipped, 1, 0, 0]);
     member.put("0000", "");
     member.compact(member.store.revision()).unwrap();
     member.settle();

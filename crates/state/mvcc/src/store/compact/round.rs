@@ -18,7 +18,7 @@ use crate::{
 const VERSIONS: usize = thresholds::COMPACTION_ROUND_VERSIONS;
 /// A round may hold one version for this many keys that it walks. That keeps the cost of all walks
 /// proportional to the versions, for a few percent of the memory of those keys.
-const KEYS_PER_VERSION: usize = 5;
+const KEYS_PER_VERSION: usize = 8;
 /// The most versions of any round, because one step sorts them.
 const VERSIONS_MAX: usize = 1 << 20;
 /// About the most keys and versions that one step visits.
@@ -56,7 +56,8 @@ impl Selection {
     /// simulator get several rounds from few versions.
     pub(super) fn new(index: &Index, main: i64, batch_limit: usize) -> Selection {
         let usual = batch_limit.saturating_pow(3).clamp(4, VERSIONS);
-        let versions_max = (index.stale_keys() / KEYS_PER_VERSION).clamp(usual, VERSIONS_MAX);
+        let versions_max =
+            (index.entries_of_stale_chunks() / KEYS_PER_VERSION).clamp(usual, VERSIONS_MAX);
         let removable = index.versions() as usize - index.keys;
         let versions = Vec::with_capacity(versions_max.min(removable));
         Selection { main, versions, end: LAST, versions_max, rest: Some(Bounds::all()) }
