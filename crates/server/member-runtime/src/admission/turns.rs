@@ -125,7 +125,8 @@ impl WriteTurn<'_> {
 
         let committed = self.proposer.status.progress.committed();
         let has_others = load.has_others(&long, committed, self.proposer.pending());
-        let work = measured.unwrap_or(turn.cost().min(ESTIMATE_MAX));
+        // A write that was refused at once has not been applied.
+        let work = measured.unwrap_or(turn.cost().min(ESTIMATE_MAX).min(took));
         keep_for(turn, load.end_long(long, has_others.then_some(work)));
     }
 }

@@ -255,8 +255,12 @@ impl Turn {
             false => 0,
         };
 
+        // A flood that visits keys prolongs `took` with whatever the window admits, so that would
+        // never narrow it again.
+        let most = if gate.load().is_light(gate.visits.load(Relaxed)) { took } else { waited };
+
         let before = gate.window.load(Relaxed);
-        let window = before.max(write_window(least)).min(write_window(took));
+        let window = before.max(write_window(least)).min(write_window(most));
         if window != before {
             self.set_window(window);
         }
@@ -341,6 +345,21 @@ mod tests {
         assert_eq!(flood(&greedy, 1000, || {}), 600);
         assert_eq!(flood(&greedy, 1000, write), 200);
         assert_eq!(flood(&greedy, NARROWED_COST as usize / 10 + 1, write), 600);
+    }
+
+    #[test]
+    fn a_flood_that_visits_keys_does_not_keep_the_window_that_a_stall_has_widened() {
+        let clients = Arc::new(Clients::default());
+        let connection = connect(&clients, "a");
+        let window = || gate(&connection, Queue::Write).load().window;
+        let usual = window();
+        let mut flood = enter(&connection, LARGE).now_or_never().unwrap();
+        flood.add_visits(LARGE);
+
+        flood.observe_write(50_000, 50_000);
+        assert!(window() > usual);
+        flood.observe_write(200_000, 0);
+        assert_eq!(window(), usual);
     }
 
     #[test]
