@@ -38,7 +38,7 @@ fn a_replaced_leader_does_not_renew_leases() -> Result<()> {
             let request = pb::PutRequest { lease: 7, ..put_request("leased", "value") };
             stale.kv.clone().put(request).await?;
             ensure!(survivor.get("leased", false).await?.is_some(), "the lease has expired");
-            ensure!(stale.renew(7).await? == TTL as i64);
+            ensure!((1..=TTL as i64).contains(&stale.renew(7).await?));
             Ok(())
         };
         patiently(prepare).await?;

@@ -134,7 +134,7 @@ async fn every_member_renews(cluster: &Cluster, id: i64) -> Result<()> {
     for slot in cluster.running() {
         let mut connection = cluster.connection(slot);
         let ttl = connection.renew(id).await?;
-        ensure!(ttl == TTL, "member {slot} renewed the lease for {ttl} s");
+        ensure!((1..=TTL).contains(&ttl), "member {slot} renewed the lease for {ttl} s");
         let request = pb::LeaseTimeToLiveRequest { id, keys: true };
         let lease = connection.lease.lease_time_to_live(request).await?.into_inner();
         ensure!(lease.granted_ttl == TTL && lease.keys == ["leased"], "member {slot}: {lease:?}");

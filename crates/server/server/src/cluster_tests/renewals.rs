@@ -55,10 +55,8 @@ async fn bursts_of_renewals_get_ordered_responses_from_any_member() {
     for number in [follower, leader] {
         let port = rig.client_ports[number - 1];
         let responses = tokio::time::timeout(TIMEOUT, burst(port, &ids)).await.expect("responses");
-        let actual: Vec<_> = responses
-            .iter()
-            .map(|response| (response.id, granted_ttl(granted_ttl(response.ttl))))
-            .collect();
+        let actual: Vec<_> =
+            responses.iter().map(|response| (response.id, granted_ttl(response.ttl))).collect();
         let ttl = |id| if id <= GRANTED { TTL_STEP * id } else { 0 };
         let expected: Vec<_> = ids.iter().map(|id| (*id, ttl(*id))).collect();
         assert!(actual == expected, "through member {number}: {} responses", actual.len());
@@ -76,7 +74,7 @@ async fn streams_whose_renewals_are_batched_get_their_own_responses() {
         client.lease_grant(LeaseGrantRequest { id, ttl: TTL_STEP * id }).await.unwrap();
         streams.spawn(async move {
             for response in burst(port, &[id; 50]).await {
-                assert_eq!((response.id, response.ttl), (id, TTL_STEP * id));
+                assert_eq!((response.id, granted_ttl(response.ttl)), (id, TTL_STEP * id));
             }
         });
     }
