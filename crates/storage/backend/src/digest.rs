@@ -54,9 +54,10 @@ impl ValueOrDigest<'_> {
     }
 
     /// Continues a CRC-32C with the value.
+    #[inline]
     pub fn append_to(self, crc: u32) -> u32 {
         match self {
-            ValueOrDigest::Value(value) => crc32c::crc32c_append(crc, value),
+            ValueOrDigest::Value(value) => crate::crc::append(crc, value),
             // `crc32c_combine` would compute its matrices again for every value.
             ValueOrDigest::Digest(digest) => {
                 let bits = (0..SHIFTS.len()).filter(|&n| (digest.bytes >> n) & 1 == 1);

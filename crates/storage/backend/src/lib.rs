@@ -12,6 +12,7 @@ mod backend;
 pub mod bbolt;
 mod bucket;
 mod corruption;
+mod crc;
 mod db_sum;
 mod digest;
 #[allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "LMDB maps a real file")]

@@ -294,7 +294,7 @@ impl Hasher {
                 return;
             }
         }
-        self.crc = crc32c::crc32c_append(self.crc, key);
+        self.crc = ValueOrDigest::Value(key).append_to(self.crc);
         self.crc = value.append_to(self.crc);
     }
 

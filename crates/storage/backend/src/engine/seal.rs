@@ -6,7 +6,7 @@
 
 use heed::{Database, RoTxn, RwTxn, WithoutTls, types::Bytes};
 
-use crate::Bucket;
+use crate::{Bucket, crc};
 
 pub(super) const SEAL_BYTES: usize = 4;
 
@@ -31,8 +31,8 @@ impl Seals {
     }
 
     pub(super) fn checksum(&self, bucket: Bucket, key: &[u8], value: &[u8]) -> u32 {
-        let key = crc32c::crc32c_append(self.0[bucket as usize], key);
-        crc32c::crc32c_append(key, value)
+        let key = crc::append(self.0[bucket as usize], key);
+        crc::append(key, value)
     }
 
     /// Writes a plain value and its checksum to `out`.

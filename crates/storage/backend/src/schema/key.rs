@@ -51,6 +51,7 @@ impl std::ops::Deref for RevisionKey {
 
 /// Returns the revision of a key and whether it is a tombstone, or `None` if the bytes are not a
 /// revision key or the revision is out of range.
+#[inline]
 pub fn decode(key: &[u8]) -> Option<(Revision, bool)> {
     let tombstone = match key.len() {
         KEY_BYTES => false,
