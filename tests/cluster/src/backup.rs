@@ -193,7 +193,7 @@ async fn metric(server: &Server, name: &str) -> Result<i64> {
 }
 
 /// Succeeds if the member that uploads the backup has no pending entries.
-async fn is_shipped(cluster: &Cluster) -> Result<()> {
+pub async fn is_shipped(cluster: &Cluster) -> Result<()> {
     for server in cluster.servers() {
         if metric(&server, "is_shipping").await? == 1 {
             ensure!(metric(&server, "base_time_seconds").await? > 0, "there is no base");

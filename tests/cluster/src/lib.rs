@@ -10,6 +10,7 @@
 //! | [`requests`] | Builders for requests |
 //! | [`throttle`] | Slow and paused clients |
 //! | [`dataset`] | Many keys, and checks that results have all of them |
+//! | [`age`] | The long history of an old store |
 //! | [`disk`] | A disk that can stall |
 //! | [`volatile`] | A disk that can lose unsynced data, or be full, slow or failing |
 //! | [`cgroup`] | A memory limit for a member |
@@ -30,6 +31,7 @@
 //! root. Without them, members run on loopback.
 
 pub mod advice;
+pub mod age;
 pub mod backup;
 pub mod binary;
 pub mod certificates;

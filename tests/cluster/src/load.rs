@@ -28,6 +28,7 @@ use bytes::Bytes;
 use tokio::task::JoinSet;
 use tonic::Status;
 
+pub(crate) use self::keys::call;
 use crate::connection::{Connection, Server};
 
 /// The timeout of the test's own requests, as opposed to those of the generated clients.
@@ -193,7 +194,7 @@ impl Load {
         let client = shared.next_client.fetch_add(1, Ordering::Relaxed) as u32;
         let request = Request::put(key.to_owned(), format!("{value}{client}"));
         let invoked = shared.clock.now();
-        let result = keys::call(&connection, &request, false).await;
+        let result = call(&connection, &request, false).await;
         shared.record(&mut self.probes, client, invoked, request, result.clone());
         Ok(result?.revision)
     }
@@ -205,7 +206,7 @@ impl Load {
         let connection = Connection::to(&self.shared.servers[slot], SLOW_CALL_LIMIT)?;
         let key = Bytes::from_static(b"failed");
         let first = Request { consistency: Consistency::At(1), ..Request::get(key.clone()) };
-        let read = keys::call(&connection, &first, false).await;
+        let read = call(&connection, &first, false).await;
         let is_compacted = read.is_err_and(|status| status.message().contains("been compacted"));
         for revision in [i64::MAX / 2].into_iter().chain(is_compacted.then_some(1)) {
             let success = vec![
@@ -214,7 +215,7 @@ impl Load {
             ];
             let consistency = Consistency::At(revision);
             let request = Request { success, consistency, ..Request::default() };
-            let result = keys::call(&connection, &request, false).await;
+            let result = call(&connection, &request, false).await;
             ensure!(result.is_err(), "a transaction has read revision {revision}: {result:?}");
         }
         Ok(())
@@ -289,7 +290,7 @@ impl Load {
         for &slot in slots {
             let connection = Connection::to(&servers[slot], SLOW_CALL_LIMIT)?;
             let invoked = clock.now();
-            let response = keys::call(&connection, &read, false).await;
+            let response = call(&connection, &read, false).await;
             let response = response.with_context(|| format!("read everything at {slot}"))?;
             let client = self.shared.next_client.fetch_add(1, Ordering::Relaxed) as u32;
             self.shared.record(history, client, invoked, read.clone(), Ok(response));
@@ -320,7 +321,7 @@ fn everything(consistency: Consistency) -> Request {
 /// Reads all keys of a member at a revision, outside any history.
 pub async fn state_at(server: &Server, revision: i64) -> Result<Vec<Kv>> {
     let connection = Connection::to(server, SLOW_CALL_LIMIT)?;
-    let response = keys::call(&connection, &everything(Consistency::At(revision)), false).await?;
+    let response = call(&connection, &everything(Consistency::At(revision)), false).await?;
     match response.results.into_iter().next() {
         Some(StepResult::Range(kvs)) => Ok(kvs),
         _ => unreachable!("a range request has a range as its result"),

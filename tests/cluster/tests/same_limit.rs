@@ -27,11 +27,16 @@ use self::{
 /// The variable that selects the seeds, as `N` or `A..B`.
 const SEEDS: &str = "OXETCD_LIMIT_SEEDS";
 const DEFAULT_SEEDS: Range<u64> = 0..3;
+/// The variable that gives every drawn load this many old versions.
+const OLD_VERSIONS: &str = "OXETCD_OLD_VERSIONS";
+/// A default seed, and old versions for it that an unoptimized member writes in a few seconds.
+const SMALL_AGE: (u64, usize) = (1, 20_000);
 /// A seed with every kind of reader, whose load is well within what etcd serves.
 const MODEST_SEED: u64 = 2;
 /// Close to its limit, etcd may collect garbage for minutes instead of dying. This includes the
 /// pauses.
 const ETCD_TIMEOUT: Duration = Duration::from_secs(90);
+const AGING_PER_VERSION: Duration = Duration::from_micros(200);
 
 enum Outcome {
     /// The member has served everything but these parts of the case.
@@ -72,10 +77,9 @@ impl Outcome {
 /// Runs one step, and finds out whether the member has survived it.
 async fn attempt(
     cluster: &mut Cluster,
+    limit: Duration,
     step: impl Future<Output = Result<Vec<Failure>>>,
 ) -> Outcome {
-    let is_etcd = cluster.member(0).binary.kind == Kind::Etcd;
-    let limit = if is_etcd { ETCD_TIMEOUT } else { 5 * READY_LIMIT };
     let result = tokio::time::timeout(limit, step).await.context("no response in time");
     let failures = result.flatten().unwrap_or_else(|error| vec![(Part::Whole, error)]);
     if !failures.is_empty() {
@@ -87,6 +91,10 @@ async fn attempt(
 
 /// Runs cases of a load. A new member takes over after a failure, or a change of the data.
 fn outcomes(binary: &Binary, load: &Load, cases: &[Case]) -> Result<Vec<Outcome>> {
+    let limit = if binary.kind == Kind::Etcd { ETCD_TIMEOUT } else { 5 * READY_LIMIT };
+    // A timeout of etcd excuses oxetcd, so aging must not use up its time.
+    let fill_limit = limit + AGING_PER_VERSION * load.old_versions as u32;
+
     let mut outcomes = Vec::new();
     while outcomes.len() < cases.len() {
         let memory_limit = Some((load.memory_mib as u64) << 20);
@@ -102,13 +110,13 @@ fn outcomes(binary: &Binary, load: &Load, cases: &[Case]) -> Result<Vec<Outcome>
             let data = Dataset::new(load.keys, load.value_bytes);
             let target = Target { server: cluster.server(0), kind: binary.kind, data };
             let fill = async { target.fill(load).await.context("fill").map(|()| Vec::new()) };
-            let filled = attempt(cluster, fill).await;
+            let filled = attempt(cluster, fill_limit, fill).await;
             if !filled.is_served() {
                 outcomes.push(filled);
                 return Ok(());
             }
             for case in &cases[outcomes.len()..] {
-                let outcome = attempt(cluster, target.run(case)).await;
+                let outcome = attempt(cluster, limit, target.run(case)).await;
                 let is_last = matches!(case, Case::Churn(_)) || !outcome.is_served();
                 outcomes.push(outcome);
                 if is_last {
@@ -183,10 +191,21 @@ fn seeds() -> Result<Range<u64>> {
     seeds.with_context(|| format!("invalid {SEEDS} {text:?}: expected N or A..B, with A below B"))
 }
 
+fn drawn_loads() -> Result<Vec<Load>> {
+    let forced = std::env::var(OLD_VERSIONS).ok().map(|text| text.parse()).transpose();
+    let forced = forced.with_context(|| format!("invalid {OLD_VERSIONS}: expected a number"))?;
+    let draw = |seed| {
+        let load = loads::draw(seed);
+        let small = (seed == SMALL_AGE.0).then_some(SMALL_AGE.1);
+        Load { old_versions: forced.or(small).unwrap_or(load.old_versions), ..load }
+    };
+    Ok(seeds()?.map(draw).collect())
+}
+
 #[test]
 #[ignore = "needs root and memory cgroups and etcd and disk space"]
 fn oxetcd_serves_whatever_etcd_serves_under_the_same_memory_limit() -> Result<()> {
-    compare(&Vec::from_iter(seeds()?.map(loads::draw)), |_| true)
+    compare(&drawn_loads()?, |_| true)
         .with_context(|| format!("a drawn load has failed; set {SEEDS} to its seed to repeat it"))
 }
 
@@ -202,7 +221,10 @@ fn more_connections_and_streams_than_fit_do_not_kill_a_member() -> Result<()> {
     let burst = loads::Burst { puts: 1400, value_bytes: 200_000, connections: 700 };
     let cases =
         vec![Case::Burst(burst), Case::Watch { streams: 6000, watchers: 1, value_bytes: 1000 }];
-    compare(&[Load { seed: None, memory_mib: 112, keys: 1, value_bytes: 1, cases }], |_| true)
+    compare(
+        &[Load { seed: None, memory_mib: 112, old_versions: 0, keys: 1, value_bytes: 1, cases }],
+        |_| true,
+    )
 }
 
 /// A load that no server can pass would excuse every failure.

@@ -45,6 +45,9 @@ struct Arguments {
     /// cluster.
     #[arg(long)]
     swaps: Option<usize>,
+    /// Starts from a store with this many old versions, instead of those that the seed draws.
+    #[arg(long)]
+    old_versions: Option<usize>,
     /// The binary under test.
     #[arg(long, default_value = "oxetcd")]
     binary: String,
@@ -114,7 +117,8 @@ fn main() -> Result<ExitCode> {
     let mut tally = Tally::default();
     for seed in arguments.seed..=u64::MAX {
         let draw = if arguments.swaps.is_some() { schedule::draw_swaps } else { schedule::draw };
-        let (config, drawn) = draw(seed, facilities);
+        let (mut config, drawn) = draw(seed, facilities);
+        config.old_versions = arguments.old_versions.unwrap_or(config.old_versions);
         let steps = if arguments.steps.is_empty() { drawn } else { arguments.steps.clone() };
         println!("seed {seed}: {config:?}\nsteps: {}", schedule::text(&steps));
         if arguments.dry_run {
@@ -169,6 +173,7 @@ fn report(arguments: &Arguments, scenario: &Scenario, steps: &[Step], failure: &
             format!("--seed {seed} --rate {rate} --binary {}", scenario.oxetcd.path.display());
         line.extend(scenario.etcd.iter().map(|etcd| format!(" --etcd {}", etcd.path.display())));
         line.extend(arguments.swaps.map(|count| format!(" --swaps {count}")));
+        line.extend(arguments.old_versions.map(|count| format!(" --old-versions {count}")));
         let forced = shortcuts::text(&scenario.shortcuts);
         line.extend((!forced.is_empty()).then(|| format!(" --shortcuts {forced}")));
         line.extend((!steps.is_empty()).then(|| format!(" --steps {}", schedule::text(steps))));

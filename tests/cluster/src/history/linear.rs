@@ -169,7 +169,7 @@ impl Summary {
 /// Apply [`crate::history::serial::Serial::resolve`] first, so that fewer outcomes are unknown.
 pub fn check_history(history: &History, limits: Limits) -> Summary {
     let mut summary = Summary::default();
-    for group in partition::groups(&history.operations) {
+    for group in partition::groups(history) {
         if summary.undecided.len() + summary.violations.count >= HARD_GROUPS {
             summary.undecided.push(format!("{}: enough was found before", group.name()));
             continue;

@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use crate::history::operations::{Consistency, Operation, Outcome, Request, Step, in_range, show};
+use crate::history::operations::{
+    Consistency, History, Operation, Outcome, Request, Step, in_range, show,
+};
 
 /// Keys that are connected by operations, with those operations.
 pub(crate) struct Group {
@@ -37,8 +39,10 @@ impl Group {
 }
 
 /// Groups the operations for which [`counts`] is true. The groups are ordered by their first keys.
-pub(crate) fn groups(operations: &[Operation]) -> Vec<Group> {
-    let relevant: Vec<usize> = (0..operations.len()).filter(|&i| counts(&operations[i])).collect();
+pub(crate) fn groups(history: &History) -> Vec<Group> {
+    let History { operations, aged_until, .. } = history;
+    let relevant: Vec<usize> =
+        (0..operations.len()).filter(|&i| counts(&operations[i], *aged_until)).collect();
     let mut numbers: BTreeMap<Bytes, usize> = BTreeMap::new();
     for &i in &relevant {
         touched(&operations[i].request, |key, _| {
@@ -79,8 +83,9 @@ pub(crate) fn groups(operations: &[Operation]) -> Vec<Group> {
 }
 
 /// Whether the search has to place this operation.
-fn counts(operation: &Operation) -> bool {
-    let may_matter = match operation.outcome {
+fn counts(operation: &Operation, aged_until: i64) -> bool {
+    let may_matter = match &operation.outcome {
+        Outcome::Done(it) if it.wrote() && (2..=aged_until).contains(&it.revision) => false,
         Outcome::Done(_) | Outcome::Seen { .. } => true,
         Outcome::Unknown => operation.request.may_write(),
         Outcome::Never => false,

@@ -240,7 +240,7 @@ impl Client {
 
 /// Sends one request. A malformed response is returned as an error, so the outcome counts as
 /// unknown.
-pub(super) async fn call(
+pub(crate) async fn call(
     connection: &Connection,
     request: &Request,
     prev: bool,

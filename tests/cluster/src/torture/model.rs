@@ -5,6 +5,7 @@
 //! therefore prepended to its history as synthetic writes, and its revisions are renumbered without
 //! the skipped ones.
 
+use crate::age::{Age, Written};
 use crate::history::{
     History,
     operations::{
@@ -30,6 +31,8 @@ pub(super) struct Model {
     jumps: Vec<(i64, i64)>,
     /// The highest revision that earlier epochs may have compacted, renumbered.
     compacted: i64,
+    /// The last revision of the old versions, or 0 if there are none.
+    pub(super) aged_until: i64,
 }
 
 /// The key space that a restore or a recovery produced.
@@ -43,6 +46,20 @@ pub(super) struct Observed {
 }
 
 impl Model {
+    /// Returns the model of a new store that has applied exactly these transactions.
+    pub(super) fn aged(age: Age, all: &[Written]) -> Result<Model> {
+        let mut store = Store::default();
+        let mut changes = Vec::new();
+        for &written in all {
+            let plan = store.plan(&age.request_of(written));
+            let is_next = plan.response.succeeded && plan.response.revision == written.revision;
+            ensure!(is_next, "{written:?} does not follow the transaction before it");
+            store.commit(written.revision, &plan.events);
+            changes.push(plan.events);
+        }
+        Ok(Model { changes, aged_until: all.len() as i64 + 1, ..Model::default() })
+    }
+
     fn renumbered(&self, revision: i64) -> i64 {
         let skipped = self.jumps.iter().map(|&(from, to)| (revision.min(to) - from).max(0));
         revision - skipped.sum::<i64>()
@@ -61,6 +78,7 @@ impl Model {
         history.watches.iter_mut().for_each(|record| self.renumber_watch(record));
         let inherited = (2..).zip(&self.changes).map(|(revision, events)| write(revision, events));
         history.operations.extend(inherited);
+        history.aged_until = self.aged_until;
     }
 
     fn renumber_operation(&self, operation: &mut Operation) {
@@ -106,6 +124,7 @@ impl Model {
     pub(super) fn rewind(&mut self, revision: i64, start: i64) {
         let last = self.renumbered(revision);
         self.changes.truncate((last - 1) as usize);
+        self.aged_until = self.aged_until.min(last);
         // A revision bump compacts everything before it.
         self.compacted = if start > revision { last } else { self.compacted.min(last) };
         self.jumps.retain(|&(_, to)| to <= revision);
@@ -256,6 +275,29 @@ mod tests {
         };
         assert!(read("b", vec![kv("b", 3, 3, 1)]) && read("c", vec![]));
         assert!(!read("b", vec![]) && !read("c", vec![kv("c", 4, 4, 1)]));
+    }
+
+    #[test]
+    fn the_old_versions_of_a_store_are_checked_like_all_others() {
+        let age = Age { versions: 1, kept: "a/", deleted: "b/" };
+        let all = age.in_turns();
+        let read = |key, consistency, found: &[Kv]| {
+            let results = vec![StepResult::Range(found.to_vec())];
+            let outcome = Outcome::Done(Response { revision: 65, succeeded: true, results });
+            let request = Request { consistency, ..Request::get(key) };
+            let read = Operation { request, outcome, ..put(key, 0, 400) };
+            close(&mut Model::aged(age, &all).unwrap(), vec![read]).is_some()
+        };
+
+        let key = "b/000000/00";
+        let first = [Kv { value: "old 0/0".into(), ..kv(key, 2, 2, 1) }];
+        assert!(read(key, Consistency::At(2), &first) && !read(key, Consistency::At(2), &[]));
+        assert!(read(key, Consistency::Linearizable, &[]));
+        assert!(!read(key, Consistency::Linearizable, &first), "a deleted key has returned");
+        assert!(!read("a/common", Consistency::Linearizable, &[]), "a key is lost");
+        assert!(Model::aged(age, &all[1..]).is_err(), "a revision is skipped");
+        let early = vec![put("c", 65, 400)];
+        assert!(close(&mut Model::aged(age, &all).unwrap(), early).is_none(), "one is reused");
     }
 
     #[test]

@@ -14,6 +14,7 @@ use super::{
     tally::{Claim, Tally},
 };
 use crate::{
+    age::Age,
     binary::Kind,
     chaos::{
         self,
@@ -58,13 +59,13 @@ pub(super) struct Run<'a> {
 }
 
 impl<'a> Run<'a> {
-    /// Starts the load on a new cluster.
-    pub(super) fn start(
+    /// Ages the store of a new cluster, and starts the load.
+    pub(super) async fn start(
         scenario: &'a Scenario,
         plan: &'a chaos::Plan,
         cluster: &'a mut Cluster,
         tally: &'a mut Tally,
-    ) -> Run<'a> {
+    ) -> Result<Run<'a>> {
         let clock = Clock::start();
         let mut run = Run {
             scenario,
@@ -83,8 +84,27 @@ impl<'a> Run<'a> {
         };
         run.nemesis.spares_etcd = true;
         run.nemesis.log(&format!("the time is {}", run.wall_time(0)));
-        run.open_epoch(1);
-        run
+
+        if scenario.config.old_versions > 0 {
+            run.age().await?;
+        }
+        run.open_epoch(run.model.aged_until.max(1));
+        Ok(run)
+    }
+
+    /// Writes old versions where the load watches: the remaining keys lie between two ranges that
+    /// it reads and deletes, and the tombstones inside one.
+    async fn age(&mut self) -> Result<()> {
+        let versions = self.scenario.config.old_versions;
+        let age = Age { versions, kept: "g/010-old/", deleted: "g/010/old/" };
+        let leader = self.cluster.wait_leader(PATIENCE).await?;
+        let written = age.write(&self.cluster.connection(leader)).await;
+        self.ensure_no_crash()?;
+
+        self.model = Model::aged(age, &written?).context(Claim::History)?;
+        self.cluster.wait_equal(PATIENCE).await?;
+        self.nemesis.log(&format!("the store has {versions} old versions"));
+        Ok(())
     }
 
     /// Formats a moment of the history as a date and time.

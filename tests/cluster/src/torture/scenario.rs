@@ -93,13 +93,16 @@ impl Scenario {
             self.configure(cluster, &bucket);
         };
         let result = Cluster::with_prepared(options, prepare, async |cluster| {
-            if self.config.distant {
-                cluster.network.wire()?.set_distance_ms(DISTANCE_MS);
-            }
             if self.config.auth {
                 enable_auth(cluster).await?;
             }
-            let mut run = Run::start(self, &plan, cluster, tally);
+            let start = timeout(STEP_LIMIT, Run::start(self, &plan, cluster, tally));
+            let mut run = start.await.context("the start has stalled")??;
+            // Aging would take thousands of these round trips.
+            if self.config.distant {
+                run.cluster.network.wire()?.set_distance_ms(DISTANCE_MS);
+            }
+
             for step in steps {
                 if begun > 0 && deadline.is_some_and(|deadline| Instant::now() > deadline) {
                     break;

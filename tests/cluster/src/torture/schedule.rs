@@ -10,7 +10,10 @@ use clap::ValueEnum;
 use rand::{Rng, SeedableRng, rngs::SmallRng, seq::IndexedRandom};
 
 use super::tally::name;
-use crate::chaos::fault::{self, Fault};
+use crate::{
+    age,
+    chaos::fault::{self, Fault},
+};
 
 /// The number of steps of one seed.
 const STEPS: usize = 12;
@@ -71,6 +74,8 @@ pub struct Config {
     pub memory_mib: Option<u64>,
     /// Whether oxetcd has the smallest memory budget, and a client slowly reads large responses.
     pub paging: bool,
+    /// The versions that the store has before the load starts.
+    pub old_versions: usize,
 }
 
 /// A procedure or a check that the chaos test does not have.
@@ -178,6 +183,7 @@ pub fn draw(seed: u64, has: Facilities) -> (Config, Vec<Step>) {
         keep: *[0, 100, 500].choose(rng).expect("there are choices"),
         memory_mib: [128, 128, 256].get(rng.random_range(0..6)).copied().filter(|_| has.cgroups),
         paging: false,
+        old_versions: age::draw(seed),
     };
     // Slow readers are to meet compactions. A random choice here would change every schedule.
     let config = Config { paging: config.keep > 0 && seed.is_multiple_of(2), ..config };
@@ -196,6 +202,7 @@ pub fn draw_swaps(seed: u64, has: Facilities) -> (Config, Vec<Step>) {
         // A small database is renewed often.
         keep: 100,
         paging: false,
+        old_versions: 0,
         ..draw(seed, has).0
     };
     let steps = (0..STEPS).map(|_| {

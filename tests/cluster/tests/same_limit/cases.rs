@@ -10,6 +10,7 @@ use api::etcdserverpb::{
     response_op::Response as OpResponse,
 };
 use cluster::{
+    age::Age,
     binary::Kind,
     cluster::READY_LIMIT,
     connection::{Connection, Server},
@@ -54,6 +55,9 @@ impl Target {
 
     pub(super) async fn fill(&self, load: &Load) -> Result<()> {
         let mut connection = self.connect()?;
+        // The remaining keys lie next to the range of the data, and the tombstones inside it.
+        Age { versions: load.old_versions, kept: "j/", deleted: "k/z/" }.write(&connection).await?;
+
         connection.lease.lease_grant(pb::LeaseGrantRequest { id: LEASE, ttl: 86_400 }).await?;
         let revokes = |it: &Case| matches!(it, Case::Churn(Churn { change: Change::Revoke, .. }));
         self.data.fill(&connection, if load.cases.iter().any(revokes) { LEASE } else { 0 }).await

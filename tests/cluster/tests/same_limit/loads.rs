@@ -3,7 +3,7 @@
 use std::fmt;
 
 use api::etcdserverpb::range_request::SortTarget;
-use cluster::{dataset::KEY_BYTES, throttle::Pace};
+use cluster::{age, dataset::KEY_BYTES, throttle::Pace};
 use rand::{
     Rng, SeedableRng,
     rngs::SmallRng,
@@ -15,6 +15,8 @@ use rand::{
 pub(super) struct Load {
     pub(super) seed: Option<u64>,
     pub(super) memory_mib: usize,
+    /// The versions that the store has before it gets the keys.
+    pub(super) old_versions: usize,
     pub(super) keys: usize,
     pub(super) value_bytes: usize,
     pub(super) cases: Vec<Case>,
@@ -99,16 +101,25 @@ impl Case {
 
 impl fmt::Display for Load {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Load { seed, memory_mib, keys, value_bytes, .. } = self;
+        let Load { seed, memory_mib, old_versions, keys, value_bytes, .. } = self;
         seed.iter().try_for_each(|seed| write!(f, "seed {seed}: "))?;
-        write!(f, "{memory_mib} MiB, {keys} values of {value_bytes} bytes")
+        write!(
+            f,
+            "{memory_mib} MiB, {old_versions} old versions, {keys} values of {value_bytes} bytes"
+        )
     }
 }
 
 /// Returns loads with every kind of large response. The last has more data than memory.
 pub(super) fn fixed() -> [Load; 3] {
-    let load =
-        |keys, value_bytes, cases| Load { seed: None, memory_mib: 256, keys, value_bytes, cases };
+    let load = |keys, value_bytes, cases| Load {
+        seed: None,
+        memory_mib: 256,
+        old_versions: 0,
+        keys,
+        value_bytes,
+        cases,
+    };
     let delete = |prev_kv, readers| {
         let change = Change::Delete { prev_kv, in_txn: false };
         Case::Churn(Churn { readers, change, compacts: false, burst: None, seconds: 0 })
@@ -146,7 +157,14 @@ pub(super) fn draw(seed: u64) -> Load {
         let value_bytes = spread(rng, 700, 1_000_000);
         (spread(rng, memory / 24, (memory / 4).min(100 << 20)) / value_bytes, value_bytes)
     };
-    let mut load = Load { seed: Some(seed), memory_mib, keys, value_bytes, cases: Vec::new() };
+    let mut load = Load {
+        seed: Some(seed),
+        memory_mib,
+        old_versions: age::draw(seed),
+        keys,
+        value_bytes,
+        cases: Vec::new(),
+    };
     let mut cases = vec![read(rng, &load), Case::Burst(burst(rng, memory)), watch(rng, memory)];
     cases.retain(|_| rng.random_bool(0.6));
     cases.shuffle(rng);
