@@ -1,5 +1,7 @@
 //! Members with values of 1 MB or with a million keys, under the memory limit of a small container.
 
+mod restores;
+
 use std::{ops::Range, path::Path, time::Duration};
 
 use anyhow::{Context, Result, bail, ensure};
