@@ -20,6 +20,8 @@ const PART_BYTES: usize = 5 << 20;
 const LARGE_BYTES: usize = 1 << 20;
 /// The number of parts that are sent concurrently. With the one being filled, they take 15 MiB.
 const PARTS_AT_ONCE: usize = 2;
+/// With less memory, a part is sent before the next one is filled.
+const CONCURRENT_MEMORY_MIN: usize = 256 << 20;
 /// The most parts that S3 accepts.
 const PARTS_MAX: usize = 10_000;
 /// The additional time that a server gets to join the parts.
@@ -45,6 +47,7 @@ struct Upload {
     sending: JoinSet<Result<(), Error>>,
     parts: Parts,
     count: usize,
+    is_concurrent: bool,
     /// The value of [`MARK`].
     mark: String,
 }
@@ -115,9 +118,7 @@ impl Writer {
         }
         self.send_part().await?;
         let Some(upload) = &mut self.upload else { return Ok(Put::Exists) };
-        while let Some(sent) = upload.sending.join_next().await {
-            joined(sent)?;
-        }
+        upload.wait_until_sending(0).await?;
         // Some servers do not support conditions on multipart uploads.
         if self.bucket.mark(&self.name).await?.is_some() {
             return Ok(Put::Exists);
@@ -163,11 +164,7 @@ impl Writer {
             );
             return Err(attempt.failed(Kind::Other, why));
         }
-        while upload.sending.len() >= PARTS_AT_ONCE {
-            if let Some(sent) = upload.sending.join_next().await {
-                joined(sent)?;
-            }
-        }
+        upload.wait_until_sending(PARTS_AT_ONCE - 1).await?;
         let limit = self.bucket.limit(part.len() as u64);
         let sending = upload.parts.send(part);
         let bucket = self.bucket.clone();
@@ -176,6 +173,9 @@ impl Writer {
         upload
             .sending
             .spawn(async move { within(&bucket.attempt("write", &name), limit, sending).await });
+        if !upload.is_concurrent {
+            upload.wait_until_sending(0).await?;
+        }
         Ok(())
     }
 }
@@ -202,7 +202,17 @@ impl Upload {
         let options = PutMultipartOptions { attributes, ..PutMultipartOptions::default() };
         let limit = bucket.limit(0) + bucket.limit(first.len() as u64);
         let parts = within(&attempt, limit, bucket.start_upload(&path, options, first)).await?;
-        Ok(Upload { sending: JoinSet::new(), parts, count: 1, mark })
+        let is_concurrent = vfs::memory::memory_bytes() >= CONCURRENT_MEMORY_MIN;
+        Ok(Upload { sending: JoinSet::new(), parts, count: 1, is_concurrent, mark })
+    }
+
+    async fn wait_until_sending(&mut self, parts_max: usize) -> Result<(), Error> {
+        while self.sending.len() > parts_max
+            && let Some(sent) = self.sending.join_next().await
+        {
+            joined(sent)?;
+        }
+        Ok(())
     }
 }
 
