@@ -1,9 +1,9 @@
 //! Keeps the hub from waiting for the disk, which would delay every watcher.
 //!
-//! The hub's owner loads what is needed on another thread. Meanwhile, a lane that needs events stays
-//! where it is, so that its watchers stay together. A stream that needs previous values is blocked
-//! as if its queue were full. A watcher is then served at least one revision, whether or not it is
-//! still in memory.
+//! The hub's owner loads what is needed on another thread. Meanwhile, a lane that needs events
+//! stays where it is, so that its watchers stay together. A stream that needs previous values is
+//! blocked as if its queue were full. A watcher is then served at least one revision, whether or
+//! not it is still in memory.
 
 use std::collections::{BTreeMap, BTreeSet};
 

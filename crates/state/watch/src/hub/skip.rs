@@ -2,8 +2,8 @@
 //!
 //! The key index knows when each key has changed. Asking it costs the keys of a watcher's range,
 //! whereas all waiting watchers share the cost of a read. The more of them there are, the narrower
-//! a range must therefore be. Each short skip halves that limit, so that a wide range with a busy key
-//! is not searched again after every read.
+//! a range must therefore be. Each short skip halves that limit, so that a wide range with a busy
+//! key is not searched again after every read.
 
 use super::WatchHub;
 use crate::{
