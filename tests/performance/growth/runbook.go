@@ -248,7 +248,7 @@ func (c *cluster) diagnose() {
 
 func (c *cluster) reclaim() {
 	first := c.members[0]
-	step.Must(first.etcdctl("compact", fmt.Sprint(first.revision())))
+	step.Must(first.etcdctl("compaction", "--physical", fmt.Sprint(first.revision()), "--command-timeout=10m"))
 	step.Must(first.etcdctl("defrag", "--cluster", "--command-timeout=10m"))
 	step.Must(first.etcdctl("alarm", "disarm"))
 

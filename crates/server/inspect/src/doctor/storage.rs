@@ -84,7 +84,8 @@ fn no_space_alarm(visits: &Visits) -> Option<Finding> {
     let defragmentation = (!etcd.is_empty()).then(|| defragmentation(visits, &etcd));
     let steps = [compaction(visits), defragmentation, Some(visits.etcdctl("alarm disarm"))];
     let remedy = format!(
-        "run {}, and if the alarm returns, delete keys or raise --quota-backend-bytes first",
+        "run {}; if the alarm returns, wait until the compaction has stopped shrinking the \
+         backends and disarm it again, before you delete keys or raise --quota-backend-bytes",
         steps.into_iter().flatten().collect::<Vec<_>>().join(", then ")
     );
     Some(Critical.of("no-space", problem, &remedy))
