@@ -233,7 +233,10 @@ impl Kept {
     /// Walks the next piece of the index, and returns whether it was the last.
     pub(super) fn step(&mut self, index: &RwLock<Index>) -> bool {
         let Some(bounds) = self.rest.take() else { return true };
-        let piece = index.read().piece(&bounds, Wanted::All, PIECE_KEYS);
+        let oldest = if self.compacted < 0 { self.at } else { self.at.min(self.compacted) };
+        // The keys that were deleted in that revision matter too.
+        let piece = index.read().piece(&bounds, Wanted::LiveSince(oldest - 1), PIECE_KEYS);
+
         self.rest = piece.walk(|entry| {
             let compacted = self.compacted;
             // A delete that precedes a put at the compact revision is in the index only until it is
