@@ -76,7 +76,11 @@ fn only_transactions_with_many_different_overlapping_ranges_are_refused() -> Res
         ensure!(is_refused(c, overlapping()).await?);
         let disjoint = (0..128).map(|n| delete(&format!("/d/{n:03}/"), &format!("/d/{n:03}0")));
         ensure!(!is_refused(c, success(disjoint.collect())).await?);
-        ensure!(is_refused(c, overlapping()).await?, "deleted keys are visited too");
+        ensure!(!is_refused(c, overlapping()).await?, "long runs of deleted keys are skipped");
+
+        let scattered = (0..100).map(|n| put(&format!("/d/{n:03}/live")));
+        ensure!(!is_refused(c, success(scattered.collect())).await?);
+        ensure!(is_refused(c, overlapping()).await?, "deleted keys between live ones are visited");
         let revision = c.put("/mine", "").await?;
         c.kv.compact(CompactionRequest { revision, physical: true }).await?;
         ensure!(!is_refused(c, overlapping()).await?);
