@@ -12,6 +12,10 @@ macro_rules! checks {
             )*
         }
 
+        impl Check {
+            pub const ALL: &[Check] = &[$(Check::$name,)*];
+        }
+
         impl std::fmt::Display for Check {
             fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
                 f.write_str(match self { $(Check::$name => $text,)* })

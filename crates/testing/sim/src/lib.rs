@@ -10,6 +10,7 @@
 #![forbid(unsafe_code)]
 
 pub mod against_model;
+pub mod allowance;
 pub mod cluster;
 pub mod fairness;
 pub mod machine;
@@ -19,4 +20,5 @@ pub mod mutant_table;
 pub mod requests;
 pub mod runner;
 pub mod shape;
+pub mod tally;
 pub mod verdict;
