@@ -2,6 +2,7 @@
 
 mod backup;
 mod chaos;
+mod copies;
 mod damage;
 mod disk;
 mod failover;

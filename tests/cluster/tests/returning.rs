@@ -14,7 +14,7 @@ use cluster::{
 use crate::founding::{all_have, automatic, start, waits};
 
 /// Stops a member, copies its data dir, and starts it again.
-async fn copy_data(cluster: &mut Cluster, slot: usize) -> Result<PathBuf> {
+pub(crate) async fn copy_data(cluster: &mut Cluster, slot: usize) -> Result<PathBuf> {
     let copy = cluster.directory.join("copy");
     cluster.member(slot).terminate().await?;
     stdout_of(command("cp").arg("-a").arg(cluster.member(slot).data_dir()).arg(&copy))?;
@@ -22,7 +22,7 @@ async fn copy_data(cluster: &mut Cluster, slot: usize) -> Result<PathBuf> {
     Ok(copy)
 }
 
-fn put_back(cluster: &mut Cluster, slot: usize, copy: &Path) -> Result<()> {
+pub(crate) fn put_back(cluster: &mut Cluster, slot: usize, copy: &Path) -> Result<()> {
     cluster.member(slot).wipe()?;
     Ok(std::fs::rename(copy, cluster.member(slot).data_dir())?)
 }
@@ -105,7 +105,7 @@ fn a_copy_from_before_the_growth_waits_also_when_it_reaches_nobody_later() -> Re
 }
 
 #[test]
-fn a_plain_member_on_such_a_copy_exits_with_either_list_unless_it_is_forced() -> Result<()> {
+fn a_plain_member_on_such_a_copy_waits_only_while_the_others_have_a_quorum() -> Result<()> {
     Cluster::with(Options::under_test(1)?.spare(2), async |cluster| {
         cluster.put_patiently(0, "key", "old").await?;
         let copy = copy_data(cluster, 0).await?;
@@ -115,23 +115,53 @@ fn a_plain_member_on_such_a_copy_exits_with_either_list_unless_it_is_forced() ->
             cluster.promote(slot, READY_LIMIT).await?;
         }
         put_back(cluster, 0, &copy)?;
-        let marker = cluster.member(0).data_dir().join("member/oxetcd.outdated");
         for listed in [3, 1] {
             cluster.put_patiently(1, "key", &format!("listed {listed}")).await?;
-            start(cluster, 0, listed)?;
-            ensure!(cluster.member(0).wait_exit(READY_LIMIT).await? == Some(1));
-            let log = cluster.member(0).log_tail(5);
-            ensure!(log.contains(&format!("delete {}", marker.display())), "{log}");
-            if listed == 3 {
-                std::fs::remove_file(&marker)?;
-            }
+            waits(&start(cluster, 0, listed)?, "has a quorum. If this member has the data").await?;
         }
+
+        cluster.member(0).kill();
         let (is_done, printed) = etcdutl(cluster, "lost-writes", &[0], "")?;
         ensure!(is_done && printed.contains("put \"key\" = \"old\""), "{printed}");
+
         cluster.member(0).once.push("--force-new-cluster".to_owned());
         start(cluster, 0, 3)?;
         ensure!(cluster.get_patiently(0, "key").await?.as_deref() == Some("old"));
         ensure!(cluster.get_patiently(1, "key").await?.as_deref() == Some("listed 1"));
+
+        waits(&start(cluster, 0, 3)?, "has a quorum").await?;
+        cluster.member(2).kill();
+        ensure!(cluster.get_patiently(0, "key").await?.as_deref() == Some("old"));
+        for marker in ["member/oxetcd.outdated", "member/oxetcd.doubt"] {
+            ensure!(!cluster.member(0).data_dir().join(marker).exists(), "{marker}");
+        }
+        Ok(())
+    })
+}
+
+#[test]
+fn the_markers_of_commit_d4a580e1_keep_their_meaning() -> Result<()> {
+    const DOUBT: &str =
+        r#"{"witness":{"id":2,"name":"m2","urls":[],"is_learner":false},"evidence":"m2 runs"}"#;
+    const OUTDATED: &str = r#"{"evidence":"m2 runs","is_sole_voter":true}"#;
+
+    Cluster::with(Options::under_test(1)?, async |cluster| {
+        cluster.put_patiently(0, "key", "kept").await?;
+        cluster.member(0).terminate().await?;
+        let marker = cluster.member(0).data_dir().join("member/oxetcd.outdated");
+        std::fs::write(&marker, OUTDATED)?;
+        std::fs::write(marker.with_extension("doubt"), DOUBT)?;
+
+        cluster.member(0).start()?;
+        ensure!(cluster.member(0).wait_exit(READY_LIMIT).await? == Some(1));
+        let log = cluster.member(0).log_tail(5);
+        let advice = "m2 runs. To continue with this data, stop all other members and delete";
+        ensure!(log.contains(&format!("{advice} {}", marker.display())), "{log}");
+
+        // A doubt has never held a member that an operator starts.
+        std::fs::remove_file(marker)?;
+        cluster.member(0).start()?;
+        ensure!(cluster.get_patiently(0, "key").await?.as_deref() == Some("kept"));
         Ok(())
     })
 }

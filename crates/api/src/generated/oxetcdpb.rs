@@ -529,6 +529,9 @@ pub struct InspectResponse {
     /// The other clusters that were recovered from the same one, in a sentence each.
     #[prost(string, repeated, tag = "28")]
     pub twins: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The peer URLs at which another history runs under this cluster's ID.
+    #[prost(string, repeated, tag = "29")]
+    pub forks: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// The requests to the backup's object storage that failed since the last success.
     #[prost(uint64, tag = "10")]
     pub backup_failures: u64,

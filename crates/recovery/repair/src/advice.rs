@@ -2,6 +2,11 @@
 //!
 //! The server prints each [`Remedy`] as a sentence with the member's paths and commands. The
 //! simulator's operator carries it out, which checks that the advice leads to a serving cluster.
+//!
+//! No remedy begins by deleting data, which may be the only copy. To *empty* a data dir is to move
+//! its contents aside.
+
+use api::ids::MemberId;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Advice {
@@ -40,15 +45,17 @@ pub enum Remedy {
     DropFenced,
     /// Empty the data dir, which is outdated.
     DropOutdated { is_sole_voter: bool },
-    /// Stop this witness if it is left over, and otherwise empty the data dir.
+    /// Stop the cluster of this witness if it is left over, and otherwise empty the data dir.
     JudgeWitness(String),
+    /// Make the copy of this member a cluster of its own, or have it take the original's place.
+    SeparateCopy(MemberId),
     /// Empty the data dir, or give it back to this member.
     ReturnData(String),
     /// Bring the WAL back, or empty the data dir.
     FindWal,
     /// Rebuild or restore a corrupt member that has no peer.
     Restore { has_wal: bool },
-    /// Unset `--restore-from`, or delete the data of the running cluster.
+    /// Unset `--restore-from`, or empty the members of the running cluster.
     UnsetRestore,
     /// Remove the member from the cluster, and add it again.
     AddAgain,

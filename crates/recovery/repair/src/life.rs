@@ -10,9 +10,9 @@
 //! A driver runs these parts in order:
 //!
 //! 1. [`start`] makes the data dir fit to be opened, or fails with [`crate::advice::Advice`].
-//! 2. [`check_before_raft`] keeps a sole voter on outdated data from campaigning.
+//! 2. [`check_before_raft`] holds back a member whose data is a copy.
 //! 3. Beside Raft, [`Gate::run`] lets clients in, and [`monitor`] looks for a reason to stop.
-//!    [`Gate::removed`] follows the member's removal.
+//!    [`Gate::removed`] follows the member's removal, and [`accept_fence`] a peer's notice.
 //!
 //! Directories are replaced only in the first part. The others return a [`Stop`], after which the
 //! driver stores its note and begins again with [`start`].
@@ -32,7 +32,7 @@ mod stuck;
 use std::task::Poll;
 
 pub use self::{
-    fencing::find_winner,
+    fencing::accept_fence,
     gate::{Gate, NO_QUORUM_YET, reported_service},
     history::check_before_raft,
     host::{
@@ -60,6 +60,8 @@ pub struct Flags {
     pub name: String,
     /// `--initial-advertise-peer-urls`.
     pub urls: Vec<String>,
+    /// `--advertise-client-urls`.
+    pub client_urls: Vec<String>,
     /// The members in `--initial-cluster`, ordered by name.
     pub list: Vec<Peer>,
     /// The cluster that the flags would create on an empty data dir, without `--auto-membership`.

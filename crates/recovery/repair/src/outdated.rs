@@ -1,10 +1,9 @@
-//! Recognizes a member that runs on an old copy of its data, and needs nobody's vote for that
-//! (`docs/reference/membership.md`).
+//! Recognizes copies of a member's data (`docs/reference/membership.md`).
 //!
-//! A sole voter commits every change of its cluster itself. If another member has a voter that the
-//! sole voter's whole log lacks, the two have one cluster ID and different histories. A leader can
-//! tell the same after a quorum has confirmed a read. An outdated member may have served clients
-//! while it reached nobody, so it never rejoins automatically.
+//! A **fork** is a second history under one cluster ID. A sole voter commits every change of its
+//! cluster itself, so a member with a voter that the sole voter's whole log lacks is a **witness**
+//! of a fork. That does not show which side is the copy. The sole voter therefore gives way only if
+//! the witness's cluster takes it for its own member, and several voters never do.
 
 use api::{
     ids::{ClusterId, MemberId},
@@ -12,7 +11,6 @@ use api::{
 };
 use membership::Membership;
 use mutants::{Mutant, is_on};
-use serde::{Deserialize, Serialize};
 
 use crate::{
     fence::may_be_leftover,
@@ -22,47 +20,103 @@ use crate::{
 /// The marker of an outdated member, relative to its data dir.
 pub const MARKER: &str = "member/oxetcd.outdated";
 
-/// Evidence from a member without a quorum, which may itself be left over from an earlier cluster.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Doubt {
-    pub witness: Peer,
-    pub evidence: String,
+/// What another member has shown about a sole voter.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Evidence {
+    /// The name of that member.
+    pub witness: String,
+    pub text: String,
+    /// Without a quorum, the witness may itself be left over from an earlier cluster.
+    pub has_quorum: bool,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Verdict {
-    /// A member with a quorum has given this evidence. The data is marked.
-    Outdated(String),
-    /// A sole voter that has not served yet waits while [`upholds_doubt`]. Any other continues.
-    Doubtful(Doubt),
+/// What a member knows about itself when it compares histories.
+pub struct Own<'a> {
+    pub cluster: u64,
+    pub id: MemberId,
+    /// It has every change that the member's history had committed when the others responded.
+    pub members: &'a Membership,
+    /// The peer URLs that it advertises.
+    pub urls: &'a [String],
+    /// The client URLs that it advertises.
+    pub client_urls: &'a [String],
+    /// Its `--initial-cluster`.
+    pub list: &'a [Peer],
 }
 
 /// Returns the fault of a member that is or may be outdated, so that no recovery counts on it.
-/// Earlier releases reject a report with a new kind of fault.
+/// It has no variant of its own, because members reject a report with an unknown kind of fault.
 pub fn fault() -> Fault {
     Fault::Files("its data is an old copy".to_owned())
 }
 
-/// Returns whether a witness still runs without a quorum, given its response to a quorum query.
-pub fn upholds_doubt(doubt: &Doubt, witness: &MemberReport) -> bool {
-    witness.member == doubt.witness.id && witness.state == State::Running
+/// Returns the best evidence in `others` that a sole voter runs on an old copy of its data.
+pub fn of_old_copy(own: &Own, others: &[MemberReport]) -> Option<Evidence> {
+    if !is_sole_voter(own.members, own.id) || is_on(Mutant::OldCopyServes) {
+        return None;
+    }
+    others.iter().filter_map(|other| testimony(own, other)).min_by_key(|it| !it.has_quorum)
 }
 
-/// Weighs the [`evidence`] in the responses to a quorum query.
-pub fn judge(
-    cluster: ClusterId,
-    own: MemberId,
-    members: &Membership,
-    others: &[MemberReport],
-) -> Option<Verdict> {
-    let found = others.iter().filter_map(|other| {
-        Some((other, evidence(cluster, own, members, std::slice::from_ref(other))?))
-    });
-    let (other, evidence) = found.min_by_key(|(other, _)| other.state != State::Serving)?;
-    Some(match other.state {
-        State::Serving => Verdict::Outdated(evidence),
-        _ => Verdict::Doubtful(Doubt { witness: other.own()?.clone(), evidence }),
-    })
+fn testimony(own: &Own, other: &MemberReport) -> Option<Evidence> {
+    // `--force-new-cluster` removes the others without telling them.
+    let counts = runs(other, own.cluster)
+        && other.member != own.id.0
+        && !own.members.is_removed(MemberId(other.member));
+    let peer = other.own().filter(|_| counts)?;
+    let is_listed = own.list.iter().any(|listed| listed.is_at(&peer.urls));
+    let has_removed = other.removed.contains(&own.id.0);
+    if !(expects(other, own) || has_removed && is_listed) {
+        return None;
+    }
+
+    let witness = peer.label();
+    let cluster = ClusterId(own.cluster);
+    let text = if has_removed {
+        format!("{witness} knows that cluster {cluster} has removed this member")
+    } else {
+        // A history that has never had this member is the older one.
+        other.members.iter().find(|peer| peer.id == own.id.0)?;
+        let has_voted = |id| id == own.id || own.members.is_removed(id);
+        let voter = other.voters().find(|voter| !has_voted(MemberId(voter.id)))?.label();
+        format!(
+            "{witness} runs cluster {cluster} with the voter {voter}, which this member's data \
+             lacks"
+        )
+    };
+    Some(Evidence { witness, text, has_quorum: other.state == State::Serving })
+}
+
+/// Returns whether the cluster of `other` has a member at the addresses of `own`. A copy that runs
+/// elsewhere has published its own client URLs, even if nobody has updated its peer URLs.
+fn expects(other: &MemberReport, own: &Own) -> bool {
+    let Some(stored) = own.members.member(own.id) else { return false };
+    let is_ours = |url| own.client_urls.contains(url) || stored.client_urls.contains(url);
+    let mut here =
+        other.members.iter().filter(|it| it.is_at(own.urls) || it.is_at(&stored.peer_urls));
+    here.any(|peer| other.client_urls.get(&peer.id).is_none_or(|urls| urls.iter().any(is_ours)))
+}
+
+fn runs(member: &MemberReport, cluster: u64) -> bool {
+    member.cluster == cluster && member.state != State::Stopped
+}
+
+/// Returns whether `other` runs another history of this cluster, given its current `members`.
+pub(crate) fn is_fork(cluster: u64, members: &Membership, other: &MemberReport) -> bool {
+    runs(other, cluster) && !knows(members, MemberId(other.member))
+}
+
+/// Returns whether `other` takes part in Raft under the IDs of `own`, which does not yet.
+pub(crate) fn is_original(other: &MemberReport, own: &MemberReport) -> bool {
+    runs(other, own.cluster) && other.member == own.member
+}
+
+/// Returns whether a copy has taken the place of its original: that has stopped, and the cluster
+/// has the copy's `urls`. An original that has only stopped may be restarting.
+pub(crate) fn has_moved(own: &MemberReport, urls: &[String], others: &[MemberReport]) -> bool {
+    let mut members = others.iter().filter(|it| runs(it, own.cluster)).flat_map(|it| &it.members);
+    members.any(|peer| peer.id == own.member && peer.is_at(urls))
+        && !others.iter().any(|other| is_original(other, own))
 }
 
 /// Returns whether a cluster of several voters has done without the recovery of the sole voter
@@ -71,10 +125,9 @@ pub(crate) fn has_done_without(other: &MemberReport, own: &MemberReport) -> bool
     other.voters().count() > 1 && may_be_leftover(own, other)
 }
 
-/// Judges a sole voter that has not started Raft yet by the responses to a quorum query. It serves
-/// nobody, so it gives way to a larger cluster that [`has_done_without`] it, and waits while that
-/// one runs without a quorum.
-pub(crate) fn judge_recovery(own: &MemberReport, others: &[MemberReport]) -> Option<Verdict> {
+/// Returns the best evidence that a larger cluster [`has_done_without`] a sole voter that has not
+/// started Raft. A witness counts even without a quorum, because the start would fence it for good.
+pub(crate) fn of_leftover(own: &MemberReport, others: &[MemberReport]) -> Option<Evidence> {
     // A cluster with a fenced member has already begun to give way.
     let is_fenced =
         |id| others.iter().any(|it| it.cluster == id && it.activity == Activity::Fenced);
@@ -85,17 +138,14 @@ pub(crate) fn judge_recovery(own: &MemberReport, others: &[MemberReport]) -> Opt
     };
     let found = others.iter().filter(counts).filter(|it| has_done_without(it, own));
     let other = found.min_by_key(|it| it.state != State::Serving)?;
-    let witness = other.own()?.clone();
-    let evidence = format!(
-        "the data dir comes from a recovery that cluster {} has done without, and {} runs \
+
+    let witness = other.own()?.label();
+    let text = format!(
+        "the data dir comes from a recovery that cluster {} has done without, and {witness} runs \
          that cluster",
-        ClusterId(other.cluster),
-        witness.label()
+        ClusterId(other.cluster)
     );
-    Some(match other.state {
-        State::Serving => Verdict::Outdated(evidence),
-        _ => Verdict::Doubtful(Doubt { witness, evidence }),
-    })
+    Some(Evidence { witness, text, has_quorum: other.state == State::Serving })
 }
 
 pub fn is_sole_voter(members: &Membership, own: MemberId) -> bool {
@@ -107,12 +157,28 @@ pub fn knows(members: &Membership, id: MemberId) -> bool {
     members.member(id).is_some() || members.is_removed(id)
 }
 
+/// The sender of a Raft message.
+#[derive(Clone, Copy)]
+pub struct Sender {
+    pub id: MemberId,
+    /// Whether it can be expected to send a report. A member that runs etcd sends none.
+    pub reports: bool,
+}
+
 /// Returns whether a member drops the Raft messages of `sender`.
 ///
 /// Raft would append another history to the member's own without noticing. Nothing is lost by this:
-/// a sole voter needs nobody, and a leader that others have replaced soon steps down.
-pub fn ignores(members: &Membership, own: MemberId, leads: bool, sender: MemberId) -> bool {
-    (leads || is_sole_voter(members, own)) && !knows(members, sender)
+/// a sole voter needs nobody, and a voter whose leader has been replaced soon has none. A learner
+/// holds no elections, so it would never find that out.
+pub fn ignores(members: &Membership, own: MemberId, has_leader: bool, sender: Sender) -> bool {
+    if knows(members, sender.id) {
+        return false;
+    }
+    if is_sole_voter(members, own) {
+        // Without a report, only a heartbeat can show that this member has lost entries.
+        return sender.reports;
+    }
+    has_leader && members.voters().any(|voter| voter.id == own)
 }
 
 /// Returns the membership after all `entries` above `applied`, whether they are committed or not.
@@ -124,38 +190,4 @@ pub fn at_end_of_log(members: &Membership, applied: u64, entries: &[Entry]) -> M
         }
     }
     members
-}
-
-/// Returns how one of `others` shows that the member `own` is outdated, if one does.
-///
-/// `members` must have every change that the member's own history had committed when `others`
-/// responded.
-pub fn evidence(
-    cluster: ClusterId,
-    own: MemberId,
-    members: &Membership,
-    others: &[MemberReport],
-) -> Option<String> {
-    members.member(own).filter(|_| !is_on(Mutant::OldCopyServes))?;
-    // `--force-new-cluster` removes the others without telling them.
-    let counts = |other: &&MemberReport| {
-        other.cluster == cluster.0
-            && other.state != State::Stopped
-            && other.member != own.0
-            && !members.is_removed(MemberId(other.member))
-    };
-    let has_voted = |id| members.voters().any(|it| it.id == id) || members.is_removed(id);
-    others.iter().filter(counts).find_map(|other| {
-        let witness = other.own()?.label();
-        if other.removed.contains(&own.0) {
-            return Some(format!("{witness} knows that cluster {cluster} has removed this member"));
-        }
-        // A history that has never had this member is the older one.
-        other.members.iter().find(|peer| peer.id == own.0)?;
-        let voter = other.voters().find(|voter| !has_voted(MemberId(voter.id)))?.label();
-        Some(format!(
-            "{witness} runs cluster {cluster} with the voter {voter}, which this member's data \
-             lacks"
-        ))
-    })
 }

@@ -26,3 +26,4 @@ pub(crate) use lead::{check_promotion, keeps_data};
 pub(crate) use local::Local;
 pub(crate) use restart::has_restarted;
 pub(crate) use routes::{member_urls, route};
+pub(crate) use standby::Sockets;

@@ -53,10 +53,11 @@ impl Member {
         let client = PeerClient::new(dial.clone(), tokio::runtime::Handle::current());
         let initialized = wal::Wal::exists(&*settings.fs, &settings.wal_dir);
         startup_log::announce(&settings.config, settings.limits.cpus, initialized.unwrap_or(false));
-        let is_corrupt = life_cycle::prepare(settings, &client, peer, clients).await?;
+        let sockets = life_cycle::Sockets { peer, clients };
+        let is_corrupt = life_cycle::prepare(settings, &client, sockets).await?;
         seed::prepare_reversible(settings)?;
         let takeover = bootstrap::prepare(settings).inspect_err(log_bootstrap_failure)?;
-        let started = Member::open(settings, dial, client, is_corrupt).await;
+        let started = Member::open(settings, dial, client, sockets, is_corrupt).await;
         match (&started, takeover) {
             (Err(error), Some(takeover)) => takeover.revert(error),
             (Ok(_), Some(takeover)) => takeover.finish(),
@@ -69,6 +70,7 @@ impl Member {
         settings: &Settings,
         dial: Arc<tls::Connector>,
         client: PeerClient,
+        sockets: life_cycle::Sockets<'_>,
         is_corrupt: bool,
     ) -> Result<Member> {
         let mut parts =
@@ -80,7 +82,7 @@ impl Member {
             "applied-index" = parts.recovered.applied.0,
             "starting etcd server"
         );
-        life_cycle::before_raft(settings, &client, &mut parts).await;
+        life_cycle::before_raft(settings, &client, sockets, &mut parts).await;
         record::write(settings);
         let options = options(settings, dial);
         let handle = running::handle(&options, &mut parts, client)?;

@@ -93,6 +93,10 @@ pub(crate) fn list(
         others.find(|other| has_replaced(other, &own)).map(|other| Fence::of(&other))
     };
     let fence = mark.clone().filter(|mark| !mark.recoveries.is_empty()).or_else(ask).or(mark);
+    // A sole voter that has waited for the rest of its cluster has no marker.
+    if fence.is_none() && own.voters().map(|it| it.id).eq([own.member]) {
+        return list_all(dir, &own, as_json);
+    }
     let fence = fence.context(
         "this member is not known to have been replaced by a recovery: its data directory is not \
          marked as superseded or outdated, and no member of a recovered cluster responded",
@@ -143,7 +147,7 @@ fn list_all(dir: &DataDir, own: &MemberReport, as_json: bool) -> Result<String> 
         return Ok(json_report(Loss { is_partial: true, ..Loss::default() }, &writes));
     }
     let mut text = format!(
-        "Member {} has an old copy of its data, and nothing records when that copy was made. These \
+        "If member {} has an old copy of its data, nothing records when that copy was made. These \
          are the writes that it still has, oldest first, so the cluster lacks only the last \
          ones, if any. A sole voter begins a new term at every start. Lines that begin with \
          \"revision\" come from the backend's history, and may repeat WAL entries.\n",

@@ -136,7 +136,7 @@ fn check_restore(value: &str, reports: &[MemberReport]) -> Result<()> {
     ensure!(
         value.is_empty() || running.all(|one| one.restored_from == value),
         "cannot restore, because a cluster is running without this value of --restore-from: to \
-         keep it, remove the value; to replace it, stop all members and delete their data. Nothing \
+         keep it, remove the value; to replace it, stop all members and move their data aside. Nothing \
          was changed"
     );
     Ok(())

@@ -161,7 +161,7 @@ fn the_lone_survivor_of_an_earlier_recovery_stops_no_larger_cluster() -> Result<
         cluster.member(2).start()?;
         wait_for_voters(cluster, 1, 2).await?;
         cluster.member(0).start()?;
-        exits(cluster, 0, &["is outdated", "has done without"]).await?;
+        cluster.wait_logged(0, "has done without").await?;
         cluster.put_patiently(1, "after", "the return").await?;
         has(cluster, 2, "after", "the return").await
     })

@@ -3,26 +3,72 @@
 
 use api::ids::ClusterId;
 
-use super::{Host, Query, Reply, Running, Stop, View, reports};
+use super::{Host, Query, Reply, Running, Stop, View, other_urls, reports};
 use crate::{
     advice::{Advice, Remedy},
     fence::{Fence, absent, are_twins, may_be_leftover, yields_to},
     loss::Loss,
     member_report::{Activity, MemberReport, Peer, State},
+    unused::FIRST_TERM,
 };
 
+/// Decides on a notice that the cluster of `other` has replaced this member's. The driver stores
+/// the fence, and the monitor then stops the member.
+///
+/// `is_proven` tells whether the sender has the certificate of a member of that cluster. Otherwise
+/// the notice is only a hint, and the member asks those of the named peer URLs that it already
+/// knows. A cluster that must show its quorum is asked even with a certificate.
+pub async fn accept_fence(
+    host: &impl Running,
+    other: &MemberReport,
+    is_proven: bool,
+) -> Option<Fence> {
+    let own = host.report().await?;
+    if !yields_to(&own, other) || is_newly_restored(&own) {
+        return None;
+    }
+
+    let view = host.view().await;
+    let claimed = Fence::of(other);
+    if is_proven && !needs_quorum(other, &own, Some(&view)) {
+        return Some(claimed);
+    }
+
+    let proven_urls = if is_proven { &claimed.peer_urls[..] } else { &[] };
+    let mut urls = other_urls(host, &own, proven_urls).await;
+    urls.retain(|url| claimed.peer_urls.contains(url));
+    let replies = host.ask(&urls, Query::Plain).await;
+    find_winner(host, &own, Some(&view), &urls, &replies).await
+}
+
+/// Returns whether a member has restored data, and awaits its cluster's first election. A restore
+/// with the original token revives the ID that a recovery has replaced. Such a member serves
+/// nobody, and the recovered members may be the next to be restored.
+fn is_newly_restored(own: &MemberReport) -> bool {
+    let is_unused = own.last.is_some_and(|last| last.term <= FIRST_TERM);
+    is_unused && own.revision > 1 && own.voters().count() > 1
+}
+
+/// Returns whether `winner` stops the member only with a quorum. It may be a leftover, or would
+/// otherwise leave nobody serving.
+fn needs_quorum(winner: &MemberReport, own: &MemberReport, view: Option<&View>) -> bool {
+    may_be_leftover(winner, own) || view.is_some_and(View::is_in_quorum)
+}
+
 /// Returns the cluster that `own` must yield to, if one of the members that replied from `urls`
-/// belongs to it. A recovery that may be a leftover must show that it has a quorum.
-pub async fn find_winner(
+/// belongs to it. Only a running member has a `view`.
+pub(super) async fn find_winner(
     host: &impl Host,
     own: &MemberReport,
+    view: Option<&View>,
     urls: &[String],
     replies: &[Reply],
 ) -> Option<Fence> {
     for at in 0..urls.len() {
         match &replies[at] {
             Reply::Report(other) if yields_to(own, other) => {
-                if !may_be_leftover(other, own) || has_quorum(host, &urls[at..=at], other).await {
+                if !needs_quorum(other, own, view) || has_quorum(host, &urls[at..=at], other).await
+                {
                     return Some(Fence::of(other));
                 }
             }
@@ -48,13 +94,18 @@ pub(super) async fn check(host: &impl Running) -> Result<(), Stop> {
         return Ok(());
     }
     let Some(own) = host.report().await else { return Ok(()) };
+    if is_newly_restored(&own) {
+        return Ok(());
+    }
+
     let roster = if own.members.is_empty() { host.roster().await } else { Vec::new() };
     let view = host.view().await;
     let urls = absent(&own, &roster, |id| view.is_present(id));
     let replies = host.ask(&urls, Query::Plain).await;
-    if let Some(mark) = find_winner(host, &own, &urls, &replies).await {
+    if let Some(mark) = find_winner(host, &own, Some(&view), &urls, &replies).await {
         return Err(stop(&own, mark));
     }
+
     let mut found = Vec::new();
     for (at, reply) in replies.into_iter().enumerate() {
         let Reply::Report(other) = reply else { continue };
@@ -67,6 +118,7 @@ pub(super) async fn check(host: &impl Running) -> Result<(), Stop> {
             found.push(twins(other.cluster, own.cluster));
         }
     }
+
     let expected = own.expected.iter().map(Peer::label).collect();
     host.show_recovery(expected, found).await;
     Ok(())

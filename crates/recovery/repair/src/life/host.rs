@@ -43,7 +43,7 @@ pub trait Host {
     async fn store(&self, standing: &Standing) -> Result<(), String>;
 }
 
-/// The actions of a member that has not opened its data.
+/// The actions of a member that has not started Raft.
 pub trait Starting: Host {
     /// New directories and the data dir's lock. Dropping them leaves the data dir unchanged.
     type Staged;
@@ -120,6 +120,8 @@ pub trait Running: Host {
     async fn show_repair(&self, state: Option<String>);
     /// Reports the former members that have not rejoined, and the twins that have been found.
     async fn show_recovery(&self, expected: Vec<String>, twins: Vec<String>);
+    /// Reports the peer URLs at which another history runs under this cluster's ID.
+    async fn show_forks(&self, urls: &[String]);
 
     /// Waits for a caller that is not among the recent ones.
     async fn new_caller(&self);
@@ -196,7 +198,6 @@ pub enum LeaderResponse {
 pub enum Marker {
     Standing,
     Outdated,
-    Doubt,
     Order,
 }
 
@@ -280,6 +281,11 @@ impl View {
 
     pub(super) fn is_voter(&self) -> bool {
         self.members.voters().any(|voter| voter.id == self.member)
+    }
+
+    /// Returns whether the member is one of several voters that have a leader.
+    pub(super) fn is_in_quorum(&self) -> bool {
+        self.has_leader && self.is_voter() && !self.is_sole_voter()
     }
 
     pub(super) fn is_sole_voter(&self) -> bool {

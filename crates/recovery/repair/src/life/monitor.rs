@@ -46,11 +46,13 @@ async fn watch_peers(host: &impl Running) -> Stop {
 }
 
 async fn watch_history(host: &impl Running) -> Stop {
+    let mut forks = Vec::new();
     loop {
         race(host.tick(), host.new_caller()).await;
         if let Err(stop) = history::check(host).await {
             return stop;
         }
+        history::report_forks(host, &mut forks).await;
     }
 }
 

@@ -5,7 +5,6 @@ use serde::{Deserialize, Serialize};
 use crate::{
     fence::Fence,
     founding::{Hold, Stage},
-    outdated::Doubt,
 };
 
 /// What keeps a member from serving its data. A data dir without this note has the default.
@@ -36,7 +35,6 @@ pub struct Outdated {
 pub struct Notes {
     pub standing: Standing,
     pub outdated: Option<Outdated>,
-    pub doubt: Option<Doubt>,
     /// Whether it has a [`Fence`], which is read only under the data dir's lock.
     pub is_fenced: bool,
 }
@@ -55,7 +53,8 @@ pub enum Stop {
     /// A peer or `etcdutl` has stored a [`Fence`].
     Marked,
     Outdated(Outdated),
-    Doubted(Doubt),
+    /// The member must repeat the checks of a start, for this reason. Nothing is stored.
+    Reconsider(String),
     /// `etcdutl recover` has left an order.
     Ordered,
     /// The member is corrupt, and its turn to be replaced has come.

@@ -166,7 +166,8 @@ pub(super) async fn heal(
         host.wait_for(&advice).await;
         host.sleep(PAUSE_MS).await;
         let replies = host.ask(&application.others, Query::Plain).await;
-        if let Some(mark) = fencing::find_winner(host, own, &application.others, &replies).await {
+        let winner = fencing::find_winner(host, own, None, &application.others, &replies).await;
+        if let Some(mark) = winner {
             host.mark_fenced(&mark).await?;
         }
         if host.has_changed().await {

@@ -8,7 +8,7 @@ use mutants::{Mutant, is_on};
 
 use super::{
     Event, Files, Flags, INTERVAL_MS, Marker, Notes, Outdated, Standing, Starting, Verified, enter,
-    history, recover, replace,
+    recover, replace,
 };
 use crate::{
     advice::{Advice, Remedy},
@@ -16,7 +16,6 @@ use crate::{
     founding::Hold,
     loss::Summary,
     member_report::{Activity, Fault, MemberReport},
-    outdated::Doubt,
 };
 
 /// The end of a start.
@@ -34,8 +33,6 @@ pub(super) enum State {
     Inspecting(Notes),
     /// It reads all of its data.
     Verifying(Notes),
-    /// It is a sole voter, and a member without a quorum has said that its data is outdated.
-    Doubting(Doubt),
     /// It waits for an operator to change its data dir. Without a report, it shows a brief one.
     Held(Option<MemberReport>, Advice),
     /// It has no data, and lacks `--auto-membership`.
@@ -75,7 +72,6 @@ pub async fn start(host: &impl Starting) -> Result<Opening, Advice> {
             State::Examining => examine(host).await?,
             State::Inspecting(notes) => inspect(host, notes).await,
             State::Verifying(notes) => verify(host, notes).await?,
-            State::Doubting(doubt) => history::await_witness(host, &doubt).await?,
             State::Held(own, advice) => hold(host, own, &advice).await,
             State::Empty => replace::start_empty(host).await?,
             State::Entering => enter::enter(host).await?,
@@ -106,10 +102,9 @@ async fn examine(host: &impl Starting) -> Result<State, Advice> {
 }
 
 fn by_notes(flags: &Flags, notes: Notes) -> Result<State, Advice> {
-    match (&notes.doubt, &notes.outdated) {
-        (Some(doubt), _) => Ok(State::Doubting(doubt.clone())),
-        (_, Some(note)) if flags.auto => Ok(State::Held(None, drop_outdated(note))),
-        (_, Some(note)) => Err(drop_outdated(note)),
+    match &notes.outdated {
+        Some(note) if flags.auto => Ok(State::Held(None, drop_outdated(note))),
+        Some(note) => Err(drop_outdated(note)),
         _ if notes.is_fenced || flags.heals => Ok(State::Inspecting(notes)),
         _ => Ok(OPEN),
     }

@@ -5,7 +5,7 @@ use crate::{
     fence::{Fence, may_be_leftover, refreshed},
     founding::{Confirmation, Review, Service, Stage, Start, review, start_empty},
     member_report::{MemberReport, State},
-    outdated::{Verdict, judge_recovery},
+    outdated::of_leftover,
     record::Recovery,
 };
 
@@ -45,9 +45,9 @@ fn only_a_twin_or_a_recovery_from_a_removed_member_may_be_a_leftover() {
 
 #[test]
 fn a_starting_survivor_gives_way_to_a_larger_twin_and_waits_while_that_lacks_a_quorum() {
-    let judge = |other| judge_recovery(&recovered(20, 1, &[1]), &[other]);
-    assert!(matches!(judge(serving(recovered(30, 2, &[2, 3]))), Some(Verdict::Outdated(_))));
-    assert!(matches!(judge(recovered(30, 2, &[2, 3])), Some(Verdict::Doubtful(_))));
+    let judge = |other| of_leftover(&recovered(20, 1, &[1]), &[other]).map(|it| it.has_quorum);
+    assert_eq!(judge(serving(recovered(30, 2, &[2, 3]))), Some(true));
+    assert_eq!(judge(recovered(30, 2, &[2, 3])), Some(false));
     assert_eq!(judge(MemberReport { state: State::Stopped, ..recovered(30, 2, &[2, 3]) }), None);
     assert_eq!(judge(serving(recovered(30, 2, &[2]))), None);
 }

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     founding::{Caller, Hold, Review, Seen, Service, Stage, review},
-    outdated::{self, Verdict},
+    outdated::{self, Evidence, Own, Sender},
     rivals::held_by,
 };
 
@@ -99,8 +99,34 @@ fn membership(ids: &[u64]) -> Membership {
     Membership::from_members(ClusterId(7), 1, ids.iter().map(|id| Member::from(&peer(*id))))
 }
 
+/// Returns the evidence against member 1, which lists member 2.
+fn evidence(members: &Membership, others: &[MemberReport]) -> Option<Evidence> {
+    let urls = &peer(1).urls;
+    let client_urls = &["production".to_owned()];
+    let own = Own { cluster: 7, id: MemberId(1), members, urls, client_urls, list: &[peer(2)] };
+    outdated::of_old_copy(&own, others)
+}
+
 fn is_outdated(members: &Membership, other: MemberReport) -> bool {
-    outdated::evidence(ClusterId(7), MemberId(1), members, &[other]).is_some()
+    evidence(members, &[other]).is_some()
+}
+
+#[test]
+fn a_copy_that_has_grown_elsewhere_is_no_witness() {
+    let alone = membership(&[1]);
+    let grown = serving(3, 7, &[1, 3, 4], &[]);
+    let publishing = |url: &str| MemberReport {
+        client_urls: [(1, vec![url.to_owned()])].into(),
+        ..grown.clone()
+    };
+    assert!(is_outdated(&alone, publishing("production")));
+    assert!(!is_outdated(&alone, publishing("staging")));
+
+    let mut updated = grown.clone();
+    updated.members[0].urls = peer(5).urls;
+    assert!(!is_outdated(&alone, updated));
+    assert!(!is_outdated(&alone, MemberReport { removed: vec![1], ..serving(3, 7, &[3], &[]) }));
+    assert!(!is_outdated(&membership(&[1, 2]), grown), "no report stops one of several voters");
 }
 
 #[test]
@@ -135,12 +161,19 @@ fn a_promotion_counts_as_soon_as_it_is_in_the_log() {
 }
 
 #[test]
-fn only_a_follower_with_other_voters_takes_messages_from_a_stranger() {
-    let ignores = |ids: &[u64], leads, sender| {
-        outdated::ignores(&membership(ids), MemberId(1), leads, MemberId(sender))
+fn only_a_learner_or_a_voter_without_a_leader_takes_messages_from_a_stranger() {
+    let ignores = |ids: &[u64], own, has_leader, id, reports| {
+        let sender = Sender { id: MemberId(id), reports };
+        outdated::ignores(&membership(ids), MemberId(own), has_leader, sender)
     };
-    assert!(ignores(&[1, 6], false, 3) && ignores(&[1, 2], true, 3));
-    assert!(!ignores(&[1, 6], true, 6) && !ignores(&[1, 2], false, 3) && !ignores(&[], false, 3));
+    for reports in [true, false] {
+        assert!(ignores(&[1, 2], 1, true, 3, reports));
+        assert!(!ignores(&[1, 2], 1, false, 3, reports));
+        assert!(!ignores(&[1, 6], 1, true, 6, reports));
+        assert!(!ignores(&[1, 6], 6, true, 3, reports));
+        assert!(!ignores(&[], 1, true, 3, reports));
+        assert_eq!(ignores(&[1, 6], 1, false, 3, reports), reports);
+    }
 }
 
 #[test]
@@ -158,13 +191,10 @@ fn a_caller_with_a_dead_member_at_one_address_stops_no_independent_cluster() {
 
 #[test]
 fn only_a_witness_with_a_quorum_proves_that_a_member_is_outdated() {
-    let judge = |all: &[_]| outdated::judge(ClusterId(7), MemberId(1), &membership(&[1]), all);
+    let judge = |all: &[_]| evidence(&membership(&[1]), all).map(|it| (it.witness, it.has_quorum));
     let leftover = serving(2, 7, &[1, 2, 3], &[]);
     let confirmed = MemberReport { state: State::Serving, ..serving(3, 7, &[1, 2, 3], &[]) };
-    let doubt = |witness| outdated::Doubt { witness: peer(witness), evidence: String::new() };
-    assert!(outdated::upholds_doubt(&doubt(2), &leftover));
-    assert!(!outdated::upholds_doubt(&doubt(3), &confirmed));
     let both = [leftover, confirmed];
-    assert!(matches!(judge(&both[..1]), Some(Verdict::Doubtful(it)) if it.witness == peer(2)));
-    assert!(matches!(judge(&both), Some(Verdict::Outdated(_))));
+    assert_eq!(judge(&both[..1]), Some((peer(2).name, false)));
+    assert_eq!(judge(&both), Some((peer(3).name, true)));
 }

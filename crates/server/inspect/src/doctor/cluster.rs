@@ -59,7 +59,7 @@ pub(super) fn unknown(visits: &Visits) -> Option<Finding> {
 }
 
 pub(super) fn findings(visits: &Visits) -> Vec<Finding> {
-    let checks = [quorum, twins, absent, expected, clocks, strays, versions, even];
+    let checks = [quorum, twins, forks, absent, expected, clocks, strays, versions, even];
     checks.iter().filter_map(|check| check(visits)).chain(removed(visits)).collect()
 }
 
@@ -125,6 +125,21 @@ fn twins(visits: &Visits) -> Option<Finding> {
     let remedy = "read the server log of the other cluster's members, which has the commands that \
                   list their writes and make them rejoin, and restart this member to clear the report";
     Some(Warning.of("twin-cluster", problem, remedy).about(visit.id))
+}
+
+/// Reports that a member has been called by a copy of its cluster, or by its original.
+fn forks(visits: &Visits) -> Option<Finding> {
+    let visit = visits.of_members().find(|it| !it.inspection.forks.is_empty())?;
+    let problem = format!(
+        "{} reports that another history runs under this cluster's ID at {}, so one of the two \
+         started from a copy of the other's data",
+        visits.name(visit.id),
+        list(visit.inspection.forks.iter().cloned())
+    );
+    let remedy = "make sure that no client has endpoints of both. If the copy is intended, block the \
+                  peer ports between the two; otherwise stop the one that you do not want, and \
+                  keep its data";
+    Some(Warning.of("forked-cluster", problem, remedy).about(visit.id))
 }
 
 /// Finds members that `--initial-cluster` lists but that the member's data has never had. That data

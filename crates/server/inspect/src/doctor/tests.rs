@@ -92,6 +92,7 @@ fn each_fault_gives_one_finding() {
         all[1].status.db_size_quota = 10;
     });
     check("members-expected", 10, |all| all[0].inspection.expected.push("m4".into()));
+    check("forked-cluster", 10, |all| all[0].inspection.forks.push("http://copy:2380".into()));
     check("twin-cluster", 10, |all| {
         all[0].inspection.twins.push("cluster 7 was recovered too".into())
     });

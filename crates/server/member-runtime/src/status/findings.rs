@@ -29,6 +29,8 @@ pub struct Findings {
     /// A warning for each other cluster that was recovered from the same original, once it has been
     /// seen.
     pub twins: Vec<String>,
+    /// The peer URLs at which another history runs under this cluster's ID.
+    pub forks: Vec<String>,
 }
 
 /// The findings, the autopilot's flags and the setup of a member.

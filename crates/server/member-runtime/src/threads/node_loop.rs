@@ -295,9 +295,10 @@ impl JobRunner for Workers {
             }
             Job::Refused(_, Refusal::LogLost) => fatal(
                 "the data directory of this member was lost or replaced",
-                &"this member acknowledged entries that are no longer in its Raft log; \
-                     remove the member (etcdctl member remove), add it again (etcdctl member \
-                     add), and start it with an empty data directory",
+                &"this member acknowledged entries that are no longer in its Raft log; if you have \
+                  just restored it, stop the old members and start it again; otherwise remove the \
+                  member (etcdctl member remove), add it again (etcdctl member add), move its data \
+                  aside, and start it with an empty data directory",
             ),
             Job::Refused(from, refusal) => {
                 tracing::warn!("remote-peer-id" = %from, error = %refusal, "rejected a Raft message");

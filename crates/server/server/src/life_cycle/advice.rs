@@ -1,6 +1,6 @@
 //! Puts each remedy into words, with this member's paths and commands.
 
-use api::ids::ClusterId;
+use api::ids::{ClusterId, MemberId};
 use datadir::{DataDir, shell_word};
 use repair::{
     advice::{Advice, Remedy},
@@ -10,7 +10,7 @@ use repair::{
 use super::{local::Local, notes::OutdatedNote};
 
 const FIND_WAL: &str = "check --wal-dir and its volume; if the WAL is lost and the cluster runs, \
-                        empty the data dir, and this member joins by itself";
+                        move the data aside, and this member joins by itself";
 const RECOVER: &str = "if the cluster has lost its quorum for good, run `etcdutl recover` on a \
                        member that has data";
 const RESTORE_QUORUM: &str = "restore the quorum, or run `etcdutl recover` on a surviving member";
@@ -20,7 +20,7 @@ const LIST_CALLERS: &str = "to join that cluster, restart this member with all o
                             --initial-cluster; to found another one, first remove this address \
                             from it with `etcdctl member remove`, or stop it";
 const UNSET_RESTORE: &str =
-    "to join it, unset --restore-from; to replace it, stop all members and delete their data";
+    "to join it, unset --restore-from; to replace it, stop all members and move their data aside";
 const ADD_AGAIN: &str = "if its volume is not mounted, mount it; otherwise remove it from the \
                          cluster (etcdctl member remove), add it again (etcdctl member add \
                          --learner), and start it with the flags that this prints";
@@ -52,15 +52,16 @@ pub(super) fn text(advice: &Advice, local: &Local) -> String {
             )
         }
         Remedy::DropOutdated { is_sole_voter } => format!(
-            "{reason}. To list its writes, run `{}`. To rejoin, {}. {}",
+            "{reason}. {}. Otherwise, list its writes with `{}`. To rejoin, {}",
+            keep_outdated(dir, *is_sole_voter),
             dir.command("lost-writes"),
-            how_to_rejoin(local),
-            keep_outdated(dir, *is_sole_voter)
+            how_to_rejoin(local)
         ),
         Remedy::JudgeWitness(witness) => format!("{reason}. {}", judge_witness(local, witness)),
+        Remedy::SeparateCopy(id) => format!("{reason}. {}", separate_copy(local, *id)),
         Remedy::ReturnData(owner) => format!(
-            "{} {reason}: if it is a copy, empty it, and this member joins by itself; otherwise \
-             give it back to {owner}",
+            "{} {reason}: give it back to {owner} if that lacks its data; if it is a copy, move \
+             the data aside, and this member joins by itself",
             dir.root().display()
         ),
         Remedy::FindWal => dir.without_wal(format_args!("{reason}: {FIND_WAL}")),
@@ -93,8 +94,9 @@ fn start_over(dir: &DataDir, has_data: bool) -> String {
         None => "to continue from another member's data, see its log".to_owned(),
     };
     format!(
-        "if the cluster's last members have lost their data for good, start all members on empty \
-         data dirs, with --restore-from if there is a backup or a snapshot; or, {keep}"
+        "if the cluster's last members have lost their data for good, there are two ways: {keep}; \
+         or keep a copy of any remaining data, and start all members on empty data dirs, with \
+         --restore-from if there is a backup or a snapshot"
     )
 }
 
@@ -107,8 +109,8 @@ fn choose_cluster(rival: Option<&str>) -> String {
         Some(rival) => format!(", or restart this member without {rival} in --initial-cluster"),
     };
     format!(
-        "decide which one to keep, and start the members of the other on empty data dirs or \
-         volumes{apart}"
+        "decide which one to keep, move the data of the other aside, and start its members on \
+         empty data dirs or volumes{apart}"
     )
 }
 
@@ -125,7 +127,7 @@ fn how_to_rejoin(local: &Local) -> String {
              prints"
         ),
     };
-    format!("keep a copy of any writes that only this member has, then {steps}")
+    format!("keep a copy of its data, which may have writes that no other member has, then {steps}")
 }
 
 fn keep_outdated(dir: &DataDir, is_sole_voter: bool) -> String {
@@ -133,7 +135,7 @@ fn keep_outdated(dir: &DataDir, is_sole_voter: bool) -> String {
     let marker = marker.display();
     match is_sole_voter {
         true => format!(
-            "To start on this data instead, stop all other members and delete {marker}. The \
+            "To continue with this data, stop all other members and delete {marker}. The \
              revision may then fall, so restart all clients"
         ),
         false => format!(
@@ -145,11 +147,21 @@ fn keep_outdated(dir: &DataDir, is_sole_voter: bool) -> String {
 
 fn judge_witness(local: &Local, witness: &str) -> String {
     format!(
-        "If it is left over from before a restore, a recovery or --force-new-cluster, stop that \
-         member, and this one starts by itself. Otherwise this member's data is an old copy: {}. \
-         If {witness} cannot regain its quorum, stop this member and run `etcdutl recover` on \
-         {witness} before that",
+        "If this member has the data that you want, as after a restore, stop that member and the \
+         others of its cluster, and this one starts by itself. Otherwise this member's data is an \
+         old copy: stop it, make sure that {witness} serves (`etcdutl recover` restores a lost \
+         quorum), and list this member's writes with `{}`. To rejoin, {}",
+        local.dir.command("lost-writes"),
         how_to_rejoin(local)
+    )
+}
+
+fn separate_copy(local: &Local, id: MemberId) -> String {
+    let urls = shell_word(&local.urls.join(","));
+    format!(
+        "To make it a cluster of its own, start it once with --force-new-cluster, and run \
+         `etcdctl member update {id} --peer-urls={urls}` against this copy. To move the member \
+         here, stop the original, copy its data again, and run that command against its cluster"
     )
 }
 

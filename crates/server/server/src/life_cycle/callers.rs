@@ -110,8 +110,7 @@ fn caller<B>(request: &Request<B>) -> Option<Caller> {
 }
 
 /// Notes a Raft request that a running member gets from a stranger, and refuses it if it could
-/// continue the member's log with another history. A sender without a report is left to Raft,
-/// because only its heartbeat can show that this member has lost entries.
+/// continue the member's log with another history.
 pub(crate) fn screen<B>(
     handle: &Handle,
     local: &Local,
@@ -120,14 +119,15 @@ pub(crate) fn screen<B>(
 ) -> Option<Response<Body>> {
     let is_ours = caller(request)?.cluster == handle.cluster().0;
     let from = MemberId(id(request, headers::SERVER_FROM)?);
-    let leads = handle.status.leads();
+    let has_leader = handle.progress().leader() != MemberId(0);
     let members = handle.shared().membership();
     if is_ours && outdated::knows(&members, from) {
         return None;
     }
-    let may_report = local.callers.note(sender, request);
+
+    let from = outdated::Sender { id: from, reports: local.callers.note(sender, request) };
     // The transport opens no stream to a stranger, so its messages arrive only in this way.
     let is_message = is_ours && request.method() == Method::POST;
-    (is_message && may_report && outdated::ignores(&members, handle.member(), leads, from))
+    (is_message && outdated::ignores(&members, handle.member(), has_leader, from))
         .then(|| go_error(StatusCode::SERVICE_UNAVAILABLE, "the sender is not a known member"))
 }

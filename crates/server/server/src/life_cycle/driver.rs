@@ -7,27 +7,27 @@ mod starting;
 use std::time::Duration;
 
 use api::ids::ClusterId;
-use member_runtime::{common::fatal, peers::client::PeerClient, running::Parts};
-use membership::Member;
+use member_runtime::{common::fatal, peers::client::PeerClient};
 use repair::{
     admission::Route,
     founding::{Caller, Hold, Seen},
     healing::Request,
-    life::{self, Event, Flags, Host, LeaderResponse, Query, Reply, Standing, Stop},
-    member_report::{MemberReport, Peer},
-    outdated,
+    life::{Event, Flags, Host, LeaderResponse, Query, Reply, Standing, Stop},
+    member_report::Peer,
 };
 use tokio::time::{Instant, sleep};
 
 pub(super) use self::running::standing;
-pub(crate) use self::{running::Life, starting::prepare};
+pub(crate) use self::{
+    running::Life,
+    starting::{before_raft, prepare},
+};
 use super::{
     local::Local,
-    notes::{DoubtNote, OutdatedNote, StandingNote},
+    notes::{OutdatedNote, StandingNote},
     peers,
     restart::restart,
 };
-use crate::settings::Settings;
 
 /// The driver of a member in one [`Phase`].
 pub(super) struct Driver<P> {
@@ -41,12 +41,6 @@ pub(super) struct Driver<P> {
 /// What the actions need in one part of a member's life.
 pub(super) trait Phase {
     fn client(&self) -> &PeerClient;
-}
-
-impl Phase for &PeerClient {
-    fn client(&self) -> &PeerClient {
-        self
-    }
 }
 
 impl<P> Driver<P> {
@@ -69,10 +63,11 @@ impl<P> Driver<P> {
             Stop::Outdated(note) => {
                 format!("because the member's data is outdated: {}", note.evidence)
             }
-            Stop::Doubted(doubt) => format!("to wait, because {}", doubt.evidence),
+            Stop::Reconsider(why) => format!("to examine the member again, because {why}"),
             Stop::Ordered => "to recover the cluster, as requested by `etcdutl recover`".to_owned(),
             Stop::Corrupt => "to replace the corrupt member".to_owned(),
         };
+
         let unmarked = |error| ("failed to mark the data dir", format!("{why}: {error:#}"));
         let stored = match stop {
             Stop::Leave(standing) => dir
@@ -82,9 +77,13 @@ impl<P> Driver<P> {
                 ("failed to mark the data dir as superseded", format!("{cause}: {error:#}"))
             }),
             Stop::Outdated(note) => dir.write(&OutdatedNote(note)).map_err(unmarked),
-            Stop::Doubted(doubt) => dir.write(&DoubtNote(doubt)).map_err(unmarked),
-            Stop::Marked | Stop::Ordered | Stop::Corrupt | Stop::Fatal { .. } => Ok(()),
+            Stop::Marked
+            | Stop::Reconsider(_)
+            | Stop::Ordered
+            | Stop::Corrupt
+            | Stop::Fatal { .. } => Ok(()),
         };
+
         match stored {
             Ok(()) => restart(&why),
             Err((what, error)) => fatal(what, &error),
@@ -170,27 +169,5 @@ impl<P: Phase> Host for Driver<P> {
 
     async fn store(&self, standing: &Standing) -> Result<(), String> {
         self.local.dir.write(&StandingNote(standing.clone())).map_err(describe)
-    }
-}
-
-/// Takes the steps between opening the data and starting Raft. A sole voter may stop here.
-pub(crate) async fn before_raft(settings: &Settings, client: &PeerClient, parts: &mut Parts) {
-    let driver = Driver::new(client, Local::new(settings), settings.limits.election_timeout);
-    let applied = parts.machine.shared().membership().clone();
-    let log = &parts.recovered;
-    let members = outdated::at_end_of_log(&applied, log.applied.0, &log.entries);
-    let cluster = parts.cluster.0;
-    let member = parts.member.0;
-    // A corrupt row is reported by the scrub, and leaves the record empty.
-    let recoveries = parts.backend.read().and_then(|tx| repair::record::load(&*tx, cluster));
-    let recoveries = recoveries.unwrap_or_default();
-    let own = MemberReport { cluster, member, recoveries, ..MemberReport::default() };
-    if let Err(stop) = life::check_before_raft(&driver, own, &members).await {
-        driver.stop(stop);
-    }
-    // A new member needs the addresses of the others until it has applied its own addition.
-    if driver.local.heals && parts.had_data && applied.member(parts.member).is_none() {
-        parts.remotes = driver.local.dir.roster().iter().map(Member::from).collect();
-        parts.members = parts.members.max(parts.remotes.len());
     }
 }

@@ -50,6 +50,7 @@ fn flags(settings: &Settings) -> Flags {
     Flags {
         name: config.name().clone(),
         urls: settings.peer_urls.clone(),
+        client_urls: settings.client_urls.clone(),
         list,
         founds,
         heals: config.heals(),
@@ -84,14 +85,5 @@ impl Local {
         {
             own.recoveries = recoveries;
         }
-    }
-
-    /// Returns the peer URLs of this member, and those of all others.
-    pub(super) fn addresses(
-        &self,
-        own: &MemberReport,
-        more: &[String],
-    ) -> (Vec<String>, Vec<String>) {
-        self.flags.addresses(&self.dir.roster(), own, more)
     }
 }

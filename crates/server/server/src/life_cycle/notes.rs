@@ -3,7 +3,7 @@
 use datadir::Note;
 use repair::{
     life::{Outdated, Standing},
-    outdated::{self, Doubt},
+    outdated,
     record::Recovery,
 };
 use serde::{Deserialize, Serialize};
@@ -20,13 +20,6 @@ pub(super) struct OutdatedNote(pub(super) Outdated);
 
 impl Note for OutdatedNote {
     const PATH: &str = outdated::MARKER;
-}
-
-#[derive(Serialize, Deserialize)]
-pub(super) struct DoubtNote(pub(super) Doubt);
-
-impl Note for DoubtNote {
-    const PATH: &str = "member/oxetcd.doubt";
 }
 
 /// The recoveries that led to the cluster that a member is joining. Its backend has them only after

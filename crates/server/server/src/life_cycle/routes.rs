@@ -10,7 +10,6 @@ use member_runtime::{common::Failure, handle::Handle};
 use membership::InitialCluster;
 use repair::{
     admission::{JOIN_PATH, PROMOTE_PATH, RETURN_PATH, Route},
-    fence,
     healing::{Decision, Request},
     member_report::{self, Fault, MemberReport, Position, State},
     resize,
@@ -22,7 +21,7 @@ use super::{
     driver::Driver,
     lead,
     local::Local,
-    peers::{self, FENCE_PATH, HEAL_PATH, REJOIN_PATH},
+    peers::{FENCE_PATH, HEAL_PATH, REJOIN_PATH},
 };
 use crate::{
     http::body,
@@ -120,11 +119,6 @@ async fn respond_with_report(
 
 /// Marks the data directory if the sender's cluster has replaced this member's. The monitor then
 /// stops the member.
-///
-/// Without the certificate of a member of that cluster, the request is only a hint. This member
-/// then queries those of the named peer URLs that it already knows, and trusts only their
-/// responses. A possible leftover must show that it has a quorum, so it is queried even with a
-/// certificate, at the URLs that this proves.
 async fn accept_fence(
     handle: &Handle,
     local: &Local,
@@ -137,21 +131,11 @@ async fn accept_fence(
     else {
         return Ok(go_error(StatusCode::BAD_REQUEST, "error unmarshalling request"));
     };
-    let own = report(handle, local).await?;
-    let claimed = Fence::of(&other);
-    let is_proven = sender.certificate.is_some() && sender.may_be_at(&claimed.peer_urls);
-    let mark = if !fence::yields_to(&own, &other) {
-        None
-    } else if is_proven && !fence::may_be_leftover(&other, &own) {
-        Some(claimed)
-    } else {
-        let proven_urls = if is_proven { &claimed.peer_urls[..] } else { &[] };
-        let (_, mut urls) = local.addresses(&own, proven_urls);
-        urls.retain(|url| claimed.peer_urls.contains(url));
-        let replies = peers::ask(&handle.peers, &urls, None).await;
-        repair::life::find_winner(&Driver::running(handle, local), &own, &urls, &replies).await
-    };
+
+    let is_proven = sender.certificate.is_some() && sender.may_be_at(&Fence::of(&other).peer_urls);
+    let mark = repair::life::accept_fence(&Driver::running(handle, local), &other, is_proven).await;
     let Some(mark) = mark else { return Ok(json(StatusCode::OK, &false)) };
+
     let dir = local.dir.clone();
     let is_marked = matches!(executor::blocking(move || dir.write(&mark)).await, Ok(Ok(())));
     Ok(json(StatusCode::OK, &is_marked))

@@ -73,8 +73,9 @@ pub(crate) fn check(settings: &Settings) -> Result<()> {
     ensure!(
         recorded(&dir) == value,
         "nothing was restored, because {} has data that does not come from this value of \
-         --restore-from: to keep that data, unset --restore-from; to replace it, stop all members \
-         and delete their data",
+         --restore-from: to keep that data, unset --restore-from; if the other members already \
+         run on the restored data, move only this member's data aside; to restore the whole \
+         cluster, stop all members and move their data aside",
         root.display()
     );
     tracing::warn!("--restore-from has no effect now that the member has data, and can be unset");

@@ -16,7 +16,7 @@ use hyper_util::{
 use parking_lot::Mutex;
 use repair::member_report::{self, Activity, MemberReport};
 use tls::Acceptor;
-use tokio::{task::JoinSet, time::timeout};
+use tokio::{sync::Notify, task::JoinSet, time::timeout};
 use tonic::body::Body;
 
 use super::callers::Callers;
@@ -38,17 +38,26 @@ enum Port {
     Client,
 }
 
+/// The bound sockets of a member.
+#[derive(Clone, Copy)]
+pub(crate) struct Sockets<'a> {
+    pub(crate) peer: &'a [(Listener, Acceptor)],
+    pub(crate) clients: &'a [Bound],
+}
+
 /// The report of a member that has not started Raft yet.
 #[derive(Clone)]
 pub(super) struct Standby {
     report: Arc<Mutex<MemberReport>>,
     trust: Trust,
     callers: Callers,
+    /// Notified when the member has a reason to wait.
+    waits: Arc<Notify>,
 }
 
 impl Standby {
     pub(super) fn new(report: MemberReport, trust: Trust, callers: Callers) -> Standby {
-        Standby { report: Arc::new(Mutex::new(report)), trust, callers }
+        Standby { report: Arc::new(Mutex::new(report)), trust, callers, waits: Arc::default() }
     }
 
     /// Replaces the report.
@@ -63,22 +72,38 @@ impl Standby {
         if current.waiting_for != reason {
             tracing::warn!(reason, "the member is {}", current.activity);
             reason.clone_into(&mut current.waiting_for);
+            self.waits.notify_one();
         }
     }
 
     /// Serves the report until the future is dropped, which closes its connections.
-    pub(super) async fn serve(
-        &self,
-        peer: &[(Listener, Acceptor)],
-        clients: &[Bound],
-    ) -> Infallible {
-        let mut each = Vec::new();
-        for (listener, acceptor) in peer {
-            each.push(Box::pin(self.accept(listener, acceptor, Port::Peer)));
+    ///
+    /// Unless `is_eager`, clients and probes stay in the backlog, as during etcd's start, until the
+    /// member has a reason to wait.
+    pub(super) async fn serve(&self, sockets: Sockets<'_>, is_eager: bool) -> Infallible {
+        let mut peer = Vec::new();
+        for (listener, acceptor) in sockets.peer {
+            peer.push((listener, acceptor, Port::Peer));
         }
-        for bound in clients {
+        let mut clients = Vec::new();
+        for bound in sockets.clients {
             let port = if bound.surface == Surface::Metrics { Port::Metrics } else { Port::Client };
-            each.push(Box::pin(self.accept(&bound.listener, &bound.acceptor, port)));
+            clients.push((&bound.listener, &bound.acceptor, port));
+        }
+
+        let clients = async {
+            if !is_eager {
+                self.waits.notified().await;
+            }
+            self.accept_all(clients).await
+        };
+        repair::life::race(self.accept_all(peer), clients).await
+    }
+
+    async fn accept_all(&self, ports: Vec<(&Listener, &Acceptor, Port)>) -> Infallible {
+        let mut each = Vec::new();
+        for (listener, acceptor, port) in ports {
+            each.push(Box::pin(self.accept(listener, acceptor, port)));
         }
         if each.is_empty() {
             return std::future::pending().await;

@@ -51,6 +51,7 @@ pub(crate) async fn describe(member: &Handle, is_admin: bool) -> Result<InspectR
         expected: findings.expected,
         repair: findings.repair.into_iter().chain(findings.unready).collect(),
         twins: findings.twins,
+        forks: findings.forks,
         reversibility: member.store.reversible.report(),
         run_time_settings: Some(members.settings_hash()),
         replacements: replacements.map(|id| id.0).collect(),

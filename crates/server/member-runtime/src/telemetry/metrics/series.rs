@@ -38,6 +38,8 @@ series! {
             "Proposals that timed out before they were applied.";
         leader_changes: IntCounter "etcd_server_leader_changes_seen_total"
             "Leader changes seen by this member.";
+        forked_peers: IntGauge "oxetcd_forked_peers"
+            "Peer URLs that have called this member and run another history under its cluster ID.";
         heartbeats_late: IntCounter "etcd_server_heartbeat_send_failures_total"
             "Heartbeats that this member sent late as the leader, usually due to overload.";
         snapshots_applying: IntGauge "etcd_server_snapshot_apply_in_progress_total"

@@ -190,6 +190,20 @@ impl Running for Driver<Handle> {
         });
     }
 
+    async fn show_forks(&self, urls: &[String]) {
+        self.phase.observers().metrics.forked_peers.set(urls.len() as i64);
+        self.phase.monitoring.note(|findings| {
+            for url in urls.iter().filter(|url| !findings.forks.contains(url)) {
+                tracing::warn!(
+                    "remote-peer-url" = url,
+                    "a member with this cluster's ID has another history, so its Raft messages are \
+                     dropped; one of the two clusters runs on a copy of the other's data"
+                );
+            }
+            findings.forks = urls.to_vec();
+        });
+    }
+
     async fn new_caller(&self) {
         self.local.callers.arrival().await;
     }

@@ -1,4 +1,4 @@
-//! The actions of a member that has not opened its data.
+//! The actions of a member that has not started Raft.
 
 use std::{os::unix::fs::MetadataExt, path::Path, sync::Arc};
 
@@ -9,16 +9,17 @@ use backend::{
     engine::{LmdbBackend, LmdbOptions, STORE_NAME, has_data},
 };
 use datadir::{DataDir, Failure, Fence, Held, Note, Recovered, Staged};
-use member_runtime::peers::client::PeerClient;
+use member_runtime::{peers::client::PeerClient, running::Parts};
+use membership::Member;
 use parking_lot::Mutex;
 use repair::{
     advice::Advice,
     life::{self, Files, Marker, Notes, Replacement, Starting, Verified},
     loss::Summary,
     member_report::{Activity, MemberReport},
+    outdated,
     plan::{ORDER_VALID, Order},
 };
-use tls::Acceptor;
 use vfs::os::OsFs;
 use wal::Wal;
 
@@ -27,11 +28,10 @@ use crate::{
     life_cycle::{
         advice,
         local::Local,
-        notes::{DoubtNote, OutdatedNote, StandingNote},
+        notes::{OutdatedNote, StandingNote},
         seed,
-        standby::Standby,
+        standby::{Sockets, Standby},
     },
-    listen::{Bound, Listener},
     settings::Settings,
 };
 
@@ -65,32 +65,68 @@ impl Version {
     }
 }
 
-/// Performs any repair that must precede opening the data directory, and responds on the peer
-/// `listeners` meanwhile, and with `--auto-membership` to probes on the metrics listeners among
-/// `clients`. Returns whether the member starts with corrupt rows, because it cannot heal yet.
+/// Performs any repair that must precede opening the data directory. Returns whether the member
+/// starts with corrupt rows, because it cannot heal yet.
 pub(crate) async fn prepare(
     settings: &Settings,
     client: &PeerClient,
-    listeners: &[(Listener, Acceptor)],
-    clients: &[Bound],
+    sockets: Sockets<'_>,
 ) -> Result<bool> {
-    let local = Local::new(settings);
-    let clients = if local.auto { clients } else { &[] };
-    let report = MemberReport { self_heal: local.heals, ..MemberReport::default() };
-    let standby = Standby::new(report, local.trust.clone(), local.callers.clone());
-    let phase = Stopped { settings, client, standby, version: Mutex::default() };
-    let driver = Driver::new(phase, local, settings.limits.election_timeout);
-    let started = tokio::select! {
-        // The machine shows its first report, or ends, before a connection is accepted.
-        biased;
-        started = Box::pin(life::start(&driver)) => started,
-        never = driver.phase.standby.serve(listeners, clients) => match never {},
-    };
+    let driver = Driver::stopped(settings, client);
+    let started = driver.respond_during(Box::pin(life::start(&driver)), sockets).await;
     let opening = started.map_err(|refusal| anyhow!(advice::text(&refusal, &driver.local)))?;
     Ok(opening.is_corrupt)
 }
 
-impl Driver<Stopped<'_>> {
+/// Takes the steps between opening the data and starting Raft. A copy may wait or stop here.
+pub(crate) async fn before_raft(
+    settings: &Settings,
+    client: &PeerClient,
+    sockets: Sockets<'_>,
+    parts: &mut Parts,
+) {
+    let applied = parts.machine.shared().membership().clone();
+    let log = &parts.recovered;
+    let members = outdated::at_end_of_log(&applied, log.applied.0, &log.entries);
+    let cluster = parts.cluster.0;
+    let member = parts.member.0;
+    // A corrupt row is reported by the scrub, and leaves the record empty.
+    let recoveries = parts.backend.read().and_then(|tx| repair::record::load(&*tx, cluster));
+    let recoveries = recoveries.unwrap_or_default();
+    let own = MemberReport { cluster, member, recoveries, ..MemberReport::default() };
+
+    let driver = Driver::stopped(settings, client);
+    let check = Box::pin(life::check_before_raft(&driver, own, &members));
+    if let Err(stop) = driver.respond_during(check, sockets).await {
+        driver.stop(stop);
+    }
+
+    // A new member needs the addresses of the others until it has applied its own addition.
+    if driver.local.heals && parts.had_data && applied.member(parts.member).is_none() {
+        parts.remotes = driver.local.dir.roster().iter().map(Member::from).collect();
+        parts.members = parts.members.max(parts.remotes.len());
+    }
+}
+
+impl<'a> Driver<Stopped<'a>> {
+    fn stopped(settings: &'a Settings, client: &'a PeerClient) -> Self {
+        let local = Local::new(settings);
+        let report = MemberReport { self_heal: local.heals, ..MemberReport::default() };
+        let standby = Standby::new(report, local.trust.clone(), local.callers.clone());
+        let phase = Stopped { settings, client, standby, version: Mutex::default() };
+        Driver::new(phase, local, settings.limits.election_timeout)
+    }
+
+    /// Runs a part of the machine, and responds to peers and probes meanwhile.
+    async fn respond_during<T>(&self, part: impl Future<Output = T>, sockets: Sockets<'_>) -> T {
+        tokio::select! {
+            // The machine shows its first report, or ends, before a connection is accepted.
+            biased;
+            ended = part => ended,
+            never = self.phase.standby.serve(sockets, self.local.auto) => match never {},
+        }
+    }
+
     fn has<N: Note>(&self) -> bool {
         self.local.dir.path_of::<N>().exists()
     }
@@ -119,10 +155,7 @@ impl Starting for Driver<Stopped<'_>> {
     }
 
     async fn is_marked(&self) -> bool {
-        self.local.dir.is_in_repair()
-            || self.has::<Fence>()
-            || self.has::<OutdatedNote>()
-            || self.has::<DoubtNote>()
+        self.local.dir.is_in_repair() || self.has::<Fence>() || self.has::<OutdatedNote>()
     }
 
     async fn is_in_repair(&self) -> bool {
@@ -140,7 +173,6 @@ impl Starting for Driver<Stopped<'_>> {
     async fn notes(&self) -> Result<Notes, String> {
         let dir = &self.local.dir;
         Ok(Notes {
-            doubt: dir.read::<DoubtNote>().map_err(describe)?.map(|note| note.0),
             outdated: dir.read::<OutdatedNote>().map_err(describe)?.map(|note| note.0),
             standing: dir.read::<StandingNote>().map_err(describe)?.unwrap_or_default().0,
             is_fenced: self.has::<Fence>(),
@@ -151,7 +183,6 @@ impl Starting for Driver<Stopped<'_>> {
         match marker {
             Marker::Standing => self.remove::<StandingNote>(),
             Marker::Outdated => self.remove::<OutdatedNote>(),
-            Marker::Doubt => self.remove::<DoubtNote>(),
             Marker::Order => self.local.dir.remove::<Order>().map_err(describe),
         }
     }
@@ -167,7 +198,7 @@ impl Starting for Driver<Stopped<'_>> {
             cluster: ids.cluster_id,
             member: ids.node_id,
             members: dir.roster(),
-            fault: self.has::<OutdatedNote>().then(repair::outdated::fault),
+            fault: self.has::<OutdatedNote>().then(outdated::fault),
             stage: dir.read::<StandingNote>().ok().flatten().unwrap_or_default().0.stage,
             ..MemberReport::default()
         }

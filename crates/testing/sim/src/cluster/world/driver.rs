@@ -166,8 +166,7 @@ fn restart(site: &mut dyn Site, at: usize, stop: Stop) -> Result<(), Failure> {
         Stop::Leave(standing) => volume.notes.standing = standing,
         Stop::Fenced { mark, .. } => volume.fence = Some(mark),
         Stop::Outdated(note) => volume.notes.outdated = Some(note),
-        Stop::Doubted(doubt) => volume.notes.doubt = Some(doubt),
-        Stop::Marked | Stop::Ordered | Stop::Corrupt => {}
+        Stop::Marked | Stop::Reconsider(_) | Stop::Ordered | Stop::Corrupt => {}
         Stop::Fatal { what, why } => return fail(Check::Assertion, format!("{what}: {why}")),
     }
     let now_ms = site.now_ms();

@@ -50,7 +50,8 @@ pub(super) struct Host {
 
 impl Host {
     pub(super) fn is_outdated(&self) -> bool {
-        self.server.volume.iter().any(|it| it.notes.outdated.is_some())
+        let advice = self.server.process.advice.as_ref();
+        advice.is_some_and(|it| matches!(it.remedy, ::repair::advice::Remedy::JudgeWitness(_)))
     }
 
     /// Returns whether it has data that nothing keeps it from serving, and is not running Raft.

@@ -138,7 +138,8 @@ impl Installation {
         let pod = &self.pods[pod];
         let shared = pod.live().expect("it runs").shared();
         let own = MemberId(pod.ids().1);
-        outdated::ignores(&shared.membership(), own, pod.leads(), MemberId(sender))
+        let sender = outdated::Sender { id: MemberId(sender), reports: true };
+        outdated::ignores(&shared.membership(), own, pod.server.has_leader(), sender)
     }
 
     fn observe_join(&mut self, pod: usize, new: &Volume) -> Result<(), Failure> {
@@ -158,7 +159,7 @@ impl Installation {
             (_, Some(Hold::Removed)) => ("pods are removed", Ok(())),
             (_, Some(Hold::Rival(name))) => ("pods yield to a rival", self.check_yield(pod, name)),
             (Stop::Outdated(_), _) => ("pods find their data outdated", self.check_outdated(pod)),
-            (Stop::Doubted(_), _) => ("pods wait for a witness", self.check_outdated(pod)),
+            (Stop::Reconsider(_), _) => ("pods wait for a witness", self.check_outdated(pod)),
             _ => ("pods are fenced", Ok(())),
         };
         self.note(event, pod);

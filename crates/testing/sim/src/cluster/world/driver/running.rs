@@ -146,6 +146,8 @@ impl Running for Driver {
 
     async fn show_recovery(&self, _: Vec<String>, _: Vec<String>) {}
 
+    async fn show_forks(&self, _: &[String]) {}
+
     /// A simulated member finds its callers only at a tick.
     async fn new_caller(&self) {
         std::future::pending().await

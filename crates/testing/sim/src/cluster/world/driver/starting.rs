@@ -155,10 +155,8 @@ impl Starting for Driver {
     }
 
     async fn is_marked(&self) -> bool {
-        let is_marked = |it: &Volume| {
-            let is_suspect = it.notes.outdated.is_some() || it.notes.doubt.is_some();
-            is_suspect || it.order.is_some() || it.fence.is_some()
-        };
+        let is_marked =
+            |it: &Volume| it.notes.outdated.is_some() || it.order.is_some() || it.fence.is_some();
         self.local(move |server| server.volume.iter().any(is_marked)).await
     }
 
@@ -185,7 +183,6 @@ impl Starting for Driver {
             match marker {
                 Marker::Standing => volume.notes.standing = Standing::default(),
                 Marker::Outdated => volume.notes.outdated = None,
-                Marker::Doubt => volume.notes.doubt = None,
                 Marker::Order => volume.order = None,
             }
         })

@@ -1,0 +1,149 @@
+//! Copies and restores that meet the cluster that they come from, with default flags.
+
+use anyhow::{Result, ensure};
+use cluster::{
+    binary::Binary,
+    cluster::{Cluster, Options, READY_LIMIT, patiently},
+    http::ask,
+    process::{all_output, command, run_async},
+    recovery::etcdutl,
+};
+
+use crate::{
+    founding::{start, waits},
+    returning::{copy_data, put_back},
+};
+
+/// Runs `etcdctl` against one member until it prints `expected`.
+async fn ctl(cluster: &Cluster, slot: usize, words: &str, expected: &str) -> Result<()> {
+    patiently(async || {
+        let mut ctl = command(&Binary::under_test()?.path);
+        ctl.arg("ctl").args(words.split(' ')).args(cluster.client_flags(&[slot]));
+        let printed = all_output(&run_async(ctl, b"").await?);
+        ensure!(printed.contains(expected), "{printed}");
+        Ok(())
+    })
+    .await
+}
+
+async fn has(cluster: &Cluster, slot: usize, value: &str) -> Result<()> {
+    let found = cluster.get_patiently(slot, "key").await?;
+    ensure!(found.as_deref() == Some(value), "slot {slot} has {found:?}");
+    Ok(())
+}
+
+async fn counts_forks(metrics: &str, count: usize) -> Result<()> {
+    patiently(async || {
+        let scraped = ask(metrics, "GET /metrics", &[], "").await?.body;
+        ensure!(scraped.contains(&format!("\noxetcd_forked_peers {count}\n")), "not {count} forks");
+        Ok(())
+    })
+    .await
+}
+
+/// Makes a copy of the first member a cluster of two. The copy ends with the original's peer URL,
+/// so that the new member keeps calling the original, and not only while it replays the Raft log.
+fn serves_beside_a_growing_copy(members: usize) -> Result<()> {
+    Cluster::with(Options::under_test(members)?.spare(2), async |cluster| {
+        let copy = members;
+        let added = members + 1;
+        cluster.put_patiently(0, "key", "production").await?;
+        let data = copy_data(cluster, 0).await?;
+        let metrics = start(cluster, 0, members)?;
+        has(cluster, 0, "production").await?;
+        cluster.make_leader(0, READY_LIMIT).await?;
+        let id = cluster.id_of(0).await?;
+
+        put_back(cluster, copy, &data)?;
+        if members > 1 {
+            waits(&start(cluster, copy, members)?, "this member's data is a copy").await?;
+        }
+        cluster.member(copy).once.push("--force-new-cluster".to_owned());
+        start(cluster, copy, members)?;
+        cluster.put_patiently(copy, "key", "staging").await?;
+
+        let [original_url, copy_url, added_url] =
+            [0, copy, added].map(|slot| cluster.member(slot).peer_url().to_owned());
+        let update = |url| format!("member update {id:x} --peer-urls={url}");
+        ctl(cluster, copy, &update(&copy_url), "updated").await?;
+        ctl(cluster, copy, &format!("member add added --peer-urls={added_url}"), "added to")
+            .await?;
+        let list = cluster.initial_cluster(&[copy, added]);
+        cluster.member(added).join_as(&list, "existing");
+        cluster.member(added).start()?;
+        has(cluster, added, "staging").await?;
+        ctl(cluster, copy, &update(&original_url), "updated").await?;
+        cluster.member(added).kill();
+        cluster.member(added).start()?;
+
+        counts_forks(&metrics, 1).await?;
+        cluster.wait_logged(0, "has another history").await?;
+        ctl(cluster, 0, "doctor", &format!("under this cluster's ID at {added_url}")).await?;
+        for slot in 0..members {
+            has(cluster, slot, "production").await?;
+            ensure!(!cluster.member(slot).log().contains("restarting to"), "slot {slot}");
+        }
+
+        cluster.member(added).kill();
+        counts_forks(&metrics, 0).await
+    })
+}
+
+#[test]
+fn a_quorum_serves_beside_its_growing_copy_and_reports_it() -> Result<()> {
+    serves_beside_a_growing_copy(3)
+}
+
+#[test]
+fn a_single_member_serves_beside_its_growing_copy_and_reports_it() -> Result<()> {
+    serves_beside_a_growing_copy(1)
+}
+
+/// Recovers the first member alone, and lets it lose its quorum to a voter that never starts.
+async fn abandon_a_recovery(cluster: &mut Cluster) -> Result<()> {
+    for slot in 0..3 {
+        cluster.member(slot).terminate().await?;
+    }
+    let (is_done, printed) = etcdutl(cluster, "recover --yes", &[0], "")?;
+    ensure!(is_done, "{printed}");
+
+    cluster.member(0).start()?;
+    let add = format!("member add absent --peer-urls=http://{}", test_ports::reserve()?);
+    ctl(cluster, 0, &add, "added to").await
+}
+
+#[test]
+fn a_recovery_without_a_quorum_does_not_stop_the_members_that_are_restored_beside_it() -> Result<()>
+{
+    Cluster::with(Options::under_test(3)?.steady(), async |cluster| {
+        cluster.put_patiently(0, "key", "saved").await?;
+        let snapshot = cluster.directory.join("saved.db");
+        ctl(cluster, 0, &format!("snapshot save {}", snapshot.display()), "saved at").await?;
+        abandon_a_recovery(cluster).await?;
+
+        for slot in [2, 1, 0] {
+            cluster.member(slot).wipe()?;
+            let mut flags = cluster.member(slot).arguments()?;
+            let kept = ["--name", "--data-dir", "--initial-"];
+            flags.retain(|it| {
+                kept.iter().any(|name| it.starts_with(name)) && !it.contains("-state")
+            });
+            flags.push(snapshot.display().to_string());
+            cluster
+                .tool(&Binary::under_test()?, "utl snapshot restore", &flags)
+                .await?
+                .success()?;
+            cluster.member(slot).start()?;
+
+            if slot == 1 {
+                // The recovered member sends its notice every second.
+                has(cluster, 1, "saved").await?;
+                tokio::time::sleep(std::time::Duration::from_secs(3)).await;
+            }
+        }
+        for slot in 0..3 {
+            has(cluster, slot, "saved").await?;
+        }
+        Ok(())
+    })
+}
