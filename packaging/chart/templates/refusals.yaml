@@ -61,7 +61,7 @@
     {{- fail (printf "Kubernetes cannot change a StatefulSet's claims. Set storage.className=%q. For another class, %s; then replace the volumes one at a time, which needs three members" $class $orphan) }}
   {{- end }}
   {{- if and .Values.restoreFrom $live.status.readyReplicas (ne .Values.restoreFrom (get $old "ETCD_RESTORE_FROM")) }}
-    {{- fail "restoreFrom applies only to empty volumes, and this cluster is serving. To keep its data, set restoreFrom=''. To restore, uninstall the release, and either delete its claims or install it under another name" }}
+    {{- fail "restoreFrom applies only to empty volumes, and this cluster is serving. To keep its data, set restoreFrom=''. To restore, uninstall the release, and install it under another name, which keeps its claims. Delete them only if you have verified the backup" }}
   {{- end }}
   {{- if and .Values.maintenance $live.spec.replicas (ne $members (int $live.spec.replicas)) }}
     {{- fail (printf "members cannot join or leave during maintenance. Set members=%d, and scale after maintenance=false" (int $live.spec.replicas)) }}
