@@ -214,35 +214,9 @@ pub(crate) fn message_out(mut message: Message) -> raftpb::Message {
 /// Validates and converts a peer's message to the member `own`.
 pub(crate) fn message_in(message: raftpb::Message, own: u64) -> Result<Message, Refusal> {
     let msg_type = message_type_in(message.r#type).ok_or(Refusal::WrongType)?;
-    if message.to != own {
-        return Err(Refusal::WrongMember);
-    }
-    // The sender field of a leadership transfer names the transferee, and a former leader passes a
-    // request on in the name of its first sender.
-    let forwarded = is_forwarded(msg_type);
-    let own_allowed = forwarded || msg_type == MessageType::MsgTransferLeader;
-    if message.from == 0 || (message.from == own && !own_allowed) {
-        return Err(Refusal::WrongSender);
-    }
-    if message.term == 0 && !forwarded {
-        return Err(Refusal::NoTerm);
-    }
-    if message.term != 0 && msg_type == MessageType::MsgReadIndex {
-        return Err(Refusal::WrongType);
-    }
+    check_header(msg_type, &message, own)?;
     check_entries(msg_type, &message)?;
-    let raftpb::Message {
-        to,
-        from,
-        term,
-        log_term,
-        index,
-        commit,
-        reject,
-        reject_hint,
-        context,
-        ..
-    } = message;
+
     let entries: Option<Vec<Entry>> =
         message.entries.into_iter().map(detached).map(entry_in).collect();
     let entries = entries.ok_or(Refusal::WrongEntries)?;
@@ -252,19 +226,20 @@ pub(crate) fn message_in(message: raftpb::Message, own: u64) -> Result<Message, 
         }
         _ => None,
     };
+
     Ok(Message {
         msg_type,
-        to,
-        from,
-        term,
-        log_term,
-        index,
+        to: message.to,
+        from: message.from,
+        term: message.term,
+        log_term: message.log_term,
+        index: message.index,
         entries: entries.into(),
-        commit,
+        commit: message.commit,
         snapshot: snapshot.into(),
-        reject,
-        reject_hint,
-        context,
+        reject: message.reject,
+        reject_hint: message.reject_hint,
+        context: message.context,
         ..Message::default()
     })
 }
@@ -274,6 +249,30 @@ pub(crate) fn message_in(message: raftpb::Message, own: u64) -> Result<Message, 
 /// the Raft log.
 fn detached(entry: raftpb::Entry) -> raftpb::Entry {
     raftpb::Entry { data: Bytes::copy_from_slice(&entry.data), ..entry }
+}
+
+/// Checks the recipient, the sender and the term.
+fn check_header(kind: MessageType, message: &raftpb::Message, own: u64) -> Result<(), Refusal> {
+    if message.to != own {
+        return Err(Refusal::WrongMember);
+    }
+
+    // The sender field of a leadership transfer names the transferee, and a former leader passes a
+    // request on in the name of its first sender.
+    let forwarded = is_forwarded(kind);
+    let own_allowed = forwarded || kind == MessageType::MsgTransferLeader;
+    if message.from == 0 || (message.from == own && !own_allowed) {
+        return Err(Refusal::WrongSender);
+    }
+
+    // Raft takes a message without a term for a local one, as it should a forwarded request.
+    if message.term == 0 && !forwarded {
+        return Err(Refusal::NoTerm);
+    }
+    if message.term != 0 && kind == MessageType::MsgReadIndex {
+        return Err(Refusal::WrongType);
+    }
+    Ok(())
 }
 
 /// raft-rs indexes into the entries without checking them.
@@ -311,6 +310,7 @@ fn message_type_in(kind: i32) -> Option<MessageType> {
         Etcd::MsgReadIndexResp => MessageType::MsgReadIndexResp,
         Etcd::MsgPreVote => MessageType::MsgRequestPreVote,
         Etcd::MsgPreVoteResp => MessageType::MsgRequestPreVoteResponse,
+
         Etcd::MsgHup
         | Etcd::MsgBeat
         | Etcd::MsgUnreachable

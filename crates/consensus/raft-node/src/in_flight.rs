@@ -47,6 +47,19 @@ struct Sent {
     missing_ms: Option<u64>,
 }
 
+impl Sent {
+    /// Returns whether the wait for it is over, given the last committed entry. It notes when the
+    /// proposal is first missing.
+    fn has_ended(&mut self, (index, term): (u64, u64), config: &Config, now_ms: u64) -> bool {
+        let is_missing = self.term < term || self.index_max.is_some_and(|max| max <= index);
+        // A former leader that is still running passes proposals on as soon as it knows its
+        // successor.
+        let is_unfenced = self.delivery == Delivery::Unfenced;
+        let grace_ms = if is_unfenced { config.election_ms() / 2 } else { 0 };
+        is_missing && *self.missing_ms.get_or_insert(now_ms) + grace_ms <= now_ms
+    }
+}
+
 /// The proposals that a review has ended.
 #[derive(Debug, Default)]
 pub(crate) struct Missing {
@@ -165,15 +178,8 @@ impl InFlight {
         }
         self.review_at_ms = now_ms + config.tick_ms / 2;
         self.sent.retain(|_, sent| is_wanted(&sent.proposal));
-        let (index, term) = self.committed;
-        let has_ended = |_: &_, sent: &mut Sent| {
-            let is_missing = sent.term < term || sent.index_max.is_some_and(|max| max <= index);
-            // A former leader that is still running passes proposals on as soon as it knows its
-            // successor.
-            let is_unfenced = sent.delivery == Delivery::Unfenced;
-            let grace_ms = if is_unfenced { config.election_ms() / 2 } else { 0 };
-            is_missing && *sent.missing_ms.get_or_insert(now_ms) + grace_ms <= now_ms
-        };
+
+        let has_ended = |_: &_, sent: &mut Sent| sent.has_ended(self.committed, config, now_ms);
         let mut ended: Vec<_> = self.sent.extract_if(.., has_ended).collect();
         ended.sort_unstable_by_key(|((_, count), _)| *count);
         for (_, Sent { proposal, delivery, .. }) in ended {
@@ -183,12 +189,17 @@ impl InFlight {
                 _ => missing.unknown.extend(proposal.ticket),
             }
         }
-        let numbers = |are_overdue: bool| {
-            let all = self.sent.values();
-            all.filter(move |it| (it.overdue_ms <= now_ms) == are_overdue).map(|it| it.number)
-        };
-        let first_open = numbers(false).min().unwrap_or(u64::MAX);
-        self.overdue = numbers(true).filter(|number| *number < first_open).max().unwrap_or(0);
+
+        self.overdue = self.number_to_close(now_ms);
         missing
+    }
+
+    /// Returns the highest number up to which all messages are overdue, or 0. Closing a number
+    /// closes the lower ones too.
+    fn number_to_close(&self, now_ms: u64) -> u64 {
+        let open = self.sent.values().filter(|sent| now_ms < sent.overdue_ms);
+        let first_open = open.map(|sent| sent.number).min().unwrap_or(u64::MAX);
+        let numbers = self.sent.values().map(|sent| sent.number);
+        numbers.filter(|number| *number < first_open).max().unwrap_or(0)
     }
 }

@@ -179,6 +179,7 @@ impl Storage for Log {
         }
         let offset = self.compacted.0 + 1;
         let wanted = self.entries.range((low - offset) as usize..(high - offset) as usize);
+
         let mut max_size = max_size.into().unwrap_or(u64::MAX);
         // `can_async` is set for reads whose entries are sent to a follower. Raft retries those.
         let paced = context.can_async() && self.is_far_behind(low);
@@ -191,6 +192,8 @@ impl Storage for Log {
         if max_size == u64::MAX {
             return Ok(wanted.cloned().collect());
         }
+
+        // Raft needs at least one entry, however large it is.
         let mut size = 0;
         let fits = wanted.enumerate().take_while(|(i, entry)| {
             size += weight(entry);

@@ -34,7 +34,7 @@ use crate::{
     in_flight::InFlight,
     input::Input,
     log::Log,
-    output::{Output, Role},
+    output::{Output, Refusal, Role},
     pace::Pace,
     proposals::Proposals,
     timeout::{ElectionTimeout, UNSEEDED_MAX},
@@ -97,27 +97,13 @@ pub struct Node {
 impl Node {
     pub fn new(config: Config, recovered: Recovered) -> Result<Node, Error> {
         let (log, applied) = recover::recover(recovered, Pace::new(config.catch_up_rate))?;
-        let raft_config = RaftConfig {
-            id: config.id.0,
-            election_tick: config.election_tick,
-            heartbeat_tick: config.heartbeat_tick,
-            applied,
-            max_size_per_msg: config.max_size_per_msg,
-            max_inflight_msgs: config.max_inflight,
-            check_quorum: config.check_quorum,
-            pre_vote: config.pre_vote,
-            min_election_tick: config.election_tick,
-            max_election_tick: UNSEEDED_MAX,
-            read_only_option: match is_on(Mutant::ReadWithoutQuorum) {
-                true => ReadOnlyOption::LeaseBased,
-                false => ReadOnlyOption::Safe,
-            },
-            ..RaftConfig::default()
-        };
+
+        let raft_config = raft_config(&config, applied);
         raft_config.validate().map_err(|error| Error::Config(error.to_string()))?;
         let logger = slog::Logger::root(slog::Discard, slog::o!());
         let raw = RawNode::new(&raft_config, log, &logger)
             .expect("a valid configuration and a checked log make a raft node");
+
         let mut node = Node {
             proposals: Proposals::new(config.max_waiting_proposals, config.max_waiting_bytes),
             in_flight: InFlight::default(),
@@ -148,6 +134,7 @@ impl Node {
             config,
             raw,
         };
+
         node.timeout.settle(&mut node.raw.raft);
         node.positions().check(false);
         Ok(node)
@@ -158,8 +145,10 @@ impl Node {
     pub fn handle(&mut self, input: Input, now_ms: u64, out: &mut Vec<Output>) {
         self.now_ms = now_ms;
         self.keep_pace(now_ms);
+
         match input {
             Input::Tick => self.tick(now_ms, out),
+
             Input::Propose { ticket, data } => self.propose(ticket, convert::proposal(data), out),
             Input::ProposeAsLeader { ticket, data, .. } if is_on(Mutant::ExpiryForwarded) => {
                 self.propose(ticket, convert::proposal(data), out);
@@ -174,18 +163,21 @@ impl Node {
                 let entry = convert::conf_change_proposal(&change, checked_at.0);
                 self.propose(change.id, entry, out);
             }
+
             Input::ReadIndex { id } => {
                 let read = convert::read_request(id);
                 self.ask_former_leaders(&read);
                 self.read(read);
             }
             Input::HurryReads => self.ask_all(),
+
             Input::Message(message) => self.message(message, out),
             Input::Unreachable(member) => self.raw.report_unreachable(member.0),
             Input::Gone(member) => self.member_gone(member.0),
             Input::SnapshotStatus { to, delivered } => self.snapshot_status(to, delivered),
             Input::TransferLeader(member) => self.raw.transfer_leader(member.0),
             Input::StepDown => self.step_down(),
+
             Input::Persisted { ready } => self.persisted(ready, out),
             Input::ApplyConfChange { change } => self.apply_conf_change(&change, out),
             Input::Applied { index } => self.applied(index),
@@ -194,6 +186,8 @@ impl Node {
             }
             Input::Compact { index, needed } => self.compact(index, needed),
         }
+
+        // Any input may have made raft-rs draw a timeout that does not come from the seed.
         self.timeout.settle(&mut self.raw.raft);
     }
 
@@ -265,19 +259,11 @@ impl Node {
 
     fn message(&mut self, message: raftpb::Message, out: &mut Vec<Output>) {
         let from = MemberId(message.from);
-        let checked = convert::message_in(message, self.config.id.0);
-        let checked = checked.and_then(|message| {
-            self.check_acknowledgement(&message)?;
-            self.check_commit(&message)?;
-            Ok(message)
-        });
-        let mut message = match checked {
+        let mut message = match self.validate(message) {
             Ok(message) => message,
-            Err(refusal) => {
-                out.push(Output::Refused { from, refusal });
-                return;
-            }
+            Err(refusal) => return out.push(Output::Refused { from, refusal }),
         };
+
         if message.msg_type == MessageType::MsgReadIndex {
             if from == self.config.id {
                 message.from = 0;
@@ -287,10 +273,13 @@ impl Node {
         if is_on(Mutant::FormerLeaderAnswers) && message.msg_type == MessageType::MsgReadIndexResp {
             message.term = message.term.max(self.raw.raft.term);
         }
+
+        // These learn from a message even if Raft does not get it.
         self.count_heartbeat(&message);
         self.learn_commit(&mut message);
         self.read_fences(&message);
         self.help_candidate(&message);
+
         if !self.admit(&mut message) || !self.follow_contest(&message) {
             return;
         }
@@ -300,16 +289,25 @@ impl Node {
                 return;
             }
         }
-        // An error means a response from an unknown member or an untimely proposal. etcd drops both
-        // too.
+
         let needs_response = !self.only_announces_commit(&message);
         let queued = self.raw.raft.msgs.len();
+        // An error means a response from an unknown member or an untimely proposal. etcd drops both
+        // too.
         let _ = self.raw.step(message);
         self.leave_removed_leader();
         if !needs_response {
             self.drop_acknowledgement(queued);
         }
         self.fill_pipelines();
+    }
+
+    /// Converts a peer's message, unless it is malformed or contradicts this member's log.
+    fn validate(&self, message: raftpb::Message) -> Result<Message, Refusal> {
+        let message = convert::message_in(message, self.config.id.0)?;
+        self.check_acknowledgement(&message)?;
+        self.check_commit(&message)?;
+        Ok(message)
     }
 
     fn step_down(&mut self) {
@@ -332,33 +330,43 @@ impl Node {
         // A change is obsolete if a snapshot has replaced the membership since it was issued.
         if self.conf_index < index {
             self.conf_index = index;
-            if self.has_other_members() {
-                self.shared_commit = self.raw.raft.raft_log.committed;
-            }
-            let mut change = convert::conf_change_in(change);
-            if self.removes_itself(&change) {
-                change.change_type = ConfChangeType::AddLearnerNode;
-                self.leaving = true;
-            }
-            // The only possible error is the removal of the last voter. The state machine rejects
-            // that too, so the membership stays unchanged.
-            let changed = self.raw.apply_conf_change(&change);
-            self.leaving &= changed.is_ok();
-            self.heartbeats.retain(|id, _| self.raw.raft.prs().get(*id).is_some());
-            self.keep_next_above_match();
-            if self.leaving {
-                self.hand_over();
-            } else if change.change_type == ConfChangeType::RemoveNode && changed.is_ok() {
-                self.last_removed = change.node_id;
-                self.leave_removed_leader();
-            }
+            self.change_members(change);
         }
+
+        // A leader that has removed itself is a learner only inside Raft.
         let conf_state = self.raw.raft.prs().conf().to_conf_state();
         let mut conf_state = convert::conf_state_out(&conf_state);
         if self.leaving {
             conf_state.learners.retain(|id| *id != self.config.id.0);
         }
         out.push(Output::ConfState { index: RaftIndex(index), conf_state });
+    }
+
+    fn change_members(&mut self, change: &raftpb::ConfChange) {
+        if self.has_other_members() {
+            self.shared_commit = self.raw.raft.raft_log.committed;
+        }
+
+        // raft-rs panics if its leader has no progress record.
+        let mut change = convert::conf_change_in(change);
+        if self.removes_itself(&change) {
+            change.change_type = ConfChangeType::AddLearnerNode;
+            self.leaving = true;
+        }
+
+        // The only possible error is the removal of the last voter. The state machine rejects
+        // that too, so the membership stays unchanged.
+        let changed = self.raw.apply_conf_change(&change);
+        self.leaving &= changed.is_ok();
+        self.heartbeats.retain(|id, _| self.raw.raft.prs().get(*id).is_some());
+        self.keep_next_above_match();
+
+        if self.leaving {
+            self.hand_over();
+        } else if change.change_type == ConfChangeType::RemoveNode && changed.is_ok() {
+            self.last_removed = change.node_id;
+            self.leave_removed_leader();
+        }
     }
 
     fn applied(&mut self, index: RaftIndex) {
@@ -422,5 +430,25 @@ impl Node {
         let enough = self.raw.store().index_above(self.config.max_log_bytes);
         let index = index.0.max(enough).min(needed).min(applied);
         self.raw.mut_store().compact(index);
+    }
+}
+
+fn raft_config(config: &Config, applied: u64) -> RaftConfig {
+    RaftConfig {
+        id: config.id.0,
+        election_tick: config.election_tick,
+        heartbeat_tick: config.heartbeat_tick,
+        applied,
+        max_size_per_msg: config.max_size_per_msg,
+        max_inflight_msgs: config.max_inflight,
+        check_quorum: config.check_quorum,
+        pre_vote: config.pre_vote,
+        min_election_tick: config.election_tick,
+        max_election_tick: UNSEEDED_MAX,
+        read_only_option: match is_on(Mutant::ReadWithoutQuorum) {
+            true => ReadOnlyOption::LeaseBased,
+            false => ReadOnlyOption::Safe,
+        },
+        ..RaftConfig::default()
     }
 }

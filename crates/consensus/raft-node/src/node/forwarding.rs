@@ -16,9 +16,9 @@
 //!                                index        the end of the leader's log
 //! ```
 //!
-//! A fenced proposal can reach etcd or an earlier oxetcd only if that has replaced the leader's
-//! binary. It then leads no longer in that term and knows no other leader of it, so it drops the
-//! message.
+//! A fenced proposal can reach etcd or a build before commit 8c6bd7b6 only if that has replaced the
+//! leader's binary. It then leads no longer in that term and knows no other leader of it, so it
+//! drops the message.
 
 use std::collections::BTreeMap;
 
@@ -75,7 +75,7 @@ impl Node {
         }
     }
 
-    /// This is `false` for a leader that runs etcd or an earlier oxetcd.
+    /// This is `false` for a leader that runs etcd or a build before commit 8c6bd7b6.
     pub(super) fn leader_accepts_fenced(&self) -> bool {
         self.fences.accepted_in == self.raw.raft.term
     }
@@ -138,28 +138,40 @@ impl Node {
 
     /// Removes the entries of a forwarded proposal that Raft must not get now.
     pub(super) fn screen_proposal(&mut self, message: &mut Message) {
-        let can_propose = self.can_propose();
-        let leads = self.leads();
-        let raft = &self.raw.raft;
         let term = std::mem::take(&mut message.term);
-        let is_fenced = term != 0 && (term == raft.term || !is_on(Mutant::FenceIgnored));
+        let is_of_this_term = term == self.raw.raft.term;
+        if term == 0 || !is_of_this_term && is_on(Mutant::FenceIgnored) {
+            return self.screen_unfenced(message);
+        }
+
+        // A fenced proposal is appended now or never, so that its sender can tell when it is lost.
         let is_open =
             message.index > self.fences.closed(message.from, term) || is_on(Mutant::ClosedAccepted);
+        let accepts = self.leads() && self.can_propose() && is_of_this_term && is_open;
+        for entry in std::mem::take(&mut message.entries) {
+            if accepts && (entry.entry_type == EntryType::EntryNormal || self.takes_change(&entry))
+            {
+                message.entries.push(entry);
+            }
+        }
+    }
+
+    /// Returns whether this leader can append a membership change now. The entry's index is the one
+    /// at which it was checked, or 0 if that is unknown.
+    fn takes_change(&self, change: &Entry) -> bool {
+        let is_current = change.index >= self.conf_index || change.index == 0;
+        (is_current || is_on(Mutant::StaleChangeAccepted)) && !self.raw.raft.has_pending_conf()
+    }
+
+    /// Queues the entries that Raft would lose, because their sender will not repeat them. Raft
+    /// drops a proposal during a leadership transfer, and replaces a membership change with an
+    /// empty entry while another one is unapplied.
+    fn screen_unfenced(&mut self, message: &mut Message) {
         for entry in std::mem::take(&mut message.entries) {
             let is_change = entry.entry_type != EntryType::EntryNormal;
-            if is_fenced {
-                let is_current = entry.index >= self.conf_index || entry.index == 0;
-                let is_current = is_current || is_on(Mutant::StaleChangeAccepted);
-                let fits = !is_change || (is_current && !raft.has_pending_conf());
-                if leads && can_propose && term == raft.term && is_open && fits {
-                    message.entries.push(entry);
-                }
-            } else if can_propose && !(is_change && leads) {
+            if self.can_propose() && !(is_change && self.leads()) {
                 message.entries.push(entry);
             } else if !self.proposals.is_full(&entry) {
-                // Its sender will not repeat it. Raft would drop it during a leadership transfer,
-                // and would replace a membership change with an empty entry while another one is
-                // unapplied.
                 self.proposals.push(Proposal { ticket: None, since_ms: self.now_ms, entry });
             }
         }

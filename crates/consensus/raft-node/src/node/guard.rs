@@ -21,7 +21,8 @@ use mutants::{Mutant, is_on};
 
 use super::Node;
 use crate::{
-    convert::{ConfChange, ConfChangeType, Message, MessageType, ProgressState, StateRole},
+    convert::{ConfChange, ConfChangeType, Message, MessageType, ProgressState, Raft, StateRole},
+    log::Log,
     output::Refusal,
 };
 
@@ -162,22 +163,19 @@ impl Node {
         if raft.state != StateRole::Leader || raft.prs().iter().len() < 2 {
             return;
         }
+
+        // The followers share one rate limit, so they take turns to go first.
         let mut peers: Vec<u64> = raft.prs().iter().map(|(id, _)| *id).collect();
         peers.sort_unstable();
         peers.retain(|id| *id != raft.id);
         let first = self.turn % peers.len().max(1);
         peers.rotate_left(first);
+
         for peer in peers {
-            let next_due = |raft: &crate::convert::Raft<_>| {
-                let progress = raft.prs().get(peer)?;
-                let due = progress.state != ProgressState::Snapshot
-                    && !progress.is_paused()
-                    && progress.next_idx <= raft.raft_log.last_index();
-                due.then_some(progress.next_idx)
-            };
-            while let Some(next) = next_due(raft) {
+            while let Some(next) = next_due(raft, peer) {
                 raft.send_append(peer);
-                if next_due(raft) == Some(next) {
+                if next_due(raft, peer) == Some(next) {
+                    // Nothing was sent, so the follower waits for the rate limit.
                     self.waiting += 1;
                     break;
                 }
@@ -271,4 +269,13 @@ impl Node {
         let receiving = followers.filter(|p| p.state == ProgressState::Snapshot);
         receiving.map(|p| p.pending_snapshot).min()
     }
+}
+
+/// Returns the next entry for a follower, if there is one and the follower can take it.
+fn next_due(raft: &Raft<Log>, peer: u64) -> Option<u64> {
+    let progress = raft.prs().get(peer)?;
+    let is_due = progress.state != ProgressState::Snapshot
+        && !progress.is_paused()
+        && progress.next_idx <= raft.raft_log.last_index();
+    is_due.then_some(progress.next_idx)
 }

@@ -70,30 +70,22 @@ impl Node {
                 out.push(Output::ReadReady { id, index: RaftIndex(read.index) });
             }
         }
+
         let restores = !ready.snapshot().is_empty();
         if restores {
             self.restore(&ready, out);
         }
+
+        // Entries are applied in order, so all wait behind a membership change that does.
         let mut committed = ready.take_committed_entries();
         let syncs_commit = committed.iter().any(|entry| self.needs_durable_commit(entry));
         if !syncs_commit && self.outstanding.iter().all(|ready| ready.committed.is_empty()) {
             self.hand_out(std::mem::take(&mut committed), out);
         }
+
         let term = self.raw.raft.term;
-        let mut messages = ready.take_messages();
-        let mut responses = ready.take_persisted_messages();
-        for outgoing in [&mut messages, &mut responses] {
-            self.write_fences(outgoing);
-            reads::remove_numbers(outgoing);
-        }
-        let mut early = Vec::new();
-        if term > self.saved_term && !is_on(Mutant::UnsavedTerm) {
-            early = std::mem::take(&mut messages);
-        }
-        messages.extend(responses.extract_if(.., |it| convert::is_forwarded(it.msg_type)));
-        if !messages.is_empty() {
-            out.push(Output::Send(messages.into_iter().map(convert::message_out).collect()));
-        }
+        let mut waiting = self.send_or_hold(&mut ready, out);
+
         let number = ready.number();
         let must_sync = ready.must_sync() || syncs_commit;
         let hard_state = ready.hs().map(convert::hard_state_out);
@@ -102,23 +94,39 @@ impl Node {
             let entries = entries.iter().cloned().map(convert::entry_out).collect();
             out.push(Output::Persist { ready: number, hard_state, entries, must_sync });
         }
-        let mut waiting = thin_out(responses);
-        self.announce_commit(&mut waiting);
-        for (mutant, kind) in [
-            (Mutant::EarlyAcknowledgement, raftpb::MessageType::MsgAppResp),
-            (Mutant::EarlyVote, raftpb::MessageType::MsgVoteResp),
-        ] {
-            if is_on(mutant) {
-                out.push(Output::Send(waiting.extract_if(.., |it| it.r#type() == kind).collect()));
-            }
-        }
-        waiting.extend(early.into_iter().map(convert::message_out));
+        send_early_for_mutants(&mut waiting, out);
+
         let bytes = entries.iter().map(weight).sum();
         self.unsynced_bytes += bytes;
         self.raw.mut_store().append(entries);
         self.raw.advance_append_async(ready);
         let ready = Outstanding { number, term, must_sync, bytes, messages: waiting, committed };
         self.wait_for_disk(ready, out);
+    }
+
+    /// Sends the messages of a ready that promise nothing about the disk, and returns those that
+    /// must wait for its sync.
+    fn send_or_hold(&mut self, ready: &mut Ready, out: &mut Vec<Output>) -> Vec<raftpb::Message> {
+        let mut messages = ready.take_messages();
+        let mut responses = ready.take_persisted_messages();
+        for outgoing in [&mut messages, &mut responses] {
+            self.write_fences(outgoing);
+            reads::remove_numbers(outgoing);
+        }
+
+        let mut of_unsaved_term = Vec::new();
+        if self.raw.raft.term > self.saved_term && !is_on(Mutant::UnsavedTerm) {
+            of_unsaved_term = std::mem::take(&mut messages);
+        }
+        messages.extend(responses.extract_if(.., |it| convert::is_forwarded(it.msg_type)));
+        if !messages.is_empty() {
+            out.push(Output::Send(messages.into_iter().map(convert::message_out).collect()));
+        }
+
+        let mut waiting = thin_out(responses);
+        self.announce_commit(&mut waiting);
+        waiting.extend(of_unsaved_term.into_iter().map(convert::message_out));
+        waiting
     }
 
     fn needs_durable_commit(&self, entry: &convert::Entry) -> bool {
@@ -148,6 +156,7 @@ impl Node {
             if !done || (last.is_none() && number < ready.number) {
                 break;
             }
+
             let ready = self.outstanding.pop_front().expect("the front was just seen");
             last = Some(ready.number);
             self.unsynced_bytes -= ready.bytes;
@@ -159,6 +168,7 @@ impl Node {
                 messages.extend(ready.messages);
             }
         }
+
         let Some(last) = last else { return };
         self.raw.on_persist_ready(last);
         self.advance_applied();
@@ -248,6 +258,17 @@ impl Node {
 
     pub(super) fn leads(&self) -> bool {
         self.raw.raft.state == StateRole::Leader
+    }
+}
+
+fn send_early_for_mutants(waiting: &mut Vec<raftpb::Message>, out: &mut Vec<Output>) {
+    for (mutant, kind) in [
+        (Mutant::EarlyAcknowledgement, raftpb::MessageType::MsgAppResp),
+        (Mutant::EarlyVote, raftpb::MessageType::MsgVoteResp),
+    ] {
+        if is_on(mutant) {
+            out.push(Output::Send(waiting.extract_if(.., |it| it.r#type() == kind).collect()));
+        }
     }
 }
 

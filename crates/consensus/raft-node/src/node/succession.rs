@@ -131,13 +131,17 @@ impl Node {
     pub(super) fn follow_contest(&mut self, message: &Message) -> bool {
         let term = self.raw.raft.term;
         let state = self.raw.raft.state;
+
         match message.msg_type {
+            // A leader ends any contest.
             _ if convert::is_from_leader(message) && message.term >= term => {
                 let leader = message.from;
                 let term = message.term;
                 let heard_ms = self.now_ms;
                 self.succession = Succession { leader, term, heard_ms, ..Succession::default() };
             }
+
+            // A rival may notice the loss first. Its request is then kept for the contest.
             MessageType::MsgRequestPreVote if message.term - 1 == term => {
                 if self.contest().is_some() {
                     return self.meet_rival(message);
@@ -146,6 +150,7 @@ impl Node {
                     self.succession.early_request = Some(message.clone());
                 }
             }
+
             // The vote may be split after all. It is repeated once, unless a leader appears first.
             MessageType::MsgRequestVote
                 if state == StateRole::Candidate
