@@ -95,6 +95,7 @@ impl Applier {
         // Most entries change one key, which takes two rows.
         let mut ops = Vec::with_capacity(2 * entries.len());
         let mut changes = Vec::with_capacity(entries.len());
+
         for entry in entries {
             self.cuts.add(entry.data.len());
             let payload = self.machine.decode(entry);
@@ -102,6 +103,7 @@ impl Applier {
             let context = hooks.context(&payload);
             let mut applied = self.machine.apply_decoded(entry, payload, context);
             hooks.observe(entry, kind, &applied);
+
             bytes += applied.ops.iter().map(|op| ROW_BYTES + op.bytes()).sum::<usize>();
             ops.append(&mut applied.ops);
             changes.extend(applied.changes.take());
@@ -112,6 +114,7 @@ impl Applier {
             }
         }
         let count = results.len();
+
         hooks.buffer_ops(ops, self.at);
         for effect in results.iter_mut().flat_map(|applied| mem::take(&mut applied.effects)) {
             if let Effect::ClusterVersion { version, last: Some(last) } = &effect
@@ -122,11 +125,14 @@ impl Applier {
             }
             hooks.run_effect(effect);
         }
+
+        // The index comes first, so that a client can read what it is told about.
         hooks.set_applied(self.at.0);
         if !changes.is_empty() {
             hooks.notify_watchers(changes);
         }
         hooks.respond(results.into_iter().map(|applied| (applied.request_id, applied.result)));
+
         if self.cuts.is_due(self.at.0) {
             self.cuts.done(self.at.0);
             hooks.create_snapshot(self.at);

@@ -121,6 +121,17 @@ fn voters(view: &[ReplicationStatus]) -> impl Iterator<Item = &ReplicationStatus
     view.iter().filter(|status| !status.member.is_learner)
 }
 
+/// Returns the voter that has been silent for the longest time, if it counts as dead.
+fn longest_dead<'a>(
+    view: &'a [ReplicationStatus],
+    policy: &Policy,
+) -> Option<&'a ReplicationStatus> {
+    let dead_after_ms = if is_on(Mutant::ReplacedInRestart) { 0 } else { policy.dead_after_ms };
+    voters(view)
+        .filter(|voter| voter.state == State::Silent && voter.silent_ms >= dead_after_ms)
+        .max_by_key(|voter| voter.silent_ms)
+}
+
 fn has_stable_quorum(view: &[ReplicationStatus]) -> bool {
     let is_stable = |voter: &&ReplicationStatus| {
         voter.stable_ms >= STABLE_MS && voter.silent_ms <= RESPONDING_MS
@@ -168,24 +179,24 @@ impl Autopilot {
         if !policy.enabled || !has_stable_quorum(view) {
             return None;
         }
+
         let absent = view
             .iter()
             .find(|new| new.state == State::Unstarted && new.silent_ms >= policy.start_within_ms);
         if let Some(absent) = absent {
             return Some(Step::RemoveUnstarted(absent.member.id));
         }
+
+        // Both other steps need a learner that is ready.
         let mut learners = view.iter().filter(|status| status.member.is_learner);
         let replacement = learners.find(|learner| own_obstacle(learner, policy).is_none())?;
         let may_promote = obstacle(view, replacement, policy).is_none();
         let has_vacancy = self.exchange.is_some_and(|(dead, learner)| {
             learner == replacement.member.id && view.iter().all(|other| other.member.id != dead)
         });
-        let dead_after_ms = if is_on(Mutant::ReplacedInRestart) { 0 } else { policy.dead_after_ms };
-        let dead = voters(view)
-            .filter(|voter| voter.state == State::Silent && voter.silent_ms >= dead_after_ms)
-            .max_by_key(|voter| voter.silent_ms);
+
         // One learner replaces one voter, unless another dead voter prevents its promotion.
-        if let Some(dead) = dead.filter(|_| !(has_vacancy && may_promote)) {
+        if let Some(dead) = longest_dead(view, policy).filter(|_| !(has_vacancy && may_promote)) {
             self.exchange = Some((dead.member.id, replacement.member.id));
             return Some(Step::RemoveDead(dead.member.id));
         }

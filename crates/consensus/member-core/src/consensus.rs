@@ -265,11 +265,13 @@ impl Consensus {
         if self.removal.as_mut().is_some_and(|removal| removal.tick(now_ms)) {
             self.jobs.push(Job::Exit);
         }
+
         let leads = self.leads();
         let verdict = self.check_disk(now_ms);
         let can_lead =
             self.is_healthy && verdict == Verdict::Fine && !self.snapshots.is_restoring();
         self.priority.assess(can_lead, &self.node.positions(), now_ms);
+
         let ticked = match verdict {
             Verdict::Fine if leads => self.yield_to_priority(now_ms),
             Verdict::Fine => Ticked::Passed,
@@ -352,6 +354,7 @@ impl Consensus {
         if let Some(choice) = self.inline.choose(self.has_others(), entries, is_idle) {
             runner.set_inline(choice)?;
         }
+
         let mut persisted = None;
         let mut jobs = mem::take(&mut self.jobs);
         for job in jobs.drain(..) {
@@ -365,6 +368,8 @@ impl Consensus {
             runner.execute(job)?;
         }
         self.jobs = jobs;
+
+        // An inline job has finished by now, and no thread will acknowledge it.
         if let Some(ready) = persisted {
             self.handle(Input::Persisted { ready }, now_ms);
         }
@@ -391,22 +396,26 @@ impl Consensus {
         if self.node.follow_up(now_ms, is_awaited, &mut self.outputs) {
             self.node.poll_ready(is_awaited, &mut self.outputs);
         }
+
         if let Some(at) = self.node.durable().filter(|at| at.0 > self.durable) {
             self.durable = at.0;
             self.jobs.push(Job::Durable(at));
         }
+
         let serves = self.node.serves_reads_alone();
         let changed = mem::replace(&mut self.serves_reads, serves) != serves;
         if changed && !serves {
             // This must take effect before any other job, and especially before messages are sent.
             self.jobs.insert(0, Job::ServesReads(false));
         }
+
         let mut outputs = mem::take(&mut self.outputs);
         for output in outputs.drain(..) {
             let job = self.job_for(output, now_ms);
             self.jobs.extend(job);
         }
         self.outputs = outputs;
+
         if self.commit_due_ms.take_if(|due_ms| *due_ms <= now_ms).is_some() {
             self.jobs.push(Job::SyncCommit);
         }
@@ -415,15 +424,23 @@ impl Consensus {
         }
     }
 
+    /// Starts the timer for a ready: that of a stalled disk if it is synced, and otherwise that of
+    /// the commit index which it leaves in the WAL's buffer.
+    fn note_persist(&mut self, ready: u64, must_sync: bool, now_ms: u64) {
+        self.last_requested = ready;
+        if must_sync {
+            self.disk.begin(ready, now_ms);
+            self.commit_due_ms = None;
+        } else {
+            self.commit_due_ms.get_or_insert(now_ms + COMMIT_SYNC_MS);
+        }
+    }
+
     fn job_for(&mut self, output: Output, now_ms: u64) -> Option<Job> {
         Some(match output {
             Output::Persist { ready, hard_state, entries, must_sync } => {
-                if must_sync {
-                    self.disk.begin(ready, now_ms);
-                }
-                self.last_requested = ready;
-                self.commit_due_ms =
-                    (!must_sync).then(|| self.commit_due_ms.unwrap_or(now_ms + COMMIT_SYNC_MS));
+                self.note_persist(ready, must_sync, now_ms);
+
                 let bytes = entries.iter().map(|entry| entry.data.len()).sum();
                 // A member without peers needs every acknowledgement to return to the inline mode.
                 let can_wait = !must_sync && self.has_others();
@@ -457,6 +474,8 @@ impl Consensus {
                 self.role = role;
                 Job::Leader(leader, role)
             }
+
+            // The rest only passes through.
             Output::Term(term) => Job::Term(term),
             Output::ReadReady { id, index } => Job::ReadReady(id, index),
             Output::Dropped { ticket } => Job::Dropped(ticket),

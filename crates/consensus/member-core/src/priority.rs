@@ -8,8 +8,8 @@
 //!
 //! Instead, a follower puts an offer into each heartbeat response: its priority, or that it is
 //! unfit to lead. The offer uses the field `reject_hint`, which etcd and raft-rs neither set nor
-//! read in that message. Zero means "fit, with priority 0", so etcd and earlier releases count as
-//! such members.
+//! read in that message. Zero means "fit, with priority 0", so etcd and builds before commit
+//! 5b742bdc count as such members.
 //!
 //! Leadership only moves to a strictly higher priority, so it cannot circle. If it keeps coming
 //! back, the time for which the transferee must have been healthy doubles with each attempt.
@@ -135,26 +135,38 @@ impl Priority {
         if self.candidates.is_empty() {
             return None;
         }
-        // Proposals wait during a transfer, until the transferee has the whole log.
-        let peers = peers();
+
+        self.drop_lagging(&peers());
+        let forget_ms = FORGET_TIMEOUTS * self.election_ms;
+        self.attempts.retain(|_, (_, at_ms)| now_ms.saturating_sub(*at_ms) < forget_ms);
+
+        let ready = self.candidates.iter().filter(|(id, it)| self.is_stable(**id, it, now_ms));
+        let (&id, _) = ready.max_by_key(|(_, candidate)| candidate.priority)?;
+
+        self.attempts.insert(id, (self.attempts_at(id) + 1, now_ms));
+        self.candidates.clear();
+        Some(id)
+    }
+
+    /// Keeps only the candidates that vote and keep up. Proposals wait during a transfer, until the
+    /// transferee has the whole log.
+    fn drop_lagging(&mut self, peers: &[PeerProgress]) {
         let mark = self.committed.0;
         let keeps_up = |peer: &PeerProgress| {
             !peer.learner && peer.state != ReplicationState::Snapshot && peer.matched >= mark
         };
         self.candidates.retain(|id, _| peers.iter().any(|peer| peer.id == *id && keeps_up(peer)));
-        let forget_ms = FORGET_TIMEOUTS * self.election_ms;
-        self.attempts.retain(|_, (_, at_ms)| now_ms.saturating_sub(*at_ms) < forget_ms);
-        let attempts = |id| self.attempts.get(id).map_or(0, |(count, _)| *count);
-        let ready = self.candidates.iter().filter(|(id, candidate)| {
-            let wait_ms = (STABLE_TIMEOUTS * self.election_ms) << attempts(id).min(DOUBLINGS_MAX);
-            self.is_recent(candidate, now_ms)
-                && candidate.heard_ms.saturating_sub(candidate.stable_since_ms) >= wait_ms
-        });
-        let (&id, _) = ready.max_by_key(|(_, candidate)| candidate.priority)?;
-        let count = attempts(&id) + 1;
-        self.attempts.insert(id, (count, now_ms));
-        self.candidates.clear();
-        Some(id)
+    }
+
+    fn is_stable(&self, id: MemberId, candidate: &Candidate, now_ms: u64) -> bool {
+        let doublings = self.attempts_at(id).min(DOUBLINGS_MAX);
+        let wait_ms = (STABLE_TIMEOUTS * self.election_ms) << doublings;
+        self.is_recent(candidate, now_ms)
+            && candidate.heard_ms.saturating_sub(candidate.stable_since_ms) >= wait_ms
+    }
+
+    fn attempts_at(&self, id: MemberId) -> u32 {
+        self.attempts.get(&id).map_or(0, |(count, _)| *count)
     }
 }
 

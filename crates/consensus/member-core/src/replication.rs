@@ -90,10 +90,13 @@ impl ReplicationTracker {
                 ..ReplicationTracker::default()
             };
         }
+
+        // A longer gap is a pause or a clock jump of this member, and says nothing about others.
         let passed_ms = now_ms.saturating_sub(self.sampled_at_ms).min(2 * SAMPLE_MS);
         self.sampled_at_ms = now_ms;
         self.watched_ms += passed_ms;
         self.mark(status.positions.committed, peers);
+
         self.samples.retain(|id, _| peers.iter().any(|peer| peer.id == *id));
         let known = peers.iter().filter_map(|peer| Some((peer, members.member(peer.id)?)));
         known.map(|(peer, member)| self.member_status(status, peer, member, passed_ms)).collect()
@@ -121,8 +124,10 @@ impl ReplicationTracker {
         let last = self.samples.get(&peer.id).copied();
         let unchanged = last.filter(|last| last.progress == progress && !leads);
         let silent_ms = unchanged.map_or(0, |last| last.silent_ms + passed_ms);
+
         let lacked = self.marks.iter().find(|(index, _)| peer.matched < *index);
         let behind_ms = lacked.map_or(0, |(_, seen_ms)| self.watched_ms - seen_ms);
+
         let state = if leads {
             State::Leader
         } else if !member.is_started() && peer.heartbeats == 0 && peer.matched == RaftIndex(0) {
@@ -136,9 +141,11 @@ impl ReplicationTracker {
         } else {
             State::InSync
         };
+
         let unbroken = last.filter(|_| matches!(state, State::Leader | State::InSync));
         let stable_ms = unbroken.map_or(0, |last| last.stable_ms + passed_ms);
         self.samples.insert(peer.id, Sample { progress, silent_ms, stable_ms });
+
         ReplicationStatus {
             member: member.clone(),
             state,

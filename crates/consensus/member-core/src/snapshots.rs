@@ -88,7 +88,7 @@ impl Cuts {
 }
 
 /// Creates the Raft snapshot for `at`, which must be the last applied entry. It contains the
-/// membership and, for older releases, the v2 keys.
+/// membership and the v2 keys, as the JSON of a v2 store that etcd up to 3.6 reads.
 pub fn cut(shared: &apply::Shared, at: (RaftIndex, Term)) -> Box<Snapshot> {
     let membership = shared.membership();
     let conf_state = Some(membership.conf_state());

@@ -24,7 +24,7 @@ use std::{error::Error, path::PathBuf, sync::Arc};
 
 use api::{
     ids::RaftIndex,
-    raftpb::{Entry, HardState, Snapshot},
+    raftpb::{Entry, HardState, Snapshot, SnapshotMetadata},
     walpb,
 };
 use mutants::{Mutant, is_on};
@@ -130,7 +130,7 @@ pub struct WalWriter<T> {
     restoring: Option<(RaftIndex, T)>,
 }
 
-/// The next step of a job that has several.
+/// The next step of a job that has several. Only a snapshot from the leader has a token.
 enum NextStep<T> {
     Write(Box<Snapshot>, Option<T>),
     Record(walpb::Snapshot, Option<T>),
@@ -183,6 +183,7 @@ impl<T> WalWriter<T> {
         if let Some(next) = self.next.take() {
             return self.resume(next).map(Some);
         }
+
         for job in jobs {
             let next = match job {
                 WalJob::Prepared(prepared) => {
@@ -201,11 +202,13 @@ impl<T> WalWriter<T> {
                 WalJob::RecordSnapshot(snapshot) => NextStep::Write(snapshot, None),
                 WalJob::Restore(snapshot, token) => NextStep::Write(snapshot, Some(token)),
             };
+
             // Earlier readies must be durable first.
             let Some(persisted) = self.persist()? else { return self.resume(next).map(Some) };
             self.next = Some(next);
             return Ok(Some(persisted));
         }
+
         self.persist()
     }
 
@@ -270,42 +273,51 @@ impl<T> WalWriter<T> {
 
     fn resume(&mut self, next: NextStep<T>) -> Result<WalStep<T>, WalError> {
         match next {
-            NextStep::Write(snapshot, token) => {
-                let saved = wal::snap::save(&*self.fs, &self.snap_dir, &snapshot);
-                if token.is_none() && saved.as_ref().is_err_and(wal::snap::Error::is_disk_full) {
-                    return Ok(WalStep::SnapshotSkipped);
-                }
-                saved.attempt("failed to write a snapshot file")?;
-                let metadata = snapshot.metadata.unwrap_or_default();
-                let index = metadata.index;
-                let term = metadata.term;
-                let conf_state = metadata.conf_state;
-                let record = walpb::Snapshot { index, term, conf_state };
-                self.next = Some(NextStep::Record(record, token));
-                Ok(WalStep::SnapshotFileWritten)
-            }
-            NextStep::Record(record, token) => {
-                if token.is_none() {
-                    // A restart ignores a record above the commit index. After a crash, that index
-                    // can be behind the backend until a leader commits another entry.
-                    self.wal.raise_commit(record.index).attempt("failed to write to the WAL")?;
-                }
-                self.wal
-                    .save_snapshot(&record)
-                    .attempt("failed to record a snapshot in the WAL")?;
-                let index = RaftIndex(record.index);
-                let Some(token) = token else {
-                    return Ok(WalStep::Released(index, self.release(index)));
-                };
-                self.restoring = Some((index, token));
-                Ok(WalStep::SnapshotRecorded)
-            }
+            NextStep::Write(snapshot, token) => self.write_snapshot_file(*snapshot, token),
+            NextStep::Record(record, token) => self.record_snapshot(&record, token),
             NextStep::Follow(index, token) => {
                 // A ready that only changes the commit index is written without a sync.
                 self.wal.sync().attempt("failed to sync the WAL")?;
                 Ok(WalStep::Restored(index, self.release(index), token))
             }
         }
+    }
+
+    fn write_snapshot_file(
+        &mut self,
+        snapshot: Snapshot,
+        token: Option<T>,
+    ) -> Result<WalStep<T>, WalError> {
+        let saved = wal::snap::save(&*self.fs, &self.snap_dir, &snapshot);
+        // A local snapshot only shortens the WAL, so the member can do without it.
+        if token.is_none() && saved.as_ref().is_err_and(wal::snap::Error::is_disk_full) {
+            return Ok(WalStep::SnapshotSkipped);
+        }
+        saved.attempt("failed to write a snapshot file")?;
+
+        let SnapshotMetadata { index, term, conf_state } = snapshot.metadata.unwrap_or_default();
+        self.next = Some(NextStep::Record(walpb::Snapshot { index, term, conf_state }, token));
+        Ok(WalStep::SnapshotFileWritten)
+    }
+
+    fn record_snapshot(
+        &mut self,
+        record: &walpb::Snapshot,
+        token: Option<T>,
+    ) -> Result<WalStep<T>, WalError> {
+        if token.is_none() {
+            // A restart ignores a record above the commit index. After a crash, that index can be
+            // behind the backend until a leader commits another entry.
+            self.wal.raise_commit(record.index).attempt("failed to write to the WAL")?;
+        }
+        self.wal.save_snapshot(record).attempt("failed to record a snapshot in the WAL")?;
+
+        let index = RaftIndex(record.index);
+        let Some(token) = token else {
+            return Ok(WalStep::Released(index, self.release(index)));
+        };
+        self.restoring = Some((index, token));
+        Ok(WalStep::SnapshotRecorded)
     }
 
     /// Deletes the files that are not needed to open the WAL at `index`.
