@@ -34,6 +34,7 @@ checks! {
     EqualEffects = "replication: entries have equal effects";
     Hashes = "replication: backend hashes match";
     Snapshots = "replication: snapshots can be installed";
+    Messages = "replication: no peer's message is refused";
     DurableEntries = "durability: acknowledged entries are kept";
     DurableVotes = "durability: votes are kept";
     Restart = "crash recovery: every member starts";
@@ -41,6 +42,7 @@ checks! {
     Rollback = "rollback: etcd can start from the disk";
     Storage = "storage: an intact disk causes no errors";
     Quota = "quota: at most the size of etcd's file";
+    Sizes = "quota: sizes by prefix match the rows";
     CompactionDurable = "compaction: durable when reported";
     CompactionWaiters = "compaction: waiters are released";
     WatchEvents = "watch: ordered, unique, atomic, complete";

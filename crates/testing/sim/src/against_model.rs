@@ -1,8 +1,6 @@
 //! Applies the same random requests to one member's state machine and to the model, and compares
 //! the results.
 
-use std::ops::ControlFlow;
-
 use api::{
     etcdserverpb::{InternalRaftRequest, RequestHeader},
     event::{Changes, EventKind},
@@ -12,10 +10,12 @@ use apply::Applied;
 use rand::{Rng, SeedableRng, rngs::StdRng};
 
 use crate::{
+    allowance::Allowance,
     machine::{Member, same_response},
     model::{Expected, Model},
     requests,
     shape::Shape,
+    tally::excuse,
 };
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -36,22 +36,27 @@ pub fn run(seed: u64, steps: u64) -> Result<Report, String> {
     let mut report = Report::default();
     let auth = seed.is_multiple_of(2);
     let shape = if seed.is_multiple_of(5) { Shape::draw(&mut rng, auth) } else { Shape::small() };
+
     for step in 0..steps {
         let at_step = |what: String| format!("seed {seed}, step {step}: {what}");
         let now_ms = step * 10;
         let request = request(&mut rng, &shape, &model, step + 1, auth);
+        let before = model.keys.revision;
         let expected = model.apply(&request, now_ms);
         let applied = member.apply(&request, now_ms);
+
         compare_responses(&expected, &applied).map_err(|what| {
             at_step(format!("{what}\nrequest {request:?}\nexpected {expected:?}\ngot {applied:?}"))
         })?;
         compare_changes(
             &model,
+            before,
             applied.changes.as_ref().map(|it| listed(&member.shared().store, it)).as_ref(),
         )
         .map_err(at_step)?;
         report.requests += 1;
         report.refused += u64::from(expected.is_err());
+
         if rng.random_bool(0.05) {
             member.flush();
         }
@@ -109,8 +114,11 @@ fn listed(store: &mvcc::Store, changes: &Changes) -> Changes {
 }
 
 /// Checks that the events for watchers are the changes of the model's last transaction.
-fn compare_changes(model: &Model, changes: Option<&Changes>) -> Result<(), String> {
-    let Some(changes) = changes else { return Ok(()) };
+fn compare_changes(model: &Model, before: i64, changes: Option<&Changes>) -> Result<(), String> {
+    let Some(changes) = changes else {
+        let is_unchanged = model.keys.revision == before;
+        return if is_unchanged { Ok(()) } else { Err("a new revision has no events".to_owned()) };
+    };
     if changes.revision != model.keys.revision {
         return Err(format!("changes of revision {}", changes.revision));
     }
@@ -173,32 +181,41 @@ fn compare_history(model: &Model, member: &Member) -> Result<(), String> {
     let shared = member.shared();
     let store = &shared.store;
     let mut next = model.keys.compacted.max(2);
-    let walk = |next: &mut i64| -> Result<ControlFlow<()>, String> {
-        let events = store.events(*next, 7, usize::MAX);
-        let events = events.map_err(|error| format!("history from {next}: {error}"))?;
-        if events.is_empty() {
-            return Ok(ControlFlow::Break(()));
+    while next <= model.keys.revision {
+        let page = store.events(next, 7, usize::MAX);
+        let page = page.map_err(|error| format!("history from {next}: {error}"))?;
+        if page.is_empty() {
+            return Err(format!("history ends before revision {next}"));
         }
-        for changes in events.iter().map(|changes| listed(store, changes)) {
-            let expected = model.keys.changes(changes.revision);
-            // Compaction may have removed superseded changes of the compacted revision itself.
-            let whole = changes.revision > model.keys.compacted;
-            let same = changes
-                .events
-                .iter()
-                .all(|event| expected.iter().any(|change| change.kv.to_raw() == event.kv));
-            if !same || (whole && changes.events.len() != expected.len()) {
-                return Err(format!("history {changes:?}, expected {expected:?}"));
+
+        for changes in page.iter().map(|changes| listed(store, changes)) {
+            if changes.revision != next || !is_whole(model, &changes) {
+                return Err(format!(
+                    "history {changes:?}, expected {:?}",
+                    model.keys.changes(next)
+                ));
             }
-            *next = changes.revision + 1;
+            next += 1;
         }
-        Ok(ControlFlow::Continue(()))
-    };
-    while walk(&mut next)?.is_continue() {}
-    if next <= model.keys.revision && model.keys.revision > model.keys.compacted {
-        return Err(format!("history ends before revision {next}"));
     }
     Ok(())
+}
+
+/// Returns whether a revision of the history has the model's changes, in their order.
+fn is_whole(model: &Model, changes: &Changes) -> bool {
+    let expected = model.keys.changes(changes.revision);
+    let mut events = changes.events.iter().peekable();
+    for (at, change) in expected.iter().enumerate() {
+        if events.next_if(|event| event.kv == change.kv.to_raw()).is_some() {
+            continue;
+        }
+        let is_superseded = expected[at + 1..].iter().any(|later| later.kv.key == change.kv.key);
+        if !is_superseded || changes.revision != model.keys.compacted {
+            return false;
+        }
+        excuse(Allowance::SupersededEvent);
+    }
+    events.next().is_none()
 }
 
 #[cfg(test)]

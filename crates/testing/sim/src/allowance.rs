@@ -4,6 +4,9 @@
 //! what it injected or saw, never by asking the product, and counts it with
 //! [`excuse`](crate::tally::excuse).
 
+#[cfg(test)]
+mod reference;
+
 use crate::verdict::Check;
 
 /// Declares the allowances. A row has a name, the check, and a sentence for the manual.
@@ -31,11 +34,67 @@ macro_rules! allowances {
     };
 }
 
+impl Allowance {
+    pub fn of(check: Check) -> impl Iterator<Item = Allowance> {
+        Allowance::ALL.iter().copied().filter(move |allowance| allowance.check() == check)
+    }
+}
+
 allowances! {
     // General: requests, replication, storage, watches and leases.
+    DiskError: Storage =
+        "An operation may fail with the I/O error or the full disk that the simulator has \
+         injected into it.";
+    CorruptRow: Storage =
+        "A member with a flipped bit in its backend may report a row that fails its checksum, in \
+         an error or a panic.";
+    DormantCorruption: Storage =
+        "A member with a flipped bit may run until the faults end, if it passes all other checks. \
+         The simulator then stops it, and it is replaced.";
+    CorruptResponse: Responses =
+        "A member with a flipped bit in its backend may respond to a write with etcd's error for \
+         corruption. The write's effects are still compared.";
+    CorruptWal: Restart =
+        "A member with a flipped bit in its WAL may refuse to start, with an error from reading \
+         the WAL.";
+    CorruptOldSegment: Rollback =
+        "A member with a flipped bit in its WAL may report that etcd cannot read the WAL.";
+    NoSpaceForRollback: Rollback =
+        "A member may give up etcd's database in a second in which the simulator reports its disk \
+         as full.";
+    SparseFile: Quota =
+        "The quota may count more than etcd's file would take, up to the documented share of a \
+         backend file whose pages are mostly empty.";
+    CompactedList: Reads =
+        "A slow list may fail as compacted once the simulator has overridden its pin, or a \
+         snapshot has replaced the history.";
+    CompactedWatcher: WatchCompaction =
+        "A watcher may be cancelled if its next revision is at or below a compaction that \
+         preceded the watcher, or that could not wait for it.";
     CompactedPreviousValue: PreviousValues =
-        "A previous value may be missing after a compaction that preceded the watcher, or that \
-         could not wait for it.";
+        "A previous value may be missing from an event at or below a compaction that preceded the \
+         watcher, or that could not wait for it.";
+    SupersededEvent: WatchEvents =
+        "An event that its own transaction supersedes may be missing at the very revision of a \
+         compaction that preceded the watcher, or that could not wait for it.";
+    FastLeaseClock: EarlyExpiry =
+        "A lease may expire early by as much as the deciding member's clock has gained between \
+         the last renewal and the decision.";
+    FastAutopilotClock: Autopilot =
+        "A silent member may be removed early by as much as the leader's clock has gained since \
+         its last response, with at most 500 ms for each jump.";
+    FastPriorityClock: Priority =
+        "A leader may yield again within five seconds by as much as its clock has gained \
+         meanwhile, with at most 500 ms for each jump.";
+    DeletedCounter: LockUpdates =
+        "The holder of a lock may find that another client has deleted the counter since it was \
+         read.";
+    OneLossAtATime: Liveness =
+        "No disk is corrupted within 20 seconds of a membership change, or while a lost member \
+         awaits its replacement, because that could cost the quorum.";
+    RemovalWithheld: Autopilot =
+        "The simulator drops the autopilot's removal of an intact voter while a corrupt one \
+         awaits its replacement. The decision is still checked.";
 
     // Life cycle: healing, recovery and automatic membership.
 

@@ -12,6 +12,7 @@
 pub mod against_model;
 pub mod allowance;
 pub mod cluster;
+pub mod coverage;
 pub mod fairness;
 pub mod machine;
 pub mod model;

@@ -1,6 +1,7 @@
 //! `sim [--seeds N] [--from SEED] [--every N] [--threads N]` runs seeds and prints a summary.
 //! Running a failed seed alone reproduces its failure. `--only cluster` and
-//! `--only auto-membership` run one part of each seed.
+//! `--only auto-membership` run one part of each seed. A long run also fails if a check has hardly
+//! run (`coverage.rs`).
 //!
 //! With the feature `switch`, `--mutant NAME,..` or `--mutant common` runs the seeds with those
 //! mutants, and `--table FILE` finds the first seed that catches each mutant and writes the table.
@@ -78,7 +79,7 @@ fn plain(options: &Options) -> Result<bool, String> {
     let failed = |what: &str| println!("FAILED {what}");
     let sums = run_many(options.seeds(), options.parts, options.threads, failed);
     println!("{}", sums.summary());
-    Ok(sums.failures.is_empty())
+    Ok(sums.has_passed())
 }
 
 #[cfg(not(feature = "switch"))]

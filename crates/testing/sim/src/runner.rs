@@ -15,6 +15,8 @@ use rand::{SeedableRng, rngs::StdRng};
 
 use crate::{
     cluster::{Report, Swarm, run, run_automatic},
+    coverage::{Coverage, FLOOR_SEEDS, SEEDS_MIN},
+    tally,
     verdict::{Check, Failure, fail},
 };
 
@@ -59,6 +61,9 @@ pub struct Sums {
     /// The wall-clock time.
     pub took: Duration,
     pub total: Report,
+    pub coverage: Coverage,
+    /// The checks that have hardly run, or `None` if the seeds are no fair sample.
+    pub below_floor: Option<Vec<Check>>,
     /// The failed seeds and their messages.
     pub failures: Vec<(u64, String)>,
 }
@@ -79,6 +84,23 @@ impl Sums {
         }
         for (kind, count) in report.faults {
             *total.faults.entry(kind).or_default() += count;
+        }
+    }
+
+    pub fn has_passed(&self) -> bool {
+        self.failures.is_empty() && self.below_floor.as_ref().is_none_or(Vec::is_empty)
+    }
+
+    fn describe_floor(&self) -> String {
+        match self.below_floor.as_deref() {
+            None => {
+                format!("the floor is not applied: it needs {SEEDS_MIN} whole, consecutive seeds")
+            }
+            Some([]) => format!("every check ran in at least one of {FLOOR_SEEDS} seeds"),
+            Some(rare) => {
+                let rare: String = rare.iter().map(|check| format!("\n  {check}")).collect();
+                format!("FAILED: these checks ran in fewer than one of {FLOOR_SEEDS} seeds:{rare}")
+            }
         }
     }
 
@@ -105,6 +127,7 @@ impl Sums {
                 total.messages
             ),
         ];
+
         let count = |counts: &BTreeMap<&str, u64>, lines: &mut Vec<String>| {
             lines.extend(counts.iter().map(|(kind, count)| format!("{count:>10} {kind}")));
         };
@@ -112,6 +135,9 @@ impl Sums {
         count(&total.kinds, &mut lines);
         lines.push("faults".to_owned());
         count(&total.faults, &mut lines);
+        lines.push(self.coverage.summary());
+
+        lines.push(self.describe_floor());
         if !self.failures.is_empty() {
             let seeds: Vec<String> =
                 self.failures.iter().map(|(seed, _)| seed.to_string()).collect();
@@ -163,6 +189,7 @@ pub fn run_many(
     let next = AtomicU64::new(from);
     let end = from.saturating_add(count.saturating_mul(every));
     let sums = Mutex::new(Sums::default());
+
     std::thread::scope(|scope| {
         for _ in 0..threads {
             scope.spawn(|| {
@@ -174,8 +201,10 @@ pub fn run_many(
                     let run =
                         |part: &Part| run_one(*part, seed).map_err(|it| describe(*part, seed, &it));
                     let outcome: Result<Vec<Report>, String> = parts.iter().map(run).collect();
+
                     let mut sums = sums.lock().expect("no thread panics while holding the lock");
                     sums.seeds += 1;
+                    sums.coverage.add_seed(&tally::take());
                     match outcome {
                         Ok(reports) => reports.into_iter().for_each(|report| sums.add(report)),
                         Err(what) => {
@@ -187,8 +216,27 @@ pub fn run_many(
             });
         }
     });
+
     let mut sums = sums.into_inner().expect("no thread panics while holding the lock");
     sums.took = began.elapsed();
     sums.failures.sort();
+    // A part or a step between seeds leaves out whole scenarios.
+    let is_sample = every == 1 && parts.len() == Part::ALL.len();
+    sums.below_floor = sums.coverage.below_floor().filter(|_| is_sample);
     sums
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_check_below_the_floor_fails_a_run_without_failed_seeds() {
+        let sums = |below_floor| Sums { below_floor, ..Sums::default() };
+        assert!(sums(None).has_passed() && sums(Some(vec![])).has_passed());
+
+        let rare = sums(Some(vec![Check::Quota]));
+        assert!(!rare.has_passed());
+        assert!(rare.summary().ends_with(&Check::Quota.to_string()));
+    }
 }

@@ -8,8 +8,11 @@ pub use mutants::Check;
 /// A failure message is cut to this length, because it may quote large values.
 const FAILURE_CHARS_MAX: usize = 6_000;
 
-/// The reason why a run or a member failed. The failure of a run is never excused: the simulator
-/// only injects faults after which a cluster can recover.
+/// How the failure of a member begins whose WAL cannot be read.
+pub(crate) const UNREADABLE_WAL: &str = "its WAL is unreadable";
+
+/// The reason why a run or a member failed. A member's failure ends the run, unless an
+/// [`Allowance`](crate::allowance::Allowance) excuses it.
 #[derive(Debug, PartialEq)]
 pub struct Failure {
     pub check: Check,

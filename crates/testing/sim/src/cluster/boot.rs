@@ -39,15 +39,22 @@ use super::{
     watching::Watching,
     workers::{Environment, Workers},
 };
-use crate::verdict::{Check, Failure};
+use crate::{
+    tally::ran,
+    verdict::{Check, Failure, UNREADABLE_WAL},
+};
 
 /// The election timeout, which is ten ticks of 100 ms.
 pub(super) const ELECTION_MS: u64 = 1_000;
 
 impl Live {
     pub(super) fn start(identity: Identity, disk: Disk, seed: u64) -> Result<Live, Failure> {
+        ran(Check::Restart);
         Live::boot(identity, disk, seed).map_err(|error| match error.downcast() {
             Ok(failure) => *failure,
+            Err(error) if error.is::<wal::Error>() => {
+                Failure::new(Check::Restart, error).at(UNREADABLE_WAL)
+            }
             Err(error) => Failure::new(Check::Restart, error),
         })
     }
@@ -66,12 +73,14 @@ impl Live {
             }
             Wal::create(fs.clone(), &wal_dir(), &metadata, tuning.wal.clone())?;
         }
+
         received::remove_temporary(&*fs, &snap_dir())?;
         let backend = Arc::new(Failing::new(disk.store.open()?));
         let snapshot = newest_snapshot(&*fs, &mut disk, &*backend)?;
         if !tuning.is_reversible {
             disk.remove_covered(consistent_index(&*backend)?);
         }
+
         let keep = Keep::for_restart(consistent_index(&*backend)?, tuning.raft.max_log_bytes);
         let (mut wal, log) =
             Wal::open_keeping(fs.clone(), &wal_dir(), &snapshot, tuning.wal.clone(), keep)?;
@@ -82,10 +91,12 @@ impl Live {
             (hard_state, entries) = bootstrap_entries(&identity.founders);
             wal.save(Some(&hard_state), &entries)?;
         }
+
         let (machine, (applied, applied_term)) = open_machine(&identity, &disk, backend.clone())?;
         reversible::check_swap(&identity, &disk, &machine)
             .map_err(|error| Failure::new(Check::Rollback, error))?;
         let mirror = reversible::open(&identity, fs.clone(), &*backend, &log.outline)?;
+
         hard_state.commit = hard_state.commit.max(applied.0);
         hard_state.term = hard_state.term.max(applied_term.0);
         let conf_state = conf_state(&machine, &snapshot);
@@ -98,6 +109,7 @@ impl Live {
         let applied = recovered.applied;
         let config = raft_node::Config { id: identity.member, seed, ..tuning.raft.clone() };
         let node = Node::new(config, recovered)?;
+
         let cuts =
             Cuts::new(RaftIndex(snapshot.index), tuning.snapshot_count, tuning.raft.max_log_bytes);
         let shared = machine.shared().clone();
@@ -108,6 +120,7 @@ impl Live {
         let snapshots = Snapshots::new(tuning.log, conf_state, applied);
         let mut waiters = Waiters::default();
         waiters.opened(&shared.store);
+
         let mut workers = Workers {
             wal: WalWriter::new(wal, fs, snap_dir(), tuning.keep),
             apply: Applier::new(machine, (applied, applied_term), cuts),
@@ -143,6 +156,7 @@ impl Live {
             },
         };
         workers.env.measure()?;
+
         let mut consensus =
             Consensus::new(node, snapshots, ELECTION_MS, tuning.one_thread_entries_max);
         if tuning.is_reversible {

@@ -4,10 +4,13 @@
 use std::sync::Arc;
 
 use backend::Backend;
-use mvcc::{CheckpointDir, CheckpointError, Origin, Store};
+use mvcc::{CheckpointDir, Origin, Store};
 use vfs::mem::MemFs;
 
-use crate::verdict::{Check, Failure, fail};
+use crate::{
+    tally::ran,
+    verdict::{Check, Failure, fail},
+};
 
 pub(super) fn dir(fs: &MemFs) -> CheckpointDir {
     CheckpointDir::new(Arc::new(fs.clone()), "/".into())
@@ -16,14 +19,15 @@ pub(super) fn dir(fs: &MemFs) -> CheckpointDir {
 /// Checks a key space that was just opened, and returns whether it was loaded from a checkpoint.
 pub(super) fn check(store: &Store, backend: Arc<dyn Backend>) -> Result<bool, Failure> {
     match &store.origin {
-        // A copied backend has no checkpoint files.
-        Origin::Rows | Origin::Refused(CheckpointError::File(_)) => Ok(false),
+        Origin::Rows => Ok(false),
         Origin::Refused(error) => {
             fail(Check::Checkpoints, format!("a sealed checkpoint is of no use: {error}"))
         }
         Origin::Checkpoint { .. } => {
             let rebuilt =
                 Store::open(backend).map_err(|error| Failure::new(Check::Restart, error))?.store;
+
+            ran(Check::Checkpoints);
             let differs = "the index from the checkpoint differs from that of the rows";
             if store.has_index_of(&rebuilt) { Ok(true) } else { fail(Check::Checkpoints, differs) }
         }

@@ -28,6 +28,10 @@ use vfs::{Fs, OpenMode, mem::MemFs};
 
 use super::{member::snap_dir, tuning::Tuning};
 
+/// The errors that the simulator injects.
+pub(super) const EIO: i32 = 5;
+pub(super) const ENOSPC: i32 = 28;
+
 const MAP_BYTES: usize = 64 << 20;
 
 pub(super) enum Store {
@@ -54,6 +58,12 @@ impl Store {
                 Ok(Arc::new(opened?))
             }
         }
+    }
+
+    /// Returns the length of LMDB's file, or 0 for a backend in memory.
+    pub(super) fn file_bytes(&self) -> u64 {
+        let Store::Engine(dir, _) = self else { return 0 };
+        std::fs::metadata(dir.path().join(FILE)).expect("the engine has a file").len()
     }
 
     fn after_crash(&self) -> Store {
@@ -256,7 +266,7 @@ impl Backend for Failing {
         let is_seal = ops.iter().all(|op| op.bucket() == Bucket::Checkpoint);
         if !is_seal && self.fails.swap(false, Ordering::Relaxed) {
             self.has_failed.store(true, Ordering::Relaxed);
-            return Err(Error::Engine("No space left on device".into()));
+            return Err(Error::Engine(std::io::Error::from_raw_os_error(ENOSPC).to_string()));
         }
         self.inner.commit(ops)
     }

@@ -13,8 +13,11 @@ use apply::Response;
 use backend::{Bucket, Op};
 use mvcc::RangeResult;
 
-use super::{client::Claim, swarm::Swarm};
-use crate::verdict::{Check, Failure, fail};
+use super::{client::Claim, clocks::Clocks};
+use crate::{
+    tally::ran,
+    verdict::{Check, Failure, fail},
+};
 
 pub(super) enum Call {
     /// A write, which goes through Raft.
@@ -92,19 +95,19 @@ pub(super) struct History {
     pub(super) abandoned: BTreeSet<u64>,
     /// The revocations that a lessor has proposed, by request ID.
     pub(super) expiries: BTreeMap<u64, Expiry>,
-    /// The clock jumps: the member, the time, and the distance in milliseconds.
-    pub(super) jumps: Vec<(u64, u64, u64)>,
-    drift: bool,
-    has_quota: bool,
+    pub(super) clocks: Clocks,
+    /// The bytes that were left of the responding member's quota, by request ID.
+    pub(super) room: BTreeMap<u64, u64>,
+    /// The compact revisions that members had, each after its applied index. Allowances of watchers
+    /// rest on them, so the model must confirm them.
+    pub(super) compacted: BTreeSet<(u64, i64)>,
+    /// The number of writes, and of linearizable reads, that have a result.
+    pub(super) served: (u64, u64),
     /// The conditions to check for each operation.
     claims: BTreeMap<usize, Vec<Claim>>,
 }
 
 impl History {
-    pub(super) fn new(swarm: &Swarm) -> History {
-        History { drift: swarm.drift, has_quota: swarm.quota_bytes.is_some(), ..History::default() }
-    }
-
     pub(super) fn begin(&mut self, call: Call, caller: Caller, began_us: u64) -> usize {
         self.operations.push(Operation { call, caller, began_us, ended: None });
         self.operations.len() - 1
@@ -113,6 +116,11 @@ impl History {
     pub(super) fn end(&mut self, operation: usize, ended_us: u64, reply: Reply) {
         let operation = &mut self.operations[operation];
         assert!(operation.ended.is_none(), "sim: an operation has one response");
+        match (&operation.call, &reply) {
+            (Call::Change(_), Reply::Changed(_)) => self.served.0 += 1,
+            (Call::Read(_), Reply::Read { .. }) => self.served.1 += 1,
+            _ => {}
+        }
         operation.ended = Some((ended_us, reply));
         self.completed += 1;
     }
@@ -178,28 +186,27 @@ impl History {
     ) -> Result<(), Failure> {
         let hash = hash_ops(ops);
         let index = entry.index;
-        match (index as usize).checked_sub(1).and_then(|at| self.log.get(at)) {
-            Some(known) if known.entry != entry => fail(
-                Check::LogsMatch,
-                format!("member {member} applied another entry {index} than others before"),
-            ),
-            Some(known) if known.ops != hash => fail(
-                Check::EqualEffects,
-                format!(
-                    "entry {index} has another effect on member {member} than on others: {:?}",
-                    ops
-                ),
-            ),
-            Some(_) => Ok(()),
-            None if index == self.log.len() as u64 + 1 => {
-                self.log.push(Committed { entry, ops: hash, at_us });
-                Ok(())
-            }
-            None => fail(
-                Check::LogsMatch,
-                format!("member {member} applied entry {index} before those under it"),
-            ),
+        if index == self.committed() + 1 {
+            self.log.push(Committed { entry, ops: hash, at_us });
+            return Ok(());
         }
+
+        ran(Check::LogsMatch);
+        let Some(known) = (index as usize).checked_sub(1).and_then(|at| self.log.get(at)) else {
+            let what = format!("member {member} applied entry {index} before those under it");
+            return fail(Check::LogsMatch, what);
+        };
+        if known.entry != entry {
+            let what = format!("member {member} applied another entry {index} than others before");
+            return fail(Check::LogsMatch, what);
+        }
+
+        ran(Check::EqualEffects);
+        if known.ops != hash {
+            let what = format!("entry {index} has another effect on member {member}: {ops:?}");
+            return fail(Check::EqualEffects, what);
+        }
+        Ok(())
     }
 
     /// Whether the leader changed between two entries.

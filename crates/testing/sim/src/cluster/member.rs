@@ -16,12 +16,12 @@ use member_core::{
     consensus::{Consensus, Ticked},
     store::Parts,
 };
-use raft_node::Input;
+use raft_node::{Input, Refusal};
 use repair::member_report::{MemberReport, Position, State};
 use vfs::fault::{Fault, Operation};
 
 use super::{
-    disk::Disk,
+    disk::{Disk, EIO},
     tuning::Tuning,
     workers::{Commit, Feedback, Workers},
 };
@@ -68,8 +68,15 @@ pub(super) enum Output {
     FirstCommit,
     /// The leader transfers leadership to this member, because of its priority.
     Yielding(MemberId),
-    /// A snapshot could not be sent, because the backend could not be read.
-    Unreadable(String),
+    /// Something has failed that does not stop the member, such as reading a snapshot.
+    Failed(Failure),
+    /// Raft has refused a message from this member.
+    Refused(MemberId, Refusal),
+    /// This many bytes of the quota are left for the request with this ID.
+    Room {
+        id: u64,
+        bytes: u64,
+    },
     OverQuota,
     /// An event that is only counted in the report.
     Counted(&'static str),
@@ -84,7 +91,12 @@ impl Output {
     pub(super) fn is_visible(&self) -> bool {
         matches!(
             self,
-            Output::Send(_) | Output::Applied(..) | Output::Completed(_) | Output::Compacted(_)
+            Output::Send(_)
+                | Output::Applied(..)
+                | Output::Completed(_)
+                | Output::Compacted(_)
+                | Output::Room { .. }
+                | Output::Failed(_)
         )
     }
 }
@@ -311,8 +323,10 @@ impl Live {
     pub(super) fn tear(&mut self, seed: Option<u64>, now_ms: u64) -> Vec<Output> {
         if self.must_write() {
             let nth = seed.map_or(1, |seed| 1 + seed % SYNCS_MAX);
-            self.plan_disk_failure(Operation::Sync, nth, Fault::Error(5));
-            let _lost = self.write(now_ms);
+            self.plan_disk_failure(Operation::Sync, nth, Fault::Error(EIO));
+            if let Err(failure) = self.write(now_ms) {
+                self.workers.env.report(failure);
+            }
         }
         std::mem::take(&mut self.workers.env.outputs)
     }
@@ -327,7 +341,7 @@ impl Live {
         let Workers { wal, mut env, .. } = workers;
         let closed = wal.close().map_err(|error| Failure::new(Check::Storage, error));
         let applied = done.and(closed).map(|()| applied);
-        let is_injected = applied.as_ref().is_err_and(|fatal| env.is_injected(fatal));
+        let is_injected = applied.as_ref().is_err_and(|fatal| env.excuse_injected(fatal));
         Ended { disk: env.disk.after_crash(Some(seed)), outputs: env.outputs, applied, is_injected }
     }
 
@@ -346,8 +360,12 @@ impl Live {
 
     /// Returns the hash of all buckets as of the last commit.
     pub(super) fn hash(&self) -> u32 {
-        backend::hash_all(&*view(&*self.workers.env.backend))
-            .expect("a store that was written can be read")
+        self.try_hash().expect("a store that was written can be read")
+    }
+
+    /// Like `hash`, for a backend that may be corrupt.
+    pub(super) fn try_hash(&self) -> Result<u32, Failure> {
+        Ok(backend::hash_all(&*self.workers.env.backend.read()?)?)
     }
 
     /// Returns whether the window is empty and no compaction is running. The hash then equals that

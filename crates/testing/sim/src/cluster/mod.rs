@@ -9,6 +9,7 @@ mod boot;
 mod bucket;
 mod checkpoints;
 mod client;
+mod clocks;
 mod disk;
 mod history;
 mod member;

@@ -1,7 +1,7 @@
-//! WALs that an earlier release wrote. Current members start on them, and apply them to an empty
+//! WALs that commit 30cf536 wrote. Current members start on them, and apply them to an empty
 //! backend.
 //!
-//! They come from three members at commit 30cf536, after seven seconds with all kinds of writes,
+//! They come from three members, after seven seconds with all kinds of writes,
 //! killed processes and leader changes. None has a snapshot. The files omit the zeros after the
 //! last record.
 

@@ -18,7 +18,10 @@ use super::{
     tuning::Tuning,
     world::founders,
 };
-use crate::verdict::{Check, Failure, fail};
+use crate::{
+    tally::ran,
+    verdict::{Check, Failure, fail},
+};
 
 /// The most ticks that an election or a commit may take.
 const TICKS_MAX: usize = 200;
@@ -49,6 +52,7 @@ pub fn kill_then_lose_power() -> Result<(), Failure> {
     let mut both = [leader, follower];
     run_until(&mut both, |[leader, _]| leader.applied() >= index)?;
     for seed in 0..POWER_LOSSES {
+        ran(Check::DurableEntries);
         if last(&start(id, both[1].workers.env.disk.fork(seed))?) < index {
             return fail(
                 Check::DurableEntries,

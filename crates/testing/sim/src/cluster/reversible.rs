@@ -21,7 +21,11 @@ use super::{
     member::{Identity, Live, Output, snap_dir, wal_dir},
     workers::{Environment, Feedback},
 };
-use crate::verdict::{Check, Failure};
+use crate::{
+    allowance::Allowance,
+    tally::{excuse, ran},
+    verdict::{Check, Failure, UNREADABLE_WAL, fail},
+};
 
 /// Opens the mirror of a starting member, if the run has reversible members.
 pub(super) fn open(
@@ -54,6 +58,8 @@ pub(super) fn check_swap(identity: &Identity, disk: &Disk, own: &StateMachine) -
     if !disk.is_swappable {
         return Ok(());
     }
+
+    ran(Check::Rollback);
     let fs = &disk.fs;
     let backend = Arc::new(MemBackend::new());
     let record = Wal::valid_snapshots(fs, &wal_dir())?.pop().unwrap_or_default();
@@ -66,10 +72,12 @@ pub(super) fn check_swap(identity: &Identity, disk: &Disk, own: &StateMachine) -
     if etcd.applied().0 < record.index {
         etcd = load(received::received_path(&snap_dir(), RaftIndex(record.index)))?;
     }
+
     let log = Wal::read_keeping(fs, &wal_dir(), &record, Keep::after(etcd.applied()))?;
     for entry in log.entries.iter().filter(|entry| entry.index <= own.applied().0) {
         etcd.apply(entry, Context { now_ms: 0, has_waiter: false, size_in_use: 0, unix_ns: 0 });
     }
+
     let state = |machine: &StateMachine| -> Checked<_> {
         let shared = machine.shared();
         let members = shared.membership().conf_state();
@@ -87,15 +95,18 @@ pub(super) fn check_swap(identity: &Identity, disk: &Disk, own: &StateMachine) -
 }
 
 impl Live {
-    /// Checks that etcd can read the WAL of a member that has just started and reports no error in
-    /// it.
+    /// Checks that etcd can read the WAL of a member that has just started.
     pub(super) fn check_wal_for_etcd(&self) -> Result<(), Failure> {
         let env = &self.workers.env;
-        if env.mirror.as_ref().is_some_and(|mirror| mirror.status.wal_error.is_none()) {
-            Wal::valid_snapshots(&env.disk.fs, &wal_dir())
-                .map_err(|error| Failure::new(Check::Rollback, error))?;
+        let Some(mirror) = &env.mirror else { return Ok(()) };
+        ran(Check::Rollback);
+        if let Some(failure) = reported_wal_error(mirror) {
+            return Err(failure);
         }
-        Ok(())
+        match Wal::valid_snapshots(&env.disk.fs, &wal_dir()) {
+            Ok(_) => Ok(()),
+            Err(error) => fail(Check::Rollback, format!("an error is not reported: {error}")),
+        }
     }
 
     /// Takes a step of the mirror. The disk is full for one second in every 13.
@@ -117,18 +128,45 @@ impl Live {
             now_ms,
             unix_ms: now_ms,
         };
+
+        let had_database = mirror.status.database.is_ok();
         let backend = env.backend.clone();
         let mut host = Host { env, flushed: Ok(()) };
         mirror.inspect(facts);
         let step = mirror.step(facts, &*backend, &mut host);
         host.flushed?;
-        if let Some(Step::Renewed) = step {
-            env.outputs.push(Output::Counted("renewals of etcd's database"));
+
+        match step {
+            Some(Step::Renewed) => env.outputs.push(Output::Counted("renewals of etcd's database")),
+            Some(Step::Failed(error)) => {
+                env.report(Failure::new(Check::Storage, error).at("renewing etcd's database"))
+            }
+            _ => {}
         }
+
+        // A member that withdraws its claim escapes `check_swap`, so it needs a reason.
+        if had_database && let Err(why) = &mirror.status.database {
+            ran(Check::Rollback);
+            match facts.is_disk_full {
+                true => excuse(Allowance::NoSpaceForRollback),
+                false => env.report(Failure::new(Check::Rollback, why)),
+            }
+        }
+        if env.disk.is_swappable
+            && let Some(failure) = reported_wal_error(&mirror)
+        {
+            env.report(failure);
+        }
+
         env.disk.is_swappable = mirror.status.database.is_ok() && mirror.status.wal_error.is_none();
         env.mirror = Some(mirror);
         self.settle(now_ms)
     }
+}
+
+fn reported_wal_error(mirror: &Mirror) -> Option<Failure> {
+    let error = mirror.status.wal_error.as_ref()?;
+    Some(Failure::new(Check::Rollback, format!("{UNREADABLE_WAL}: {error:?}")))
 }
 
 struct Host<'a> {

@@ -23,7 +23,10 @@ use super::{
     member::{Output, Packet, snap_dir},
     workers::{Environment, Feedback, Workers},
 };
-use crate::verdict::{Check, Failure, fail};
+use crate::{
+    tally::ran,
+    verdict::{Check, Failure, fail},
+};
 
 impl Environment {
     /// Prepares a message for the network. A `MsgSnap` carries a snapshot of the backend. If the
@@ -32,10 +35,12 @@ impl Environment {
         if received::announced(&message).is_none() {
             return Ok(Some(Packet { message, database: None }));
         }
+
         let backend = self.backend.clone();
         let mut flushed = Ok(());
         let outgoing = Outgoing::open(&*backend, self.identity.cluster, || flushed = self.flush());
         flushed?;
+
         let chunks = outgoing.and_then(|outgoing| {
             message.snapshot = Some(outgoing.snapshot.clone());
             let mut chunks = Vec::new();
@@ -46,9 +51,10 @@ impl Environment {
             outgoing.image(&mut |_| {})?.write(&mut add).map_err(io::Error::other)?;
             Ok(chunks)
         });
+
         match chunks {
             Ok(chunks) => return Ok(Some(Packet { message, database: Some(chunks) })),
-            Err(error) => self.outputs.push(Output::Unreadable(error.to_string())),
+            Err(error) => self.report(Failure::new(Check::Storage, error).at("reading a snapshot")),
         }
         let to = MemberId(message.to);
         self.feedback.push(Feedback::Input(Input::SnapshotStatus { to, delivered: false }));
@@ -63,7 +69,7 @@ impl Environment {
         {
             match self.store_database(index, chunks) {
                 Ok(()) => {}
-                Err(error) if error.raw_os_error().is_some() && self.take_fired() => {
+                Err(error) if self.excuse_injected(&Failure::new(Check::Storage, &error)) => {
                     self.outputs.push(Output::Counted("snapshots that the disk did not take"));
                     return Ok(false);
                 }
@@ -89,12 +95,15 @@ impl Workers {
         let failed = |error: &dyn std::fmt::Display| {
             Failure::new(Check::Snapshots, format!("a snapshot is not installed: {error}"))
         };
+
+        ran(Check::Snapshots);
         let env = &mut self.env;
         let db = received::open(&env.disk.fs, &received_path(&snap_dir(), at.0));
         let db = db.map_err(|error| failed(&error))?;
         let v2: Vec<Op> = transfer::v2_rows(data).map_err(|error| failed(&error))?;
         let replaced = env.parts().install(at, image::import(&db), v2)?;
         drop(db);
+
         env.waiters.opened(&env.shared.store);
         if !env.is_holding {
             env.disk.remove_covered(at.0);
@@ -102,6 +111,7 @@ impl Workers {
         env.disk.replaced = at.0.0;
         env.measure()?;
         env.feedback.push(Feedback::Flushed(at));
+
         let backend = env.backend.clone();
         let restored = self.apply.restore(at, &*backend, env, || replaced.attachments);
         restored.map_err(|error| failed(&error))

@@ -12,7 +12,11 @@ use super::{
     member::{Live, Output, view},
     tuning::Steps,
 };
-use crate::verdict::{Check, Failure, fail};
+use crate::{
+    allowance::Allowance,
+    tally::{excuse, ran},
+    verdict::{Check, Failure, fail},
+};
 
 /// The size of bbolt's header for a row.
 const ELEMENT_BYTES: usize = 16;
@@ -75,13 +79,20 @@ impl Live {
         self.workers.await_wal()?;
         self.settle(now_ms)?;
         self.run_mirror(now_ms)?;
+
         let env = &mut self.workers.env;
         let finished = |backend: &dyn Backend| meta::read_finished_compact(&*backend.read()?);
         env.watching.pin(&env.shared.store, now_ms.is_multiple_of(16));
         let step = env.parts().compact(steps.compaction_batch, steps.compaction_batch)?;
-        super::sizes::step(env.parts(), now_ms + steps.compaction_batch as u64);
+        if let Err(failure) =
+            super::sizes::step(env.parts(), now_ms + steps.compaction_batch as u64)
+        {
+            // A corrupt row stops only the count.
+            env.report(failure);
+        }
         let before =
             step.filter(|step| step.must_flush).map(|_| finished(&*env.backend)).transpose()?;
+
         for _ in 0..steps.checkpoint_steps {
             let stepped = self.checkpointer.step(&env.shared.store, u64::MAX);
             stepped.map_err(|error| Failure::new(Check::Storage, error))?;
@@ -93,6 +104,7 @@ impl Live {
                 env.outputs.push(Output::Counted("defragmented copies become the store"));
             }
         }
+
         // This runs once in a short interval, so it commits what would be due before its next turn.
         let next_turn_ms = now_ms + env.commit_rule.interval.as_millis() as u64;
         if env.next_commit.take_due(&env.commit_rule, next_turn_ms)
@@ -102,19 +114,22 @@ impl Live {
         } else {
             env.measure()?;
         }
+
         let env = &mut self.workers.env;
         let reported = step.and_then(|step| step.finished);
         if before.is_none() && reported.is_none() {
             return Ok(());
         }
         let durable = finished(&*env.backend)?;
-        if reported > durable {
-            return fail(
-                Check::CompactionDurable,
-                format!("compaction {reported:?} is reported before it has finished"),
-            );
+        if env.waiters.oldest().is_some() && before != Some(durable) {
+            ran(Check::CompactionWaiters);
         }
         if let Some(revision) = reported {
+            ran(Check::CompactionDurable);
+            if reported > durable {
+                let what = format!("compaction {revision} is reported before it has finished");
+                return fail(Check::CompactionDurable, what);
+            }
             env.waiters.finish(revision);
             // No backend here reaches the threshold of an automatic defragmentation.
             env.waiters.defragments |= revision % 3 == 0;
@@ -157,7 +172,14 @@ impl Live {
         }
         let file = Image::plan_with_v2(&*view)?.bytes();
         let counted = size.counted();
-        if size.logical == rows && counted <= file.max(size.in_use.div_ceil(Size::EXPANSION_MAX)) {
+
+        ran(Check::Quota);
+        if size.logical == rows && counted <= file {
+            return Ok(());
+        }
+        let in_use = size.in_use.min(self.workers.env.disk.store.file_bytes());
+        if size.logical == rows && counted <= in_use.div_ceil(Size::EXPANSION_MAX) {
+            excuse(Allowance::SparseFile);
             return Ok(());
         }
         fail(

@@ -50,7 +50,7 @@ pub struct Swarm {
     pub stop_ms: Option<u64>,
     /// A member, and the factor by which all its syncs are slower.
     pub slow_disk: Option<(u64, u64)>,
-    /// Whether the members start with the WALs of an older release.
+    /// Whether the members start with the WALs of commit 30cf536.
     pub older: bool,
     /// The number of clients that increment a counter under a lock.
     pub lockers: usize,

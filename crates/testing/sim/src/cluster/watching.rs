@@ -13,7 +13,11 @@ use watch::{
     watcher::WatcherSpec,
 };
 
-use crate::verdict::{Check, Failure, fail};
+use crate::{
+    allowance::Allowance,
+    tally::{excuse, ran},
+    verdict::{Check, Failure, fail},
+};
 
 /// The capacity of a stream's queue. It is small, so that queues are often full.
 const QUEUE_MAX: usize = 3;
@@ -36,6 +40,40 @@ struct SlowList {
     cursor: Cursor,
     expected: VecDeque<RawKeyValue>,
     _pin: Pin,
+}
+
+impl SlowList {
+    fn begin(store: &Store, meter: &mut Meter) -> Result<SlowList, ReadError> {
+        let all = RangeQuery::new(KeyRange::From("\0".into()));
+        let query = RangeQuery { limit: 20, pinned: true, ..all };
+        let _pin = store.pin(0)?;
+        let expected = store.range(&query)?.kvs.into();
+        let cursor = store.cursor(&query, meter)?.expect("the meter has no limit");
+        Ok(SlowList { cursor, expected, _pin })
+    }
+}
+
+fn list_failure(error: ReadError) -> Failure {
+    match error {
+        ReadError::Storage(error) => error.into(),
+        error => Failure::new(Check::Reads, format!("a slow list: {error}")),
+    }
+}
+
+fn history_failure(error: HistoryError) -> Failure {
+    let cause = std::error::Error::source(&error).unwrap_or(&error);
+    Failure::new(Check::Storage, format!("history for watchers: {cause}"))
+}
+
+fn plain(value: &Value) -> Result<RawKeyValue, Failure> {
+    match value {
+        Value::Plain(kv) => Ok(kv.clone()),
+        Value::Compressed(compressed) => {
+            let mut bytes = bytes::BytesMut::new();
+            compressed.append_to(&mut bytes)?;
+            Ok(RawKeyValue(bytes.freeze()))
+        }
+    }
 }
 
 #[derive(Default)]
@@ -87,29 +125,23 @@ impl Watching {
         let meter = &mut Meter::up_to(usize::MAX);
         if self.list.is_none() && store.revision() > self.listed + 5 {
             self.listed = store.revision();
-            let query = RangeQuery {
-                limit: 20,
-                pinned: true,
-                ..RangeQuery::new(KeyRange::From("\0".into()))
-            };
-            if let (Ok(_pin), Ok(whole), Ok(Some(cursor))) =
-                (store.pin(0), store.range(&query), store.cursor(&query, meter))
-            {
-                self.list = Some(SlowList { cursor, expected: whole.kvs.into(), _pin });
-            }
+            self.list = Some(SlowList::begin(store, meter).map_err(list_failure)?);
         }
         let Some(mut list) = self.list.take() else { return Ok(()) };
+
+        ran(Check::Reads);
         let page = match list.cursor.read(store, 1, meter) {
-            Err(ReadError::Compacted) if self.listed < self.overridden => return Ok(()),
-            Err(ReadError::Storage(error)) => return fail(Check::Storage, error),
-            page => {
-                page.map_err(|error| Failure::new(Check::Reads, format!("a slow list: {error}")))?
+            Err(ReadError::Compacted) if self.listed < self.overridden => {
+                excuse(Allowance::CompactedList);
+                return Ok(());
             }
+            page => page.map_err(list_failure)?,
         };
-        let is_expected = page.iter().all(|value| match (value, list.expected.pop_front()) {
-            (Value::Plain(kv), expected) => Some(kv) == expected.as_ref(),
-            (compressed, expected) => Some(compressed.length()) == expected.map(|kv| kv.0.len()),
-        });
+
+        let mut is_expected = true;
+        for value in &page {
+            is_expected &= Some(plain(value)?) == list.expected.pop_front();
+        }
         if !is_expected || list.cursor.is_done() && !list.expected.is_empty() {
             return fail(Check::Reads, format!("a slow list at {} returned {page:?}", self.listed));
         }
@@ -144,10 +176,7 @@ impl Watching {
     /// Runs one round of catch-up for the watchers that are behind.
     pub(super) fn sync(&mut self, store: &Store) -> Result<(), Failure> {
         if self.hub.needs_sync() {
-            let synced = self.hub.sync(&history(store), &mut self.queues);
-            synced.map_err(|error| {
-                Failure::new(Check::Storage, format!("history for watchers: {error}"))
-            })?;
+            self.hub.sync(&history(store), &mut self.queues).map_err(history_failure)?;
         }
         Ok(())
     }
@@ -175,6 +204,7 @@ impl Watching {
                 taken.extend(queue.pop_front());
                 continue;
             };
+
             let (pieces, events) =
                 self.sending.entry(stream).or_insert_with(|| (Pieces::new(large), Vec::new()));
             match pieces.read(&history(store), 1 + 200 * events.len()) {
@@ -183,8 +213,9 @@ impl Watching {
                     taken.push(Delivery::Compacted { watch_id: 0, compact_revision });
                     break;
                 }
-                Err(error) => return fail(Check::Storage, error),
+                Err(error) => return Err(history_failure(error)),
             }
+
             if pieces.is_done() {
                 let header_revision = large.header_revision;
                 let events = events[..].into();
@@ -198,6 +229,7 @@ impl Watching {
                 queue.pop_front();
             }
         }
+
         self.hub.resume_stream(stream);
         Ok(taken)
     }

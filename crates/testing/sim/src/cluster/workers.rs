@@ -26,12 +26,16 @@ use raft_node::{Input, Refusal, Role};
 use vfs::fault::{FaultFs, Operation};
 
 use super::{
-    disk::{Disk, Failing},
+    disk::{Disk, EIO, ENOSPC, Failing},
     member::{Identity, Output},
     storage::Waiters,
     watching::Watching,
 };
-use crate::verdict::{Check, Failure, fail};
+use crate::{
+    allowance::Allowance,
+    tally::{excuse, ran},
+    verdict::{Check, Failure, fail},
+};
 
 /// The WAL and the state machine. Unless they run inline, each has a queue that stands in for its
 /// thread.
@@ -107,6 +111,10 @@ impl ApplyHooks for Environment {
     fn context(&mut self, payload: &Payload) -> Context {
         let has_waiter = self.waiting.contains(&payload.request_id());
         let size_in_use = self.counted_bytes + self.window.queued().0.growth;
+        if has_waiter && let Some(quota) = self.identity.quota_bytes {
+            let bytes = quota.saturating_sub(size_in_use);
+            self.outputs.push(Output::Room { id: payload.request_id(), bytes });
+        }
         Context { now_ms: self.now_ms, has_waiter, size_in_use, unix_ns: 0 }
     }
 
@@ -246,7 +254,7 @@ impl consensus::JobRunner for Workers {
             Job::Refused(_, refusal @ Refusal::LogLost) => {
                 return fail(Check::DurableEntries, refusal);
             }
-            Job::Refused(..) => {}
+            Job::Refused(from, refusal) => self.env.outputs.push(Output::Refused(from, refusal)),
             Job::ServesReads(serves) => {
                 self.env.serves_reads = serves;
                 self.env.outputs.extend(serves.then_some(Output::ServesReads));
@@ -273,8 +281,10 @@ impl Workers {
                 self.voted |= std::mem::replace(&mut self.vote, vote) != vote;
             }
         }
+
         let mut jobs = jobs.into_iter();
         while let Some(done) = self.wal.step(&mut jobs)? {
+            ran(Check::Storage);
             if let WalStep::Released(index, _) | WalStep::Restored(index, ..) = &done {
                 self.env.mirror.as_ref().inspect(|it| it.status.activity.add_record(*index));
             }
@@ -331,17 +341,30 @@ impl Workers {
 
 impl Environment {
     /// Returns whether an injected fault of the files has occurred since the last call.
-    pub(super) fn take_fired(&mut self) -> bool {
+    fn take_fired(&mut self) -> bool {
         self.planned
             .extract_if(.., |(operation, nth)| self.faults.count(*operation) >= *nth)
             .count()
             > 0
     }
 
-    /// Returns whether an injected disk fault explains a failure.
-    pub(super) fn is_injected(&mut self, fatal: &Failure) -> bool {
-        fatal.check == Check::Storage
-            && (self.take_fired() || self.backend.has_failed.load(Ordering::Relaxed))
+    /// Returns whether a failure is the error of an injected disk fault, and counts that.
+    pub(super) fn excuse_injected(&mut self, failure: &Failure) -> bool {
+        let is_quoted = |code| failure.what.contains(&format!("(os error {code})"));
+        let is_injected = failure.check == Check::Storage
+            && (is_quoted(EIO) || is_quoted(ENOSPC))
+            && (self.take_fired() || self.backend.has_failed.load(Ordering::Relaxed));
+        if is_injected {
+            excuse(Allowance::DiskError);
+        }
+        is_injected
+    }
+
+    /// Passes on a failure that the member survives, unless it was injected.
+    pub(super) fn report(&mut self, failure: Failure) {
+        if !self.excuse_injected(&failure) {
+            self.outputs.push(Output::Failed(failure));
+        }
     }
 
     fn leader_changed(&mut self, leader: MemberId, role: Role) {
@@ -362,6 +385,9 @@ impl Environment {
     pub(super) fn flush(&mut self) -> Result<(), Failure> {
         let flushed =
             self.parts().flush(|index| assert!(index <= self.durable.0, "the WAL was awaited"))?;
+        if flushed.is_some() {
+            ran(Check::Storage);
+        }
         self.feedback
             .extend(flushed.map(|flushed| Feedback::Flushed((flushed.index, flushed.term))));
         self.measure()

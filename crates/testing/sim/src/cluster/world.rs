@@ -6,6 +6,7 @@ pub(super) mod automatic;
 mod autopilot;
 mod backup;
 mod clients;
+mod damage;
 mod driver;
 mod faults;
 mod healing;
@@ -188,6 +189,8 @@ struct Slot {
     /// Whether its disk was corrupted. It may then fail to start or stop with an error, and is
     /// replaced.
     is_corrupt: bool,
+    /// Where a bit was flipped, unless the disk is intact or was wiped.
+    damage: Option<damage::Damage>,
     /// Whether it has stopped permanently.
     gone: bool,
 }
@@ -213,8 +216,10 @@ pub(crate) struct World {
     /// The lease that most recently expired.
     last_expired: i64,
     members_changed_us: u64,
-    /// The backend's hash at each applied index.
-    hashes: BTreeMap<u64, u32>,
+    /// The backend's hash at each applied index, and the first member that had it.
+    hashes: BTreeMap<u64, (u32, u64)>,
+    /// The first message that a member has refused.
+    refusal: Option<String>,
     /// The ID of the next new member. IDs are never reused.
     next_member: u64,
     faulty: bool,

@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 use api::{
     error::Error,
     etcdserverpb::{
-        AlarmRequest, AlarmType, InternalRaftRequest, TxnRequest, alarm_request::AlarmAction,
-        request_op::Request,
+        AlarmRequest, AlarmType, InternalRaftRequest, PutRequest, RequestOp, TxnRequest,
+        alarm_request::AlarmAction, request_op::Request,
     },
 };
 
@@ -31,7 +31,7 @@ impl NoSpace {
 }
 
 /// Whether a request is a put or a lease grant, or a transaction with a put in any branch.
-pub fn needs_space(request: &InternalRaftRequest) -> bool {
+fn needs_space(request: &InternalRaftRequest) -> bool {
     request.put.is_some()
         || request.lease_grant.is_some()
         || request.txn.as_ref().is_some_and(has_put)
@@ -43,4 +43,23 @@ fn has_put(txn: &TxnRequest) -> bool {
         Some(Request::RequestTxn(inner)) => has_put(inner),
         _ => false,
     })
+}
+
+/// Returns the bytes that a request counts against the quota.
+pub fn space_cost(request: &InternalRaftRequest) -> u64 {
+    let lease = request.lease_grant.as_ref().map_or(0, |_| 64);
+    lease + request.put.as_ref().map_or(0, put_cost) + request.txn.as_ref().map_or(0, txn_cost)
+}
+
+fn put_cost(put: &PutRequest) -> u64 {
+    (256 + put.key.len() + put.value.len()) as u64
+}
+
+fn txn_cost(txn: &TxnRequest) -> u64 {
+    let cost = |op: &RequestOp| match &op.request {
+        Some(Request::RequestPut(put)) => put_cost(put),
+        Some(Request::RequestTxn(inner)) => txn_cost(inner),
+        _ => 0,
+    };
+    u64::max(txn.success.iter().map(cost).sum(), txn.failure.iter().map(cost).sum())
 }

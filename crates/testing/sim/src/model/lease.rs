@@ -1,7 +1,7 @@
 //! Leases, and the time for which each is guaranteed to live.
 //!
-//! The model does not expire leases. A revocation is a request like any other, and
-//! [`Leases::may_expire`] checks whether the cluster was allowed to make it.
+//! The model does not expire leases. A revocation is a request like any other, and the TTL and
+//! [`Leases::since_ms`] show whether the cluster was allowed to make it.
 
 use std::collections::BTreeMap;
 
@@ -53,12 +53,6 @@ impl Leases {
     pub fn renewed(&mut self, id: i64, now_ms: u64) -> bool {
         let lease = self.alive.get_mut(&id);
         lease.map(|lease| lease.since_ms = lease.since_ms.max(now_ms)).is_some()
-    }
-
-    /// Returns whether the TTL has passed since the grant or the last renewal.
-    pub fn may_expire(&self, id: i64, now_ms: u64) -> bool {
-        let lease = self.alive.get(&id);
-        lease.is_some_and(|lease| now_ms >= lease.since_ms + lease.ttl.unsigned_abs() * 1000)
     }
 
     pub(crate) fn grant(&mut self, id: i64, ttl: i64, now_ms: u64) -> Result<i64, Error> {

@@ -29,7 +29,7 @@ use api::{
     },
 };
 
-pub use alarm::needs_space;
+pub use alarm::space_cost;
 pub use auth::{Auth, Caller};
 pub use keyspace::{Change, Keyspace};
 pub use lease::Leases;

@@ -140,8 +140,7 @@ fn a_revoke_deletes_the_attached_keys_at_one_revision() {
         apply_put(&mut model, PutRequest { lease: 7, ..put(key, "v") }).unwrap();
     }
     apply_put(&mut model, put("c", "free")).unwrap();
-    assert!(!model.leases.may_expire(7, 2999));
-    assert!(model.leases.may_expire(7, 3000));
+    assert_eq!((model.leases.since_ms(7), model.leases.ttl(7)), (Some(1000), Some(2)));
     let lease_revoke = Some(LeaseRevokeRequest { id: 7 });
     let revoke = InternalRaftRequest { lease_revoke, ..Default::default() };
     assert_eq!(model.apply(&revoke, 0), Ok(Expected::LeaseRevoke(6)));

@@ -13,13 +13,14 @@ use prost::Message;
 
 use super::{Call, Committed, Expiry, History, Reply};
 use crate::{
-    cluster::client::{COUNT, Claim},
+    allowance::Allowance,
+    cluster::{
+        client::{COUNT, Claim},
+        clocks::Wait,
+    },
+    tally::{excuse, ran},
     verdict::{Check, Failure, fail},
 };
-
-/// Drifting clocks run up to 5% fast or slow, so a lease may expire this many thousandths of its
-/// TTL early.
-const DRIFT: u64 = 60;
 
 /// The state of a replay of the log.
 #[derive(Default)]
@@ -42,6 +43,37 @@ impl History {
     /// Replays the log on the model, and compares the responses with it.
     fn check_responses(&self) -> Result<(Model, BTreeMap<usize, u64>), Failure> {
         let mut positions = BTreeMap::new();
+        let mut reads = self.reads_by_position();
+        let mut model = Model::new();
+        let mut seen = Seen::default();
+
+        // Position 0 is the state before the first entry.
+        for committed in std::iter::once(None).chain(self.log.iter().map(Some)) {
+            if let Some(committed) = committed
+                && committed.entry.r#type == EntryType::EntryNormal as i32
+                && !committed.entry.data.is_empty()
+            {
+                self.check_entry(committed, &mut model, &mut seen, &mut positions)?;
+            }
+
+            let index = committed.map_or(0, |committed| committed.entry.index);
+            for at in reads.remove(&index).unwrap_or_default() {
+                self.check_read(at, &mut model)?;
+                positions.insert(at, index);
+            }
+            self.check_compacted(index, &model)?;
+        }
+
+        self.check_abandoned(&seen)?;
+        self.check_acknowledged(&positions)?;
+        if let Some(position) = reads.keys().next() {
+            return fail(Check::Reads, format!("a read at entry {position} is beyond the log"));
+        }
+        Ok((model, positions))
+    }
+
+    /// Returns the reads and renewals, by the applied index of the member that served them.
+    fn reads_by_position(&self) -> BTreeMap<u64, Vec<usize>> {
         let mut reads: BTreeMap<u64, Vec<usize>> = BTreeMap::new();
         for (at, operation) in self.operations.iter().enumerate() {
             match &operation.ended {
@@ -54,25 +86,30 @@ impl History {
                 _ => {}
             }
         }
-        let mut model = Model::new();
-        let mut seen = Seen::default();
-        for at in reads.get(&0).into_iter().flatten() {
-            self.check_read(*at, &mut model)?;
+        reads
+    }
+
+    fn check_compacted(&self, index: u64, model: &Model) -> Result<(), Failure> {
+        let mut reported = self.compacted.range((index, i64::MIN)..=(index, i64::MAX));
+        let expected = model.keys.compacted;
+        match reported.find(|(_, revision)| *revision != expected) {
+            None => Ok(()),
+            Some((_, revision)) => fail(
+                Check::WatchCompaction,
+                format!("revision {revision} is compacted at entry {index}, not {expected}"),
+            ),
         }
-        for committed in &self.log {
-            let index = committed.entry.index;
-            if committed.entry.r#type == EntryType::EntryNormal as i32
-                && !committed.entry.data.is_empty()
-            {
-                self.check_entry(committed, &mut model, &mut seen, &mut positions)?;
-            }
-            for at in reads.get(&index).into_iter().flatten() {
-                self.check_read(*at, &mut model)?;
-                positions.insert(*at, index);
+    }
+
+    fn check_abandoned(&self, seen: &Seen) -> Result<(), Failure> {
+        for id in &self.abandoned {
+            ran(Check::AbandonedWrites);
+            if seen.ids.contains(id) {
+                let what = format!("request {id} was applied, but sent after its client left");
+                return fail(Check::AbandonedWrites, what);
             }
         }
-        self.check_acknowledged(&positions)?;
-        Ok((model, positions))
+        Ok(())
     }
 
     fn check_entry(
@@ -88,18 +125,12 @@ impl History {
                 Failure::new(Check::LogsMatch, format!("entry {index} is no request: {error}"))
             })?;
         let id = request.header.as_ref().map_or(0, |header| header.id);
+
+        ran(Check::ExactlyOnce);
         if !seen.ids.insert(id) {
             return fail(
                 Check::ExactlyOnce,
                 format!("request {id} was applied twice, again at entry {index}"),
-            );
-        }
-        if self.abandoned.contains(&id) {
-            return fail(
-                Check::AbandonedWrites,
-                format!(
-                    "request {id} was applied at entry {index}, but sent after its client left"
-                ),
             );
         }
         if let Some(expiry) = self.expiries.get(&id) {
@@ -109,13 +140,14 @@ impl History {
         let operation = self.by_id.get(&id).copied();
         if let Some(at) = operation {
             for claim in self.claims.get(&at).into_iter().flatten() {
-                check_claim(claim, model, committed)?;
+                check_claim(claim, model, &request, index)?;
             }
         }
         let expected = model.apply(&request, committed.at_us / 1000);
         if let (Some(grant), Ok(_)) = (&request.lease_grant, &expected) {
             seen.grants.insert(grant.id, index);
         }
+
         let Some(at) = operation else { return Ok(()) };
         if let Some(before) = positions.insert(at, index) {
             return fail(
@@ -127,12 +159,13 @@ impl History {
         let Reply::Changed(got) = reply else {
             return fail(Check::ExactlyOnce, format!("request {id} was refused and yet applied"));
         };
+
         // A write that exceeds the quota of the responding member takes effect, as in etcd.
-        let is_over_quota = self.has_quota
-            && expected.is_ok()
-            && crate::model::needs_space(&request)
-            && got.as_ref().as_ref().is_err_and(|error| error.is(Error::NoSpace));
-        if !is_over_quota && !crate::machine::same_response(&expected, got) {
+        let cost = crate::model::space_cost(&request);
+        let is_over_quota = cost > 0 && self.room.get(&id).is_some_and(|room| cost >= *room);
+        let expected = if is_over_quota { expected.and(Err(Error::NoSpace)) } else { expected };
+        ran(Check::Responses);
+        if !crate::machine::same_response(&expected, got) {
             return fail(
                 Check::Responses,
                 format!("answer to entry {index}: expected {expected:?}, got {got:?}"),
@@ -152,14 +185,18 @@ impl History {
         let Some((since_ms, ttl)) = leases.since_ms(lease).zip(leases.ttl(lease)) else {
             return Ok(());
         };
+
         // A lease that was granted after the decision must itself have expired before the proposal.
         let is_new = grants.get(&lease).is_some_and(|granted| *granted > applied);
         let decided_us = if is_new { proposed_us } else { decided_us };
-        let jumped = |(id, at_us, _): &&(u64, u64, u64)| *id == member && at_us / 1000 >= since_ms;
-        let jumps: u64 = self.jumps.iter().filter(jumped).map(|(.., ms)| ms).sum();
-        let drift = if self.drift { DRIFT } else { 0 };
-        let slack_ms = ttl.unsigned_abs() * drift + jumps + 5;
-        if leases.may_expire(lease, decided_us / 1000 + slack_ms) {
+        let wait = Wait {
+            length_ms: ttl.unsigned_abs() * 1000,
+            jump_ms_max: u64::MAX,
+            allowance: Allowance::FastLeaseClock,
+        };
+
+        ran(Check::EarlyExpiry);
+        if self.clocks.has_waited(member, since_ms..=decided_us / 1000, wait) {
             return Ok(());
         }
         fail(
@@ -174,10 +211,13 @@ impl History {
     /// Checks that every acknowledged write is in the log.
     fn check_acknowledged(&self, positions: &BTreeMap<usize, u64>) -> Result<(), Failure> {
         for (at, operation) in self.operations.iter().enumerate() {
-            if let (Call::Change(request), Some((_, Reply::Changed(_)))) =
+            let (Call::Change(request), Some((_, Reply::Changed(_)))) =
                 (&operation.call, &operation.ended)
-                && !positions.contains_key(&at)
-            {
+            else {
+                continue;
+            };
+            ran(Check::DurableEntries);
+            if !positions.contains_key(&at) {
                 return fail(
                     Check::DurableEntries,
                     format!("an acknowledged change is lost: {request:?}"),
@@ -198,7 +238,9 @@ impl History {
                 ),
             };
         }
+
         if let Some((_, Reply::Gone { lease, position })) = &operation.ended {
+            ran(Check::MissingLease);
             return match model.leases.exists(*lease) {
                 false => Ok(()),
                 true => fail(
@@ -207,19 +249,22 @@ impl History {
                 ),
             };
         }
+
         let (Call::Read(request) | Call::LocalRead(request)) = &operation.call else {
             return fail(Check::Responses, "a change was answered as a read");
         };
         let Some((_, Reply::Read { position, response })) = &operation.ended else { return Ok(()) };
         if let Some(Claim::Holds { key, created }) =
             self.claims.get(&at).and_then(|claims| claims.first())
-            && model.keys.get(key).is_none_or(|kv| kv.create_revision != *created)
         {
-            return fail(
-                Check::LockOwner,
-                format!("a lock was given at entry {position} to one whose lease has ended"),
-            );
+            ran(Check::LockOwner);
+            if model.keys.get(key).is_none_or(|kv| kv.create_revision != *created) {
+                let what = format!("a lock was given at entry {position} after its lease ended");
+                return fail(Check::LockOwner, what);
+            }
         }
+
+        ran(Check::Reads);
         let key = &request.key;
         let end = &request.range_end;
         let permitted = model.auth.check_read(&operation.caller, key, end);
@@ -266,12 +311,16 @@ impl History {
         }
         ends.sort_unstable();
         begins.sort_unstable();
+
+        // The floor is the highest position of an operation that has ended.
         let mut ends = ends.into_iter().peekable();
         let mut floor = 0;
         for (began_us, at) in begins {
             while let Some((_, position)) = ends.next_if(|(ended_us, _)| *ended_us < began_us) {
                 floor = floor.max(position);
             }
+
+            ran(Check::RealTime);
             let position = positions[&at];
             let is_read = !matches!(self.operations[at].call, Call::Change(_));
             let in_order = if is_read { position >= floor } else { position > floor };
@@ -292,21 +341,31 @@ impl History {
 }
 
 /// Checks that a locker's write replaces the counter value that it has read.
-fn check_claim(claim: &Claim, model: &Model, committed: &Committed) -> Result<(), Failure> {
+fn check_claim(
+    claim: &Claim,
+    model: &Model,
+    request: &InternalRaftRequest,
+    index: u64,
+) -> Result<(), Failure> {
     let Claim::Counted { before } = claim else { return Ok(()) };
-    let Ok(request) = InternalRaftRequest::decode(committed.entry.data.clone()) else {
-        return Ok(());
-    };
     // The claim applies only if the transaction's comparisons succeed.
     let mut after = model.clone();
-    let written = after.apply(&request, 0);
+    let written = after.apply(request, 0);
     let succeeded = matches!(&written, Ok(crate::model::Expected::Txn(txn)) if txn.succeeded);
-    let count = model.keys.get(COUNT).map(|kv| kv.value.clone());
-    let Some(count) = count.filter(|_| succeeded) else { return Ok(()) };
+    if !succeeded {
+        return Ok(());
+    }
+
+    ran(Check::LockUpdates);
+    let Some(count) = model.keys.get(COUNT).map(|kv| kv.value.clone()) else {
+        if *before != 0 {
+            excuse(Allowance::DeletedCounter);
+        }
+        return Ok(());
+    };
     if count[..] == *before.to_string().as_bytes() {
         return Ok(());
     }
-    let index = committed.entry.index;
     fail(
         Check::LockUpdates,
         format!(

@@ -20,13 +20,21 @@ use rand::Rng;
 
 use super::{Event, World, member_of};
 use crate::{
-    cluster::{boot::ELECTION_MS, swarm::FaultKind},
+    allowance::Allowance,
+    cluster::{
+        boot::ELECTION_MS,
+        clocks::{Clocks, Wait},
+        swarm::FaultKind,
+    },
+    tally::{excuse, ran},
     verdict::{Check, Failure, fail},
 };
 
 /// Both timeouts of the policy. They are shorter than some pauses and partitions, and longer than a
 /// restart.
 const TIMEOUT_MS: u64 = 7_000;
+const SILENCE: Wait =
+    Wait { length_ms: TIMEOUT_MS, jump_ms_max: 500, allowance: Allowance::FastAutopilotClock };
 
 /// The autopilots of a run, and the observations against which their steps are checked.
 #[derive(Default)]
@@ -62,12 +70,15 @@ impl Pilots {
         step: Step,
         leader: u64,
         learners: &[u64],
+        clocks: &Clocks,
         now_us: u64,
     ) -> Result<(), Failure> {
         let id = step.member().0;
         let caught_up = |id| self.acknowledged.get(id) >= self.joined_at.get(id).or(Some(&1));
-        // The margin allows for clock drift, and for the extra check that each clock jump causes.
-        let lately = |at_us: &u64| now_us - at_us < TIMEOUT_MS * 1000 * 2 / 3;
+        let lately =
+            |at_us: &u64| !clocks.has_waited(leader, at_us / 1000..=now_us / 1000, SILENCE);
+
+        ran(Check::Autopilot);
         let wrong = match step {
             Step::Promote(_) if caught_up(&id) => return Ok(()),
             Step::Promote(_) => "has not caught up",
@@ -138,6 +149,7 @@ impl World {
         let (monitor, pilot) = pilots.leaders.entry((member, slot.life)).or_insert_with(new);
         let status = live.consensus.node().status();
         let peers = live.consensus.node().peers();
+
         // Simulated members do not publish names, so each counts as started from its first start.
         let published = |it: &Member| match self.slots.get(&it.id.0) {
             Some(slot) if slot.life > 0 => member_of(it.id.0, it.is_learner),
@@ -146,6 +158,7 @@ impl World {
         let known = live.workers.env.shared.membership();
         let members = Membership::from_members(known.cluster_id, 1, known.members().map(published));
         drop(known);
+
         let view = monitor.sample(&status, &peers, &members, now_ms);
         let policy = Policy {
             enabled: true,
@@ -154,6 +167,7 @@ impl World {
             permanent_learners: String::new(),
         };
         let step = pilot.step(&view, &policy);
+
         let learners: Vec<u64> = peers.iter().filter(|it| it.learner).map(|it| it.id.0).collect();
         for learner in &learners {
             pilots.joined_at.entry(*learner).or_insert(status.positions.committed.0);
@@ -162,13 +176,15 @@ impl World {
             self.pause_follower(&view);
             return Ok(());
         };
-        pilots.check_step(step, member, &learners, self.now_us)?;
+        pilots.check_step(step, member, &learners, &self.history.clocks, self.now_us)?;
         // Corruption of another member is a second loss, which two voters would not survive.
         if self.is_replacing()
             && matches!(step, Step::RemoveDead(id) if !self.slots[&id.0].is_corrupt)
         {
+            excuse(Allowance::RemovalWithheld);
             return Ok(());
         }
+
         self.count(match step {
             Step::Promote(_) => "autopilot: promotions proposed",
             Step::RemoveDead(_) => "autopilot: removals of dead voters proposed",
@@ -218,11 +234,13 @@ impl World {
             self.stop_removed(victim);
             return Ok(());
         }
+
         let lost = voters.iter().any(|id| self.slots[id].gone);
         let grows = self.faulty && voters.len() < 6 && self.rng.random_bool(0.4);
         if self.members().len() > voters.len() || !(lost || grows) {
             return Ok(());
         }
+
         let id = self.next_member;
         self.next_member += 1;
         self.members_changed_us = self.now_us;

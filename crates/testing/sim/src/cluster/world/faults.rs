@@ -7,17 +7,9 @@ use vfs::fault::{Fault, Operation};
 
 use super::{Event, World, reconfiguration::removal};
 use crate::{
-    cluster::{
-        member::{Ended, wal_dir},
-        swarm::FaultKind,
-    },
-    verdict::{Check, Failure},
+    cluster::{disk::EIO, member::Ended, swarm::FaultKind},
+    verdict::Failure,
 };
-
-const EIO: i32 = 5;
-
-/// After this long, a membership change has taken effect or is lost.
-const CHANGE_US: u64 = 20_000_000;
 
 impl World {
     pub(super) fn plan_faults(&mut self) {
@@ -41,9 +33,10 @@ impl World {
         if running.is_empty() {
             return Ok(());
         }
+
         let victim = running[self.rng.random_range(0..running.len())];
         match kind {
-            FaultKind::Corruption | FaultKind::Membership if self.waits_for_autopilot() => {}
+            FaultKind::Membership if self.waits_for_autopilot() => {}
             FaultKind::Crash => {
                 self.count("losses of power and killed processes");
                 let mid_write = self.rng.random();
@@ -83,8 +76,8 @@ impl World {
                 self.count("clock jumps");
                 let ms = self.rng.random_range(10..5_000);
                 self.slot(victim).clock_ahead_ms += ms;
-                let jump = (victim, self.now_us, ms);
-                self.history.jumps.push(jump);
+                let jump = (victim, self.now_us / 1000, ms);
+                self.history.clocks.jumps.push(jump);
             }
             FaultKind::Defragmentation => {
                 self.count("defragmentations");
@@ -123,59 +116,6 @@ impl World {
                 }
             }
         }
-    }
-
-    /// Crashes a member, and flips a bit on its disk or wipes the disk. This affects one member at
-    /// a time, and only if the others keep a quorum.
-    fn corrupt(&mut self, victim: u64) -> Result<(), Failure> {
-        // An operator finishes one membership change before starting the next.
-        let changed = self.members_changed_us;
-        let busy = self.is_replacing() || (changed > 0 && self.now_us < changed + CHANGE_US);
-        let mut voters = self.voters();
-        voters.retain(|id| self.slots.get(id).is_some_and(|slot| !slot.gone));
-        if busy || voters.len() < 3 || !voters.contains(&victim) {
-            return Ok(());
-        }
-        self.crash(victim, false)?;
-        let kind = self.rng.random_range(0..5);
-        let seed = self.rng.random();
-        let real = self.swarm.tuning.lmdb;
-        let slot = self.slot(victim);
-        let Some(disk) = &mut slot.disk else { return Ok(()) };
-        let (kind, done) = match kind {
-            0 => ("wiped disks", true),
-            1 | 2 if real => ("bits turned over in stores", disk.corrupt_backend(seed)),
-            _ => ("bits turned over in logs", disk.corrupt_wal(&wal_dir(), seed)),
-        };
-        if !done {
-            return Ok(());
-        }
-        slot.is_corrupt = true;
-        self.count(kind);
-        if kind == "wiped disks" {
-            self.found_corruption(victim, Failure::new(Check::Storage, "nothing is left"))
-        } else {
-            Ok(())
-        }
-    }
-
-    /// Stops a member that has detected corruption, and schedules its replacement. It is a failure
-    /// if its disk is intact.
-    pub(super) fn found_corruption(
-        &mut self,
-        member: u64,
-        failure: Failure,
-    ) -> Result<(), Failure> {
-        let slot = self.slot(member);
-        if !slot.is_corrupt {
-            return Err(failure.at(format!("member {member}")));
-        }
-        slot.live = None;
-        slot.disk = None;
-        self.disconnect_clients(member);
-        self.count("damaged members replaced");
-        self.after(1_000_000, Event::Replace { member });
-        Ok(())
     }
 
     /// Returns whether a corrupt member has not been removed yet.

@@ -14,7 +14,11 @@ use super::{
     reconfiguration::Request,
     single_fault::{SECOND_US, healthy_world},
 };
-use crate::{cluster::history::Call, verdict::Failure};
+use crate::{
+    cluster::history::Call,
+    tally::ran,
+    verdict::{Check, Failure, fail},
+};
 
 const KEY: &[u8] = b"a";
 /// Enough time for a change to be committed and applied in a healthy cluster.
@@ -59,6 +63,14 @@ pub(super) fn run(seed: u64) -> Result<(), Failure> {
         }
     }
     world.pass(ELECTION_US)?;
+
+    // The others must elect a leader if they are a quorum both before and after the change.
+    let founders = world.swarm.members as usize;
+    let has_quorum = majority.iter().filter(|id| **id != learner).count() > founders / 2;
+    let is_growing = matches!(change, Some(Request::Promote(_)));
+    if has_quorum && (!is_growing || 2 * majority.len() > founders + 1) {
+        world.await_leader_among(&majority)?;
+    }
     let Some(successor) = majority.iter().copied().find(|id| world.leads(*id)) else {
         // The others are no quorum.
         return Ok(());
@@ -81,6 +93,21 @@ pub(super) fn run(seed: u64) -> Result<(), Failure> {
 }
 
 impl World {
+    fn await_leader_among(&mut self, quorum: &[u64]) -> Result<(), Failure> {
+        ran(Check::Liveness);
+        let deadline_us = self.now_us + 30 * SECOND_US;
+        while !quorum.iter().any(|id| self.leads(*id)) {
+            if self.now_us > deadline_us {
+                return fail(
+                    Check::Liveness,
+                    format!("{quorum:?} elect nobody: {}", self.describe()),
+                );
+            }
+            self.pass(CHANGE_US)?;
+        }
+        Ok(())
+    }
+
     fn put_at(&mut self, member: u64) -> Result<(), Failure> {
         let put = Some(PutRequest { key: KEY.into(), ..PutRequest::default() });
         let request = InternalRaftRequest { put, ..InternalRaftRequest::default() };

@@ -7,7 +7,11 @@ use api::{
 use rand::Rng;
 
 use super::{Event, World};
-use crate::{cluster::member::Packet, verdict::Failure};
+use crate::{
+    cluster::member::Packet,
+    tally::ran,
+    verdict::{Check, Failure},
+};
 
 impl World {
     pub(super) fn send(&mut self, from: u64, mut packet: Packet) {
@@ -20,6 +24,7 @@ impl World {
         if message.r#type() == MessageType::MsgVoteResp && !message.reject {
             self.slot(from).granted = (message.term, to);
         }
+
         let lossy = self.faulty && self.rng.random_range(0..1000) < self.swarm.loss;
         if lossy {
             self.count("messages lost");
@@ -36,6 +41,7 @@ impl World {
         if lost {
             return;
         }
+
         let is_proposal = packet.message.r#type == MessageType::MsgProp as i32;
         let twice =
             self.faulty && !is_proposal && self.rng.random_range(0..1000) < self.swarm.duplication;
@@ -44,6 +50,7 @@ impl World {
             let delay = self.delay();
             self.after(delay, Event::Deliver(Box::new(packet.clone())));
         }
+
         let mut delay = self.delay();
         if is_proposal && self.faulty && self.rng.random_range(0..2000) < self.swarm.loss {
             self.count("proposals that arrive very late");
@@ -57,7 +64,8 @@ impl World {
         self.after(delay, Event::Deliver(Box::new(packet)));
     }
 
-    /// Returns whether the member stands for etcd or an earlier oxetcd in its current life.
+    /// Returns whether the member stands for etcd, or a build before commit 8c6bd7b6, in its
+    /// current life.
     fn lacks_fences(&self, member: u64) -> bool {
         self.is_mixed && (member + self.slots[&member].life).is_multiple_of(2)
     }
@@ -92,7 +100,10 @@ impl World {
         self.slot(to).readers.stragglers.note(&packet.message);
         self.mix(from << 32 | to);
         let now_ms = self.clock(to);
-        self.attempt(to, |live| live.receive(packet, now_ms))
+        self.attempt(to, |live| {
+            ran(Check::Messages);
+            live.receive(packet, now_ms)
+        })
     }
 
     /// Returns whether `member` knows that `other` was removed, and therefore ignores its messages.

@@ -4,10 +4,16 @@
 use std::collections::BTreeMap;
 
 use super::{Priorities, World};
-use crate::verdict::{Check, Failure, fail};
+use crate::{
+    allowance::Allowance,
+    cluster::clocks::Wait,
+    tally::ran,
+    verdict::{Check, Failure, fail},
+};
 
-/// A leader waits 5 s for its transferee, but its clock may run fast or jump.
-const SPACING_US: u64 = 2_000_000;
+/// A leader watches its transferee for this long. After a longer jump of its clock, it starts over.
+const SPACING: Wait =
+    Wait { length_ms: 5_000, jump_ms_max: 500, allowance: Allowance::FastPriorityClock };
 
 impl World {
     /// Gives the members priorities if the seed is one of those that have them.
@@ -42,27 +48,28 @@ impl World {
         self.count("leaders yield to a higher priority");
         let now_us = self.now_us;
         let last_us = self.priorities.as_mut().and_then(|it| it.yielded_us.insert(from, now_us));
+
+        ran(Check::Priority);
         if self.priority(to) <= self.priority(from) {
             return fail(
                 Check::Priority,
                 format!("member {from} yields to {to}, which has no higher priority"),
             );
         }
-        if last_us.is_some_and(|last_us| now_us - last_us < SPACING_US) {
+        if let Some(last_us) = last_us
+            && !self.history.clocks.has_waited(from, last_us / 1000..=now_us / 1000, SPACING)
+        {
             return fail(Check::Priority, format!("member {from} yields again immediately"));
         }
         Ok(())
     }
 
-    /// Returns whether no voter has a higher priority than the leader. A slow disk is a lasting
-    /// fault that may rightly keep leadership elsewhere.
+    /// Returns whether no voter has a higher priority than the leader.
     pub(super) fn has_preferred_leader(&self) -> bool {
-        if self.priorities.is_none() || self.swarm.slow_disk.is_some() || self.swarm.slow_syncs > 0
-        {
+        if self.priorities.is_none() {
             return true;
         }
-        let intact = self.voters().into_iter().filter(|voter| !self.slots[voter].is_corrupt);
-        let highest = intact.map(|voter| self.priority(voter)).max();
+        let highest = self.voters().into_iter().map(|voter| self.priority(voter)).max();
         self.leader().map(|leader| self.priority(leader)) >= highest
     }
 }

@@ -16,7 +16,10 @@ use raft_node::Input;
 use rand::{Rng, seq::IndexedRandom};
 
 use super::{Event, World, member_of};
-use crate::verdict::{Check, Failure, fail};
+use crate::{
+    tally::ran,
+    verdict::{Check, Failure, fail},
+};
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Request {
@@ -41,6 +44,7 @@ impl World {
         if count > 1 {
             self.count("concurrent membership changes");
         }
+
         let shrinks = voters.len() > 3 || (voters.len() > 1 && self.rng.random_bool(0.4));
         for _ in 0..count {
             let Some(&voter) = voters.choose(&mut self.rng) else { return Ok(()) };
@@ -52,6 +56,7 @@ impl World {
                     Request::Add { id: self.next_member, is_learner: self.rng.random_bool(0.8) }
                 }
             };
+
             let through = *voters.choose(&mut self.rng).expect("there is a voter");
             if !self.request_change(through, request)? {
                 self.count("membership changes that are refused");
@@ -62,6 +67,7 @@ impl World {
                 self.next_member += 1;
                 self.add_slot(id, Vec::new());
             }
+
             if self.rng.random_bool(0.5) {
                 // Members then act on different memberships for a while.
                 self.count("state machines that stall at a change of members");
@@ -85,6 +91,7 @@ impl World {
         let connected_for =
             |id: MemberId| self.are_connected(member, id.0).then_some(Duration::MAX);
         let links = Links { own: MemberId(member), connected_for: &connected_for };
+
         let (checked, change) = match request {
             Request::Add { id, is_learner } => {
                 let new = member_of(id, is_learner);
@@ -100,6 +107,7 @@ impl World {
         if checked.is_err() {
             return Ok(false);
         }
+
         self.members_changed_us = self.now_us;
         self.propose_change(member, change).map(|()| true)
     }
@@ -164,6 +172,8 @@ impl World {
         *last = index.max(*last);
         operator.changes.insert(index);
         let Some(checked_at) = operator.checked_at.get(&id) else { return Ok(()) };
+
+        ran(Check::ChangeChecked);
         if let Some(other) = operator.changes.range(..index).next_back()
             && *other > checked_at.0
         {
@@ -174,6 +184,7 @@ impl World {
                 ),
             );
         }
+
         if self.faulty && self.swarm.crash_ms.is_some() && !is_replayed && self.rng.random_bool(0.1)
         {
             self.count("power losses after a membership change");
@@ -187,15 +198,14 @@ impl World {
         let slot = &self.slots[&member];
         let Some(live) = &slot.live else { return Ok(()) };
         let committed = live.consensus.node().positions().committed.0;
-        if let Some(index) = self.operator.last_change.get(&member)
-            && committed < *index
-            && !slot.is_corrupt
-        {
-            return fail(
-                Check::ChangeDurable,
-                format!("member {member} has forgotten the membership change at {index}"),
-            );
+        if let Some(index) = self.operator.last_change.get(&member) {
+            ran(Check::ChangeDurable);
+            if committed < *index {
+                let what = format!("member {member} has forgotten the change at {index}");
+                return fail(Check::ChangeDurable, what);
+            }
         }
+
         if self.is_removed(member, member) {
             self.report_removal(member, None);
         }

@@ -17,6 +17,7 @@ use crate::{
         swarm::Swarm,
         tuning::Steps,
     },
+    tally::ran,
     verdict::{Check, Failure, fail},
 };
 
@@ -48,9 +49,11 @@ pub fn run(seed: u64) -> Result<Report, Failure> {
     world.plan_incidents();
     world.draw_autopilot(seed);
     world.draw_priorities(seed);
+
     world.run_with_faults()?;
     world.try_recoveries(seed)?;
     let mut report = world.finish()?;
+
     if seed.is_multiple_of(2) {
         super::single_fault::run(seed)?;
         report.faults.insert("single faults that no client may notice", 1);
@@ -71,11 +74,16 @@ impl World {
             }
             return Err(failure);
         }
+
         self.check_backup_health()?;
         self.catch_up()?;
         let (model, positions) = self.history.check()?;
         self.check_backup(&model, &positions)?;
         let events = self.check_watchers(&model.keys)?;
+        // A refusal comes last, because it is usually the symptom of another failure.
+        if let Some(refusal) = &self.refusal {
+            return fail(Check::Messages, refusal);
+        }
         Ok(self.into_report(events))
     }
 
@@ -98,13 +106,14 @@ impl World {
             cut: BTreeSet::new(),
             clients: Vec::new(),
             watchers: Vec::new(),
-            history: History::new(&swarm),
+            history: History::default(),
             next_id: if swarm.older { older::NEXT_ID } else { 1 },
             next_lease: LOCK_LEASES,
             last_expired: 0,
             compactions: BTreeSet::new(),
             members_changed_us: 0,
             hashes: BTreeMap::new(),
+            refusal: None,
             next_member: swarm.members + 1,
             faulty: true,
             single_fault: None,
@@ -118,6 +127,7 @@ impl World {
             report: Report::default(),
             swarm,
         };
+
         for id in 1..=world.swarm.members {
             world.add_slot(id, founders(world.swarm.members));
         }
@@ -149,6 +159,8 @@ impl World {
             older::write_log(id, &disk).expect("memory can be written");
         }
         let drift = if self.swarm.drift { self.rng.random_range(950..1050) } else { 1000 };
+        self.history.clocks.paces.insert(id, drift);
+
         let slot = Slot {
             identity,
             disk: Some(disk),
@@ -166,6 +178,7 @@ impl World {
             kept: RaftIndex(0),
             granted: (0, 0),
             is_corrupt: false,
+            damage: None,
             gone: false,
         };
         self.slots.insert(id, slot);
@@ -196,16 +209,19 @@ impl World {
                 self.after(1, Event::Start { member: id });
             }
             if is_corrupt && runs {
-                // A scrub finds the corruption that no request has read yet.
-                self.found_corruption(id, Failure::new(Check::Storage, "found by a scrub"))?;
+                self.scrub(id);
             }
         }
+
+        ran(Check::Liveness);
         let deadline = self.now_us + RECOVERY_US;
         let settled = self.now_us + RECOVERY_US / 4;
-        let completed = self.history.counts().1;
+        let (writes, reads) = self.history.served;
         while self.now_us < deadline {
             self.step()?;
-            let worked = self.history.counts().1 > completed + 20;
+            // Refusals and serializable reads need no quorum, so they do not count.
+            let served = self.history.served;
+            let worked = served.0 > writes + 20 && served.1 > reads + 5;
             if self.now_us > settled && worked {
                 return self.drain();
             }
@@ -216,6 +232,9 @@ impl World {
     /// Stops the clients, and waits until all leases have expired and the members have converged.
     fn drain(&mut self) -> Result<(), Failure> {
         self.quiet = true;
+        ran(Check::Liveness);
+        (0..self.leases()).for_each(|_| ran(Check::EventualExpiry));
+
         let deadline = self.now_us + RECOVERY_US;
         let mut settled = self.now_us + QUIET_US;
         let mut all_ended = false;
@@ -232,6 +251,7 @@ impl World {
             all_ended = ended;
             settled = self.now_us + DELIVERY_US;
         }
+
         let (check, what) = match self.has_converged() {
             true => (Check::EventualExpiry, format!("{} leases are forgotten", self.leases())),
             false => (Check::Liveness, "the members do not become even".to_owned()),
@@ -278,15 +298,20 @@ impl World {
                     live.flush(Steps::LARGE, now_ms)
                         .map_err(|failure| failure.at(format!("member {id}")))?;
                 }
+
                 if let Some(awaited) = live.workers.env.waiters.oldest() {
                     return fail(
                         Check::CompactionWaiters,
                         format!("a request still waits for compaction {awaited} at the end"),
                     );
                 }
-                crate::cluster::sizes::finish(live.workers.env.parts());
+                crate::cluster::sizes::finish(live.workers.env.parts())?;
                 hashes.insert(id, live.hash());
             }
+        }
+
+        if hashes.len() > 1 {
+            ran(Check::Hashes);
         }
         let distinct: BTreeSet<u32> = hashes.values().copied().collect();
         if distinct.len() == 1 {

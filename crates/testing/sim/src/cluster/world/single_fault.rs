@@ -8,6 +8,7 @@ use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use super::{Event, World, reconfiguration::Request};
 use crate::{
     cluster::{Swarm, boot::ELECTION_MS, tuning::Tuning},
+    tally::ran,
     verdict::{Check, Failure, fail},
 };
 
@@ -63,21 +64,28 @@ pub(in crate::cluster) fn run(seed: u64) -> Result<(), Failure> {
 
     let what = format!("{fault:?} of member {victim} while {leader} leads");
     world.history.check().map_err(|failure| failure.at(&what))?;
-    if avoided != leader && world.live(leader).map(|live| live.term()) != term {
-        return fail(Check::StableLeader, format!("{what} causes an election"));
+    if avoided != leader {
+        ran(Check::StableLeader);
+        if world.live(leader).map(|live| live.term()) != term {
+            return fail(Check::StableLeader, format!("{what} causes an election"));
+        }
     }
+
+    ran(Check::Availability);
+    let Some(wait_us) = world.history.longest_wait_us() else {
+        return fail(Check::Availability, format!("{what} fails a request"));
+    };
+
+    ran(Check::Failover);
     let limit_ms = match fault {
         BrokenLink => BROKEN_US / 1000 + 500,
         Freeze | Isolation if victim == leader => ELECTION_MS + 200,
         _ => 150,
     };
-    match world.history.longest_wait_us() {
-        None => fail(Check::Availability, format!("{what} fails a request")),
-        Some(us) if us > limit_ms * 1000 => {
-            fail(Check::Failover, format!("{what} delays a request by {} ms", us / 1000))
-        }
-        Some(_) => Ok(()),
+    if wait_us > limit_ms * 1000 {
+        return fail(Check::Failover, format!("{what} delays a request by {} ms", wait_us / 1000));
     }
+    Ok(())
 }
 
 /// Returns a cluster within one data centre that has the shipped constants, and whose clients are

@@ -1,6 +1,9 @@
 //! The event loop, which runs each event and handles the resulting output of its member.
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::{
+    any::Any,
+    panic::{AssertUnwindSafe, catch_unwind},
+};
 
 use ::backup::shipper::Event as ShipperEvent;
 use api::{error::Error, ids::MemberId, raftpb::EntryType};
@@ -8,12 +11,14 @@ use member_core::reads::Reads;
 use raft_node::Input;
 use rand::Rng;
 
-use super::{Event, Slot, Task, World, single_fault::SLOW_SYNC_US};
+use super::{Event, Slot, Task, World, damage::Damage, single_fault::SLOW_SYNC_US};
 use crate::{
+    allowance::Allowance,
     cluster::{
         history,
         member::{Live, Output},
     },
+    tally::{excuse, ran},
     verdict::{Check, Failure, fail},
 };
 
@@ -38,6 +43,7 @@ impl World {
             self.events.insert((until, sequence), event);
             return Ok(());
         }
+
         self.mix(at);
         match event {
             Event::Start { member } => self.start(member)?,
@@ -144,32 +150,29 @@ impl World {
             self.rng.random_range(if self.single_fault.is_some() { 1000..1010 } else { 900..1100 });
         let slot = self.slot(member);
         let Some(disk) = slot.disk.take() else { return Ok(()) };
-        match Live::start(slot.identity.clone(), disk, seed) {
-            Ok(live) if live.applied() < slot.kept && !slot.is_corrupt => {
-                let applied = live.applied();
-                let kept = slot.kept;
-                return fail(
-                    Check::Restart,
-                    format!(
-                        "member {member} stopped in order at entry {kept} and starts at {applied}"
-                    ),
-                );
-            }
-            Ok(live) => {
-                if slot.is_corrupt {
-                    live.check_wal_for_etcd()?;
-                }
-                slot.live = Some(live);
-            }
+
+        let live = match Live::start(slot.identity.clone(), disk, seed) {
+            Ok(live) => slot.live.insert(live),
             Err(failure) => return self.found_corruption(member, failure.at("cannot start")),
+        };
+
+        let applied = live.applied();
+        let kept = slot.kept;
+        if applied < kept {
+            let what = format!("member {member} stopped at entry {kept} and starts at {applied}");
+            return fail(Check::Restart, what);
         }
+        live.check_wal_for_etcd().or_else(|failure| self.excuse_damage(member, failure))?;
         self.check_vote_is_kept(member)?;
         self.check_change_is_kept(member)?;
+
         let slot = self.slot(member);
         slot.life += 1;
         if slot.is_corrupt && !self.faulty {
-            return self.found_corruption(member, Failure::new(Check::Storage, "found by a scrub"));
+            self.scrub(member);
+            return Ok(());
         }
+
         let slot = self.slot(member);
         slot.writing = false;
         slot.applying = false;
@@ -184,11 +187,12 @@ impl World {
 
     /// Checks that a member that has just started cannot vote a second time in a term.
     fn check_vote_is_kept(&self, member: u64) -> Result<(), Failure> {
-        let Slot { live: Some(live), granted: (term, candidate), is_corrupt: false, .. } =
-            &self.slots[&member]
-        else {
+        let Slot { live: Some(live), granted: (term, candidate), .. } = &self.slots[&member] else {
             return Ok(());
         };
+        if *term > 0 {
+            ran(Check::DurableVotes);
+        }
         let status = live.consensus.node().status();
         if status.term.0 > *term || (status.term.0, status.vote.0) == (*term, *candidate) {
             return Ok(());
@@ -225,17 +229,19 @@ impl World {
             false => act(live),
             // A member panics if it needs data that is corrupt.
             true => catch_unwind(AssertUnwindSafe(|| act(live)))
-                .unwrap_or_else(|_| fail(Check::Assertion, "stopped by damage")),
+                .unwrap_or_else(|panic| fail(Check::Assertion, message_of(&*panic))),
         };
+
         let outputs = std::mem::take(&mut live.workers.env.outputs);
         if let Err(fatal) = outcome {
-            let is_injected = live.workers.env.is_injected(&fatal);
+            let is_injected = live.workers.env.excuse_injected(&fatal);
             self.handle_visible_outputs(member, outputs)?;
             return match is_injected {
                 true => self.crash(member, false),
                 false => self.found_corruption(member, fatal),
             };
         }
+
         for output in outputs {
             self.handle_output(member, output)?;
         }
@@ -261,16 +267,20 @@ impl World {
         let Some(live) = slot.live.as_ref().filter(|live| is_sampled && live.is_settled()) else {
             return Ok(());
         };
-        if slot.is_corrupt {
-            return Ok(());
-        }
+        let hash = match live.try_hash() {
+            Ok(hash) => hash,
+            Err(failure) => return self.excuse_damage(member, failure),
+        };
         if self.swarm.tuning.lmdb {
             live.check_size().map_err(|failure| failure.at(format!("member {member}")))?;
         }
+
         let index = live.applied().0;
-        let hash = live.hash();
-        let known = *self.hashes.entry(index).or_insert(hash);
-        self.report.hashes += 1;
+        let (known, first) = *self.hashes.entry(index).or_insert((hash, member));
+        if first != member {
+            ran(Check::Hashes);
+            self.report.hashes += 1;
+        }
         if known == hash {
             return Ok(());
         }
@@ -299,10 +309,12 @@ impl World {
         if self.single_fault.is_some_and(|it| it.slow == member) {
             sync_us = SLOW_SYNC_US;
         }
+
         let mut apply_us = self.rng.random_range(1..500);
         let stalls = self.faulty && self.rng.random_range(0..1000) < self.swarm.apply_stalls;
         let stall_us = self.rng.random_range(1..STALL_US_MAX);
         let install_us = self.rng.random_range(1..3_000_000);
+
         let slot = self.slot(member);
         let Some(live) = &slot.live else { return };
         let write = live.must_write() && !slot.writing;
@@ -311,6 +323,7 @@ impl World {
         let apply = live.must_apply() && !slot.applying;
         slot.writing |= write;
         slot.applying |= apply;
+
         // A backlog is applied without further stalls, so that it cannot grow without limit.
         if stalls && live.workers.commits.len() == 1 {
             apply_us = stall_us;
@@ -325,6 +338,7 @@ impl World {
             sync_us += UNSAVED_US;
             self.after(sync_us - 1, Event::PowerLoss { member });
         }
+
         if write {
             self.schedule(sync_us, member, Task::Write);
         }
@@ -403,14 +417,12 @@ impl World {
             Output::Yielding(to) => self.check_yield(member, to.0)?,
             Output::Counted(what) => self.count(what),
             Output::OverQuota => self.raise_no_space(member)?,
-            Output::Unreadable(_) if self.slots[&member].is_corrupt => {
-                self.count("snapshots of a corrupt backend that are not sent");
+            Output::Failed(failure) => self.excuse_damage(member, failure)?,
+            Output::Refused(from, why) => {
+                self.refusal.get_or_insert(format!("member {member} refuses {from}: {why}"));
             }
-            Output::Unreadable(why) => {
-                return fail(
-                    Check::Storage,
-                    format!("member {member} cannot read its intact backend: {why}"),
-                );
+            Output::Room { id, bytes } => {
+                self.history.room.insert(id, bytes);
             }
             Output::RemovedSelf => self.report_removal(member, None),
             Output::Exit => self.after(0, Event::Exit { member }),
@@ -428,14 +440,22 @@ impl World {
             }
             _ => false,
         };
-        // A corrupt member may return this error. The client then does not know the outcome.
-        let is_unknown = slot.is_corrupt && reports_corruption;
-        if live.workers.env.waiting.remove(&id)
-            && !is_unknown
-            && let Some(operation) = self.history.by_id.get(&id).copied()
-        {
+        if !live.workers.env.waiting.remove(&id) {
+            return;
+        }
+
+        if reports_corruption && slot.damage == Some(Damage::Backend) {
+            // The client does not know the outcome.
+            ran(Check::Responses);
+            excuse(Allowance::CorruptResponse);
+        } else if let Some(operation) = self.history.by_id.get(&id).copied() {
             self.end(operation, reply);
             self.plan_late_read();
         }
     }
+}
+
+fn message_of(panic: &(dyn Any + Send)) -> &str {
+    let formatted = panic.downcast_ref::<String>().map(String::as_str);
+    formatted.or(panic.downcast_ref::<&str>().copied()).unwrap_or("a panic without a message")
 }

@@ -25,9 +25,11 @@ use watch::{
 
 use super::{Task, World};
 use crate::{
+    allowance::Allowance,
     cluster::workers::Environment,
     model::Watched,
     requests,
+    tally::{excuse, ran},
     verdict::{Check, Failure, fail},
 };
 
@@ -38,6 +40,12 @@ struct Segment {
     events: Vec<mvccpb::Event>,
     /// For each event, the highest compaction that had not waited for the watcher when it arrived.
     compacted: Vec<i64>,
+    /// The highest compaction that has not waited for the watcher at any time.
+    unawaited: i64,
+    /// The last revision that an event or a progress notification covered, once the series is over.
+    last: Option<i64>,
+    /// How often it has reconnected after a header.
+    resumptions: usize,
     /// The revisions that it has passed over because it resumed after a header.
     skipped: Vec<Range<i64>>,
 }
@@ -96,7 +104,15 @@ impl Watcher {
 
     /// Makes a disconnected watcher start again `back` revisions earlier.
     fn begin_again(&mut self, back: i64) {
-        let first = (self.next - back).max(1);
+        self.begin_segment((self.next - back).max(1));
+    }
+
+    fn segment(&mut self) -> &mut Segment {
+        self.segments.last_mut().expect("a watcher has a segment")
+    }
+
+    fn begin_segment(&mut self, first: i64) {
+        self.segment().last = Some(self.next - 1);
         self.segments.push(Segment { first, ..Segment::default() });
         self.next = first;
     }
@@ -105,55 +121,71 @@ impl Watcher {
     fn disconnect(&mut self) {
         self.at = None;
         let after_header = std::mem::take(&mut self.header) + 1;
-        if self.resumption == Resumption::AfterHeader && after_header > self.next {
-            let segment = self.segments.last_mut().expect("a watcher has a segment");
-            segment.skipped.push(self.next..after_header);
+        if self.resumption != Resumption::AfterHeader || after_header == 1 {
+            return;
+        }
+
+        self.segment().resumptions += 1;
+        if after_header > self.next {
+            let skipped = self.next..after_header;
+            self.segment().skipped.push(skipped);
             self.next = after_header;
         }
+    }
+
+    fn receive_events(
+        &mut self,
+        header_revision: i64,
+        events: &[mvccpb::Event],
+        compacted: i64,
+    ) -> Result<(), Failure> {
+        let first = events.first().map_or(0, revision_of);
+        let last = events.iter().map(revision_of).max().unwrap_or(0);
+        let segment = self.segments.last_mut().expect("a watcher has a segment");
+        if first < self.next {
+            // If no event has covered this revision, a progress notification has.
+            let next = segment.events.last().map_or(segment.first, |it| revision_of(it) + 1);
+            let check = if first < next { Check::WatchEvents } else { Check::WatchProgress };
+            return fail(
+                check,
+                format!(
+                    "a watcher was sent revision {first} after everything before {}",
+                    self.next
+                ),
+            );
+        }
+        if header_revision < last {
+            return fail(
+                Check::WatchEvents,
+                format!("header {header_revision} of events up to {last}"),
+            );
+        }
+
+        if self.resumption == Resumption::AfterHeader && header_revision <= self.header {
+            return fail(
+                Check::WatchResumption,
+                format!(
+                    "header {header_revision} after header {} looks like a restarted store",
+                    self.header
+                ),
+            );
+        }
+
+        self.header = header_revision;
+        self.next = last + 1;
+        segment.events.extend(events.iter().cloned());
+        segment.compacted.resize(segment.events.len(), compacted);
+        Ok(())
     }
 
     fn receive(&mut self, delivery: Delivery, compacted: i64) -> Result<(), Failure> {
         match delivery {
             Delivery::Events { header_revision, events, .. } => {
-                let first = events.first().map_or(0, revision_of);
-                let last = events.iter().map(revision_of).max().unwrap_or(0);
-                let segment = self.segments.last_mut().expect("a watcher has a segment");
-                if first < self.next {
-                    // If no event has covered this revision, a progress notification has.
-                    let next =
-                        segment.events.last().map_or(segment.first, |it| revision_of(it) + 1);
-                    let check =
-                        if first < next { Check::WatchEvents } else { Check::WatchProgress };
-                    return fail(
-                        check,
-                        format!(
-                            "a watcher was sent revision {first} after everything before {}",
-                            self.next
-                        ),
-                    );
-                }
-                if header_revision < last {
-                    return fail(
-                        Check::WatchEvents,
-                        format!("header {header_revision} of events up to {last}"),
-                    );
-                }
-                if self.resumption == Resumption::AfterHeader && header_revision <= self.header {
-                    return fail(
-                        Check::WatchResumption,
-                        format!(
-                            "header {header_revision} after header {} looks like a restarted store",
-                            self.header
-                        ),
-                    );
-                }
-                self.header = header_revision;
-                self.next = last + 1;
-                segment.events.extend(events.iter().cloned());
-                segment.compacted.resize(segment.events.len(), compacted);
+                self.receive_events(header_revision, &events, compacted)?;
             }
             Delivery::Large { .. } => unreachable!("the stream reads a large revision"),
             Delivery::Progress { revision, .. } => {
+                ran(Check::WatchProgress);
                 if revision + 1 < self.next {
                     return fail(
                         Check::WatchProgress,
@@ -163,15 +195,16 @@ impl Watcher {
                 self.next = revision + 1;
             }
             Delivery::Compacted { compact_revision, .. } => {
+                ran(Check::WatchCompaction);
                 if compact_revision <= self.next || compacted < self.next {
                     return fail(
                         Check::WatchCompaction,
                         format!("compacted at {compact_revision}, but {} was wanted", self.next),
                     );
                 }
+                excuse(Allowance::CompactedWatcher);
                 self.disconnect();
-                self.segments.push(Segment { first: compact_revision, ..Segment::default() });
-                self.next = compact_revision;
+                self.begin_segment(compact_revision);
             }
         }
         Ok(())
@@ -238,6 +271,7 @@ impl World {
             let goes_back = !self.quiet && self.rng.random_bool(0.1);
             let back = if goes_back { self.rng.random_range(1..60) } else { 0 };
             let asks = self.rng.random_bool(0.05);
+
             let Some(live) = &mut self.slots.get_mut(&member).and_then(|s| s.live.as_mut()) else {
                 return Ok(());
             };
@@ -245,13 +279,18 @@ impl World {
             if back > 0 && watcher.at.is_none() {
                 watcher.begin_again(back);
             }
+
+            let applied = live.applied().0;
             let stream = StreamId(at as u64);
             let Environment { watching, shared, .. } = &mut live.workers.env;
+            let compacted = shared.store.compact_revision();
+            self.history.compacted.insert((applied, compacted));
             if let Err(failure) =
                 watching.sync(&shared.store).and_then(|()| watching.read_list(&shared.store))
             {
                 return self.found_corruption(member, failure);
             }
+
             match watcher.at {
                 Some((on, its_life, stream)) if on == member && its_life == life => {
                     if ticks {
@@ -260,17 +299,27 @@ impl World {
                     if asks {
                         watching.progress(stream, &shared.store);
                     }
+
                     let taken = match watching.take(stream, batch, &shared.store) {
                         Ok(taken) => taken,
                         Err(failure) => return self.found_corruption(member, failure),
                     };
+                    let unawaited = watching.excused(stream);
+                    let segment = watcher.segment();
+                    segment.unawaited = segment.unawaited.max(unawaited);
                     for delivery in taken {
-                        watcher.receive(delivery, watching.excused(stream))?;
+                        if watcher.next <= compacted && matches!(delivery, Delivery::Events { .. })
+                        {
+                            // A compaction has reached the watcher, and has not cancelled it.
+                            ran(Check::WatchCompaction);
+                        }
+                        watcher.receive(delivery, unawaited)?;
                         if self.faulty && self.rng.random_bool(watcher.cut_chance) {
                             watcher.disconnect();
                             break;
                         }
                     }
+
                     if leaves || !may_connect || watcher.at.is_none() {
                         watching.close(stream);
                         watcher.disconnect();

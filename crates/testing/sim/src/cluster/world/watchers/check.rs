@@ -8,9 +8,11 @@ use api::{
     mvccpb::{self, event::EventType},
 };
 
-use super::{World, revision_of};
+use super::{Segment, World};
 use crate::{
+    allowance::Allowance,
     model::{Keyspace, Watched, expected_events},
+    tally::{excuse, ran},
     verdict::{Check, Failure, fail},
 };
 
@@ -24,47 +26,51 @@ impl World {
         let mut checked = 0;
         for (at, watcher) in self.watchers.iter().enumerate() {
             for (number, segment) in watcher.segments.iter().enumerate() {
-                let is_last = number + 1 == watcher.segments.len();
-                let last = match is_last {
-                    true => keys.revision,
-                    false => segment.events.last().map_or(0, revision_of),
-                };
-                let mut expected = expected_events(keys, &watcher.request, segment.first, last);
-                if expected.len() > segment.events.len() {
-                    // The change that superseded another may be one that the watcher filters out.
-                    let all = WatchCreateRequest { filters: Vec::new(), ..watcher.request.clone() };
-                    expected = expected_events(keys, &all, segment.first, last);
-                    let unwanted = &watcher.request.filters;
-                    without_superseded(&mut expected, &self.compactions, unwanted, &segment.events);
-                }
-                let mut pairs = expected.iter().zip(&segment.events);
-                let wrong = pairs.position(|(expected, event)| !is_expected(event, expected));
-                let counts = (expected.len(), segment.events.len());
-                let short = (counts.0 != counts.1).then(|| counts.0.min(counts.1));
-                if let Some(wrong) = wrong.or(short) {
-                    return fail(
-                        segment.check_for(expected.get(wrong)),
-                        format!(
-                            "watcher {at} {:?} segment {number} of {} next {} from {} to {last}: \
-                         {counts:?} events, {wrong} is wrong: expected {:?}, got {:?}",
-                            watcher.request,
-                            watcher.segments.len(),
-                            watcher.next,
-                            segment.first,
-                            expected.get(wrong),
-                            segment.events.get(wrong)
-                        ),
-                    );
-                }
-                for ((event, compacted), expected) in
-                    segment.events.iter().zip(&segment.compacted).zip(&expected)
-                {
-                    check_previous(event, expected, *compacted)?;
-                }
+                let request = &watcher.request;
+                self.check_segment(keys, request, segment).map_err(|failure| {
+                    failure.at(format!("watcher {at} {request:?}, segment {number}"))
+                })?;
                 checked += segment.events.len() as u64;
             }
         }
         Ok(checked)
+    }
+
+    fn check_segment(
+        &self,
+        keys: &Keyspace,
+        request: &WatchCreateRequest,
+        segment: &Segment,
+    ) -> Result<(), Failure> {
+        let Segment { first, events, .. } = segment;
+        let last = segment.last.unwrap_or(i64::MAX).min(keys.revision);
+        let mut expected = expected_events(keys, request, *first, last);
+        expected.iter().for_each(|_| ran(Check::WatchEvents));
+        (0..segment.resumptions).for_each(|_| ran(Check::WatchResumption));
+
+        if expected.len() > events.len() {
+            // The change that superseded another may be one that the watcher filters out.
+            let all = WatchCreateRequest { filters: Vec::new(), ..request.clone() };
+            expected = expected_events(keys, &all, *first, last);
+            let unawaited = self.compactions.range(..=segment.unawaited).copied().collect();
+            without_superseded(&mut expected, &unawaited, &request.filters, events);
+        }
+
+        let pairs = events.iter().zip(&expected);
+        let equal = pairs.take_while(|(event, expected)| is_expected(event, expected)).count();
+        if equal < expected.len().max(events.len()) {
+            let expected = expected.get(equal);
+            let got = events.get(equal);
+            return fail(
+                segment.check_for(expected),
+                format!("event {equal} of {first}..={last}: expected {expected:?}, got {got:?}"),
+            );
+        }
+
+        for ((event, compacted), expected) in events.iter().zip(&segment.compacted).zip(&expected) {
+            check_previous(event, expected, *compacted)?;
+        }
+        Ok(())
     }
 }
 
@@ -81,8 +87,14 @@ pub(super) fn check_previous(
     expected: &Watched,
     compacted: i64,
 ) -> Result<(), Failure> {
-    let is_excused = event.prev_kv.is_none() && expected.change.kv.mod_revision <= compacted;
-    if is_excused || event.prev_kv == expected.previous.as_ref().map(|kv| kv.to_raw()) {
+    if expected.previous.is_some() {
+        ran(Check::PreviousValues);
+    }
+    if event.prev_kv == expected.previous.as_ref().map(|kv| kv.to_raw()) {
+        return Ok(());
+    }
+    if event.prev_kv.is_none() && expected.change.kv.mod_revision <= compacted {
+        excuse(Allowance::CompactedPreviousValue);
         return Ok(());
     }
     fail(
@@ -110,6 +122,7 @@ pub(super) fn without_superseded(
         .map(|watched| &watched.change.kv)
         .map(|kv| compactions.contains(&kv.mod_revision) && !last_of_key(kv))
         .collect();
+
     let mut sent = sent.iter().peekable();
     expected.retain(|watched| {
         let superseded = superseded.pop().expect("there is one for each");
@@ -120,6 +133,8 @@ pub(super) fn without_superseded(
         let stays = !superseded || sent.peek().is_some_and(|event| is_expected(event, watched));
         if stays {
             sent.next();
+        } else {
+            excuse(Allowance::SupersededEvent);
         }
         stays
     });

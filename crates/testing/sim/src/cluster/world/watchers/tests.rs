@@ -109,3 +109,12 @@ fn only_changes_superseded_within_their_transaction_may_be_missing() {
     assert!(may_be(&no_put, &[3, 4]), "the delete of a is gone for a put that is not sent");
     assert!(!may_be(&no_put, &[0, 4]));
 }
+
+#[test]
+fn a_series_that_ends_must_be_complete_up_to_its_last_progress_notification() {
+    let mut watcher = watcher(Resumption::AfterEvent);
+    watcher.receive(response(2, 2), 0).unwrap();
+    watcher.receive(Delivery::Progress { watch_id: 0, revision: 9 }, 0).unwrap();
+    watcher.begin_again(1);
+    assert_eq!(watcher.segments[0].last, Some(9));
+}
