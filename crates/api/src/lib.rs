@@ -1,4 +1,5 @@
-//! etcd's protocol messages, identifiers and key ranges, and the table of client-visible errors.
+//! etcd's protocol messages, identifiers and key ranges, and the tables of its releases and of
+//! client-visible errors.
 //!
 //! This crate depends on no other crate of the workspace. The gRPC stubs need the features `client`
 //! and `server`, which the deterministic crates never enable.
@@ -13,6 +14,7 @@ pub mod kv;
 pub mod method;
 pub mod prefix;
 pub mod range;
+pub mod release;
 pub mod status;
 #[cfg(any(feature = "client", feature = "server"))]
 pub mod stubs;

@@ -30,8 +30,6 @@ use crate::{
     retry::{self, MAX_ATTEMPTS, Next, Policy, RetryContext},
 };
 
-/// The value of the `client-api-version` header.
-const API_VERSION: &str = "3.7";
 const USER_AGENT: &str = concat!("oxetcd-client/", env!("CARGO_PKG_VERSION"));
 
 /// A client of a cluster. It is cheap to clone, and clones share their connections and token.
@@ -422,7 +420,7 @@ impl Client {
         }
         let metadata = request.metadata_mut();
         metadata.insert("user-agent", MetadataValue::from_static(USER_AGENT));
-        metadata.insert("client-api-version", MetadataValue::from_static(API_VERSION));
+        metadata.insert("client-api-version", MetadataValue::from_static(api::version::API));
         if self.options.require_leader {
             metadata.insert("hasleader", MetadataValue::from_static("true"));
         }

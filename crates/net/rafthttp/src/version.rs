@@ -3,40 +3,29 @@
 
 use std::fmt;
 
+use api::version::{Syntax, Version as Number};
+
 /// A version string, with the major and minor numbers that determine compatibility.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Version {
-    major: u64,
-    minor: u64,
+    number: Number,
     text: String,
 }
 
 /// The version that is assumed if the header is missing. etcd 2.0 did not send one.
 pub const WITHOUT_HEADER: &str = "2.0.0";
-/// The first version with streams.
-const STREAMS_SINCE: (u64, u64) = (2, 1);
+/// The first version with streams, which is older than any in the table of releases.
+const STREAMS_SINCE: Number = Number::new(2, 1);
 
 impl Version {
     /// Parses `major.minor.patch`, with an optional pre-release or build suffix.
     pub fn parse(text: &str) -> Option<Version> {
-        let numbers = text.split(['-', '+']).next()?;
-        let mut parts = numbers.split('.');
-        let mut number = || -> Option<u64> {
-            let part = parts.next()?;
-            part.bytes().all(|byte| byte.is_ascii_digit()).then(|| part.parse().ok())?
-        };
-        let major = number()?;
-        let minor = number()?;
-        let _patch = number()?;
-        parts.next().is_none().then(|| Version { major, minor, text: text.to_owned() })
-    }
-
-    fn major_minor(&self) -> (u64, u64) {
-        (self.major, self.minor)
+        let number = Number::parse_as(text, Syntax::Header).ok()?.minor_only();
+        Some(Version { number, text: text.to_owned() })
     }
 
     pub(crate) fn has_streams(&self) -> bool {
-        self.major_minor() >= STREAMS_SINCE
+        self.number >= STREAMS_SINCE
     }
 
     pub fn as_str(&self) -> &str {
@@ -80,10 +69,10 @@ pub(crate) enum Incompatible {
 impl Versions {
     /// Checks that a member with the versions `remote` is compatible. Patch numbers are ignored.
     pub(crate) fn check(&self, remote: &Versions) -> Result<(), Incompatible> {
-        if remote.server.major_minor() < self.min_cluster.major_minor() {
+        if remote.server.number < self.min_cluster.number {
             return Err(Incompatible::RemoteTooLow);
         }
-        if self.server.major_minor() < remote.min_cluster.major_minor() {
+        if self.server.number < remote.min_cluster.number {
             return Err(Incompatible::LocalTooLow);
         }
         Ok(())

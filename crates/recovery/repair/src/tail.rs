@@ -10,8 +10,9 @@ use api::{
     etcdserverpb::InternalRaftRequest,
     ids::{ClusterId, MemberId, RaftIndex, Term},
     raftpb::{ConfChange, ConfChangeType, Entry, EntryType},
+    release::Capability,
 };
-use apply::{CHECKPOINTS_STORED_FROM, Context, OpenError, Shared, StateMachine};
+use apply::{Context, OpenError, Shared, StateMachine};
 use backend::{Backend, Window, schema};
 use member_core::store::Parts;
 use membership::{Invalid, Membership};
@@ -212,7 +213,7 @@ pub(crate) fn apply(
 /// `LeaseCheckpointPersist`.
 fn depends_on_flags(entry: &Entry, members: &Membership) -> bool {
     if entry.r#type() == EntryType::EntryNormal {
-        return members.cluster_version() < Some(CHECKPOINTS_STORED_FROM)
+        return !members.release().has(Capability::StoredCheckpoints)
             && InternalRaftRequest::decode(entry.data.clone())
                 .is_ok_and(|request| request.lease_checkpoint.is_some());
     }

@@ -12,6 +12,7 @@ use std::{
     sync::Arc,
 };
 
+use api::release::Capability;
 use backend::{
     Backend, Bucket, Error, Op,
     bbolt::{self, Db},
@@ -24,7 +25,6 @@ use backup::{buffers::Buffers, info::Info, names::Timeline, plan::Plan, successi
 use bytes::Bytes;
 use go_flags::exit::Failure;
 use membership::Membership;
-use repair::export::{NEWEST, release_of};
 use vfs::os::OsFs;
 
 use crate::{
@@ -126,7 +126,7 @@ pub fn convert_for_etcd(snap_dir: &Path) -> Result<(), Failure> {
 
 fn is_reversible(backend: &dyn Backend) -> Result<bool, Failure> {
     let members = Membership::load(&*backend.read()?, Default::default(), 0)?;
-    Ok(members.cluster_version().is_some() && release_of(&members) < NEWEST)
+    Ok(members.cluster_version().is_some_and(|it| it.has(Capability::ReversibleAfterRestore)))
 }
 
 /// Fills `store` with the plan's full backup. One that cannot be imported as it arrives is

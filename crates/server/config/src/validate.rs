@@ -2,6 +2,7 @@
 
 use std::{net::IpAddr, time::Duration};
 
+use api::release::Capability;
 use go_text::{
     duration::GoDuration,
     quote::{quote, quote_list},
@@ -31,10 +32,7 @@ pub(crate) fn check(config: &Config, notices: &mut Vec<Notice>) -> Result<(), St
     crate::lists::check(config, notices)?;
     check_autopilot_time("--autopilot-dead-after", config.autopilot_dead_after.to_std())?;
     check_autopilot_time("--autopilot-start-within", config.autopilot_start_within.to_std())?;
-    if !["", "3.5", "3.6", "3.7"].contains(&config.reversible_to.as_str()) {
-        let release = quote(&config.reversible_to);
-        return Err(format!("--reversible-to must be 3.5, 3.6 or 3.7, but is {release}"));
-    }
+    check_reversible_to(&config.reversible_to)?;
     if !(-1000..=1000).contains(&config.leader_priority) {
         let priority = config.leader_priority;
         return Err(format!("--leader-priority must be between -1000 and 1000, but is {priority}"));
@@ -143,6 +141,14 @@ pub(crate) fn check_log(log: &LogConfig) -> Result<(), Failure> {
         return invalid(format!("unknown log format: {format}, supported values json, console"));
     }
     Ok(())
+}
+
+fn check_reversible_to(release: &str) -> Result<(), String> {
+    if release.is_empty() || Capability::Rollback.versions().any(|it| it.short() == release) {
+        return Ok(());
+    }
+    let supported = Capability::Rollback.list("or");
+    Err(format!("--reversible-to must be {supported}, but is {}", quote(release)))
 }
 
 fn check_urls(config: &Config, notices: &mut Vec<Notice>) -> Result<(), String> {

@@ -2,13 +2,11 @@
 
 use std::{sync::Arc, time::Duration};
 
-use api::{etcdserverpb::InternalRaftRequest, membershippb};
-use membership::Version;
+use api::{etcdserverpb::InternalRaftRequest, membershippb, release::Capability};
 use tokio::time::{sleep, timeout};
 
 use member_runtime::{
     operations::v2,
-    peers::versions,
     proposals::{Outcome, Proposer},
 };
 
@@ -16,8 +14,6 @@ const RETRY: Duration = Duration::from_millis(500);
 
 /// How long a member of a new cluster delays its clients until the cluster version is decided.
 const VERSION_WAIT: Duration = Duration::from_secs(1);
-/// The first version that knows `ClusterMemberAttrSetRequest`. Older members panic on it.
-const ATTRIBUTES_REQUEST: Version = Version { major: 3, minor: 5, patch: 0 };
 
 /// Proposes the member's attributes until that succeeds. Returns false if it stops before.
 pub(crate) async fn run(proposer: Arc<Proposer>, name: String, client_urls: Vec<String>) -> bool {
@@ -68,9 +64,8 @@ pub(crate) async fn run(proposer: Arc<Proposer>, name: String, client_urls: Vec<
 /// Proposes the attributes in a form that every member can apply.
 async fn send(proposer: &Proposer, name: &str, client_urls: &[String]) -> Outcome {
     let member = proposer.status.member;
-    let version = proposer.status.shared.membership().cluster_version();
-    if version.is_some_and(|version| versions::minimum() < version && version < ATTRIBUTES_REQUEST)
-    {
+    let release = proposer.status.shared.membership().release();
+    if !release.has(Capability::AttributesRequest) {
         let value = serde_json::json!({ "name": name, "clientURLs": client_urls }).to_string();
         return v2::put_cluster_key(proposer, format!("/0/members/{member}/attributes"), value)
             .await;

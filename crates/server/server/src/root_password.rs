@@ -9,6 +9,7 @@ use anyhow::{Context, Result, ensure};
 use api::{
     error::Error,
     etcdserverpb::{self as pb, InternalRaftRequest},
+    release::Capability,
 };
 use auth::{ROOT_ROLE, ROOT_USER, User, password};
 use config::Config;
@@ -121,10 +122,9 @@ impl RootPassword {
     }
 
     async fn propose(&self, text: String, proposer: &Proposer) -> Result<()> {
-        // etcd 3.4 does not know hashes in requests, and would set an empty password.
-        let version = proposer.status.shared.membership().cluster_version();
-        let is_old = version.is_some_and(|version| (version.major, version.minor) == (3, 4));
-        let password = if is_old { text.clone() } else { String::new() };
+        let release = proposer.status.shared.membership().release();
+        let password =
+            if release.has(Capability::HashedPasswords) { String::new() } else { text.clone() };
 
         let cost = self.cost;
         let mut salt = [0; 16];

@@ -7,7 +7,7 @@ use api::{
     membershippb::{
         ClusterMemberAttrSetRequest, ClusterVersionSetRequest, DowngradeInfoSetRequest,
     },
-    version,
+    release,
 };
 use membership::{AttributesOutcome, Downgrade, Version};
 
@@ -78,8 +78,7 @@ pub(crate) fn set_downgrade(
 
 /// Whether this release is too old for a cluster of this version.
 pub(crate) fn is_older_than(cluster: Version) -> bool {
-    let newest = Version::parse(version::NEWEST_CLUSTER).expect("the release names a version");
-    newest < cluster
+    release::NEWEST_CLUSTER < cluster
 }
 
 fn assert_not_older_than(cluster: Version) {

@@ -13,13 +13,10 @@ use api::{
         alarm_request::AlarmAction, request_op::Request, response_op::Response as OpResponse,
     },
     range::KeyRange,
+    release::Capability,
 };
-use membership::Version;
 
 use crate::{ApplyError, Response, Shared, kv::needs_previous, machine, validate::TXN_DEPTH_MAX};
-
-/// The first release that applies entries as this state machine does.
-const SAME_RULES_FROM: Version = Version { major: 3, minor: 7, patch: 0 };
 
 /// The difference between a client's transaction and the one that is proposed for it.
 #[derive(Debug)]
@@ -87,7 +84,7 @@ pub fn is_ambiguous(txn: &TxnRequest) -> bool {
 
 /// Returns whether the cluster may have members that run etcd 3.5 or 3.6.
 pub fn has_older_members(shared: &Shared) -> bool {
-    shared.membership().cluster_version().is_some_and(|version| version < SAME_RULES_FROM)
+    shared.membership().cluster_version().is_some_and(|it| !it.has(Capability::SameApplyRules))
 }
 
 /// Returns whether a transaction can make any etcd release panic, including 3.7.

@@ -6,16 +6,13 @@ use api::{
         LeaseRevokeRequest, LeaseRevokeResponse,
     },
     ids::LeaseId,
+    release::Capability,
 };
-use membership::Version;
 
 use crate::{
     ApplyError, Response, Shared,
     outcome::{Effects, header},
 };
-
-/// The first cluster version in which every member stores checkpoints.
-pub const CHECKPOINTS_STORED_FROM: Version = Version { major: 3, minor: 6, patch: 0 };
 
 pub(crate) fn grant(
     shared: &Shared,
@@ -56,8 +53,7 @@ pub(crate) fn checkpoint(
     store_always: bool,
     out: &mut Effects,
 ) -> Result<Response, ApplyError> {
-    let version = shared.membership().cluster_version();
-    let persist = store_always || version >= Some(CHECKPOINTS_STORED_FROM);
+    let persist = store_always || shared.membership().release().has(Capability::StoredCheckpoints);
     let mut lessor = shared.lessor.lock();
     for checkpoint in &request.checkpoints {
         let id = LeaseId(checkpoint.id);

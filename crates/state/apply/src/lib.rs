@@ -38,7 +38,6 @@ mod v2;
 mod v2_request;
 pub mod validate;
 
-pub use crate::lease::CHECKPOINTS_STORED_FROM;
 pub use alarm::Alarms;
 pub use machine::{Config, Context, OpenError, StateMachine};
 pub use outcome::{Applied, ApplyError, Effect, MemberChange, Response, Unfinished};

@@ -15,8 +15,8 @@ mod json;
 mod member;
 mod membership;
 pub mod urls;
-mod version;
 
+pub use api::version::Version;
 pub use id::{cluster_id, member_id};
 pub use json::{
     change_context, conf_state, member_from_json, member_to_json, members_from_json,
@@ -28,4 +28,3 @@ pub use membership::initial::{BootstrapError, InitialCluster};
 pub use membership::load::LoadError;
 pub use membership::v2store::V2Put;
 pub use membership::{AttributesOutcome, Downgrade, Membership};
-pub use version::Version;

@@ -14,6 +14,7 @@ use api::{
     ids::{ClusterId, MemberId},
     oxetcdpb::{AutopilotSettings, Quota},
     raftpb::ConfState,
+    release::{Capability, Release},
 };
 use backend::{Op, schema};
 
@@ -101,6 +102,11 @@ impl Membership {
     /// Returns the cluster version, or `None` until it has been decided.
     pub fn cluster_version(&self) -> Option<Version> {
         self.version
+    }
+
+    /// Returns the release of etcd that the cluster version stands for.
+    pub fn release(&self) -> Release {
+        self.version.map_or(Release::Undecided, Release::of)
     }
 
     pub fn conf_state(&self) -> ConfState {
@@ -191,11 +197,10 @@ impl Membership {
     pub fn set_version(&mut self, version: Version, ops: &mut Vec<Op>) {
         self.version = Some(version);
         ops.push(schema::cluster::put_version(&version.to_string()));
-        match (version.major, version.minor) {
-            (3, 5) => ops.push(schema::meta::delete_storage_version()),
-            // A cluster is at the minimum version until all of its members have responded.
-            older if older < (3, 5) => {}
-            _ => ops.push(schema::meta::put_storage_version(&version.minor_only().to_string())),
+        if version.has(Capability::StorageVersion) {
+            ops.push(schema::meta::put_storage_version(&version.minor_only().to_string()));
+        } else if version.has(Capability::ImpliedStorageVersion) {
+            ops.push(schema::meta::delete_storage_version());
         }
     }
 

@@ -341,7 +341,7 @@ static STATUS: Command = Command::new(
 
 static VERSION: Command = Command::new("version", "Prints the version of etcdutl", |_| {
     let version = api::version::SERVER;
-    let api = version.rsplit_once('.').map_or("", |(minor, _)| minor);
+    let api = api::version::API;
     Ok(format!("etcdutl version: {version}\nAPI version: {api}\n"))
 });
 

@@ -5,14 +5,20 @@
 
 use std::{collections::BTreeMap, path::Path};
 
-use api::{etcdserverpb::InternalRaftRequest, ids::RaftIndex, raftpb::EntryType, walpb};
+use api::{
+    etcdserverpb::InternalRaftRequest,
+    ids::RaftIndex,
+    raftpb::EntryType,
+    release::Capability,
+    version::{Malformed, Syntax, Version},
+    walpb,
+};
 use backend::{
     Backend, Bucket, Op,
     engine::{LmdbBackend, LmdbOptions, Share},
     schema,
 };
 use go_flags::exit::Failure;
-use membership::Version;
 use prost::Message;
 use restore::copy::Edit;
 use serde_json::Value;
@@ -27,33 +33,33 @@ use crate::{
 };
 
 const PLACE: &str = "utl/migrate.rs";
-/// The known schema versions, in ascending order.
-const KNOWN: [Version; 3] = [version(5), version(6), version(7)];
 /// The key of the version in the meta bucket.
 const STORAGE_VERSION: &str = "storageVersion";
 
 const fn version(minor: u64) -> Version {
-    Version { major: 3, minor, patch: 0 }
+    Version::new(3, minor)
 }
 
 /// Parses a target version of the form `X.Y`.
 pub(crate) fn parse_target(text: &str) -> Result<Version, Failure> {
-    let Some((major, minor)) = text.split_once('.').filter(|(_, minor)| !minor.contains('.'))
-    else {
-        let message = format!("wrong target version format, expected \"X.Y\", got {text:?}");
-        return Err(Failure::bad_args(message));
-    };
-    let number = |part: &str| {
-        part.parse::<u64>().map_err(|_| {
-            Failure::bad_args(format!(
+    let target = Version::parse_as(text, Syntax::Flag).map_err(|malformed| {
+        Failure::bad_args(match malformed {
+            Malformed::Form => {
+                format!("wrong target version format, expected \"X.Y\", got {text:?}")
+            }
+            Malformed::Number(part) => format!(
                 "failed to parse target version: strconv.ParseInt: parsing {part:?}: invalid syntax"
-            ))
+            ),
         })
-    };
-    let target = Version { major: number(major)?, minor: number(minor)?, patch: 0 };
-    if target < KNOWN[0] {
-        let message = format!("target version {:?} not supported. Minimal \"3.5\"", short(target));
-        return Err(Failure::bad_args(message));
+    })?;
+
+    let oldest = Capability::KnownSchema.oldest();
+    if target < oldest {
+        return Err(Failure::bad_args(format!(
+            "target version {:?} not supported. Minimal {:?}",
+            target.short(),
+            oldest.short()
+        )));
     }
     Ok(target)
 }
@@ -103,7 +109,7 @@ struct Change {
 
 impl Change {
     fn to(target: Version, steps: Vec<Version>) -> Change {
-        Change { storage_version: (target >= KNOWN[1]).then_some(target), steps }
+        Change { storage_version: target.has(Capability::StorageVersion).then_some(target), steps }
     }
 
     fn log_result(&self) {
@@ -117,7 +123,7 @@ impl Change {
         match self.storage_version {
             None => console::warn(PLACE, "forcefully cleared storage version", &[]),
             Some(version) => {
-                let fields = [("storage-version", Value::from(short(version)))];
+                let fields = [("storage-version", Value::from(version.short()))];
                 console::warn(PLACE, "forcefully set storage version", &fields);
             }
         }
@@ -137,7 +143,7 @@ fn plan(
         console::error(PLACE, message, &[]);
     })?;
     if current == target {
-        let fields = [("storage-version", Value::from(short(current)))];
+        let fields = [("storage-version", Value::from(current.short()))];
         console::info(PLACE, "storage version up-to-date", &fields);
         return Ok(None);
     }
@@ -163,7 +169,7 @@ fn detect(store: &dyn Backend) -> Result<Version, Failure> {
     }
     let consistent = schema::read_consistent(&*view)?;
     match consistent {
-        Some((_, term)) if term.0 > 0 => Ok(KNOWN[0]),
+        Some((_, term)) if term.0 > 0 => Ok(Capability::ImpliedStorageVersion.oldest()),
         _ => Err(Failure::error("missing term information")),
     }
 }
@@ -185,11 +191,13 @@ fn steps(
         |version: Version| no_plan(format!("version {:?} is not supported", version.to_string()));
     if target > current {
         let between = (current.minor + 1..=target.minor).map(version);
-        return between.map(|v| if KNOWN.contains(&v) { Ok(v) } else { Err(unknown(v)) }).collect();
+        return between
+            .map(|v| if v.has(Capability::KnownSchema) { Ok(v) } else { Err(unknown(v)) })
+            .collect();
     }
     // A downgrade undoes the changes of each version that it leaves, so those must be known.
     let left = (target.minor + 1..=current.minor).rev().map(version);
-    let steps = left.map(|v| match KNOWN.contains(&v) {
+    let steps = left.map(|v| match v.has(Capability::KnownSchema) {
         true => Ok(version(v.minor - 1)),
         false => Err(unknown(v)),
     });
@@ -228,15 +236,11 @@ fn needed_by_wal(data_dir: &Path) -> Result<Option<Version>, Failure> {
             .map_err(|error| failed("failed to read wal", &error))?;
         // All other request types already exist in 3.5.
         if let Some(test) = request.downgrade_version_test {
-            needed = needed.max(Some(version(6))).max(Version::parse(&test.ver));
+            let oldest = Capability::DowngradeTestRequest.oldest();
+            needed = needed.max(Some(oldest)).max(Version::parse(&test.ver));
         }
     }
     Ok(needed)
-}
-
-/// Formats 3.6.0 as `3.6`.
-pub(crate) fn short(version: Version) -> String {
-    format!("{}.{}", version.major, version.minor)
 }
 
 #[cfg(test)]

@@ -24,7 +24,7 @@ use crate::{
     exit::chain,
     file_store::FileStore,
     member_dir::MemberDir,
-    migrate::{parse_target, short},
+    migrate::parse_target,
     open::{self, Database, Timeout},
     rebuild::has_pending_snapshot,
 };
@@ -107,7 +107,7 @@ fn from_file(
     }
     Ok(format!(
         "Nothing to do: the data directory is already in the format of etcd {}.\n",
-        short(version)
+        version.short()
     ))
 }
 
@@ -147,7 +147,7 @@ fn write(dir: &DataDir, backend: Arc<dyn Backend>, target: Target) -> Result<Str
     }
     Ok(format!(
         "Exported for etcd {}: {}, {} bytes, up to Raft index {}.\n{warning}",
-        short(done.release),
+        done.release.short(),
         dir.snap().join(DB_NAME).display(),
         done.bytes,
         done.tail.applied

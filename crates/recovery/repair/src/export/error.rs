@@ -6,6 +6,7 @@ use std::{
 };
 
 use crate::tail;
+use api::release::Capability;
 use membership::Version;
 
 const RESTART_ADVICE: &str =
@@ -14,14 +15,17 @@ const RESTART_ADVICE: &str =
 /// A refused or failed export. oxetcd still starts from the data dir.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("cannot export for etcd {}.{}: the supported versions are 3.5, 3.6 and 3.7", .0.major, .0.minor)]
+    #[error(
+        "cannot export for etcd {}: the supported versions are {}",
+        .0.short(),
+        Capability::Rollback.list("and")
+    )]
     UnknownRelease(Version),
     /// Other members rely on this cluster version, which is above the target.
     #[error(
-        "the cluster is at version {}.{}, which an older etcd rejects: downgrade it first (etcdctl downgrade \
+        "the cluster is at version {}, which an older etcd rejects: downgrade it first (etcdctl downgrade \
          enable), or stop all members and export each with --all-stopped",
-        .0.major,
-        .0.minor
+        .0.short()
     )]
     ClusterIsNewer(Version),
     #[error(

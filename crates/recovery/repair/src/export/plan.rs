@@ -6,6 +6,7 @@ use api::{
     etcdserverpb::InternalRaftRequest,
     ids::{ClusterId, MemberId, Term},
     raftpb::{Entry, EntryType, HardState},
+    release::Capability,
     walpb,
 };
 use backend::{
@@ -17,9 +18,9 @@ use prost::Message;
 
 use crate::export::error::Error;
 
-/// The oldest supported target. It is the last release with v2 keys and without a storage version.
-pub const OLDEST: Version = Version { major: 3, minor: 5, patch: 0 };
-pub const NEWEST: Version = Version { major: 3, minor: 7, patch: 0 };
+/// The oldest supported target.
+pub const OLDEST: Version = Capability::Rollback.oldest();
+pub const NEWEST: Version = Capability::Rollback.newest();
 
 /// The etcd that will start from the data dir.
 #[derive(Clone, Copy, Debug, Default)]
@@ -61,7 +62,7 @@ impl Plan {
         let cluster = release_of(&members);
         let release = target.release.unwrap_or(cluster);
         for version in [release, cluster] {
-            if !(OLDEST..=NEWEST).contains(&version) {
+            if !version.has(Capability::Rollback) {
                 return Err(Error::UnknownRelease(version));
             }
         }
@@ -71,7 +72,9 @@ impl Plan {
         // Permissions are checked before a proposal only while the cluster version is an older one.
         let is_unchecked = lowers && auth::read_enabled(view)?;
         let kind = |entry: &Entry| match kind(entry) {
-            Kind::Txn { is_ambiguous } if release < NEWEST && (is_ambiguous || is_unchecked) => {
+            Kind::Txn { is_ambiguous }
+                if !release.has(Capability::SameApplyRules) && (is_ambiguous || is_unchecked) =>
+            {
                 Kind::Ambiguous
             }
             kind => kind,
@@ -127,8 +130,10 @@ pub(crate) fn required_rows(members: &Membership) -> Vec<Op> {
     let mut rows = Vec::new();
     members.store_all(&mut rows);
     rows.push(match release_of(members) {
-        OLDEST => meta::delete_storage_version(),
-        version => meta::put_storage_version(&version.to_string()),
+        version if version.has(Capability::StorageVersion) => {
+            meta::put_storage_version(&version.to_string())
+        }
+        _ => meta::delete_storage_version(),
     });
     rows
 }
@@ -136,7 +141,7 @@ pub(crate) fn required_rows(members: &Membership) -> Vec<Op> {
 /// Refuses keys, users and roles of the v2 API for a release without it.
 pub fn check_v2_keys(store: &v2store::Store, release: Version) -> Result<(), Error> {
     match first_v2_key(store) {
-        Some(key) if release > OLDEST => Err(Error::V2Keys(key)),
+        Some(key) if !release.has(Capability::V2Api) => Err(Error::V2Keys(key)),
         _ => Ok(()),
     }
 }
@@ -198,9 +203,11 @@ fn kind(entry: &Entry) -> Kind {
 fn check_unapplied(index: u64, kind: Kind, release: Version, lowers: bool) -> Result<(), Error> {
     let what = match kind {
         Kind::Ambiguous => "a transaction that needs the checks of etcd 3.7",
-        Kind::V2 if release > OLDEST => "a v2 API request",
+        Kind::V2 if !release.has(Capability::V2Api) => "a v2 API request",
         Kind::ClusterVersion(version) if version > Some(release) => "a cluster version upgrade",
-        Kind::Test(version) if version > Some(release) || release == OLDEST => {
+        Kind::Test(version)
+            if version > Some(release) || !release.has(Capability::DowngradeTestRequest) =>
+        {
             "from a newer etcd version"
         }
         Kind::Members | Kind::Downgrade if lowers => "a membership or downgrade change",

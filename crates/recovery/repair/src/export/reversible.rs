@@ -28,6 +28,7 @@ use std::{
 use api::{
     ids::{ClusterId, RaftIndex, Term},
     raftpb::{Snapshot, SnapshotMetadata},
+    release::Capability,
     walpb,
 };
 use apply::Payload;
@@ -240,7 +241,9 @@ impl Mirror {
         let is_waiting = facts.now_ms < self.retry_at_ms;
         let has_file = self.status.database.is_ok();
         let obstacle = match &self.status.failure {
-            _ if facts.has_v2_data && facts.release > OLDEST => Some(HAS_V2.to_owned()),
+            _ if facts.has_v2_data && !facts.release.has(Capability::V2Api) => {
+                Some(HAS_V2.to_owned())
+            }
             _ if facts.is_disk_full => Some(DISK_FULL.to_owned()),
             Some(error) if is_waiting && (!has_file || self.status.wal_needs_space(facts)) => {
                 Some(error.clone())
@@ -358,7 +361,7 @@ impl Mirror {
         let view = &*backend.read()?;
         let members = Membership::load(view, ClusterId(0), usize::MAX)?;
         let release = plan::release_of(&members);
-        if release > OLDEST {
+        if !release.has(Capability::V2Api) {
             plan::check_v2_keys(&v2store::Store::load(view)?, release)?;
         }
         let (index, _) = meta::read_consistent(view)?.unwrap_or_default();

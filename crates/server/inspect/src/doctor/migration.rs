@@ -95,7 +95,7 @@ pub(super) fn findings(visits: &Visits) -> Vec<Finding> {
         }
         problem += &format!("; {}", age(most(|it| it.age_ms)));
         let mut remedy = format!("when you no longer need the swap, run {finalize}");
-        if !changes_for_clients(release, "3.7").is_empty() {
+        if !changes_for_clients(release, api::version::API).is_empty() {
             let guide = manual::locate("docs/start/migrate.md");
             remedy += &format!(", but first check what that changes for clients (see {guide})");
         }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use api::oxetcdpb::Refusals;
+use api::{oxetcdpb::Refusals, release::Capability, version::Version};
 use go_text::quote::escape;
 
 use super::{
@@ -62,20 +62,28 @@ fn refused(visits: &Visits, visit: &Visit, rows: &[&Refusals]) -> Finding {
     level.of("old-client-refused", problem, &escape(rows[0].remedy.as_bytes())).about(visit.id)
 }
 
-/// Returns what changes for clients when the cluster version rises, such as from "3.5" to "3.7".
-pub fn changes_for_clients(from: &str, to: &str) -> &'static [&'static str] {
-    const CHANGES: [&str; 4] = [
+/// What clients notice when the cluster version loses a capability.
+const CHANGES: [(Capability, &str); 4] = [
+    (
+        Capability::OldGateway,
         "errors of the JSON gateway lose the fields \"error\", \"grpc_code\", \"http_code\" and \
          \"http_status\" of etcd 3.5, which Patroni needs before 4.1.1, 4.0.8 and 3.3.9",
+    ),
+    (
+        Capability::OldGateway,
         "the gateway rejects JSON with a repeated field, several fields of a oneof, or bytes as a \
          list of numbers",
-        "the metric etcd_debugging_mvcc_range_total disappears",
-        "keys-only reads omit the lease of each key",
-    ];
-    match (from, to) {
-        ("3.5", "3.6") => &CHANGES[..3],
-        ("3.5", "3.7") => &CHANGES,
-        ("3.6", "3.7") => &CHANGES[3..],
-        _ => &[],
-    }
+    ),
+    (Capability::DebuggingRangeMetric, "the metric etcd_debugging_mvcc_range_total disappears"),
+    (Capability::LeasesInKeysOnly, "keys-only reads omit the lease of each key"),
+];
+
+/// Returns what changes for clients when the version of a migrating cluster rises, such as from
+/// "3.5" to "3.7".
+pub fn changes_for_clients(from: &str, to: &str) -> Vec<&'static str> {
+    let parse = |text| Version::parse(text).filter(|it| it.has(Capability::Rollback));
+    let (Some(from), Some(to)) = (parse(from), parse(to)) else { return Vec::new() };
+
+    let lost = CHANGES.into_iter().filter(|&(it, _)| from.has(it) && !to.has(it));
+    lost.map(|(_, change)| change).collect()
 }

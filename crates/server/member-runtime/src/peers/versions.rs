@@ -1,7 +1,10 @@
 //! The rules for versions: which cluster version to set, which downgrades are allowed, and when a
 //! downgrade is complete.
 
-use api::version;
+use api::{
+    release::{self, Capability},
+    version::{self, Syntax},
+};
 use membership::{Downgrade, Version};
 use thiserror::Error;
 
@@ -11,21 +14,11 @@ use thiserror::Error;
 pub struct InvalidTarget;
 
 /// The oldest release of etcd that this one can be downgraded to.
-pub const OLDEST_TARGET: Version = Version { major: 3, minor: 5, patch: 0 };
+pub const OLDEST_TARGET: Version = Capability::Rollback.oldest();
 
 /// Returns the etcd version that this release implements.
 pub fn server() -> Version {
     Version::parse(version::SERVER).expect("the release names a version")
-}
-
-/// Returns the lowest cluster version, which a cluster has until all members have reported theirs.
-pub fn minimum() -> Version {
-    Version::parse(version::MIN_CLUSTER).expect("the release names a version")
-}
-
-/// The newest cluster version that this release can take part in.
-fn newest() -> Version {
-    Version::parse(version::NEWEST_CLUSTER).expect("the release names a version")
 }
 
 /// Returns the lowest server version, or `None` if any is unknown.
@@ -41,7 +34,7 @@ pub fn cluster_version(
     downgrade: &Downgrade,
 ) -> Result<Option<Version>, InvalidTarget> {
     let Some(current) = current else {
-        return Ok(Some(lowest.unwrap_or_else(minimum).minor_only()));
+        return Ok(Some(lowest.unwrap_or(release::MINIMUM).minor_only()));
     };
     let Some(lowest) = lowest else { return Ok(None) };
     if downgrade.enabled {
@@ -50,7 +43,7 @@ pub fn cluster_version(
             return Ok(None);
         }
         // A member may already run the target version, such as this release in a newer cluster.
-        let is_own = lowest.minor_only() == server().minor_only();
+        let is_own = lowest.minor_only() == release::OWN;
         let oldest = if is_own { Some(OLDEST_TARGET) } else { below(lowest) };
         // The target was one below the cluster version when it was checked, but the version may
         // have risen since. It then falls in several steps.
@@ -74,32 +67,9 @@ pub fn is_complete(target: Version, servers: impl IntoIterator<Item = Option<Ver
     servers.into_iter().all(|server| server.is_some_and(|server| server.minor_only() == target))
 }
 
-/// Parses the version in a downgrade request as a cluster version. It accepts `X.Y`, and `X.Y.Z`
-/// with an optional pre-release and build metadata.
+/// Parses the version in a downgrade request as a cluster version.
 pub fn parse_target(text: &str) -> Option<Version> {
-    semantic(text).or_else(|| semantic(&format!("{text}.0")))
-}
-
-/// Parses `X.Y.Z-pre+meta` like Go's semver library, which accepts leading zeros.
-fn semantic(text: &str) -> Option<Version> {
-    let (text, meta) = text.split_once('+').unwrap_or((text, ""));
-    let (text, pre) = text.split_once('-').unwrap_or((text, ""));
-    let is_identifier = |byte: u8| byte.is_ascii_alphanumeric() || b"-.".contains(&byte);
-    if !meta.bytes().chain(pre.bytes()).all(is_identifier) {
-        return None;
-    }
-    let number = |text: &str| {
-        let digits = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-        digits.then(|| text.parse::<i64>().ok())?.map(i64::unsigned_abs)
-    };
-    let numbers: Option<Vec<u64>> = text.split('.').map(number).collect();
-    let [major, minor, _patch] = numbers?[..] else { return None };
-    Some(Version { major, minor, patch: 0 })
-}
-
-/// Formats a cluster version as `X.Y`.
-pub fn shown(version: Version) -> String {
-    format!("{}.{}", version.major, version.minor)
+    Version::parse_as(text, Syntax::Downgrade).ok().map(Version::minor_only)
 }
 
 /// Returns whether this release may join a cluster whose members report these cluster versions. At
@@ -109,13 +79,13 @@ pub(crate) fn may_join(
     clusters: impl IntoIterator<Item = Option<Version>>,
     downgrading: bool,
 ) -> bool {
-    let own = server().minor_only();
+    let own = release::OWN;
     let (lowest, highest) = match downgrading {
         true => {
             let above = Version { minor: own.minor + 1, ..own };
             (above, above)
         }
-        false => (minimum(), newest()),
+        false => (release::MINIMUM, release::NEWEST_CLUSTER),
     };
     let mut known = clusters.into_iter().flatten().peekable();
     known.peek().is_some() && known.all(|version| lowest <= version && version <= highest)
@@ -180,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn versions_are_parsed_and_formatted() {
+    fn versions_are_parsed_and_compared() {
         assert_eq!(parse_target("3.6"), Some(v("3.6.0")));
         assert_eq!(parse_target("3.6.4"), Some(v("3.6.0")));
         assert_eq!(parse_target("3.06.0-rc.1+x"), Some(v("3.6.0")));
@@ -189,7 +159,6 @@ mod tests {
         {
             assert_eq!(parse_target(bad), None, "{bad}");
         }
-        assert_eq!(shown(v("3.6.0")), "3.6");
         assert_eq!(below(v("3.7.1")), Some(v("3.6.0")));
         assert_eq!(below(v("4.0.0")), None);
         assert_eq!(lowest([Some(v("3.7.1")), Some(v("3.5.2"))]), Some(v("3.5.2")));

@@ -13,19 +13,18 @@ use crate::handle::Handle;
 
 /// Logs the cluster version with etcd's messages.
 pub(crate) fn log_cluster_version(handle: &Handle, version: Version, last: Option<Version>) {
-    let short = |version: Version| format!("{}.{}", version.major, version.minor);
     match last {
         Some(last) => tracing::info!(
             "cluster-id" = %handle.cluster(),
             "local-member-id" = %handle.member(),
-            from = short(last),
-            to = short(version),
+            from = last.short(),
+            to = version.short(),
             "updated cluster version"
         ),
         None => tracing::info!(
             "cluster-id" = %handle.cluster(),
             "local-member-id" = %handle.member(),
-            "cluster-version" = short(version),
+            "cluster-version" = version.short(),
             "set initial cluster version"
         ),
     }

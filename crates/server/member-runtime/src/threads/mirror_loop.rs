@@ -25,7 +25,6 @@ use crate::{
 use crate::{
     disk::{reversible::Start, space::keeper},
     handle::Handle,
-    peers::versions::shown,
 };
 
 /// The pause between two steps.
@@ -126,7 +125,7 @@ fn log(step: &Step, mirror: &Mirror, began: Instant) {
         (_, Ok(database)) => tracing::info!(
             index = database.index.0,
             bytes = database.bytes,
-            release = shown(database.release),
+            release = database.release.short(),
             took = %GoDuration::from(began.elapsed()),
             "renewed the etcd database"
         ),

@@ -11,11 +11,9 @@ use api::{
     etcdserverpb::{RequestOp, TxnRequest, WatchCreateRequest, request_op::Request},
     method::Method,
     range::KeyRange,
+    release::Capability::{self, UncheckedCallers, UncheckedInput, UncheckedMaintenance},
 };
-use apply::old_release::{
-    Release::{self, V3_6, V3_7},
-    is_before,
-};
+use apply::old_release;
 use auth::Identity;
 use member_runtime::{
     auth::{Caller, PASSWORD_TOO_LONG},
@@ -26,25 +24,29 @@ use member_runtime::{
 
 use Limit::{StricterInput, StricterLogin, StricterPermission, StricterToken};
 
-/// The methods that have become stricter, each with the first minor release that has always been
-/// strict, and the refusals that earlier ones did not make.
-const METHODS: &[(Method, Release, &[Limit])] = &[
-    (Method::MemberList, V3_7, &[StricterLogin, StricterToken]),
-    (Method::Compact, V3_7, &[StricterLogin, StricterPermission]),
-    (Method::LeaseGrant, V3_7, &[StricterLogin]),
-    (Method::LeaseRevoke, V3_7, &[StricterLogin]),
-    (Method::LeaseKeepAlive, V3_7, &[StricterLogin, StricterToken, StricterPermission]),
-    (Method::LeaseTimeToLive, V3_7, &[StricterLogin, StricterToken, StricterPermission]),
-    (Method::LeaseLeases, V3_7, &[StricterLogin, StricterToken, StricterPermission]),
-    (Method::Alarm, V3_7, &[StricterLogin, StricterPermission]),
-    (Method::Status, V3_6, &[StricterLogin, StricterToken]),
-    (Method::MoveLeader, V3_6, &[StricterLogin, StricterToken, StricterPermission]),
-    (Method::Downgrade, V3_6, &[StricterLogin, StricterToken, StricterPermission]),
-    (Method::Range, V3_6, &[StricterInput]),
-    (Method::Txn, V3_6, &[StricterInput]),
-    (Method::RoleGrantPermission, V3_6, &[StricterInput]),
-    (Method::UserAdd, V3_6, &[StricterInput]),
-    (Method::UserChangePassword, V3_6, &[StricterInput]),
+/// The methods that have become stricter, each with the capability of the lenient releases, and the
+/// refusals that those did not make.
+const METHODS: &[(Method, Capability, &[Limit])] = &[
+    (Method::MemberList, UncheckedCallers, &[StricterLogin, StricterToken]),
+    (Method::Compact, UncheckedCallers, &[StricterLogin, StricterPermission]),
+    (Method::LeaseGrant, UncheckedCallers, &[StricterLogin]),
+    (Method::LeaseRevoke, UncheckedCallers, &[StricterLogin]),
+    (Method::LeaseKeepAlive, UncheckedCallers, &[StricterLogin, StricterToken, StricterPermission]),
+    (
+        Method::LeaseTimeToLive,
+        UncheckedCallers,
+        &[StricterLogin, StricterToken, StricterPermission],
+    ),
+    (Method::LeaseLeases, UncheckedCallers, &[StricterLogin, StricterToken, StricterPermission]),
+    (Method::Alarm, UncheckedCallers, &[StricterLogin, StricterPermission]),
+    (Method::Status, UncheckedMaintenance, &[StricterLogin, StricterToken]),
+    (Method::MoveLeader, UncheckedMaintenance, &[StricterLogin, StricterToken, StricterPermission]),
+    (Method::Downgrade, UncheckedMaintenance, &[StricterLogin, StricterToken, StricterPermission]),
+    (Method::Range, UncheckedInput, &[StricterInput]),
+    (Method::Txn, UncheckedInput, &[StricterInput]),
+    (Method::RoleGrantPermission, UncheckedInput, &[StricterInput]),
+    (Method::UserAdd, UncheckedInput, &[StricterInput]),
+    (Method::UserChangePassword, UncheckedInput, &[StricterInput]),
 ];
 
 /// Returns the kind of refusal that an error's text stands for.
@@ -68,17 +70,17 @@ pub(crate) fn check_call(member: &Handle, record: &Record) {
     let Some(error) = record.error() else { return };
     let Some(limit) = limit_of(error) else { return };
     let CallKind::Grpc(method) = record.kind else { return };
-    let Some((_, release, limits)) = METHODS.iter().find(|row| row.0 == method) else {
+    let Some((_, leniency, limits)) = METHODS.iter().find(|row| row.0 == method) else {
         return;
     };
-    if limits.contains(&limit) && is_before(member.shared(), *release) {
+    if limits.contains(&limit) && old_release::has(member.shared(), *leniency) {
         report(record, limit, error);
     }
 }
 
 /// Reports a gRPC client that has connected to a peer URL, where etcd 3.5 also serves clients.
 pub(crate) fn check_grpc_at_peer_url(member: &Handle, remote: Option<SocketAddr>) {
-    if is_before(member.shared(), V3_6) {
+    if old_release::has(member.shared(), Capability::GrpcAtPeerUrls) {
         let connection = member.clients.connect(Ends { remote, local: None }, None);
         let error = "gRPC is not served at a peer URL";
         connection.report_refusal(&connection.anonymous, Limit::StricterUrl, error);
@@ -97,7 +99,10 @@ impl CheckedPart {
             other => matches!(other, Some(Request::RequestTxn(_))),
         };
         let differs = txn.success.iter().chain(&txn.failure).any(is_overlooked);
-        if !differs || !is_before(member.shared(), V3_7) || !member.shared().auth().is_enabled() {
+        if !differs
+            || !old_release::has(member.shared(), Capability::UncheckedTxnParts)
+            || !member.shared().auth().is_enabled()
+        {
             return None;
         }
         let checked = |op: &RequestOp| {
@@ -139,7 +144,9 @@ pub(super) fn check_watcher(
 ) {
     let range = KeyRange::new(request.key.clone(), request.range_end.clone());
     let is_negative = request.start_revision < 0;
-    if !(is_negative || matches!(range, KeyRange::From(_))) || !is_before(member.shared(), V3_7) {
+    if !(is_negative || matches!(range, KeyRange::From(_)))
+        || !old_release::has(member.shared(), Capability::UncheckedWatchers)
+    {
         return;
     }
     let client = connection.client_of(who.map_or("", |who| &who.user));

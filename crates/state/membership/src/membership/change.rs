@@ -6,6 +6,7 @@ use api::{
     error::Error,
     ids::MemberId,
     raftpb::{ConfChange, ConfChangeType},
+    release::Capability,
 };
 
 use crate::{Member, Membership, json};
@@ -43,12 +44,12 @@ impl Membership {
         ConfChange { id: 0, r#type: kind as i32, node_id: member.id.0, context }
     }
 
-    /// Returns the limit for the learners that this member adds. etcd 3.4 and 3.5 have no such flag
-    /// and would reject a second learner, so the limit is 1 while the cluster has their version.
+    /// Returns the limit for the learners that this member adds, which every member must accept.
     pub fn learner_limit(&self) -> usize {
-        match self.cluster_version().map(|version| (version.major, version.minor)) {
-            Some((3, 4 | 5)) => self.max_learners.min(1),
-            _ => self.max_learners,
+        if self.release().has(Capability::SeveralLearners) {
+            self.max_learners
+        } else {
+            self.max_learners.min(1)
         }
     }
 

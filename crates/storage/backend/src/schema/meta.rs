@@ -1,6 +1,10 @@
 //! Bucket `meta`: the consistent index, the compaction revisions and the storage version.
 
-use api::ids::{RaftIndex, Revision, Term};
+use api::{
+    ids::{RaftIndex, Revision, Term},
+    release,
+    version::{Syntax, Version},
+};
 use bytes::Bytes;
 
 use super::{corrupt, decode_u64, key::RevisionKey, put};
@@ -84,14 +88,9 @@ pub fn delete_storage_version() -> Op {
 
 /// Rejects a backend of a later minor release, whose schema may differ.
 pub fn check_storage_version(tx: &dyn ReadTx) -> Result<(), Error> {
-    let minor = |version: &str| -> Option<(u64, u64)> {
-        let mut parts = version.split('.');
-        Some((parts.next()?.parse().ok()?, parts.next()?.parse().ok()?))
-    };
     let Some(recorded) = read_storage_version(tx)? else { return Ok(()) };
-    let own = minor(api::version::NEWEST_CLUSTER).expect("the own version is well-formed");
-    match minor(&recorded) {
-        Some(version) if version <= own => Ok(()),
+    match Version::parse_as(&recorded, Syntax::Schema).ok() {
+        Some(version) if version <= release::NEWEST_CLUSTER => Ok(()),
         Some(_) => Err(Error::Newer(recorded)),
         None => Err(corrupt(Bucket::Meta, "storage version is not a valid version")),
     }

@@ -1,8 +1,12 @@
 //! `downgrade`: prepares a cluster for members of an older version.
 
-use api::etcdserverpb::{
-    DowngradeRequest,
-    downgrade_request::DowngradeAction::{self, Cancel, Enable, Validate},
+use api::{
+    etcdserverpb::{
+        DowngradeRequest,
+        downgrade_request::DowngradeAction::{self, Cancel, Enable, Validate},
+    },
+    release::{self, Capability},
+    version::Version,
 };
 use go_flags::{
     Command, Group, Invocation,
@@ -40,20 +44,25 @@ fn act(invocation: &Invocation, action: DowngradeAction) -> Outcome {
         action: action.into(),
         version: version.clone(),
     };
-    // During a migration, 3.6 can be above the cluster version, which only a validation returns.
-    if release_of(&version) == "3.6"
+
+    // During a migration, the target can be above the cluster version, which only a validation
+    // returns.
+    if let Some(target) = Version::parse(&version).map(Version::minor_only)
+        && may_raise(target)
         && let Ok(current) = session.run(client.downgrade(request(Validate)))
+        && let Some(current) = Version::parse(&current.version)
     {
-        announce_changes(&release_of(&current.version), "3.6");
+        announce_changes(&current.short(), &target.short());
     }
+
     let response = session.run(client.downgrade(request(action)))?;
     let action = action.as_str_name().to_lowercase();
     session.print(&Output::Downgrade { action: &action, response: &response })
 }
 
-/// Returns "3.6" for "3.6" and for "3.6.0".
-fn release_of(version: &str) -> String {
-    version.split('.').take(2).collect::<Vec<_>>().join(".")
+/// Returns whether a migration can hold the cluster version below this target of a downgrade.
+fn may_raise(target: Version) -> bool {
+    Capability::Rollback.oldest() < target && target < release::OWN
 }
 
 fn version(invocation: &Invocation) -> Result<String, Failure> {

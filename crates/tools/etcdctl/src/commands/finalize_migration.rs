@@ -53,7 +53,7 @@ fn run(invocation: &Invocation) -> Outcome {
     if reversible.is_empty() {
         return print_line("Nothing to do: no member has a reversible migration.");
     }
-    announce_changes(&release, "3.7");
+    announce_changes(&release, api::version::API);
     let timeout =
         if session.flags.changed("command-timeout") { session.timeout() } else { TIMEOUT };
     for (name, who, client) in reversible {

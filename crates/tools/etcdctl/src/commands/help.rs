@@ -67,7 +67,7 @@ pub(crate) static VERSION: Command =
 
 fn version(_: &Invocation) -> Outcome {
     let version = api::version::SERVER;
-    let api = version.rsplit_once('.').map_or(version, |(minor, _)| minor);
+    let api = api::version::API;
     print_line(format_args!("etcdctl version: {version}"))?;
     print_line(format_args!("API version: {api}"))
 }

@@ -10,6 +10,7 @@ use anyhow::{Context, Result, anyhow, ensure};
 use api::{
     ids::{ClusterId, MemberId, RaftIndex},
     raftpb::{HardState, Snapshot, SnapshotMetadata},
+    release::Capability,
 };
 use backend::{Backend, Bucket, DbSum, engine::Share, image, mem::MemBackend, schema::meta};
 use go_flags::progress::Step;
@@ -61,7 +62,7 @@ impl Received {
         let members = Membership::load(&*view, cluster, 0)?;
         // etcd leaves the v2 keys out, and has none since 3.6.
         ensure!(
-            has_v2 || members.cluster_version().is_some_and(|v| (v.major, v.minor) >= (3, 6)),
+            has_v2 || !members.release().has(Capability::V2Api),
             "the peer's snapshot does not include the v2 API keys, which a member requires: try \
              another peer, or remove this member (etcdctl member remove) and add it again with an \
              empty data directory"

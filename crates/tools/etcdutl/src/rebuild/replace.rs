@@ -140,7 +140,7 @@ impl Replacement<'_> {
         let version = source.call(client.status(Default::default()))?.version;
         ensure!(
             membership::Version::parse(&version)
-                .is_none_or(|it| it.minor_only() > repair::export::OLDEST),
+                .is_none_or(|it| !it.has(api::release::Capability::V2Api)),
             "the peer runs etcd {version}, whose snapshots lack the v2 API keys: try a peer that \
              runs oxetcd, or remove this member with `{}`, and add it again with an empty data \
              directory",

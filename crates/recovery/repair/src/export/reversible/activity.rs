@@ -5,13 +5,12 @@ use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use api::{
     ids::RaftIndex,
     raftpb::{Entry, EntryType},
+    release::Capability,
 };
 use apply::RequestKind;
 use member_core::wal_writer::WalJob;
 use membership::Version;
 use wal::LogOutline;
-
-use crate::export::OLDEST;
 
 /// The memory that etcd needs for an entry in addition to its data.
 const ENTRY_BYTES: u64 = 128;
@@ -159,7 +158,7 @@ impl Activity {
 
     /// From 3.6 on, etcd exits at a v2 request, even at one that changes nothing.
     pub(super) fn last_disputed(&self, release: Version) -> u64 {
-        self.cluster.get().max(if release > OLDEST { self.v2.get() } else { 0 })
+        self.cluster.get().max(if release.has(Capability::V2Api) { 0 } else { self.v2.get() })
     }
 }
 

@@ -111,7 +111,7 @@ impl Status {
     pub fn report(&self, facts: Facts) -> Reversibility {
         let release = self.release(facts);
         let common = Reversibility {
-            release: format!("{}.{}", release.major, release.minor),
+            release: release.short(),
             renewals: self.renewals,
             renewal_error: self.failure.clone().unwrap_or_default(),
             ..Reversibility::default()

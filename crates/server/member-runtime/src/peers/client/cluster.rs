@@ -87,7 +87,7 @@ impl PeerClient {
             let response = self.get(url, own_path, limit).await;
             response.is_ok_and(|response| response.status == http::StatusCode::NOT_FOUND)
         };
-        let release = Version::parse(&versions.cluster).filter(|it| *it != versions::minimum());
+        let release = Version::parse(&versions.cluster).filter(|it| *it != api::release::MINIMUM);
         let release = release.or_else(|| Version::parse(&versions.server))?;
         (versions.is_reversible || is_etcd().await).then_some(release.minor_only())
     }

@@ -1,8 +1,8 @@
 //! Renders all metrics in the Prometheus text format, after updating those that are computed at
 //! each scrape.
 
-use api::ids::MemberId;
-use apply::old_release::{self, Release};
+use api::{ids::MemberId, release::Capability};
+use apply::old_release;
 use prometheus::{Encoder, TextEncoder, proto::MetricFamily};
 
 use super::{Metrics, named, network, process, scraped};
@@ -19,7 +19,7 @@ pub fn text(handle: &Handle) -> Vec<u8> {
     }
     let mut text = Vec::new();
     let mut families = metrics.registry.gather();
-    if old_release::is_before(handle.shared(), Release::V3_6) {
+    if old_release::has(handle.shared(), Capability::DebuggingRangeMetric) {
         families.extend(ranges_of_3_5(&families));
     }
     families.extend(cluster_metrics(handle));
@@ -74,9 +74,7 @@ fn refresh_state(handle: &Handle, metrics: &Metrics) {
     let state = &metrics.state;
     state.cluster_version.reset();
     if let Some(version) = handle.shared().membership().cluster_version() {
-        let version = version.to_string();
-        let short = version.rsplit_once('.').map_or(&*version, |(short, _)| short);
-        state.cluster_version.with_label_values(&[short]).set(1);
+        state.cluster_version.with_label_values(&[version.short().as_str()]).set(1);
     }
     state.is_learner.set(i64::from(handle.status.is_learner()));
     let streams = handle.limits().snapshot_streams_max;

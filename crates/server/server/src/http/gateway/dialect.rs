@@ -1,10 +1,8 @@
 //! The errors of the gateway, and the JSON that it accepts. Both changed in etcd 3.6, with the
 //! version of the grpc-gateway library (`docs/internals/spec/http.md`, section 3.3).
 
-use apply::{
-    Shared,
-    old_release::{self, Release},
-};
+use api::release::Capability;
+use apply::{Shared, old_release};
 use go_text::protojson::{self, Message, write_string};
 use http::{HeaderValue, Response, StatusCode, header};
 use http_stack::reply::reply;
@@ -20,7 +18,11 @@ pub(super) enum Dialect {
 
 impl Dialect {
     pub(super) fn of(shared: &Shared) -> Dialect {
-        if old_release::is_before(shared, Release::V3_6) { Dialect::Old } else { Dialect::Current }
+        if old_release::has(shared, Capability::OldGateway) {
+            Dialect::Old
+        } else {
+            Dialect::Current
+        }
     }
 
     /// Converts a JSON request to an encoded message.

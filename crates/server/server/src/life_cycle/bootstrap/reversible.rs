@@ -14,9 +14,7 @@ use backend::{
 use datadir::Reversible;
 use futures_util::future::join_all;
 use member_runtime::{
-    common::clock,
-    disk::reversible::Start,
-    peers::{client::PeerClient, versions::shown},
+    common::clock, disk::reversible::Start, peers::client::PeerClient,
     threads::mirror_loop::RETRY_MS,
 };
 use membership::{InitialCluster, Membership, Version};
@@ -45,11 +43,11 @@ pub(super) fn mark(settings: &Settings, release: Version) -> Result<()> {
     let release = release.clamp(repair::export::OLDEST, repair::export::NEWEST);
     if requested(settings).is_some_and(|requested| requested != release) {
         tracing::warn!(
-            release = shown(release),
+            release = release.short(),
             "the cluster version determines the release of etcd, and overrides --reversible-to"
         );
     }
-    dir.write(&Reversible { release: shown(release) })
+    dir.write(&Reversible { release: release.short() })
 }
 
 /// Marks the data dir of a member without data, if its flags or its peers ask for that.

@@ -137,7 +137,7 @@ pub(super) fn run(
     tracing::info!(
         path = %snap_dir.join(engine::DB_NAME).display(),
         "renamed-to" = (!keeps_db).then_some(ADOPTED_NAME),
-        "reversible-to" = plan.release.map(member_runtime::peers::versions::shown),
+        "reversible-to" = plan.release.map(membership::Version::short),
         bytes = adopted.bytes,
         "consistent-index" = adopted.consistent.map(|(index, _)| index.0),
         "took over the etcd database; {}",

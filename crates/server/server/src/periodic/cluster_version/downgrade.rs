@@ -7,6 +7,7 @@ use api::{
         downgrade_request::DowngradeAction,
     },
     membershippb::{ClusterVersionSetRequest, DowngradeInfoSetRequest},
+    release,
 };
 use membership::{Downgrade, Version};
 
@@ -26,7 +27,7 @@ pub(crate) async fn downgrade(
             return Err(Failure::new(Code::Unknown, message));
         }
     };
-    let version = decide::shown(result?);
+    let version = result?.short();
     Ok(DowngradeResponse { header: Some(handle.status.header(0)), version })
 }
 
@@ -63,7 +64,7 @@ async fn is_above_held_version(handle: &Handle, target: Version) -> Result<bool,
     handle.reader.linearizable().await?;
     let members = handle.shared().membership().clone();
     let held = handle.store.reversible.release(&members).filter(|_| !members.downgrade().enabled);
-    if !held.is_some_and(|held| (held..decide::server().minor_only()).contains(&target)) {
+    if !held.is_some_and(|held| (held..release::OWN).contains(&target)) {
         return Ok(false);
     }
     let others = members.members().filter(|member| member.id != handle.member());

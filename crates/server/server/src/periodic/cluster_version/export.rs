@@ -4,7 +4,7 @@
 use membership::Version;
 use repair::export::{Files, Target};
 
-use member_runtime::{handle::Handle, peers::versions as decide};
+use member_runtime::handle::Handle;
 
 /// Tracks the cluster version until the member stops, and returns the last one that resulted from a
 /// downgrade.
@@ -29,7 +29,7 @@ fn destination(handle: &Handle, seen: Option<Version>) -> Option<Version> {
     let membership = handle.shared().membership();
     let cluster = membership.cluster_version()?;
     let is_lowered = membership.downgrade().enabled || seen == Some(cluster);
-    let is_older = cluster < decide::server().minor_only();
+    let is_older = cluster < api::release::OWN;
     (is_lowered && is_older && !membership.is_removed(handle.member())).then_some(cluster)
 }
 

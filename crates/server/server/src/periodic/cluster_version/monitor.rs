@@ -49,14 +49,14 @@ async fn update_cluster(handle: &Handle) {
 }
 
 async fn set_cluster(handle: &Handle, current: Option<Version>, version: Version) {
-    let shown = decide::shown(version);
+    let shown = version.short();
     match current {
         None => tracing::info!(
             "cluster-version" = %shown,
             "setting up initial cluster version using v3 API"
         ),
         Some(current) => tracing::info!(
-            from = %decide::shown(current),
+            from = %current.short(),
             to = %shown,
             "updating cluster version using v3 API"
         ),

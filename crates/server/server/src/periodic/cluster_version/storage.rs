@@ -5,16 +5,17 @@
 //! can be lowered at once, because an export makes etcd start after those entries, and snapshots
 //! contain no WAL.
 
+use api::release::{self, Capability};
 use backend::{Op, schema::meta};
 use membership::Version;
 
-use member_runtime::{common::Failure, disk};
-use member_runtime::{disk::StoreHandle, peers::versions as decide};
+use member_runtime::{
+    common::Failure,
+    disk::{self, StoreHandle},
+};
 
 /// The version of a backend that has none recorded.
-const UNRECORDED: Version = Version { major: 3, minor: 5, patch: 0 };
-/// The first version that is recorded.
-const RECORDED_FROM: Version = Version { major: 3, minor: 6, patch: 0 };
+const UNRECORDED: Version = Capability::ImpliedStorageVersion.oldest();
 
 /// Returns the storage version, or `None` while the backend is empty. Fails if its row is corrupt.
 pub(crate) fn version(handle: &StoreHandle) -> Result<Option<Version>, Failure> {
@@ -36,7 +37,7 @@ pub(crate) fn follow_cluster(
     reported: Option<Version>,
 ) -> Result<Option<Version>, Failure> {
     let cluster = handle.status.shared.membership().cluster_version();
-    let Some(cluster) = cluster.filter(|cluster| *cluster != decide::minimum()) else {
+    let Some(cluster) = cluster.filter(|cluster| *cluster != release::MINIMUM) else {
         return Ok(reported);
     };
     let target = cluster.minor_only();
@@ -79,10 +80,10 @@ pub(crate) fn follow_cluster(
 fn step(current: Option<Version>, target: Version) -> Option<Op> {
     // An empty backend gets its version after the first entry.
     let current = current?;
-    if target >= RECORDED_FROM {
+    if target.has(Capability::StorageVersion) {
         return Some(meta::put_storage_version(&target.to_string()));
     }
-    if target == UNRECORDED && current > target {
+    if target.has(Capability::ImpliedStorageVersion) && current > target {
         return Some(meta::delete_storage_version());
     }
     tracing::error!("cluster-version" = %target, "failed to update storage version");

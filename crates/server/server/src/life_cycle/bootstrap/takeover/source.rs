@@ -10,20 +10,18 @@ use anyhow::{Context, Result};
 use api::{
     ids::{ClusterId, RaftIndex, Term},
     raftpb::{Entry, Snapshot, SnapshotMetadata},
+    release::Capability,
     walpb,
 };
 use backend::{Backend, engine, schema::meta};
 use membership::{Membership, Version};
-use repair::export::{EXPORTED_NAME, NEWEST, OLDEST, release_of};
+use repair::export::{EXPORTED_NAME, OLDEST, release_of};
 use wal::{Keep, LogOutline, Wal};
 
 use crate::{
     life_cycle::bootstrap::{recover, reversible},
     settings::Settings,
 };
-
-/// From this cluster version on, etcd reads its members from the backend.
-const MEMBERS_IN_BACKEND: Version = Version { major: 3, minor: 6, patch: 0 };
 
 /// The rows of a bbolt file that describe the cluster.
 #[derive(Default)]
@@ -44,7 +42,7 @@ impl Stored {
         let view = buckets.read()?;
         meta::check_storage_version(&*view)?;
         let members = Membership::load(&*view, ClusterId::default(), 1)?;
-        let is_recent = members.cluster_version() >= Some(MEMBERS_IN_BACKEND);
+        let is_recent = members.release().has(Capability::MembersInBackend);
         Ok(Stored {
             applied: meta::read_consistent(&*view)?,
             members,
@@ -104,7 +102,9 @@ impl Reversibility {
             // The takeover undoes the export.
             Author::Export => false,
             // The restored cluster was still at an older version.
-            Author::Restore => self.release.is_some_and(|release| release < NEWEST),
+            Author::Restore => {
+                self.release.is_some_and(|it| it.has(Capability::ReversibleAfterRestore))
+            }
         };
         (is_asked_for || is_default).then(|| self.release.or(self.requested).unwrap_or(OLDEST))
     }
@@ -213,7 +213,7 @@ mod tests {
     fn a_takeover_is_reversible_after_etcd_an_older_restore_or_a_request() {
         let v3_5 = Version::parse("3.5.0");
         let v3_6 = Version::parse("3.6.0");
-        let newest = Some(NEWEST);
+        let newest = Some(api::release::OWN);
         for (author, release, requested, is_marked, expected) in [
             (Etcd, v3_6, None, false, v3_6),
             (Etcd, newest, None, false, newest),
