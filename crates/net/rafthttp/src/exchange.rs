@@ -148,39 +148,49 @@ pub(crate) fn check_response(
     match head.status {
         StatusCode::NO_CONTENT => Ok(()),
         StatusCode::FORBIDDEN => Err(RequestError::Removed),
-        StatusCode::PRECONDITION_FAILED => {
-            let text = String::from_utf8_lossy(body);
-            Err(match text.trim_end_matches('\n') {
-                INCOMPATIBLE => {
-                    if pipe.log_limiter.may_log() {
-                        let peer = pipe.peer;
-                        tracing::error!(
-                            "remote-peer-id" = %peer,
-                            "request sent was ignored by peer"
-                        );
-                    }
-                    RequestError::Incompatible
-                }
-                OTHER_CLUSTER => {
-                    if pipe.log_limiter.may_log() {
-                        let cluster = headers::text(&head.headers, &headers::CLUSTER_ID);
-                        tracing::error!(
-                            "remote-peer-id" = %pipe.peer,
-                            "remote-peer-cluster-id" = cluster,
-                            "local-member-cluster-id" = %pipe.config.cluster,
-                            advice = advice_on_mismatch(&*pipe.sink),
-                            "request sent was ignored due to cluster ID mismatch"
-                        );
-                    }
-                    RequestError::ClusterMismatch
-                }
-                other => RequestError::Precondition(other.to_owned()),
-            })
-        }
+        StatusCode::PRECONDITION_FAILED => Err(precondition_error(pipe, head, body)),
         status => Err(RequestError::Status {
             status: status.canonical_reason().unwrap_or_default().to_owned(),
             url: url.to_string(),
             path,
         }),
+    }
+}
+
+/// Interprets and logs the peer's reason for ignoring a request.
+fn precondition_error(pipe: &Pipe, head: &response::Parts, body: &[u8]) -> RequestError {
+    let error = RequestError::of_precondition(body);
+
+    match error {
+        RequestError::Incompatible if pipe.log_limiter.may_log() => {
+            let peer = pipe.peer;
+            tracing::error!(
+                "remote-peer-id" = %peer,
+                "request sent was ignored by peer"
+            );
+        }
+        RequestError::ClusterMismatch if pipe.log_limiter.may_log() => {
+            let cluster = headers::text(&head.headers, &headers::CLUSTER_ID);
+            tracing::error!(
+                "remote-peer-id" = %pipe.peer,
+                "remote-peer-cluster-id" = cluster,
+                "local-member-cluster-id" = %pipe.config.cluster,
+                advice = advice_on_mismatch(&*pipe.sink),
+                "request sent was ignored due to cluster ID mismatch"
+            );
+        }
+        _ => {}
+    }
+    error
+}
+
+impl RequestError {
+    /// Parses the body of a response with the status 412.
+    pub(crate) fn of_precondition(body: &[u8]) -> RequestError {
+        match String::from_utf8_lossy(body).trim_end_matches('\n') {
+            INCOMPATIBLE => RequestError::Incompatible,
+            OTHER_CLUSTER => RequestError::ClusterMismatch,
+            other => RequestError::Precondition(other.to_owned()),
+        }
     }
 }

@@ -53,6 +53,7 @@ impl Inbound {
             if is_link_heartbeat(message) || is_local(message.r#type()) {
                 return false;
             }
+
             // A batch normally has a single sender, so the check is repeated only if the sender
             // changes.
             if good_from != message.from || message.to != self.member.0 {
@@ -62,9 +63,11 @@ impl Inbound {
                 }
                 good_from = message.from;
             }
+
             normalize(message);
             true
         });
+
         let Some(first) = batch.first() else { return };
         let from = MemberId(first.from);
         let kind = first.r#type();

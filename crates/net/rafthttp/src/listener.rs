@@ -35,11 +35,13 @@ where
         let response = handler(request);
         async move { Ok::<_, Infallible>(response.await) }
     });
+
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(stalled)
         .title_case_headers(true)
         .serve_connection(io, service);
+
     let mut connection = std::pin::pin!(connection);
     tokio::select! {
         ended = connection.as_mut() => return ended,

@@ -60,11 +60,13 @@ fn pipe(id: MemberId, urls: Vec<PeerUrl>, shared: &Shared) -> Pipe {
 impl Peer {
     pub(crate) fn start(id: MemberId, urls: Vec<PeerUrl>, shared: &Shared) -> Peer {
         tracing::info!("remote-peer-id" = %id, "starting remote peer");
+
         let pipe = pipe(id, urls.clone(), shared);
         let paused = Arc::new(AtomicBool::new(false));
         let mut readers = JoinSet::new();
         let msgapp = Arc::new(Outbox::new(StreamKind::MsgAppV2, pipe.clone()));
         let message = Arc::new(Outbox::new(StreamKind::Message, pipe.clone()));
+
         for (kind, outbox) in [(StreamKind::MsgAppV2, &msgapp), (StreamKind::Message, &message)] {
             let reader = Reader {
                 kind,
@@ -75,6 +77,7 @@ impl Peer {
             };
             readers.spawn_on(direct(reader.run()), &shared.config.runtime);
         }
+
         let peer = Peer {
             msgapp,
             message,
@@ -85,6 +88,7 @@ impl Peer {
             transfers: Mutex::default(),
             pipe,
         };
+
         peer.start_probers(urls);
         tracing::info!("remote-peer-id" = %id, "started remote peer");
         peer
@@ -130,6 +134,7 @@ impl Peer {
         if self.paused.load(Relaxed) {
             return;
         }
+
         let kind = message.r#type();
         let mut message = Some(message);
         let streams: &[&Outbox] = match kind {
@@ -137,6 +142,7 @@ impl Peer {
             MessageType::MsgApp => &[&self.msgapp, &self.message],
             _ => &[&self.message],
         };
+
         let mut route = "pipeline";
         for stream in streams {
             match stream.push(&mut message) {
@@ -152,11 +158,18 @@ impl Peer {
         if message.is_some_and(|message| self.pipeline.push(message)) {
             return;
         }
+
+        self.report_dropped(kind, route);
+    }
+
+    /// Tells Raft, the metrics and the log that a message did not fit into the queue of `route`.
+    fn report_dropped(&self, kind: MessageType, route: &str) {
         let Pipe { peer, status, stats, sink, .. } = &self.pipe;
         sink.unreachable(*peer);
         if kind == MessageType::MsgSnap {
             sink.snapshot_status(*peer, false);
         }
+
         stats.sent_failures.add(1);
         if self.pipe.log_limiter.may_log() {
             tracing::warn!(

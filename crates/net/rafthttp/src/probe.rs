@@ -211,6 +211,7 @@ impl Prober {
         let name = self.kind.as_str();
         let error = error.as_deref().unwrap_or_default();
         let rtt = round_trip.unwrap_or_default();
+
         if !healthy {
             tracing::warn!(
                 "round-tripper-name" = name,
@@ -220,6 +221,7 @@ impl Prober {
                 "prober detected unhealthy status"
             );
         }
+
         if *clock_difference_nanos > DRIFT_NANOS_MAX {
             let nanos = u64::try_from(*clock_difference_nanos).unwrap_or(u64::MAX);
             tracing::warn!(
@@ -231,6 +233,7 @@ impl Prober {
                 "prober found high clock drift"
             );
         }
+
         if let Some(rtt) = round_trip {
             self.pipe.stats.round_trip.observe(*rtt);
         }

@@ -62,28 +62,12 @@ impl Reader {
         // The number of failed attempts since a stream was lost, until the peer is reported as
         // gone.
         let mut failures = None::<u32>;
+
         loop {
             let started = Instant::now();
             match self.dial().await {
                 Ok((connection, body)) => {
-                    self.pipe.status.activate();
-                    tracing::info!(
-                        "stream-reader-type" = kind,
-                        "local-member-id" = %self.pipe.config.member,
-                        "remote-peer-id" = %self.pipe.peer,
-                        "established TCP streaming connection with remote peer"
-                    );
-                    let error = self.read(connection, body).await;
-                    tracing::warn!(
-                        "stream-reader-type" = kind,
-                        "local-member-id" = %self.pipe.config.member,
-                        "remote-peer-id" = %self.pipe.peer,
-                        %error,
-                        "lost TCP streaming connection with remote peer"
-                    );
-                    if !matches!(error, ReadError::End) {
-                        self.pipe.status.deactivate("read", kind, &error);
-                    }
+                    self.follow(connection, body).await;
                     failures = Some(0);
                 }
                 Err(RequestError::Unsupported) => failures = None,
@@ -99,9 +83,34 @@ impl Reader {
                     }
                 }
             }
+
             let redial = self.pipe.config.timing.redial;
             let is_quick = matches!(failures, Some(1..=QUICK_DIALS));
             sleep_until(started + if is_quick { redial / 10 } else { redial }).await;
+        }
+    }
+
+    /// Reads an established stream until it is lost, and reports both events.
+    async fn follow(&self, connection: Connection, body: Incoming) {
+        let kind = self.kind.as_str();
+        self.pipe.status.activate();
+        tracing::info!(
+            "stream-reader-type" = kind,
+            "local-member-id" = %self.pipe.config.member,
+            "remote-peer-id" = %self.pipe.peer,
+            "established TCP streaming connection with remote peer"
+        );
+
+        let error = self.read(connection, body).await;
+        tracing::warn!(
+            "stream-reader-type" = kind,
+            "local-member-id" = %self.pipe.config.member,
+            "remote-peer-id" = %self.pipe.peer,
+            %error,
+            "lost TCP streaming connection with remote peer"
+        );
+        if !matches!(error, ReadError::End) {
+            self.pipe.status.deactivate("read", kind, &error);
         }
     }
 
@@ -154,36 +163,32 @@ impl Reader {
             Ok(body) => body,
             Err(error) => return error.into(),
         };
-        let text = String::from_utf8_lossy(&body);
-        match text.trim_end_matches('\n') {
-            INCOMPATIBLE => {
-                if self.pipe.log_limiter.may_log() {
-                    tracing::warn!(
-                        "local-member-id" = %self.pipe.config.member,
-                        "remote-peer-id" = %self.pipe.peer,
-                        error = INCOMPATIBLE,
-                        "request sent was ignored by remote peer due to server version \
-                         incompatibility"
-                    );
-                }
-                RequestError::Incompatible
+
+        let error = RequestError::of_precondition(&body);
+        match error {
+            RequestError::Incompatible if self.pipe.log_limiter.may_log() => {
+                tracing::warn!(
+                    "local-member-id" = %self.pipe.config.member,
+                    "remote-peer-id" = %self.pipe.peer,
+                    error = INCOMPATIBLE,
+                    "request sent was ignored by remote peer due to server version \
+                     incompatibility"
+                );
             }
-            OTHER_CLUSTER => {
-                if self.pipe.log_limiter.may_log() {
-                    tracing::warn!(
-                        "remote-peer-id" = %self.pipe.peer,
-                        "remote-peer-cluster-id" = cluster,
-                        "local-member-id" = %self.pipe.config.member,
-                        "local-member-cluster-id" = %self.pipe.config.cluster,
-                        error = OTHER_CLUSTER,
-                        advice = advice_on_mismatch(&*self.inbound.sink),
-                        "request sent was ignored by remote peer due to cluster ID mismatch"
-                    );
-                }
-                RequestError::ClusterMismatch
+            RequestError::ClusterMismatch if self.pipe.log_limiter.may_log() => {
+                tracing::warn!(
+                    "remote-peer-id" = %self.pipe.peer,
+                    "remote-peer-cluster-id" = cluster,
+                    "local-member-id" = %self.pipe.config.member,
+                    "local-member-cluster-id" = %self.pipe.config.cluster,
+                    error = OTHER_CLUSTER,
+                    advice = advice_on_mismatch(&*self.inbound.sink),
+                    "request sent was ignored by remote peer due to cluster ID mismatch"
+                );
             }
-            other => RequestError::Precondition(other.to_owned()),
+            _ => {}
         }
+        error
     }
 
     async fn read(&self, mut connection: Connection, mut body: Incoming) -> ReadError {
@@ -193,11 +198,13 @@ impl Reader {
             StreamKind::MsgAppV2 => appends.decode(input),
             StreamKind::Message => messages.decode(input),
         };
+
         let mut input = Input::new();
         let stalled = self.pipe.config.timing.stalled;
         let mut last_read = Instant::now();
         // The timer is reset only when it fires, which is cheaper than resetting it on each read.
         let mut timer = std::pin::pin!(sleep_until(last_read + stalled));
+
         loop {
             let chunk = tokio::select! {
                 biased;
@@ -210,6 +217,7 @@ impl Reader {
                     continue;
                 }
             };
+
             match chunk {
                 None => return ReadError::End,
                 Some(Err(error)) => return ExchangeError::from(error).into(),
@@ -221,6 +229,7 @@ impl Reader {
                 }
             }
             last_read = Instant::now();
+
             let mut batch = Vec::new();
             let decoded = loop {
                 match decode(&mut input) {
@@ -229,6 +238,7 @@ impl Reader {
                     Err(error) => break Err(error),
                 }
             };
+
             if !batch.is_empty() && !self.paused.load(Relaxed) {
                 self.inbound.stream(batch);
             }

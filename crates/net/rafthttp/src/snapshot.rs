@@ -65,6 +65,7 @@ impl Body for PostBody {
         if let Some(segment) = self.head.pop() {
             return Poll::Ready(Some(Ok(Frame::data(segment))));
         }
+
         let next = ready!(self.database.chunks.as_mut().poll_next(cx));
         match &next {
             Some(Ok(chunk)) => self.remaining = self.remaining.saturating_sub(chunk.len() as u64),
@@ -82,6 +83,7 @@ impl Body for PostBody {
                 }
             }
         }
+
         Poll::Ready(next.map(|chunk| chunk.map(Frame::data)))
     }
 }
@@ -122,6 +124,7 @@ impl Transfer {
         let (sent, all_sent) = oneshot::channel();
         let body =
             PostBody { head, database, remaining: self.bytes, sent: Some(sent) }.boxed_unsync();
+
         let posted = async {
             let request = post_request(config, &url, PATH, "application/octet-stream", body)?;
             let stalled = config.timing.snapshot_stalled;
@@ -132,9 +135,11 @@ impl Transfer {
                 error = response_timeout(all_sent, config.timing.snapshot_response) => return Err(error.into()),
             }
             .into_parts();
+
             let body = read_body(&mut connection, body, config.timing.stalled).await?;
             check_response(&self.pipe, (&url, PATH), &response, &body)
         };
+
         let posted = posted.await;
         if posted.is_err() {
             self.pipe.picker.unreachable(&url);
@@ -146,6 +151,7 @@ impl Transfer {
         self.ended = true;
         let Pipe { peer, status, stats, sink, .. } = &self.pipe;
         stats.snapshot_send_inflight.add(-1);
+
         if let Err(error) = &posted {
             tracing::warn!(
                 "snapshot-index" = self.index,
@@ -173,6 +179,7 @@ impl Transfer {
                 "sent database snapshot"
             );
         }
+
         sink.snapshot_status(*peer, posted.is_ok());
     }
 }

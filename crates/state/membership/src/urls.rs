@@ -19,6 +19,7 @@ fn parse_one(text: &str) -> Result<String, String> {
     if text.bytes().any(|byte| byte < b' ' || byte == 0x7f) {
         return Err(unparsable("net/url: invalid control character in URL"));
     }
+
     let (scheme, rest) = split_scheme(text).map_err(unparsable)?;
     let scheme = scheme.to_ascii_lowercase();
     let authority = rest.strip_prefix("//");
@@ -28,6 +29,7 @@ fn parse_one(text: &str) -> Result<String, String> {
     };
     let host = authority.rsplit_once('@').map_or(authority, |(_, host)| host);
     check_host(host).map_err(|reason| unparsable(&reason))?;
+
     match scheme.as_str() {
         "http" | "https" => {
             if !is_host_port(host) {
@@ -40,6 +42,7 @@ fn parse_one(text: &str) -> Result<String, String> {
         "unix" | "unixs" => {}
         _ => return Err(format!("URL scheme must be http, https, unix, or unixs: {text}")),
     }
+
     Ok(format!("{scheme}:{rest}"))
 }
 

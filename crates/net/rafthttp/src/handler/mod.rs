@@ -80,12 +80,14 @@ impl Transport {
     async fn take_message(&self, request: Request<impl RequestBody>) -> Result<Response, Response> {
         check_compatible(&self.shared, request.headers())?;
         note_sender(self, request.headers());
+
         let inbound = &self.shared.inbound;
         let failed = |reason: &'static str, log: &'static str, error: String| {
             tracing::warn!("local-member-id" = %inbound.member, error, "{log}");
             inbound.stats.unknown_received_failures.add(1);
             text(StatusCode::BAD_REQUEST, reason)
         };
+
         let body = self.read_body(request.into_body()).await.map_err(|error| {
             failed("error reading raft message", "failed to read Raft message", error)
         })?;
@@ -94,6 +96,7 @@ impl Transport {
             let log = "failed to unmarshal Raft message";
             failed("error unmarshalling raft message", log, error.to_string())
         })?;
+
         inbound.stats_of(MemberId(message.from)).received_bytes.add(size);
         match inbound.post(message) {
             Ok(()) => Ok(no_content()),
@@ -154,6 +157,7 @@ fn check_compatible(shared: &Shared, headers: &HeaderMap) -> Result<(), Response
         Some(remote) => config.versions.check(remote).map_err(|error| error.to_string()),
         None => Err("the request has an invalid version header".to_owned()),
     };
+
     let names_cluster = headers::names_cluster(headers, config.cluster);
     if checked.is_ok() && names_cluster {
         return Ok(());
@@ -175,6 +179,7 @@ fn check_compatible(shared: &Shared, headers: &HeaderMap) -> Result<(), Response
         }
         return Err(text(StatusCode::PRECONDITION_FAILED, INCOMPATIBLE));
     }
+
     if shared.log_limiter.may_log() {
         tracing::warn!(
             "local-member-id" = %config.member,

@@ -62,19 +62,12 @@ impl Transport {
             let reason = "failed to save KV snapshot (too many are being received)";
             return Err(text(StatusCode::SERVICE_UNAVAILABLE, reason));
         };
+
         let mut input = Input::new();
         let mut rate = RateCheck::default();
         let read = self.read_message(&mut body, &mut input, &mut rate).await;
-        let message = read.map_err(|error| {
-            tracing::warn!(
-                "local-member-id" = %inbound.member,
-                error,
-                "failed to decode Raft message"
-            );
-            inbound.stats.unknown_received_failures.add(1);
-            inbound.stats.peer(MemberId(0)).snapshot_receive_failures.add(1);
-            text(StatusCode::BAD_REQUEST, &format!("failed to decode raft message ({error})"))
-        })?;
+        let message = read.map_err(|error| self.refuse_undecodable(&error))?;
+
         let from = MemberId(message.from);
         let stats = inbound.stats_of(from);
         stats.received_bytes.add(message.encoded_len() as u64);
@@ -88,6 +81,7 @@ impl Transport {
             stats.snapshot_receive_failures.add(1);
             return Err(text(StatusCode::BAD_REQUEST, "wrong raft message type"));
         }
+
         let refused = |reason: &str| {
             tracing::warn!(
                 "local-member-id" = %inbound.member,
@@ -105,14 +99,28 @@ impl Transport {
         // etcd checks this only after saving the database. Checking first avoids writing a file
         // that would be rejected.
         inbound.check(&message).map_err(|error| refused(&error.to_string()))?;
+
         let _inflight = Inflight::begin(&stats);
         let received = self.receive(&message, index, body, input, rate).await;
         let bytes = received.inspect_err(|_| stats.snapshot_receive_failures.add(1))?;
         stats.received_bytes.add(bytes);
+
         inbound.post(message).map_err(|error| refused(&error.to_string()))?;
         stats.snapshot_receive_success.add(1);
         stats.snapshot_receive_took.observe(started.elapsed());
         Ok(no_content())
+    }
+
+    fn refuse_undecodable(&self, error: &str) -> Response {
+        let inbound = &self.shared.inbound;
+        tracing::warn!(
+            "local-member-id" = %inbound.member,
+            error,
+            "failed to decode Raft message"
+        );
+        inbound.stats.unknown_received_failures.add(1);
+        inbound.stats.peer(MemberId(0)).snapshot_receive_failures.add(1);
+        text(StatusCode::BAD_REQUEST, &format!("failed to decode raft message ({error})"))
     }
 
     /// Reads the message that precedes the database. Any bytes after it remain in `input`.
@@ -154,6 +162,7 @@ impl Transport {
             "incoming-snapshot-message-size-bytes" = message.encoded_len(),
             "receiving database snapshot"
         );
+
         let saved = self.save(from, index, body, input, rate).await;
         match saved {
             Ok(bytes) => {
@@ -209,6 +218,7 @@ impl Transport {
         let sink = &self.shared.inbound.sink;
         let writer =
             sink.spawn_snapshot_writer(Box::pin(write(sink.clone(), from, index, receiver)));
+
         let mut early = input.into_chunks();
         loop {
             let next = match early.next() {
@@ -222,6 +232,7 @@ impl Transport {
                 break;
             }
         }
+
         drop(sender);
         writer.await.map_err(io::Error::other)?
     }

@@ -29,6 +29,7 @@ impl Transport {
         check_compatible(&self.shared, request)?;
         let (kind, from) = parse_path(path)?;
         let member = self.shared.config.member;
+
         if self.shared.inbound.sink.is_removed(from) {
             if self.shared.log_limiter.may_log() {
                 tracing::warn!(
@@ -40,6 +41,7 @@ impl Transport {
             }
             return Err(text(StatusCode::GONE, "removed member"));
         }
+
         let Some(peer) = self.peer(from) else {
             if let Some(urls) = headers::peer_urls(request) {
                 self.note_sender(from, &urls);
@@ -55,6 +57,7 @@ impl Transport {
             }
             return Err(text(StatusCode::NOT_FOUND, "error sender not found"));
         };
+
         let to = headers::text(request, &headers::RAFT_TO);
         if to != member.to_string() {
             if self.shared.log_limiter.may_log() {
@@ -69,6 +72,7 @@ impl Transport {
             }
             return Err(text(StatusCode::PRECONDITION_FAILED, "to field mismatch"));
         }
+
         // If the peer has just been removed, respond as for an unknown peer.
         let stream = peer.attach(kind);
         let not_found = || text(StatusCode::NOT_FOUND, "error sender not found");

@@ -152,6 +152,7 @@ impl Membership {
         if self.members.len() != existing.members.len() {
             return Err(BootstrapError::CountUnequal);
         }
+
         let mut matched = Vec::new();
         for member in existing.members() {
             let theirs = sorted(&member.peer_urls);
@@ -164,12 +165,14 @@ impl Membership {
                     compared.map_err(|difference| reason = difference).is_ok()
                 })
             });
+
             let Some(ours) = ours else {
                 let urls = member.peer_urls.join(" ");
                 return Err(BootstrapError::NoMatch { id: member.id, urls, reason });
             };
             matched.push(Member { id: member.id, ..ours.clone() });
         }
+
         Ok(Membership::from_members(existing.cluster_id, self.max_learners, matched))
     }
 }
@@ -184,6 +187,7 @@ fn match_advertised(
     if own == advertised {
         return Ok(());
     }
+
     let not_in = |these: &[String], those: &[String]| -> Vec<String> {
         these.iter().filter(|url| !those.contains(url)).cloned().collect()
     };
@@ -195,6 +199,7 @@ fn match_advertised(
             reason: difference(&advertised, &own),
         });
     }
+
     let missing = not_in(&advertised, &own);
     if missing.is_empty() {
         // The lists differ only in that one repeats a URL.

@@ -29,6 +29,7 @@ impl Membership {
             loaded.members.insert(id, member);
         }
         loaded.removed.extend(schema::members_removed::all(tx)?);
+
         if let Some(text) = schema::cluster::read_version(tx)? {
             let text = String::from_utf8_lossy(&text);
             let version = Version::parse(&text).ok_or_else(|| corrupt("cluster version", &text))?;
@@ -38,6 +39,7 @@ impl Membership {
             let downgrade = json::downgrade_from_json(&json);
             loaded.downgrade = downgrade.map_err(|error| corrupt("downgrade record", &error))?;
         }
+
         if let Some(encoded) = schema::cluster::read_autopilot(tx)? {
             let settings = prost::Message::decode(encoded);
             loaded.autopilot = settings.map_err(|error| corrupt("autopilot record", &error))?;
@@ -47,6 +49,7 @@ impl Membership {
             loaded.quotas =
                 settings.map_err(|error| corrupt("quota record", &error))?.quotas.into();
         }
+
         Ok(loaded)
     }
 }
