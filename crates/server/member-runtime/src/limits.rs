@@ -232,6 +232,7 @@ impl Limits {
         let request_bytes_max = config.max_request_bytes().min(u32::MAX.into()) as usize;
         let catchup_entries =
             if_zero(config.snapshot_catchup_entries(), defaults.snapshot_catchup_entries());
+
         Limits {
             cpus: crate::common::resources::cpus(config.max_cpus()),
             memory: Arc::new(vfs::memory::memory_bytes().into()),

@@ -142,13 +142,16 @@ impl Threads {
                 .context("failed to start continuous backup")?;
             assert!(handle.backup.set(backup).is_ok(), "a member starts once");
         }
+
         start_network(handle, options, &parts.remotes, &parts.founders);
         disk::measure(&handle.store, true);
+
         let Parts { member, mut machine, wal, recovered, recorded, members, .. } = parts;
         machine.defer_reads_above(APPLY_READ_KEYS, APPLY_READ_BYTES);
         let at = (recovered.applied, Term(recovered.hard_state.term));
         let log_bytes_max = options.limits.raft_log_bytes_max() as u64;
         let cuts = Cuts::new(recorded, options.limits.snapshot_count, log_bytes_max);
+
         let storage = Arc::new(Inbox::new(usize::MAX));
         let outputs = Outputs { storage: storage.clone(), tasks: handle.tasks().clone() };
         let (wal, wal_thread) = Worker::new(WalLoop::new(handle, wal));
@@ -157,8 +160,10 @@ impl Threads {
             outputs,
             laps: Vec::new(),
         });
+
         let workers = Workers { handle: handle.clone(), wal, apply };
         let node_loop = node_loop(options, (member, members), recovered, workers)?;
+
         let inbox = storage.clone();
         let (running, ended) = mpsc::channel();
         let stall_limit = options.config.disk_stall_timeout().to_std();
@@ -181,6 +186,7 @@ impl Threads {
             node: spawn("node", handle, |handle| node_loop.run(handle))?,
             handle: handle.clone(),
         };
+
         if members > 1 && options.config.initial_election_tick_advance() {
             handle.tasks().spawn(advance_ticks(handle.clone(), election_ticks(options)));
         }
@@ -255,20 +261,25 @@ pub(crate) fn handle_parts(
     let reversible = Reversible::new(parts.reversible.take());
     let Parts { member, cluster, machine, recovered, .. } = &*parts;
     let shared = machine.shared().clone();
+
     let unfinished = shared.store.compacting().is_some();
     let compacted = shared.store.compact_revision();
     let finished = if unfinished { compacted - 1 } else { compacted };
+
     let term = api::ids::Term(recovered.hard_state.term);
     let progress = Progress::new(recovered.applied, term);
     let Options { config, limits, .. } = options;
     let status = Arc::new(MemberStatus::new(*member, *cluster, progress, shared, limits.clone()));
+
     let observers = Arc::new(Observers::start(config.name(), config, limits.slow_apply));
     // The first election takes a new cluster to term 2.
     let has_served = term.0 > 1;
     observers.audit.open(config, options.audit_classes, &status, &options.snap_dir, has_served)?;
+
     let metrics = observers.metrics.isolation.clone();
     let clients = Arc::new(Clients::new(config, limits, limits.background_threads(), metrics));
     clients.set_consumer(observers.clone());
+
     let window = Arc::new(backend::Window::new());
     let node_inbox = Arc::new(Inbox::new(limits.node_inbox_max));
     let proposer = Arc::new(Proposer::new(
@@ -278,6 +289,7 @@ pub(crate) fn handle_parts(
         node_inbox.clone(),
     ));
     let reader = Arc::new(Reader::new(status.clone(), observers.clone(), node_inbox.clone()));
+
     Ok(HandleParts {
         auth: Arc::new(auth::Authenticator::new(config, proposer.clone(), reader.clone())?),
         store: StoreHandle::new(StoreParts {
@@ -331,8 +343,10 @@ fn start_network(
         stream_bytes_max: options.limits.backlog_bytes_max(),
         timing: rafthttp::Timing { stalled: options.peer_stalled, ..rafthttp::Timing::default() },
     };
+
     let sink = Arc::new(peers::MemberSink(handle.clone()));
     handle.status.network.start(rafthttp::Transport::new(config, sink));
+
     for member in remotes.iter().filter(|member| member.id != handle.member()) {
         handle.status.network.add_remote(member.id, &member.peer_urls);
     }
@@ -381,6 +395,7 @@ fn node_loop(
         install_ms: snapshots::INSTALL_MS,
     };
     let snapshots = Snapshots::new(limits, recovered.snapshot.2.clone(), recovered.applied);
+
     // A proposal expires at a tick, and its waiter must not have timed out by then.
     let waiting_timeout =
         options.limits.request_timeout.saturating_sub(2 * options.limits.heartbeat);
@@ -391,11 +406,13 @@ fn node_loop(
         waiting_timeout_ms: waiting_timeout.as_millis() as u64,
         ..raft_node::Config::new(member, rand::rng().random())
     };
+
     let mut node = Node::new(config, recovered).context("failed to start raft")?;
     node.limit_bytes(options.limits.raft_bytes());
     if members <= 1 {
         node.advance_ticks(election_ticks(options) - 1);
     }
+
     let election_ms = options.limits.election_timeout.as_millis() as u64;
     let many = options.limits.one_thread_entries_max;
     let mut consensus = Consensus::new(node, snapshots, election_ms, many);

@@ -88,6 +88,7 @@ impl Demand {
         let passes = Vec::new();
         let mut estimate =
             Estimate { member, may_wait, demand, passes, lookups: 0, lookup_bytes: 0 };
+
         match write {
             Proposal::Put(put) => {
                 estimate.add_put(put);
@@ -109,6 +110,7 @@ impl Demand {
                     }
                     return Err(refusal);
                 }
+
                 // Kubernetes compares the revision of the one object that it writes.
                 if let ([compare], [only]) = (&txn.compare[..], &txn.success[..])
                     && let Some(Op::RequestPut(put)) = &only.request
@@ -131,6 +133,7 @@ impl Demand {
                 demand.is_urgent = (demand.is_exempt || write.revokes()) && !demand.is_long();
             }
         }
+
         Ok(estimate.demand)
     }
 
@@ -273,6 +276,7 @@ impl Estimate<'_> {
         if self.passes.is_empty() {
             return Ok(());
         }
+
         let store = &self.member.shared.store;
         let is_repetitive = overlap(self.passes.iter().map(|(range, _)| range)) > OVERLAP_MAX;
         let mut visits = 0;
@@ -289,6 +293,7 @@ impl Estimate<'_> {
                 Pass::Deletion => deleted += store.keys_in(range) as u64,
             }
         }
+
         // The index has no sizes of values, so the smaller of two upper bounds stands for them.
         let of_values = self.passes.iter().filter(|(_, pass)| *pass == Pass::Values);
         let depth = overlap(of_values.map(|(range, _)| range));
@@ -299,6 +304,7 @@ impl Estimate<'_> {
         if depth > OVERLAP_MAX && bytes > COMPARED_BYTES_MAX {
             return Err(too_expensive(&format!("read more than {COMPARED_BYTES_MAX} bytes")));
         }
+
         self.demand.deleted = store.stats().keys.min(deleted as usize);
         self.demand.keys += visits + (VALUE_WORK - 1) * values + (DELETE_WORK - 1) * deleted;
         Ok(())

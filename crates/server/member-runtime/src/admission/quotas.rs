@@ -189,6 +189,7 @@ impl PrefixQuotas {
             Proposal::Txn(txn) => [&txn.success, &txn.failure].map(|ops| rules::puts_of(ops)),
             Proposal::DeleteRange(_) | Proposal::Other(_) => return Ok(None),
         };
+
         let mut has_caught_up = false;
         let mut has_waited = false;
         loop {
@@ -197,17 +198,20 @@ impl PrefixQuotas {
             if charges.is_empty() {
                 return Ok(None);
             }
+
             if !has_caught_up && self.status.clock.now_ms() >= self.current_until_ms.load(Relaxed) {
                 self.catch_up().await?;
                 has_caught_up = true;
                 continue;
             }
+
             let mut checked = self.check(&charges, None);
             if let Checked::Exceeds(_) = checked
                 && let Some(deletion) = self.deletion_in(write)
             {
                 checked = self.check(&charges, Some(deletion));
             }
+
             match checked {
                 Checked::Fits(reserved) => return Ok(Some(Box::new(reserved))),
                 Checked::Exceeds(charge) => {
@@ -273,10 +277,12 @@ impl PrefixQuotas {
         let parts: Vec<_> = charges.iter().map(|it| (account_of(it), it.bytes)).collect();
         let store = &self.status.shared.store;
         let compacted = store.compact_revision();
+
         let mut accounts = self.accounts.lock();
         // Under this lock, a write that has left `in_flight` is part of the sizes.
         let backend = self.status.progress.db_counted();
         let sizes = store.sizes();
+
         for (charge, (account, _)) in charges.iter().zip(&parts) {
             let is_counted = sizes.is_complete(Some(charge.pattern));
             // No prefix is larger than the backend.
@@ -293,6 +299,7 @@ impl PrefixQuotas {
             }
         }
         drop(sizes);
+
         for (account, bytes) in &parts {
             *accounts.in_flight.entry(account.clone()).or_default() += bytes;
         }

@@ -97,10 +97,12 @@ impl Rules {
             counting: !sizes.is_complete(Some(pattern)),
             rejecting: false,
         };
+
         let literals = self.literals.iter();
         let mut uses: Vec<_> = literals
             .map(|(it, limit)| row(it, *limit, it.clone(), sizes.of(it, it).bytes))
             .collect();
+
         for (pattern, limit) in &self.wildcards {
             let mut listing = sizes.matches(pattern, LISTED_MAX + self.literals.len());
             listing.rows.retain(|(prefix, _)| !self.literals.contains_key(prefix));
@@ -111,6 +113,7 @@ impl Rules {
             let rows = listing.rows.into_iter();
             uses.extend(rows.map(|(prefix, size)| row(pattern, *limit, prefix, size.bytes)));
         }
+
         uses.sort_by_key(|used| Reverse((percent(used), used.bytes)));
         uses
     }

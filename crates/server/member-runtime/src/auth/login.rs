@@ -127,6 +127,7 @@ impl Passwords {
                     if !comparisons.enter(user) {
                         return Err(Error::TooManyRequests.into());
                     }
+
                     let user = user.to_owned();
                     let (sender, receiver) = watch::channel(None);
                     comparisons.pending.insert(digest, receiver.clone());
@@ -148,6 +149,7 @@ impl Passwords {
                 }
             }
         };
+
         let is_match = is_match.wait_for(Option::is_some).await.map(|is_match| *is_match);
         is_match.ok().flatten().ok_or_else(|| Error::Stopped.into())
     }

@@ -98,6 +98,7 @@ impl Authenticator {
         if !self.status.shared.auth().is_enabled() {
             return Ok(None);
         }
+
         if let Some(token) = &caller.token {
             let who = match &self.provider {
                 // Boxing keeps the futures of calls without a token small.
@@ -112,6 +113,7 @@ impl Authenticator {
             calls::note(|call| call.identified(&who.user));
             return Ok(Some(who));
         }
+
         if !self.trusts_certificates {
             return Ok(None);
         }
@@ -244,10 +246,12 @@ impl Authenticator {
         if self.status.shared.auth().user(&request.name).is_some() {
             self.proposer.observers.audit.note(|details| details.name("user", &request.name));
         }
+
         {
             let _turn = self.login_turn().await?;
             self.reader.linearizable().await?;
         }
+
         // No permit is held during the slow password check.
         loop {
             let revision = self.compare_password(&request).await?;
@@ -255,10 +259,12 @@ impl Authenticator {
                 let _turn = self.login_turn().await?;
                 self.propose_login(&request.name).await?
             };
+
             if revision != self.status.shared.auth().revision() {
                 tracing::info!("revision when password checked became stale; retrying");
                 continue;
             }
+
             if let Provider::Jwt(jwt) = &self.provider {
                 let who = Identity { user: request.name, revision: signed_at };
                 response.token = jwt.sign(&who, since_epoch());

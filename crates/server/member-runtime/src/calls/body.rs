@@ -39,6 +39,7 @@ impl Connection {
         let mut body = pin!(body);
         let mut whole = Vec::new();
         let mut memory = self.hold_unsent(0);
+
         while let Some(frame) = body.frame().await {
             let frame = frame.map_err(|error| BodyError::Broken(error.into().to_string()))?;
             let Ok(data) = frame.into_data() else { continue };
@@ -48,12 +49,14 @@ impl Connection {
                 self.refuse(Limit::RequestSize, Failure::new(Code::InvalidArgument, text.into()));
                 return Err(BodyError::TooLong);
             }
+
             let left = body.size_hint().lower().min((bytes_max - length) as u64) as usize;
             memory.receive(length, left).await.map_err(BodyError::Refused)?;
             whole.extend_from_slice(&data);
         }
         whole.shrink_to_fit();
         memory.set_waits_for_client(false);
+
         // Commas count only in a JSON document, because a form often has JSON in a value.
         let fields = match whole.trim_ascii_start().first() {
             Some(b'{' | b'[') => json_elements(&whole),

@@ -174,6 +174,7 @@ impl Turn {
         if self.has_started() {
             return self;
         }
+
         let connection = self.connection.clone();
         let queue = self.queue;
         let began = Instant::now();
@@ -181,6 +182,7 @@ impl Turn {
         let metrics = &connection.clients.metrics;
         let from = Sender { client: client.id, weight: client.weight, connection: connection.id };
         let (sender, receiver) = oneshot::channel();
+
         metrics.waiting[queue as usize].inc();
         let outstanding = connection.outstanding[queue as usize].load(Relaxed);
         gate.is_flooded.store(gate.load().is_flood(outstanding), Relaxed);
@@ -189,6 +191,7 @@ impl Turn {
             waiting.push(from, self.cost, (sender, self));
             gate.has_waiting.store(true, SeqCst);
         }
+
         if gate.load().has_capacity() {
             gate.dispatch();
         }

@@ -212,12 +212,14 @@ impl Connection {
     pub fn could_take(&self, more: usize, promised: usize, need: Need) -> bool {
         let budget = &self.clients.budget;
         let account = &self.account;
+
         // Connections and streams take more than they reserve, and can fill the memory between two
         // sweeps.
         if budget.reserved() > budget.measured_at.load(Relaxed) + budget.limits.memory_bytes() / 128
         {
             self.clients.measure(budget.own.load(Relaxed));
         }
+
         let buffers = if need == Need::Ahead { budget.buffers.load(Relaxed) / 2 } else { 0 };
         let usage = Usage {
             limit: budget.limit.load(Relaxed),
@@ -230,6 +232,7 @@ impl Connection {
                 self.held()
             },
         };
+
         let allows = usage.allows(more, need);
         if !allows && need != Need::Ahead {
             budget.lacks.store(true, Relaxed);

@@ -222,12 +222,14 @@ impl<T> Inbox<T> {
         state.is_waiting = true;
         state.wake_at = gather.enough();
         state.wake_first = matches!(gather, Gather::For(..));
+
         loop {
             if executor::must_halt() {
                 state.take(true, batch);
                 drop(state);
                 executor::halt();
             }
+
             let ripe_at = match gather {
                 Gather::For(_, linger) => state.since.map(|since| since + linger),
                 Gather::Nothing => None,
@@ -238,6 +240,7 @@ impl<T> Inbox<T> {
                 state.take(ripe, batch);
                 return;
             }
+
             let until = earliest(earliest(deadline, ripe_at), executor::next_halt_check());
             let Some(until) = until else {
                 self.filled.wait(&mut state);

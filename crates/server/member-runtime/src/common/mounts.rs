@@ -49,6 +49,7 @@ impl Mounts<'_> {
         // Of several mounts at one point, the last is visible.
         let above = mounts.filter(|(_, point, _)| path.starts_with(point));
         let (source, point, kind) = above.max_by_key(|(_, point, _)| point.components().count())?;
+
         let entries = self.fstab.lines().filter(|line| !line.trim_start().starts_with('#'));
         let mut expected = entries.filter_map(|line| line.split_whitespace().nth(1)).map(unescape);
         let why = if let Some(missing) =

@@ -154,8 +154,10 @@ async fn promote_with_leader(
     let is_learner = || handle.shared().membership().member(id).map(|member| member.is_learner);
     let was_learner = is_learner() == Some(true);
     let mut is_retry = false;
+
     while Deadline::now() < deadline {
         let leader = handle.status.wait_leader(deadline).await?;
+
         // An attempt whose response was lost may have succeeded.
         if std::mem::replace(&mut is_retry, true) && was_learner {
             handle.reader.linearizable().await?;
@@ -163,25 +165,12 @@ async fn promote_with_leader(
                 return Ok(handle.shared().membership().members().cloned().collect());
             }
         }
+
         for url in &leader.peer_urls {
-            let promotion = if leader.id == handle.member() {
-                match check_in_sync(handle, id).await {
-                    Ok(()) => Promotion::InSync,
-                    Err(failure) if failure.is(Error::NotLeader) => break,
-                    Err(failure) => Promotion::Refused(failure),
-                }
-            } else {
-                // A leader that has only handed over still responds, but a frozen one does not.
-                let replaced = async {
-                    handle.progress().wait_leader(|current| current != leader.id).await;
-                    sleep(handle.limits().election_timeout).await;
-                };
-                // A leader that runs etcd proposes the promotion itself.
-                crate::calls::note(|call| call.has_proposed = true);
-                tokio::select! {
-                    promotion = ask_leader(handle, (leader.id, url), id, token, deadline) => promotion,
-                    () = replaced => break,
-                }
+            let Some(promotion) =
+                consult_leader(handle, (leader.id, url), id, token, deadline).await
+            else {
+                break;
             };
             match promotion {
                 Promotion::Done(members) => return Ok(members),
@@ -189,24 +178,56 @@ async fn promote_with_leader(
                     return count_promotion(handle, propose_promotion(handle, id).await);
                 }
                 Promotion::Refused(failure) => return Err(failure),
-                Promotion::Unsupported => {
-                    let message = format!(
-                        "etcdserver: the leader did not complete the promotion, probably because a \
-                         client certificate cannot be forwarded; send the request to the leader, \
-                         {} ({})",
-                        leader.name,
-                        leader.client_urls.join(",")
-                    );
-                    return Err(Failure::new(Code::FailedPrecondition, message.into()));
-                }
+                Promotion::Unsupported => return Err(not_forwarded(&leader)),
                 Promotion::Retry(error) | Promotion::Unreachable(error) => {
                     tracing::debug!(%url, %error, "failed to forward a member promotion to the leader");
                 }
             }
         }
+
         sleep(RETRY).await;
     }
     Err(Error::Timeout.into())
+}
+
+/// Returns the leader's verdict on a promotion, or `None` if it is no longer the leader.
+async fn consult_leader(
+    handle: &Handle,
+    (leader, url): (MemberId, &str),
+    id: MemberId,
+    token: Option<&HeaderValue>,
+    deadline: Deadline,
+) -> Option<Promotion> {
+    if leader == handle.member() {
+        return match check_in_sync(handle, id).await {
+            Ok(()) => Some(Promotion::InSync),
+            Err(failure) if failure.is(Error::NotLeader) => None,
+            Err(failure) => Some(Promotion::Refused(failure)),
+        };
+    }
+
+    // A leader that has only handed over still responds, but a frozen one does not.
+    let replaced = async {
+        handle.progress().wait_leader(|current| current != leader).await;
+        sleep(handle.limits().election_timeout).await;
+    };
+    // A leader that runs etcd proposes the promotion itself.
+    crate::calls::note(|call| call.has_proposed = true);
+    tokio::select! {
+        promotion = ask_leader(handle, (leader, url), id, token, deadline) => Some(promotion),
+        () = replaced => None,
+    }
+}
+
+fn not_forwarded(leader: &Member) -> Failure {
+    let message = format!(
+        "etcdserver: the leader did not complete the promotion, probably because a \
+         client certificate cannot be forwarded; send the request to the leader, \
+         {} ({})",
+        leader.name,
+        leader.client_urls.join(",")
+    );
+    Failure::new(Code::FailedPrecondition, message.into())
 }
 
 async fn ask_leader(

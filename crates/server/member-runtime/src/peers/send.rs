@@ -86,16 +86,19 @@ pub(super) fn snapshot(handle: &Handle, message: Message) {
 fn send(handle: &Handle, mut message: Message) -> io::Result<()> {
     let flush = || disk::flush(&handle.store);
     let outgoing = Outgoing::open(&*handle.store.backend, handle.cluster(), flush)?;
+
     let mut urgency = Urgency::new(handle, MemberId(message.to));
     let mut pacer = Pacer::at_least(PLAN_RATE_MIN, handle.progress().db_counted());
     let image = outgoing.image(&mut |bytes| pacer.pass(urgency.hurries(), bytes))?;
     message.snapshot = Some(outgoing.snapshot.clone());
+
     let Some(transport) = handle.status.network.transport() else {
         return Err(io::ErrorKind::NotConnected.into());
     };
     let (feed, chunks) = tokio::sync::mpsc::channel(CHUNKS_MAX);
     let body = SnapshotBody::new(tokio_stream::wrappers::ReceiverStream::new(chunks));
     transport.send_snapshot(message, image.bytes(), body);
+
     // If the receiver disconnects, the feed fails, and the transport reports that to Raft.
     let mut pacer = Pacer::over(image.bytes());
     let mut send = |chunk: Bytes| {
@@ -105,6 +108,7 @@ fn send(handle: &Handle, mut message: Message) -> io::Result<()> {
         }
         feed.blocking_send(Ok(chunk)).map_err(|_| io::ErrorKind::BrokenPipe.into())
     };
+
     if let Err(error) = image.write(&mut send) {
         tracing::warn!(%error, "aborted sending a database snapshot");
         // Otherwise the receiver could mistake the partial data for a complete snapshot.

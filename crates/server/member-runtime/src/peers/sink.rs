@@ -61,9 +61,11 @@ impl Sink for MemberSink {
         messages.retain(|message| self.admit(message));
         let came = messages.len();
         self.0.observers().v2_stats.received(&messages, size_of_message);
+
         if self.0.progress().peer_bytes() > self.0.limits().queue_bytes_max() {
             return came;
         }
+
         if self.is_behind() {
             // The entry in a message of a read is only its ID.
             let writes =
@@ -78,6 +80,7 @@ impl Sink for MemberSink {
         if messages.is_empty() {
             return dropped;
         }
+
         let bytes = messages.iter().map(size_of_message).sum();
         self.0.progress().add_peer_bytes(bytes);
         self.0.node_inbox.handle_or_push(NodeEvent::Messages { messages, bytes });

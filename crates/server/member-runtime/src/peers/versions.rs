@@ -37,11 +37,13 @@ pub fn cluster_version(
         return Ok(Some(lowest.unwrap_or(release::MINIMUM).minor_only()));
     };
     let Some(lowest) = lowest else { return Ok(None) };
+
     if downgrade.enabled {
         let target = Version::parse(&downgrade.target_version).ok_or(InvalidTarget)?;
         if target == current {
             return Ok(None);
         }
+
         // A member may already run the target version, such as this release in a newer cluster.
         let is_own = lowest.minor_only() == release::OWN;
         let oldest = if is_own { Some(OLDEST_TARGET) } else { below(lowest) };
@@ -50,6 +52,7 @@ pub fn cluster_version(
         let next = below(current).filter(|next| target <= *next && Some(target) >= oldest);
         return next.map(Some).ok_or(InvalidTarget);
     }
+
     let lowest = lowest.minor_only();
     let rises = current < lowest && current.major == lowest.major;
     Ok(rises.then_some(lowest))

@@ -36,6 +36,7 @@ impl Proposer {
         if progress.stopping() {
             return Err(Error::Stopped.into());
         }
+
         change.id = self.next_id();
         if change.r#type() == ConfChangeType::ConfChangeRemoveNode
             && change.node_id == self.status.member.0
@@ -44,6 +45,7 @@ impl Proposer {
             // Otherwise the cluster would have no leader for an election timeout.
             self.hand_over_leadership().await;
         }
+
         let proposed = (change.r#type(), change.node_id);
         let mut outcome = pin!(self.outcome(self.wait_for(change.id)));
         while self.waiters.waits(change.id) {
@@ -53,6 +55,7 @@ impl Proposer {
             let id = change.id;
             let change = change.clone();
             self.node_inbox.push_always(NodeEvent::ProposeConfChange { change, checked_at });
+
             let is_discarded = async {
                 progress.wait_members_changed(checked_at).await;
                 self.waiters.waits(id) && leader_discards().await
@@ -62,6 +65,7 @@ impl Proposer {
                 true = is_discarded => {}
             }
         }
+
         self.conclude(proposed, outcome.await)
     }
 
@@ -133,6 +137,7 @@ impl Proposer {
         if voters.len() <= 1 {
             return;
         }
+
         let others = voters.into_iter().filter(|id| *id != self.status.member);
         let connected = others.filter_map(|id| Some((self.status.active_since(id)?, id)));
         let Some((_, transferee)) = connected.min() else {
@@ -140,6 +145,7 @@ impl Proposer {
             tracing::warn!("local-member-id" = %self.status.member, error, "leadership transfer failed");
             return;
         };
+
         // Raft abandons the transfer by this time. A transferee that disconnects is not waited for.
         let limit = self.status.limits.election_timeout + self.status.limits.heartbeat;
         let gone = async {
@@ -153,6 +159,7 @@ impl Proposer {
             transferred = self.transfer_leader(transferee, limit) => transferred,
             gone = gone => gone,
         };
+
         if let Err(failure) = transferred {
             let error = failure.message();
             tracing::warn!("local-member-id" = %self.status.member, %error, "leadership transfer failed");

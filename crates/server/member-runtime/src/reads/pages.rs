@@ -141,6 +141,7 @@ impl Pager {
         let mut checked = Instant::now();
         let mut bytes = 0;
         let mut count = 0;
+
         while !source.is_done()
             && let Ok(slot) = sender.reserve().await
         {
@@ -150,11 +151,13 @@ impl Pager {
                 meter.is_current = false;
                 checked = Instant::now();
             }
+
             let page;
             (page, bytes) = loop {
                 if meter.has_missing() {
                     self.readers.loader.values(&self.store, meter.take_missing()).await;
                 }
+
                 let turn =
                     take_turn(payer.as_ref(), fair::cost(0, bytes as u64, PAGE_KEYS as u64)).await;
                 let store = self.store.clone();
@@ -168,6 +171,7 @@ impl Pager {
                     break page;
                 }
             };
+
             if let Some(of_source) = &mut of_source {
                 of_source.resize(source.held());
             }

@@ -79,6 +79,7 @@ impl MemberStatus {
                     false => Ok(member.clone()),
                 };
             }
+
             // The leader may be known before the entry that adds it is applied.
             let poll = sleep(self.limits.election_timeout);
             let change = async {

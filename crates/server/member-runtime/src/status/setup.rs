@@ -33,15 +33,18 @@ impl Setup {
         if peer_urls == Config::default().initial_advertise_peer_urls().texts() {
             peer_urls.clear();
         }
+
         let listed = config.initial_members().into_iter().flat_map(|members| members.0);
         let listed = listed.map(|(name, urls)| {
             let peer_urls = urls.iter().map(ToString::to_string).collect();
             Member { name, peer_urls, ..Member::default() }
         });
+
         let absolute = |dir: &str| match std::path::absolute(Path::new(dir)) {
             Ok(path) => path.display().to_string(),
             Err(_) => dir.to_owned(),
         };
+
         let audit_log = Path::new(&config.audit().path);
         // A path such as /dev/stdout is not a file.
         let is_file = !audit_log.as_os_str().is_empty()
@@ -51,6 +54,7 @@ impl Setup {
         if let Some(reason) = &audit_log_risk {
             tracing::warn!(reason, "the audit log is not on durable storage");
         }
+
         Setup {
             shared: config.shared_settings(),
             audit_log_risk,

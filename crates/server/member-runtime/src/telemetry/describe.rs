@@ -21,6 +21,7 @@ pub fn entry(data: &[u8]) -> String {
 pub fn raft(request: &InternalRaftRequest) -> String {
     let header = request.header.as_ref().map(header).unwrap_or_default();
     let old = |what: String| format!("header:<{header}> {what}");
+
     if let Some(grant) = &request.lease_grant {
         return old(format!("lease_grant:<ttl:{}-second id:{:016x}>", grant.ttl, grant.id));
     }
@@ -42,6 +43,7 @@ pub fn raft(request: &InternalRaftRequest) -> String {
     if let Some(request) = &request.txn {
         return old(format!("txn:<{}>", txn(request)));
     }
+
     let what = others(request);
     let space = if what.is_empty() { "" } else { " " };
     format!("header:{{{header}}}{space}{what}")
@@ -58,6 +60,7 @@ fn others(request: &InternalRaftRequest) -> String {
             })*
         };
     }
+
     first! {
         range: "KV/Range",
         delete_range: "KV/DeleteRange",
@@ -78,6 +81,7 @@ fn others(request: &InternalRaftRequest) -> String {
         auth_role_grant_permission: "Auth/RoleGrantPermission",
         auth_role_revoke_permission: "Auth/RoleRevokePermission",
     }
+
     if let Some(request) = &request.lease_checkpoint {
         let of = |lease: &api::etcdserverpb::LeaseCheckpoint| {
             format!("checkpoints:{{ID:{} remaining_TTL:{}}}", lease.id, lease.remaining_ttl)
@@ -85,6 +89,7 @@ fn others(request: &InternalRaftRequest) -> String {
         let all: Vec<String> = request.checkpoints.iter().map(of).collect();
         return format!("lease_checkpoint:{{{}}}", all.join(" "));
     }
+
     if let Some(request) = &request.cluster_version_set {
         return format!("cluster_version_set:{{ver:{:?}}}", request.ver);
     }
@@ -104,6 +109,7 @@ fn others(request: &InternalRaftRequest) -> String {
         let ver = &request.ver;
         return format!("downgrade_info_set:{{enabled:{enabled} ver:{ver:?}}}");
     }
+
     String::new()
 }
 
@@ -183,6 +189,7 @@ fn compare(compare: &Compare) -> String {
     if target != CompareTarget::Version {
         write!(text, "target:{} ", target.as_str_name()).expect("writing to a string cannot fail");
     }
+
     bytes("key", &compare.key, &mut text);
     let redacted = matches!(compare.target_union, Some(TargetUnion::Value(_)));
     let (name, value) = match &compare.target_union {
@@ -197,6 +204,7 @@ fn compare(compare: &Compare) -> String {
         write!(text, "{name}:{value} ").expect("writing to a string cannot fail");
     }
     bytes("range_end", &compare.range_end, &mut text);
+
     // Redacted text has etcd's older form, with a space at the end.
     if redacted { text } else { text.trim_end().to_owned() }
 }

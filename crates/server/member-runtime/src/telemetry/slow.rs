@@ -29,6 +29,7 @@ pub fn log_call(call: &Record, limit: Duration) {
     if took <= limit && !tracing::enabled!(tracing::Level::DEBUG) {
         return;
     }
+
     let path = &*call.method;
     let ends = call.connection.ends;
     let response = call.response;
@@ -41,6 +42,7 @@ pub fn log_call(call: &Record, limit: Duration) {
         None if counted => (0, 0),
         _ => (-1, -1),
     };
+
     let start = logging::timestamp(SystemTime::now() - took);
     let remote = ends.remote.map_or("No remote client info.".to_owned(), |end| end.to_string());
     macro_rules! line {
@@ -59,6 +61,7 @@ pub fn log_call(call: &Record, limit: Duration) {
             )
         };
     }
+
     if tracing::enabled!(tracing::Level::DEBUG) {
         line!(debug);
     } else {

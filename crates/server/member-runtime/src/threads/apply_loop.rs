@@ -107,6 +107,7 @@ impl ApplyLoop {
             // The member is stopping. It will resume from its current state at the next start.
             return;
         }
+
         tracing::info!(
             "current-applied-index" = self.applier.at().0.0,
             "incoming-leader-snapshot-index" = metadata.index,
@@ -114,6 +115,7 @@ impl ApplyLoop {
             "applying snapshot"
         );
         handle.observers().metrics.snapshots_applying.inc();
+
         let had_quotas = !handle.shared().membership().quotas().is_empty();
         let install = || {
             let (done, replaced) = mpsc::channel();
@@ -128,6 +130,7 @@ impl ApplyLoop {
         if let Err(error) = self.applier.restore(at, &*handle.store.backend, &mut hooks, install) {
             fatal("failed to restore the snapshot received from the leader", &error);
         }
+
         handle.observers().metrics.snapshots_applying.dec();
         tracing::info!("applied-index" = at.0.0, "applied snapshot");
         if had_quotas && handle.shared().membership().quotas().is_empty() {

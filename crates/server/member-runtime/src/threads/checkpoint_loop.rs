@@ -42,18 +42,12 @@ fn on<const THREADS: usize>(work: &(dyn Fn() + Sync)) {
 /// Runs until the sender of `ended` is dropped.
 pub(crate) fn run(handle: &Handle, ended: &mpsc::Receiver<()>) {
     let store = &handle.shared().store;
-    match &store.origin {
-        Origin::Rows => {}
-        Origin::Refused(error) => {
-            tracing::warn!(%error, "could not use the index checkpoint; rebuilt the index from all revisions");
-        }
-        Origin::Checkpoint { revision, added, removed } => {
-            tracing::info!(revision, added, removed, "restored the index from its checkpoint");
-        }
-    }
+    log_origin(&store.origin);
+
     let dir = dir(&handle.fs, &handle.snap_dir, handle.limits().cpus);
     let mut checkpointer = Checkpointer::new(store, dir, CheckpointRules::default());
     let mut pause = Duration::ZERO;
+
     while ended.recv_timeout(pause) == Err(mpsc::RecvTimeoutError::Timeout) {
         let began = Instant::now();
         let free_bytes = free_disk_space(&handle.snap_dir).unwrap_or(u64::MAX);
@@ -62,9 +56,22 @@ pub(crate) fn run(handle: &Handle, ended: &mpsc::Receiver<()>) {
                  revisions");
             CheckpointStep::Unused
         });
+
         if let CheckpointStep::Sealed { revision, bytes } = step {
             tracing::info!(revision, bytes, "saved an index checkpoint");
         }
         pause = step.pause(began.elapsed());
+    }
+}
+
+fn log_origin(origin: &Origin) {
+    match origin {
+        Origin::Rows => {}
+        Origin::Refused(error) => {
+            tracing::warn!(%error, "could not use the index checkpoint; rebuilt the index from all revisions");
+        }
+        Origin::Checkpoint { revision, added, removed } => {
+            tracing::info!(revision, added, removed, "restored the index from its checkpoint");
+        }
     }
 }

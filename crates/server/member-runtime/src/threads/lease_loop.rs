@@ -28,11 +28,13 @@ pub async fn run(handle: Handle) {
             () = executor::next_tick(if has_leases { INTERVAL } else { IDLE_INTERVAL }) => {}
             () = handle.progress().wait_stopping() => return,
         }
+
         let mut actions = Vec::new();
         let now = handle.status.clock.now_ms();
         // The actions are valid only in the lessor's term, so they are dropped after a leader
         // change.
         let Some(term) = tick(&handle, now, &mut actions) else { continue };
+
         for action in actions {
             match action {
                 LeaseAction::Revoke(ids) => {

@@ -207,6 +207,7 @@ impl Member for Host<'_> {
                 false => Err(io::Error::other("the renewal would delay the shutdown for too long")),
             };
         }
+
         let store = &self.handle.store;
         if self.handle.progress().stopping()
             || store.reversible.is_finalizing.load(Ordering::SeqCst)
@@ -216,6 +217,7 @@ impl Member for Host<'_> {
         if keeper::pins_too_much(store, view) || keeper::trouble(store).is_some() {
             return Err(io::Error::other("writes need the disk space that the renewal takes"));
         }
+
         if self.measured_at.elapsed() >= PAUSE {
             self.measured_at = Instant::now();
             let mut now = facts(self.handle);
@@ -225,6 +227,7 @@ impl Member for Host<'_> {
                 *published = now;
             }
         }
+
         if total > 0 {
             self.pacer.get_or_insert_with(|| Pacer::over(total)).pass(false, bytes as usize);
         }

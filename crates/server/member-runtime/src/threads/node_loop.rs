@@ -67,11 +67,13 @@ impl NodeLoop {
         if handle.shared().membership().is_removed(handle.member()) {
             announce_removal(handle);
         }
+
         let mut batch = Vec::new();
         let mut next_tick = Instant::now() + self.tick;
         let mut deadline = next_tick;
         let shared = Arc::new(SharedNode::new(handle.clone(), self));
         handle.node_inbox.set_stand_in(Arc::<SharedNode>::downgrade(&shared));
+
         loop {
             handle.node_inbox.drain_many(Some(deadline), Self::gather(handle), &mut batch);
             let mut slot = shared.node.lock();
@@ -80,18 +82,21 @@ impl NodeLoop {
                 executor::halt();
             }
             let node = slot.as_mut().expect("only this thread takes the node");
+
             let now = Instant::now();
             if now >= next_tick {
                 executor::guard(|| node.tick(handle, now, handle.status.clock.now_ms()));
                 // Missed ticks are not repeated, because that would shorten Raft's timeouts.
                 next_tick = now + node.tick;
             }
+
             if let Some(inline) = Shortcut::Inline.forced() {
                 node.consensus.force_inline(inline);
             }
             let stop = batch.iter().any(|event| matches!(event, NodeEvent::Stop));
             executor::guard(|| node.run_events(handle, batch.drain(..)));
             deadline = node.due_at(handle).min(next_tick);
+
             if let Some(node) = slot.take_if(|_| stop) {
                 handle.progress().set_serves_reads(false);
                 return node.workers.stop();
@@ -117,12 +122,14 @@ impl NodeLoop {
     fn tick(&mut self, handle: &Handle, now: Instant, now_ms: u64) {
         // This comes first, because the tick may make a late leader step down.
         self.warn_of_late_heartbeats(handle, now);
+
         let status = &handle.status;
         let store = &handle.store;
         let is_serving = status.progress.is_ready() && !status.progress.stopping();
         let works = is_serving && store.disks.is_usable() && store.corrupt_rows.reason().is_none();
         self.consensus.set_health(works, |member| status.active_since(member).is_some());
         self.consensus.limit_bytes(status.limits.raft_bytes());
+
         match self.consensus.tick(now_ms) {
             Ticked::Passed => {}
             Ticked::Yielding(transferee) => tracing::info!(
@@ -138,6 +145,7 @@ impl NodeLoop {
             }
             Ticked::Skipped => return,
         }
+
         handle.status.events.ticked(now_ms);
     }
 
@@ -217,6 +225,7 @@ impl NodeLoop {
             }
             NodeEvent::Paced | NodeEvent::Stop => return,
         };
+
         self.consensus.handle(input, now_ms);
     }
 }

@@ -69,11 +69,13 @@ pub(crate) fn run(handle: &Handle, inbox: &Arc<Inbox<StorageEvent>>) {
     let mut step_at = next_step(handle);
     let mut waiting = Waiting::default();
     let mut look_at = Instant::now() + IDLE_LOOK;
+
     loop {
         let rule = &handle.limits().commits.for_pages_of(handle.store.disks.page_bytes());
         let wait_ms = schedule.due_ms(rule).map(|due_ms| due_ms.saturating_sub(now_ms()));
         let flush_at = wait_ms.and_then(|ms| Instant::now().checked_add(Duration::from_millis(ms)));
         inbox.drain([Some(look_at), flush_at, step_at].into_iter().flatten().min(), &mut batch);
+
         if is_due(Some(look_at)) {
             refresh_size(&handle.store);
             // If the memory has shrunk, writes may now be waiting for this commit.
@@ -82,6 +84,7 @@ pub(crate) fn run(handle: &Handle, inbox: &Arc<Inbox<StorageEvent>>) {
             }
             look_at = Instant::now() + IDLE_LOOK;
         }
+
         let mut stop = false;
         for event in batch.drain(..) {
             match event {
@@ -101,6 +104,7 @@ pub(crate) fn run(handle: &Handle, inbox: &Arc<Inbox<StorageEvent>>) {
                 StorageEvent::Stop => stop = true,
             }
         }
+
         if schedule.take_due(rule, now_ms()) || stop {
             flush_in_background(&handle.store);
             look_at = Instant::now() + IDLE_LOOK;
@@ -108,6 +112,7 @@ pub(crate) fn run(handle: &Handle, inbox: &Arc<Inbox<StorageEvent>>) {
         if stop {
             return;
         }
+
         if is_due(step_at) {
             waiting.check(handle);
             step_at = compaction_step(handle);
@@ -220,12 +225,14 @@ fn restore(handle: &Handle, at: (RaftIndex, Term), v2: Vec<Op>) -> Vec<(LeaseId,
     let (index, term) = at;
     let path = received::received_path(&handle.snap_dir, index);
     tracing::info!(path = %path.display(), "snapshot-index" = index.0, "restoring the backend from a snapshot");
+
     let broken = |error: &dyn std::fmt::Display| -> ! {
         fatal(&format!("failed to read the snapshot {}", path.display()), error)
     };
     let comparing = crate::peers::RECEIVED_FILES.lock();
     let db = received::open(&*handle.fs, &path).unwrap_or_else(|error| broken(&error));
     drop(comparing);
+
     let imported = backend::image::import(&db).inspect(|_| handle.store.disks.store_pulse.beat());
     let store = &handle.shared().store;
     // The window is discarded along with its scheduled flush, so later writes must schedule a new
@@ -234,6 +241,7 @@ fn restore(handle: &Handle, at: (RaftIndex, Term), v2: Vec<Op>) -> Vec<(LeaseId,
     let replaced = parts(&handle.store).install(at, imported, v2);
     let replaced = replaced.unwrap_or_else(|error| broken(&error));
     drop(db);
+
     if replaced.unfinished_compaction.is_none() {
         handle.store.compactions.finish(store.compact_revision());
     }
@@ -244,6 +252,7 @@ fn restore(handle: &Handle, at: (RaftIndex, Term), v2: Vec<Op>) -> Vec<(LeaseId,
     measure(&handle.store, true);
     let event = NodeEvent::Flushed { index, term };
     handle.node_inbox.push_quietly(event);
+
     tracing::info!(
         "snapshot-index" = index.0,
         revision = store.revision(),

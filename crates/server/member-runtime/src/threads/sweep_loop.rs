@@ -22,21 +22,25 @@ pub async fn run(handle: Handle) {
     let progress = &proposer.status.progress;
     let mut leader = progress.watch_leader();
     let mut last_route = None;
+
     loop {
         let now_ms = proposer.status.clock.now_ms();
         let left =
             proposer.waiters.expire(now_ms).map(|at_ms| Duration::from_millis(at_ms - now_ms));
+
         if now_ms >= read_at_ms {
             read_at_ms = now_ms + LIMIT_READING_MS;
             follow_memory(&handle, vfs::memory::memory_bytes());
         }
         let holds_memory = clients.sweep(now_ms);
+
         let route = (progress.term(), proposer.status.active_since(progress.leader()));
         if (route.1.is_some() || proposer.status.leads())
             && last_route.replace(route) != Some(route)
         {
             clients.begin_epoch();
         }
+
         let is_busy = holds_memory || left.is_some_and(|left| left <= EXPIRY_IDLE);
         tokio::select! {
             () = executor::next_tick(if is_busy { EXPIRY } else { EXPIRY_IDLE }) => {}

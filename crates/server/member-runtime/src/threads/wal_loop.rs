@@ -71,11 +71,13 @@ impl WalLoop {
     ) {
         let activity = handle.store.reversible.activity();
         let mut jobs = jobs.inspect(|job| activity.iter().for_each(|it| it.add_job(job)));
+
         while let Some(done) = self.step(handle, &mut jobs) {
             if let WalStep::Released(index, _) | WalStep::Restored(index, ..) = &done {
                 self.awaits_snapshot = false;
                 activity.inspect(|it| it.add_record(*index));
             }
+
             match done {
                 WalStep::Persisted { ready, .. } => on_persisted(ready),
                 WalStep::SnapshotFileWritten | WalStep::SnapshotRecorded => {}
@@ -95,6 +97,7 @@ impl WalLoop {
                 }
             }
         }
+
         self.prepare_segment_if_due(handle);
     }
 
@@ -106,6 +109,7 @@ impl WalLoop {
     ) -> Option<WalStep<RestoreSignal>> {
         self.writer.hold_from(handle.progress().log_held_from());
         self.follow_free_space(handle);
+
         let writer = &mut self.writer;
         let syncs = writer.stats().syncs;
         let began = Instant::now();
@@ -113,11 +117,13 @@ impl WalLoop {
         let done = done.unwrap_or_else(|failed| fatal(failed.what, &failed.error));
         let elapsed = began.elapsed();
         let took = elapsed.as_secs_f64();
+
         // The sync of a commit index alone has no result.
         if matches!(done, None | Some(WalStep::Persisted { .. })) && writer.stats().syncs > syncs {
             warn_of_sync(elapsed);
             handle.observers().metrics.wal_fsync.observe(took);
         }
+
         let done = done?;
         match &done {
             WalStep::Persisted { bytes, .. } => {

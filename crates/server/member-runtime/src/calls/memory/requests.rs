@@ -30,6 +30,7 @@ impl Connection {
         if bytes <= SMALL_BYTES || self.could_take(bytes, 0, Need::Ahead) {
             return Ok(self.hold(bytes));
         }
+
         let budget = &self.clients.budget;
         self.check_can_wait()?;
         let enter = |width: usize| {
@@ -40,9 +41,11 @@ impl Connection {
                 budget.lane.clone().acquire_many_owned(parts as u32).await.ok()
             }
         };
+
         let mut width = lane_bytes(&budget.limits);
         let mut lane = std::pin::pin!(enter(width));
         let mut moved = Instant::now();
+
         while moved.elapsed() < budget.limits.request_timeout {
             // A small change is not worth the request's place in the queue.
             let current = lane_bytes(&budget.limits);
@@ -50,6 +53,7 @@ impl Connection {
                 width = current;
                 lane.set(enter(width));
             }
+
             let fits = bytes <= width;
             let passed = budget.passed.load(Relaxed);
             if !fits && let Some(memory) = self.try_reserve(bytes, Need::Ordinary) {
@@ -64,6 +68,7 @@ impl Connection {
                 }
                 () = sleep(if fits { 100 * RETRY } else { RETRY }) => {}
             }
+
             if budget.passed.load(Relaxed) > passed {
                 moved = Instant::now();
             } else if let Some(memory) = self.try_reserve(bytes, Need::Ordinary) {
@@ -76,6 +81,7 @@ impl Connection {
                 break;
             }
         }
+
         Err(self.exhausted())
     }
 }

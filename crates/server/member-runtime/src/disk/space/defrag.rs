@@ -160,11 +160,13 @@ async fn defragment(handle: &Handle, cause: &'static str, spare: u64) {
         "current-db-size-in-use-bytes" = in_use,
         "defragmenting"
     );
+
     let began = Instant::now();
     let metrics = &handle.observers().metrics.store;
     metrics.defragmenting.set(1);
     let outcome = run_on_thread(handle.clone(), in_use, spare).await;
     metrics.defragmenting.set(0);
+
     match &outcome {
         Ok(()) => {
             metrics.defrag.observe(began.elapsed().as_secs_f64());
@@ -180,6 +182,7 @@ async fn defragment(handle: &Handle, cause: &'static str, spare: u64) {
         }
         Err(failure) => tracing::warn!(error = %failure.message(), "failed to defragment"),
     }
+
     // A request that arrived after a later compaction stays queued for the next defragmentation.
     let mut requests = handle.store.disks.requests.lock();
     for request in requests.extract_if(.., |request| request.revision <= compacted) {

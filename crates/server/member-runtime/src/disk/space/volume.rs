@@ -85,6 +85,7 @@ impl Volume {
         };
         let is_held = matches!(self.reserve, Reserve::Held { .. });
         let total = free.saturating_add(if is_held { RESERVE_BYTES } else { 0 });
+
         match self.reserve {
             Reserve::Held { .. } if is_full || free < RELEASE_BELOW_BYTES => {
                 self.reserve = Reserve::Released;
@@ -104,6 +105,7 @@ impl Volume {
             }
             _ => {}
         }
+
         let has_reserve = matches!(self.reserve, Reserve::Held { .. } | Reserve::Released);
         Free { for_puts: total.saturating_sub(if has_reserve { RESERVE_BYTES } else { 0 }), total }
     }

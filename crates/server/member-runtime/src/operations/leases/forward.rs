@@ -109,6 +109,7 @@ async fn send_to_leader(handle: &Handle, leader: &Member, ids: &[LeaseId]) -> Op
     let deadline = Instant::now() + limit;
     let forwards = &handle.forwards;
     let term = handle.progress().term();
+
     for url in &leader.peer_urls {
         if ids.len() > 1 && !forwards.is_single(leader.id, term) {
             match handle.peers.renew_all(url, ids, limit).await {
@@ -120,21 +121,32 @@ async fn send_to_leader(handle: &Handle, leader: &Member, ids: &[LeaseId]) -> Op
                 }
             }
         }
-        let each = stream::iter(ids.to_vec()).map(|id| async move {
-            let _turn = forwards.singles.acquire().await.ok()?;
-            match handle.peers.renew(url, id.0, time_left(deadline)).await {
-                Ok(ttl) => Some(Renewed::Alive(ttl)),
-                Err(LeaseError::NotFound) => Some(Renewed::Gone),
-                Err(LeaseError::Retry(error)) => {
-                    tracing::debug!(%url, %error, "failed to renew a lease at the leader");
-                    None
-                }
-            }
-        });
-        let each: Vec<Option<Renewed>> = each.buffered(SINGLE_AT_ONCE).collect().await;
+
+        let each = renew_singly(handle, url, ids, deadline).await;
         if each.iter().any(Option::is_some) {
             return Some(each.into_iter().map(|one| one.unwrap_or(Renewed::Undecided)).collect());
         }
     }
     None
+}
+
+/// Sends one request for each lease, as etcd requires. A request that fails yields `None`.
+async fn renew_singly(
+    handle: &Handle,
+    url: &str,
+    ids: &[LeaseId],
+    deadline: Instant,
+) -> Vec<Option<Renewed>> {
+    let each = stream::iter(ids.to_vec()).map(|id| async move {
+        let _turn = handle.forwards.singles.acquire().await.ok()?;
+        match handle.peers.renew(url, id.0, time_left(deadline)).await {
+            Ok(ttl) => Some(Renewed::Alive(ttl)),
+            Err(LeaseError::NotFound) => Some(Renewed::Gone),
+            Err(LeaseError::Retry(error)) => {
+                tracing::debug!(%url, %error, "failed to renew a lease at the leader");
+                None
+            }
+        }
+    });
+    each.buffered(SINGLE_AT_ONCE).collect().await
 }

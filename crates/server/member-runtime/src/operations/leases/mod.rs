@@ -66,6 +66,7 @@ pub async fn time_to_live(
 ) -> Result<LeaseTimeToLiveResponse, Failure> {
     let unknown = LeaseTimeToLiveResponse { id: request.id, ttl: -1, ..Default::default() };
     let deadline = Instant::now() + handle.limits().request_timeout;
+
     while Instant::now() < deadline {
         let leader = handle.status.wait_leader(deadline).await?;
         if leader.id == handle.member() {
@@ -90,6 +91,7 @@ pub async fn time_to_live(
                 }
             }
         }
+
         sleep(RETRY).await;
     }
     Err(Error::Timeout.into())

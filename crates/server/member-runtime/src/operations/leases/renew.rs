@@ -25,6 +25,7 @@ pub async fn renew(
     permit: impl Fn(LeaseId) -> Result<(), Failure>,
 ) -> Result<Vec<Renewed>, Failure> {
     let deadline = Instant::now() + handle.limits().request_timeout;
+
     if handle.status.leads() && handle.reader.ensure_leadership().await {
         // A grant or a revocation may be committed but not applied yet.
         let caught_up = handle.status.catch_up().await;
@@ -37,6 +38,7 @@ pub async fn renew(
             Err(LeaseFailure::NotPrimary | LeaseFailure::NotFound) => {}
         }
     }
+
     while Instant::now() < deadline {
         let leader = handle.status.wait_leader(deadline).await?;
         let permitted = permitted(ids, &permit)?;
@@ -46,6 +48,7 @@ pub async fn renew(
         } else {
             forward::renew(handle, permitted).await
         };
+
         if let Some(renewed) = renewed {
             return Ok(renewed);
         }
@@ -139,11 +142,13 @@ pub async fn renew_here(handle: &Handle, ids: &[LeaseId]) -> Result<Vec<Renewed>
     let renewals = &handle.renewals;
     let shared = &handle.shared();
     let clock = &handle.status.clock;
+
     let mut all = Vec::with_capacity(ids.len());
     for step in ids.chunks(STEP) {
         if !all.is_empty() {
             tokio::task::yield_now().await;
         }
+
         let begun = all.len();
         let checkpointed = renewals.renew(shared, step, clock.now_ms(), &mut all)?;
         if !checkpointed.is_empty() {
@@ -153,6 +158,7 @@ pub async fn renew_here(handle: &Handle, ids: &[LeaseId]) -> Result<Vec<Renewed>
             renewals.renew(shared, step, clock.now_ms(), &mut all)?;
         }
     }
+
     let asked_ms = clock.now_ms();
     if !is_trusted(handle, &all, asked_ms) {
         if !handle.reader.is_confirmed_leader().await {
@@ -160,6 +166,7 @@ pub async fn renew_here(handle: &Handle, ids: &[LeaseId]) -> Result<Vec<Renewed>
         }
         renewals.confirm(shared, ids, (asked_ms, clock.now_ms()), &mut all);
     }
+
     complete(handle, &all, asked_ms);
     Ok(all)
 }

@@ -165,6 +165,7 @@ impl Events {
                 None => std::future::pending().await,
             }
         };
+
         let reads = &reader.reads;
         tokio::select! {
             biased;

@@ -34,8 +34,24 @@ impl Allowance {
     }
 }
 
-/// The client, the method and the code of the calls that are counted together.
-pub(super) type Kind = [String; 3];
+/// What the calls that are counted together have in common.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct Kind<Name = String> {
+    pub(super) client: Name,
+    pub(super) method: Name,
+    pub(super) code: Name,
+}
+
+impl Kind<&str> {
+    fn shortened(self) -> Kind {
+        let shorten = |name: &str| name.chars().take(NAME_CHARS_MAX).collect::<String>();
+        Kind {
+            client: shorten(self.client),
+            method: shorten(self.method),
+            code: shorten(self.code),
+        }
+    }
+}
 
 /// The allowances, and the counts of the calls beyond them.
 #[derive(Default)]
@@ -48,30 +64,43 @@ pub(super) struct Anonymous {
 
 impl Anonymous {
     /// Returns whether a record of this size may be written. Otherwise it counts the call.
-    pub(super) fn admit(&mut self, kind: [&str; 3], bytes: usize, now_ms: u64) -> bool {
-        let is_tracked =
-            self.full_at_ms.len() < CLIENTS_MAX || self.full_at_ms.contains_key(kind[0]);
-        let client = if is_tracked { kind[0] } else { OTHERS };
-        let own = self.full_at_ms.get(client).copied().unwrap_or(0);
-        let all = OF_ALL.take(self.all_full_at_ms, bytes, now_ms);
-        if let Some((all, own)) = all.zip(OF_ONE.take(own, bytes, now_ms)) {
-            self.all_full_at_ms = all;
-            self.full_at_ms.retain(|_, at_ms| *at_ms > now_ms);
-            self.full_at_ms.insert(client.into(), own);
-            return true;
+    pub(super) fn admit(&mut self, kind: Kind<&str>, bytes: usize, now_ms: u64) -> bool {
+        let is_allowed = self.charge(kind.client, bytes, now_ms);
+        if !is_allowed {
+            self.count(kind.shortened(), now_ms);
         }
+        is_allowed
+    }
+
+    /// Takes `bytes` from the client's allowance and from the common one, or from neither.
+    fn charge(&mut self, client: &str, bytes: usize, now_ms: u64) -> bool {
+        let is_tracked =
+            self.full_at_ms.len() < CLIENTS_MAX || self.full_at_ms.contains_key(client);
+        let client = if is_tracked { client } else { OTHERS };
+
+        let own = self.full_at_ms.get(client).copied().unwrap_or(0);
+        let Some(own) = OF_ONE.take(own, bytes, now_ms) else { return false };
+        let Some(all) = OF_ALL.take(self.all_full_at_ms, bytes, now_ms) else { return false };
+
+        self.all_full_at_ms = all;
+        // A client whose allowance is full again needs no entry.
+        self.full_at_ms.retain(|_, at_ms| *at_ms > now_ms);
+        self.full_at_ms.insert(client.into(), own);
+        true
+    }
+
+    fn count(&mut self, mut kind: Kind, now_ms: u64) {
         if self.counts.is_empty() {
             self.counted_since_ms = now_ms;
         }
-        let mut kind = kind.map(|name| name.chars().take(NAME_CHARS_MAX).collect::<String>());
+
         if self.counts.len() >= COUNTS_MAX && self.counts.iter().all(|(it, _)| *it != kind) {
-            kind = [OTHERS; 3].map(str::to_owned);
+            kind = Kind { client: OTHERS, method: OTHERS, code: OTHERS }.shortened();
         }
         match self.counts.iter_mut().find(|(it, _)| *it == kind) {
             Some((_, count)) => *count += 1,
             None => self.counts.push((kind, 1)),
         }
-        false
     }
 
     /// Takes the counts if they are due at `now_ms`.
@@ -85,6 +114,10 @@ impl Anonymous {
 mod tests {
     use super::*;
 
+    fn put(client: &str) -> Kind<&str> {
+        Kind { client, method: "KV/Put", code: "Unauthenticated" }
+    }
+
     #[test]
     fn a_flood_from_many_addresses_adds_little_in_a_day_and_every_call_is_accounted_for() {
         let mut anonymous = Anonymous::default();
@@ -93,7 +126,7 @@ mod tests {
         for second in 0..=86_400 {
             let client = format!("addr:{second}");
             let now_ms = second * 1000;
-            if anonymous.admit([&client, "KV/Put", "Unauthenticated"], 200, now_ms) {
+            if anonymous.admit(put(&client), 200, now_ms) {
                 bytes += 200;
                 calls += 1;
             }
@@ -107,7 +140,7 @@ mod tests {
     #[test]
     fn one_client_cannot_use_up_the_allowance_of_another() {
         let mut anonymous = Anonymous::default();
-        let mut admit = |client| anonymous.admit([client, "KV/Put", "OK"], 1024, 0);
+        let mut admit = |client| anonymous.admit(put(client), 1024, 0);
         assert_eq!((0..1000).filter(|_| admit("addr:a")).count(), 64);
         assert!(admit("addr:b"));
     }

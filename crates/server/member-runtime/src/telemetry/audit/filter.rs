@@ -108,28 +108,33 @@ impl Filter {
         let AuditFilters { prefixes, exclude_prefixes, .. } = &self.lists;
         let is_audited = |used: &KeyUse| {
             let range = KeyRange::new(used.key.clone(), used.range_end.clone());
-            let matched = |pattern: &String| prefix::matched(pattern.as_bytes(), &used.key);
-            let overlaps = |pattern: &String| match &range {
-                KeyRange::Single(_) => matched(pattern).is_some(),
-                // Any range that reaches below the part before a wildcard may contain a match.
-                _ => {
-                    let fixed = pattern.split('*').next().unwrap_or_default().as_bytes();
-                    used.key.starts_with(fixed) || range.contains(fixed)
-                }
-            };
-            let is_within = |pattern: &String| {
-                matched(pattern).is_some_and(|prefix| match &range {
-                    KeyRange::Single(_) => true,
-                    KeyRange::Span(_, end) => *end <= prefix_end(prefix),
-                    KeyRange::From(_) => false,
-                })
-            };
             used.op == KeyOp::Permission
-                || (prefixes.is_empty() || prefixes.iter().any(overlaps))
-                    && !exclude_prefixes.iter().any(is_within)
+                || (prefixes.is_empty()
+                    || prefixes.iter().any(|it| Self::overlaps(used, &range, it)))
+                    && !exclude_prefixes.iter().any(|it| Self::is_within(used, &range, it))
         };
+
         let is_unfiltered = prefixes.is_empty() && exclude_prefixes.is_empty();
         is_unfiltered || keys.is_empty() || keys.iter().any(is_audited)
+    }
+
+    fn overlaps(used: &KeyUse, range: &KeyRange, pattern: &str) -> bool {
+        match range {
+            KeyRange::Single(_) => prefix::matched(pattern.as_bytes(), &used.key).is_some(),
+            // Any range that reaches below the part before a wildcard may contain a match.
+            _ => {
+                let fixed = pattern.split('*').next().unwrap_or_default().as_bytes();
+                used.key.starts_with(fixed) || range.contains(fixed)
+            }
+        }
+    }
+
+    fn is_within(used: &KeyUse, range: &KeyRange, pattern: &str) -> bool {
+        prefix::matched(pattern.as_bytes(), &used.key).is_some_and(|prefix| match range {
+            KeyRange::Single(_) => true,
+            KeyRange::Span(_, end) => *end <= prefix_end(prefix),
+            KeyRange::From(_) => false,
+        })
     }
 }
 

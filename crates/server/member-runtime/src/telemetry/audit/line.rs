@@ -89,7 +89,7 @@ pub(super) fn of_gap(member: &str, gap: Gap) -> String {
 }
 
 /// Returns the record of calls that were only counted.
-pub(super) fn of_count(member: &str, [client, method, code]: &Kind, count: u64) -> String {
+pub(super) fn of_count(member: &str, Kind { client, method, code }: &Kind, count: u64) -> String {
     let mut line = String::new();
     begin(&mut line, member);
     text(&mut line, ",\"client\":", client.as_bytes());
@@ -139,10 +139,12 @@ impl Line<'_> {
             write!(out, ",\"remote\":\"{remote}\"").expect(INFALLIBLE);
         }
         text(out, ",\"method\":", self.method.as_bytes());
+
         for (field, name) in &self.details.names {
             cut_text(out, &format!(",\"{field}\":"), name.as_bytes(), self.text_bytes_max());
         }
         self.write_keys(out);
+
         if let Some(succeeded) = self.details.succeeded {
             write!(out, ",\"succeeded\":{succeeded}").expect(INFALLIBLE);
         }
@@ -155,6 +157,7 @@ impl Line<'_> {
                 write!(out, "{lead}{number}").expect(INFALLIBLE);
             }
         }
+
         text(out, ",\"code\":", client::error::code_name(self.code).as_bytes());
         if self.is_uncertain() {
             out.push_str(",\"uncertain\":true");
@@ -190,12 +193,14 @@ impl Line<'_> {
         let is_short = !self.may_have_effect();
         let bytes_max = self.text_bytes_max();
         let mut listed = 0;
+
         for used in self.keys {
             if is_short && (listed == FAILED_KEYS_MAX || out.len() >= FAILED_LINE_BYTES) {
                 break;
             }
             out.push_str(if listed == 0 { ",\"keys\":[" } else { "," });
             listed += 1;
+
             text(out, "{\"op\":", used.op.name().as_bytes());
             cut_text(out, ",\"key\":", &used.key, bytes_max);
             if !used.range_end.is_empty() {
@@ -209,6 +214,7 @@ impl Line<'_> {
             }
             out.push('}');
         }
+
         if listed > 0 {
             out.push(']');
         }

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use tonic::Code;
 
 use super::{
-    anonymous::Anonymous,
+    anonymous::{Anonymous, Kind},
     filter::{Class, Filter},
     line::{self, Event, Line},
     restart::{self, Note},
@@ -55,10 +55,12 @@ impl Log {
     ) -> anyhow::Result<Log> {
         let filter = Filter::new(config, rpcs).map_err(anyhow::Error::msg)?;
         let path = Path::new(&config.path);
+
         // In an append-only file the partial record stays, and the next one begins a new line.
         let was_torn = restart::remove_partial_record(path).unwrap_or(false);
         let has_records = path.symlink_metadata().is_ok_and(|it| it.is_file() && it.len() > 0);
         let is_lower_bound = was_torn || lost.is_none() && (has_served || has_records);
+
         let mut file = logging::Rotating::with_settings(path, &config.rotation_json)
             .with_context(|| format!("failed to open the audit log {}", config.path))?;
         let log = Log {
@@ -73,6 +75,7 @@ impl Log {
             clock: Clock::start(),
             anonymous: Arc::default(),
         };
+
         let queue = log.queue.clone();
         let anonymous = log.anonymous.clone();
         let member = member.to_owned();
@@ -85,6 +88,7 @@ impl Log {
             );
         })
         .context("failed to start the thread of the audit log")?;
+
         // If the disk is still full, the log must be failing before the first request arrives.
         log.queue.settle(WRITE_TIMEOUT);
         Ok(log)
@@ -115,6 +119,7 @@ impl Log {
         thread_local! {
             static TEXT: RefCell<String> = const { RefCell::new(String::new()) };
         }
+
         // Under the policy to reject, the records of admitted calls are never dropped. Calls that
         // are not held back could grow the queue without bound.
         let may_drop = match line.event {
@@ -127,8 +132,10 @@ impl Log {
             },
             Event::Reveal | Event::Expiry | Event::Applied => false,
         };
+
         let is_limited = self.is_anonymous(line);
-        let kind = [line.client, line.method, client::error::code_name(line.code)];
+        let code = client::error::code_name(line.code);
+        let kind = Kind { client: line.client, method: line.method, code };
         TEXT.with_borrow_mut(|text| {
             line.write(text, &self.member, |text| {
                 if !is_limited || self.anonymous.lock().admit(kind, text.len(), self.clock.now_ms())

@@ -193,6 +193,7 @@ impl Audit {
     ) {
         let Some(log) = self.log.get() else { return };
         let keys = [key_use(KeyOp::Watch, range.start(), &range.end())];
+
         let filter = &log.filter;
         if filter.has_method(WATCH, true)
             && filter.has_client(client, &connection.anonymous.name)
@@ -236,10 +237,12 @@ impl Audit {
         {
             return;
         }
+
         let mut keys = Cow::Borrowed(&details.keys[..]);
         if keys.is_empty() && details.succeeded.is_none() {
             keys = subjects::of_read(call).into();
         }
+
         // A request of the v2 API, or one that was rejected before it was examined.
         let mut details = Cow::Borrowed(details);
         let is_examined = call.response.is_some()
@@ -258,6 +261,7 @@ impl Audit {
         if !log.filter.has_keys(&keys) {
             return;
         }
+
         let read_at = call.response.map_or(0, |response| response.revision);
         log.push(&Line {
             client: &call.client().name,

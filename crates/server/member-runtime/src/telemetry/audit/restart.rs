@@ -50,6 +50,7 @@ pub(super) fn remove_partial_record(log: &Path) -> io::Result<bool> {
     if !fs::symlink_metadata(log).is_ok_and(|found| found.is_file()) {
         return Ok(false);
     }
+
     let file = OpenOptions::new().read(true).write(true).open(log)?;
     let length = file.metadata()?.len();
     let mut whole = length;
@@ -63,6 +64,7 @@ pub(super) fn remove_partial_record(log: &Path) -> io::Result<bool> {
             break;
         }
     }
+
     // Other text is kept, in case the flag names the wrong file. A power loss can leave zeros.
     let start = &mut block[..(length - whole).min(9) as usize];
     file.read_exact_at(start, whole)?;

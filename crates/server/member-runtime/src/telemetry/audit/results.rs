@@ -34,6 +34,7 @@ impl Audit {
                 None => return,
             },
         };
+
         let is_awaited = self.log.get().is_some();
         let of_call = calls::note(|call| {
             if is_awaited {
@@ -45,6 +46,7 @@ impl Audit {
             let remote = connection.ends.remote;
             Write { client, origin, remote, kind, lease, is_awaited }
         });
+
         let write = of_call.unwrap_or_else(|| {
             let client: Arc<str> = format!("member:{}", self.member).into();
             let kind = if kind == WriteKind::Revocation { WriteKind::Expiry } else { kind };
@@ -98,6 +100,7 @@ impl Audit {
         }) else {
             return;
         };
+
         let mut details = Details { is_proposed: true, ..Details::default() };
         if !is_expiry {
             details.name("request", write.kind.name());
@@ -106,6 +109,7 @@ impl Audit {
             details.name("lease", format!("{lease:x}"));
         }
         subjects::of_changes(changes, &mut details);
+
         if log.filter.has_keys(&details.keys) {
             log.push(&Line {
                 client: &write.client,

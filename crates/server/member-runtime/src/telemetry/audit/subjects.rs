@@ -126,6 +126,7 @@ pub(crate) fn of_other(request: &InternalRaftRequest, details: &mut Details) {
             }
         )*};
     }
+
     names! {
         compaction: revision as "compact_revision";
         auth_user_add: name as "user";
@@ -140,10 +141,12 @@ pub(crate) fn of_other(request: &InternalRaftRequest, details: &mut Details) {
         auth_role_grant_permission: name as "role";
         auth_role_revoke_permission: role as "role";
     }
+
     let granted = request.lease_grant.as_ref().map(|it| it.id);
     if let Some(id) = granted.or(request.lease_revoke.as_ref().map(|it| it.id)) {
         details.name("lease", format!("{id:x}"));
     }
+
     if let Some(it) = request.auth_role_grant_permission.as_ref().and_then(|it| it.perm.as_ref()) {
         details.name("permission", it.perm_type().as_str_name());
         details.keys.push(key_use(KeyOp::Permission, &it.key, &it.range_end));
@@ -151,6 +154,7 @@ pub(crate) fn of_other(request: &InternalRaftRequest, details: &mut Details) {
     if let Some(it) = &request.auth_role_revoke_permission {
         details.keys.push(key_use(KeyOp::Permission, &it.key, &it.range_end));
     }
+
     if let Some(set) = &request.set_quota {
         let quota = set.quota.clone().unwrap_or_default();
         details.name("prefix", String::from_utf8_lossy(&quota.pattern));

@@ -148,6 +148,7 @@ impl Queue {
     ) {
         let mut lines = Vec::new();
         let mut gap = Gap::default();
+
         loop {
             periodic();
             let mut state = self.state.lock();
@@ -158,6 +159,7 @@ impl Queue {
                     (true, false) => continue,
                     (false, _) => {}
                 }
+
                 self.changed.wait_while_for(&mut state, |it| !it.closed, GATHER);
                 lines.shrink_to(WRITE_BYTES);
                 std::mem::swap(&mut lines, &mut state.lines);
@@ -166,11 +168,13 @@ impl Queue {
                 gap = state.gap;
             }
             drop(state);
+
             let mut written = self.write_lines(&mut lines, &mut write);
             if written.is_ok() && !gap.is_empty() {
                 written = self.write_lines(&mut gap_line(gap).into_bytes(), &mut write);
             }
             let error = written.err().map(|it| it.to_string());
+
             let mut state = self.state.lock();
             state.taken = lines.len();
             state.taken_records = count_lines(&lines);
@@ -178,6 +182,7 @@ impl Queue {
                 let records = state.gap.records - std::mem::take(&mut gap).records;
                 state.gap = Gap { records, is_lower_bound: false };
             }
+
             let is_full = state.lines.len() + state.taken >= QUEUE_BYTES_MAX;
             self.failing.store(error.is_some() || is_full, Ordering::Relaxed);
             self.changed.notify_all();
@@ -186,6 +191,7 @@ impl Queue {
                 (Some(_), None) => tracing::info!("the audit log is being written again"),
                 _ => {}
             }
+
             if state.error.is_some() {
                 if state.closed {
                     state.abandoned = true;

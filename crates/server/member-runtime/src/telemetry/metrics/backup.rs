@@ -12,11 +12,13 @@ impl Backup {
             let has = status.problems.iter().any(|problem| problem.aspect.name() == name);
             self.problems.with_label_values(&[name]).set(i64::from(has));
         }
+
         self.lag.set(seconds(status.behind_ms));
         self.revision.set(status.revision);
         self.entries.set(i64::try_from(status.entries_behind).unwrap_or(i64::MAX));
         self.time.set(seconds(status.time_ms));
         self.base_time.set(seconds(status.full_backup_time_ms));
+
         let now_ms = crate::common::clock::unix_ms();
         let begun_ms = status.timeline.map_or(now_ms, |history| history.start_ms);
         let age = |ms| seconds(now_ms.saturating_sub(if ms == 0 { begun_ms } else { ms }));
@@ -25,6 +27,7 @@ impl Backup {
         self.verify_failed.set(i64::from(!status.verify_error.is_empty()));
         self.ships
             .set(i64::from(matches!(status.doing, Doing::Shipping | Doing::AwaitingFullBackup)));
+
         let counters = [
             (&self.segments, status.segments),
             (&self.bytes, status.bytes),

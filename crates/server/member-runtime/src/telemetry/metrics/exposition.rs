@@ -46,25 +46,30 @@ fn refresh_gauges(handle: &Handle) {
     let progress = handle.progress();
     let (allocated, in_use) = progress.db_size();
     let store = &handle.shared().store;
+
     gauges.has_leader.set(i64::from(progress.leader().0 != 0));
     gauges.is_leader.set(i64::from(progress.leader() == handle.member()));
     gauges.committed.set(progress.committed().0 as i64);
     gauges.applied.set(progress.applied().0 as i64);
+
     gauges.db_size.set(progress.db_counted() as i64);
     gauges.db_file.set(allocated as i64);
     gauges.db_in_use.set(progress.db_counted() as i64);
     gauges.db_file_in_use.set(in_use as i64);
     gauges.quota.set(handle.limits().quota_bytes);
+
     gauges.keys.set(store.stats().keys as i64);
     gauges.revision.set(store.revision());
     gauges.compact_revision.set(store.compact_revision());
     let waited_ms = handle.store.waiting_compaction().map_or(0, |(_, waited_ms)| waited_ms);
     gauges.compaction_waiting.set((waited_ms / 1000) as i64);
+
     if let Some(watch) = *handle.watch_stats.lock() {
         gauges.watchers.set(watch.watchers as i64);
         gauges.watch_streams.set(watch.streams as i64);
         gauges.slow_watchers.set(watch.slow_watchers as i64);
     }
+
     gauges.auth_revision.set(handle.shared().auth().revision() as i64);
     gauges.version.with_label_values(&[api::version::SERVER]).set(1);
     gauges.server_id.with_label_values(&[handle.member().to_string()]).set(1);

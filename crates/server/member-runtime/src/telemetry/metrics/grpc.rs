@@ -44,6 +44,7 @@ impl GrpcMetrics {
         let Grpc { started, received, sent, handled, requests, received_bytes, sent_bytes } =
             Grpc::new(r);
         let seconds = extensive.then(|| GrpcExtensive::new(r).seconds);
+
         let mut methods = HashMap::new();
         for (path, kind) in all() {
             let (service, method) = path[1..].split_once('/').expect("a method is in a service");
@@ -65,6 +66,7 @@ impl GrpcMetrics {
             };
             methods.insert(path, Arc::new(counters));
         }
+
         GrpcMetrics { methods, requests, versions: RwLock::default() }
     }
 

@@ -135,26 +135,33 @@ fn snapshots(page: &mut Page, peers: &Peers, stats: &Stats) {
     let help = "Snapshots currently being sent to the peer.";
     let inflight = ("etcd_network_snapshot_send_inflights_total", "gauge", help);
     page.numbers(inflight, Label::To, peers, |peer| peer.snapshot_send_inflight.get(), None);
+
     let sent = ("etcd_network_snapshot_send_success", "counter", "Snapshots sent to the peer.");
     page.numbers(sent, Label::To, peers, |peer| count(peer.snapshot_send_success.get()), None);
+
     let help = "Failed attempts to send a snapshot to the peer.";
     let failed = ("etcd_network_snapshot_send_failures", "counter", help);
     page.numbers(failed, Label::To, peers, |peer| count(peer.snapshot_send_failures.get()), None);
+
     let took =
         ("etcd_network_snapshot_send_total_duration_seconds", "Time taken to send a snapshot.");
     page.histogram(took, Label::To, peers, |peer| peer.snapshot_send_took.read());
+
     let help = "Snapshots currently being received from the peer.";
     let inflight = ("etcd_network_snapshot_receive_inflights_total", "gauge", help);
     page.numbers(inflight, Label::From, peers, |peer| peer.snapshot_receive_inflight.get(), None);
+
     let help = "Snapshots received from the peer.";
     let received = ("etcd_network_snapshot_receive_success", "counter", help);
     let value = |peer: &PeerStats| count(peer.snapshot_receive_success.get());
     page.numbers(received, Label::From, peers, value, None);
+
     let help = "Failed attempts to receive a snapshot from the peer.";
     let failed = ("etcd_network_snapshot_receive_failures", "counter", help);
     let unknown = ("From=\"UNKNOWN_SNAPSHOT_SENDER\"", stats.unknown_snapshot_failures.get());
     let value = |peer: &PeerStats| count(peer.snapshot_receive_failures.get());
     page.numbers(failed, Label::From, peers, value, Some(unknown));
+
     let help = "Time taken to receive a snapshot from the peer.";
     let took = ("etcd_network_snapshot_receive_total_duration_seconds", help);
     page.histogram(took, Label::From, peers, |peer| peer.snapshot_receive_took.read());

@@ -55,9 +55,11 @@ fn times_and_memory(page: &mut Page) {
         stat.rsplit_once(')').map_or(vec![], |(_, rest)| rest.split_whitespace().collect());
     // Fields are numbered as in proc(5), where the first one after the name is 3.
     let field = |number: usize| fields.get(number - 3).and_then(|value| value.parse::<f64>().ok());
+
     let ticks = rustix::param::clock_ticks_per_second() as f64;
     let cpu = field(14).zip(field(15)).map(|(user, system)| (user + system) / ticks);
     page.add("process_cpu_seconds_total", "counter", "User and system CPU time used.", cpu);
+
     let booted = fs::read_to_string("/proc/stat").unwrap_or_default();
     let booted = booted.lines().find_map(|line| line.strip_prefix("btime ")?.parse::<f64>().ok());
     let start = booted.zip(field(22)).map(|(booted, start)| booted + start / ticks);
@@ -67,6 +69,7 @@ fn times_and_memory(page: &mut Page) {
         "Unix time at which the process started.",
         start,
     );
+
     page.add("process_virtual_memory_bytes", "gauge", "Virtual memory size.", field(23));
     let most = getrlimit(Resource::As).current;
     let most = Some(most.map_or("1.8446744073709552e+19".to_owned(), |most| most.to_string()));
@@ -76,6 +79,7 @@ fn times_and_memory(page: &mut Page) {
         "Limit on the virtual memory size.",
         most,
     );
+
     let page_bytes = rustix::param::page_size() as f64;
     let resident = field(24).map(|pages| pages * page_bytes);
     page.add(
@@ -84,6 +88,7 @@ fn times_and_memory(page: &mut Page) {
         "Resident memory size, including mapped pages of the backend file.",
         resident,
     );
+
     page.add("go_threads", "gauge", "Operating system threads of the process.", field(20));
 }
 
@@ -121,6 +126,7 @@ fn runtime(page: &mut Page, tasks: &tokio::runtime::Handle) {
         "Tasks in the main async runtime, in place of goroutines.",
         Some(alive),
     );
+
     let workers = tasks.metrics().num_workers();
     page.add(
         "go_sched_gomaxprocs_threads",
@@ -128,12 +134,14 @@ fn runtime(page: &mut Page, tasks: &tokio::runtime::Handle) {
         "Worker threads of the main async runtime.",
         Some(workers),
     );
+
     let help = "Always 1; the label names the minimum Rust version in place of a Go version.";
     writeln!(
         page.0,
         "# HELP go_info {help}\n# TYPE go_info gauge\ngo_info{{version=\"{TOOLCHAIN}\"}} 1"
     )
     .expect("writing to a string cannot fail");
+
     let memory = crate::telemetry::profile::Memory::now();
     let help = "Requested size of all live heap allocations.";
     for name in ["alloc", "heap_alloc", "heap_inuse"] {

@@ -111,6 +111,7 @@ pub fn deletion(request: &DeleteRangeRequest) -> Vec<KeyValue> {
 pub fn transaction(request: &TxnRequest, read_only: bool) -> Vec<KeyValue> {
     let first_compared =
         request.compare.iter().map(|compare: &Compare| &compare.key).find(|key| !key.is_empty());
+
     let ops = || request.success.iter().filter_map(|op: &RequestOp| op.request.as_ref());
     let key = |op: &Op| match op {
         Op::RequestPut(put) => put.key.clone(),
@@ -128,6 +129,7 @@ pub fn transaction(request: &TxnRequest, read_only: bool) -> Vec<KeyValue> {
         Op::RequestPut(put) => Some(put.lease),
         _ => None,
     });
+
     vec![
         bytes("compare_first_key", first_compared.map_or(&[], |key| key)),
         bytes("success_first_key", &ops().map(key).find(|key| !key.is_empty()).unwrap_or_default()),

@@ -79,6 +79,7 @@ impl Collector {
         let address = listener.local_addr().unwrap().to_string();
         let seen: Arc<Mutex<Vec<Seen>>> = Arc::default();
         let sink = seen.clone();
+
         tokio::spawn(async move {
             while let Ok((socket, _)) = listener.accept().await {
                 let sink = sink.clone();
@@ -90,6 +91,7 @@ impl Collector {
                         let length = u32::from_be_bytes(body[1..5].try_into().unwrap()) as usize;
                         assert_eq!((body[0], length), (0, body.len() - 5));
                         sink.lock().extend(read(&body[5..]));
+
                         let mut trailers = HeaderMap::new();
                         trailers.insert("grpc-status", "0".parse().unwrap());
                         let frames = [
@@ -101,6 +103,7 @@ impl Collector {
                         )))
                     }
                 });
+
                 tokio::spawn(
                     hyper::server::conn::http2::Builder::new(TokioExecutor::new())
                         .serve_connection(TokioIo::new(socket), service),

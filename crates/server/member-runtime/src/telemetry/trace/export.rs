@@ -66,6 +66,7 @@ pub(crate) async fn run(mut spans: Spans, mut closing: watch::Receiver<bool>, to
             }
             return;
         }
+
         tokio::select! {
             () = collector.send_with_retries(&batch) => {}
             _ = closing.wait_for(|closing| *closing) => {}

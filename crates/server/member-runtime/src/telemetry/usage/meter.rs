@@ -76,6 +76,7 @@ impl Meter {
             self.drain(&mut shard);
             shard.slot = now_ms / SLOT_MS;
         }
+
         let is_same = |it: &&mut Pending| {
             let is_same_call = match (&it.call, call) {
                 (Some(own), Some(call)) => Arc::ptr_eq(&own.0, call.0) && *own.1 == *call.1,
@@ -86,6 +87,7 @@ impl Meter {
         if let Some(pending) = shard.pending.iter_mut().find(is_same) {
             return pending.counts.add(counts);
         }
+
         if shard.pending.len() == PENDING_MAX {
             self.drain(&mut shard);
         }

@@ -76,6 +76,7 @@ async fn count(handle: &Handle) {
                 step => return step,
             }
         };
+
         let step = executor::blocking(steps).await;
         quotas.has_count_failed.store(matches!(step, Ok(Err(_))), Relaxed);
         match step {

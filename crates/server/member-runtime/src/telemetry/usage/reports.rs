@@ -221,6 +221,7 @@ fn assemble(handle: &Handle, watchers: &[Surveyed]) -> TopResponse {
     let window = usage.meter.window(usage.clock.now_ms());
     let [mut clients, mut prefixes, mut methods] = window.loads.map(Loads::new);
     let mut total = Load { watchers: watchers.len() as u64, ..load(b"", window.total) };
+
     let streams = usage.streams.lock().clone();
     for watcher in watchers {
         let client = streams.get(&watcher.key.stream).map_or(INTERNAL, |name| name);
@@ -231,6 +232,7 @@ fn assemble(handle: &Handle, watchers: &[Surveyed]) -> TopResponse {
         methods.of(b"Watch/Watch").watchers = total.watchers;
     }
     total.leases = count_leases(handle, &mut clients, &mut prefixes);
+
     let slow = usage.slow.lock().iter().cloned().collect();
     TopResponse {
         header: Some(handle.status.header(0)),

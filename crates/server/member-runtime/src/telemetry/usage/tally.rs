@@ -85,6 +85,7 @@ impl Usage {
             call,
             Counts { requests: 1, bytes, cost: cost.micros(), errors: has_failed.into() },
         );
+
         let took = call.elapsed();
         if took > self.slow_limit && !call.is_stream && !WAITING.contains(&method) {
             let request = SlowRequest {

@@ -112,8 +112,10 @@ impl Jwt {
             tracing::error!(error, "problem loading JWT options");
             OptionsError::Options
         };
+
         let given = |name: &str| options.get(name).filter(|value| !value.is_empty());
         let ttl = given("ttl").map_or(Ok(DEFAULT_TTL), |text| parse_ttl(text)).map_err(unusable)?;
+
         let file = |name: &str| {
             let read = |path: &String| {
                 read(path)
@@ -123,14 +125,17 @@ impl Jwt {
         };
         let public = file("pub-key")?;
         let private = file("priv-key")?;
+
         let method = options.get("sign-method").map_or("", String::as_str);
         let (method, name) = Method::parse(method)
             .ok_or_else(|| unusable("auth: invalid auth signature method".into()))?;
+
         let unknown: Vec<_> =
             options.keys().filter(|name| !OPTIONS.contains(&name.as_str())).collect();
         if !unknown.is_empty() {
             tracing::warn!(keys = %logging::strings(&unknown), "unknown JWT options");
         }
+
         let keys = load_keys(method, name, &public, &private)?;
         Ok(Jwt { method, name, keys, ttl, random: SystemRandom::new() })
     }
@@ -160,6 +165,7 @@ impl Jwt {
         if claims.contains('.') {
             return None;
         }
+
         let decode = |part: &str| -> Option<Map<String, Value>> {
             serde_json::from_slice(&URL_SAFE_NO_PAD.decode(part).ok()?).ok()
         };
@@ -170,10 +176,12 @@ impl Jwt {
         if !self.verifies(signed.as_bytes(), &signature) {
             return None;
         }
+
         let claims = decode(claims)?;
         if !is_current(&claims, now.as_secs_f64()) {
             return None;
         }
+
         let user = claims.get("username")?.as_str()?.to_owned();
         let revision = match claims.get("revision")?.as_f64()? {
             // Revision 0 would mean an anonymous caller, so use the oldest real revision.
@@ -246,16 +254,19 @@ fn load_keys(
         }
         return Ok(Keys::Secret(hmac::Key::new(algorithm, private)));
     }
+
     for (option, file) in [("pub-key", public), ("priv-key", private)] {
         if keys::has_second_key(file) {
             tracing::warn!(option, "ignoring all keys of a JWT key file except the first");
         }
     }
+
     let unusable = |file: &'static str, reason: Option<String>| {
         let other =
             "the file does not hold an unencrypted PEM key of the type that this method needs";
         OptionsError::Key { file, method: name, reason: reason.unwrap_or_else(|| other.to_owned()) }
     };
+
     let given = if public.is_empty() {
         None
     } else {
@@ -270,6 +281,7 @@ fn load_keys(
         let public = given.ok_or(OptionsError::MissingKey)?;
         return Ok(Keys::Pair { signer: None, public });
     }
+
     let pair = match method {
         Method::Es(curve, _) => keys::ec_private(private, curve),
         Method::EdDsa => keys::ed_private(private),
