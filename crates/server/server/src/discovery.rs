@@ -59,6 +59,7 @@ async fn discover_by_dns(config: &Config, peer_urls: &[String]) -> Result<Found>
     let resolver =
         client::dns::Resolver::of_system().context("failed to read the DNS configuration")?;
     let found = srv::members(&resolver, &discovery.srv, &discovery.srv_name, name, peer_urls).await;
+
     if !found.errors.is_empty() {
         let error = found.errors.join("\n");
         tracing::warn!(%error, "failed to resolve during SRV discovery");
@@ -67,6 +68,7 @@ async fn discover_by_dns(config: &Config, peer_urls: &[String]) -> Result<Found>
     for member in &found.members {
         tracing::info!(node = %member, "got bootstrap from DNS for etcd-server");
     }
+
     let cluster = found.members.join(",");
     let by_name = UrlsMap::parse(&cluster)
         .map_err(|error| anyhow!("error setting up initial cluster: {error}"))?;
@@ -74,6 +76,7 @@ async fn discover_by_dns(config: &Config, peer_urls: &[String]) -> Result<Found>
         by_name.0.contains_key(name),
         "error setting up initial cluster: cannot find local etcd member {name:?} in SRV records"
     );
+
     let has_ca = !config.peer_tls().trusted_ca_file.is_empty();
     // Certificates from a public CA name the domain rather than each member.
     let is_public = cluster.contains("https://") && !has_ca;

@@ -60,6 +60,7 @@ pub fn run(
         Ok(runtime) => runtime,
         Err(error) => return domain.shut_down(failed(error)),
     };
+
     // This is a separate task because the member blocks this thread while it starts and stops.
     let killed = domain.clone();
     let mut requests = stop.clone();
@@ -67,6 +68,7 @@ pub fn run(
         drop(requests.wait_for(|stop| *stop == Some(Stop::Kill)).await);
         killed.shut_down(Cause::Stopped);
     });
+
     runtime.block_on(executor::guard_task(async {
         tokio::select! {
             biased;
@@ -87,6 +89,7 @@ async fn serve(
     datadir::DataDir::new(config.data_dir().as_ref(), None).check_restore_finished()?;
     let mut settings = Settings { fs, ..Settings::new(config)? };
     let listeners = Listeners::bind(&settings).await?;
+
     let start = async {
         bootstrap::discover(&mut settings).await?;
         startup_log::warn(config);
@@ -96,6 +99,7 @@ async fn serve(
         member = start => member?,
         _ = stop.wait_for(Option::is_some) => return Ok(Cause::Stopped),
     };
+
     let handle = member.handle.clone();
     let mut cause = Cause::Removed;
     let stopped = async {
@@ -109,6 +113,7 @@ async fn serve(
             handle.progress().set_stopping();
         }
     };
+
     member.serve(&settings, listeners, stopped).await;
     Ok(cause)
 }

@@ -125,16 +125,19 @@ async fn run(config: &Config, allocator: Allocator) -> Result<i32> {
     check_data_dir(config);
     datadir::DataDir::new(config.data_dir().as_ref(), None).check_restore_finished()?;
     let mut settings = Settings::new(config)?;
+
     let mut terminate =
         signal(SignalKind::terminate()).context("failed to install the SIGTERM handler")?;
     let mut interrupt =
         signal(SignalKind::interrupt()).context("failed to install the SIGINT handler")?;
+
     let listeners = Listeners::bind(&settings).await?;
     tokio::select! {
         discovered = bootstrap::discover(&mut settings) => discovered?,
         signal = signalled(&mut terminate, &mut interrupt) => leave(signal),
     }
     startup_log::warn(config);
+
     // Joining waits for other members, so a signal must interrupt it. Every step of a start is safe
     // to interrupt.
     let dir = settings.dir();
@@ -144,6 +147,7 @@ async fn run(config: &Config, allocator: Allocator) -> Result<i32> {
         signal = signalled(&mut terminate, &mut interrupt) => leave(signal),
     };
     drop((explained, starting));
+
     let mut received = 0;
     // This runs on the main thread, where it delays no heartbeat or request.
     let stop = async {
@@ -158,6 +162,7 @@ async fn run(config: &Config, allocator: Allocator) -> Result<i32> {
         };
     };
     member.serve(&settings, listeners, stop).await;
+
     tracing::info!(
         name = %settings.config.name(),
         "data-dir" = config.data_dir(),

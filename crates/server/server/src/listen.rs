@@ -77,10 +77,12 @@ pub(crate) async fn bind_clients(config: &Config, security: &Security) -> Result
     let connections_max = connections_max()?;
     let http_urls = config.listen_client_http_urls();
     let surface = if http_urls.is_empty() { Surface::Client } else { Surface::Grpc };
+
     let mut wanted = Vec::new();
     for url in config.listen_client_urls().iter() {
         want(&mut wanted, url, acceptor_for(&security.client, url), surface);
     }
+
     for url in http_urls.iter() {
         let place = place(url);
         if wanted.iter().any(|want| want.place == place && want.surface != Surface::Http) {
@@ -92,6 +94,7 @@ pub(crate) async fn bind_clients(config: &Config, security: &Security) -> Result
         want(&mut wanted, url, acceptor_for(&security.client, url), Surface::Http);
     }
     let mut bound = bind_wanted(wanted, config, connections_max).await?;
+
     let mut wanted = Vec::new();
     for url in config.listen_metrics_urls().iter() {
         want(&mut wanted, url, acceptor_for(&security.metrics, url), Surface::Metrics);

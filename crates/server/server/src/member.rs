@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use anyhow::Result;
+use api::version::Version;
 use executor::Cores;
 use member_runtime::{
     auth::{self, saved_tokens},
@@ -11,10 +12,11 @@ use member_runtime::{
     running::{self, Options, Threads},
     threads::{lease_loop, mirror_loop, sweep_loop},
 };
+use tokio::task::JoinSet;
 
 use crate::{
     http::{self, access::Access},
-    life_cycle::{self, bootstrap, record, seed},
+    life_cycle::{self, Life, bootstrap, record, seed},
     listen::{self, Bound, Listener},
     peer_listener::{self, PeerServer},
     periodic::{self, cluster_version::export, corruption},
@@ -26,15 +28,15 @@ use crate::{
 pub(crate) struct Member {
     pub(crate) handle: Handle,
     threads: Threads,
-    _release: Release,
+    _stop: StopOnDrop,
 }
 
 /// Ends background work and peer connections when a member is dropped without a graceful shutdown.
 /// The peer transport and the handle refer to each other, so they would otherwise keep the backend
 /// open.
-struct Release(Handle);
+struct StopOnDrop(Handle);
 
-impl Drop for Release {
+impl Drop for StopOnDrop {
     fn drop(&mut self) {
         self.0.progress().set_stopping();
         self.0.status.network.stop();
@@ -53,9 +55,12 @@ impl Member {
         let client = PeerClient::new(dial.clone(), tokio::runtime::Handle::current());
         let initialized = wal::Wal::exists(&*settings.fs, &settings.wal_dir);
         startup_log::announce(&settings.config, settings.limits.cpus, initialized.unwrap_or(false));
+
         let sockets = life_cycle::Sockets { peer, clients };
         let is_corrupt = life_cycle::prepare(settings, &client, sockets).await?;
         seed::prepare_reversible(settings)?;
+
+        // A takeover is final only once the member has started, so that etcd can run otherwise.
         let takeover = bootstrap::prepare(settings).inspect_err(log_bootstrap_failure)?;
         let started = Member::open(settings, dial, client, sockets, is_corrupt).await;
         match (&started, takeover) {
@@ -82,11 +87,13 @@ impl Member {
             "applied-index" = parts.recovered.applied.0,
             "starting etcd server"
         );
+
         life_cycle::before_raft(settings, &client, sockets, &mut parts).await;
         record::write(settings);
         let options = options(settings, dial);
         let handle = running::handle(&options, &mut parts, client)?;
-        let release = Release(handle.clone());
+        let stop = StopOnDrop(handle.clone());
+
         handle.store.corrupt_rows.add(is_corrupt.into());
         if parts.had_data && settings.config.feature_gates().enabled("InitialCorruptCheck") {
             corruption::check_initially(&handle).await?;
@@ -95,8 +102,9 @@ impl Member {
             true => saved_tokens::discard(&settings.dir()),
             false => saved_tokens::load(&settings.dir(), &handle.status),
         }
+
         let threads = Threads::start(&handle, &options, parts)?;
-        Ok(Member { handle, threads, _release: release })
+        Ok(Member { handle, threads, _stop: stop })
     }
 
     /// Serves clients and peers until `stop` resolves or the member is removed from the cluster,
@@ -110,72 +118,30 @@ impl Member {
         let handle = self.handle.clone();
         startup_log::serving(&settings.config, &handle.status);
         let local = life_cycle::Local::new(settings);
-        let life = life_cycle::Life::new(&handle, &local);
+        let life = Life::new(&handle, &local);
         let reporter = crate::console::reporter(&handle, &settings.config);
-        let mut peer_tasks = tokio::task::JoinSet::new();
+
         let server = PeerServer {
             handle: handle.clone(),
             stalled: settings.peer_stalled,
             local: local.clone(),
             reporter: reporter.clone(),
         };
-        for (listener, acceptor) in listeners.peer {
-            let serve = peer_listener::serve(listener, acceptor, server.clone());
-            peer_tasks.spawn(executor::guard_task(serve));
-        }
-        drop(server);
+        let mut peer_tasks = serve_peers(listeners.peer, server);
         // Requests still time out during shutdown, so this task outlives the others.
         let expiring = sweep_loop::run(handle.clone());
         let expiring = handle.tasks().spawn(executor::guard_task(expiring));
-        let mut tasks = tokio::task::JoinSet::new();
-        for bound in listeners.clients {
-            let access = Access::new(&settings.config);
-            let cores = listeners.cores.clone();
-            tasks.spawn(http::connection::serve(
-                bound,
-                handle.clone(),
-                settings.http,
-                access,
-                cores,
-            ));
-        }
+
+        let mut tasks = serve_clients(&handle, settings, listeners.clients, &listeners.cores);
         crate::console::spawn(&handle, &settings.config, reporter, listeners.console, &mut tasks);
-        tasks.spawn(lease_loop::run(handle.clone()));
-        tasks.spawn(member_runtime::operations::v2::sync(handle.clone()));
-        tasks.spawn(auth::sweep(handle.status.clone()));
-        tasks.spawn(systemd::run(handle.clone()));
-        periodic::spawn(&handle, settings, &mut tasks);
+        spawn_upkeep(&handle, settings, &mut tasks);
         tasks.spawn(life.clone().monitor());
-        let publish = publish::run(
-            handle.proposer.clone(),
-            settings.config.name().clone(),
-            settings.client_urls.clone(),
-        );
-        let proposer = handle.proposer.clone();
-        let root = settings.root_password.clone();
-        let issues_tokens = handle.auth.issues_tokens();
-        let prepare = async move {
-            match root {
-                Some(root) => publish.await && root.enable_auth(&proposer, issues_tokens).await,
-                None => publish.await,
-            }
-        };
-        handle.tasks().spawn(executor::guard_task(life.clone().admit_clients(prepare)));
+        admit_clients(&handle, settings, &life);
         let lowered = handle.tasks().spawn(export::follow(handle.clone()));
-        tokio::select! {
-            () = stop => {
-                if !handle.progress().stopping() {
-                    handle.proposer.hand_over_leadership().await;
-                }
-            }
-            panic = first_panic(&mut tasks) => std::panic::resume_unwind(panic),
-            () = handle.progress().wait_removed() => {
-                life.removed().await;
-                let error = "the member has been permanently removed from the cluster";
-                tracing::warn!(error, "server error");
-                tracing::warn!("data-dir used by this member must be removed");
-            }
-        }
+
+        run_until(stop, &handle, &life, &mut tasks).await;
+
+        // The threads and the peers stop last, because requests in flight still need them.
         handle.progress().set_stopping();
         tokio::select! {
             () = async { while tasks.join_next().await.is_some() {} } => {}
@@ -186,17 +152,101 @@ impl Member {
         handle.progress().set_peers_stopping();
         while peer_tasks.join_next().await.is_some() {}
         expiring.abort();
-        let snap_dir = handle.snap_dir.to_owned();
-        let files =
-            repair::export::Files::new(settings.fs.clone(), snap_dir, settings.wal_dir.clone());
+
         saved_tokens::save(&settings.dir(), &handle.status);
-        export::export_if_due(&handle, &files, lowered.await.ok().flatten());
-        handle.observers().tracer.close().await;
-        let observers = handle.observers().clone();
-        let _cancelled = executor::blocking(move || observers.audit.close()).await;
-        // This comes last, because it is the only step that a kill may cut short without any loss.
-        let _cancelled = executor::blocking(move || mirror_loop::close(&handle)).await;
+        close_files(handle, settings, lowered.await.ok().flatten()).await;
     }
+}
+
+fn serve_peers(listeners: Vec<(Listener, tls::Acceptor)>, server: PeerServer) -> JoinSet<()> {
+    let mut tasks = JoinSet::new();
+    for (listener, acceptor) in listeners {
+        let serve = peer_listener::serve(listener, acceptor, server.clone());
+        tasks.spawn(executor::guard_task(serve));
+    }
+    tasks
+}
+
+fn serve_clients(
+    handle: &Handle,
+    settings: &Settings,
+    listeners: Vec<Bound>,
+    cores: &Arc<Cores>,
+) -> JoinSet<()> {
+    let mut tasks = JoinSet::new();
+    for bound in listeners {
+        let access = Access::new(&settings.config);
+        let cores = cores.clone();
+        tasks.spawn(http::connection::serve(bound, handle.clone(), settings.http, access, cores));
+    }
+    tasks
+}
+
+/// Starts the tasks that work without a request, such as the expiry of leases and tokens.
+fn spawn_upkeep(handle: &Handle, settings: &Settings, tasks: &mut JoinSet<()>) {
+    tasks.spawn(lease_loop::run(handle.clone()));
+    tasks.spawn(member_runtime::operations::v2::sync(handle.clone()));
+    tasks.spawn(auth::sweep(handle.status.clone()));
+    tasks.spawn(systemd::run(handle.clone()));
+    periodic::spawn(handle, settings, tasks);
+}
+
+/// Starts the task that lets clients in, once the member is published and any root password is set.
+fn admit_clients(handle: &Handle, settings: &Settings, life: &Arc<Life>) {
+    let publish = publish::run(
+        handle.proposer.clone(),
+        settings.config.name().clone(),
+        settings.client_urls.clone(),
+    );
+    let proposer = handle.proposer.clone();
+    let root = settings.root_password.clone();
+    let issues_tokens = handle.auth.issues_tokens();
+    let prepare = async move {
+        match root {
+            Some(root) => publish.await && root.enable_auth(&proposer, issues_tokens).await,
+            None => publish.await,
+        }
+    };
+
+    handle.tasks().spawn(executor::guard_task(life.clone().admit_clients(prepare)));
+}
+
+/// Returns when the member must stop. After `stop`, it first hands over the leadership.
+async fn run_until(
+    stop: impl Future<Output = ()>,
+    handle: &Handle,
+    life: &Life,
+    tasks: &mut JoinSet<()>,
+) {
+    tokio::select! {
+        () = stop => {
+            if !handle.progress().stopping() {
+                handle.proposer.hand_over_leadership().await;
+            }
+        }
+        panic = first_panic(tasks) => std::panic::resume_unwind(panic),
+        () = handle.progress().wait_removed() => {
+            life.removed().await;
+            let error = "the member has been permanently removed from the cluster";
+            tracing::warn!(error, "server error");
+            tracing::warn!("data-dir used by this member must be removed");
+        }
+    }
+}
+
+/// Finishes the files of a member whose threads have stopped. `lowered` is the cluster version that
+/// a downgrade has set.
+async fn close_files(handle: Handle, settings: &Settings, lowered: Option<Version>) {
+    let snap_dir = handle.snap_dir.to_owned();
+    let files = repair::export::Files::new(settings.fs.clone(), snap_dir, settings.wal_dir.clone());
+    export::export_if_due(&handle, &files, lowered);
+
+    handle.observers().tracer.close().await;
+    let observers = handle.observers().clone();
+    let _cancelled = executor::blocking(move || observers.audit.close()).await;
+
+    // This comes last, because it is the only step that a kill may cut short without any loss.
+    let _cancelled = executor::blocking(move || mirror_loop::close(&handle)).await;
 }
 
 /// The sockets, bound before the member starts.
@@ -234,7 +284,7 @@ impl Listeners {
 
 /// Resolves when one of the tasks panics. A member must not keep serving without, say, lease
 /// expiry.
-async fn first_panic(tasks: &mut tokio::task::JoinSet<()>) -> Box<dyn std::any::Any + Send> {
+async fn first_panic(tasks: &mut JoinSet<()>) -> Box<dyn std::any::Any + Send> {
     while let Some(result) = tasks.join_next().await {
         if let Err(Ok(panic)) = result.map_err(tokio::task::JoinError::try_into_panic) {
             return panic;

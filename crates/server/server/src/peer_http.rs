@@ -61,6 +61,7 @@ pub(crate) async fn route(
     if is_read && request.method() != Method::GET {
         return method_not_allowed("GET");
     }
+
     match path {
         "/members" => {
             let json = members_json(handle.shared().membership().members());
@@ -159,6 +160,7 @@ async fn hash_kv(handle: &Handle, request: Request<Incoming>) -> Response<Body> 
     let Ok(request) = serde_json::from_slice::<HashRequest>(&body) else {
         return go_error(StatusCode::BAD_REQUEST, "error unmarshalling request");
     };
+
     match corruption::hash(&handle.status, request.revision).await {
         Ok(hash) => {
             let response = HashResponse {
@@ -173,18 +175,21 @@ async fn hash_kv(handle: &Handle, request: Request<Incoming>) -> Response<Body> 
         Err(error) => {
             let revision = request.revision;
             tracing::warn!("requested-revision" = revision, %error, "failed to get hashKV");
-            let text = match error {
-                mvcc::ReadError::Compacted => "mvcc: required revision has been compacted",
-                mvcc::ReadError::Future => "mvcc: required revision is a future revision",
-                mvcc::ReadError::Storage(error) if error.is_corruption() => {
-                    api::error::Error::Corrupt.message()
-                }
-                // Any other backend error is fatal.
-                mvcc::ReadError::Storage(error) => {
-                    member_runtime::common::fatal("failed to read the backend", &error)
-                }
-            };
-            go_error(StatusCode::BAD_REQUEST, text)
+            go_error(StatusCode::BAD_REQUEST, hash_error_text(error))
+        }
+    }
+}
+
+fn hash_error_text(error: mvcc::ReadError) -> &'static str {
+    match error {
+        mvcc::ReadError::Compacted => "mvcc: required revision has been compacted",
+        mvcc::ReadError::Future => "mvcc: required revision is a future revision",
+        mvcc::ReadError::Storage(error) if error.is_corruption() => {
+            api::error::Error::Corrupt.message()
+        }
+        // Any other backend error is fatal.
+        mvcc::ReadError::Storage(error) => {
+            member_runtime::common::fatal("failed to read the backend", &error)
         }
     }
 }

@@ -77,6 +77,7 @@ async fn serve_connection(stream: tls::Socket, acceptor: Acceptor, server: Arc<P
             );
         }
     };
+
     let sender = Arc::new(Sender { trust: server.local.trust.clone(), certificate });
     let stopping = server.handle.clone();
     let stalled = server.stalled;
@@ -87,6 +88,7 @@ async fn serve_connection(stream: tls::Socket, acceptor: Acceptor, server: Arc<P
         async move { route(&server, &sender, request).await }
     };
     let shutdown = async move { stopping.progress().wait_peers_stopping().await };
+
     rafthttp::direct(async move {
         if let Err(error) = rafthttp::serve_connection(stream, stalled, respond, shutdown).await {
             http_stack::refusal::log_http1(remote, &error);
@@ -117,10 +119,12 @@ async fn route(server: &PeerServer, sender: &Sender, request: Request<Incoming>)
     if let Some(refusal) = life_cycle::screen(handle, local, sender, &request) {
         return refusal.map(boxed);
     }
+
     let request = match transport.serve(request).await {
         Served::Response(response) => return response.map(boxed),
         Served::NotMine(request) => request,
     };
+
     match request.uri().path() {
         // A sender that gets this 404 falls back to etcd's renewal path, so no lease expires by
         // mistake.

@@ -28,10 +28,12 @@ pub(crate) async fn run(proposer: Arc<Proposer>, name: String, client_urls: Vec<
         () = progress.wait_for_state(is_known) => {}
         () = progress.wait_stopping() => return false,
     }
+
     // The batch that added this member also replaces its provisional connection to the leader. A
     // proposal that is sent before the batch ends is lost with that connection, and has to time
     // out.
     let _late = proposer.status.catch_up().await;
+
     loop {
         match attempt(&proposer, send(&proposer, &name, &client_urls)).await {
             Some(Ok(_)) => break,
@@ -46,6 +48,7 @@ pub(crate) async fn run(proposer: Arc<Proposer>, name: String, client_urls: Vec<
             return false;
         }
     }
+
     let urls = client_urls.join(" ");
     tracing::info!(
         "local-member-id" = %proposer.status.member,
@@ -54,6 +57,7 @@ pub(crate) async fn run(proposer: Arc<Proposer>, name: String, client_urls: Vec<
         "publish-timeout" = %config::GoDuration::from(proposer.status.limits.request_timeout),
         "published local member to cluster through raft"
     );
+
     // The storage version is written with the cluster version. A snapshot taken after the first
     // writes would otherwise have neither.
     let is_decided = || proposer.status.shared.membership().cluster_version().is_some();

@@ -57,10 +57,12 @@ impl RootPassword {
     pub(crate) async fn enable_auth(self, proposer: &Proposer, issues_tokens: bool) -> bool {
         let status = &proposer.status;
         let is_enabled = || status.shared.auth().is_enabled();
+
         while !is_enabled() {
             if status.progress.stopping() {
                 return false;
             }
+
             let text = self.usable_password(root(proposer), issues_tokens);
             let text = text.unwrap_or_else(|why| fatal("refused to enable authentication", &why));
             match self.propose(text, proposer).await {
@@ -72,6 +74,7 @@ impl RootPassword {
                 }
             }
         }
+
         if let Some(root) = root(proposer)
             && let Ok(Some(why)) = executor::blocking(move || self.difference(&root)).await
         {

@@ -52,6 +52,7 @@ impl Settings {
             dir => PathBuf::from(dir),
         };
         let backup = backup(config, &wal_dir);
+
         Ok(Settings {
             data_dir,
             wal_dir,

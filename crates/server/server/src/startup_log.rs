@@ -12,17 +12,20 @@ pub(crate) fn announce(config: &Config, cpus_used: usize, initialized: bool) {
     let discovery = config.discovery();
     let cpus = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     let milliseconds = |count: u64| GoDuration::from(Duration::from_millis(count));
+
     // A member with data takes its membership from that data, and not from the flags.
     let is_new = !initialized || config.force_new_cluster();
     let cluster = UrlsMap::parse(config.initial_cluster()).map(|cluster| cluster.joined());
     let cluster = cluster.ok().filter(|_| is_new).unwrap_or_default();
     let token = if is_new { config.initial_cluster_token().as_str() } else { "" };
+
     let cors = config.cors().joined();
     let mut cors: Vec<&str> = cors.split(',').collect();
     cors.sort_unstable();
     let mut hosts = config.host_whitelist().clone();
     hosts.sort();
     let retention = retention(config);
+
     tracing::info!(
         "etcd-version" = api::version::SERVER,
         "oxetcd-version" = config::OXETCD_VERSION,
@@ -128,6 +131,7 @@ pub(crate) fn warn(config: &Config) {
             "exceeded recommended request limit"
         );
     }
+
     if config.quota_backend_bytes() > QUOTA_BYTES {
         tracing::warn!(
             "quota-name" = "v3-applier",
@@ -138,6 +142,7 @@ pub(crate) fn warn(config: &Config) {
             "quota exceeds the maximum value"
         );
     }
+
     let interval = config.watch_progress_notify_interval().to_std();
     if !interval.is_zero() && interval < PROGRESS_INTERVAL_MIN {
         let least = GoDuration::from(PROGRESS_INTERVAL_MIN);

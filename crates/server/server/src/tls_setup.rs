@@ -161,6 +161,7 @@ pub(crate) fn log_refusal(side: &str, remote: Option<SocketAddr>, rejected: &Rej
     let Rejected { error, server_name, names } = rejected;
     let address = remote;
     let remote = remote.map(|address| address.to_string()).unwrap_or_default();
+
     if error.is_closed() {
         tracing::debug!("remote-addr" = remote, %error, "rejected connection on {side} endpoint");
         return;
@@ -168,6 +169,7 @@ pub(crate) fn log_refusal(side: &str, remote: Option<SocketAddr>, rejected: &Rej
     let Some(suppressed) = http_stack::refusal::admit(address, &format!("{side}: {error}")) else {
         return;
     };
+
     let texts = |names: &CertificateNames| {
         let addresses: Vec<String> = names.ip_addresses.iter().map(IpAddr::to_string).collect();
         (strings(&addresses), strings(&names.dns_names))
@@ -218,13 +220,16 @@ impl Side {
             tracing::warn!("ignoring {name} auto TLS since certs given");
             return Ok(self);
         }
+
         let asks = self.tls.client_cert_auth || !self.tls.trusted_ca_file.is_empty();
         if asks || !self.tls.crl_file.is_empty() {
             tracing::warn!("ignoring {name} certificate authentication: auto TLS is without it");
         }
+
         let dir = PathBuf::from(config.data_dir()).join("fixtures").join(name);
         let files = self_signed::open(&dir, &hosts, config.self_signed_cert_validity())
             .with_context(|| format!("failed to get {name} self-signed certs"))?;
+
         let text = |path: &PathBuf| path.to_string_lossy().into_owned();
         let cert = text(&files.cert);
         let key = text(&files.key);
@@ -315,6 +320,7 @@ impl Side {
                     "--listen-console-urls {url} needs --cert-file and --key-file, or --auto-tls"
                 );
             }
+
             if !url.is_tls() && (self.tls.client_cert_auth || !self.tls.trusted_ca_file.is_empty())
             {
                 let effect = match allows_keys {
@@ -352,6 +358,7 @@ impl Side {
             );
         }
         self.check_pairs()?;
+
         let t = &self.tls;
         let options = ServerOptions {
             trusted_ca_file: path(&t.trusted_ca_file),

@@ -129,12 +129,14 @@ impl Peers {
         let response_bytes_max = REPORT_BYTES_MAX;
         let request =
             PeerRequest { method, url, path: PEER_PATH, headers, body, limit, response_bytes_max };
+
         let response = self
             .handle
             .peers
             .send(request)
             .await
             .map_err(|error| Absence::Unreachable(error.to_string()))?;
+
         match response.status {
             StatusCode::OK => Report::decode(response.body)
                 .map_err(|error| Absence::Unreachable(error.to_string())),

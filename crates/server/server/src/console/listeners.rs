@@ -77,6 +77,7 @@ async fn accept(console: &Arc<State>, listener: &Listener, acceptor: &Acceptor) 
             accepted = listener.accept(), if connections.len() < CONNECTIONS_MAX => accepted,
             Some(_) = connections.join_next() => continue,
         };
+
         match accepted {
             Ok(socket) => {
                 let ip = socket.remote_address().map(|remote| remote.ip().to_canonical());
@@ -134,6 +135,7 @@ impl State {
             common_name: identity.common_name().map(Arc::from),
         };
         let client = self.handle.clients.connect(link.ends, identity.common_name());
+
         let service = service_fn(|request| {
             let state = self.clone();
             let link = link.clone();
@@ -143,6 +145,7 @@ impl State {
         let mut builder = http1::Builder::new();
         builder.timer(TokioTimer::new()).header_read_timeout(IDLE).max_buf_size(HEAD_BYTES_MAX);
         let connection = builder.serve_connection(TokioIo::new(stream), service);
+
         tokio::pin!(connection);
         let served = tokio::select! {
             served = timeout(LIFETIME, connection.as_mut()) => served,

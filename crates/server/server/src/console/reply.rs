@@ -56,6 +56,7 @@ impl From<client::Error> for ApiError {
         let text = error.message();
         let known = Etcd::at_end_of(&text);
         let is = |etcd: Etcd| known == Some(etcd);
+
         let (status, code, message) = match error.code() {
             _ if [Etcd::InvalidAuthToken, Etcd::AuthOldRevision, Etcd::UserEmpty]
                 .into_iter()

@@ -145,6 +145,7 @@ impl Reporter {
                 "another member listens at its peer URL",
             );
         }
+
         let caller = Caller::new(&MetadataMap::from_headers(head.headers), &head.extensions);
         let withheld = match wanted.is_for_admin {
             true => self.denial_reason(is_verified, &caller, wanted.auth_revision).await,
@@ -152,6 +153,7 @@ impl Reporter {
         };
         let wanted =
             ReportRequest { is_for_admin: wanted.is_for_admin && withheld.is_none(), ..wanted };
+
         match self.report(&wanted).await {
             Ok(report) => {
                 let report = Report { withheld: withheld.map(str::to_owned), ..report };
@@ -175,6 +177,7 @@ impl Reporter {
                 "the console's member has not applied the latest changes to users and roles",
             );
         }
+
         let is_entitled = is_verified
             || match own {
                 None => !self.requires_certificates,
@@ -195,6 +198,7 @@ impl Reporter {
         if self.handle.progress().stopping() {
             return Err(Failure::from(Error::Stopped).into());
         }
+
         let links = operations::links(&self.handle, &wanted.link_targets).await;
         let mut report = Report { links, ..Report::default() };
         if wanted.wants_state {
@@ -204,9 +208,11 @@ impl Reporter {
             report.inspected = Some(operations::describe(&self.handle, wanted.is_for_admin).await?);
             report.sync_us = self.handle.monitoring.findings().sync_us;
         }
+
         if !wanted.is_for_admin {
             return Ok(report);
         }
+
         if wanted.wants_state {
             report.top = Some(reports::top(&self.handle).await);
             if let Some((status, periods)) = backup::describe(&self.handle) {
@@ -215,9 +221,11 @@ impl Reporter {
                     periods.into_iter().map(|(from_ms, to_ms)| Period { from_ms, to_ms }).collect();
             }
         }
+
         if wanted.wants_watchers {
             report.watchers = Some(reports::watchers(&self.handle, WATCHERS_MAX).await);
         }
+
         report.writers = reports::writers(&self.handle, &wanted.revisions).writers;
         for &lease in &wanted.leases {
             let holder = self.handle.observers().usage.holder(LeaseId(lease.cast_signed()));

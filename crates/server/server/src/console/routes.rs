@@ -37,6 +37,7 @@ pub(crate) async fn respond(
     let (head, body) = request.into_parts();
     let has_auth = state.handle.shared().auth().is_enabled();
     let checked = link.check(has_auth).and_then(|()| state.hosts.check(link, &head.headers));
+
     let mut response = match (head.uri.path().strip_prefix("/api/"), checked) {
         (None, Ok(())) => assets::respond(&head),
         (None, Err(error)) => go_error(error.status, &error.message),
@@ -53,6 +54,7 @@ pub(crate) async fn respond(
             })
         }
     };
+
     guard::protect(response.headers_mut());
     response
 }
@@ -78,11 +80,13 @@ async fn api(
             ));
         }
     };
+
     let given = head.headers.get("x-csrf-token").map_or(&b""[..], |token| token.as_bytes());
     if is_post && !state.sessions.is_csrf_token(&credentials.subject(), given) {
         let message = "The CSRF token is missing or outdated. Reload the page.";
         return Err(ApiError::new(StatusCode::FORBIDDEN, "csrf", message));
     }
+
     match (is_post, path) {
         (false, "session") => return login::session(state, connection, credentials).await,
         (true, "login") => {
@@ -94,12 +98,14 @@ async fn api(
         (true, "logout") => return login::logout(state, link, credentials),
         _ => {}
     }
+
     if credentials.hides_keys && !["overview", "series"].contains(&path) {
         let message = "This member requires client certificates, which a URL without TLS cannot \
             check, so this console shows only the overview. Use an https URL, or start the member \
             with --console-allow-keys-without-tls.";
         return Err(ApiError::new(StatusCode::FORBIDDEN, "tls-required", message));
     }
+
     let viewer = Viewer::identify(state, connection, credentials).await?;
     let call = &Call { state, viewer, query: Query(head.uri.query().unwrap_or_default()) };
     match (is_post, path) {

@@ -46,6 +46,7 @@ impl Series {
         let (read_mean_ms, read_p99_ms) = latency(&old.reads, &new.reads).unzip();
         let (write_mean_ms, write_p99_ms) = latency(&old.writes, &new.writes).unzip();
         let (fsync_mean_ms, fsync_p99_ms) = latency(&old.syncs, &new.syncs).unzip();
+
         // Points stay in order even if the clock was set back.
         self.points.retain(|point| point.unix_ms < unix_ms);
         if self.points.len() == POINTS_MAX {

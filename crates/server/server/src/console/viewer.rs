@@ -136,6 +136,7 @@ impl Viewer {
             // The details for administrators include the names of keys.
             !credentials.hides_keys && auth.check_admin(&who.clone().unwrap_or_default()).is_ok()
         };
+
         let client = credentials.client(state, connection)?;
         let user = who.map(|who| who.user);
         Ok(Viewer {

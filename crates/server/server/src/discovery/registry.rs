@@ -164,10 +164,12 @@ impl Registry {
                     continue;
                 }
             };
+
             let size = size.kvs.first().and_then(|kv| kv.decode().ok());
             let size = read_size(size.as_ref().map(|kv| &kv.value[..]))?;
             let mut cluster = Cluster::default();
             cluster.add_all(&members.kvs);
+
             if !cluster.has_place_for(&self.own_key, size) {
                 return Err(DiscoveryError::Full);
             }
@@ -204,6 +206,7 @@ impl Registry {
             "found-peers" = found,
             "waiting for peers from discovery service"
         );
+
         let mut next = revision + 1;
         while cluster.members.len() < size {
             let RangeRequest { key, range_end, .. } = prefix(&self.members);
@@ -214,6 +217,7 @@ impl Registry {
                 ..WatchCreateRequest::default()
             };
             let mut watcher = self.client.watch(request).await;
+
             while let Some(response) = watcher.next().await {
                 next = next.max(response.header.revision + 1);
                 let events: Vec<_> =
@@ -224,6 +228,7 @@ impl Registry {
                 }
             }
         }
+
         let found = cluster.members.len();
         tracing::info!(
             clusterSize = size,

@@ -29,6 +29,7 @@ pub(crate) async fn members(
 ) -> Found {
     let suffix = if suffix.is_empty() { String::new() } else { format!("-{suffix}") };
     let mut found = Found::default();
+
     for (scheme, service) in [("https", "etcd-server-ssl"), ("http", "etcd-server")] {
         let service = format!("{service}{suffix}");
         let members = members_of(resolver, domain, scheme, &service, name, advertised).await;
@@ -41,11 +42,13 @@ pub(crate) async fn members(
             error = members.as_ref().err(),
             "looked up cluster members in DNS SRV records"
         );
+
         match members {
             Ok(members) => found.members.extend(members),
             Err(error) => found.errors.push(error),
         }
     }
+
     found
 }
 
@@ -86,6 +89,7 @@ fn name_members(
     let mut members = Vec::new();
     let mut count = 0;
     let mut last = None;
+
     for (record, address) in records {
         let address = match address {
             Ok(address) => address,
@@ -94,6 +98,7 @@ fn name_members(
                 continue;
             }
         };
+
         let advertised = own.get(&address);
         let member = match advertised {
             Some(_) if !name.is_empty() => name.to_owned(),
@@ -102,6 +107,7 @@ fn name_members(
                 (count - 1).to_string()
             }
         };
+
         let host = host_port(&record.target, record.port);
         match advertised.filter(|url| url.scheme() != scheme) {
             Some(url) => {
@@ -113,6 +119,7 @@ fn name_members(
             None => members.push(format!("{member}={scheme}://{host}")),
         }
     }
+
     match last {
         Some(error) if members.is_empty() => Err(error),
         _ => Ok(members),

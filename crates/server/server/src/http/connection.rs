@@ -34,10 +34,12 @@ pub(crate) async fn serve(
     announce(handle.clone(), surface, &acceptor, address);
     let router = Router::new(surface, &handle, access);
     let free = Arc::new(Semaphore::new(connections_max));
+
     // Each connection holds a clone of `alive` and `cut`. Nothing is sent on `alive`, which only
     // counts them.
     let (alive, mut all_gone) = mpsc::channel::<()>(1);
     let (cut_off, cut) = watch::channel(());
+
     loop {
         let next = async {
             let permit = free.clone().acquire_owned().await.expect("the semaphore stays open");
@@ -55,6 +57,7 @@ pub(crate) async fn serve(
                 continue;
             }
         };
+
         let acceptor = acceptor.clone();
         let router = router.clone();
         let mut cut = cut.clone();
@@ -75,6 +78,7 @@ pub(crate) async fn serve(
             }
         });
     }
+
     drop(listener);
     drop(alive);
     let _cut_off = tokio::time::timeout(DRAIN, all_gone.recv()).await;
@@ -118,6 +122,7 @@ fn announce(handle: Handle, surface: Surface, acceptor: &Acceptor, address: Stri
             return;
         }
     };
+
     let plain = acceptor.is_plain();
     let encrypted = acceptor.is_tls();
     let tasks = handle.tasks().clone();
@@ -126,6 +131,7 @@ fn announce(handle: Handle, surface: Surface, acceptor: &Acceptor, address: Stri
             () = handle.progress().wait_ready() => {}
             () = handle.progress().wait_stopping() => return,
         }
+
         if matches!(surface, Surface::Client | Surface::Grpc) {
             tracing::info!(service = "", status = "SERVING", "grpc service status changed");
         }
@@ -151,6 +157,7 @@ async fn serve_connection(
 ) {
     let remote = socket.remote_address();
     let ends = Ends { remote, local: socket.local_address() };
+
     // A TLS handshake is large, and has its own box so that the connection does not keep it.
     let handshake = Box::pin(tokio::time::timeout(SILENCE, acceptor.accept(socket)));
     let accepted = tokio::select! {
@@ -162,6 +169,7 @@ async fn serve_connection(
         Ok(Err(error)) => return log_refusal("client", remote, &error),
         Err(_) => return,
     };
+
     router.connect(ends, identity.common_name());
     let mut known = Extensions::new();
     if let Some(name) = identity.common_name() {
@@ -170,6 +178,7 @@ async fn serve_connection(
     if identity.is_tls {
         known.insert(Encrypted);
     }
+
     let settings = for_surface(settings, router.surface, identity.is_tls);
     let connection = router.connection.clone();
     let served = tokio::select! {

@@ -44,6 +44,7 @@ async fn pprof_page(
         let text = "an embedded member cannot take a CPU profile, which needs a signal handler";
         return refused(StatusCode::NOT_IMPLEMENTED, text);
     }
+
     let query = request.uri().query().unwrap_or_default().to_owned();
     let symbols = match name {
         "symbol" if request.method() == Method::POST => {
@@ -58,6 +59,7 @@ async fn pprof_page(
             String::new()
         }
     };
+
     let unflushed = HeapPart {
         name: "heap.unflushed_changes",
         objects: handle.window.pending_ops(),
@@ -70,6 +72,7 @@ async fn pprof_page(
             Page::Refused(StatusCode::SERVICE_UNAVAILABLE, "the profile was cancelled because the member is shutting down".to_owned())
         }
     };
+
     match page {
         Page::Html(page) => reply(StatusCode::OK, "text/html; charset=utf-8", page),
         Page::Text(text) => reply(StatusCode::OK, TEXT, text),

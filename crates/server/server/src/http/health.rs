@@ -66,6 +66,7 @@ pub(crate) async fn route<B>(member: &Handle, request: &Request<B>) -> Option<Re
     let path = request.uri().path();
     let query = Form::of_query(request.uri().query().unwrap_or_default());
     let refuse = request.method() != Method::GET;
+
     if path == "/health" {
         if refuse {
             tracing::warn!("status-code" = 405, "/health error");
@@ -73,11 +74,13 @@ pub(crate) async fn route<B>(member: &Handle, request: &Request<B>) -> Option<Re
         }
         return Some(health(member, &query).await);
     }
+
     let (kind, checks) = checks_of(path)?;
     if refuse {
         tracing::warn!(path, "status-code" = 405, "Health request error");
         return Some(method_not_allowed("GET"));
     }
+
     let is_root = path.len() == kind.len() + 1;
     let checks = if is_root { without_excluded(checks, &query) } else { checks };
     let (lines, failed) = run_checks(member, kind, &checks).await;
@@ -85,6 +88,7 @@ pub(crate) async fn route<B>(member: &Handle, request: &Request<B>) -> Option<Re
         tracing::error!(path, reason = lines, "status-code" = 503, "Health check error");
         return Some(go_error(StatusCode::SERVICE_UNAVAILABLE, &lines));
     }
+
     let verbose = query.get("verbose").is_some();
     let body = if verbose { format!("{lines}ok\n") } else { "ok\n".to_owned() };
     let mut response = reply(StatusCode::OK, TEXT, body);
@@ -185,6 +189,7 @@ async fn probe(member: &Handle, serializable: bool) -> Result<(), String> {
     if !serializable && let Some(stall) = stalls::troubles(&member.store).next() {
         return Err(stall);
     }
+
     let read = async {
         if !serializable {
             member.reader.linearizable().await?;
@@ -198,6 +203,7 @@ async fn probe(member: &Handle, serializable: bool) -> Result<(), String> {
         member.status.shared.store.range(&RangeQuery::from(&request))?;
         Ok::<(), Failure>(())
     };
+
     let traced = RangeRequest { limit: 1, keys_only: true, ..RangeRequest::default() };
     let span = member.observers().tracer.own("range", trace::range(&traced));
     let read = trace::within(span, read).await;

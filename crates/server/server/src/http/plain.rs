@@ -30,6 +30,7 @@ pub(crate) async fn route(
     if let Some(response) = health::route(member, &request).await {
         return response;
     }
+
     match path {
         "/metrics" => {
             let kind = "text/plain; version=0.0.4; charset=utf-8; escaping=underscores";

@@ -132,6 +132,7 @@ impl Application for Router {
                 return response;
             }
         }
+
         let kind = request.headers().get(http::header::CONTENT_TYPE);
         let is_grpc = is_call(&request);
         match self.surface {

@@ -29,12 +29,14 @@ pub(crate) async fn run(handle: Handle, auto_membership: bool) {
     let mut pilot = Autopilot::default();
     let mut logged = Logged::default();
     let mut running_step = JoinSet::new();
+
     loop {
         if !handle.status.leads() {
             handle.monitoring.note(|findings| findings.replication.clear());
             logged = Logged::default();
             handle.progress().wait_leader(|leader| leader == handle.member()).await;
         }
+
         let Some(seen) = handle.inspect_raft().await else { return };
         let (view, policy) = {
             let members = handle.shared().membership();
@@ -42,8 +44,10 @@ pub(crate) async fn run(handle: Handle, auto_membership: bool) {
             let view = tracker.sample(&seen.status, &seen.peers, &members, now_ms as u64);
             (view, handle.monitoring.policy(&members))
         };
+
         let replication = logged.report(&view, &policy);
         handle.monitoring.note(|findings| findings.replication = replication);
+
         running_step.try_join_next();
         if running_step.is_empty()
             && let Some(step) = pilot.step(&view, &policy)
@@ -58,6 +62,7 @@ pub(crate) async fn run(handle: Handle, auto_membership: bool) {
                 }
             });
         }
+
         let is_alone = handle.shared().membership().members().nth(1).is_none();
         executor::next_tick(Duration::from_millis(if is_alone {
             2 * SAMPLE_MS
@@ -77,6 +82,7 @@ async fn take(handle: Handle, step: Step, status: ReplicationStatus, seen: raft_
         }
         Step::RemoveUnstarted(_) => ("remove_unstarted", "removed a member that never started"),
     };
+
     match handle.proposer.change_as_leader(step.change(), &seen).await {
         Ok(_) => {
             handle.observers().metrics.autopilot.changes.with_label_values(&[action]).inc();
@@ -115,32 +121,37 @@ impl Logged {
     /// Logs the changes, and returns the replication status in its API form.
     fn report(&mut self, view: &[ReplicationStatus], policy: &Policy) -> Vec<Replication> {
         self.0.retain(|id, _| view.iter().any(|status| status.member.id == *id));
-        let report = |status: &ReplicationStatus| {
-            let member = &status.member;
-            let obstacle = obstacle(view, status, policy).filter(|_| member.is_learner);
-            let summary = (status.state, obstacle.as_ref().map(discriminant));
-            // A voter that is in sync soon after the election is not logged.
-            let expected =
-                (State::InSync, member.is_learner.then(|| discriminant(&Obstacle::NotStableYet)));
-            let last = self.0.entry(member.id).or_insert((expected, Instant::now()));
-            if last.0 != summary
-                && last.1.elapsed() >= LOG_INTERVAL
-                && status.state != State::Leader
-            {
-                *last = (summary, Instant::now());
-                log(status, obstacle);
-            }
-            Replication {
-                id: member.id.0,
-                state: status.state.into(),
-                match_index: status.matched.0,
-                entries_behind: status.entries_behind,
-                behind_ms: status.behind_ms,
-                silent_ms: status.silent_ms,
-                obstacle: obstacle.map(|obstacle| obstacle.to_string()).unwrap_or_default(),
-            }
-        };
-        view.iter().map(report).collect()
+        view.iter().map(|status| self.report_member(view, status, policy)).collect()
+    }
+
+    fn report_member(
+        &mut self,
+        view: &[ReplicationStatus],
+        status: &ReplicationStatus,
+        policy: &Policy,
+    ) -> Replication {
+        let member = &status.member;
+        let obstacle = obstacle(view, status, policy).filter(|_| member.is_learner);
+        let summary = (status.state, obstacle.as_ref().map(discriminant));
+
+        // A voter that is in sync soon after the election is not logged.
+        let expected =
+            (State::InSync, member.is_learner.then(|| discriminant(&Obstacle::NotStableYet)));
+        let last = self.0.entry(member.id).or_insert((expected, Instant::now()));
+        if last.0 != summary && last.1.elapsed() >= LOG_INTERVAL && status.state != State::Leader {
+            *last = (summary, Instant::now());
+            log(status, obstacle);
+        }
+
+        Replication {
+            id: member.id.0,
+            state: status.state.into(),
+            match_index: status.matched.0,
+            entries_behind: status.entries_behind,
+            behind_ms: status.behind_ms,
+            silent_ms: status.silent_ms,
+            obstacle: obstacle.map(|obstacle| obstacle.to_string()).unwrap_or_default(),
+        }
     }
 }
 

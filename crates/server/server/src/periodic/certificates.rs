@@ -22,11 +22,13 @@ const REMIND: Duration = Duration::from_secs(24 * 60 * 60);
 pub(crate) async fn watch(handle: Handle, security: Security) {
     let mut warned: BTreeMap<(Expiry, Urgency), Instant> = BTreeMap::new();
     let mut failed: Option<Instant> = None;
+
     loop {
         let all = security.expiries().await;
         let now = (unix_ms() / 1000).cast_signed();
         let certificates = all.iter().map(|expiry| to_proto(expiry, now)).collect();
         handle.monitoring.note(|findings| findings.certificates = certificates);
+
         warned.retain(|_, at| at.elapsed() < REMIND);
         for expiry in all.into_iter().filter(|expiry| expiry.urgency(now) != Urgency::Fine) {
             let renewal = security.renewal(&expiry.file);
@@ -43,6 +45,7 @@ pub(crate) async fn watch(handle: Handle, security: Security) {
                 }
             }
         }
+
         executor::next_tick(CHECK_INTERVAL).await;
     }
 }

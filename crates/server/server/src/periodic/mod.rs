@@ -39,13 +39,16 @@ pub(crate) fn spawn(handle: &Handle, settings: &Settings, tasks: &mut JoinSet<()
     tasks.spawn(until_stop(handle.clone(), sync_times::watch(handle.clone())));
     tasks.spawn(until_stop(handle.clone(), member_runtime::telemetry::usage::run(handle.clone())));
     tasks.spawn(until_stop(handle.clone(), contradictions::warn(handle.clone())));
+
     tasks.spawn(monitor::watch_cluster(handle.clone(), settings.version_check));
     tasks.spawn(monitor::watch_storage(handle.clone(), settings.version_check));
     tasks.spawn(leadership::watch_streams(handle.status.clone()));
+
     tasks.spawn(scrub::watch(handle.clone(), settings.dir().rebuild_advice()));
     if !config.scrub_interval().to_std().is_zero() {
         tasks.spawn(scrub::scrub(handle.clone(), config.scrub_interval().to_std()));
     }
+
     tasks.spawn(defrag::run(handle.clone(), config.clone()));
     if !config.downgrade_check_time().to_std().is_zero() {
         tasks.spawn(monitor::watch_downgrade(
@@ -53,6 +56,7 @@ pub(crate) fn spawn(handle: &Handle, settings: &Settings, tasks: &mut JoinSet<()
             config.downgrade_check_time().to_std(),
         ));
     }
+
     if !config.corrupt_check_time().to_std().is_zero() {
         tasks.spawn(corruption::check_periodically(
             handle.clone(),
@@ -63,6 +67,7 @@ pub(crate) fn spawn(handle: &Handle, settings: &Settings, tasks: &mut JoinSet<()
         let period = config.compact_hash_check_time().to_std();
         tasks.spawn(corruption::check_compactions(handle.clone(), period));
     }
+
     if let Some(compactor) = Compactor::new(settings.retention) {
         tasks.spawn(compactor::run(handle.proposer.clone(), compactor));
     }

@@ -121,6 +121,7 @@ async fn walk(handle: &Handle, path: &Path, from: Position) -> bool {
     let mut rows = 0;
     let mut bytes = 0;
     let mut corrupt = 0;
+
     loop {
         let backend = handle.store.backend.clone();
         let step = executor::blocking(move || scrub::step(&*backend, &at, STEP_BYTES));
@@ -132,20 +133,24 @@ async fn walk(handle: &Handle, path: &Path, from: Position) -> bool {
             }
             Err(error) => fatal("failed to read the backend", &error),
         };
+
         rows += step.rows;
         bytes += step.bytes;
         corrupt += step.corrupt;
         steps += 1;
+
         let Some(next) = step.next else { break };
         if steps.is_multiple_of(STEPS_PER_SAVE) {
             save(path, Some(&next));
         }
         at = next;
+
         if !handle.progress().runs_after(tokio::time::sleep(STEP_PAUSE)).await {
             save(path, Some(&at));
             return false;
         }
     }
+
     save(path, None);
     tracing::info!(rows, bytes, damaged = corrupt, "finished the scrub of the backend");
     true

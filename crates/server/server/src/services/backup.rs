@@ -76,10 +76,12 @@ fn to_proto(place: &str, status: shipper::Status) -> BackupStatusResponse {
         shipper::Doing::Shipping => Doing::Shipping,
         shipper::Doing::Overflowing => Doing::Overflowing,
     };
+
     let timeline = |(name, revision): &(Timeline, i64)| BackupTimeline {
         name: name.to_string(),
         revision: *revision,
     };
+
     BackupStatusResponse {
         header: None,
         leader: 0,

@@ -47,6 +47,7 @@ pub(crate) async fn range(
     if !request.serializable && member.status.is_learner() {
         return Err(Error::NotSupportedForLearner.into());
     }
+
     member.observers().metrics.ranges.inc();
     member.admission.note_read();
     validate::check_range(&request)?;
@@ -54,6 +55,7 @@ pub(crate) async fn range(
         call.touches(&request.key);
         call.set_request(CallRequest::Range(request.clone()));
     });
+
     let span = trace::child("range", || trace::range(&request));
     let result = trace::within(span, read(member, caller, &request, began)).await;
     let error = result.as_ref().err().map(|failure| failure.message());
@@ -73,6 +75,7 @@ pub(crate) async fn range(
             (describe::range(&request), summary)
         },
     );
+
     let Read { result: response, lists } = result?;
     note_response(response.count, true, response.header);
     Ok(Reply::new(response, lists))
@@ -124,11 +127,13 @@ pub(crate) async fn txn(
     if let Some(key) = first_key(&request) {
         calls::note(|call| call.touches(key));
     }
+
     let read_only = txn::is_read_only(&request);
     if read_only {
         validate::check_txn(&request, member.status.limits.txn_ops_max)?;
         member.admission.note_read();
     }
+
     let span = trace::child("txn", || trace::transaction(&request, read_only));
     let Read { result: mut response, lists } = if read_only {
         let began = Instant::now();
@@ -161,6 +166,7 @@ pub(crate) async fn txn(
             Read { result: other, .. } => unreachable!("a transaction resulted in {other:?}"),
         }
     };
+
     member.status.complete_header(&mut response.header);
     note_response(0, response.succeeded, response.header);
     Ok(Reply::new(response, lists))
@@ -194,6 +200,7 @@ pub(crate) async fn compact(
     // For a physical compaction, the span continues until the history has been removed.
     let proposal = member.admission.propose(caller, request);
     let outcome = trace::within(span.clone(), proposal).await;
+
     // A request for an already compacted revision also waits, for the compaction that superseded
     // it.
     let compacted = |failure: &Failure| failure.is(Error::Compacted);
@@ -207,6 +214,7 @@ pub(crate) async fn compact(
             }
         }
     }
+
     match outcome? {
         Applied::Compaction(mut response) => {
             response.header = Some(member.status.header(0));

@@ -118,6 +118,7 @@ impl Stream for KeepAlives {
             if this.ended {
                 return Poll::Ready(None);
             }
+
             if let Some(renewing) = &mut this.renewing {
                 let Poll::Ready(renewal) = renewing.as_mut().poll(cx) else {
                     while this.take_request(cx) {}
@@ -133,11 +134,13 @@ impl Stream for KeepAlives {
                 }
                 continue;
             }
+
             // Most renewals arrive alone and complete at once, so further requests are read only
             // while one waits.
             if !this.queue.has_waiting() {
                 this.take_request(cx);
             }
+
             if this.client.member.status.progress.stopping() {
                 this.ended = true;
             } else if !this.begin(cx) {

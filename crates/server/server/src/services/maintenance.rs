@@ -182,11 +182,13 @@ pub(super) fn status_in_memory(handle: &StoreHandle) -> StatusResponse {
     errors.extend(handle.status.shared.alarms().texts());
     errors.extend(space::keeper::trouble(handle));
     errors.extend(space::stalls::troubles(handle));
+
     let downgrade_info = {
         let membership = handle.status.shared.membership();
         let Downgrade { enabled, target_version } = membership.downgrade().clone();
         DowngradeInfo { enabled, target_version }
     };
+
     StatusResponse {
         // The doctor relies on the revision being read before the commit index.
         header: Some(handle.status.header(0)),

@@ -28,12 +28,14 @@ pub(crate) async fn describe(member: &Handle, is_admin: bool) -> Result<InspectR
     let store = member.store.clone();
     let measure = move || Ok((maintenance::status_in_memory(&store), defrag::gain(&store)));
     let (status, defrag_frees_bytes) = maintenance::blocking(measure).await?;
+
     let is_ready = member.status.progress.is_ready();
     let findings = member.monitoring.findings();
     let members = member.status.shared.membership().clone();
     let learners = members.learners().map(|learner| learner.id);
     let replacements = learners.filter(|id| repair::healing::awaited_vote(&members, *id).is_some());
     let backup = member.backup.get().map(|backup| backup.status()).unwrap_or_default();
+
     let mut response = InspectResponse {
         status: Some(status),
         members: members.members().map(membership::Member::to_proto).collect(),
@@ -62,6 +64,7 @@ pub(crate) async fn describe(member: &Handle, is_admin: bool) -> Result<InspectR
         oxetcd_commit: config::git_sha().to_owned(),
         ..InspectResponse::default()
     };
+
     if is_admin {
         let setup = &member.monitoring.setup;
         response.shared_settings = setup.shared_settings(backup.key);
@@ -126,12 +129,14 @@ pub(crate) async fn set_autopilot(
             .transpose()
             .map_err(|why| failure(Code::InvalidArgument, format!("oxetcd: {why}")))?;
     }
+
     // etcd exits on an entry without a request that it knows. It takes this one for a listing of
     // alarms, which changes nothing.
     let alarm = Some(AlarmRequest::default());
     let set_autopilot = Some(request);
     let request = InternalRaftRequest { alarm, set_autopilot, ..Default::default() };
     member.admission.propose(caller, request).await?;
+
     let policy = member.monitoring.policy(&member.status.shared.membership());
     tracing::info!(
         enabled = policy.enabled,
@@ -140,6 +145,7 @@ pub(crate) async fn set_autopilot(
         "permanent-learners" = policy.permanent_learners,
         "changed autopilot settings"
     );
+
     let header = Some(member.status.header(0));
     let settings = Some(policy.to_proto());
     Ok(SetAutopilotResponse { header, settings })

@@ -243,6 +243,7 @@ impl Contender {
             success: and_read(put(value.clone().unwrap_or_default())),
             failure: and_read(value.map_or_else(|| touch_op(key), put)),
         };
+
         let writer = session.clone();
         let entry = async move {
             let TxnResponse { header, responses, .. } = writer.txn(txn).await?;
@@ -256,6 +257,7 @@ impl Contender {
             let written = own.mod_revision;
             Ok(Place { header, created, written, is_oldest: oldest.create_revision == created })
         };
+
         Contender {
             session,
             prefix,
@@ -297,6 +299,7 @@ impl Drop for Contender {
             return;
         }
         let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
+
         let session = self.session.clone();
         let key = self.key.clone();
         let entry = self.entry.clone();
@@ -305,6 +308,7 @@ impl Drop for Contender {
             if is_oldest && created != written {
                 return;
             }
+
             let mut withdrawal = release(&key, created);
             withdrawal.compare.push(Compare {
                 target: CompareTarget::Mod as i32,
@@ -336,12 +340,14 @@ impl Events {
     pub(super) async fn next(&mut self) -> Result<(i64, Arc<[Event]>)> {
         let lost = || failure(Code::Unknown, "lost watcher waiting for delete");
         let status = self.subscription.commands.member.status.clone();
+
         loop {
             if let Some((revision, mut pages)) = self.large.take() {
                 let (events, is_last) = pages.next().await.map_err(as_unknown)?;
                 self.large = (!is_last).then_some((revision, pages));
                 return Ok((revision, events.into()));
             }
+
             let item = tokio::select! {
                 item = poll_fn(|cx| self.subscription.poll_item(cx)) => item.ok_or_else(lost)?,
                 () = status.progress.wait_stopping() => return Err(Error::Stopped.into()),
@@ -350,6 +356,7 @@ impl Events {
                 let metrics = &self.subscription.commands.member.observers().metrics;
                 metrics.events_taken.inc_by(delivery.count() as u64);
             }
+
             match item {
                 Item::Delivery(Delivery::Events { header_revision, events, .. }) => {
                     return Ok((header_revision, events));

@@ -109,6 +109,7 @@ fn send(
     disk::flush(handle);
     // The thread may be preempted from here on, because it holds no lock.
     priority::set_background();
+
     match send_view(handle, sender, abort_reason, with_v2) {
         Ok(bytes) => {
             let took = began.elapsed();
@@ -177,31 +178,13 @@ fn send_view(
         "storage-version" = version,
         "sending database snapshot to client"
     );
-    let is_in_the_way =
-        || handle.snapshots.available_permits() == 0 || space::defrag::is_requested(handle);
+
     let post = |remaining_bytes: u64, blob: Bytes| -> io::Result<()> {
         let header = handle.status.optional_header();
-        let version = version.clone();
-        let mut message = Ok(SnapshotResponse { header, remaining_bytes, blob, version });
-        let began = Instant::now();
-        let why = loop {
-            if space::keeper::pins_too_much(handle, &*view) {
-                break TOO_SLOW;
-            }
-            match handle.tasks.block_on(sender.send_timeout(message, CHECK_INTERVAL)) {
-                Ok(()) => return Ok(()),
-                Err(SendTimeoutError::Closed(_)) => return Err(io::ErrorKind::BrokenPipe.into()),
-                Err(SendTimeoutError::Timeout(_))
-                    if began.elapsed() > STALLED_MAX && is_in_the_way() =>
-                {
-                    break STALLED;
-                }
-                Err(SendTimeoutError::Timeout(kept)) => message = kept,
-            }
-        };
-        let _first_reason = abort_reason.set(why);
-        Err(io::ErrorKind::TimedOut.into())
+        let response = SnapshotResponse { header, remaining_bytes, blob, version: version.clone() };
+        deliver(handle, &*view, sender, abort_reason, Ok(response))
     };
+
     let mut hash = digest::Context::new(&digest::SHA256);
     let mut left = total;
     let mut warning = SlowWarning::new(total, Instant::now());
@@ -221,9 +204,41 @@ fn send_view(
         }
         Ok(())
     })?;
+
     assert_eq!(left, 0, "an image has the size that was planned");
     post(0, Bytes::copy_from_slice(hash.finish().as_ref())).map_err(backend::bbolt::Error::from)?;
     Ok(total)
+}
+
+/// Waits until the client takes a message. It gives up on a client that holds up other work.
+fn deliver(
+    handle: &StoreHandle,
+    view: &dyn backend::ReadTx,
+    sender: &mpsc::Sender<Message>,
+    abort_reason: &AbortReason,
+    mut message: Message,
+) -> io::Result<()> {
+    let is_in_the_way =
+        || handle.snapshots.available_permits() == 0 || space::defrag::is_requested(handle);
+    let began = Instant::now();
+    let why = loop {
+        if space::keeper::pins_too_much(handle, view) {
+            break TOO_SLOW;
+        }
+        match handle.tasks.block_on(sender.send_timeout(message, CHECK_INTERVAL)) {
+            Ok(()) => return Ok(()),
+            Err(SendTimeoutError::Closed(_)) => return Err(io::ErrorKind::BrokenPipe.into()),
+            Err(SendTimeoutError::Timeout(_))
+                if began.elapsed() > STALLED_MAX && is_in_the_way() =>
+            {
+                break STALLED;
+            }
+            Err(SendTimeoutError::Timeout(kept)) => message = kept,
+        }
+    };
+
+    let _first_reason = abort_reason.set(why);
+    Err(io::ErrorKind::TimedOut.into())
 }
 
 #[cfg(test)]

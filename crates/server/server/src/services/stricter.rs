@@ -94,33 +94,38 @@ pub(super) struct CheckedPart(TxnRequest);
 impl CheckedPart {
     /// Returns `None` if the old release checks all of the transaction, or if nothing is checked.
     pub(super) fn of(member: &Handle, txn: &TxnRequest) -> Option<Box<CheckedPart>> {
-        let is_overlooked = |op: &RequestOp| match &op.request {
-            Some(Request::RequestPut(put)) => put.prev_kv || put.lease != 0,
-            other => matches!(other, Some(Request::RequestTxn(_))),
-        };
-        let differs = txn.success.iter().chain(&txn.failure).any(is_overlooked);
+        let differs = txn.success.iter().chain(&txn.failure).any(Self::is_overlooked);
         if !differs
             || !old_release::has(member.shared(), Capability::UncheckedTxnParts)
             || !member.shared().auth().is_enabled()
         {
             return None;
         }
-        let checked = |op: &RequestOp| {
-            let mut request = match &op.request {
-                Some(Request::RequestTxn(_)) => None,
-                other => other.clone(),
-            };
-            if let Some(Request::RequestPut(put)) = &mut request {
-                put.prev_kv = false;
-                put.lease = 0;
-            }
-            RequestOp { request }
-        };
+
         Some(Box::new(CheckedPart(TxnRequest {
             compare: txn.compare.clone(),
-            success: txn.success.iter().map(checked).collect(),
-            failure: txn.failure.iter().map(checked).collect(),
+            success: txn.success.iter().map(Self::without_overlooked).collect(),
+            failure: txn.failure.iter().map(Self::without_overlooked).collect(),
         })))
+    }
+
+    fn is_overlooked(op: &RequestOp) -> bool {
+        match &op.request {
+            Some(Request::RequestPut(put)) => put.prev_kv || put.lease != 0,
+            other => matches!(other, Some(Request::RequestTxn(_))),
+        }
+    }
+
+    fn without_overlooked(op: &RequestOp) -> RequestOp {
+        let mut request = match &op.request {
+            Some(Request::RequestTxn(_)) => None,
+            other => other.clone(),
+        };
+        if let Some(Request::RequestPut(put)) = &mut request {
+            put.prev_kv = false;
+            put.lease = 0;
+        }
+        RequestOp { request }
     }
 
     /// Reports the current call if only the other part of its transaction was refused.

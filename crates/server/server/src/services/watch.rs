@@ -59,6 +59,7 @@ pub(crate) async fn watch(
     let account = WatchStream::new(member.observers().clone(), commands.stream);
     let caller = caller.clone();
     let memory = WatcherMemory::new(payer.connection.clone());
+
     let (end, ended) = oneshot::channel();
     // The task runs until the client disconnects or the member stops.
     executor::spawn(trace::within(trace::current(), async move {
@@ -69,6 +70,7 @@ pub(crate) async fn watch(
         };
         let _ = end.send(failure);
     }));
+
     Ok(Responses {
         member: member.clone(),
         subscription,
@@ -95,6 +97,7 @@ async fn serve_requests(
     let mut state = StreamState::new();
     let mut spans = Spans::default();
     let mut permissions = Permissions::new(member);
+
     loop {
         let message = tokio::select! {
             message = requests.next() => message,
@@ -111,6 +114,7 @@ async fn serve_requests(
                 continue;
             }
         };
+
         match message {
             Some(Ok(request)) => {
                 let span = spans.begin(&request);
@@ -128,6 +132,7 @@ async fn serve_requests(
                 {
                     stricter::check_watcher(member, &memory.connection, who.as_ref(), create);
                 }
+
                 let revision = member.status.shared.store.revision();
                 let permit = |range: &KeyRange| {
                     let checked = who.and_then(|who| {
@@ -139,6 +144,7 @@ async fn serve_requests(
                     account.watches(&user, range, checked.err());
                     checked
                 };
+
                 for action in state.handle(request, revision, permit) {
                     spans.follow(&action, &span);
                     permissions.follow(&action, &user);
@@ -252,6 +258,7 @@ impl Stream for Responses {
         if let Some(fragment) = this.fragments.pop_front() {
             return Poll::Ready(Some(Ok(Part::Whole(fragment))));
         }
+
         if let Some(ended) = &mut this.ended
             && let Poll::Ready(failure) = Pin::new(ended).poll(cx)
         {
@@ -260,6 +267,7 @@ impl Stream for Responses {
                 return Poll::Ready(Some(Err(failure)));
             }
         }
+
         let response = loop {
             if let Some(large) = &mut this.large {
                 let part = ready!(large.poll_next_unpin(cx));
@@ -272,6 +280,7 @@ impl Stream for Responses {
                     None => this.large = None,
                 }
             }
+
             let item = match this.subscription.poll_item(cx) {
                 Poll::Ready(Some(item)) => item,
                 none => {
@@ -279,6 +288,7 @@ impl Stream for Responses {
                     return none.map(|_| None);
                 }
             };
+
             let metrics = &this.member.observers().metrics;
             match item {
                 Item::Corrupt => {

@@ -217,6 +217,7 @@ impl V2 {
         if !self.auth_enabled() {
             return true;
         }
+
         let user = match requester.has_authorization {
             true => match self.user_of(requester).await {
                 Some(user) => Some(user),
@@ -228,6 +229,7 @@ impl V2 {
             let guest = self.role(GUEST, false).await;
             return guest.is_ok_and(|role| role.may_use_key(key, false, writes));
         };
+
         for name in user.roles.iter().flatten() {
             if let Ok(role) = self.role(name, false).await
                 && role.may_use_key(key, recursive, writes)
@@ -235,6 +237,7 @@ impl V2 {
                 return true;
             }
         }
+
         tracing::warn!("user-name" = %user.user, key, "invalid access for user on key");
         false
     }

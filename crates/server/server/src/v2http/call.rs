@@ -24,16 +24,19 @@ impl V2 {
             Method::DELETE => CallKind::V2Delete,
             _ => CallKind::Unknown,
         };
+
         if let Err(refusal) = self.handle.admission.admit_call(kind) {
             let mut response = Response::new(Body::new(format!("{}\n", refusal.message())));
             *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
             return response;
         }
+
         let waits = request.uri().query().is_some_and(|query| query.contains("wait=true"));
         let mut record = Record::new(connection.clone(), kind, waits);
         record.touches(&Bytes::copy_from_slice(request.uri().path().as_bytes()));
         let bytes_in = request.body().size_hint().lower();
         let (response, mut record) = calls::within(record, self.route(request)).await;
+
         // The v2 API has no error for a body that the memory budget has refused.
         if let Some(refusal) = record.error() {
             let is_final = record.code == tonic::Code::ResourceExhausted;
@@ -44,6 +47,7 @@ impl V2 {
             };
             return http_stack::reply::go_error(status, refusal);
         }
+
         record.transferred(bytes_in, response.body().size_hint().lower());
         let failed = response.status().is_client_error() || response.status().is_server_error();
         record.end(failed.then(|| Status::unknown(response.status().to_string())).as_ref());

@@ -57,17 +57,8 @@ fn error(code: Code, cause: &str) -> Error {
 }
 
 fn parse(method: &Method, below: &[u8], form: &Form, now: i64) -> Result<KeyRequest, Error> {
-    let path = v2store::join(NAMESPACE, &text::from_bytes(below));
-    if path != NAMESPACE && !path.starts_with("/1/") {
-        return Err(error(Code::InvalidForm, "incorrect key prefix"));
-    }
-    if path.matches('/').count() > V2_PATH_PARTS_MAX {
-        let cause = format!(
-            "the key is nested too deeply: the limit is {} path segments",
-            V2_PATH_PARTS_MAX - 1
-        );
-        return Err(error(Code::InvalidField, &cause));
-    }
+    let path = parse_path(below)?;
+
     let named = |key: &str| format!("invalid value for \"{key}\"");
     let number =
         |key: &str| form.number(key).ok_or_else(|| error(Code::IndexNotANumber, &named(key)));
@@ -80,10 +71,12 @@ fn parse(method: &Method, below: &[u8], form: &Form, now: i64) -> Result<KeyRequ
     let dir = bool("dir")?;
     let quorum = bool("quorum")?;
     let stream = bool("stream")?;
+
     if wait && method != Method::GET {
         let text = "\"wait\" can only be used with GET requests";
         return Err(error(Code::InvalidField, text));
     }
+
     let prev_value = form.value("prevValue");
     if form.get("prevValue").is_some() && prev_value.is_empty() {
         return Err(error(Code::PrevValueRequired, "\"prevValue\" cannot be empty"));
@@ -93,6 +86,7 @@ fn parse(method: &Method, below: &[u8], form: &Form, now: i64) -> Result<KeyRequ
         b"" => None,
         _ => Some(form.number("ttl").ok_or_else(|| error(Code::TtlNotANumber, &named("ttl")))?),
     };
+
     let optional = |key: &str| match form.get(key) {
         None => Ok(None),
         Some(_) => {
@@ -110,6 +104,7 @@ fn parse(method: &Method, below: &[u8], form: &Form, now: i64) -> Result<KeyRequ
             return Err(error(Code::RefreshTtlRequired, "No TTL value set"));
         }
     }
+
     // A huge TTL wraps around, as Go's durations do.
     let expires = |ttl: u64| now.wrapping_add((ttl as i64).wrapping_mul(text::SECOND_NS));
     let quorum_get = quorum && method == Method::GET;
@@ -136,6 +131,21 @@ fn parse(method: &Method, below: &[u8], form: &Form, now: i64) -> Result<KeyRequ
     Ok(KeyRequest { request, path, wait, stream, since, no_value_on_success })
 }
 
+fn parse_path(below: &[u8]) -> Result<String, Error> {
+    let path = v2store::join(NAMESPACE, &text::from_bytes(below));
+    if path != NAMESPACE && !path.starts_with("/1/") {
+        return Err(error(Code::InvalidForm, "incorrect key prefix"));
+    }
+    if path.matches('/').count() > V2_PATH_PARTS_MAX {
+        let cause = format!(
+            "the key is nested too deeply: the limit is {} path segments",
+            V2_PATH_PARTS_MAX - 1
+        );
+        return Err(error(Code::InvalidField, &cause));
+    }
+    Ok(path)
+}
+
 async fn execute(
     v2: &V2,
     parsed: KeyRequest,
@@ -151,12 +161,14 @@ async fn execute(
         let denied = error(Code::Unauthorized, "Insufficient credentials");
         return failure(&V2Failure::Store(denied));
     }
+
     if wait {
         return match watch::begin(&v2.handle, &path, recursive, stream, since) {
             Ok(response) => response,
             Err(error) => failure(&V2Failure::Store(error)),
         };
     }
+
     let is_local = matches!(request.kind(), Some(V2Method::Get | V2Method::Head));
     let done = match is_local {
         true => v2::get(&v2.handle, &path, recursive),

@@ -75,6 +75,7 @@ impl V2 {
         if let Some(below) = keys::below(&path) {
             return keys::serve(self, request, below).await;
         }
+
         let path = text::from_bytes(&path);
         match path.as_str() {
             "/v2/machines" => members::machines(self, &request),

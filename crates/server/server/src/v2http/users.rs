@@ -193,12 +193,14 @@ async fn put(v2: &V2, request: Request<Incoming>, name: &str) -> Result<Response
     if user.user != name {
         return bad("User JSON name does not match the name in the URL");
     }
+
     let mut status = StatusCode::OK;
     let changes = !is_empty(&user.grant) || !is_empty(&user.revoke);
     let has_roles = !is_empty(&user.roles);
     if changes && has_roles {
         return bad("User JSON contains both roles and grant/revoke");
     }
+
     let mut done = if changes {
         v2.update_user(&user).await?
     } else if has_roles {
@@ -209,6 +211,7 @@ async fn put(v2: &V2, request: Request<Incoming>, name: &str) -> Result<Response
         status = StatusCode::CREATED;
         v2.create_user(user).await?
     };
+
     done.password.clear();
     Ok(shown(status, &done))
 }

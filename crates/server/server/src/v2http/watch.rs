@@ -82,6 +82,7 @@ pub(super) fn begin(
         let sink = Box::new(Events(sender));
         (store.watch(path, recursive, streams, since, sink)?, index)
     };
+
     let watching = Watching { handle: handle.clone(), id, events, stream: streams, done: false };
     let mut response = json(StatusCode::OK, String::new());
     *response.body_mut() =

@@ -35,6 +35,7 @@ async fn replay(call: &Call<'_>) -> Reply {
     let end = store.revision();
     let wanted = call.query.number("after")?.unwrap_or(end).min(end);
     let after = wanted.max(end - REVISIONS_MAX).max(store.compact_revision().min(end));
+
     let request = WatchCreateRequest {
         key: start,
         range_end,
@@ -44,15 +45,18 @@ async fn replay(call: &Call<'_>) -> Reply {
     let mut watcher = call.viewer.client.watch(request).await;
     // A refused watch has no header, and its only response is the reason.
     let mut is_done = after == end && watcher.header().revision != 0;
+
     let mut changes = VecDeque::new();
     let mut bytes = 0;
     let mut has_skipped = after > wanted;
     let mut replayed = 0;
+
     while !is_done {
         if replayed > REPLAYED_BYTES_MAX {
             has_skipped = true;
             break;
         }
+
         let Ok(response) = timeout(PROGRESS_INTERVAL, watcher.next()).await else {
             watcher.progress_handle().try_request();
             continue;
@@ -61,6 +65,7 @@ async fn replay(call: &Call<'_>) -> Reply {
         if let Some(error) = response.error() {
             return Err(error.into());
         }
+
         is_done = response.is_progress() && response.header.revision >= end;
         for event in &response.events {
             let Some(kv) = event.kv.as_ref().and_then(|kv| kv.decode().ok()) else { continue };
@@ -83,6 +88,7 @@ async fn replay(call: &Call<'_>) -> Reply {
             }
         }
     }
+
     let changes = changes.into_iter().map(|(name, revision, version, size, kind)| {
         let event = match kind {
             EventType::Delete => "deleted",
@@ -92,6 +98,7 @@ async fn replay(call: &Call<'_>) -> Reply {
         let size = (kind == EventType::Put).then_some(size);
         json!({ "key": key(&name), "revision": int(revision), "event": event, "size_bytes": size })
     });
+
     ok(
         &json!({ "revision": int(end), "changes": changes.collect::<Vec<_>>(), "has_skipped": has_skipped }),
     )

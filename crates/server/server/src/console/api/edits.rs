@@ -33,6 +33,7 @@ async fn resolve(call: &Call<'_>, edit: Edit) -> Result<(Vec<u8>, i64, Option<By
     let seen = seen.ok_or_else(|| {
         ApiError::invalid("The parameter `mod_revision` is required. It is 0 for a new key.")
     })?;
+
     let value = match edit {
         Edit::Put { value } if value.len() > call.state.handle.limits().grpc_bytes_max => {
             return Err(ApiError::invalid("The value is larger than --max-request-bytes allows."));
@@ -59,6 +60,7 @@ async fn resolve(call: &Call<'_>, edit: Edit) -> Result<(Vec<u8>, i64, Option<By
             Some(old.value)
         }
     };
+
     Ok((key, seen, value))
 }
 

@@ -40,10 +40,12 @@ pub(crate) async fn history(call: &Call<'_>) -> Reply {
     let key = call.query.key()?;
     // This read checks the permission, even if there turns out to be no version.
     call.range(RangeRequest { count_only: true, ..client::kv::get(key.clone()) }).await?;
+
     let through = call.query.number("before")?.map_or(i64::MAX, |before| before - 1);
     let store = &call.state.handle.shared().store;
     let mut revisions = store.revisions_of(&key, through, VERSIONS_MAX + 1);
     let has_more = revisions.len() > VERSIONS_MAX;
+
     // The version after the page is read too, as the predecessor of the last one.
     let mut versions = Vec::new();
     let mut all_managers = Vec::new();
@@ -52,6 +54,7 @@ pub(crate) async fn history(call: &Call<'_>) -> Reply {
             Err(error) if error.is(Etcd::Compacted) => break,
             result => result?,
         };
+
         let event = match kv.as_ref().map(|kv| kv.version) {
             None => "deleted",
             Some(1) => "created",
@@ -69,33 +72,44 @@ pub(crate) async fn history(call: &Call<'_>) -> Reply {
     }
     revisions.truncate(VERSIONS_MAX);
     versions.truncate(VERSIONS_MAX);
+
     for (at, version) in versions.iter_mut().enumerate() {
         let before = all_managers.get(at + 1).map(Vec::as_slice);
         let before = if version["event"] == "created" { Some(&[][..]) } else { before };
         version["manager"] = manager(&all_managers[at], before).into();
     }
-    let mut gaps = Vec::new();
-    if call.viewer.is_admin && call.query.flag("writers") {
-        let wanted = ReportRequest { revisions: revisions.clone(), ..ReportRequest::default() };
-        for (member, report) in call.state.peers.ask_all(wanted, call.token()).await {
-            let writers = report.map(|report| report.writers).unwrap_or_else(|absence| {
-                gaps.push(json!({ "member": name(&member), "error": explain(&absence) }));
-                Vec::new()
-            });
-            for (version, revision) in versions.iter_mut().zip(&revisions) {
-                if let Some(writer) = writers.iter().find(|writer| writer.revision == *revision) {
-                    version["writer"] = json!({
-                        "client": inspect::top::text(writer.client.as_bytes()),
-                        "method": writer.method,
-                        "unix_ms": writer.unix_ms,
-                        "member": name(&member),
-                    });
-                }
-            }
-        }
-    }
+
+    let gaps = match call.viewer.is_admin && call.query.flag("writers") {
+        true => add_writers(call, &revisions, &mut versions).await,
+        false => Vec::new(),
+    };
+
     let compacted: Option<Value> = Some(store.compact_revision()).filter(|it| *it > 0).map(int);
     ok(
         &json!({ "versions": versions, "has_more": has_more, "compact_revision": compacted, "gaps": gaps }),
     )
+}
+
+/// Asks all members who wrote each version, and returns those that did not say.
+async fn add_writers(call: &Call<'_>, revisions: &[i64], versions: &mut [Value]) -> Vec<Value> {
+    let mut gaps = Vec::new();
+    let wanted = ReportRequest { revisions: revisions.to_vec(), ..ReportRequest::default() };
+    for (member, report) in call.state.peers.ask_all(wanted, call.token()).await {
+        let writers = report.map(|report| report.writers).unwrap_or_else(|absence| {
+            gaps.push(json!({ "member": name(&member), "error": explain(&absence) }));
+            Vec::new()
+        });
+
+        for (version, revision) in versions.iter_mut().zip(revisions) {
+            if let Some(writer) = writers.iter().find(|writer| writer.revision == *revision) {
+                version["writer"] = json!({
+                    "client": inspect::top::text(writer.client.as_bytes()),
+                    "method": writer.method,
+                    "unix_ms": writer.unix_ms,
+                    "member": name(&member),
+                });
+            }
+        }
+    }
+    gaps
 }

@@ -40,6 +40,7 @@ pub(crate) async fn key(call: &Call<'_>, reveals: bool) -> Reply {
         0 => ApiError::not_found("This key does not exist."),
         _ => ApiError::not_found(format!("This key did not exist at revision {revision}.")),
     })?;
+
     let show = show(call, reveals);
     let is_whole = call.query.flag("whole");
     let is_editable = call.state.allows_edits;
@@ -57,6 +58,7 @@ pub(crate) async fn key(call: &Call<'_>, reveals: bool) -> Reply {
         });
         (shown.is_secret, ok(&body))
     };
+
     let (is_secret, reply) = call.decode(describe).await?;
     if reveals && is_secret {
         call.record_reveal(&key, revision)?;

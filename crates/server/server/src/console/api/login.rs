@@ -39,6 +39,7 @@ pub(crate) async fn session(
         credentials.token = None;
         viewer = Viewer::identify(state, connection, &credentials).await;
     }
+
     let status = &state.handle.status;
     let viewer = viewer.ok().map(|viewer| {
         json!({
@@ -52,6 +53,7 @@ pub(crate) async fn session(
             "revision": int(status.shared.store.revision()),
         })
     });
+
     ok(&json!({
         "csrf_token": state.sessions.csrf_token(&credentials.subject()),
         "has_leader": status.progress.leader().0 != 0,
@@ -72,6 +74,7 @@ pub(crate) async fn login(
         let message = "Signing in with a password needs a quorum, and this member has no leader.";
         return Err(ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "no-leader", message));
     }
+
     let Login { user, password } = login;
     let address = link.ends.remote.map(|remote| remote.ip());
     state.attempts.lock().begin(address, &user, Instant::now()).map_err(|wait| {
@@ -82,6 +85,7 @@ pub(crate) async fn login(
             .refuse(Limit::Other, Failure::new(api::error::Code::ResourceExhausted, text.into()));
         ApiError::new(StatusCode::TOO_MANY_REQUESTS, "too-many-attempts", message)
     })?;
+
     let client =
         Credentials { session: None, token: None, ..old.clone() }.client(state, connection)?;
     let token =
@@ -97,6 +101,7 @@ pub(crate) async fn login(
                 return Err(error.into());
             }
         };
+
     state.attempts.lock().cancel(address, &user);
     old.session.iter().for_each(|session| state.sessions.close(session));
     with_cookie(state, link, is_https, &state.sessions.open(user, token, Instant::now()))

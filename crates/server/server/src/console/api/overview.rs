@@ -53,6 +53,7 @@ fn visits(snapshot: &Snapshot, own: u64, user: Option<&str>) -> Visits {
         ..Commands::default()
     };
     let mut visits = Visits { commands, is_from_peers: true, ..Visits::default() };
+
     for (member, known) in &snapshot.members {
         match known.current(snapshot.now) {
             Some(Ok(Received { report, round_trip })) => {
@@ -71,6 +72,7 @@ fn visits(snapshot: &Snapshot, own: u64, user: Option<&str>) -> Visits {
             None => {}
         }
     }
+
     visits.responded.sort_by_key(|visit| std::cmp::Reverse(visit.status.raft_applied_index));
     // Comparing hashes would make every member read all of its keys.
     if visits.serves() {
@@ -115,12 +117,14 @@ fn member(snapshot: &Snapshot, visits: &Visits, member: &Member, known: &Known) 
         Some(Err(Absence::NotSupported)) => "unreported",
         Some(Err(_)) => "unreachable",
     };
+
     let role = match visits.leader_id() {
         _ if member.is_learner => "learner",
         Some(leader) if leader == member.id => "leader",
         Some(_) if state == "up" => "follower",
         _ => "voter",
     };
+
     let replication = visits.replication(member.id).filter(|it| it.state() != Replicating::Leader);
     json!({
         "id": id(member.id),

@@ -69,10 +69,12 @@ pub(crate) async fn search(call: &Call<'_>) -> Reply {
     let text = call.query.bytes("text").filter(|text| !text.is_empty());
     let text = text.ok_or_else(|| ApiError::invalid("The parameter `text` is required."))?;
     let text = lowercase(&text);
+
     let spans = readable(call, &call.query.bytes("prefix").unwrap_or_default());
     if spans.is_empty() {
         return Err(Failure::from(Etcd::PermissionDenied).into());
     }
+
     let mut from = Bytes::from(call.query.bytes("from").unwrap_or_default());
     let mut matches = Vec::new();
     let mut searched = 0;
@@ -80,6 +82,7 @@ pub(crate) async fn search(call: &Call<'_>) -> Reply {
     let mut reads = 0;
     let mut read_bytes = 0;
     let mut match_bytes = 0;
+
     'spans: for (start, end) in spans {
         from = from.max(start);
         while end.as_ref().is_none_or(|end| from < *end) {
@@ -87,6 +90,7 @@ pub(crate) async fn search(call: &Call<'_>) -> Reply {
                 next = Some(key(&from));
                 break 'spans;
             }
+
             reads += 1;
             let request = RangeRequest {
                 key: from.clone(),
@@ -96,6 +100,7 @@ pub(crate) async fn search(call: &Call<'_>) -> Reply {
                 ..RangeRequest::default()
             };
             let page = call.range(request).await?;
+
             for kv in decoded(&page)? {
                 if matches.len() == MATCHES_MAX || match_bytes > MATCH_BYTES_MAX {
                     next = Some(key(&kv.key));
@@ -109,11 +114,13 @@ pub(crate) async fn search(call: &Call<'_>) -> Reply {
                     matches.push(key(&kv.key));
                 }
             }
+
             if !page.more {
                 let Some(end) = &end else { break 'spans };
                 from = end.clone();
             }
         }
     }
+
     ok(&json!({ "keys": matches, "searched": searched, "next": next }))
 }

@@ -24,6 +24,7 @@ pub(crate) async fn tree(call: &Call<'_>) -> Reply {
     if let Some(after) = call.query.bytes("after") {
         children = children.behind(&after);
     }
+
     let mut listed = Vec::new();
     let mut bytes = 0;
     let mut has_more = false;
@@ -32,6 +33,7 @@ pub(crate) async fn tree(call: &Call<'_>) -> Reply {
         if has_more {
             break;
         }
+
         let (Child::Prefix(name) | Child::Key { name, .. }) = &child;
         let whole = [parent, name].concat();
         bytes += whole.len();
@@ -47,6 +49,7 @@ pub(crate) async fn tree(call: &Call<'_>) -> Reply {
         }
         listed.push(entry);
     }
+
     let revision = children.revision();
     let total = count(call, &prefix, 0).await?;
     ok(

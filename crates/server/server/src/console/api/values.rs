@@ -143,11 +143,14 @@ fn compare_as(key: &[u8], values: [Option<&[u8]>; 2], show: Show, as_source: boo
             side.text = format!("{}\n", String::from_utf8_lossy(value));
         }
     }
+
     let [before, after] = sides.each_ref().map(|side| side.as_ref().map_or("", |it| &it.text));
     let mut is_truncated = before.lines().count() + after.lines().count() > COMPARED_LINES_MAX;
     let all = if is_truncated { Vec::new() } else { hunks(before, after) };
+
     let same = before.bytes().zip(after.bytes()).take_while(|(a, b)| a == b).count();
     let column = before.as_bytes()[..same].iter().rev().take_while(|byte| **byte != b'\n').count();
+
     let mut lines = Vec::new();
     let mut bytes = 0;
     for (hunk, line) in
@@ -157,6 +160,7 @@ fn compare_as(key: &[u8], values: [Option<&[u8]>; 2], show: Show, as_source: boo
             is_truncated = true;
             break;
         }
+
         let text = excerpt(&line.text, column);
         is_truncated |= line.text.len() > LINE_BYTES_MAX;
         bytes += text.len();
@@ -167,6 +171,7 @@ fn compare_as(key: &[u8], values: [Option<&[u8]>; 2], show: Show, as_source: boo
         };
         lines.push(json!({ "hunk": hunk, "change": change, "old": line.old, "new": line.new, "text": text }));
     }
+
     json!({
         "lines": lines,
         "is_truncated": is_truncated,

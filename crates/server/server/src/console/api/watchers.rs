@@ -18,6 +18,7 @@ pub(crate) async fn watchers(call: &Call<'_>) -> Reply {
     if !call.viewer.is_admin {
         return Err(Failure::from(Etcd::PermissionDenied).into());
     }
+
     let wanted = ReportRequest { wants_watchers: true, ..ReportRequest::default() };
     let mut count = 0;
     let mut all = Vec::new();
@@ -33,6 +34,7 @@ pub(crate) async fn watchers(call: &Call<'_>) -> Reply {
             }
         }
     }
+
     all.sort_by_key(|(_, it)| {
         (Reverse((it.revisions_behind, it.stream_backlog_bytes)), it.key.clone(), it.stream)
     });

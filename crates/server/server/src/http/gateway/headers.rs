@@ -41,11 +41,13 @@ pub(super) fn metadata(request: &HeaderMap) -> Result<HeaderMap, Status> {
     if let Some(timeout) = request.get("grpc-timeout").filter(|timeout| !timeout.is_empty()) {
         metadata.insert("grpc-timeout", checked_timeout(timeout)?);
     }
+
     for (name, value) in request {
         let name = name.as_str();
         if name == "authorization" {
             metadata.append(header::AUTHORIZATION, value.clone());
         }
+
         let passed = match name.strip_prefix("grpc-metadata-") {
             Some(own) => own.to_owned(),
             None if STANDARD.contains(&name) => format!("grpcgateway-{name}"),
@@ -57,6 +59,7 @@ pub(super) fn metadata(request: &HeaderMap) -> Result<HeaderMap, Status> {
         } else if !value.as_bytes().iter().all(|byte| (b' '..=b'~').contains(byte)) {
             continue;
         }
+
         // A client may not override the headers of the gRPC call itself.
         if !["content-type", "te", "grpc-encoding", "grpc-timeout"].contains(&passed.as_str()) {
             metadata.append(passed, value.clone());

@@ -77,12 +77,14 @@ impl Values {
                 self.memory.set_waits_for_client(false);
                 return Ok(Some(value));
             }
+
             let pending = self.splitter.pending();
             if pending > self.limit {
                 let text = too_large(pending, self.limit);
                 let failure = Failure::new(api::error::Code::ResourceExhausted, text.into());
                 return Err(self.connection.refuse(Limit::RequestSize, failure).into());
             }
+
             match self.body.frame().await {
                 None => return self.splitter.finish().map_err(broken),
                 Some(Err(error)) => {
@@ -129,6 +131,7 @@ pub(super) fn stream(
 ) -> (Body, Feeding) {
     let (frames, requests) = mpsc::channel::<Bytes>(1);
     let (leave, left) = mpsc::channel(1);
+
     let feeding = executor::spawn(async move {
         loop {
             let frame = match values.next().await {
@@ -138,6 +141,7 @@ pub(super) fn stream(
             };
             // The stream may last forever, so it must not delay other requests.
             values.memory = values.connection.hold(values.memory.bytes());
+
             match frame {
                 Ok(frame) => {
                     if frames.send(frame).await.is_err() {
@@ -157,6 +161,7 @@ pub(super) fn stream(
             }
         }
     });
+
     let requests = ReceiverStream::new(requests).map(|data| Ok::<_, Status>(Frame::data(data)));
     (Body::new(StreamBody::new(requests)), Feeding(feeding, left))
 }
@@ -202,6 +207,7 @@ impl Responses {
                 self.long = Some((Encoder::new(method.output), length));
                 json.push_str("{\"result\":");
             }
+
             if let Some((encoder, left)) = &mut self.long {
                 let data = self.decoder.take(PIECE_BYTES.min(*left));
                 *left -= data.len();
@@ -220,6 +226,7 @@ impl Responses {
                 let json = go_text::protojson::encode(method.output, &message).map_err(internal)?;
                 return Ok(Some(format!("{{\"result\":{json}}}\n")));
             }
+
             if !self.receive().await? {
                 return Ok(None);
             }

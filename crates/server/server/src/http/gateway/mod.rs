@@ -69,6 +69,7 @@ impl Gateway {
     ) -> Result<Response<Body>, Status> {
         let (parts, body) = request.into_parts();
         let metadata = headers::metadata(&parts.headers)?;
+
         let limit = self.status.limits.grpc_bytes_max.saturating_mul(JSON_FACTOR);
         let values = Values::new(body, limit, &self.connection);
         let (body, feeding, _memory) = if method.client_streams {
@@ -78,6 +79,7 @@ impl Gateway {
             let (body, memory) = messages::single(method, dialect, values).await?;
             (body, None, Some(memory))
         };
+
         let mut call = Request::post(method.path).body(body).expect("paths are URIs");
         *call.headers_mut() = metadata;
         let response = self.grpc.call(call, &self.connection).await;
@@ -86,10 +88,12 @@ impl Gateway {
             response.extensions_mut().insert(InPieces);
             return Ok(response);
         }
+
         let mut responses = Responses::new(response, feeding);
         if method.server_streams {
             return Ok(self.lines(method, dialect, responses).await);
         }
+
         let message = responses.next().await?;
         let message =
             message.ok_or_else(|| Status::internal("the gRPC response contains no message"))?;
@@ -98,6 +102,7 @@ impl Gateway {
         drop(message);
         // A call may still fail after its message.
         responses.next().await?;
+
         let body = Full::new(json);
         let te = parts.headers.get(header::TE).and_then(|te| te.to_str().ok()).unwrap_or_default();
         if te.to_ascii_lowercase().contains("trailers") {
@@ -155,45 +160,54 @@ impl Gateway {
             }
             Ok(Some(line)) => line,
         };
+
         let (lines, body) = mpsc::channel::<Result<Bytes, Status>>(1);
         let connection = self.connection.clone();
         #[expect(
             clippy::disallowed_methods,
             reason = "long responses are encoded on the sending thread"
         )]
-        tokio::spawn(async move {
-            let mut line = first;
-            loop {
-                let is_whole = line.ends_with('\n');
-                if lines.send(Ok(unsent(&connection, line))).await.is_err() {
-                    return;
-                }
-                let next = tokio::select! {
-                    // A client that has left cancels the call, even if its requests have ended too.
-                    biased;
-                    () = lines.closed() => return,
-                    next = responses.next_line(method) => next,
-                };
-                line = match next {
-                    Ok(Some(line)) => line,
-                    Ok(None) => return,
-                    Err(status) => {
-                        // Nothing can follow a part of a line, so the HTTP body fails instead.
-                        let last = if is_whole {
-                            Ok(dialect.error_line(&status).into())
-                        } else {
-                            Err(status)
-                        };
-                        let _gone = lines.send(last).await;
-                        return;
-                    }
-                };
-            }
-        });
+        tokio::spawn(Self::send_lines(method, dialect, first, responses, lines, connection));
+
         let body = ReceiverStream::new(body).map(|line| line.map(Frame::data));
         let mut response = success(Body::new(StreamBody::new(body)));
         response.extensions_mut().insert(InPieces);
         response
+    }
+
+    /// Sends `line` and those that follow it, until the call ends or the client leaves.
+    async fn send_lines(
+        method: &'static Method,
+        dialect: Dialect,
+        mut line: String,
+        mut responses: Responses,
+        lines: mpsc::Sender<Result<Bytes, Status>>,
+        connection: Arc<Connection>,
+    ) {
+        loop {
+            let is_whole = line.ends_with('\n');
+            if lines.send(Ok(unsent(&connection, line))).await.is_err() {
+                return;
+            }
+
+            let next = tokio::select! {
+                // A client that has left cancels the call, even if its requests have ended too.
+                biased;
+                () = lines.closed() => return,
+                next = responses.next_line(method) => next,
+            };
+            line = match next {
+                Ok(Some(line)) => line,
+                Ok(None) => return,
+                Err(status) => {
+                    // Nothing can follow a part of a line, so the HTTP body fails instead.
+                    let last =
+                        if is_whole { Ok(dialect.error_line(&status).into()) } else { Err(status) };
+                    let _gone = lines.send(last).await;
+                    return;
+                }
+            };
+        }
     }
 }
 

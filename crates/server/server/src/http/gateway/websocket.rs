@@ -61,11 +61,13 @@ pub(super) fn accept(gateway: &Gateway, mut request: Request<Incoming>) -> Respo
     if !whole || !lists(headers, header::SEC_WEBSOCKET_VERSION, "13") {
         return refusal(StatusCode::BAD_REQUEST);
     }
+
     let accept = accept_value(key);
     let protocol = headers.get(header::SEC_WEBSOCKET_PROTOCOL).cloned();
     let forwarded = forwarded(headers);
     let upgrade = hyper::upgrade::on(&mut request);
     executor::spawn(serve(gateway.clone(), upgrade, request.uri().clone(), forwarded));
+
     let mut response = Response::new(Body::empty());
     *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
     let headers = response.headers_mut();
@@ -119,6 +121,7 @@ async fn serve(gateway: Gateway, upgrade: OnUpgrade, uri: http::Uri, headers: He
     let io = TokioIo::new(connection);
     let socket = WebSocketStream::from_raw_socket(io, Role::Server, Some(limits)).await;
     let (mut sink, mut source) = socket.split();
+
     let (requests, body) = mpsc::channel::<Bytes>(1);
     // `requests` outlives the response, so a client that leaves cancels the call instead of
     // finishing it.
@@ -139,44 +142,21 @@ async fn serve(gateway: Gateway, upgrade: OnUpgrade, uri: http::Uri, headers: He
             }
         }
     };
+
     let body = ReceiverStream::new(body).map(|data| Ok::<_, Status>(Frame::data(data)));
     let mut request = Request::new(Body::new(StreamBody::new(body)));
     *request.method_mut() = Method::POST;
     *request.uri_mut() = uri;
     *request.headers_mut() = headers;
+
     let write = async {
-        let (head, mut body) = gateway.serve_json(request).await.into_parts();
-        if head.extensions.get::<InPieces>().is_some() {
-            // A long response or line is one message in many frames, which lacks its last one after
-            // a failure.
-            let mut kind = Data::Text;
-            loop {
-                let (mut data, mut is_last) = match body.frame().await {
-                    Some(Ok(frame)) => (frame.into_data().unwrap_or_default(), false),
-                    None if kind == Data::Continue => (Bytes::new(), true),
-                    Some(Err(_)) | None => return,
-                };
-                if data.ends_with(b"\n") {
-                    data.truncate(data.len() - 1);
-                    is_last = true;
-                }
-                let next = if is_last { Data::Text } else { Data::Continue };
-                let opcode = OpCode::Data(std::mem::replace(&mut kind, next));
-                let fragment = Message::Frame(Fragment::message(data, opcode, is_last));
-                if sink.send(fragment).await.is_err() {
-                    return;
-                }
-            }
-        }
-        while let Some(Ok(frame)) = body.frame().await {
-            let Ok(data) = frame.into_data() else { continue };
-            for line in String::from_utf8_lossy(&data).lines().filter(|line| !line.is_empty()) {
-                if sink.send(Message::text(line)).await.is_err() {
-                    return;
-                }
-            }
+        let (head, body) = gateway.serve_json(request).await.into_parts();
+        match head.extensions.get::<InPieces>() {
+            Some(_) => write_fragments(body, &mut sink).await,
+            None => write_lines(body, &mut sink).await,
         }
     };
+
     tokio::select! {
         () = write => {}
         () = read => {}
@@ -186,6 +166,41 @@ async fn serve(gateway: Gateway, upgrade: OnUpgrade, uri: http::Uri, headers: He
         () = gateway.status.progress.wait_stopping() => return,
     }
     let _gone = sink.close().await;
+}
+
+/// Sends each long response or line as one message in many frames, which lacks its last one after a
+/// failure.
+async fn write_fragments(mut body: Body, sink: &mut (impl futures_util::Sink<Message> + Unpin)) {
+    let mut kind = Data::Text;
+    loop {
+        let (mut data, mut is_last) = match body.frame().await {
+            Some(Ok(frame)) => (frame.into_data().unwrap_or_default(), false),
+            None if kind == Data::Continue => (Bytes::new(), true),
+            Some(Err(_)) | None => return,
+        };
+        if data.ends_with(b"\n") {
+            data.truncate(data.len() - 1);
+            is_last = true;
+        }
+
+        let next = if is_last { Data::Text } else { Data::Continue };
+        let opcode = OpCode::Data(std::mem::replace(&mut kind, next));
+        let fragment = Message::Frame(Fragment::message(data, opcode, is_last));
+        if sink.send(fragment).await.is_err() {
+            return;
+        }
+    }
+}
+
+async fn write_lines(mut body: Body, sink: &mut (impl futures_util::Sink<Message> + Unpin)) {
+    while let Some(Ok(frame)) = body.frame().await {
+        let Ok(data) = frame.into_data() else { continue };
+        for line in String::from_utf8_lossy(&data).lines().filter(|line| !line.is_empty()) {
+            if sink.send(Message::text(line)).await.is_err() {
+                return;
+            }
+        }
+    }
 }
 
 #[cfg(test)]

@@ -77,6 +77,7 @@ pub(in crate::http) fn serve(
             grpc.finish(&output, accounts);
             output
         };
+
         // This fails only if the client has disconnected.
         let _ = send(&mut respond, output, &connection, &outbound).await;
     }
@@ -108,6 +109,7 @@ async fn send(
         Ok(output) => output,
         Err(status) => return respond.send_response(status.into_http(), true).map(drop),
     };
+
     let mut stream = respond.send_response(grpc::response(()), false)?;
     // Boxing keeps the futures of calls with short responses small.
     let is_whole = match output {
@@ -128,6 +130,7 @@ async fn send(
     if !is_whole {
         return Ok(());
     }
+
     let mut trailers = HeaderMap::with_capacity(1);
     trailers.insert(Status::GRPC_STATUS, HeaderValue::from_static("0"));
     stream.send_trailers(trailers)
@@ -158,6 +161,7 @@ async fn send_pieces(
                 return false;
             }
         };
+
         piece.keep(connection.hold_unsent(piece.remaining()));
         if !wait_for_client(outbound.send(stream, piece), &mut pieces).await {
             return false;

@@ -137,9 +137,11 @@ impl Grpc {
         let call = self.describe(uri.path(), Method::find(uri.path()), head, connection);
         let requests = Requests::new(body, &call, self.member.limits().grpc_bytes_max);
         let received = requests.received.clone();
+
         let (output, mut accounts) =
             self.serve(&call, call.headers(), Input::Body(Box::new(requests))).await;
         accounts.record.transferred(received.lock().take_bytes(), 0);
+
         match output {
             Ok(output) => {
                 let cutoff = call.is_stream().then(|| self.cutoff(&call)).flatten();
@@ -192,11 +194,13 @@ impl Grpc {
             // `Record::end` replaces the owned path of a method that does not exist.
             record.method = Cow::Owned(call.path.into());
         }
+
         let mut metrics = observers.metrics.grpc.start(call.path);
         let span = metrics.as_mut().and_then(|metrics| {
             let span = observers.tracer.call(call.path, headers)?;
             metrics.begin_span(span, call.connection.ends.local)
         });
+
         let bytes = match &input {
             Input::Whole(message) => {
                 record.transferred(message.len() as u64, 0);
@@ -204,12 +208,14 @@ impl Grpc {
             }
             Input::Body(_) => BUFFER_BYTES,
         };
+
         let serving = self.admit(call, headers, &mut record, bytes).and_then(|version| {
             observers.metrics.grpc.admitted(metrics.as_ref(), version);
             let method = call.method.ok_or_else(|| unknown(call.path))?;
             input.begin(headers, metrics.as_ref())?;
             Ok(methods::dispatch(method, &self.member, call, input))
         });
+
         let status = &self.member.status;
         let awaits_election = status.progress.leader() == MemberId(0) && requires_leader(headers);
         let serving = calls::within(
@@ -227,6 +233,7 @@ impl Grpc {
                 }
             }),
         );
+
         async move {
             let (output, record) = serving.await;
             let output = match call.method {
@@ -250,15 +257,18 @@ impl Grpc {
         if status.is_learner() && !call.has(Flag::Learner) {
             return Err(Error::NotSupportedForLearner.into());
         }
+
         let version = headers.get("client-api-version");
         let version = std::str::from_utf8(version.map_or(&[], HeaderValue::as_bytes))
             .map_err(|_| Error::InvalidClientApiVersion)?;
+
         if requires_leader(headers)
             && status.progress.leader() == MemberId(0)
             && status.election_deadline().is_none()
         {
             return Err(Error::NoLeader.into());
         }
+
         self.member.admission.admit_call(record.kind)?;
         // A larger message has had its memory since its first frame.
         record.reserve(bytes.min(BUFFER_BYTES), call.need(bytes))?;

@@ -187,11 +187,13 @@ impl Requests {
             self.buffer.reserve(length.saturating_sub(self.buffer.len()));
             self.current = Some((flag != 0, length));
         }
+
         let Some((is_compressed, length)) = self.current.filter(|(_, it)| *it <= self.buffer.len())
         else {
             self.received.lock().memory.set_waits_for_client(self.current.is_some());
             return Poll::Ready(Ok(None));
         };
+
         // gzip ends with the uncompressed size.
         if let Some(size) = self.buffer[..length].last_chunk().filter(|_| is_compressed)
             && let bytes = self.limit.min(u32::from_le_bytes(*size) as usize)
@@ -200,10 +202,12 @@ impl Requests {
             self.received.lock().memory = self.connection.hold(length);
             self.received.lock().memory = ready!(self.reserve(bytes, cx))?;
         }
+
         self.current = None;
         self.traffic.iter().for_each(|traffic| traffic.add(1, length));
         let message = self.buffer.split_to(length).freeze();
         let message = if is_compressed { self.inflate(&message)? } else { message };
+
         let memory = &mut self.received.lock().memory;
         memory.set_waits_for_client(false);
         memory.grow_to(message.len(), Need::Urgent)?;

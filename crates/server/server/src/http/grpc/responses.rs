@@ -219,6 +219,7 @@ fn large(
     if let Some(share) = pieces.lists.share() {
         share.end_turn();
     }
+
     // A write may have been applied, so the code must not invite a retry.
     let internal = |error: Failure| error.with_code(Code::Internal);
     if is_gzip && pieces.lists.is_in_memory() {
@@ -233,6 +234,7 @@ fn large(
             Ok(Part::<()>::Piece { data: gzip.finish(), is_last: true })
         }));
     }
+
     let left = PREFIX_BYTES + pieces.length;
     Box::pin(stream::try_unfold((pieces, left), move |(mut pieces, left)| async move {
         let Some(piece) = pieces.next().await.map_err(internal)? else { return Ok(None) };
@@ -260,6 +262,7 @@ pub(super) fn respond(
     if call.has(Flag::Urgent) {
         response.extensions_mut().insert(Urgent);
     }
+
     let is_write = !call.is_stream() && matches!(record.request(), Some(CallRequest::Proposal(_)));
     let mut encoder = Encoder { is_gzip, ..Encoder::default() };
     let source = match output {
@@ -276,6 +279,7 @@ pub(super) fn respond(
         }
         Output::Stream(source) => Some(source),
     };
+
     *response.body_mut() = Body::new(Responses {
         source,
         cutoff,
@@ -365,6 +369,7 @@ impl HttpBody for Responses {
         if let Some(Poll::Ready(failure)) = this.cutoff.as_mut().map(|it| it.as_mut().poll(cx)) {
             return Poll::Ready(Some(this.trailers(Some(failure))));
         }
+
         while this.encoder.buffer.len() < FRAME_BYTES
             && let Some(source) = &mut this.source
             && let Poll::Ready(next) = source.as_mut().poll_encode(cx, &mut this.encoder)
@@ -374,12 +379,14 @@ impl HttpBody for Responses {
                 this.failure = next.and_then(Result::err);
             }
         }
+
         if !this.encoder.buffer.is_empty() {
             return Poll::Ready(Some(Ok(this.data())));
         }
         if this.source.is_some() {
             return Poll::Pending;
         }
+
         if this.is_endless && this.member.progress().stopping() {
             this.failure = Some(Error::Stopped.into());
         }

@@ -38,15 +38,8 @@ pub(super) fn make_alone(
     entries: &mut Vec<Entry>,
     wal: &mut Wal,
 ) -> Result<()> {
-    let mut commit = hard_state.commit;
-    let mut members = members.clone();
-    for entry in entries.iter().filter(|entry| entry.index > applied.0) {
-        if !repair::tail::is_committed(entry.index, commit, &members, own) {
-            break;
-        }
-        members.replay(entry, |_| false);
-        commit = commit.max(entry.index);
-    }
+    let (commit, members) = committed_state(own, members, applied, hard_state.commit, entries);
+
     let uncommitted = entries.iter().filter(|entry| entry.index > commit).count();
     if uncommitted > 0 {
         tracing::warn!(
@@ -56,6 +49,7 @@ pub(super) fn make_alone(
         );
     }
     entries.retain(|entry| entry.index <= commit);
+
     let changes = changes(own, &members)?;
     let added: Vec<Entry> = (commit + 1..)
         .zip(changes)
@@ -66,10 +60,12 @@ pub(super) fn make_alone(
             data: change.encode_to_vec().into(),
         })
         .collect();
+
     hard_state.commit = commit + added.len() as u64;
     wal.save(Some(hard_state), &added).context("failed to save hard state and entries")?;
     wal.sync().context("failed to save hard state and entries")?;
     entries.extend(added);
+
     tracing::info!(
         "local-member-id" = %own,
         "wal-commit-index" = commit,
@@ -79,6 +75,25 @@ pub(super) fn make_alone(
     Ok(())
 }
 
+/// Returns the index of the last entry that is known to be committed, and the members after it.
+fn committed_state(
+    own: MemberId,
+    members: &Membership,
+    applied: RaftIndex,
+    mut commit: u64,
+    entries: &[Entry],
+) -> (u64, Membership) {
+    let mut members = members.clone();
+    for entry in entries.iter().filter(|entry| entry.index > applied.0) {
+        if !repair::tail::is_committed(entry.index, commit, &members, own) {
+            break;
+        }
+        members.replay(entry, |_| false);
+        commit = commit.max(entry.index);
+    }
+    (commit, members)
+}
+
 /// Returns the changes that first make `own` a voter, then remove the others in ascending order.
 fn changes(own: MemberId, members: &Membership) -> Result<Vec<ConfChange>> {
     ensure!(
@@ -86,18 +101,14 @@ fn changes(own: MemberId, members: &Membership) -> Result<Vec<ConfChange>> {
         "cannot force a new cluster: member {own} was removed, and its ID cannot be used again. Use the \
          data dir of a remaining member, or restore a snapshot"
     );
-    let change = |kind: ConfChangeType, id: MemberId, context: Vec<u8>| ConfChange {
-        r#type: kind as i32,
-        node_id: id.0,
-        context: context.into(),
-        id: 0,
-    };
+
     let add = |context| Some(change(ConfChangeType::ConfChangeAddNode, own, context));
     let bare = Member { id: own, ..Member::default() };
     let placed = Member { peer_urls: vec![PEER_URL.to_owned()], ..bare.clone() };
     let placed = membership::member_to_json(&placed);
     let is_url_taken =
         members.members().flat_map(|other| &other.peer_urls).any(|url| url == PEER_URL);
+
     let (first, last) = match members.member(own) {
         Some(Member { is_learner: false, .. }) => (None, None),
         Some(_) => (add(membership::change_context(&bare, true)), None),
@@ -108,10 +119,15 @@ fn changes(own: MemberId, members: &Membership) -> Result<Vec<ConfChange>> {
         }
         None => (add(placed), None),
     };
+
     let others = members.members().filter(|other| other.id != own);
     let removals =
         others.map(|other| change(ConfChangeType::ConfChangeRemoveNode, other.id, vec![]));
     Ok(first.into_iter().chain(removals).chain(last).collect())
+}
+
+fn change(kind: ConfChangeType, id: MemberId, context: Vec<u8>) -> ConfChange {
+    ConfChange { r#type: kind as i32, node_id: id.0, context: context.into(), id: 0 }
 }
 
 #[cfg(test)]

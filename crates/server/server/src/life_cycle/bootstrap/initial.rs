@@ -35,27 +35,41 @@ pub(super) async fn identify(settings: &Settings, client: &PeerClient) -> Result
     let config = settings.config.clone();
     let checked = executor::blocking(move || config.verify_bootstrap()).await;
     checked.context("failed to validate the cluster flags")?.map_err(|error| anyhow!(error))?;
+
     let members = members(settings)?;
     check_learners(settings, members.iter())?;
     let own = members.iter().find(|member| member.name == *settings.config.name());
     let id = own.context("--initial-cluster does not list this member")?.id;
+
     let others = urls_of_others(members.iter(), settings.config.name());
     let cluster = membership::cluster_id(members.iter().map(|member| member.id));
-    if let Some((running, known)) = client.cluster_of(&others, PROBE).await {
-        let started = known.iter().any(|member| member.id == id && !member.client_urls.is_empty());
-        ensure!(!started, "member {id} has already been bootstrapped");
-        if running != cluster {
-            tracing::warn!(
-                "remote-peer-cluster-id" = %running,
-                "local-member-cluster-id" = %cluster,
-                advice = rafthttp::JOIN_ADVICE,
-                "a member of --initial-cluster belongs to another cluster, which this member cannot \
-                 join with --initial-cluster-state=new"
-            );
-        }
-    }
+    check_running_members(client, &others, id, cluster).await?;
+
     tracing::info!("local-member-id" = %id, "cluster-id" = %cluster, "starting local member");
     Ok(Identity { member: id, cluster, remotes: Vec::new(), founders: members })
+}
+
+/// Fails if the members at these URLs know that member `id` has run before.
+async fn check_running_members(
+    client: &PeerClient,
+    urls: &[String],
+    id: MemberId,
+    cluster: ClusterId,
+) -> Result<()> {
+    let Some((running, known)) = client.cluster_of(urls, PROBE).await else { return Ok(()) };
+    let started = known.iter().any(|member| member.id == id && !member.client_urls.is_empty());
+    ensure!(!started, "member {id} has already been bootstrapped");
+
+    if running != cluster {
+        tracing::warn!(
+            "remote-peer-cluster-id" = %running,
+            "local-member-cluster-id" = %cluster,
+            advice = rafthttp::JOIN_ADVICE,
+            "a member of --initial-cluster belongs to another cluster, which this member cannot \
+             join with --initial-cluster-state=new"
+        );
+    }
+    Ok(())
 }
 
 /// Returns the first entries of the WAL with this metadata, or `None` if the member joins a running

@@ -21,6 +21,7 @@ pub(super) async fn identify(settings: &Settings, client: &PeerClient) -> Result
         settings.config.discovery().endpoints.is_empty(),
         "discovery URL should not be set when joining existing initial cluster"
     );
+
     let local = Membership::from_initial_cluster(
         settings.config.initial_cluster(),
         settings.config.initial_cluster_token(),
@@ -31,6 +32,7 @@ pub(super) async fn identify(settings: &Settings, client: &PeerClient) -> Result
     let own = matched
         .member_by_name(settings.config.name())
         .context("--initial-cluster does not list this member")?;
+
     let members: Vec<_> = matched.members().cloned().collect();
     // The cluster may lack a quorum until this member runs, so the timeout is shorter than etcd's.
     let limit = Duration::from_secs(1) + settings.limits.election_timeout;
@@ -39,6 +41,7 @@ pub(super) async fn identify(settings: &Settings, client: &PeerClient) -> Result
         "incompatible with current running cluster"
     );
     check_learners(settings, remotes.iter())?;
+
     tracing::info!("local-member-id" = %own.id, "cluster-id" = %cluster, "starting local member");
     Ok(Identity { member: own.id, cluster, remotes, founders: Vec::new() })
 }
@@ -53,14 +56,17 @@ async fn find_self(
 ) -> Result<(Membership, Vec<Member>)> {
     let mut failure = None;
     let mut deadline = None;
+
     for url in urls_of_others(local.members(), settings.config.name()) {
         let Some((cluster, remotes)) = client.cluster_of(&[url], FETCH).await else { continue };
         let existing = Membership::from_members(cluster, settings.learners_max, remotes.clone());
         let shown = describe(&existing);
+
         let local = local.clone();
         let deadline = *deadline.get_or_insert_with(|| Instant::now() + config::RESOLVE_FOR);
         let same = move |a: &[String], b: &[String]| config::same_addresses(a, b, deadline);
         let matched = executor::blocking(move || local.with_ids_of(&existing, same));
+
         match matched.await.context("failed to compare the peer URLs")? {
             Ok(matched) => return Ok((matched, remotes)),
             Err(error) => {
@@ -70,6 +76,7 @@ async fn find_self(
             }
         }
     }
+
     Err(failure.unwrap_or_else(|| {
         let reason = "could not retrieve cluster information from the given URLs";
         anyhow!("cannot fetch cluster info from peer urls: {reason}")

@@ -69,11 +69,13 @@ pub(crate) fn prepare(settings: &Settings) -> Result<Option<Takeover>> {
         !settings.data_dir.join("proxy").exists(),
         "the data dir belongs to an etcd v2 proxy, which is not supported; use another --data-dir"
     );
+
     for dir in [&settings.data_dir, &settings.data_dir.join("member"), &snap_dir] {
         private_dir(dir)?;
     }
     peers::remove_temporary(&*settings.fs, &snap_dir)
         .context("failed to remove temporary files")?;
+
     let db = snap_dir.join(engine::DB_NAME);
     // Somebody has taken a copy of that file for a backup, and must not get an empty cluster.
     if placeholder::is_at(&OsFs, &db)
@@ -87,6 +89,7 @@ pub(crate) fn prepare(settings: &Settings) -> Result<Option<Takeover>> {
             db.display()
         );
     }
+
     settings.dir().drop_outdated_database_at_start()?;
     let takeover = takeover::run(settings, &snap_dir, store_options(settings)).with_context(|| {
         format!("failed to take over the etcd database {}, which is unchanged", db.display())
@@ -154,6 +157,7 @@ async fn open_or_create(settings: &Settings, client: &PeerClient) -> Result<Part
     let view = backend.read().context("failed to read the backend")?;
     let applied = meta::read_consistent(&*view).context("failed to read the consistent index")?;
     drop(view);
+
     if Wal::exists(&*fs, &settings.wal_dir).context("failed to look for the WAL")? {
         if !settings.config.discovery().endpoints.is_empty() {
             tracing::warn!(
@@ -166,6 +170,7 @@ async fn open_or_create(settings: &Settings, client: &PeerClient) -> Result<Part
         }
         return recover::recover(settings, &fs, backend, None);
     }
+
     // As in etcd, `--force-new-cluster` has no effect without existing data.
     ensure!(applied.is_none(), NO_WAL);
     let identity = if settings.config.is_new_cluster() {
@@ -173,6 +178,7 @@ async fn open_or_create(settings: &Settings, client: &PeerClient) -> Result<Part
     } else {
         join::identify(settings, client).await?
     };
+
     make_wal(settings, &fs, &identity)?;
     reversible::mark_new_member(settings, client).await?;
     recover::recover(settings, &fs, backend, Some(identity))

@@ -58,6 +58,7 @@ pub(super) fn check(settings: &Settings, snap_dir: &Path, pair: Pair<'_>) -> Res
         false => Restore::default(),
     };
     let Some(evidence) = conflict(pair, restore) else { return Ok(()) };
+
     let wal_dir = settings.wal_dir.display();
     let own = settings.data_dir.join("member/wal");
     let remedy = match restore.has_unused_wal {
@@ -98,6 +99,7 @@ fn conflict(pair: Pair<'_>, restore: Restore) -> Option<String> {
         |entry: &Entry| entry.r#type() == EntryType::EntryNormal && !entry.data.is_empty();
     let (before, after) =
         pair.entries.split_at(pair.entries.partition_point(|it| it.index <= applied));
+
     let (index, logged) =
         before.last().map_or((pair.start.0.0, pair.start.1.0), |it| (it.index, it.term));
     // A committed entry never changes its term.
@@ -105,6 +107,7 @@ fn conflict(pair: Pair<'_>, restore: Restore) -> Option<String> {
     if index == applied && evidence.is_some() {
         return evidence;
     }
+
     // Entries are left out only if they fill megabytes, which takes requests.
     let has_requests = pair.start.0.0 > pair.snapshot || before.iter().any(is_request);
     // A restore records a snapshot in its own WAL, because those first entries do not produce the
@@ -115,6 +118,7 @@ fn conflict(pair: Pair<'_>, restore: Restore) -> Option<String> {
             "the backend was restored from a snapshot, and this WAL has no record of that".into(),
         );
     }
+
     let has_run_on = after.iter().any(|entry| entry.index <= pair.commit && is_request(entry));
     (restore.has_unused_wal && has_run_on).then(|| {
         "the backend has not been used since it was restored, but this WAL has later writes".into()

@@ -1,7 +1,10 @@
 //! Decides whether a starting member's migration is reversible, and prepares it
 //! (docs/start/rollback.md).
 
-use std::time::{Duration, UNIX_EPOCH};
+use std::{
+    path::Path,
+    time::{Duration, UNIX_EPOCH},
+};
 
 use anyhow::{Context, Result};
 use api::{ids::RaftIndex, raftpb::Entry};
@@ -79,19 +82,12 @@ pub(super) fn open(
     let Some(marker) = dir.read::<Reversible>()? else { return Ok(None) };
     let release = Version::parse(&marker.release)
         .with_context(|| format!("{} is invalid", dir.path_of::<Reversible>().display()))?;
-    let is_simple = settings.config.auth_token().starts_with("simple");
-    let limits = Limits {
-        entries_min: settings.limits.snapshot_count,
-        bytes_min: settings.limits.raft_log_bytes_max() as u64,
-        quota: settings.limits.quota.bytes(),
-        token_ttl_ms: is_simple.then(|| settings.config.auth_token_ttl().saturating_mul(1000)),
-        retry_ms: RETRY_MS,
-    };
+
     let view = backend.read()?;
     let applied = meta::read_consistent(&*view)?.map(|(index, _)| index);
-    let modified = dir.snap().join(DB_NAME).metadata().and_then(|db| db.modified()).ok();
-    let modified = modified.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
-    let modified_ms = modified.unwrap_or_default().as_millis() as u64;
+    let modified_ms = modified_ms(&dir.snap().join(DB_NAME));
+    let limits = limits(settings);
+
     let files = Files::new(settings.fs.clone(), dir.snap(), settings.wal_dir.clone());
     let mut mirror = Mirror::open(files, log, applied.unwrap_or_default(), modified_ms, limits)?;
     if applied.is_none() {
@@ -102,21 +98,62 @@ pub(super) fn open(
     Ok(Some(Start { dir, release, mirror }))
 }
 
+fn limits(settings: &Settings) -> Limits {
+    let is_simple = settings.config.auth_token().starts_with("simple");
+    Limits {
+        entries_min: settings.limits.snapshot_count,
+        bytes_min: settings.limits.raft_log_bytes_max() as u64,
+        quota: settings.limits.quota.bytes(),
+        token_ttl_ms: is_simple.then(|| settings.config.auth_token_ttl().saturating_mul(1000)),
+        retry_ms: RETRY_MS,
+    }
+}
+
+/// Returns the Unix time of a file's last change, or 0 if it is unknown.
+fn modified_ms(file: &Path) -> u64 {
+    let modified = file.metadata().and_then(|file| file.modified()).ok();
+    let modified = modified.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+    modified.unwrap_or_default().as_millis() as u64
+}
+
 /// Returns the rows of the run-time quotas and autopilot settings as of entry `applied`, if oxetcd
 /// has run here before. etcd skips the entries that change them, so its database has older ones.
 pub(super) fn own_settings(settings: &Settings, applied: RaftIndex) -> Vec<Op> {
     let path = settings.dir().snap().join(EXPORTED_NAME);
-    let mut rows = Vec::new();
-    let mut has_settings = false;
-    let mut collect = || -> Result<()> {
-        let former = datadir::open_checked(&path)?;
+    let mut found = OwnSettings::default();
+    if path.is_dir()
+        && let Err(error) = found.collect(settings, &path, applied)
+    {
+        tracing::warn!(
+            error = %format!("{error:#}"),
+            "has-earlier-settings" = found.were_set,
+            "this member lacks any run-time quotas and autopilot settings that were changed while \
+             it ran etcd; etcdctl doctor reports if the members differ"
+        );
+    }
+    found.rows
+}
+
+#[derive(Default)]
+struct OwnSettings {
+    rows: Vec<Op>,
+    /// Whether the former backend had any.
+    were_set: bool,
+}
+
+impl OwnSettings {
+    /// Reads the former backend at `path`, and replays the WAL from there. The rows that were found
+    /// before an error are kept, because they are the best that is known.
+    fn collect(&mut self, settings: &Settings, path: &Path, applied: RaftIndex) -> Result<()> {
+        let former = datadir::open_checked(path)?;
         let view = former.read()?;
         let (known, _) = meta::read_consistent(&*view)?.unwrap_or_default();
         let quotas = cluster::read_quotas(&*view)?;
         let autopilot = cluster::read_autopilot(&*view)?;
-        has_settings = quotas.is_some() || autopilot.is_some();
-        rows.push(cluster::set_quotas(quotas.unwrap_or_default()));
-        rows.push(cluster::set_autopilot(autopilot.unwrap_or_default()));
+        self.were_set = quotas.is_some() || autopilot.is_some();
+        self.rows.push(cluster::set_quotas(quotas.unwrap_or_default()));
+        self.rows.push(cluster::set_autopilot(autopilot.unwrap_or_default()));
+
         let mut members = Membership::load(&*view, Default::default(), 0)?;
         let fs = &*settings.fs;
         let wal_dir = &settings.wal_dir;
@@ -124,25 +161,15 @@ pub(super) fn own_settings(settings: &Settings, applied: RaftIndex) -> Vec<Op> {
         let start = records.filter(|at| at.index <= known.0).max_by_key(|at| at.index);
         let start = start.context("etcd has purged that part of the WAL")?;
         let log = Wal::read_keeping(fs, wal_dir, &start, Keep::NONE)?.outline;
+
         for entry in
             log.entries(fs, wal_dir, known).take(applied.0.saturating_sub(known.0) as usize)
         {
-            replay(&entry?, &mut members, &mut rows);
+            replay(&entry?, &mut members, &mut self.rows);
         }
         anyhow::ensure!(log.last().0 >= applied, "etcd has installed a snapshot from the leader");
         Ok(())
-    };
-    if path.is_dir()
-        && let Err(error) = collect()
-    {
-        tracing::warn!(
-            error = %format!("{error:#}"),
-            "has-earlier-settings" = has_settings,
-            "this member lacks any run-time quotas and autopilot settings that were changed while \
-             it ran etcd; etcdctl doctor reports if the members differ"
-        );
     }
-    rows
 }
 
 fn replay(entry: &Entry, members: &mut Membership, rows: &mut Vec<Op>) {

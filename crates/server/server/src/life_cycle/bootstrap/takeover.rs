@@ -90,43 +90,16 @@ pub(super) fn run(
             "the etcd database is a copy that oxetcd kept; any later writes must come from the WAL"
         );
     }
+
     let plan = Plan::make(settings, snap_dir, &mut adoption)?;
-    let (backend, adopted) = match import(&adoption, snap_dir, options) {
-        // Every restart during a downgrade exports and takes over, and `db` is newer than both
-        // copies.
-        Err(backend::Error::Full(_)) if snap_dir.join(repair::export::EXPORTED_NAME).exists() => {
-            tracing::warn!(
-                "not enough disk space to import the database; removing the backends from before \
-                 the last export"
-            );
-            let _none = fs::remove_file(snap_dir.join(ADOPTED_NAME));
-            fs::remove_dir_all(snap_dir.join(repair::export::EXPORTED_NAME))?;
-            import(&adoption, snap_dir, options)
-        }
-        imported => imported,
-    }
-    .map_err(|error| match error {
-        backend::Error::Full(_) => anyhow::Error::from(error).context(format!(
-            "importing the etcd database needs free space for a second copy of it, plus {} MiB",
-            FREE_BYTES_MIN >> 20
-        )),
-        error => error.into(),
-    })?;
+    let (backend, adopted) = import_making_room(&adoption, snap_dir, options)?;
     backend.commit(&plan.corrections)?;
     if settings.config.memory_mlock() {
         backend.lock_memory()?;
     }
-    // Loading the state once proves that the member can start from it.
-    let backend: Arc<dyn Backend> = Arc::new(backend);
-    let config = recover::apply_config(settings, plan.member, plan.cluster);
-    let (mut machine, _) = StateMachine::open(backend.clone(), config)?;
-    let RaftLog { snapshot, outline } = &plan.raft_log;
-    recover::seed_v2(settings, &*backend, Some(snapshot), &mut machine, outline)?;
-    if let Some(GapRepair::RecordSnapshot(index, term)) = plan.gap {
-        record(settings, snap_dir, &member_core::snapshots::cut(&machine.shared(), (index, term)))
-            .context("failed to record the state of the database in the WAL")?;
-    }
-    drop((machine, backend));
+
+    load_once(settings, snap_dir, Arc::new(backend), &plan)?;
+
     let marker = settings.dir().path_of::<datadir::Reversible>();
     let new_marker = Some(marker).filter(|marker| !marker.exists());
     if let Some(release) = plan.release {
@@ -134,6 +107,7 @@ pub(super) fn run(
     }
     let keeps_db = plan.release.is_some() && plan.gap != Some(GapRepair::LowerIndex);
     adoption.commit(keeps_db)?;
+
     tracing::info!(
         path = %snap_dir.join(engine::DB_NAME).display(),
         "renamed-to" = (!keeps_db).then_some(ADOPTED_NAME),
@@ -151,6 +125,60 @@ pub(super) fn run(
         is_reversible: plan.release.is_some(),
         new_marker,
     }))
+}
+
+/// Imports the database. If the disk is too full for that, it removes the backends from before the
+/// last export and tries again.
+fn import_making_room(
+    adoption: &Adoption,
+    snap_dir: &Path,
+    options: LmdbOptions,
+) -> Result<(LmdbBackend, Adopted)> {
+    let imported = match import(adoption, snap_dir, options) {
+        // Every restart during a downgrade exports and takes over, and `db` is newer than both
+        // copies.
+        Err(backend::Error::Full(_)) if snap_dir.join(repair::export::EXPORTED_NAME).exists() => {
+            tracing::warn!(
+                "not enough disk space to import the database; removing the backends from before \
+                 the last export"
+            );
+            let _none = fs::remove_file(snap_dir.join(ADOPTED_NAME));
+            fs::remove_dir_all(snap_dir.join(repair::export::EXPORTED_NAME))?;
+            import(adoption, snap_dir, options)
+        }
+        imported => imported,
+    };
+    imported.map_err(explain_lack_of_space)
+}
+
+fn explain_lack_of_space(error: backend::Error) -> anyhow::Error {
+    match error {
+        backend::Error::Full(_) => anyhow::Error::from(error).context(format!(
+            "importing the etcd database needs free space for a second copy of it, plus {} MiB",
+            FREE_BYTES_MIN >> 20
+        )),
+        error => error.into(),
+    }
+}
+
+/// Loads the state, which proves that the member can start from it, and writes what is derived from
+/// it: the v2 store, and the WAL's record of a database that is ahead.
+fn load_once(
+    settings: &Settings,
+    snap_dir: &Path,
+    backend: Arc<dyn Backend>,
+    plan: &Plan,
+) -> Result<()> {
+    let config = recover::apply_config(settings, plan.member, plan.cluster);
+    let (mut machine, _) = StateMachine::open(backend.clone(), config)?;
+    let RaftLog { snapshot, outline } = &plan.raft_log;
+    recover::seed_v2(settings, &*backend, Some(snapshot), &mut machine, outline)?;
+
+    if let Some(GapRepair::RecordSnapshot(index, term)) = plan.gap {
+        record(settings, snap_dir, &member_core::snapshots::cut(&machine.shared(), (index, term)))
+            .context("failed to record the state of the database in the WAL")?;
+    }
+    Ok(())
 }
 
 /// Records a database that is ahead of the WAL as if the leader had sent it. That is safe because

@@ -40,6 +40,7 @@ pub(crate) fn follow_cluster(
     let Some(cluster) = cluster.filter(|cluster| *cluster != release::MINIMUM) else {
         return Ok(reported);
     };
+
     let target = cluster.minor_only();
     let is_target = |version: Option<Version>| version.map(Version::minor_only) == Some(target);
     if !is_target(version(handle)?) {
@@ -49,6 +50,7 @@ pub(crate) fn follow_cluster(
     if is_target(current) && is_target(reported) {
         return Ok(current);
     }
+
     if let Some(before) = reported.filter(|_| !is_target(reported)) {
         tracing::info!(
             "cluster-version" = %cluster,
@@ -56,24 +58,30 @@ pub(crate) fn follow_cluster(
             "cluster version differs from storage version."
         );
     }
+
     if !is_target(current) {
         let Some(op) = step(current, target) else { return Ok(current) };
         handle.window.append_background(vec![op]);
         disk::flush(handle);
     }
     tracing::info!("new-storage-version" = %target, "updated storage version");
+
     let downgrade = handle.status.shared.membership().downgrade().clone();
     if downgrade.enabled && version(handle)? == Some(target) {
-        tracing::info!(
-            "target-version" = %target,
-            "server-version" = api::version::SERVER,
-            "The server is ready to downgrade"
-        );
-        if let Err(error) = repair::export::check_v2_keys(&handle.status.shared.v2(), target) {
-            tracing::warn!(%error, "the data dir cannot be exported for the target version yet");
-        }
+        announce_downgrade(handle, target);
     }
     Ok(Some(target))
+}
+
+fn announce_downgrade(handle: &StoreHandle, target: Version) {
+    tracing::info!(
+        "target-version" = %target,
+        "server-version" = api::version::SERVER,
+        "The server is ready to downgrade"
+    );
+    if let Err(error) = repair::export::check_v2_keys(&handle.status.shared.v2(), target) {
+        tracing::warn!(%error, "the data dir cannot be exported for the target version yet");
+    }
 }
 
 /// Returns the write that changes the storage version to `target`, if one is possible now.

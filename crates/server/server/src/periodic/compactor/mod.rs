@@ -63,11 +63,13 @@ impl Compactor {
             "revision-compaction-retention" = retention,
             "starting auto {mode} compaction"
         );
+
         let start = Instant::now();
         let compaction = Some(CompactionRequest { revision, physical: false });
         let proposed =
             proposer.propose(InternalRaftRequest { compaction, ..Default::default() }).await;
         let failure = proposed.err().filter(|failure| !failure.is(Error::Compacted));
+
         match &failure {
             None => tracing::info!(
                 revision,

@@ -34,10 +34,12 @@ pub(crate) async fn check_initially(handle: &Handle) -> anyhow::Result<()> {
     tracing::info!(
         "local-member-id" = %own, timeout = %GoDuration::from(limit), "starting initial corruption check"
     );
+
     let hash = match own_hash(handle, 0).await {
         Ok(hash) => hash,
         Err(failure) => anyhow::bail!("{own} failed to fetch hash ({})", failure.message()),
     };
+
     let peers = peer_hashes(handle, hash.revision, Duration::ZERO).await;
     let different = compare::different(hash, handle.shared().store.compact_revision(), &peers);
     for peer in &different {
@@ -50,6 +52,7 @@ pub(crate) async fn check_initially(handle: &Handle) -> anyhow::Result<()> {
         );
     }
     anyhow::ensure!(different.is_empty(), "{own} found data inconsistency with peers");
+
     tracing::info!(
         "local-member-id" = %own, "initial corruption checking passed; no corruption"
     );
@@ -109,6 +112,7 @@ async fn check_compaction_hashes(handle: &Handle, checked: &mut i64) {
     let mut hashes = handle.shared().store.compaction_hashes();
     hashes.sort_by_key(|hash| std::cmp::Reverse(hash.revision));
     hashes.retain(|hash| hash.revision > *checked);
+
     let mut count = 0;
     for hash in hashes {
         count += 1;
@@ -116,6 +120,7 @@ async fn check_compaction_hashes(handle: &Handle, checked: &mut i64) {
         if peers.is_empty() {
             continue;
         }
+
         match compare::compaction(handle.member(), hash, &peers) {
             Compared::Equal { all: true } => {
                 *checked = hash.revision;
@@ -137,6 +142,7 @@ async fn check_compaction_hashes(handle: &Handle, checked: &mut i64) {
             }
         }
     }
+
     tracing::info!("number-of-hashes-checked" = count, "finished compaction hash check");
 }
 

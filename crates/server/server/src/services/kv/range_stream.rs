@@ -22,19 +22,23 @@ pub(crate) async fn range_stream(
         call.touches(&request.key);
         call.set_request(CallRequest::Range(request.clone()));
     });
+
     member.observers().metrics.ranges.inc();
     member.admission.note_read();
     validate::check_range(&request)?;
     validate::check_range_stream(&request)?;
+
     let span = trace::child("range_streaming", || trace::range_stream(&request));
     if !request.serializable {
         member.reader.linearizable().await?;
     }
     let who = member.auth.permitted(caller, |permit| permit.range(&request)).await?;
+
     let store = &member.shared().store;
     let target = member.limits().request_bytes_max;
     let query = old_release::query(member.shared(), &request);
     let chunks = member.lists.chunks(store, query, target)?;
+
     let state = (chunks, false, (member.clone(), who, span));
     let responses = stream::try_unfold(state, |(mut chunks, is_done, call)| async move {
         let (member, who, _) = &call;

@@ -104,6 +104,7 @@ impl Pieces {
                         self.page = self.lists.next_page().await?.into_iter();
                         piece.short().reserve(copied_bytes(self.page.as_slice()));
                     }
+
                     for value in self.page.by_ref().take(size.keys) {
                         append(*field, value, size, &mut piece)?;
                     }
@@ -114,6 +115,7 @@ impl Pieces {
             }
             self.parts.pop_front();
         }
+
         Ok((piece.length() > 0).then(|| piece.build()))
     }
 }

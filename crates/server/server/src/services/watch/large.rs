@@ -89,6 +89,7 @@ impl Sending {
             Err(failure) if failure.is(Error::Compacted) => return Ok(self.cancel(String::new())),
             length => length?,
         };
+
         let Ok(length) = i32::try_from(self.empty.encoded_len() + left) else {
             let text = format!(
                 "etcdserver: the events of revision {} have {left} bytes, which is more than one message \
@@ -100,6 +101,7 @@ impl Sending {
                 .refuse(Limit::Other, failure(Code::ResourceExhausted, text.clone()));
             return Ok(self.cancel(text));
         };
+
         // The events are the last field of the message.
         let mut head = [&[0], &length.to_be_bytes()[..], &self.empty.encode_to_vec()].concat();
         let pieces = self.pages().map(move |page| {

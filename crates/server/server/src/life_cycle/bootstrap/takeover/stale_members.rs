@@ -39,10 +39,12 @@ pub(crate) fn repair_members(
         return Ok(());
     }
     let Some(snapshot) = snapshot_of(settings, snap_dir, at) else { return Ok(()) };
+
     let view = backend.read()?;
     let (applied, _) = meta::read_consistent(&*view)?.unwrap_or_default();
     let stored = Membership::load(&*view, ClusterId::default(), settings.learners_max.min(1))?;
     drop(view);
+
     // The stale members may have caused an addition to be rejected that the replay would accept.
     let first = members_at(&stored, &snapshot, std::iter::empty(), 0)?;
     let mut was_repaired = false;
@@ -55,6 +57,7 @@ pub(crate) fn repair_members(
     if was_repaired {
         return Ok(());
     }
+
     let is_known = |id| stored.member(id).or(first.member(id)).is_some();
     if members.members().all(|member| is_known(member.id)) && log_correction(&stored, &members) {
         backend.commit(&members.corrections(&stored))?;
