@@ -218,7 +218,7 @@ async fn maintain(shared: Weak<Shared>, id: u64, endpoint: Endpoint, connector: 
                     Err(error) => format!("error reading from server: {}", cause(&error)),
                 }
             }
-            Err(failure) => failure,
+            Err(failure) => failure.to_string(),
         };
         tracing::debug!(endpoint = endpoint.as_str(), error = failure, "cannot connect");
         if set(Link::Failed(failure)).is_none() {

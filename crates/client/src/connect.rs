@@ -1,7 +1,7 @@
 //! Establishes one connection to an endpoint: dialing, TLS and the HTTP/2 handshake.
 
 use std::{
-    io,
+    fmt, io,
     pin::Pin,
     task::{Context, Poll},
     time::Duration,
@@ -37,6 +37,35 @@ pub(crate) struct Connected {
     /// Resolves when the server continues after the first byte. A member does that once it is
     /// ready, or to respond to a request.
     pub(crate) serves: oneshot::Receiver<()>,
+}
+
+/// A failed connection attempt. It is displayed as Go's gRPC library words it.
+#[derive(Debug)]
+pub(crate) enum ConnectError {
+    /// Dialing or the TLS handshake failed.
+    Socket(tls::Error),
+    /// The endpoint is invalid, or the connection failed after the handshake.
+    Other(String),
+}
+
+impl From<String> for ConnectError {
+    fn from(text: String) -> ConnectError {
+        ConnectError::Other(text)
+    }
+}
+
+impl fmt::Display for ConnectError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            ConnectError::Socket(
+                error @ (tls::Error::Dial { .. } | tls::Error::DialTimeout(_)),
+            ) => write!(f, "transport: Error while dialing: {error}"),
+            ConnectError::Socket(error) => {
+                write!(f, "transport: authentication handshake failed: {error}")
+            }
+            ConnectError::Other(text) => f.write_str(text),
+        }
+    }
 }
 
 /// The settings that all connections of a client share.
@@ -82,29 +111,32 @@ impl Connector {
     }
 
     /// Connects to an endpoint. Errors name the failed step, with the texts of Go's gRPC library.
-    pub(crate) async fn connect(&self, endpoint: &Endpoint) -> Result<Connected, String> {
+    pub(crate) async fn connect(&self, endpoint: &Endpoint) -> Result<Connected, ConnectError> {
         let authority = http::uri::Authority::try_from(endpoint.authority.as_str())
             .map_err(|error| format!("invalid endpoint {endpoint}: {error}"))?;
         let (stream, encrypted) = self.dial(endpoint).await?;
+
         let (has_first_byte, first_byte) = oneshot::channel();
         let (has_more, serves) = oneshot::channel();
         let stream = Preface { stream, signals: vec![has_more, has_first_byte] };
         let (sender, mut driver) = handshake(stream, self.keepalive)
             .await
             .map_err(|error| format!("transport: {}", cause(&error)))?;
+
         // Wait for the server's first byte. A server that rejects the client's certificate or
         // speaks another protocol must not be given requests.
         tokio::select! {
             biased;
             end = &mut driver => {
                 let why = end.err().map_or_else(|| "EOF".to_owned(), |error| cause(&error));
-                return Err(format!("{PREFACE}: {why}"));
+                return Err(format!("{PREFACE}: {why}").into());
             }
             received = first_byte => received.map_err(|_| format!("{PREFACE}: EOF"))?,
             () = tokio::time::sleep(CONNECT_TIMEOUT) => {
-                return Err(format!("{PREFACE}: i/o timeout"));
+                return Err(format!("{PREFACE}: i/o timeout").into());
             }
         }
+
         let scheme = match encrypted {
             true => http::uri::Scheme::HTTPS,
             false => http::uri::Scheme::HTTP,
@@ -121,15 +153,19 @@ impl Connector {
     }
 
     /// Opens the endpoint's socket, and returns it with whether it uses TLS.
-    pub(crate) async fn dial(&self, endpoint: &Endpoint) -> Result<(tls::Stream, bool), String> {
+    pub(crate) async fn dial(
+        &self,
+        endpoint: &Endpoint,
+    ) -> Result<(tls::Stream, bool), ConnectError> {
         let encrypted = self.encrypted.as_ref().filter(|_| self.uses_tls(endpoint));
         let (connector, scheme) = match encrypted {
             Some(connector) => (connector, tls::Scheme::Tls),
             None if endpoint.security == Security::Required => {
-                return Err("no TLS configuration for this endpoint".to_owned());
+                return Err("no TLS configuration for this endpoint".to_owned().into());
             }
             None => (&self.plain, tls::Scheme::Plain),
         };
+
         let stream = match &endpoint.address {
             Address::Tcp(address) => {
                 let (host, port) = host_port(address)?;
@@ -140,12 +176,7 @@ impl Connector {
                 connector.connect_unix(scheme, path).await
             }
         };
-        let stream = stream.map_err(|error| match error {
-            tls::Error::Dial { .. } | tls::Error::DialTimeout(_) => {
-                format!("transport: Error while dialing: {error}")
-            }
-            error => format!("transport: authentication handshake failed: {error}"),
-        })?;
+        let stream = stream.map_err(ConnectError::Socket)?;
         Ok((stream, encrypted.is_some()))
     }
 }

@@ -14,7 +14,7 @@ use tokio::{
 
 use crate::{
     Client, Config, Endpoint, Error,
-    connect::{Connected, Connector, cause},
+    connect::{ConnectError, Connected, Connector, cause},
     endpoint::Security,
     retry::Policy,
 };
@@ -76,8 +76,10 @@ pub async fn diagnose(config: &Config, endpoint: &Endpoint) -> Obstacle {
 
     match timeout(STEP, connector.dial(&endpoint.with_security(Security::Plain))).await {
         Ok(Ok(_)) => {}
-        Ok(Err(why)) if why.ends_with("connection refused") => return Obstacle::Refused,
-        Ok(Err(why)) => return Obstacle::Unreachable(after(&why, "while dialing: ")),
+        Ok(Err(why)) if why.to_string().ends_with("connection refused") => {
+            return Obstacle::Refused;
+        }
+        Ok(Err(why)) => return Obstacle::Unreachable(after(&why.to_string(), "while dialing: ")),
         Err(_) => return Obstacle::Unreachable("no response within a second".to_owned()),
     }
 
@@ -150,7 +152,7 @@ async fn speaks_tls(config: Config, endpoint: &Endpoint) -> bool {
     dialed.err().is_none_or(|why| of_handshake(&why).is_some())
 }
 
-async fn speaks_http1(connector: &Connector, endpoint: &Endpoint) -> Result<bool, String> {
+async fn speaks_http1(connector: &Connector, endpoint: &Endpoint) -> Result<bool, ConnectError> {
     let (mut stream, _) = connector.dial(endpoint).await?;
     // If the server has closed the connection, its alert can still be read.
     let _ = stream.write_all(b"GET /version HTTP/1.0\r\n\r\n").await;
@@ -161,20 +163,23 @@ async fn speaks_http1(connector: &Connector, endpoint: &Endpoint) -> Result<bool
     Ok(&start == b"HTTP/")
 }
 
-/// Interprets a TLS error. An alert has Go's name during the handshake, and that of rustls after
-/// it, which is when TLS 1.3 rejects a client's certificate.
-fn of_handshake(why: &str) -> Option<Obstacle> {
-    if let Some((_, reason)) = why.split_once("failed to verify certificate: ") {
-        let reason = after(reason, "x509: ");
-        return Some(if reason.starts_with("certificate signed by unknown authority") {
-            Obstacle::UnknownCa
-        } else if reason.starts_with("certificate has expired") {
-            Obstacle::ServerCertificateExpired
-        } else {
-            Obstacle::ServerCertificateInvalid(reason)
-        });
+/// Interprets a TLS error.
+fn of_handshake(error: &ConnectError) -> Option<Obstacle> {
+    let distrust = match error {
+        ConnectError::Socket(error) => error.distrust(),
+        ConnectError::Other(_) => None,
+    };
+    match distrust {
+        Some(tls::Distrust::UnknownCa) => Some(Obstacle::UnknownCa),
+        Some(tls::Distrust::Expired) => Some(Obstacle::ServerCertificateExpired),
+        Some(tls::Distrust::Invalid(reason)) => Some(Obstacle::ServerCertificateInvalid(reason)),
+        None => of_alert(&error.to_string()),
     }
+}
 
+/// Finds the server's alert in an error. It has Go's name during the handshake, and that of rustls
+/// after it, which is when TLS 1.3 rejects a client's certificate.
+fn of_alert(why: &str) -> Option<Obstacle> {
     let (_, alert) = why.split_once("remote error: tls: ").or(why.split_once("fatal alert: "))?;
     Some(match alert {
         "certificate required" | "CertificateRequired" => Obstacle::ClientCertificateMissing,

@@ -1,6 +1,10 @@
 //! TLS errors, with the texts of Go's `crypto/tls` and `crypto/x509` that appear in etcd's log.
 
-use std::{io, path::Path, sync::Arc};
+use std::{
+    io,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use go_text::time::rfc3339;
 use rustls::{
@@ -16,6 +20,12 @@ pub enum Error {
     /// The options are invalid or contradictory. The text is etcd's.
     #[error("{0}")]
     Options(String),
+    #[error("listen {network} {address}: bind: {reason}")]
+    Bind { network: &'static str, address: String, reason: String, kind: io::ErrorKind },
+    #[error("open {}: {reason}", path.display())]
+    Open { path: PathBuf, reason: String, kind: io::ErrorKind },
+    #[error("tls: private key does not match public key")]
+    KeyMismatch,
     /// A file cannot be read or parsed.
     #[error("{0}")]
     File(String),
@@ -48,10 +58,33 @@ impl Error {
         matches!(self, Error::Closed)
     }
 
+    /// Returns why this side did not trust the peer's certificate, if that is the error.
+    pub fn distrust(&self) -> Option<Distrust> {
+        let Error::Handshake(rustls::Error::InvalidCertificate(error)) = self else { return None };
+        Some(match error {
+            CertificateError::UnknownIssuer => Distrust::UnknownCa,
+            CertificateError::ExpiredContext { .. }
+            | CertificateError::NotValidYetContext { .. } => Distrust::Expired,
+            CertificateError::BadSignature => return None,
+            CertificateError::Other(other) => match other.0.downcast_ref() {
+                Some(Refusal::Revoked(_) | Refusal::NotAllowed) => return None,
+                Some(Refusal::NotIssuer(..)) => Distrust::UnknownCa,
+                Some(Refusal::Chain(reason)) => Distrust::Invalid(reason.clone()),
+                None => Distrust::Invalid(other.0.to_string()),
+            },
+            error => Distrust::Invalid(x509_text(error)),
+        })
+    }
+
     /// Formats a file error as Go does.
     pub(crate) fn reading(path: &Path, error: &io::Error) -> Error {
-        let verb = if error.kind() == io::ErrorKind::IsADirectory { "read" } else { "open" };
-        Error::File(format!("{verb} {}: {}", path.display(), io_text(error)))
+        let reason = io_text(error);
+        match error.kind() {
+            io::ErrorKind::IsADirectory => {
+                Error::File(format!("read {}: {reason}", path.display()))
+            }
+            kind => Error::Open { path: path.to_owned(), reason, kind },
+        }
     }
 
     /// Returns the error for a first byte that does not start a TLS handshake.
@@ -73,6 +106,16 @@ impl Error {
             Err(error) => Error::Io(error),
         }
     }
+}
+
+/// Why the verification of a certificate's chain or name failed.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Distrust {
+    UnknownCa,
+    /// It has expired, or is not valid yet.
+    Expired,
+    /// Any other reason, in Go's words.
+    Invalid(String),
 }
 
 /// A connection that a listener rejected, with details about the client for the log.
@@ -168,17 +211,20 @@ fn handshake_text(error: &rustls::Error) -> String {
 }
 
 fn certificate_text(error: &CertificateError) -> String {
-    const PREFIX: &str = "tls: failed to verify certificate: x509: ";
-    let reason = match error {
-        CertificateError::Other(other) => {
-            return match other.0.downcast_ref::<Refusal>() {
-                Some(refusal @ (Refusal::Revoked(_) | Refusal::NotAllowed)) => refusal.to_string(),
-                _ => format!("tls: failed to verify certificate: {}", other.0),
-            };
-        }
+    match error {
+        CertificateError::Other(other) => match other.0.downcast_ref::<Refusal>() {
+            Some(refusal @ (Refusal::Revoked(_) | Refusal::NotAllowed)) => refusal.to_string(),
+            _ => format!("tls: failed to verify certificate: {}", other.0),
+        },
         CertificateError::BadSignature => {
-            return "tls: invalid signature by the client certificate".to_owned();
+            "tls: invalid signature by the client certificate".to_owned()
         }
+        error => format!("tls: failed to verify certificate: x509: {}", x509_text(error)),
+    }
+}
+
+fn x509_text(error: &CertificateError) -> String {
+    match error {
         CertificateError::UnknownIssuer => "certificate signed by unknown authority".to_owned(),
         CertificateError::ExpiredContext { time, not_after } => format!(
             "certificate has expired or is not yet valid: current time {} is after {}",
@@ -196,8 +242,7 @@ fn certificate_text(error: &CertificateError) -> String {
         CertificateError::UnhandledCriticalExtension => "unhandled critical extension".to_owned(),
         CertificateError::BadEncoding => "malformed certificate".to_owned(),
         other => other.to_string(),
-    };
-    format!("{PREFIX}{reason}")
+    }
 }
 
 /// Formats a time in UTC as Go's errors do.
@@ -230,6 +275,40 @@ fn alert_text(alert: AlertDescription) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::{
+        Acceptor, ServerOptions,
+        tests::ca::{Ca, Leaf},
+    };
+
+    #[test]
+    fn unusable_files_are_told_apart_by_type() {
+        let ca = Ca::new("ca");
+        let [one, other] = ["one", "other"].map(|name| ca.issue(&Leaf::named(name)));
+        let error_with =
+            |key: &Path| Acceptor::tls(ServerOptions::new(&one.cert, key)).err().unwrap();
+
+        assert!(matches!(error_with(&other.key), Error::KeyMismatch));
+        let missing = one.key.with_extension("missing");
+        assert!(matches!(error_with(&missing), Error::Open { path, .. } if path == missing));
+    }
+
+    #[test]
+    fn a_failed_verification_has_a_typed_reason() {
+        let of = |error: CertificateError| Error::Handshake(error.into()).distrust();
+        let time = UnixTime::since_unix_epoch(Default::default());
+
+        assert_eq!(of(CertificateError::UnknownIssuer), Some(Distrust::UnknownCa));
+        assert_eq!(
+            of(Refusal::NotIssuer("a".into(), "b".into()).into()),
+            Some(Distrust::UnknownCa)
+        );
+        assert_eq!(
+            of(CertificateError::ExpiredContext { time, not_after: time }),
+            Some(Distrust::Expired)
+        );
+        assert_eq!(of(Refusal::Chain("why".into()).into()), Some(Distrust::Invalid("why".into())));
+        assert_eq!(of(Refusal::NotAllowed.into()), None);
+    }
 
     #[test]
     fn clients_without_a_common_version_get_the_error_of_go() {

@@ -22,7 +22,7 @@ pub(crate) fn load(cert_file: &Path, key_file: &Path) -> Result<CertifiedKey, Er
     let read = |path: &Path| std::fs::read(path).map_err(|error| Error::reading(path, &error));
     let cert_pem = read(cert_file)?;
     let chain = pem::certificates(&cert_pem, cert_file);
-    parse(chain, &cert_pem, &read(key_file)?).map_err(Error::File)
+    parse(chain, &cert_pem, &read(key_file)?)
 }
 
 /// Pairs the chain that was decoded from `cert_pem` with its key, with Go's error texts.
@@ -30,7 +30,7 @@ fn parse(
     chain: Vec<CertificateDer<'static>>,
     cert_pem: &[u8],
     key_pem: &[u8],
-) -> Result<CertifiedKey, String> {
+) -> Result<CertifiedKey, Error> {
     let Some(first) = chain.first() else {
         let text = match labels(cert_pem).iter().any(|label| label.ends_with("PRIVATE KEY")) {
             true => {
@@ -39,13 +39,15 @@ fn parse(
             }
             false => "tls: failed to find any PEM data in certificate input",
         };
-        return Err(text.to_owned());
+        return Err(Error::File(text.to_owned()));
     };
-    let leaf = Certificate::parse(first).map_err(|why| why.to_string())?.key.info.to_vec();
-    let key = parse_key(key_pem)?;
+
+    let leaf =
+        Certificate::parse(first).map_err(|why| Error::File(why.to_string()))?.key.info.to_vec();
+    let key = parse_key(key_pem).map_err(Error::File)?;
     let matches = key.public_key().is_none_or(|public| public.as_ref() == leaf.as_slice());
     if !matches {
-        return Err("tls: private key does not match public key".to_owned());
+        return Err(Error::KeyMismatch);
     }
     Ok(CertifiedKey::new(chain, key))
 }

@@ -47,8 +47,11 @@ pub async fn listen(address: &str, options: ListenOptions) -> Result<TcpListener
         let bound = bind(address, options);
         // Another address would hide that clients reach a different server under this name.
         let is_taken = bound.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse);
-        result = bound.map_err(|error| {
-            Error::Options(format!("listen tcp {address}: bind: {}", io_text(&error)))
+        result = bound.map_err(|error| Error::Bind {
+            network: "tcp",
+            address: address.to_string(),
+            reason: io_text(&error),
+            kind: error.kind(),
         });
         if result.is_ok() || is_taken {
             break;

@@ -67,6 +67,8 @@ impl Exit {
 pub(crate) enum Failure {
     /// An error that is logged as "failed to verify flags".
     Invalid(String),
+    /// No client URL is advertised, which etcd logs twice.
+    AdvertiseMissing,
     /// An exit status, with an optional message for stderr.
     Exit(i32, String),
 }
@@ -236,7 +238,7 @@ impl Run {
         validate::check_log(&self.config.log)?;
         self.log = Some(self.config.log.clone());
         self.log_ready = true;
-        validate::check(&self.config, &mut self.notices).map_err(Failure::Invalid)?;
+        validate::check(&self.config, &mut self.notices)?;
         if self.config.warning_unary_request_duration.is_zero() {
             self.config.warning_unary_request_duration = GoDuration::from_millis(300);
         }
@@ -336,9 +338,11 @@ impl Run {
             }
             Failure::Invalid(error) => {
                 self.fail("failed to verify flags", &error);
-                if error == ADVERTISE_MISSING {
-                    self.fail("advertise client URLs are not set", &error);
-                }
+                (1, String::new())
+            }
+            Failure::AdvertiseMissing => {
+                self.fail("failed to verify flags", ADVERTISE_MISSING);
+                self.fail("advertise client URLs are not set", ADVERTISE_MISSING);
                 (1, String::new())
             }
         };

@@ -15,7 +15,6 @@ use crate::{
     settings::{Config, DEFAULT_NAME, LogConfig},
 };
 
-/// etcd logs this error twice.
 pub(crate) const ADVERTISE_MISSING: &str =
     "--advertise-client-urls is required when --listen-client-urls is set explicitly";
 
@@ -25,7 +24,16 @@ const SAMPLING_PER: i64 = 1_000_000;
 const AUTOPILOT_TIME_MIN: Duration = Duration::from_secs(5);
 
 /// Checks everything except the log settings, which [`check_log`] checks first.
-pub(crate) fn check(config: &Config, notices: &mut Vec<Notice>) -> Result<(), String> {
+pub(crate) fn check(config: &Config, notices: &mut Vec<Notice>) -> Result<(), Failure> {
+    check_member(config, notices).map_err(Failure::Invalid)?;
+    if config.advertise_client_urls.is_empty() {
+        return Err(Failure::AdvertiseMissing);
+    }
+    check_features(config, notices).map_err(Failure::Invalid)
+}
+
+/// Checks the flags that place a member in its cluster.
+fn check_member(config: &Config, notices: &mut Vec<Notice>) -> Result<(), String> {
     check_urls(config, notices)?;
     check_cluster(config)?;
     check_times(config)?;
@@ -37,9 +45,10 @@ pub(crate) fn check(config: &Config, notices: &mut Vec<Notice>) -> Result<(), St
         let priority = config.leader_priority;
         return Err(format!("--leader-priority must be between -1000 and 1000, but is {priority}"));
     }
-    if config.advertise_client_urls.is_empty() {
-        return Err(ADVERTISE_MISSING.to_string());
-    }
+    Ok(())
+}
+
+fn check_features(config: &Config, notices: &mut Vec<Notice>) -> Result<(), String> {
     match config.auto_compaction_mode.as_str() {
         "revision" | "periodic" => {}
         "" => return Err("undefined auto-compaction-mode".to_string()),
@@ -48,6 +57,7 @@ pub(crate) fn check(config: &Config, notices: &mut Vec<Notice>) -> Result<(), St
     check_retention(config, notices);
     check_tracing(config)?;
     check_gates(config, notices)?;
+
     if config.compact_hash_check_time.nanos() <= 0 {
         let time = config.compact_hash_check_time;
         return Err(format!("--compact-hash-check-time must be >0 (set to {time})"));
@@ -66,6 +76,7 @@ pub(crate) fn check(config: &Config, notices: &mut Vec<Notice>) -> Result<(), St
             return Err(format!("--{name} must not be negative (set to {time})"));
         }
     }
+
     crate::isolation::check(config)?;
     check_backup(config, notices)?;
     if config.name == DEFAULT_NAME {
@@ -110,6 +121,7 @@ pub(crate) fn check_log(log: &LogConfig) -> Result<(), Failure> {
         "capnslog" => return invalid("--logger=capnslog is removed in v3.5".to_string()),
         other => return invalid(format!("unknown logger option {}", quote(other))),
     }
+
     let several = log.outputs.len() > 1;
     if several && log.outputs.iter().any(|output| output == "default") {
         return invalid("multi logoutput for \"default\" is not supported yet".to_string());
@@ -131,6 +143,7 @@ pub(crate) fn check_log(log: &LogConfig) -> Result<(), Failure> {
              configured with 'default'; override 'default' value with something else"
         ));
     }
+
     if Severity::parse(&log.level).is_none() {
         // etcd panics on an invalid level.
         let text = format!("panic: unrecognized level: {}\n", quote(&log.level));

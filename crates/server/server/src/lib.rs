@@ -82,9 +82,9 @@ pub fn main(args: Vec<OsString>, allocator: Allocator) -> ExitCode {
         Ok(0) => ExitCode::SUCCESS,
         Ok(signal) => exit_by_signal(signal),
         Err(error) => {
+            let solution = solution::of(&error);
             // etcd blames discovery for every failed start, and people search for that.
             let error = format!("{error:#}");
-            let solution = solution::of(&error);
             logging::fatal!(error, solution, "the member cannot run (in etcd: discovery failed)")
         }
     }

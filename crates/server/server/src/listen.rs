@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use anyhow::{Result, anyhow, bail};
+use anyhow::{Result, bail};
 use config::{Config, Url};
 use rustix::process::{Resource, getrlimit};
 use tls::Acceptor;
@@ -119,8 +119,11 @@ pub(crate) async fn bind_each(
 async fn bind_url(url: &Url, config: &Config) -> Result<Listener> {
     if url.is_unix() {
         let place = place(url);
-        let failed = |error: io::Error| {
-            anyhow!("listen unix {place}: bind: {}", go_text::error::system(&error))
+        let failed = |error: io::Error| tls::Error::Bind {
+            network: "unix",
+            address: place.clone(),
+            reason: go_text::error::system(&error),
+            kind: error.kind(),
         };
         let socket = bind_unix(&place).map_err(failed)?;
         return Ok(Listener::Unix(socket));

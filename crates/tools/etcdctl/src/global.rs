@@ -211,16 +211,15 @@ impl Secure {
 
     /// Converts an error in loading the files, and names the flag of one that cannot be opened.
     fn unusable(&self, error: &tls::Error) -> Failure {
-        let failure = Failure::bad_args(error);
         for (flag, path) in [("cacert", &self.cacert), ("cert", &self.cert), ("key", &self.key)] {
-            if failure.message.starts_with(&format!("open {path}: ")) {
+            if matches!(error, tls::Error::Open { path: file, .. } if file.as_os_str() == &**path) {
                 hint::print(format_args!(
                     "the file in --{flag} cannot be opened; correct its path, or run the command \
                      as a user who may read it"
                 ));
             }
         }
-        failure
+        Failure::bad_args(error)
     }
 
     /// Returns the TLS connector for HTTP/1.

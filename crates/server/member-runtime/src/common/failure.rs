@@ -33,9 +33,9 @@ impl Failure {
         self.known == Some(error)
     }
 
-    /// Returns whether this is etcd's `too many requests`, with or without a reason after it.
+    /// Returns whether this is etcd's `too many requests`, or its form for a lack of memory.
     pub(crate) fn is_overload(&self) -> bool {
-        self.message.starts_with(Error::TooManyRequests.message())
+        self.is(Error::TooManyRequests) || self.refusal.is_some_and(|it| it.limit == Limit::Memory)
     }
 
     /// Creates a failure that is not in etcd's error table. [`Failure::is`] never matches it.

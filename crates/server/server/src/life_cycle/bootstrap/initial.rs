@@ -20,6 +20,11 @@ use crate::settings::Settings;
 /// The timeout for asking each peer URL whether this member has already started.
 const PROBE: Duration = Duration::from_secs(1);
 
+/// The other members know that this one has run before, although it has no data.
+#[derive(Debug, thiserror::Error)]
+#[error("member {0} has already been bootstrapped")]
+pub(crate) struct AlreadyBootstrapped(MemberId);
+
 fn members(settings: &Settings) -> Result<Vec<Member>> {
     let cluster = InitialCluster::parse(settings.config.initial_cluster())?;
     Ok(cluster.members(settings.config.initial_cluster_token())?)
@@ -58,7 +63,7 @@ async fn check_running_members(
 ) -> Result<()> {
     let Some((running, known)) = client.cluster_of(urls, PROBE).await else { return Ok(()) };
     let started = known.iter().any(|member| member.id == id && !member.client_urls.is_empty());
-    ensure!(!started, "member {id} has already been bootstrapped");
+    ensure!(!started, AlreadyBootstrapped(id));
 
     if running != cluster {
         tracing::warn!(

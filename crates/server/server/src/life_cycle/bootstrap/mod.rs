@@ -33,6 +33,7 @@ use membership::Member;
 use vfs::os::OsFs;
 use wal::Wal;
 
+pub(crate) use self::initial::AlreadyBootstrapped;
 use crate::settings::Settings;
 
 pub(crate) use takeover::Takeover;
