@@ -1,4 +1,4 @@
-//! `upgrade`: tests a rolling upgrade from an earlier release.
+//! `upgrade`: tests a rolling upgrade from the build of another commit.
 
 use std::{fs, path::PathBuf};
 
@@ -6,10 +6,10 @@ use anyhow::{Context, Result};
 
 use crate::shell::{command, oxetcd_under_test, root, run as sh, test_program};
 
-/// The earlier release, unless another commit is named.
+/// The commit to upgrade from, unless another is named.
 const EARLIER: &str = "30cf536";
 
-/// Builds both releases, and upgrades a cluster of three and a single member. `options` may start
+/// Builds both commits, and upgrades a cluster of three and a single member. `options` may start
 /// with a commit, and the rest go to the program `upgrade`. `OXETCD_BIN` may name a binary of this
 /// release.
 pub(crate) fn run(options: &[String]) -> Result<()> {

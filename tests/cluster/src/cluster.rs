@@ -67,7 +67,7 @@ pub struct Options {
     pub flags: Vec<String>,
     /// The directory for logs and data. The default is a temporary one.
     pub directory: Option<PathBuf>,
-    /// Starts the members on the data of an earlier release, in the format that [`kept`] reads.
+    /// Starts the members on the data that another commit wrote, in the format that [`kept`] reads.
     pub kept: Option<PathBuf>,
 }
 

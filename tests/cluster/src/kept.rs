@@ -1,5 +1,5 @@
-//! Reads the data directories of earlier releases, which are stored with each file compressed by
-//! gzip.
+//! Reads the data directories that a commit such as 30cf536 wrote, which are stored with each file
+//! compressed by gzip.
 //!
 //! The fixture of a cluster has one directory per member name, and a file `peers` with the members'
 //! peer addresses.

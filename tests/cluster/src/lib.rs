@@ -25,7 +25,7 @@
 //! | [`backup`] | A point-in-time restore after the loss of all members |
 //! | [`recovery`] | Recovery from a loss of quorum |
 //! | [`advice`] | Runs the commands that a message suggests |
-//! | [`kept`] | Data directories of earlier releases |
+//! | [`kept`] | Data directories that commit 30cf536 wrote |
 //!
 //! A cluster can mix oxetcd and real etcd members. Network faults need namespaces, and therefore
 //! root. Without them, members run on loopback.

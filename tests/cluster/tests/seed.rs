@@ -301,7 +301,7 @@ async fn a_doubtful_password_file_stops_no_member_once_authentication_is_enabled
     let mut it = Installation::new(3)?;
     fs::write(it.shell.file("password"), "\u{feff}one \n# for production\n")?;
     it.restart("")?;
-    // This is the password that earlier releases took from the file.
+    // This is the password that builds before commit 531240b3 took from the file.
     let whole = "\"$(cat password)\"";
     it.ctl(&format!("user add root --new-user-password={whole}")).await?;
     it.ctl("auth enable").await?;

@@ -1,4 +1,4 @@
-//! Data directories and backups of earlier releases still open, with all their contents.
+//! Backend formats 2 and 4, and a backup of commit 60551bf, still open, with all their contents.
 
 use std::{
     collections::BTreeMap,

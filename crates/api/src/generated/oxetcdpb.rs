@@ -72,7 +72,7 @@ pub struct BackupStatusResponse {
     /// Everything that is wrong with the backup, most serious first.
     #[prost(message, repeated, tag = "26")]
     pub problems: ::prost::alloc::vec::Vec<BackupProblem>,
-    /// Whether there is no problem. Earlier releases do not set it.
+    /// Whether there is no problem. It is unset if the member lacks `problems`.
     #[prost(bool, optional, tag = "27")]
     pub healthy: ::core::option::Option<bool>,
     /// The timelines under the URL that this cluster does not continue.

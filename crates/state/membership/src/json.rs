@@ -152,7 +152,8 @@ pub fn conf_state(voters: &[MemberId], learners: &[MemberId]) -> Vec<u8> {
 }
 
 /// Writes JSON with `<`, `>` and `&` escaped, as Go does. U+2028 and U+2029, which Go escapes too,
-/// stay: each member encodes its rows itself, and their hash must equal that of earlier releases.
+/// stay: each member encodes its rows itself, and their hash must equal that of members whose
+/// stored rows have these two unescaped.
 fn encode(value: &impl Serialize) -> Vec<u8> {
     let json = serde_json::to_vec(value).expect("these types have string keys and no maps");
     if !json.iter().any(|byte| b"<>&".contains(byte)) {

@@ -14,8 +14,8 @@ use super::{
 const UNRESTORABLE: &str = "unrestorable";
 /// The problems that a follower reports until its next listing shows that they were resolved.
 const LISTED: [&str; 4] = ["conflict", "vanished", "unencrypted", "verify"];
-/// Members of an earlier release report only a count of consecutive failures. This many are a
-/// problem, because single requests fail at every provider.
+/// Members without the field `backup_problems` report only a count of consecutive failures. This
+/// many are a problem, because single requests fail at every provider.
 const FAILURES: u64 = 3;
 
 /// Returns one finding for each kind of problem, from the leader if it has that problem too.
@@ -83,8 +83,8 @@ pub(super) fn findings(visits: &Visits) -> Vec<Finding> {
     findings
 }
 
-/// Returns whether a member is known to have a backup. Earlier releases send neither of these
-/// fields, and only administrators receive the settings.
+/// Returns whether a member is known to have a backup. A development build may lack
+/// `backup_is_settled` and `shared_settings`, and only administrators receive the settings.
 fn has_backup(inspection: &InspectResponse) -> bool {
     let mut settings = inspection.shared_settings.iter();
     inspection.backup_is_settled

@@ -484,8 +484,8 @@ fn the_leader_decides_whether_the_backup_is_restorable() {
         });
         assert_eq!(text.contains("up to 30 seconds old"), !is_settled, "{text}");
     }
-    // A follower's problem is reported if the leader may have no backup, or if the follower runs an
-    // earlier release, which never settles.
+    // A follower's problem is reported if the leader may have no backup, or if the follower lacks
+    // the field `backup_is_settled`.
     for silent in 0..2 {
         check_all(&["backup-unrestorable", "unchecked"], 10, |visits| {
             report(1)(visits);

@@ -99,8 +99,7 @@ impl Membership {
             return Err(Invalid::Refused(Error::MemberExist));
         }
         self.require_free_urls(&member, None)?;
-        // Entries from etcd and from earlier releases carry no limit. Their proposers use the local
-        // flag.
+        // Entries in etcd's format carry no limit. Their proposers use the local flag.
         let max_learners = max_learners.unwrap_or(self.max_learners);
         if member.is_learner && as_learner && self.learners().count() >= max_learners {
             return Err(Invalid::Refused(Error::TooManyLearners));

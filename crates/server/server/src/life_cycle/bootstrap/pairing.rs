@@ -1,8 +1,9 @@
 //! Refuses a WAL and a backend that come from different histories.
 //!
 //! A restore gives the members the same IDs as before, so the IDs cannot tell an old `--wal-dir`
-//! from the right one, and replaying it would undo the restore. Neither etcd nor earlier releases
-//! mark their files, so each rule rests on evidence that the files of a single history do not show.
+//! from the right one, and replaying it would undo the restore. etcd's WAL format has no
+//! field that names its backend, so each rule rests on evidence that the files of a single history
+//! do not show.
 
 use std::path::Path;
 

@@ -75,7 +75,7 @@ fn health(status: &BackupStatusResponse) -> (&'static str, String) {
             let messages: Vec<&str> = status.problems.iter().map(|it| &it.message[..]).collect();
             (if healthy { "healthy" } else { "unhealthy" }, messages.join("; "))
         }
-        // Earlier releases do not report their health.
+        // The member lacks the fields `healthy` and `problems`.
         None if status.failures_in_a_row > 0 => ("unknown", status.last_error.clone()),
         None => ("unknown", status.verify_error.clone()),
     }

@@ -1,4 +1,4 @@
-//! Repairs the membership that the takeover of an earlier release has imported.
+//! Repairs the membership that a takeover before commit 85844741 has imported.
 
 use std::path::Path;
 
@@ -20,7 +20,7 @@ use wal::LogOutline;
 use super::source::{Stored, log_correction, members_at, snapshot_of};
 use crate::settings::Settings;
 
-/// Corrects a backend into which an earlier release copied stale buckets. That is possible while
+/// Corrects a backend into which such a takeover copied stale buckets. That is possible while
 /// etcd's file exists, and until the member records a Raft snapshot with the wrong members.
 pub(crate) fn repair_members(
     settings: &Settings,
