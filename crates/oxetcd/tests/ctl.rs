@@ -221,6 +221,18 @@ fn input_that_has_no_effect_is_not_dropped_in_silence() {
         cluster.check_failure(&format!("get a --count-only {flag}"), 128, message);
     }
 
+    for (command, input, message) in [
+        ("shell", "get a --count-only\n", "--count-only is only for"),
+        ("shell", "get a --count-only --decode\n", "--count-only is only for"),
+        ("shell", "get a --at-rev=1\n", "--at-rev is not supported in the shell"),
+        ("txn", "\nget a --at-rev=1\n\n\n", "--at-rev is not supported in a transaction"),
+        // Only RangeStream refuses this order.
+        ("get a --decode --stream --sort-by=VALUE --order=DESCEND", "", "RangeStream"),
+    ] {
+        let seen = cluster.run_with(command, input);
+        assert!(seen.code != Some(0) && seen.stderr.contains(message), "{command}: {seen:?}");
+    }
+
     assert!(cluster.run("put a two words").stderr.contains("put the value in quotes"));
     let added = cluster.run_with("user add u --interactive=false", "\n");
     assert!(added.stderr.contains("the password is empty"), "{added:?}");

@@ -109,24 +109,31 @@ fn run(invocation: &Invocation) -> Outcome {
     if is_extended(&session.flags) {
         return run_extended(&session, request);
     }
-    let client = session.timed_client()?;
-    let response = match session.flags.bool("stream") {
-        true => session.run(client.range_collected(request))?,
-        false => session.run(client.range(request))?,
-    };
-    display(&session)?.print(&Output::Get(&response))
+    let response = read(&session, &session.timed_client()?, request)?;
+    display(&session.flags, session.display())?.print(&Output::Get(&response))
+}
+
+fn read(
+    session: &Session,
+    client: &client::Client,
+    request: RangeRequest,
+) -> Result<RangeResponse, client::Error> {
+    match session.flags.bool("stream") {
+        true => session.run(client.range_collected(request)),
+        false => session.run(client.range(request)),
+    }
 }
 
 /// Returns how to print the keys, or fails if the format cannot show what the flags ask for.
-fn display(session: &Session) -> Result<Display, Failure> {
-    if session.flags.bool("count-only") && session.format != Format::Fields {
+pub(crate) fn display(flags: &Flags, base: Display) -> Result<Display, Failure> {
+    if flags.bool("count-only") && base.format != Format::Fields {
         return Err(Failure::bad_args("--count-only is only for `--write-out=fields`"));
     }
-    let value_only = session.flags.bool("print-value-only");
-    if value_only && session.format != Format::Simple {
+    let value_only = flags.bool("print-value-only");
+    if value_only && base.format != Format::Simple {
         return Err(Failure::bad_args("print-value-only is only for `--write-out=simple`"));
     }
-    Ok(Display { value_only, ..session.display() })
+    Ok(Display { value_only, ..base })
 }
 
 /// Builds the request from flags and arguments. `txn` and the shell use this too.
@@ -142,6 +149,7 @@ pub(crate) fn request(flags: &Flags, args: &[Vec<u8>]) -> Result<RangeRequest, F
     let (key, range_end) = range(flags, key, rest)?;
     let sort_order = order(flags.text("order"))?;
     let sort_target = target(flags.text("sort-by"))?;
+
     let min_create = flags.int("min-create-rev");
     let max_create = flags.int("max-create-rev");
     let min_mod = flags.int("min-mod-rev");
@@ -153,6 +161,7 @@ pub(crate) fn request(flags: &Flags, args: &[Vec<u8>]) -> Result<RangeRequest, F
             )));
         }
     }
+
     let mut request = RangeRequest {
         key,
         range_end,
@@ -253,9 +262,17 @@ fn is_extended(flags: &Flags) -> bool {
     [&DECODE, &REVEAL, &MANAGED_FIELDS, &AT_REV].iter().any(|flag| flags.changed(flag.name))
 }
 
+/// Fails for `--at-rev` in a `place` that makes only one read, which would be of another revision.
+pub(crate) fn refuse_several_revisions(flags: &Flags, place: &str) -> Outcome {
+    if flags.changed(AT_REV.name) {
+        return Err(Failure::bad_args(format!("--at-rev is not supported in {place}; use --rev")));
+    }
+    Ok(())
+}
+
 fn run_extended(session: &Session, request: RangeRequest) -> Outcome {
     let flags = &session.flags;
-    let display = display(session)?;
+    let display = display(flags, session.display())?;
     let value_only = display.value_only;
     let style = style(flags)?;
     if style.is_some() && session.format != Format::Simple {
@@ -263,6 +280,7 @@ fn run_extended(session: &Session, request: RangeRequest) -> Outcome {
             "--decode requires `--write-out=simple`; for JSON output, use --decode=json",
         ));
     }
+
     let revisions = revisions(flags, request.revision)?;
     let several = flags.changed(AT_REV.name);
     let client = session.client()?;
@@ -274,11 +292,12 @@ fn run_extended(session: &Session, request: RangeRequest) -> Outcome {
         screen,
         has_printed: false,
     });
+
     let mut failed = false;
     for revision in revisions {
         let client = client.with_timeout(session.timeout());
         let request = RangeRequest { revision, ..request.clone() };
-        let response = match session.run(client.range(request)) {
+        let response = match read(session, &client, request) {
             Ok(response) => response,
             Err(error) if several => {
                 eprintln!("revision {revision}: {error}");
@@ -287,6 +306,7 @@ fn run_extended(session: &Session, request: RangeRequest) -> Outcome {
             }
             Err(error) => return Err(error.into()),
         };
+
         let note = if several { format!(" at revision {revision}") } else { String::new() };
         match &mut decoder {
             Some(decoder) => print_decoded(decoder, &response, &note)?,

@@ -22,7 +22,7 @@ use super::place::Place;
 use crate::{
     browser::tree::{ls::keys_text, nothing_at},
     commands::get,
-    printer::{Display, Output},
+    printer::Output,
 };
 
 /// The number of keys in one request without values.
@@ -76,10 +76,13 @@ pub(super) async fn get(place: &Place, invocation: &Invocation, out: &mut dyn Wr
     let Invocation { flags, args, .. } = invocation;
     let args: Vec<_> = args.iter().map(|word| place.resolve(word)).collect();
     let request = get::request(flags, &args)?;
+    get::refuse_several_revisions(flags, "the shell")?;
+    let display = get::display(flags, place.display)?;
+
     let response = place.view.keys.range(request).await?;
-    let value_only = flags.bool("print-value-only");
+    let value_only = display.value_only;
     let Some(style) = style(flags)? else {
-        return Display { value_only, ..place.display }.write(&Output::Get(&response), out);
+        return display.write(&Output::Get(&response), out);
     };
     let screen = place.view.style.screen;
     let mut printer =

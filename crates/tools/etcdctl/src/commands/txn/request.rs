@@ -31,7 +31,10 @@ pub(super) fn read(line: &[u8], warns: bool) -> Result<RequestOp, Failure> {
     Ok(match parsed.command().name() {
         // Standard input holds the transaction, so a put cannot read its value from there.
         "put" => kv::put_op(put::request(flags, args, || None)?),
-        "get" => kv::range_op(get::request(flags, args)?),
+        "get" => {
+            get::refuse_several_revisions(flags, "a transaction")?;
+            kv::range_op(get::request(flags, args)?)
+        }
         "del" => {
             let request = del::request(flags, args)?;
             if warns {
