@@ -49,9 +49,11 @@ fn a_certificate_in_the_ca_file_is_accepted_while_it_is_valid() {
     let own = certificate(&pair.cert);
     let roots = roots(&pair.cert);
     assert!(roots.verify(&own, &[], at(NOW), Purpose::Server).is_ok());
-    assert!(roots.verify(&own, &[], at(NOW), Purpose::Client).is_err());
-    assert!(roots.verify(&own, &[], at(1_000), Purpose::Server).is_err());
-    assert!(roots.verify(&own, &[], at(NOW * 4), Purpose::Server).is_err());
+
+    let error = |time, purpose| roots.verify(&own, &[], at(time), purpose).unwrap_err();
+    assert_eq!(error(NOW, Purpose::Client), CertificateError::InvalidPurpose);
+    assert!(matches!(error(1_000, Purpose::Server), CertificateError::NotValidYetContext { .. }));
+    assert!(matches!(error(NOW * 4, Purpose::Server), CertificateError::ExpiredContext { .. }));
 }
 
 #[test]
@@ -61,7 +63,7 @@ fn version_1_is_accepted_only_if_a_trusted_ca_signed_it() {
     assert!(!is_client(&roots(&testdata("ca-ec.crt")), &leaf));
     assert!(is_client(&roots(&testdata("bundle.crt")), &leaf));
     let late = roots(&testdata("ca-rsa.crt")).verify(&leaf, &[], at(NOW * 3), Purpose::Client);
-    assert!(late.is_err());
+    assert!(matches!(late, Err(CertificateError::ExpiredContext { .. })), "{late:?}");
 }
 
 #[test]
@@ -118,7 +120,9 @@ fn the_path_length_of_a_root_is_enforced() {
     let leaf = certificate(&middle.issue(&Leaf::named("leaf")).cert);
     let middle = CertificateDer::from_pem_slice(middle.pem.as_bytes()).unwrap();
     let verified = roots(&root.file()).verify(&leaf, &[middle], at(NOW), Purpose::Client);
-    assert!(verified.is_err());
+    let error = crate::Error::Handshake(verified.unwrap_err().into());
+    let reason = "too many intermediates for path length constraint".to_owned();
+    assert_eq!(error.distrust(), Some(crate::Distrust::Invalid(reason)));
 }
 
 #[test]
