@@ -58,6 +58,7 @@ pub(crate) fn redacted(args: &[String]) -> Vec<String> {
         Some(_) => redact::value(name, text),
         None => redact::REDACTED.to_string(),
     };
+
     let mut awaiting_value: Option<&str> = None;
     let mut redacted = Vec::new();
     for arg in args {
@@ -66,6 +67,7 @@ pub(crate) fn redacted(args: &[String]) -> Vec<String> {
         // The value of a known flag may start with a dash.
         let owner = awaiting_value.take().filter(|name| !is_flag || flags::find(name).is_some());
         let inline = flag.split_once(|c: char| c == '=' || c.is_whitespace());
+
         redacted.push(match (owner, inline) {
             (Some(name), _) => shown(name, arg),
             (None, Some((name, text))) if is_flag => {

@@ -73,6 +73,7 @@ impl Config {
         else {
             return Ok(());
         };
+
         let own = |url: &&String| format!("{}={url}", self.name);
         let missing: Vec<String> = in_cluster
             .iter()
@@ -87,6 +88,7 @@ impl Config {
                 "--initial-cluster has {missing} but missing from {flag}={advertised} ({why})"
             ));
         }
+
         let extra: Vec<&str> =
             advertised.iter().filter(|url| !in_cluster.contains(url)).map(String::as_str).collect();
         let cluster = advertised.iter().map(|url| own(&url)).collect::<Vec<_>>().join(",");
@@ -97,6 +99,7 @@ impl Config {
                  --initial-cluster={cluster}"
             ));
         }
+
         let advertised = advertised.join(",");
         Err(format!("failed to resolve {advertised} to match --initial-cluster={cluster} ({why})"))
     }
@@ -108,6 +111,7 @@ impl Config {
             "" => "0",
             text => text,
         };
+
         let by_revision = self.auto_compaction_mode == "revision";
         let nanos = match text.parse::<i64>() {
             Ok(number) if number >= 0 && by_revision => return Ok(Retention::Revisions(number)),
@@ -122,6 +126,7 @@ impl Config {
                 })?
                 .nanos(),
         };
+
         // In mode `revision` etcd reads the nanoseconds of a duration as a count.
         Ok(if by_revision {
             Retention::Revisions(nanos)

@@ -53,6 +53,7 @@ pub(crate) fn apply(
         let notice = Notice::new(Severity::Warn, "cannot set special environment variable").early();
         notices.push(notice.text("key", VERSION).text("value", version));
     }
+
     let mut used = BTreeSet::new();
     let mut given = BTreeSet::new();
     let mut invalid = None;
@@ -60,6 +61,7 @@ pub(crate) fn apply(
     flags.sort_by_key(|flag| (flag.status != Status::Alias, flag.name));
     let has_backup =
         !config.backup_url.is_empty() || !meant::path(env.get("ETCD_BACKUP_URL")).is_empty();
+
     for flag in flags {
         let key = variable(flag.name);
         let value = env.get(&key);
@@ -68,6 +70,7 @@ pub(crate) fn apply(
         {
             continue;
         }
+
         // Backup scripts share etcd's environment file, and have their own meanings for these
         // names.
         if flag.name.starts_with("backup-") && !has_backup {
@@ -77,6 +80,7 @@ pub(crate) fn apply(
             used.insert(key);
             continue;
         }
+
         match flag.take(config, value) {
             Err(error) => {
                 invalid = Some(format!("invalid value {} for {key}: {error}", quote(value)));
@@ -94,6 +98,7 @@ pub(crate) fn apply(
         }
         used.insert(key);
     }
+
     report_rest(env, argv, &used, notices)?;
     invalid.map_or(Ok(given), |error| Err(Failure::Invalid(error)))
 }
@@ -112,10 +117,12 @@ fn report_rest(
             given.map(|given| (variable(flag.name), given))
         })
         .collect();
+
     for (key, value) in env.0.iter().filter(|(key, _)| !used.contains(key)) {
         if key == VERSION && !value.is_empty() {
             continue; // reported above
         }
+
         if let Some(flag) = on_command_line.get(key) {
             let notice = Notice::new(Severity::Fatal, SHADOWED).early();
             let notice = notice.text("environment-variable", key.as_str());
@@ -126,6 +133,7 @@ fn report_rest(
             notices.push(notice.text("solution", solution));
             return Err(CONFLICT);
         }
+
         if let Some(name) = key.strip_prefix(PREFIX) {
             let notice = Notice::new(Severity::Warn, "unrecognized environment variable").early();
             let notice = notice.text("environment-variable", key.as_str());

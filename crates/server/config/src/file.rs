@@ -41,6 +41,7 @@ pub(crate) fn read(
     let yaml = |e: String| Failure::Invalid(format!("error converting YAML to JSON: yaml: {e}"));
     let text = text::decode(file).map_err(yaml)?;
     let root = Node::parse(&text, notices).map_err(yaml)?;
+
     let mut decoder = Decoder::new(config, notices);
     match &root.value {
         Value::Null => {}
@@ -58,8 +59,20 @@ pub(crate) fn read(
         let text = format!("error unmarshaling JSON: while decoding JSON: json: {error}");
         return Err(Failure::Invalid(text));
     }
-    // etcd rejects this section if it is empty. oxetcd allows that, unless the section's keys
-    // appear at the top level, because the member would then run without its certificates.
+
+    check_peer_section(&root)?;
+
+    if let Some(gates) = gates.filter(|text| !text.is_empty()) {
+        config.feature_gates.set(&gates).map_err(Failure::Invalid)?;
+    }
+    set_urls(urls, config, notices)?;
+    finish(config);
+    Ok(root.entries().iter().map(|entry| entry.key.clone()).collect())
+}
+
+/// etcd rejects the section `peer-transport-security` if it is empty. oxetcd allows that, unless
+/// its keys appear at the top level, because the member would then run without its certificates.
+fn check_peer_section(root: &Node) -> Result<(), Failure> {
     let empty =
         |entry: &Entry| entry.key == "peer-transport-security" && entry.node.value == Value::Null;
     let misplaced = |entry: &&Entry| unknown::is_of_section(&entry.key);
@@ -73,12 +86,7 @@ pub(crate) fn read(
              and the section's other keys)"
         )));
     }
-    if let Some(gates) = gates.filter(|text| !text.is_empty()) {
-        config.feature_gates.set(&gates).map_err(Failure::Invalid)?;
-    }
-    set_urls(urls, config, notices)?;
-    finish(config);
-    Ok(root.entries().iter().map(|entry| entry.key.clone()).collect())
+    Ok(())
 }
 
 /// The keys that hold URLs, in etcd's order, each with the name that etcd's error uses for it.
@@ -99,6 +107,7 @@ fn set_urls(
 ) -> Result<(), Failure> {
     let given =
         |key: &'static str| urls.iter().filter(move |url| url.key == key && !url.text.is_empty());
+
     for (key, name_in_error) in URL_KEYS {
         for url in given(key) {
             // Try etcd's format first, because it keeps duplicate URLs.
@@ -114,6 +123,7 @@ fn set_urls(
             })?;
         }
     }
+
     for url in given("cors") {
         *(url.field)(config) = UrlList::default();
         take_urls(url, "*", config, notices).map_err(|error| {

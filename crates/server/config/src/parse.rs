@@ -86,6 +86,7 @@ pub fn parse(
     secrets::check_arguments(&args)
         .and_then(|()| secrets::check_environment(&env))
         .map_err(|why| Exit::bare(2, String::new(), why + "\n"))?;
+
     let mut config = Config::default();
     let argv =
         argv::parse(args.get(1..).unwrap_or_default(), &mut config).map_err(
@@ -101,6 +102,7 @@ pub fn parse(
     if argv.words.is_empty() && config.print_version {
         return Err(Exit::bare(0, help::version(), String::new()));
     }
+
     let notices = argv.notices.clone();
     let mut run = Run { config, notices, ..Run::default() };
     let result = run.fill(&argv, &env);
@@ -274,6 +276,7 @@ impl Run {
         for (_, text) in deprecated.iter().filter(|(flag, _)| given.contains(flag)) {
             self.notices.push(Notice::new(Severity::Warn, *text));
         }
+
         for flag in flags::all().filter(|flag| given.contains(flag.name)) {
             let modern = match flag.kind {
                 _ if flag.status == Status::Alias => continue,
@@ -309,11 +312,13 @@ impl Run {
                 self.notices.push(notice.text("error", error));
             }
         }
+
         if self.config.data_dir.is_empty() {
             self.config.data_dir = format!("{}.etcd", self.config.name);
             let notice = Notice::new(Severity::Warn, "'data-dir' was empty; using default");
             self.notices.push(notice.text("data-dir", self.config.data_dir.as_str()));
         }
+
         let defaults = Config::default();
         if self.config.snapshot_count == 0 {
             self.config.snapshot_count = defaults.snapshot_count;

@@ -142,6 +142,7 @@ fn older_names() -> String {
             _ => {}
         }
     }
+
     let title = Group::Older.title();
     let ignored = ignored.join(", ");
     format!(

@@ -239,6 +239,7 @@ fn check_cluster(config: &Config) -> Result<(), String> {
     if state != "new" && state != "existing" {
         return Err(format!("unexpected clusterState {}", quote(state)));
     }
+
     let discovery = &config.discovery;
     let endpoints = !discovery.endpoints.is_empty();
     let sources = [!config.initial_cluster.is_empty(), !discovery.srv.is_empty(), endpoints];
@@ -253,6 +254,7 @@ fn check_cluster(config: &Config) -> Result<(), String> {
     if discovery.endpoints.iter().any(|endpoint| endpoint.trim().is_empty()) {
         return Err("--discovery-endpoints must not contain empty endpoints".to_string());
     }
+
     if config.auto_membership {
         let members = config.verify_join().map_err(|error| {
             format!("--auto-membership needs every member in --initial-cluster: {error}")

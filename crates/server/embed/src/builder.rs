@@ -129,6 +129,7 @@ impl Builder {
     ) -> Result<Member, Error> {
         let peers = self.peer_urls(&mut ports)?;
         self = self.set("listen-peer-urls", &peers).or("initial-advertise-peer-urls", &peers);
+
         self = self.or("listen-client-urls", ANY_PORT);
         for kind in ["client", "client-http", "metrics", "console"] {
             let name = &format!("listen-{kind}-urls");
@@ -138,11 +139,13 @@ impl Builder {
         }
         let clients = self.text("listen-client-urls").unwrap_or_default();
         self = self.or("advertise-client-urls", &clients);
+
         if self.get("discovery-srv").or(self.get("discovery-endpoints")).is_none() {
             let name = self.text("name").unwrap_or_else(|| config::DEFAULT_NAME.to_owned());
             let peers = self.text("initial-advertise-peer-urls").unwrap_or_default();
             self = self.or("initial-cluster", &cluster_entry(&name, &peers));
         }
+
         let flags = self.flags.iter().map(|(name, value)| {
             let mut flag = OsString::from(format!("--{name}="));
             flag.push(value);
@@ -153,6 +156,7 @@ impl Builder {
             let why = "--self-heal restarts the member in process, which needs panic = \"unwind\"";
             return Err(Error::Config(why.to_owned()));
         }
+
         Member::spawn(config, self.fs, self.start_timeout, ports, temporary)
     }
 }

@@ -46,6 +46,7 @@ impl Cluster {
                 "--{flag} cannot apply to a whole cluster; start each member with Builder::spawn"
             )));
         }
+
         let (builder, temporary) = builder.with_data_dir()?;
         let dir = PathBuf::from(builder.get("data-dir").cloned().unwrap_or_default());
         let saved = saved_peer_urls(&dir, size)?;
@@ -54,6 +55,7 @@ impl Cluster {
             Some(urls) => urls,
             None => ports.iter_mut().map(|own| builder.peer_urls(own)).collect::<Result<_, _>>()?,
         };
+
         let name = |index: usize| format!("m{}", index + 1);
         let entries = urls.iter().enumerate().map(|(index, own)| cluster_entry(&name(index), own));
         let builder = builder.set("initial-cluster", entries.collect::<Vec<_>>().join(","));
@@ -66,6 +68,7 @@ impl Cluster {
             own.set("listen-peer-urls", &urls[index]).spawn_with(ports, temporary.clone())
         });
         let cluster = Cluster { members: members.collect::<Result<_, _>>()? };
+
         let path = dir.join(PEER_URLS);
         if !path.exists() {
             let written = fs::create_dir_all(&dir).and_then(|()| fs::write(&path, urls.join("\n")));

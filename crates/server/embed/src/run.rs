@@ -128,6 +128,7 @@ impl Supervisor {
     fn run_once(&self, is_restart: bool) -> Result<Cause, Error> {
         let span = self.span.clone();
         let domain = FaultDomain::new(is_restart, move || Box::new(span.clone().entered()));
+
         let Supervisor { config, fs, stop, state, .. } = self.clone();
         let own = domain.clone();
         let main = move || {
@@ -141,9 +142,11 @@ impl Supervisor {
         };
         let thread = thread::Builder::new().name("member".to_owned()).stack_size(STACK_BYTES);
         domain.spawn(thread, main).map_err(no_thread)?;
+
         domain.wait(Duration::ZERO);
         self.state.send_modify(|state| state.is_ready = false);
         let (cause, threads) = domain.wait(RELEASE_LIMIT);
+
         let held = if threads > 0 {
             format!("{threads} of its threads are still running")
         } else if self.has_served() && !wait_unlocked(self.config.data_dir().as_ref()) {

@@ -58,6 +58,7 @@ impl<'a> Decoder<'a> {
     fn entry(&mut self, prefix: &str, entry: &Entry) {
         let key = &entry.key;
         let path = if prefix.is_empty() { key.clone() } else { format!("{prefix}.{key}") };
+
         let named = FIELDS.iter().find(|field| field.path == path).copied();
         let named = named.or_else(|| flat(&path));
         let named = named.or_else(|| {
@@ -71,6 +72,7 @@ impl<'a> Decoder<'a> {
             }
             return;
         };
+
         let node = &entry.node;
         match (field.kind, &node.value) {
             (None, Value::Map(_)) => self.map(field.path, node),
@@ -119,6 +121,7 @@ impl<'a> Decoder<'a> {
             number.ok_or_else(|| Mismatch(format!("number {}", node.number_text()), go_type))
         };
         let limited = "checked by the limits";
+
         match kind {
             Kind::Bool(target) => match node.value {
                 Value::Bool(on) => *target(self.config) = on,
@@ -217,6 +220,7 @@ impl<'a> Decoder<'a> {
             }
             _ => {}
         }
+
         match meant::set(key, kind, self.config, text) {
             Ok(Some(meant)) => {
                 self.notices.push(meant::notice("key", key, text, &meant).number("line", line));

@@ -182,6 +182,7 @@ impl<'t> Reader<'t, '_> {
                 line(span)
             ));
         }
+
         let (anchor, node) = match event {
             Event::Alias(anchor) => {
                 let node = self.anchors.get(&anchor).cloned();
@@ -208,6 +209,7 @@ impl<'t> Reader<'t, '_> {
             }
             other => return Err(format!("line {}: unexpected {other:?}", line(span))),
         };
+
         if anchor > 0 {
             self.anchors.insert(anchor, Rc::clone(&node));
         }
@@ -248,6 +250,7 @@ impl<'t> Reader<'t, '_> {
                 (Event::MappingEnd, _) => return Ok(entries),
                 next => next,
             };
+
             let merges =
                 matches!(&event, Event::Scalar(text, ScalarStyle::Plain, _, None) if text == "<<");
             let key = self.node(event, span, depth + 1)?;
@@ -257,6 +260,7 @@ impl<'t> Reader<'t, '_> {
                 self.merge(&mut entries, &node)?;
                 continue;
             }
+
             let line = key.line;
             let key = match &key.value {
                 Value::List(_) | Value::Map(_) | Value::Null => {

@@ -29,6 +29,7 @@ fn suggestion(path: &str) -> Option<String> {
             .or_else(|| flat(name).map(|field| format!("{} outside {section}", field.path)))
             .or_else(|| in_section(name).map(str::to_string));
     }
+
     let name = path.to_ascii_lowercase().replace('_', "-");
     let flag = match flags::find(&name) {
         Some(flag) => match flag.kind {
