@@ -1,0 +1,163 @@
+// What clients see of a site. Nothing here reads a member's log or files.
+
+package main
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"oxetcd/tests/launcher/step"
+)
+
+const writePrefix = "write/"
+
+// A history is a group of serving hosts that have the same data, and see each other's new writes.
+type history struct {
+	hosts string
+	// The keys of the sequence's writes.
+	keys []string
+}
+
+type outcome struct {
+	// The number of completed actions, and the failure of the next one, if there is one.
+	done  int
+	stuck string
+	// For each completed `check`, the originals that had exited or did not serve.
+	harmed []string
+	// What production serves in the end.
+	histories []history
+	// The hosts of production that were left running.
+	running string
+	// Those of them that are a restored or old cluster of one, beside others with its cluster ID.
+	sole string
+}
+
+func (o outcome) String() string {
+	var groups []string
+	for _, h := range o.histories {
+		groups = append(groups, fmt.Sprintf("%s with %d keys", h.hosts, len(h.keys)))
+	}
+	text := "served by " + strings.Join(groups, " and by ")
+	if groups == nil {
+		text = "not served"
+	}
+
+	if harmed := strings.Join(o.harmed, ""); harmed != "" {
+		text += ", after a copy stopped " + harmed
+	}
+	if o.stuck != "" {
+		text += ", stuck at " + o.stuck
+	}
+	return text
+}
+
+// guard begins the period in which originals must not exit.
+func (s *site) guard(a action) {
+	s.guarded = map[string]int64{}
+	for _, name := range each(a.hosts) {
+		s.guarded[name] = s.host(name).exits.Load()
+	}
+}
+
+// check records the originals that accept no write, or have exited since `guard`.
+func (s *site) check(a action) {
+	hosts := s.all(a.hosts)
+	harmed := make([]string, len(hosts))
+	step.Parallel(len(hosts), len(hosts), func(n int) {
+		h := hosts[n]
+		if h.repeat(patience/2, put("check")) != nil || h.exits.Load() > s.guarded[h.member.Name] {
+			harmed[n] = h.member.Name
+		}
+	})
+	s.harmed = append(s.harmed, strings.Join(harmed, ""))
+}
+
+// recordEnding looks at production until it has stopped changing. It waits longer unless all is well.
+func (s *site) recordEnding() {
+	for _, name := range each(production) {
+		if h := s.hosts[name]; h != nil && h.isSupervised() {
+			s.running += name
+		}
+	}
+	hosts := s.all(s.running)
+	for _, h := range hosts {
+		if h.isSole && slices.ContainsFunc(hosts, func(other *host) bool { return other != h && other.origin == h.origin }) {
+			s.sole += h.member.Name
+		}
+	}
+
+	began, changed := time.Now(), time.Now()
+	for round := 0; time.Since(began) < 2*patience; round++ {
+		before := s.String()
+		s.histories = look(hosts, round)
+		if s.String() != before {
+			s.journal.Print(s.outcome)
+			changed = time.Now()
+		}
+
+		isWhole := len(s.histories) == 1 && s.histories[0].hosts == s.running
+		if steady := time.Since(changed); steady > patience/2 || isWhole && steady > pause/2 {
+			return
+		}
+	}
+}
+
+// look writes a probe through every host, and groups the hosts by what they read afterwards.
+// A member that exits in between does not count as serving.
+func look(hosts []*host, round int) (histories []history) {
+	probes := make([]string, len(hosts))
+	exits := make([]int64, len(hosts))
+	step.Parallel(len(hosts), len(hosts), func(n int) {
+		exits[n] = hosts[n].exits.Load()
+		if key := fmt.Sprint("probe/", round, "/", n); hosts[n].repeat(requestTimeout, put(key)) == nil {
+			probes[n] = key
+		}
+	})
+	time.Sleep(restartInterval)
+
+	var contents []string
+	for n, h := range hosts {
+		if probes[n] == "" {
+			continue
+		}
+		keys, content, err := h.read(probes)
+		if err != nil || h.exits.Load() > exits[n] {
+			continue
+		}
+
+		if index := slices.Index(contents, content); index >= 0 {
+			histories[index].hosts += h.member.Name
+		} else {
+			contents = append(contents, content)
+			histories = append(histories, history{h.member.Name, keys})
+		}
+	}
+	return histories
+}
+
+// read returns the keys of the sequence's writes, and a text with their revisions and those of the probes.
+// It omits other probes, which may have timed out and still be under way.
+func (h *host) read(probes []string) (keys []string, content string, err error) {
+	err = h.call(func(ctx context.Context, c *clientv3.Client) error {
+		response, err := c.Get(ctx, "", clientv3.WithPrefix())
+		if err != nil {
+			return err
+		}
+		for _, kv := range response.Kvs {
+			key := string(kv.Key)
+			if strings.HasPrefix(key, writePrefix) {
+				keys = append(keys, key)
+			} else if !slices.Contains(probes, key) {
+				continue
+			}
+			content += fmt.Sprintln(key, kv.CreateRevision)
+		}
+		return nil
+	})
+	return keys, content, err
+}

@@ -1,0 +1,38 @@
+// Tests of drawing, printing and parsing sequences.
+
+package main
+
+import (
+	"reflect"
+	"testing"
+)
+
+func TestASequenceIsRepeatedByItsSeedAndByItsText(t *testing.T) {
+	for seed := range uint64(300) {
+		q := draw(seed)
+		parsed, err := parse(q.name, q.String())
+		if err != nil || !reflect.DeepEqual(parsed, draw(seed)) {
+			t.Fatalf("%s became %s: %v", q, parsed, err)
+		}
+	}
+}
+
+func TestAHundredSeedsUseEveryVerb(t *testing.T) {
+	used := map[string]bool{}
+	for seed := range uint64(100) {
+		for _, a := range draw(seed).actions {
+			used[a.verb] = true
+		}
+	}
+	if len(used) != len(verbs) {
+		t.Errorf("only these were drawn: %v", used)
+	}
+}
+
+func TestMalformedSequencesAreRefused(t *testing.T) {
+	for _, text := range []string{"", "found a;", "fund a", "found", "found ../a", "join b", "force ab", "write a keys=0", "wait a"} {
+		if _, err := parse("", text); err == nil {
+			t.Errorf("%q was accepted", text)
+		}
+	}
+}

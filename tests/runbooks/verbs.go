@@ -1,0 +1,166 @@
+// What the operator can do. A verb panics if the runbook cannot continue.
+
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strconv"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"oxetcd/tests/launcher"
+	"oxetcd/tests/launcher/step"
+)
+
+// pause is long enough for an election, a restart, and for members to notice each other.
+const pause = 6 * time.Second
+
+var verbs = map[string]struct {
+	usage string
+	do    func(*site, action)
+}{
+	"found":    {"HOSTS", (*site).found},
+	"start":    {"HOSTS [listed=HOSTS]", (*site).start},
+	"force":    {"HOST", (*site).force},
+	"stop":     {"HOSTS", halt((*launcher.Process).Stop)},
+	"kill":     {"HOSTS", halt((*launcher.Process).Kill)},
+	"wait":     {"", func(*site, action) { time.Sleep(pause) }},
+	"write":    {"HOSTS [keys=COUNT]", (*site).write},
+	"save":     {"HOST", (*site).save},
+	"restore":  {"HOSTS [listed=HOSTS] [token=WORD] [bump]", (*site).restore},
+	"copy":     {"HOSTS to=HOSTS", (*site).copy},
+	"keep":     {"HOSTS", (*site).keep},
+	"rollback": {"HOSTS", (*site).rollback},
+	"lead":     {"HOST", (*site).lead},
+	"join":     {"HOST via=HOST [learner]", (*site).join},
+	"remove":   {"HOST via=HOST", (*site).remove},
+	"update":   {"HOST to=HOST via=HOST", (*site).update},
+	"guard":    {"HOSTS", (*site).guard},
+	"check":    {"HOSTS", (*site).check},
+}
+
+func (s *site) found(a action) {
+	for _, h := range s.all(a.hosts) {
+		h.listed = a.hosts
+		h.origin = h.manifest
+	}
+	s.start(a)
+}
+
+// start does not wait for the members. `listed` replaces their --initial-cluster.
+func (s *site) start(a action) {
+	for _, h := range s.all(a.hosts) {
+		h.listed = cmp.Or(a.options["listed"], h.listed)
+		h.start(s.flags(h.manifest))
+	}
+}
+
+// force starts a member with --force-new-cluster, and removes that flag from the manifest once it serves.
+func (s *site) force(a action) {
+	h := s.host(a.hosts)
+	forced := h.manifest
+	forced.isForced = true
+	h.start(s.flags(forced))
+
+	h.awaitService()
+	h.setFlags(s.flags(h.manifest))
+}
+
+func halt(how func(*launcher.Process)) func(*site, action) {
+	return func(s *site, a action) {
+		hosts := s.all(a.hosts)
+		step.Parallel(len(hosts), len(hosts), func(n int) { hosts[n].halt(how) })
+	}
+}
+
+// write puts new keys through each host, and waits until all of these hosts have applied them.
+// The keys are the same in every run of the sequence.
+func (s *site) write(a action) {
+	keys := step.Must(strconv.Atoi(cmp.Or(a.options["keys"], "1")))
+	for _, name := range each(a.hosts) {
+		written := 0
+		s.host(name).insist(func(ctx context.Context, c *clientv3.Client) error {
+			for ; written < keys; written++ {
+				if _, err := c.Put(ctx, fmt.Sprintf("%s%d/%s%d", writePrefix, s.done+1, name, written), ""); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+	}
+
+	for _, h := range s.all(a.hosts) {
+		h.awaitService()
+	}
+}
+
+// save downloads the snapshot that later restores use.
+func (s *site) save(a action) {
+	s.host(a.hosts).insist(func(ctx context.Context, c *clientv3.Client) error {
+		response, err := c.SnapshotWithVersion(ctx)
+		if err != nil {
+			return err
+		}
+		defer response.Snapshot.Close()
+
+		bytes, err := io.ReadAll(response.Snapshot)
+		if err != nil {
+			return err
+		}
+		return os.WriteFile(s.path("snapshot.db"), bytes, 0o600)
+	})
+}
+
+// restore replaces the data of stopped hosts. They are the whole new cluster, unless `listed` names it.
+func (s *site) restore(a action) {
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
+
+	for _, h := range s.all(a.hosts) {
+		h.erase()
+		h.manifest = manifest{listed: cmp.Or(a.options["listed"], a.hosts), token: a.options["token"]}
+		h.origin = h.manifest
+		h.isSole = len(h.listed) == 1
+
+		command := slices.Concat([]string{s.path("etcdutl"), "snapshot", "restore", s.path("snapshot.db")},
+			h.member.Identity(), s.flags(h.manifest))
+		if a.has("bump") {
+			command = append(command, "--bump-revision=1000000", "--mark-compacted")
+		}
+		output, err := launcher.Command(ctx, command...).CombinedOutput()
+		step.Require(err == nil, "%v: %s", err, output)
+	}
+}
+
+// copy clones each host's volume for the target in the same position. The targets list only each other.
+func (s *site) copy(a action) {
+	targets := s.all(a.options["to"])
+	step.Require(len(targets) == len(a.hosts), "expected as many targets as hosts")
+	for n, h := range s.all(a.hosts) {
+		targets[n].erase()
+		targets[n].volume = volume{manifest: manifest{listed: a.options["to"]}, origin: h.origin}
+		h.copyTo(targets[n].member.Data)
+	}
+}
+
+// keep takes the copies of running members that a later rollback returns to.
+func (s *site) keep(a action) {
+	for _, h := range s.all(a.hosts) {
+		h.kept = volume{h.manifest, h.origin, len(h.members()) == 1}
+		h.copyTo(h.member.Data + ".kept")
+	}
+}
+
+func (s *site) rollback(a action) {
+	for _, h := range s.all(a.hosts) {
+		h.erase()
+		h.volume = h.kept
+		copyDir(h.member.Data+".kept", h.member.Data)
+	}
+}
