@@ -1,6 +1,7 @@
 //! Tests of the decisions on constructed reports. The simulator runs them on real WALs and
 //! backends.
 
+mod formats;
 mod forming;
 mod leftovers;
 mod meeting;

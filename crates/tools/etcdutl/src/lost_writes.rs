@@ -358,6 +358,18 @@ mod tests {
     }
 
     #[test]
+    fn the_json_output_keeps_its_bytes() {
+        let write = Write { index: 17, term: 12, ..Write::of("put", "k".into()) };
+        let expected = concat!(
+            r#"{"committed":0,"partial":false,"unconfirmed":0,"writes":[{"branch":null,"#,
+            r#""committed":false,"index":17,"key":"aw==","lease":0,"operation":"put","#,
+            r#""range_end":"","revision":0,"term":12,"value":""}]}"#,
+            "\n"
+        );
+        assert_eq!(json_report(Loss::default(), &[write]), expected);
+    }
+
+    #[test]
     fn the_row_that_raises_the_revision_is_not_a_write() {
         use api::{ids::Revision, kv::KeyValue};
         use backend::{Op, schema::key::RevisionKey};
