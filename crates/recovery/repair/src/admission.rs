@@ -87,12 +87,7 @@ fn guard(view: &View, next: Next) -> Result<Step, String> {
             check_place(view)?;
             Step::Propose(view.members.addition(&new))
         }
-        Next::Move(moved) => Step::Propose(ConfChange {
-            r#type: ConfChangeType::ConfChangeUpdateNode as i32,
-            node_id: moved.id.0,
-            context: membership::member_to_json(&moved).into(),
-            id: 0,
-        }),
+        Next::Move(moved) => Step::Propose(update(&moved)),
         Next::Start(id) => {
             let members = view.members.members().map(Peer::from).collect();
             Step::Respond(Decision::Join { new_id: id.0, members })
@@ -103,6 +98,15 @@ fn guard(view: &View, next: Next) -> Result<Step, String> {
         }
         Next::Gone => Step::Respond(Decision::Gone),
     })
+}
+
+fn update(member: &Member) -> ConfChange {
+    ConfChange {
+        r#type: ConfChangeType::ConfChangeUpdateNode as i32,
+        node_id: member.id.0,
+        context: membership::member_to_json(member).into(),
+        id: 0,
+    }
 }
 
 fn check_place(view: &View) -> Result<(), String> {
@@ -123,6 +127,7 @@ fn check_promotion(view: &View, id: MemberId) -> Result<(), String> {
     if !keeps_data || !view.is_healthy(id) {
         return Err("it has not caught up with the leader".to_owned());
     }
+
     let voters = view.members.voters().count() + 1;
     let healthy = view.healthy_voters().count() + 1;
     match healthy > voters / 2 {
@@ -149,11 +154,14 @@ pub(crate) fn check_wanted(view: &View, urls: &[String]) -> Result<(), String> {
 fn join(view: &View, request: &Request, was_removed: bool) -> Result<Next, String> {
     let members = &view.members;
     let id = MemberId(request.member);
+
     // A stored list may be outdated, so it does not decide about a removed process.
     let has_list = view.wanted.is_some() && !(was_removed && view.is_wanted_stored);
     if has_list {
         check_wanted(view, &request.urls)?;
     }
+
+    // An applicant repeats its request, so it may have been added already.
     let holder = members.members().find(|member| Peer::from(*member).is_at(&request.urls));
     let is_new = |own: &Member| own.id == id && own.is_learner && !own.is_started();
     if let Some(own) = holder.filter(|own| is_new(own) || is_on(Mutant::EmptyKeepsId)) {
@@ -162,12 +170,14 @@ fn join(view: &View, request: &Request, was_removed: bool) -> Result<Next, Strin
     if id.0 == 0 || members.is_removed(id) || members.member(id).is_some() {
         return Ok(Next::Gone);
     }
+
     if was_removed && (!has_list || holder.is_some()) {
         let why = "this member was removed from the cluster; to add it again, restart it or list \
                    it in `etcdutl resize`";
         return Err(why.to_owned());
     }
     check_applicant(view, request)?;
+
     // The holder goes first, which needs no place for a learner and never lowers the failure
     // tolerance.
     let lost = || view.lost_learner().filter(|_| view.free_places() == 0);

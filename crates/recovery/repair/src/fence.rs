@@ -25,7 +25,7 @@ use crate::{
 pub struct Fence {
     /// The ID of that cluster.
     pub by: u64,
-    /// The recoveries that led to it. Members of etcd and of earlier releases do not report any.
+    /// The recoveries that led to it. Empty for etcd, and for a report without `recoveries`.
     #[serde(default)]
     pub recoveries: Vec<Recovery>,
     #[serde(default)]
@@ -97,6 +97,7 @@ pub fn yields_to(own: &MemberReport, other: &MemberReport) -> bool {
     if own.cluster == other.cluster || other.activity == Activity::Fenced {
         return false;
     }
+
     let overrules = |one: &MemberReport, other: &MemberReport| {
         overrules_origin(one, other) || one.supersedes(other.cluster)
     };
@@ -191,6 +192,7 @@ pub fn claim(order: &Order, others: &[MemberReport]) -> Claim {
         _ => other.supersedes(order.cluster) && order.overrule != Some(other.cluster),
     };
     let is_contested = others.iter().filter(is_rival).any(|one| one.activity == Activity::Claiming);
+
     match others.iter().find(is_ahead) {
         Some(other) => Claim::LostTo(other.member),
         None if is_contested => Claim::Undecided,

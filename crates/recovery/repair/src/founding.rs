@@ -17,8 +17,8 @@ use serde::{Deserialize, Serialize};
 use crate::{
     advice::{Advice, Remedy},
     fence::{Fence, may_be_leftover, outranks, yields_to},
-    member_report::{MemberReport, Peer, State},
-    rivals::{self, are_related, overlap, rivalry},
+    member_report::{Activity, MemberReport, Peer, State},
+    rivals::{self, are_related, colleagues, overlap, rivalry},
 };
 
 /// How long a member listens for callers. Members repeat a failed call after 100 ms.
@@ -145,21 +145,11 @@ pub fn start_empty<'a>(
         Some(start) => return start,
         None => {}
     }
-    let nonce = |seen: &Seen| match (seen.confirmation(), seen.with_data()) {
-        (_, Some(other)) => Err(format!(
-            "has data of cluster {}, and is {}",
-            ClusterId(other.cluster),
-            other.activity
-        )),
-        (Some(other), _) if other.list == own.list => Ok(other.nonce),
-        (Some(_), _) => Err("has a different --initial-cluster".to_owned()),
-        _ if seen.report.is_some() => Err("is starting, or lacks --auto-membership".to_owned()),
-        _ => Err("cannot be reached, or does not run oxetcd".to_owned()),
-    };
+
     let mut nonces = Vec::new();
     let mut doubts = Vec::new();
     for seen in others {
-        match nonce(seen) {
+        match confirmed_nonce(own, seen) {
             Ok(nonce) => nonces.push(nonce),
             Err(why) => doubts.push(format!("{} {why}", seen.peer.name)),
         }
@@ -171,10 +161,34 @@ pub fn start_empty<'a>(
             doubts.join("; ")
         ).into());
     }
+
     match others.iter().map(|seen| &seen.peer.name).min().filter(|least| **least < own.name) {
         Some(founder) => Start::Wait(format!("{founder} has not founded the cluster yet").into()),
         None if nonces == confirmed => Start::Found,
         None => Start::Confirm(nonces),
+    }
+}
+
+/// Why a listed member does not count as empty. It completes a sentence about that member.
+#[derive(Debug, thiserror::Error)]
+enum Unconfirmed {
+    #[error("has data of cluster {0}, and is {1}")]
+    HasData(ClusterId, Activity),
+    #[error("has a different --initial-cluster")]
+    OtherList,
+    #[error("is starting, or lacks --auto-membership")]
+    Undecided,
+    #[error("cannot be reached, or does not run oxetcd")]
+    Silent,
+}
+
+fn confirmed_nonce(own: &Confirmation, seen: &Seen) -> Result<u64, Unconfirmed> {
+    match (seen.confirmation(), seen.with_data()) {
+        (_, Some(other)) => Err(Unconfirmed::HasData(ClusterId(other.cluster), other.activity)),
+        (Some(other), _) if other.list == own.list => Ok(other.nonce),
+        (Some(_), _) => Err(Unconfirmed::OtherList),
+        _ if seen.report.is_some() => Err(Unconfirmed::Undecided),
+        _ => Err(Unconfirmed::Silent),
     }
 }
 
@@ -215,6 +229,7 @@ fn join<'a>(urls: &[String], others: &'a [Seen]) -> Option<Start<'a>> {
     let current = running().filter(|one| !running().any(|other| outranks(other, one)));
     let rank = |one: &MemberReport| (one.stage, one.service, invites(one, urls));
     let best = current.max_by_key(|one| (rank(one), one.applied))?;
+
     let is_rival = |other: &&MemberReport| {
         // This member's cluster may lack a leader while a stranger serves at a reused address.
         let is_home =
@@ -229,6 +244,7 @@ fn join<'a>(urls: &[String], others: &'a [Seen]) -> Option<Start<'a>> {
         );
         return Some(Start::Wait(Advice::new(reason, Remedy::ChooseCluster(None))));
     }
+
     // Its former self may have been counted as sealed.
     let least = if has_voter_at(best, urls) { Stage::Sealed } else { Stage::Forming };
     Some(Start::Join(best, best.stage.max(least)))
@@ -285,47 +301,58 @@ pub fn review(
     others: &[Seen],
     callers: &[Seen],
 ) -> Review {
-    let ours = || others.iter().filter_map(Seen::running).filter(|it| it.cluster == own.cluster);
-    if let Some(stage) = ours().map(|other| other.stage).max().filter(|it| *it > own.stage) {
+    let furthest = colleagues(own, others).map(|other| other.stage).max();
+    if let Some(stage) = furthest.filter(|it| *it > own.stage) {
         return Review::Advance(stage);
     }
+
     // A sole voter takes part in its own removal, so this one is outdated, and may have other
     // writes.
     let is_alone = own.stage == Stage::Formed && own.voters().map(|it| it.id).eq([own.member]);
-    if !is_alone && ours().any(|other| other.removed.contains(&own.member)) {
+    if !is_alone && colleagues(own, others).any(|other| other.removed.contains(&own.member)) {
         return Review::Leave(removal(own.stage));
     }
+
     // After scaling, neither cluster may have the other's addresses in its membership.
-    let mut running = others.iter().filter_map(Seen::running);
-    let wins = |it: &&MemberReport| match may_be_leftover(it, own) {
-        true => it.shows_leader(),
-        false => it.service != Service::None && yields_to(own, it),
-    };
-    if let Some(winner) = running.find(wins) {
+    if let Some(winner) = others.iter().filter_map(Seen::running).find(|it| fences(it, own)) {
         return Review::Fence(Fence::of(winner));
     }
+
     if is_stranded(own, name, roster, others) && !is_on(Mutant::StrandedStays) {
         return Review::Leave(Hold::Abandoned);
     }
-    if let Some(review) = rivals::judge(own, others, callers) {
-        return review;
+
+    rivals::judge(own, others, callers).unwrap_or_else(|| review_stage(own, name, others))
+}
+
+fn fences(other: &MemberReport, own: &MemberReport) -> bool {
+    match may_be_leftover(other, own) {
+        true => other.shows_leader(),
+        false => other.service != Service::None && yields_to(own, other),
     }
+}
+
+/// Advances a new cluster by one stage, unless it has to wait for a member.
+fn review_stage(own: &MemberReport, name: &str, others: &[Seen]) -> Review {
     let listed = others.iter().map(|seen| &seen.peer);
     let mut awaited: Vec<String> =
         listed.filter(|peer| !has_voter_at(own, &peer.urls)).map(Peer::label).collect();
     if own.own().is_none_or(|own| own.is_learner) {
         awaited.push(name.to_owned());
     }
+
     let next = match own.stage {
         Stage::Formed => return Review::Serve,
         Stage::Forming => Stage::Sealed,
         Stage::Sealed => {
-            let is_sealed = |id| ours().any(|it| it.member == id && it.stage == Stage::Sealed);
+            let is_sealed =
+                |id| colleagues(own, others).any(|it| it.member == id && it.stage == Stage::Sealed);
             let voters = own.members.iter().filter(|it| !it.is_learner && it.id != own.member);
             awaited.extend(voters.filter(|voter| !is_sealed(voter.id)).map(Peer::label));
             Stage::Formed
         }
     };
+
     match awaited.is_empty() || is_on(Mutant::ServesUnformed) {
         true => Review::Advance(next),
         false => Review::Wait(format!("the new cluster is waiting for {}", awaited.join(", "))),
@@ -358,6 +385,7 @@ fn is_stranded(own: &MemberReport, name: &str, roster: &[Peer], others: &[Seen])
     if own.stage != Stage::Forming {
         return lacks_quorum && own.last.is_some_and(|last| last.index == 0);
     }
+
     let founder = others.iter().map(|seen| seen.peer.name.as_str()).fold(name, Ord::min);
     lacks_quorum
         || others.iter().any(|seen| {

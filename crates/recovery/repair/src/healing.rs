@@ -12,7 +12,7 @@
 //! A replacement's ID is a hash of the corrupt member's, so the membership alone shows how far
 //! healing has come. Any leader can continue it, and a member that an operator has removed has no
 //! replacement and stays removed. IDs, placeholder addresses and JSON fields call a replacement
-//! "heir", as earlier releases expect.
+//! "heir", and members of all builds must agree on them.
 
 use api::{
     ids::MemberId,
@@ -101,6 +101,8 @@ pub(crate) fn next(view: &View, request: &Request) -> Result<Next, String> {
         (Some(_), _) if view.health(old).is_some() && !request.dry_run => {
             return Err("a member with this ID is still running".to_owned());
         }
+
+        // Steps 1 and 2: the corrupt member is still a member.
         (Some(corrupt), None) if is_in_the_way(view, corrupt) => Next::Retire(old),
         (Some(corrupt), new) => {
             may_leave(view, old, new.is_some())?;
@@ -109,6 +111,8 @@ pub(crate) fn next(view: &View, request: &Request) -> Result<Next, String> {
                 None => add_replacement(&view.members, corrupt)?,
             }
         }
+
+        // Steps 3 and 4: it has been removed.
         (None, Some((new, _))) if new.peer_urls == placeholder(old) => {
             Next::Move(Member { peer_urls: request.urls.clone(), ..new.clone() })
         }
@@ -131,6 +135,7 @@ fn is_in_the_way(view: &View, corrupt: &Member) -> bool {
 /// Fails with the reason if the member cannot be removed safely now.
 fn may_leave(view: &View, old: MemberId, has_replacement: bool) -> Result<(), String> {
     view.can_do_without(old)?;
+
     let members = &view.members;
     let is_unfinished = |id: &MemberId| {
         replacement(members, *id).is_some_and(|(new, votes)| {

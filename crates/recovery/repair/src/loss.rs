@@ -188,11 +188,13 @@ pub fn assess(own: &MemberReport, log: Option<&Summary>, winner: &[Recovery]) ->
     if own.applied == 0 && log.is_some_and(|log| log.first.index == 0 && !log.has_entries) {
         return Loss::default();
     }
+
     let shared = Shared::of(own, log, winner);
     let lost = log.map(|log| shared.lost(log)).unwrap_or_default();
     let committed = lost.iter().filter(|index| **index <= own.commit).count();
     let writes = committed as u64;
     let unconfirmed = (lost.len() - committed) as u64;
+
     // Whatever precedes the entries that were read exists only in the backend.
     let unread = log.map_or(own.applied, |log| log.first.index);
     match shared {
@@ -226,28 +228,33 @@ pub fn is_write(entry: &Entry) -> bool {
     if entry.r#type != EntryType::EntryNormal as i32 || entry.data.is_empty() {
         return false;
     }
+
     match InternalRaftRequest::decode(entry.data.clone()) {
-        Ok(request) => [
-            request.put.is_some(),
-            request.delete_range.is_some(),
-            request.txn.is_some(),
-            request.lease_grant.is_some(),
-            request.lease_revoke.is_some(),
-            request.auth_enable.is_some(),
-            request.auth_disable.is_some(),
-            request.auth_user_add.is_some(),
-            request.auth_user_delete.is_some(),
-            request.auth_user_change_password.is_some(),
-            request.auth_user_grant_role.is_some(),
-            request.auth_user_revoke_role.is_some(),
-            request.auth_role_add.is_some(),
-            request.auth_role_delete.is_some(),
-            request.auth_role_grant_permission.is_some(),
-            request.auth_role_revoke_permission.is_some(),
-        ]
-        .contains(&true),
+        Ok(request) => is_v3_write(&request),
         Err(_) => V2Request::decode(entry.data.clone()).map_or(true, |v2| is_v2_write(&v2)),
     }
+}
+
+fn is_v3_write(request: &InternalRaftRequest) -> bool {
+    [
+        request.put.is_some(),
+        request.delete_range.is_some(),
+        request.txn.is_some(),
+        request.lease_grant.is_some(),
+        request.lease_revoke.is_some(),
+        request.auth_enable.is_some(),
+        request.auth_disable.is_some(),
+        request.auth_user_add.is_some(),
+        request.auth_user_delete.is_some(),
+        request.auth_user_change_password.is_some(),
+        request.auth_user_grant_role.is_some(),
+        request.auth_user_revoke_role.is_some(),
+        request.auth_role_add.is_some(),
+        request.auth_role_delete.is_some(),
+        request.auth_role_grant_permission.is_some(),
+        request.auth_role_revoke_permission.is_some(),
+    ]
+    .contains(&true)
 }
 
 fn is_v2_write(request: &V2Request) -> bool {

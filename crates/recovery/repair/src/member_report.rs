@@ -182,9 +182,9 @@ pub struct MemberReport {
     /// Why that activity makes no progress; empty if it does.
     #[serde(default)]
     pub waiting_for: String,
-    /// Whether its process ignores [`crate::plan::Order::start_revision`]. Only earlier releases
-    /// do, and their reports lack this field.
-    #[serde(default = "is_earlier_release")]
+    /// Whether its process ignores the `start_revision` of a recovery order, as do exactly those
+    /// whose reports lack this field.
+    #[serde(default = "true_if_absent")]
     pub ignores_start_revision: bool,
     /// Set while its process runs with `--auto-membership` and has no data.
     #[serde(default)]
@@ -207,7 +207,7 @@ pub struct MemberReport {
     pub has_served: bool,
 }
 
-fn is_earlier_release() -> bool {
+fn true_if_absent() -> bool {
     true
 }
 
@@ -253,7 +253,33 @@ impl MemberReport {
                 return Ok(());
             }
         };
+
         let applied = machine.applied().0;
+        self.compare_with_log(applied, log);
+        let rows = count_corrupt_rows(&*backend)?;
+        if rows > 0 {
+            self.note(Fault::Rows(format!("{rows} backend rows are corrupt")));
+        }
+
+        self.read_state(&machine.shared(), applied);
+        match self.read_recoveries(&*backend, &machine.shared()) {
+            Err(error) if !error.is_corruption() => return Err(error.into()),
+            _ => {}
+        }
+
+        let Some(log) = log else { return Ok(()) };
+        let members = tail::membership(&machine.shared().membership(), applied, log);
+        self.read_members(&members);
+        self.expected = rejoin::expected(&self.recoveries, &members);
+        // An entry cannot be applied if its result depends on a corrupt row.
+        if matches!(self.fault, None | Some(Fault::Alarm)) {
+            self.read_tail(&mut machine, log);
+        }
+        Ok(())
+    }
+
+    /// Notes a fault unless the backend's last entry is within the WAL.
+    fn compare_with_log(&mut self, applied: u64, log: Option<&Log>) {
         if log.is_some_and(|log| applied < log.first) {
             self.note(Fault::Files(format!(
                 "its backend is at index {applied}, which is before the start of its WAL"
@@ -264,33 +290,6 @@ impl MemberReport {
                 "its WAL ends before index {applied}, which its backend has applied"
             )));
         }
-        let mut next = Some(scrub::Position::default());
-        let mut rows = 0;
-        while let Some(at) = next {
-            (next, rows) = match scrub::step(&*backend, &at, SCRUB_BYTES) {
-                Ok(step) => (step.next, rows + step.corrupt),
-                Err(error) if error.is_corruption() => (None, rows + 1),
-                Err(error) => return Err(error.into()),
-            };
-        }
-        if rows > 0 {
-            self.note(Fault::Rows(format!("{rows} backend rows are corrupt")));
-        }
-        self.read_state(&machine.shared(), applied);
-        match self.read_recoveries(&*backend, &machine.shared()) {
-            Err(error) if !error.is_corruption() => return Err(error.into()),
-            _ => {}
-        }
-        if let Some(log) = log {
-            let members = tail::membership(&machine.shared().membership(), applied, log);
-            self.read_members(&members);
-            self.expected = rejoin::expected(&self.recoveries, &members);
-        }
-        // An entry cannot be applied if its result depends on a corrupt row.
-        if let Some(log) = log.filter(|_| matches!(self.fault, None | Some(Fault::Alarm))) {
-            self.read_tail(&mut machine, log);
-        }
-        Ok(())
     }
 
     /// Applies, in memory only, the entries that a crash has kept from reaching the backend. An
@@ -359,6 +358,21 @@ impl MemberReport {
     pub fn supersedes(&self, cluster: u64) -> bool {
         self.cluster != cluster && self.removed.contains(&cluster)
     }
+}
+
+/// Verifies every row. An unreadable page ends the scan, and counts as one row.
+fn count_corrupt_rows(backend: &dyn Backend) -> Result<u64, backend::Error> {
+    let mut rows = 0;
+    let mut next = Some(scrub::Position::default());
+    while let Some(at) = next {
+        let step = match scrub::step(backend, &at, SCRUB_BYTES) {
+            Err(error) if error.is_corruption() => return Ok(rows + 1),
+            step => step?,
+        };
+        rows += step.corrupt;
+        next = step.next;
+    }
+    Ok(rows)
 }
 
 fn has_corrupt_alarm(shared: &Shared, member: u64) -> bool {

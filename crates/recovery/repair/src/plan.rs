@@ -52,7 +52,7 @@ pub struct Order {
     /// See [`PlanOptions::bump_revision`].
     pub bump_revision: u32,
     /// The revision at which the new cluster starts. It takes precedence over `bump_revision`,
-    /// which is all that a running survivor of an earlier release reads.
+    /// which is all that a survivor with [`MemberReport::ignores_start_revision`] reads.
     #[serde(default)]
     pub start_revision: Option<i64>,
     /// Whether corrupt rows may be dropped, including any that the survivor has not found yet.
@@ -162,7 +162,7 @@ fn impostors(found: &[MemberReport]) -> Vec<u64> {
     let missed = |one: &MemberReport, id: u64| {
         one.members.iter().any(|peer| peer.id == id) && !one.client_urls.contains_key(&id)
     };
-    // A member of an earlier release reports no client URLs at all.
+    // A report without the field `client_urls` says nothing about who has started.
     let reporting = || found.iter().filter(|one| !one.client_urls.is_empty());
     let started = found
         .iter()
@@ -187,35 +187,10 @@ pub fn plan(found: &[MemberReport], options: PlanOptions, salt: u64) -> Result<P
         return Err(Refusal::OtherHistory(MemberId(other.member)));
     }
     found.retain(|one| !impostors.contains(&one.member));
-    let is_busy =
-        |one: &&MemberReport| matches!(one.activity, Activity::Claiming | Activity::Recovering);
-    if let Some(busy) = found.iter().find(is_busy) {
-        return Err(Refusal::InProgress(MemberId(busy.member)));
-    }
-    if found.iter().any(|one| one.state == State::Serving) {
-        return Err(Refusal::HasQuorum);
-    }
+
     let members = members(&found);
-    let voters = || members.iter().filter(|peer| !peer.is_learner);
-    let startable = || {
-        found
-            .iter()
-            .filter(|one| matches!(one.fault, None | Some(Fault::Unopened | Fault::NoBackend)))
-    };
-    let present = voters().filter(|peer| startable().any(|one| one.member == peer.id)).count();
-    if present > voters().count() / 2 && !options.force {
-        return Err(Refusal::QuorumFound { found: present, voters: voters().count() });
-    }
-    let (survivor, own, last) = found
-        .iter()
-        .filter(|one| matches!(one.fault, None | Some(Fault::Rows(_))))
-        .filter(|one| options.from.is_none_or(|id| id == one.member))
-        .filter_map(|one| Some((one, one.own()?, one.last?)))
-        .min_by_key(|(one, _, last)| match options.salvage {
-            true => (false, Reverse(*last), one.fault.is_some()),
-            false => (one.fault.is_some(), Reverse(*last), false),
-        })
-        .ok_or(options.from.map_or(Refusal::NoSurvivor, |id| Refusal::Unfit(MemberId(id))))?;
+    check_quorum_is_lost(&found, &members, options.force)?;
+    let (survivor, own, last) = choose_survivor(&found, options)?;
     let salvages = survivor.fault.is_some();
     if salvages && !(options.salvage || options.force) {
         return Err(Refusal::CorruptRows(MemberId(survivor.member)));
@@ -252,6 +227,52 @@ pub fn plan(found: &[MemberReport], options: PlanOptions, salt: u64) -> Result<P
     Ok(Plan { order, certain: survivor.commit, ahead: ahead.collect(), salvages })
 }
 
+/// Refuses while the cluster serves, is being recovered, or only has to be started.
+fn check_quorum_is_lost(
+    found: &[MemberReport],
+    members: &[Peer],
+    force: bool,
+) -> Result<(), Refusal> {
+    let is_busy =
+        |one: &&MemberReport| matches!(one.activity, Activity::Claiming | Activity::Recovering);
+    if let Some(busy) = found.iter().find(is_busy) {
+        return Err(Refusal::InProgress(MemberId(busy.member)));
+    }
+    if found.iter().any(|one| one.state == State::Serving) {
+        return Err(Refusal::HasQuorum);
+    }
+
+    let voters = || members.iter().filter(|peer| !peer.is_learner);
+    let startable = || {
+        found
+            .iter()
+            .filter(|one| matches!(one.fault, None | Some(Fault::Unopened | Fault::NoBackend)))
+    };
+    let present = voters().filter(|peer| startable().any(|one| one.member == peer.id)).count();
+    if present > voters().count() / 2 && !force {
+        return Err(Refusal::QuorumFound { found: present, voters: voters().count() });
+    }
+    Ok(())
+}
+
+/// Returns the survivor's report, its identity and its last entry. An intact member is preferred to
+/// a more recent one, unless the operator accepts the loss of corrupt rows.
+fn choose_survivor(
+    found: &[MemberReport],
+    options: PlanOptions,
+) -> Result<(&MemberReport, &Peer, Position), Refusal> {
+    found
+        .iter()
+        .filter(|one| matches!(one.fault, None | Some(Fault::Rows(_))))
+        .filter(|one| options.from.is_none_or(|id| id == one.member))
+        .filter_map(|one| Some((one, one.own()?, one.last?)))
+        .min_by_key(|(one, _, last)| match options.salvage {
+            true => (false, Reverse(*last), one.fault.is_some()),
+            false => (one.fault.is_some(), Reverse(*last), false),
+        })
+        .ok_or(options.from.map_or(Refusal::NoSurvivor, |id| Refusal::Unfit(MemberId(id))))
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Outdated {
     #[error("the recovery was cancelled, because enough members have returned to form a quorum")]
@@ -270,6 +291,7 @@ pub fn recheck(order: &Order, others: &[MemberReport]) -> Result<(), Outdated> {
             && one.member != own.id
             && !order.impostors.contains(&one.member)
     });
+
     // A member with several peer URLs reports once for each.
     let is_present = |peer: &&Peer| {
         let is_intact = |one: &MemberReport| one.state != State::Stopped && one.fault.is_none();
@@ -283,6 +305,7 @@ pub fn recheck(order: &Order, others: &[MemberReport]) -> Result<(), Outdated> {
     if others.iter().any(|one| one.state == State::Serving) || could_elect && !order.force {
         return Err(Outdated::Quorum);
     }
+
     let ahead = returned.find(|one| one.last > Some(order.last));
     ahead.map_or(Ok(()), |one| Err(Outdated::Ahead(MemberId(one.member))))
 }

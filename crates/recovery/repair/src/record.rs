@@ -34,7 +34,7 @@ pub struct Recovery {
     pub term_ends: Vec<Position>,
     /// The revision at the recovery point, before any bump.
     pub revision: i64,
-    /// The revision at which the new cluster started. Earlier releases did not record it.
+    /// The revision at which the new cluster started. A stored record may lack this field.
     pub start_revision: Option<i64>,
     /// The members that may rejoin.
     pub expected: Vec<Expected>,

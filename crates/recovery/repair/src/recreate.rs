@@ -63,6 +63,7 @@ pub fn recreate(
     if old.last != order.last {
         return Err(Error::Moved(old.last));
     }
+
     let mut machine = tail::open(copy.clone(), old)?;
     let shared = machine.shared();
     let applied = machine.applied();
@@ -120,10 +121,9 @@ fn describe(
 ) -> Recovery {
     let members = shared.membership();
     let survivor = members.member(MemberId(order.survivor.id));
-    let ends = (committed + 1..=old.last.index).filter_map(|index| old.position(index));
-    let ends = ends.filter(|at| old.position(at.index + 1).is_none_or(|next| next.term != at.term));
     let revision = shared.store.revision();
     let bumped = revision.saturating_add(order.bump_revision.into());
+
     Recovery {
         from: order.cluster,
         to: order.new_cluster,
@@ -132,7 +132,7 @@ fn describe(
         decided_ms: order.decided_ms,
         point: old.last,
         committed,
-        term_ends: ends.collect(),
+        term_ends: term_ends(old, committed),
         revision,
         start_revision: Some(order.start_revision.map_or(bumped, |start| start.max(revision + 1))),
         expected: rejoin::reserve(&members, &order.survivor, earlier),
@@ -141,16 +141,26 @@ fn describe(
     }
 }
 
+/// Returns the last entry of each term among the entries after `committed`.
+fn term_ends(log: &Log, committed: u64) -> Vec<Position> {
+    let entries = (committed + 1..=log.last.index).filter_map(|index| log.position(index));
+    entries
+        .filter(|at| log.position(at.index + 1).is_none_or(|next| next.term != at.term))
+        .collect()
+}
+
 fn replace_members(order: &Order, shared: &Shared) -> Vec<Op> {
     let mut members = shared.membership_mut();
     let mut ops = Vec::new();
     let old: Vec<MemberId> = members.members().map(|member| member.id).collect();
     let client_urls =
         members.member(MemberId(order.survivor.id)).map(|own| own.client_urls.clone());
+
     let clusters = [order.cluster].into_iter().chain(order.overruled()).map(MemberId);
     for id in old.into_iter().chain(clusters) {
         members.apply(&Change::Remove(id), &mut ops);
     }
+
     let id = MemberId(order.new_member);
     let own = Member {
         id,

@@ -36,6 +36,7 @@ pub(crate) fn reserve(
                 member.is_learner && healing::awaited_vote(members, member.id).is_none();
             Peer { is_learner, ..Peer::from(member) }
         });
+
     let mut all: Vec<Expected> = Vec::new();
     for peer in current.chain(expected(earlier, members)) {
         let is_listed = all.iter().any(|one| one.peer.is_at(&peer.urls));
@@ -53,10 +54,12 @@ pub(crate) fn reserve(
 /// Chooses the next change for the fenced or empty member at `urls`.
 pub(crate) fn next(view: &View, urls: &[String]) -> Result<Next, String> {
     check_wanted(view, urls)?;
+
     let members = &view.members;
     let pending: Vec<&Expected> =
         view.recoveries.last().iter().flat_map(|last| last.pending(members)).collect();
     let Some(own) = pending.iter().find(|one| one.peer.is_at(urls)) else { return Ok(Next::Gone) };
+
     let id = MemberId(own.replacement);
     match members.member(id) {
         // It has acknowledged entries under this ID, and must not begin again with an empty WAL.
@@ -64,6 +67,7 @@ pub(crate) fn next(view: &View, urls: &[String]) -> Result<Next, String> {
         Some(_) => return Ok(Next::Start(id)),
         None => {}
     }
+
     if let Some(other) =
         pending.iter().find(|one| members.member(MemberId(one.replacement)).is_some())
     {
@@ -76,6 +80,7 @@ pub(crate) fn next(view: &View, urls: &[String]) -> Result<Next, String> {
         let why = "the voters rejoin first, because --max-learners allows only one more learner";
         return Err(why.to_owned());
     }
+
     let is_learner = !is_on(Mutant::RejoinsAsVoter);
     Ok(Next::Add(Member { id, peer_urls: own.peer.urls.clone(), is_learner, ..Member::default() }))
 }
@@ -112,20 +117,20 @@ pub fn empty_start(
     if let Some(other) = running().find(|other| founds.is_some_and(|id| other.supersedes(id))) {
         return EmptyStart::Refuse(other.cluster);
     }
-    let has_run = |other: &MemberReport| {
-        other
-            .members
-            .iter()
-            .any(|peer| peer.is_at(urls) && other.client_urls.contains_key(&peer.id))
-    };
+
     let knows_cluster =
         |other: &MemberReport| other.cluster != 0 || other.activity == Activity::Empty;
     let exists = match running().next() {
-        Some(_) => running().any(has_run),
+        Some(_) => running().any(|other| has_run_at(other, urls)),
         None => has_waited || founds.is_some() && others.iter().any(knows_cluster),
     };
     match exists && running().all(|other| other.state != State::Serving) {
         true => EmptyStart::Wait,
         false => EmptyStart::Ordinary,
     }
+}
+
+/// Returns whether a member at these URLs has started in the cluster of `other`.
+fn has_run_at(other: &MemberReport, urls: &[String]) -> bool {
+    other.members.iter().any(|peer| peer.is_at(urls) && other.client_urls.contains_key(&peer.id))
 }

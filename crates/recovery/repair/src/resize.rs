@@ -86,16 +86,7 @@ pub fn surplus(list: &InitialCluster, reports: &[MemberReport]) -> Vec<Peer> {
 }
 
 pub fn next_step(view: &View, list: &InitialCluster) -> Step {
-    let members = &view.members;
-    // Permanent learners stay without being listed.
-    let others = members.members().filter(|member| !view.is_permanent(member));
-    let (staying, mut surplus): (Vec<&Member>, Vec<&Member>) =
-        others.partition(|member| is_listed(list, &member.peer_urls));
-    // The replacement of a corrupt member has no address yet.
-    surplus.retain(|member| {
-        let mut replacements = staying.iter().filter_map(|it| healing::replacement(members, it.id));
-        replacements.all(|(new, _)| new.id != member.id)
-    });
+    let (staying, surplus) = divide(view, list);
     if let Err(why) = surplus.iter().try_for_each(|it| check_address(list, &Peer::from(*it))) {
         return Step::Wait(why);
     }
@@ -103,6 +94,7 @@ pub fn next_step(view: &View, list: &InitialCluster) -> Step {
     else {
         return Step::Done;
     };
+
     let healthy: Vec<&Member> =
         staying.iter().copied().filter(|it| !it.is_learner && view.is_healthy(it.id)).collect();
     // Listed members that have yet to join count, so that a wrong list cannot leave a single copy.
@@ -121,8 +113,25 @@ pub fn next_step(view: &View, list: &InitialCluster) -> Step {
             missing.join(", ")
         ));
     }
+
     match healthy.first().filter(|_| surplus.iter().any(|member| member.id == view.leader)) {
         Some(transferee) => Step::Transfer(transferee.id),
         None => Step::Remove(next.id),
     }
+}
+
+/// Returns the listed members, and those that must be removed.
+fn divide<'a>(view: &'a View, list: &InitialCluster) -> (Vec<&'a Member>, Vec<&'a Member>) {
+    let members = &view.members;
+    // Permanent learners stay without being listed.
+    let others = members.members().filter(|member| !view.is_permanent(member));
+    let (staying, mut surplus): (Vec<&Member>, Vec<&Member>) =
+        others.partition(|member| is_listed(list, &member.peer_urls));
+
+    // The replacement of a corrupt member has no address yet.
+    surplus.retain(|member| {
+        let mut replacements = staying.iter().filter_map(|it| healing::replacement(members, it.id));
+        replacements.all(|(new, _)| new.id != member.id)
+    });
+    (staying, surplus)
 }

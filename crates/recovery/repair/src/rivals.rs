@@ -57,7 +57,7 @@ pub(crate) fn overlap(own: &MemberReport, other: &MemberReport) -> bool {
 }
 
 /// Returns the running members of the cluster of `own` that have sent a report.
-fn colleagues<'a>(
+pub(crate) fn colleagues<'a>(
     own: &'a MemberReport,
     others: &'a [Seen],
 ) -> impl Iterator<Item = &'a MemberReport> {
@@ -81,11 +81,12 @@ fn is_displaced(own: &MemberReport, others: &[Seen], by: &MemberReport) -> bool 
 
 /// Returns what a running member does about its rivals, if it has any that matter.
 pub(crate) fn judge(own: &MemberReport, others: &[Seen], callers: &[Seen]) -> Option<Review> {
-    // Earlier releases report only their service.
+    // A report without the field `has_served` shows only the service.
     let has_served = |it: &MemberReport| it.has_served || it.service == Service::Serving;
     let is_established = has_served(own) || colleagues(own, others).any(has_served);
     let callers =
         callers.iter().filter(|seen| seen.running().is_some_and(|it| claims_all(it, own)));
+
     let mut waits = None;
     for seen in others.iter().chain(callers).filter(|_| !is_on(Mutant::RivalsIgnored)) {
         let Some(other) = seen.running().filter(|it| !are_related(own, it)) else { continue };
@@ -96,6 +97,7 @@ pub(crate) fn judge(own: &MemberReport, others: &[Seen], callers: &[Seen]) -> Op
         if !is_rival {
             continue;
         }
+
         let name = &seen.peer.name;
         if is_established || (other.service, rank(other)) > (own.service, rank(own)) {
             return Some(Review::Leave(Hold::Rival(name.clone())));

@@ -42,54 +42,19 @@ pub fn survey(backend: &dyn Backend) -> Result<Salvage, Error> {
     for bucket in Bucket::ALL {
         corrupt.extend(scan(backend, bucket, &mut |_, _| {})?);
     }
+
     let mut salvage = Salvage::default();
-    // The keys whose values are lost, by the row's key.
     let mut lost = BTreeMap::new();
     for row in &corrupt {
-        let stored = Bytes::from(row.key.clone());
-        let delete = Op::Delete { bucket: row.bucket, key: stored.clone() };
-        let other = match row.bucket {
-            Bucket::Key => Bucket::Revision,
-            Bucket::Revision => Bucket::Key,
-            _ if is_dispensable(row) => {
-                salvage.add(row, "dropped", [delete]);
-                continue;
-            }
-            _ => return Err(Error::Essential(row.clone())),
-        };
-        if corrupt.contains(&CorruptRow { bucket: other, key: row.key.clone() }) {
-            let outcome = "dropped; its key is unknown, and may return to its previous value";
-            salvage.add(row, outcome, [delete]);
-            continue;
-        }
-        // If the revision's other row is not found, this row's key is corrupt.
-        let unknown = || Error::Essential(row.clone());
-        let partner = backend.read()?.get(other, &stored)?.map(backend::to_bytes);
-        let partner = partner.ok_or_else(unknown)?;
-        if other == Bucket::Key {
-            let (_, _, kv) = key_value(&stored, &partner)?;
-            let KeyValue { create_revision, version, lease, .. } = kv;
-            let record = revision::Record { key: &kv.key, create_revision, version, lease };
-            salvage.add(row, "rebuilt without loss", [revision::put(&stored, &record)]);
-        } else {
-            let record = revision::decode(&partner).ok_or_else(unknown)?;
-            lost.insert(row, record.key.to_vec());
+        if let Some(name) = salvage.drop_or_rebuild(backend, row, &corrupt)? {
+            lost.insert(row, name);
         }
     }
+
+    // Whether a lost value was the current one shows only once the revision index is complete.
     let newest = newest_rows(backend, lost.values(), &salvage.ops)?;
     for (row, name) in &lost {
-        let (at, is_deletion) = key::decode(&row.key).ok_or(Error::Essential((*row).clone()))?;
-        let shown = name.escape_ascii();
-        let removed = key::delete(at, is_deletion);
-        if is_deletion {
-            salvage.add(row, "rebuilt without loss", tombstone(at, name));
-        } else if newest[name] == row.key {
-            let outcome =
-                format!("the current value of key \"{shown}\" is lost, and the key is deleted");
-            salvage.add(row, &outcome, removed.into_iter().chain(tombstone(at, name)));
-        } else {
-            salvage.add(row, &format!("an old value of key \"{shown}\" is lost"), removed);
-        }
+        salvage.give_up_value(row, name, newest[name] == row.key)?;
     }
     Ok(salvage)
 }
@@ -115,6 +80,68 @@ pub fn compare(
 }
 
 impl Salvage {
+    /// Plans the repair of one of the `corrupt` rows. For the value of a known key, it returns that
+    /// key instead.
+    fn drop_or_rebuild(
+        &mut self,
+        backend: &dyn Backend,
+        row: &CorruptRow,
+        corrupt: &BTreeSet<CorruptRow>,
+    ) -> Result<Option<Vec<u8>>, Error> {
+        let stored = Bytes::from(row.key.clone());
+        let delete = Op::Delete { bucket: row.bucket, key: stored.clone() };
+        let other = match row.bucket {
+            Bucket::Key => Bucket::Revision,
+            Bucket::Revision => Bucket::Key,
+            _ if is_dispensable(row) => {
+                self.add(row, "dropped", [delete]);
+                return Ok(None);
+            }
+            _ => return Err(Error::Essential(row.clone())),
+        };
+        if corrupt.contains(&CorruptRow { bucket: other, key: row.key.clone() }) {
+            let outcome = "dropped; its key is unknown, and may return to its previous value";
+            self.add(row, outcome, [delete]);
+            return Ok(None);
+        }
+
+        // If the revision's other row is not found, this row's key is corrupt.
+        let unknown = || Error::Essential(row.clone());
+        let partner = backend.read()?.get(other, &stored)?.map(backend::to_bytes);
+        let partner = partner.ok_or_else(unknown)?;
+        if row.bucket == Bucket::Key {
+            return Ok(Some(revision::decode(&partner).ok_or_else(unknown)?.key.to_vec()));
+        }
+
+        let (_, _, kv) = key_value(&stored, &partner)?;
+        let KeyValue { create_revision, version, lease, .. } = kv;
+        let record = revision::Record { key: &kv.key, create_revision, version, lease };
+        self.add(row, "rebuilt without loss", [revision::put(&stored, &record)]);
+        Ok(None)
+    }
+
+    fn give_up_value(
+        &mut self,
+        row: &CorruptRow,
+        name: &[u8],
+        is_current: bool,
+    ) -> Result<(), Error> {
+        let (at, is_deletion) = key::decode(&row.key).ok_or(Error::Essential(row.clone()))?;
+        let shown = name.escape_ascii();
+        let removed = key::delete(at, is_deletion);
+
+        if is_deletion {
+            self.add(row, "rebuilt without loss", tombstone(at, name));
+        } else if is_current {
+            let outcome =
+                format!("the current value of key \"{shown}\" is lost, and the key is deleted");
+            self.add(row, &outcome, removed.into_iter().chain(tombstone(at, name)));
+        } else {
+            self.add(row, &format!("an old value of key \"{shown}\" is lost"), removed);
+        }
+        Ok(())
+    }
+
     fn add(&mut self, row: &CorruptRow, outcome: &str, ops: impl IntoIterator<Item = Op>) {
         self.rows.push(format!("{row}: {outcome}"));
         self.ops.extend(ops);
@@ -174,6 +201,7 @@ fn scan(
             visit(key, value);
             ControlFlow::Continue(())
         });
+
         match scanned {
             Ok(()) => return Ok(corrupt),
             // An unreadable page is reported at the start of the scan, and hides the rows after it.

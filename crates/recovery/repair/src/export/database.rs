@@ -80,6 +80,7 @@ fn write_file(
         Ok(())
     })?;
     progress(0, image.bytes()).map_err(failed("write", path))?;
+
     let file = fs.open(path, OpenMode::Truncate).map_err(failed("open", path))?;
     file.preallocate(image.bytes()).map_err(failed("allocate disk space for", path))?;
     let mut written = 0;
@@ -92,6 +93,7 @@ fn write_file(
         file.write_behind(&mut behind, written)?;
         progress(chunk.len() as u64, image.bytes())
     })?;
+
     if let Some(mark) = mark {
         file.write_at(&mark.encode(), Mark::OFFSET).map_err(failed("write", path))?;
         file.write_at(&checksum.encode(), Checksum::OFFSET).map_err(failed("write", path))?;

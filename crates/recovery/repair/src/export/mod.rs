@@ -100,6 +100,7 @@ pub fn export(
     let (mut wal, read) =
         Wal::open_keeping(files.fs.clone(), &files.wal_dir, &start, options, Keep::NONE)?;
     let log = Log::of(fs, &files.wal_dir, &read);
+
     let [store, aside] = [STORE_NAME, EXPORTED_NAME].map(|name| files.snap_dir.join(name));
     let has_backend = fs.exists(&store).map_err(failed("stat", &store))?;
     let tail = match has_backend {
@@ -109,6 +110,7 @@ pub fn export(
         // etcd's own database is only read, and etcd replays its tail.
         false => tail::inspect(&*backend, &log)?,
     };
+
     let view = backend.read()?;
     let plan = Plan::make(&*view, &log, &read, target)?;
     let removed_segment = Wal::last_corrupt_segment(fs, &files.wal_dir)?;
@@ -129,6 +131,7 @@ pub fn export(
     drop(view);
     // etcd's own database must be closed before it is replaced.
     let backend = has_backend.then_some(backend);
+
     // etcd can start from a reversible data dir at any time, so its file must not fall behind the
     // record.
     let is_reversible = has_backend && backend::placeholder::has_database(fs, &files.snap_dir);
@@ -141,6 +144,7 @@ pub fn export(
     if !is_reversible {
         rename(fs, &files.snap_dir, UNFINISHED_DB, DB_NAME)?;
     }
+
     if let Some(backend) = backend {
         // The backend stays locked, unless the file system does not move open files.
         if fs.rename(&store, &aside).is_err() {

@@ -68,6 +68,7 @@ impl Plan {
         }
         let v2 = v2store::Store::load(view)?;
         check_v2_keys(&v2, release)?;
+
         let lowers = release < cluster;
         // Permissions are checked before a proposal only while the cluster version is an older one.
         let is_unchecked = lowers && auth::read_enabled(view)?;
@@ -125,7 +126,7 @@ pub fn release_of(members: &Membership) -> Version {
     members.cluster_version().map_or(OLDEST, Version::minor_only).max(OLDEST)
 }
 
-/// Returns rows that etcd needs, and that a backend which came from an older release may lack.
+/// Returns rows that etcd needs, and that a backend imported from etcd 3.4 or 3.5 may lack.
 pub(crate) fn required_rows(members: &Membership) -> Vec<Op> {
     let mut rows = Vec::new();
     members.store_all(&mut rows);

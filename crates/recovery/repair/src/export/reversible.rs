@@ -14,6 +14,7 @@
 //! - While the backend is corrupt, `db` and the WAL stay, because they may be the only intact copy.
 
 mod activity;
+mod found;
 mod segments;
 mod status;
 #[cfg(test)]
@@ -26,24 +27,15 @@ use std::{
 };
 
 use api::{
-    ids::{ClusterId, RaftIndex, Term},
+    ids::{ClusterId, RaftIndex},
     raftpb::{Snapshot, SnapshotMetadata},
     release::Capability,
     walpb,
 };
-use apply::Payload;
 use backend::{
-    Backend, ReadTx,
-    bbolt::Mark,
-    engine::DB_NAME,
-    image::{self, Image},
-    placeholder,
-    schema::meta,
+    Backend, ReadTx, bbolt::Mark, engine::DB_NAME, image::Image, placeholder, schema::meta,
 };
-use member_core::{
-    snapshots::Recording,
-    transfer::{self, received},
-};
+use member_core::{snapshots::Recording, transfer};
 use membership::Membership;
 use vfs::{File, OpenMode};
 use wal::{Keep, LogOutline, Wal};
@@ -140,31 +132,13 @@ impl Mirror {
     ) -> Result<Mirror, Error> {
         let activity = Arc::new(Activity::new(log));
         let recorded = RaftIndex(activity.recorded.get());
-        let found = examine(&files, log, recorded);
+        let found = found::examine(&files, log, recorded);
         let written_ms = found.as_ref().and_then(|it| it.marked_ms).unwrap_or(modified_ms);
-        let mut seen = activity.totals();
-        if let Some(Found { database, marked_ms, is_unmodified }) = &found {
-            let entries = log.entries(&*files.fs, &files.wal_dir, recorded);
-            for entry in entries.take(applied.0.saturating_sub(recorded.0) as usize) {
-                let entry = entry?;
-                let is_contained = entry.index <= database.index.0;
-                // etcd has already judged the entries in a file that it wrote.
-                if is_contained && !is_unmodified {
-                    activity.add_size(&entry);
-                } else {
-                    let kind = Payload::decode(&entry).ok().and_then(|it| it.request_kind());
-                    activity.add_entry(&entry, kind, !entry.data.is_empty());
-                }
-                if is_contained {
-                    seen = activity.totals();
-                }
-            }
-            let is_disputed = activity.is_disputed(database.release);
-            // A file without the mark is not verified, and its copies would not tell their age.
-            if marked_ms.is_none() || database.index < recorded || is_disputed {
-                activity.add_change();
-            }
-        }
+        let seen = match &found {
+            Some(found) => found.replay(&files, log, applied, &activity)?,
+            None => activity.totals(),
+        };
+
         let mut status = Status {
             limits,
             activity,
@@ -180,6 +154,7 @@ impl Mirror {
         };
         let head = head_of(&files, DB_NAME).ok();
         let segments = Segments::open(&files, &mut status);
+
         Ok(Mirror {
             files,
             status,
@@ -238,19 +213,9 @@ impl Mirror {
         if let Some(segment) = self.segments.step(&self.files, &mut self.status, facts) {
             return Some(Step::SegmentRemoved(segment));
         }
+
         let is_waiting = facts.now_ms < self.retry_at_ms;
-        let has_file = self.status.database.is_ok();
-        let obstacle = match &self.status.failure {
-            _ if facts.has_v2_data && !facts.release.has(Capability::V2Api) => {
-                Some(HAS_V2.to_owned())
-            }
-            _ if facts.is_disk_full => Some(DISK_FULL.to_owned()),
-            Some(error) if is_waiting && (!has_file || self.status.wal_needs_space(facts)) => {
-                Some(error.clone())
-            }
-            _ => None,
-        };
-        if let Some(obstacle) = obstacle
+        if let Some(obstacle) = self.obstacle(facts, is_waiting)
             && !self.is_fallback(facts, backend)
         {
             let was_holding = self.is_holding;
@@ -259,10 +224,12 @@ impl Mirror {
                 Err(error) => Some(Step::Failed(error)),
             };
         }
+
         let is_troubled = self.status.failure.is_some() || self.is_unreadable;
         if is_waiting || !(is_troubled || self.status.is_due(facts)) {
             return None;
         }
+
         let renewed = self.renew(facts, backend, member, false);
         self.status.failure = renewed.as_ref().err().map(Error::to_string);
         match renewed {
@@ -279,6 +246,21 @@ impl Mirror {
                 self.retry_at_ms = facts.now_ms + self.status.limits.retry_ms;
                 Some(Step::Failed(error))
             }
+        }
+    }
+
+    /// Returns why the member cannot keep the file. `is_waiting` is set between two attempts.
+    fn obstacle(&self, facts: Facts, is_waiting: bool) -> Option<String> {
+        let has_file = self.status.database.is_ok();
+        match &self.status.failure {
+            _ if facts.has_v2_data && !facts.release.has(Capability::V2Api) => {
+                Some(HAS_V2.to_owned())
+            }
+            _ if facts.is_disk_full => Some(DISK_FULL.to_owned()),
+            Some(error) if is_waiting && (!has_file || self.status.wal_needs_space(facts)) => {
+                Some(error.clone())
+            }
+            _ => None,
         }
     }
 
@@ -342,16 +324,13 @@ impl Mirror {
         let fs = self.files.fs.clone();
         let snap_dir = self.files.snap_dir.clone();
         let refused = |error| Error::File("renew", snap_dir.join(DB_NAME), error);
-        let refuse_if = |condition: bool, reason: &str| match condition {
-            true => Err(io::Error::other(reason)),
-            false => Ok(()),
-        };
         let reserve = if self.is_holding { FREE_BYTES_MIN } else { FREE_BYTES_TO_RESUME };
         let check_space =
             |bytes: u64| refuse_if(facts.free_bytes < bytes.saturating_add(reserve), DISK_FULL);
         refuse_if(facts.is_corrupt, CORRUPT).map_err(refused)?;
         refuse_if(is_closing && facts.size > QUICK_BYTES_MAX, TOO_LARGE).map_err(refused)?;
         check_space(facts.size).map_err(refused)?;
+
         if !std::mem::replace(&mut self.is_holding, true) {
             member.set_recording(Recording::None);
         }
@@ -359,11 +338,13 @@ impl Mirror {
         let seen = activity.totals();
         member.flush();
         let view = &*backend.read()?;
+
         let members = Membership::load(view, ClusterId(0), usize::MAX)?;
         let release = plan::release_of(&members);
         if !release.has(Capability::V2Api) {
             plan::check_v2_keys(&v2store::Store::load(view)?, release)?;
         }
+
         let (index, _) = meta::read_consistent(view)?.unwrap_or_default();
         let snapshot =
             transfer::describe(view, ClusterId(0)).map_err(failed("describe", &snap_dir))?;
@@ -439,30 +420,6 @@ fn head_of(files: &Files, name: &str) -> Result<Head, Error> {
     head.map_err(failed("read", &path))
 }
 
-/// The `db` of a starting member.
-struct Found {
-    database: Database,
-    marked_ms: Option<u64>,
-    /// Whether it is as oxetcd wrote it.
-    is_unmodified: bool,
-}
-
-/// Describes the file if it belongs to the WAL, whose newest snapshot is at `recorded`.
-fn examine(files: &Files, log: &LogOutline, recorded: RaftIndex) -> Option<Found> {
-    let Files { fs, snap_dir, .. } = files;
-    let file = received::open_unverified(&**fs, &snap_dir.join(DB_NAME)).ok()?;
-    let buckets = image::cluster_buckets(&file).ok()?;
-    let view = buckets.read().ok()?;
-    let (index, term) = meta::read_consistent(&*view).ok()?.unwrap_or_default();
-    let is_usable = match log.term(index) {
-        // etcd 3.4 records no term.
-        Some(logged) => term == logged || term == Term(0),
-        None => index < recorded && fs.exists(&received::received_path(snap_dir, recorded)).ok()?,
-    };
-    let release = plan::release_of(&Membership::load(&*view, ClusterId(0), 0).ok()?);
-    is_usable.then(|| Found {
-        database: Database { index, bytes: file.size(), release },
-        marked_ms: file.mark().map(|mark| mark.unix_ms),
-        is_unmodified: file.is_unmodified(),
-    })
+fn refuse_if(condition: bool, reason: &str) -> io::Result<()> {
+    if condition { Err(io::Error::other(reason)) } else { Ok(()) }
 }

@@ -93,6 +93,7 @@ impl Activity {
             Authenticate => self.login.raise(index),
             V2 => self.v2.raise(index),
             ClusterVersionSet => self.cluster.raise(index),
+
             Range
             | Put
             | DeleteRange

@@ -52,6 +52,7 @@ impl Segments {
             let is_removed = segment.remove(&**fs, wal_dir, facts.log_held_from).unwrap_or(false);
             return self.corrupt.take_if(|_| is_removed);
         }
+
         if facts.now_ms < self.start_at_ms {
             return None;
         }

@@ -120,6 +120,7 @@ impl Status {
             Ok(database) => database,
             Err(reason) => return Reversibility { obstacle: reason.clone(), ..common },
         };
+
         let needed = self.space_needed(database, facts);
         let free = facts.free_bytes;
         let obstacle = if needed > free {
@@ -137,6 +138,7 @@ impl Status {
         } else {
             String::new()
         };
+
         Reversibility {
             is_pending: !obstacle.is_empty() && needed <= free && self.failure.is_none(),
             obstacle,

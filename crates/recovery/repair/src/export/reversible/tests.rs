@@ -1,7 +1,10 @@
 //! The simulator runs a [`Mirror`] under crashes. These tests cover limits that it does not reach.
 
-use api::oxetcdpb::Reversibility;
-use api::raftpb::{ConfChange, Entry, EntryType, HardState};
+use api::{
+    ids::Term,
+    oxetcdpb::Reversibility,
+    raftpb::{ConfChange, Entry, EntryType, HardState},
+};
 use apply::RequestKind;
 use backend::{Bucket, Op, mem::MemBackend};
 use member_core::wal_writer::{PersistRequest, WalJob};

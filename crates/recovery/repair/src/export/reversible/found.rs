@@ -1,0 +1,78 @@
+//! Examines the database of etcd that a starting member finds, and the entries that follow it.
+
+use api::ids::{ClusterId, RaftIndex, Term};
+use apply::Payload;
+use backend::{Backend, engine::DB_NAME, image, schema::meta};
+use member_core::transfer::received;
+use membership::Membership;
+use wal::LogOutline;
+
+use super::{Activity, Database, activity::Totals};
+use crate::export::{Error, Files, plan};
+
+/// The `db` of a starting member.
+pub(super) struct Found {
+    pub(super) database: Database,
+    pub(super) marked_ms: Option<u64>,
+    /// Whether it is as oxetcd wrote it.
+    is_unmodified: bool,
+}
+
+/// Describes the file if it belongs to the WAL, whose newest snapshot is at `recorded`.
+pub(super) fn examine(files: &Files, log: &LogOutline, recorded: RaftIndex) -> Option<Found> {
+    let Files { fs, snap_dir, .. } = files;
+    let file = received::open_unverified(&**fs, &snap_dir.join(DB_NAME)).ok()?;
+    let buckets = image::cluster_buckets(&file).ok()?;
+    let view = buckets.read().ok()?;
+    let (index, term) = meta::read_consistent(&*view).ok()?.unwrap_or_default();
+
+    let is_usable = match log.term(index) {
+        // etcd 3.4 records no term.
+        Some(logged) => term == logged || term == Term(0),
+        None => index < recorded && fs.exists(&received::received_path(snap_dir, recorded)).ok()?,
+    };
+    let release = plan::release_of(&Membership::load(&*view, ClusterId(0), 0).ok()?);
+    is_usable.then(|| Found {
+        database: Database { index, bytes: file.size(), release },
+        marked_ms: file.mark().map(|mark| mark.unix_ms),
+        is_unmodified: file.is_unmodified(),
+    })
+}
+
+impl Found {
+    /// Reports the applied entries to `activity` again. Returns the work that the file contains.
+    pub(super) fn replay(
+        &self,
+        files: &Files,
+        log: &LogOutline,
+        applied: RaftIndex,
+        activity: &Activity,
+    ) -> Result<Totals, Error> {
+        let Found { database, marked_ms, is_unmodified } = self;
+        let recorded = RaftIndex(activity.recorded.get());
+
+        let mut seen = activity.totals();
+        let entries = log.entries(&*files.fs, &files.wal_dir, recorded);
+        for entry in entries.take(applied.0.saturating_sub(recorded.0) as usize) {
+            let entry = entry?;
+            let is_contained = entry.index <= database.index.0;
+            // etcd has already judged the entries in a file that it wrote.
+            if is_contained && !is_unmodified {
+                activity.add_size(&entry);
+            } else {
+                let kind = Payload::decode(&entry).ok().and_then(|it| it.request_kind());
+                activity.add_entry(&entry, kind, !entry.data.is_empty());
+            }
+            if is_contained {
+                seen = activity.totals();
+            }
+        }
+
+        let is_disputed = activity.is_disputed(database.release);
+        // A file without the mark is not verified, and its copies would not tell their age.
+        if marked_ms.is_none() || database.index < recorded || is_disputed {
+            activity.add_change();
+        }
+        Ok(seen)
+    }
+}
