@@ -97,6 +97,7 @@ impl DataDir {
                 self.member().display()
             );
         }
+
         let backend = self.restore_advice().map(|it| format!("from the backend with {it}"));
         let backup = self.backup_advice(None, "").map(|it| format!("from the backup with {it}"));
         let sources = match (backend, backup) {
@@ -109,6 +110,7 @@ impl DataDir {
             }
             (None, None) => return refusal.to_string(),
         };
+
         // Among several members, only a readable WAL header identifies this one.
         let replace = match self.roster().len() > 1 && self.own_peer().is_some() {
             true => format!("replace this member with `{}`", self.command("rebuild --replace")),
@@ -164,6 +166,7 @@ impl DataDir {
             let new = inside.unwrap_or_else(|| with_suffix(&wal, "restored"));
             dirs += &format!(" --wal-dir {}", quoted(&new));
         }
+
         let own = own.cloned().or_else(|| self.own_peer()).filter(|own| !own.name.is_empty());
         let (flags, unknown) = match own {
             Some(own) => (member_flags(&own), ""),
@@ -175,6 +178,7 @@ impl DataDir {
         };
         let others =
             if self.roster().len() > 1 { ", and add the others as new members" } else { "" };
+
         format!(
             "`etcdutl {words} {dirs}{flags}` ({missing}{unknown}then start the member with \
              {dirs}{others})"

@@ -66,6 +66,7 @@ pub(crate) fn examine(wal: &Path, snap: &Path) -> Result<MemberReport> {
     let store = snap.join(STORE_NAME);
     let first = log.as_ref().map_or(0, |log| log.first);
     let is_wal_intact = report.fault.is_none();
+
     if store.join(DATA_NAME).exists() {
         match open_store(&store)? {
             Ok(backend) => report.read_backend(Arc::new(backend), log.as_ref())?,
@@ -80,6 +81,8 @@ pub(crate) fn examine(wal: &Path, snap: &Path) -> Result<MemberReport> {
             report.note(Fault::NoBackend);
         }
     }
+
+    // A backend that is behind the WAL is not corrupt if the next start loads a peer's snapshot.
     let is_behind = report.revision > 0 && report.applied < first;
     if is_wal_intact && is_behind && snap.join(format!("{first:016x}.snap.db")).exists() {
         report.fault = Some(Fault::Unopened);

@@ -252,6 +252,7 @@ impl DataDir {
                     "{} is a link, which root does not follow here: replace it with its target",
                     path.display()
                 );
+
                 // Such a file is left by a member or a tool that ran as root.
                 let is_roots = file.uid() == 0
                     && !file.is_symlink()

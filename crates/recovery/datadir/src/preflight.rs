@@ -93,6 +93,7 @@ impl DataDir {
         } else {
             vec![self.store()]
         };
+
         for dir in renamed {
             let Ok(own) = dir.symlink_metadata() else { continue };
             let path = dir.display();
@@ -104,6 +105,7 @@ impl DataDir {
                 );
                 continue;
             }
+
             // A bind mount can have the device number of its parent.
             let is_mounted = own.dev() != parent(&dir).metadata().at("stat", parent(&dir))?.dev()
                 || is_mount_point(&mounts, &dir.canonicalize().at("resolve", &dir)?);
@@ -123,10 +125,12 @@ impl DataDir {
             let left = self.directories().into_iter().flat_map(|dir| files_below(staged(&dir)));
             changed.extend(left.filter(|(_, file)| file.is_dir()).map(|(path, _)| path));
         }
+
         let is_denied = |dir: &&PathBuf| {
             dir.exists() && !is_accessible(dir, Access::WRITE_OK | Access::EXEC_OK)
         };
         let Some(dir) = changed.iter().find(is_denied) else { return Ok(()) };
+
         let path = quoted(dir);
         let uid = self.user(caller().uid);
         if dir == parent(self.wal()) && !dir.starts_with(self.root()) {
@@ -160,6 +164,8 @@ impl DataDir {
             Repair::Export { .. } => vec![(self.snap().join("tmp-export-db"), backend)],
             _ => vec![(staged(&self.member()), backend), (staged(self.wal()), wal)],
         };
+
+        // Places on one device share its free space.
         let mut disks: BTreeMap<u64, (&Path, u64)> = BTreeMap::new();
         for (place, bytes) in &places {
             let Some(dir) = parent(place).ancestors().find(|dir| dir.exists()) else { continue };
@@ -168,6 +174,7 @@ impl DataDir {
             let (_, needed) = disks.entry(device).or_insert((dir, SMALL_FILES_BYTES));
             *needed = needed.saturating_add(bytes.saturating_sub(left));
         }
+
         for (dir, needed) in disks.into_values() {
             if let Some(free) = free(dir).filter(|free| *free < needed) {
                 bail!(

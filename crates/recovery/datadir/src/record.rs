@@ -63,7 +63,7 @@ pub struct Record {
     gid: u32,
     pub peer_tls: TlsFiles,
     pub client_tls: TlsFiles,
-    /// The backup. Earlier releases did not record it.
+    /// The backup. A stored record may lack this field although the member has one.
     #[serde(default)]
     pub backup: Option<BackupLocation>,
 }
@@ -124,6 +124,7 @@ impl DataDir {
         if is_inside && wal.file_name().is_some() {
             return Ok(self.root().join(wal));
         }
+
         // An interrupted swap may have left only the replacement.
         let present = || [wal.clone(), staged(wal)].into_iter().filter(|dir| dir.is_dir());
         let is_same_pair = inode(self.root()) == record.data_dir_inode
@@ -138,6 +139,7 @@ impl DataDir {
         } else {
             return Ok(wal.clone());
         };
+
         let default = self.root().join(DEFAULT_WAL);
         let refusal = format!(
             "the member in {} last used the WAL directory {wal:?}, {problem}: specify its WAL \

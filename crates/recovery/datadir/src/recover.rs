@@ -92,6 +92,7 @@ impl Held {
             order.overrule.is_some() || !self.dir.path_of::<Fence>().exists(),
             "the recovery was cancelled, because another member has recovered the cluster"
         );
+
         let staged = self.prepare(Repair::Recover)?;
         let snap = staged.snap();
         let wal = staged.wal();
@@ -99,6 +100,7 @@ impl Held {
         fs::create_dir(&store).at("mkdir", &store)?;
         let data = store.join(DATA_NAME);
         copy(&self.dir.store().join(DATA_NAME), &data).at("copy the backend to", &data)?;
+
         let mut old = examine(self.dir.wal(), &snap)?;
         if let Some(Fault::Rows(rows)) = old.fault.as_ref().filter(|_| !order.drop_corrupt_rows) {
             let refusal = format!("cannot recover from the surviving member because {rows}");

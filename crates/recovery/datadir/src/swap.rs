@@ -209,16 +209,14 @@ impl Staged {
         }
         if let Ok(Some(marker)) = self.0.read::<Reversible>() {
             self.write(&marker)?;
-            if self
-                .snap()
-                .read_dir()?
-                .flatten()
-                .any(|file| file.path().extension() == Some("db".as_ref()))
-            {
+            let mut files = self.snap().read_dir()?.flatten();
+            if files.any(|file| file.path().extension() == Some("db".as_ref())) {
                 write_empty_database(&self.snap())?;
             }
         }
         backend::placeholder::ensure(&OsFs, &self.snap()).at("create db in", &self.snap())?;
+
+        // The journal commits the swap, so everything staged must be durable before it.
         let dirs = self.0.directories();
         sync(&self.snap())?;
         for dir in dirs.iter().map(|dir| staged(dir)) {
@@ -226,6 +224,7 @@ impl Staged {
             let _parent = self.0.act_in_parent_of(&dir)?;
             dir.parent().map_or(Ok(()), sync)?;
         }
+
         let aside = next_suffix(&dirs, label);
         self.0.write(&Journal { aside: aside.clone(), directories: dirs.len() })?;
         Ok(aside)

@@ -268,6 +268,7 @@ fn write_log(
     if at.index > 0 {
         log.save_snapshot(at)?;
     }
+
     let mut batch = Vec::new();
     let mut bytes = 0;
     for entry in entries {
@@ -279,6 +280,7 @@ fn write_log(
             bytes = 0;
         }
     }
+
     log.save(Some(state), &batch)?;
     log.close().map_err(Failure::error)
 }

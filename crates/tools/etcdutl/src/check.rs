@@ -13,7 +13,8 @@
 
 use std::{fmt::Write as _, ops::ControlFlow, path::Path};
 
-use api::ids::RaftIndex;
+use anyhow::{Context, bail, ensure};
+use api::{ids::RaftIndex, raftpb::HardState};
 use backend::{
     Backend, Bucket, Op, ReadTx,
     engine::{self, DB_NAME, DbFile, LmdbBackend, LmdbOptions, STORE_NAME, Share},
@@ -197,33 +198,30 @@ fn are_pages_intact(store_dir: &Path, findings: &mut Findings) -> Result<bool, F
 
 /// Returns the Raft log after the newest valid snapshot record.
 fn log(wal_dir: &Path, findings: &mut Findings) -> Option<Log<'static>> {
-    let read = || {
-        let records = Wal::valid_snapshots(&OsFs, wal_dir)?;
-        let at = records.into_iter().max_by_key(|record| record.index).unwrap_or_default();
-        let log = Wal::read_keeping(&OsFs, wal_dir, &at, Keep::NONE)?;
-        Ok::<_, wal::Error>((at, log))
-    };
-    match read() {
-        Ok((at, log)) => {
-            let (RaftIndex(last), _) = log.outline.last();
-            let state = log.hard_state;
-            findings.note(&format!(
-                "WAL: snapshot at index {}, followed by {} entries up to index {last}; term \
-                 {}, vote {:x}, commit {}",
-                at.index,
-                log.outline.count(),
-                state.term,
-                state.vote,
-                state.commit
-            ));
-            Some(Log::of(&OsFs, wal_dir, &log))
-        }
+    let (first, log) = match read_wal(wal_dir) {
+        Ok(read) => read,
         Err(error) => {
             findings.fault(&format!("WAL: {error}"));
             findings.is_wal_lost = true;
-            None
+            return None;
         }
-    }
+    };
+
+    let (last, _) = log.outline.last();
+    let count = log.outline.count();
+    let HardState { term, vote, commit } = log.hard_state;
+    findings.note(&format!(
+        "WAL: snapshot at index {first}, followed by {count} entries up to index {last}; term \
+         {term}, vote {vote:x}, commit {commit}"
+    ));
+    Some(Log::of(&OsFs, wal_dir, &log))
+}
+
+/// Verifies all segments. Returns the index of the newest snapshot, and what follows it.
+fn read_wal(wal_dir: &Path) -> Result<(RaftIndex, wal::Recovered), wal::Error> {
+    let records = Wal::valid_snapshots(&OsFs, wal_dir)?;
+    let at = records.into_iter().max_by_key(|record| record.index).unwrap_or_default();
+    Ok((RaftIndex(at.index), Wal::read_keeping(&OsFs, wal_dir, &at, Keep::NONE)?))
 }
 
 fn snapshots(snap_dir: &Path, findings: &mut Findings) -> Result<(), Failure> {
@@ -269,6 +267,7 @@ fn check_backend(
         rows += check_bucket(&*view, bucket, findings)?;
     }
     findings.note(&format!("backend: {rows} rows read"));
+
     let index = match schema::read_consistent(&*view) {
         Ok(consistent) => consistent.map_or(0, |(RaftIndex(index), _)| index),
         Err(error) => {
@@ -278,6 +277,7 @@ fn check_backend(
     };
     findings.note(&format!("backend: applied index {index}"));
     drop(view);
+
     if let Some(error) = start.mismatch(store) {
         findings.fault(&error.to_string());
         findings.is_wal_lost |= !matches!(error, tail::Error::BackendBehind(_));
@@ -305,6 +305,7 @@ fn check_bucket(
             }
             ControlFlow::Continue(())
         });
+
         match scanned {
             Ok(()) => return Ok(rows),
             Err(backend::Error::CorruptRow(row)) if row.key > from => {
@@ -322,34 +323,33 @@ fn check_bucket(
 }
 
 /// Checks that the two rows of a revision, in the key and revision buckets, agree.
-fn check_row(view: &dyn ReadTx, bucket: Bucket, key: &[u8], value: &[u8]) -> Result<(), String> {
+fn check_row(view: &dyn ReadTx, bucket: Bucket, key: &[u8], value: &[u8]) -> anyhow::Result<()> {
     match bucket {
-        Bucket::Key => {
-            let kv = key_value(key, &bytes::Bytes::copy_from_slice(value));
-            let (_, deleted, kv) = kv.map_err(|error| error.to_string())?;
-            let row = match view.get(Bucket::Revision, key) {
-                // The scan of that bucket reports it.
-                Err(error) if error.is_corruption() => return Ok(()),
-                row => row.map_err(|error| error.to_string())?,
-            };
-            let row = row.ok_or("the row is missing from the revision index")?;
-            let record = revision::decode(&row)
-                .ok_or("its record in the revision index cannot be decoded")?;
-            let same = record.key == &kv.key[..]
-                && (deleted
-                    || (record.create_revision, record.version, record.lease)
-                        == (kv.create_revision, kv.version, kv.lease));
-            if same {
-                Ok(())
-            } else {
-                Err("the row does not match its record in the revision index".to_owned())
-            }
-        }
+        Bucket::Key => check_key_value(view, key, value),
         Bucket::Revision => match view.get(Bucket::Key, key) {
-            Ok(None) => Err("the revision index refers to a row that does not exist".to_owned()),
-            Err(error) if !error.is_corruption() => Err(error.to_string()),
+            Ok(None) => bail!("the revision index refers to a row that does not exist"),
+            Err(error) if !error.is_corruption() => Err(error.into()),
             _ => Ok(()),
         },
         _ => Ok(()),
     }
+}
+
+fn check_key_value(view: &dyn ReadTx, key: &[u8], value: &[u8]) -> anyhow::Result<()> {
+    let (_, deleted, kv) = key_value(key, &bytes::Bytes::copy_from_slice(value))?;
+    let row = match view.get(Bucket::Revision, key) {
+        // The scan of that bucket reports it.
+        Err(error) if error.is_corruption() => return Ok(()),
+        row => row?.context("the row is missing from the revision index")?,
+    };
+    let record =
+        revision::decode(&row).context("its record in the revision index cannot be decoded")?;
+
+    let is_same_version = (record.create_revision, record.version, record.lease)
+        == (kv.create_revision, kv.version, kv.lease);
+    ensure!(
+        record.key == &kv.key[..] && (deleted || is_same_version),
+        "the row does not match its record in the revision index"
+    );
+    Ok(())
 }

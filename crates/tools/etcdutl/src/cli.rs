@@ -350,6 +350,7 @@ fn restore_snapshot(invocation: &Invocation) -> Result<String, CommandError> {
         let message = "snapshot restore requires exactly one argument";
         return Err(Failure::bad_args(message).into());
     };
+
     let flags = &invocation.flags;
     let start_revision = match flags.text("start-revision") {
         "" => None,
@@ -360,6 +361,7 @@ fn restore_snapshot(invocation: &Invocation) -> Result<String, CommandError> {
             Some(snapshot::StartRevision::At(revision.ok_or(Failure::bad_args(invalid))?))
         }
     };
+
     let _owner = snapshot::act_as_owner(&new_member(invocation));
     snapshot::restore(&snapshot::Restore {
         snapshot: path(snapshot),

@@ -22,17 +22,28 @@ pub(crate) fn hash(path: &Path, revision: i64, timeout: Timeout) -> Result<HashK
     open::exists(path)?;
     let newer = open::newer_backend(path);
     let path = newer.as_deref().unwrap_or(path);
+
     // Opening a directory without a data file as a backend would create one there.
     if !path.join(DATA_NAME).is_file() {
         let db = open::open_db(path, Share::Nobody, timeout)?;
         return hash_of(&Store::open(Arc::new(FileStore::new(db)?))?.store, revision);
     }
+
     let backend = Arc::new(LmdbBackend::open(path, LmdbOptions::default())?);
     let Some(root) = open::data_dir_of(path) else {
         eprintln!("Warning: this backend is not in a data directory, so no WAL entries are added.");
         return hash_of(&Store::open(backend)?.store, revision);
     };
     let dir = DataDir::locate(&root, None).unwrap_or_else(|_| DataDir::new(&root, None));
+    hash_with_tail(&dir, backend, revision)
+}
+
+/// Without a usable WAL, only a revision that the backend has is hashed.
+fn hash_with_tail(
+    dir: &DataDir,
+    backend: Arc<LmdbBackend>,
+    revision: i64,
+) -> Result<HashKv, Failure> {
     let log = Log::read(&OsFs, dir.wal()).map_err(tail::Error::from);
     match log.and_then(|log| tail::load(backend.clone(), &log)) {
         Ok((state, tail)) => {
@@ -45,13 +56,14 @@ pub(crate) fn hash(path: &Path, revision: i64, timeout: Timeout) -> Result<HashK
         Err(error) => {
             let store = Store::open(backend)?.store;
             let newest = store.revision();
+
             if (1..=newest).contains(&revision) {
                 return hash_of(&store, revision);
             }
             Err(Failure::error(dir.without_wal(format_args!(
                 "{error}; the backend may lack the newest writes: to hash what it has, add \
                  --rev {newest}{}",
-                open::missing_wal_advice(&dir, &error)
+                open::missing_wal_advice(dir, &error)
             ))))
         }
     }

@@ -82,17 +82,10 @@ pub(crate) fn list(
     if dir.root().join(outdated::MARKER).exists() {
         return list_all(dir, &own, as_json);
     }
+
     let mark = dir.read::<Fence>()?;
-    let ask = || {
-        let known = dir.roster().into_iter().chain(own.members.clone());
-        let mut urls: Vec<String> = known.flat_map(|peer| peer.urls).collect();
-        urls.extend(former_urls(&own.recoveries).cloned());
-        urls.sort_unstable();
-        urls.dedup();
-        let mut others = peers.ask(&urls).into_iter().filter_map(Reply::into_state);
-        others.find(|other| has_replaced(other, &own)).map(|other| Fence::of(&other))
-    };
-    let fence = mark.clone().filter(|mark| !mark.recoveries.is_empty()).or_else(ask).or(mark);
+    let fence = mark.clone().filter(|mark| !mark.recoveries.is_empty());
+    let fence = fence.or_else(|| ask_for_fence(dir, &own, &peers)).or(mark);
     // A sole voter that has waited for the rest of its cluster has no marker.
     if fence.is_none() && own.voters().map(|it| it.id).eq([own.member]) {
         return list_all(dir, &own, as_json);
@@ -101,6 +94,7 @@ pub(crate) fn list(
         "this member is not known to have been replaced by a recovery: its data directory is not \
          marked as superseded or outdated, and no member of a recovered cluster responded",
     )?;
+
     let log = Summary::read(&OsFs, dir.wal()).ok();
     if loss::is_old_copy(&own, log.as_ref(), &fence.recoveries) {
         return list_all(dir, &own, as_json);
@@ -118,6 +112,7 @@ pub(crate) fn list(
         let is_lost = |entry: &Entry| lost.binary_search(&entry.index).is_ok();
         logged(&Log::read(&OsFs, dir.wal())?, first - 1, &own, is_lost, &mut writes)?;
     }
+
     if as_json {
         return Ok(json_report(loss, &writes));
     }
@@ -129,6 +124,17 @@ pub(crate) fn list(
     }
     text.extend(writes.iter().map(Write::line));
     Ok(text)
+}
+
+/// Asks all known members for a cluster that has replaced that of `own`.
+fn ask_for_fence(dir: &DataDir, own: &MemberReport, peers: &PeerQuery) -> Option<Fence> {
+    let known = dir.roster().into_iter().chain(own.members.clone());
+    let mut urls: Vec<String> = known.flat_map(|peer| peer.urls).collect();
+    urls.extend(former_urls(&own.recoveries).cloned());
+    urls.sort_unstable();
+    urls.dedup();
+    let mut others = peers.ask(&urls).into_iter().filter_map(Reply::into_state);
+    others.find(|other| has_replaced(other, own)).map(|other| Fence::of(&other))
 }
 
 /// Lists every write of an outdated member, because nothing records where its history has left
@@ -146,6 +152,7 @@ fn list_all(dir: &DataDir, own: &MemberReport, as_json: bool) -> Result<String> 
     if as_json {
         return Ok(json_report(Loss { is_partial: true, ..Loss::default() }, &writes));
     }
+
     let mut text = format!(
         "If member {} has an old copy of its data, nothing records when that copy was made. These \
          are the writes that it still has, oldest first, so the cluster lacks only the last \
@@ -159,6 +166,7 @@ fn list_all(dir: &DataDir, own: &MemberReport, as_json: bool) -> Result<String> 
     if let Some(fault) = own.fault.as_ref().filter(|_| needs_backend && !is_readable(own)) {
         text += &format!("The list lacks the backend's history, because {fault}.\n");
     }
+
     for of_term in writes.chunk_by(|one, next| one.term == next.term) {
         if of_term[0].term > 0 {
             text += &format!("Term {}:\n", of_term[0].term);
@@ -241,6 +249,7 @@ fn decode(entry: &Entry) -> Vec<Write> {
         let operation = format!("v2-{}", v2.method.to_ascii_lowercase().escape_ascii());
         return vec![Write { value: v2.val, ..Write::of(&operation, v2.path) }];
     };
+
     let mut writes = Vec::new();
     let kv = [
         request.put.map(Request::RequestPut),
@@ -248,6 +257,7 @@ fn decode(entry: &Entry) -> Vec<Write> {
         request.txn.map(Request::RequestTxn),
     ];
     kv.into_iter().flatten().for_each(|request| flatten(request, None, &mut writes));
+
     let leases = [
         ("lease-grant", request.lease_grant.map(|r| r.id)),
         ("lease-revoke", request.lease_revoke.map(|r| r.id)),
@@ -255,6 +265,7 @@ fn decode(entry: &Entry) -> Vec<Write> {
     for (operation, lease) in leases {
         writes.extend(lease.map(|lease| Write { lease, ..Write::of(operation, Bytes::new()) }));
     }
+
     let auth = [
         ("auth-enable", request.auth_enable.map(|_| Default::default())),
         ("auth-disable", request.auth_disable.map(|_| Default::default())),
@@ -297,6 +308,7 @@ fn flatten(request: Request, branch: Option<&'static str>, writes: &mut Vec<Writ
                 (false, None) => (Some("success"), Some("failure")),
                 (false, Some(_)) => (Some("nested"), Some("nested")),
             };
+
             let taken = txn.success.into_iter().map(|op| (op, success));
             let other =
                 txn.failure.into_iter().filter(|_| failure.is_some()).map(|op| (op, failure));

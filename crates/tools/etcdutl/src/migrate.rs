@@ -76,6 +76,7 @@ pub(crate) fn migrate(
             let db = open::open_db(&path, Share::Nobody, timeout)?;
             let store = FileStore::new(db)?;
             let Some(change) = plan(&store, data_dir, target, force)? else { return Ok(()) };
+
             let mut edit = Edit::default();
             match &change.storage_version {
                 Some(version) => edit.put(STORAGE_VERSION, version.to_string()),
@@ -88,6 +89,7 @@ pub(crate) fn migrate(
         Database::Store(path) => {
             let store = LmdbBackend::open(&path, LmdbOptions::default())?;
             let Some(change) = plan(&store, data_dir, target, force)? else { return Ok(()) };
+
             let op = match &change.storage_version {
                 Some(version) => schema::meta::put_storage_version(&version.to_string()),
                 None => Op::Delete { bucket: Bucket::Meta, key: STORAGE_VERSION.into() },
@@ -147,6 +149,7 @@ fn plan(
         console::info(PLACE, "storage version up-to-date", &fields);
         return Ok(None);
     }
+
     let needed = needed_by_wal(data_dir)?;
     match steps(current, target, needed) {
         Ok(steps) => Ok(Some(Change::to(target, steps))),
@@ -187,6 +190,7 @@ fn steps(
     if current.major != target.major {
         return Err(no_plan("changing major storage version is not supported".into()));
     }
+
     let unknown =
         |version: Version| no_plan(format!("version {:?} is not supported", version.to_string()));
     if target > current {
@@ -195,6 +199,7 @@ fn steps(
             .map(|v| if v.has(Capability::KnownSchema) { Ok(v) } else { Err(unknown(v)) })
             .collect();
     }
+
     // A downgrade undoes the changes of each version that it leaves, so those must be known.
     let left = (target.minor + 1..=current.minor).rev().map(version);
     let steps = left.map(|v| match v.has(Capability::KnownSchema) {
@@ -202,6 +207,7 @@ fn steps(
         false => Err(unknown(v)),
     });
     let steps = steps.collect::<Result<Vec<_>, _>>()?;
+
     match needed {
         Some(needed) if target < needed => Err(Failure::error(format!(
             "cannot downgrade storage, WAL contains newer entries, as the target version ({target}) \
@@ -220,12 +226,14 @@ fn needed_by_wal(data_dir: &Path) -> Result<Option<Version>, Failure> {
         console::error(PLACE, "Failed to finalize config", &fields);
         Failure::error(member.without_wal(format_args!("{what}: {error}")))
     };
+
     let dir = member.wal();
     let snapshots = Wal::valid_snapshots(&OsFs, dir)
         .map_err(|error| failed("failed to get the lastest snapshot", &error))?;
     let at = snapshots.last().cloned().unwrap_or_else(walpb::Snapshot::default);
     let log = Wal::read_keeping(&OsFs, dir, &at, Keep::NONE)
         .map_err(|error| failed("failed to open wal", &error))?;
+
     let mut needed = None;
     for entry in log.outline.entries(&OsFs, dir, RaftIndex(at.index)) {
         let entry = entry.map_err(|error| failed("failed to read wal", &error))?;

@@ -101,24 +101,16 @@ impl PeerQuery {
         };
         let stream = match connector.dial(&url).await {
             Ok(stream) => stream,
-            Err(error) => {
-                let cause = error.get_ref().and_then(|cause| cause.downcast_ref());
-                return match (cause, &self.tls) {
-                    (Some(tls::Error::Dial { .. } | tls::Error::DialTimeout(_)), _) => {
-                        Ok(Err(Reply::Unreachable))
-                    }
-                    (Some(tls::Error::HandshakeTimeout), _) => Ok(Err(Reply::Stalled)),
-                    (_, Err(files)) if is_tls => Err(anyhow!("{files:#}")),
-                    _ => Err(error.into()),
-                };
-            }
+            Err(error) => return Ok(Err(self.explain_dial(error, is_tls))),
         };
+
         let mut connection = http_stack::base::Connection::over(Box::new(stream)).await?;
         let host = if url.scheme.is_unix() { "localhost" } else { url.authority() };
         let method = if body.is_some() { Method::POST } else { Method::GET };
         let request = http::Request::builder().method(method).uri(path).header("host", host);
         let body = http_stack::base::full(body.unwrap_or_default());
         let response = connection.send(request.body(body)?).await;
+
         // With TLS 1.3, a server rejects the client's certificate only after the handshake.
         let response = response.map_err(|error| match is_tls {
             true => anyhow!(error).context(
@@ -128,6 +120,17 @@ impl PeerQuery {
         })?;
         let status = response.status();
         Ok(Ok((status, connection.collect(response.into_body(), RESPONSE_BYTES_MAX).await?)))
+    }
+
+    /// Tells a peer that is down from one that may be part of a quorum.
+    fn explain_dial(&self, error: std::io::Error, is_tls: bool) -> Reply {
+        let cause = error.get_ref().and_then(|cause| cause.downcast_ref());
+        match (cause, &self.tls) {
+            (Some(tls::Error::Dial { .. } | tls::Error::DialTimeout(_)), _) => Reply::Unreachable,
+            (Some(tls::Error::HandshakeTimeout), _) => Reply::Stalled,
+            (_, Err(files)) if is_tls => Reply::Failed(format!("{files:#}")),
+            _ => failed(error.into()),
+        }
     }
 }
 

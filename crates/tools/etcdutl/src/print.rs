@@ -41,13 +41,7 @@ pub(crate) fn render(format: Format, columns: &[Column]) -> Result<String, Failu
                 value => format!("{:?} : {value}\n", column.field),
             })
             .collect(),
-        Format::Json => {
-            let pairs = columns.iter().map(|c| (c.json.to_owned(), c.value.clone()));
-            // Built by hand to keep the order of the columns.
-            let pairs: Vec<String> =
-                pairs.map(|(name, value)| format!("{}:{value}", Value::String(name))).collect();
-            format!("{{{}}}\n", pairs.join(","))
-        }
+        Format::Json => json(columns),
         Format::Table => {
             let headings: Vec<_> = columns.iter().map(|c| c.heading.to_uppercase()).collect();
             let headings: Vec<_> = headings.iter().map(String::as_str).collect();
@@ -55,6 +49,12 @@ pub(crate) fn render(format: Format, columns: &[Column]) -> Result<String, Failu
         }
         Format::Protobuf => return Err(Format::unsupported("protobuf")),
     })
+}
+
+/// Builds the object by hand, to keep the order of the columns.
+fn json(columns: &[Column]) -> String {
+    let pairs = columns.iter().map(|it| format!("{}:{}", Value::from(it.json), it.value));
+    format!("{{{}}}\n", Vec::from_iter(pairs).join(","))
 }
 
 #[cfg(test)]

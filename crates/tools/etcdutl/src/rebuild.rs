@@ -179,6 +179,7 @@ fn without_peer(member: &MemberDir, why: anyhow::Error) -> Result<String> {
         Some(fault) => bail!("{why:#}. This member was not changed, and {fault}"),
         None => bail!("{why:#}. No corruption was found in this member's backend"),
     }
+
     let step = Step::begin("Verifying the copy in the member's own files");
     let verified = dir.own_copy().context("its own files have no second copy").and_then(|copy| {
         let equal = member.held.verify(&copy).with_context(|| format!("it cannot use {copy}"))?;
@@ -195,9 +196,11 @@ fn without_peer(member: &MemberDir, why: anyhow::Error) -> Result<String> {
         let remedies = dir.last_resorts(salvage.as_deref());
         anyhow!("the member was not changed, because {error:#}. {peers} {remedies}")
     })?;
+
     let _stopped = vfs::os::renames_open_files(&dir.snap()).then_some(member.stopped()?);
     let aside = set_backend_aside(dir)?;
     copy.place()?;
+
     let compared = match equal {
         0 => "but the old backend has no readable key to compare it with".to_owned(),
         _ => format!(

@@ -25,7 +25,10 @@ use repair::{
     plan::{self, Order, PlanOptions, Refusal},
 };
 
-use self::{collect::Found, proposal::Proposal};
+use self::{
+    collect::{Found, Unclear},
+    proposal::Proposal,
+};
 use crate::{
     certificates::Certificates,
     member_dir::MemberDir,
@@ -79,26 +82,22 @@ pub(crate) fn recover(config: &Recover) -> Result<String> {
         let fence = Fence::of(current.expect("a member was found"));
         return Ok(done + &fence_all(&found.superseded, &fence, config)?);
     }
+
     let salt = crate::backup::random_id().map_err(|failure| anyhow!(failure.to_string()))?;
     let mut proposal = Proposal::new(&found, config, salt)?;
     print!("{}", report::plan(&found, &proposal));
+
     let id = proposal.plan.order.survivor.id;
     let name = proposal.plan.order.survivor.label();
     let survivor = found.state_of(id).expect("the survivor was found");
     let dir = found.dirs.get(&id);
     if let Some(dir) = dir {
-        // A running member does the work itself, without root's permissions.
-        let checked = if survivor.state == State::Stopped {
-            let _owner = dir.act_as_owner()?;
-            dir.preflight(Repair::Recover)
-        } else {
-            dir.preflight_as_member(Repair::Recover)
-        };
-        checked.context("nothing was changed")?;
+        preflight(dir, survivor)?;
     }
     if config.dry_run {
         return Ok("Dry run: nothing was changed.\n".to_owned());
     }
+
     check_responses(&found, config)?;
     let dir = dir.with_context(|| {
         format!(
@@ -108,22 +107,57 @@ pub(crate) fn recover(config: &Recover) -> Result<String> {
     })?;
     if !config.yes {
         confirm()?;
-        // The prompt may have been open for a long time.
-        let again = collect::collect(config, &peers)?;
-        check_responses(&again, config)?;
-        let current = Proposal::new(&again, config, salt)?;
-        ensure!(
-            current.is_covered_by(&proposal),
-            "the state of {} has changed since the plan was shown, and nothing was changed: run \
-             this command again (if a supervisor keeps restarting a member, stop it first)",
-            changed_members(&found, &again)
-        );
-        proposal = current;
+        proposal = plan_again(config, &peers, &found, &proposal, salt)?;
     }
-    let (new, aside) = apply(dir, &proposal.order(), &found, &peers, config)?;
+
+    carry_out(dir, &proposal, &found, &peers, config)
+}
+
+fn preflight(dir: &DataDir, survivor: &MemberReport) -> Result<()> {
+    // A running member does the work itself, without root's permissions.
+    let checked = if survivor.state == State::Stopped {
+        let _owner = dir.act_as_owner()?;
+        dir.preflight(Repair::Recover)
+    } else {
+        dir.preflight_as_member(Repair::Recover)
+    };
+    checked.context("nothing was changed")
+}
+
+/// Plans from new reports, because the prompt may have been open for a long time. Fails unless the
+/// operator's consent covers the result.
+fn plan_again(
+    config: &Recover,
+    peers: &PeerQuery,
+    found: &Found,
+    confirmed: &Proposal,
+    salt: u64,
+) -> Result<Proposal> {
+    let again = collect::collect(config, peers)?;
+    check_responses(&again, config)?;
+    let current = Proposal::new(&again, config, salt)?;
+    ensure!(
+        current.is_covered_by(confirmed),
+        "the state of {} has changed since the plan was shown, and nothing was changed: run \
+         this command again (if a supervisor keeps restarting a member, stop it first)",
+        changed_members(found, &again)
+    );
+    Ok(current)
+}
+
+/// Recovers the survivor in `dir`, and fences the other data dirs. Returns the end of the output.
+fn carry_out(
+    dir: &DataDir,
+    proposal: &Proposal,
+    found: &Found,
+    peers: &PeerQuery,
+    config: &Recover,
+) -> Result<String> {
+    let id = proposal.plan.order.survivor.id;
+    let name = proposal.plan.order.survivor.label();
+    let (new, aside) = apply(dir, &proposal.order(), found, peers, config)?;
+
     let dropped = dir.read::<DroppedRows>().ok().flatten().unwrap_or_default();
-    let others = found.dirs.iter().filter(|(other, _)| **other != id);
-    let others = others.filter_map(|(id, dir)| Some((dir.clone(), found.state_of(*id)?.clone())));
     print!("{}", report::done(&name, dir, &new, &aside, &dropped.0));
     if let Some(overruled) = proposal.plan.order.overrule {
         print!("{}", report::after_overrule(dir, overruled));
@@ -134,8 +168,12 @@ pub(crate) fn recover(config: &Recover) -> Result<String> {
              conflict until you give them up with `etcdctl backup now --accept-timeline`."
         );
     }
+
+    let others = found.dirs.iter().filter(|(other, _)| **other != id);
+    let others = others.filter_map(|(id, dir)| Some((dir.clone(), found.state_of(*id)?.clone())));
     let fenced = fence_all(&others.collect::<Vec<_>>(), &Fence::of(&new), config)?;
-    // A member of an earlier release may have started after its data dir was read.
+
+    // A member that ignores `start_revision` may have started after its data dir was read.
     if let Some(start) = proposal.start.revision.filter(|start| new.revision < *start) {
         bail!(
             "{name} was recovered at revision {} instead of {start}, so revisions may repeat: stop \
@@ -184,7 +222,7 @@ fn nothing_to_do(found: &Found, config: &Recover) -> Option<String> {
 /// Refuses while a member that might be part of a quorum has not reported its Raft state.
 fn check_responses(found: &Found, config: &Recover) -> Result<()> {
     let Some((url, why)) = found.unclear.first() else { return Ok(()) };
-    let certificates = match url.starts_with("https") && why != collect::STALLED {
+    let certificates = match url.starts_with("https") && *why != Unclear::Stalled {
         true => "specify the peer certificates (--cacert, --cert, --key), ",
         false => "",
     };
@@ -250,6 +288,8 @@ fn apply(
         plan::recheck(order, &reports).context("nothing was changed")?;
         return recovered.commit();
     }
+
+    // The survivor is running, and carries out the order itself.
     dir.remove::<Failure>()?;
     dir.write(order)?;
     drop(member);
@@ -258,6 +298,7 @@ fn apply(
     // Remove a request that was not picked up, so that a later start does not act on it.
     let _owner = dir.act_as_owner()?;
     dir.remove::<Order>()?;
+
     let mut aside =
         format!("the highest-numbered {}/member.before-recovery*", dir.root().display());
     if !dir.wal().starts_with(dir.root().join("member")) {
@@ -283,6 +324,7 @@ fn verify(
         );
         std::thread::sleep(PAUSE);
     }
+
     // The member holds the data dir while it works.
     let owner = dir.act_as_owner()?;
     drop((dir.hold()?, step));
@@ -295,6 +337,11 @@ fn verify(
          log for the cause"
     );
     drop(owner);
+
+    await_service(dir, order, peers)
+}
+
+fn await_service(dir: &DataDir, order: &Order, peers: &PeerQuery) -> Result<MemberReport> {
     let _step = Step::begin("Waiting for the member to serve requests");
     let began = Instant::now();
     while began.elapsed() < VERIFY_LIMIT {
@@ -313,6 +360,7 @@ fn verify(
         }
         std::thread::sleep(PAUSE);
     }
+
     bail!(
         "the data directory was recovered, but the member is not serving requests after {} seconds: \
          it may still be starting, so see its server log before you run this command again",

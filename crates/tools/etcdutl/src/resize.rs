@@ -20,8 +20,22 @@ use crate::{
 /// The time for a leader to query all members and commit a change.
 const STEP_LIMIT: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(200);
-const NOT_AUTOMATIC: &str = "not all members run with --auto-membership; first enable it with the \
-    present list, or use `etcdctl member add` and `etcdctl member remove`";
+
+/// Why a request has not been decided.
+#[derive(Debug, thiserror::Error)]
+enum Undecided {
+    #[error("no leader has responded; restore the quorum, or run `etcdutl recover`")]
+    NoLeader,
+    #[error(
+        "not all members run with --auto-membership; first enable it with the present list, or use \
+         `etcdctl member add` and `etcdctl member remove`"
+    )]
+    NotAutomatic,
+    #[error("--cert must be the peer certificate of a member")]
+    Forbidden,
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+}
 
 pub(crate) struct Resize {
     pub(crate) list: InitialCluster,
@@ -46,6 +60,7 @@ pub(crate) fn resize(config: &Resize) -> Result<String> {
     let Some(cluster) = reports.iter().max_by_key(rank).map(|best| best.cluster) else {
         return Ok("No member reports a cluster, so nothing was checked or changed.\n".to_owned());
     };
+
     let surplus = surplus(list, &reports);
     for peer in &surplus {
         check_address(list, peer).map_err(anyhow::Error::msg)?;
@@ -70,11 +85,10 @@ pub(crate) fn resize(config: &Resize) -> Result<String> {
         needs_leader |= progress.is_ok();
         let why = match progress {
             Ok(Progress::Done) => return Ok("No member is left to remove.\n".to_owned()),
-            Err(error) if !needs_leader && !newcomers.is_empty() => {
-                let why = error.to_string();
+            Err(why) if !needs_leader && !newcomers.is_empty() => {
                 let limit = config.timeout.unwrap_or(STEP_LIMIT);
                 ensure!(
-                    why != NOT_AUTOMATIC && since.elapsed() < limit,
+                    !matches!(why, Undecided::NotAutomatic) && since.elapsed() < limit,
                     "cannot admit {}: {why}. Nothing was changed",
                     newcomers.join(", ")
                 );
@@ -105,6 +119,7 @@ pub(crate) fn resize(config: &Resize) -> Result<String> {
             Ok(Progress::Wait(why)) => why,
             Err(error) => error.to_string(),
         };
+
         if config.timeout.is_some_and(|limit| since.elapsed() >= limit) {
             let names: Vec<String> = surplus.iter().map(Peer::label).collect();
             ensure!(
@@ -166,6 +181,7 @@ fn collect(
             Reply::Failed(why) => members_at(peers, url).ok_or(why),
             Reply::Unreachable | Reply::Stalled => Err("it does not respond".to_owned()),
         };
+
         let may_be_surplus = report.is_err() && !stays && !is_absent(url);
         silent.extend(may_be_surplus.then(|| url.clone()));
         match report {
@@ -180,6 +196,7 @@ fn collect(
             Err(_) => {}
         }
     }
+
     if reports.is_empty() {
         ensure!(
             unclear.is_empty(),
@@ -189,6 +206,8 @@ fn collect(
         );
         ensure!(config.if_running, "all members are empty, so there is no cluster yet");
     }
+
+    // An unlisted address may have been reused by another cluster.
     let is_known = !clusters.is_empty() && !clusters.contains(&0);
     reports.retain(|one| !is_known || one.cluster == 0 || clusters.contains(&one.cluster));
     Ok((reports, silent))
@@ -213,16 +232,20 @@ fn members_at(peers: &PeerQuery, url: &str) -> Option<MemberReport> {
 }
 
 /// Sends the request to all members, and returns the leader's response.
-fn ask_leader(peers: &PeerQuery, urls: &[String], request: &Request) -> Result<Progress> {
+fn ask_leader(
+    peers: &PeerQuery,
+    urls: &[String],
+    request: &Request,
+) -> Result<Progress, Undecided> {
     let body = serde_json::to_vec(request)?;
-    let mut why = "no leader has responded; restore the quorum, or run `etcdutl recover`";
+    let mut why = Undecided::NoLeader;
     for (status, body) in peers.send(urls, PATH, Some(body.into()), STEP_LIMIT).iter().flatten() {
         match *status {
             StatusCode::OK => return Ok(serde_json::from_slice(body)?),
-            StatusCode::NOT_FOUND => why = NOT_AUTOMATIC,
-            StatusCode::FORBIDDEN => why = "--cert must be the peer certificate of a member",
+            StatusCode::NOT_FOUND => why = Undecided::NotAutomatic,
+            StatusCode::FORBIDDEN => why = Undecided::Forbidden,
             _ => {}
         }
     }
-    bail!("{why}")
+    Err(why)
 }

@@ -52,6 +52,7 @@ pub(crate) fn run(flags: &Flags, timeout: Timeout) -> Result<String, Failure> {
     let dir = DataDir::locate(root, wal).map_err(chain)?;
     open::exists(root)?;
     let _member = MemberDir::hold(&dir, timeout).map_err(chain)?;
+
     // etcd ignores the marker, and would bring the old cluster back alongside the recovered one.
     if dir.path_of::<Fence>().exists() {
         return Err(Failure::error(format!(
@@ -65,12 +66,14 @@ pub(crate) fn run(flags: &Flags, timeout: Timeout) -> Result<String, Failure> {
              it is healthy, and run this command again",
         ));
     }
+
     let database = open::find(root)?;
     if !wal::Wal::exists(&OsFs, dir.wal())? {
         let wal = wal.unwrap_or(dir.wal()).display();
         let refusal = format!("no WAL found in {wal}: specify its location with --wal-dir");
         return Err(Failure::error(dir.without_wal(refusal)));
     }
+
     let _explained = engine::explain_signals(root, &dir.rebuild_advice());
     match database {
         Database::Store(path) => from_backend(&dir, &path, target),
@@ -120,6 +123,7 @@ fn write(dir: &DataDir, backend: Arc<dyn Backend>, target: Target) -> Result<Str
     let owner = owner.map_err(|error| explain(dir, error.into()))?;
     let mut warning = fencing_warning(owner.cluster_id, &*view)?;
     drop(view);
+
     let files = Files::new(Arc::new(OsFs), dir.snap(), dir.wal().to_owned());
     let mut progress = None;
     let done = repair::export::export(&files, backend, target, &mut |bytes, total| {
@@ -127,6 +131,7 @@ fn write(dir: &DataDir, backend: Arc<dyn Backend>, target: Target) -> Result<Str
         progress.get_or_insert_with(|| Progress::new("writing the database", total)).add(bytes);
     });
     let done = done.map_err(|error| explain(dir, error))?;
+
     if let Some(segment) = done.removed_segment {
         warning += &format!(
             "Warning: the obsolete WAL segment {segment} was corrupt, and was removed with all \
@@ -145,6 +150,7 @@ fn write(dir: &DataDir, backend: Arc<dyn Backend>, target: Target) -> Result<Str
              confirms them, but a copy of the database file lacks them.\n"
         );
     }
+
     Ok(format!(
         "Exported for etcd {}: {}, {} bytes, up to Raft index {}.\n{warning}",
         done.release.short(),

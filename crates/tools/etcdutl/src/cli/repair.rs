@@ -123,6 +123,7 @@ fn recover(invocation: &Invocation) -> Result<String, CommandError> {
         )
         .into());
     }
+
     let dir = |(at, root)| DataDir::locate(Path::new(root), wals.get::<usize>(at).map(Path::new));
     let dirs: anyhow::Result<_> = roots.iter().enumerate().map(dir).collect();
     let bump_revision = u32::try_from(flags.uint("bump-revision")).map_err(Failure::bad_args)?;
@@ -131,6 +132,7 @@ fn recover(invocation: &Invocation) -> Result<String, CommandError> {
     let overrule = overrule.transpose().map_err(|_| {
         Failure::bad_args("invalid --overrule: expected a cluster ID in hexadecimal")
     })?;
+
     let config = recover::Recover {
         dirs: dirs.map_err(chain)?,
         peers,

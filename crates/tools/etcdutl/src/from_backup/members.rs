@@ -44,6 +44,7 @@ pub(super) fn adopt(
         [only] if !is_named => Some(only),
         _ => voters.iter().copied().find(|voter| is_named && voter.name == member.name),
     };
+
     let Some(own) = own else {
         if snapshot::cluster(member).is_err() {
             return Err(Failure::error(format!(
@@ -59,6 +60,7 @@ pub(super) fn adopt(
         ));
         return Ok(());
     };
+
     // An initial cluster would merge them into one member.
     if BTreeSet::from_iter(voters.iter().map(|voter| &voter.name)).len() < voters.len() {
         return Err(Failure::error(format!(
@@ -72,6 +74,7 @@ pub(super) fn adopt(
             names(others)
         ));
     }
+
     let entries = voters
         .iter()
         .flat_map(|voter| voter.peer_urls.iter().map(|url| format!("{}={url}", voter.name)));
@@ -103,14 +106,6 @@ pub(super) fn cluster(member: &snapshot::Restore) -> String {
 /// must agree on: the state, the start revision, the membership and the token.
 pub(super) fn commands(config: &FromBackup, point: &str, revision: i64) -> Vec<String> {
     let own = &config.member;
-    // A path that contains the member's name is probably different for each member.
-    let path = |path: &std::path::Path, name: &str| {
-        let file = path.file_name().unwrap_or_default().to_string_lossy();
-        let renamed = file.strip_prefix(&own.name).filter(|rest| matches!(*rest, "" | ".etcd"));
-        let renamed = renamed.filter(|_| own.name != "etcd");
-        let path = renamed.map_or(path.into(), |rest| path.with_file_name(format!("{name}{rest}")));
-        path.display().to_string()
-    };
     let command = |(name, urls): (&str, BTreeSet<&str>)| {
         let flags = [
             ("from", Some(config.url.clone())),
@@ -120,16 +115,27 @@ pub(super) fn commands(config: &FromBackup, point: &str, revision: i64) -> Vec<S
             ("initial-cluster-token", Some(own.token.clone())),
             ("name", Some(name.to_owned())),
             ("initial-advertise-peer-urls", Some(Vec::from_iter(urls).join(","))),
-            ("data-dir", Some(path(&own.data_dir, name))),
-            ("wal-dir", own.wal_dir.as_deref().map(|dir| path(dir, name))),
+            ("data-dir", Some(path_for(name, &own.data_dir, &own.name))),
+            ("wal-dir", own.wal_dir.as_deref().map(|dir| path_for(name, dir, &own.name))),
         ];
         let flags = flags
             .iter()
             .filter_map(|(flag, value)| Some(format!(" --{flag} {}", shell_word(value.as_ref()?))));
         format!("etcdutl restore {point}{}", flags.collect::<String>())
     };
+
     let members = peer_urls(&own.initial_cluster).into_iter();
     members.filter(|(name, _)| *name != own.name).map(command).collect()
+}
+
+/// Adapts a path of the member `own` to the member `name`. One that contains a member's name is
+/// probably different for each.
+fn path_for(name: &str, path: &std::path::Path, own: &str) -> String {
+    let file = path.file_name().unwrap_or_default().to_string_lossy();
+    let renamed = file.strip_prefix(own).filter(|rest| matches!(*rest, "" | ".etcd"));
+    let renamed = renamed.filter(|_| own != "etcd");
+    let path = renamed.map_or(path.into(), |rest| path.with_file_name(format!("{name}{rest}")));
+    path.display().to_string()
 }
 
 #[cfg(test)]

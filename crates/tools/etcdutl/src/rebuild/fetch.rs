@@ -15,7 +15,7 @@ use client::{
 };
 use datadir::{Fence, TlsFiles};
 use go_flags::progress::{Progress, Step};
-use repair::member_report::State;
+use repair::member_report::{MemberReport, State};
 use tokio::io::AsyncReadExt;
 
 use super::{
@@ -69,11 +69,13 @@ impl<'a> Dialer<'a> {
             choices.push(given.clone());
         }
         choices.dedup();
+
         let options = tls::ClientOptions { protocols: vec![tls::HTTP2], ..Default::default() };
         let open = |choice: Certificates| {
             let connector = choice.connector(Some(dir), options.clone());
             (choice, connector)
         };
+
         // The flags name client certificates. They serve for peer ports only if nothing is
         // recorded.
         let for_peers = if dir.record().is_some() { &Certificates::default() } else { given };
@@ -92,6 +94,7 @@ impl<'a> Dialer<'a> {
         if !self.config.endpoints.is_empty() {
             return Ok(self.config.endpoints.iter().map(|it| (it.clone(), 0)).collect());
         }
+
         let mark = self.config.dir.read::<Fence>()?.unwrap_or_default();
         let others = self.config.dir.roster().into_iter().filter(|peer| peer.id != own.0);
         let mut queried: Vec<String> =
@@ -99,31 +102,8 @@ impl<'a> Dialer<'a> {
         queried.extend_from_slice(former);
         queried.sort_unstable();
         queried.dedup();
-        let mut reports = Vec::new();
-        let mut failures = Vec::new();
-        for (reply, url) in self.peer_ports.ask(&queried).into_iter().zip(&queried) {
-            let why = match reply {
-                Reply::Reported(one) if one.state == State::Stopped => "it has not started".into(),
-                // A learner serves no snapshot.
-                Reply::Reported(one) if one.own().is_none_or(|own| own.is_learner) => {
-                    "it is not a voting member".into()
-                }
-                Reply::Reported(one) => {
-                    reports.push(one);
-                    "it has not published a client URL".into()
-                }
-                Reply::Unreachable => "it is unreachable".into(),
-                Reply::Stalled => "it did not respond".into(),
-                Reply::Failed(why) => why,
-            };
-            failures.push(format!("{url}: {why}"));
-        }
-        // A member without quorum has only applied committed entries, so its snapshot is valid too.
-        // Stopping the member that is to be rebuilt may have cost the quorum, or started an
-        // election.
-        reports.sort_by_key(|one| {
-            (Reverse(one.removed.len()), one.fault.is_some(), one.state != State::Serving)
-        });
+
+        let (reports, failures) = self.ask_voters(&queried);
         let mut urls: Vec<(&String, u64)> = Vec::new();
         for one in &reports {
             let reported = one.client_urls.get(&one.member).into_iter().flatten();
@@ -134,6 +114,7 @@ impl<'a> Dialer<'a> {
                 urls.push((url, 0));
             }
         }
+
         ensure!(
             !urls.is_empty() || !queried.is_empty(),
             "the data directory lists no other member: specify the client URL of one with \
@@ -146,6 +127,38 @@ impl<'a> Dialer<'a> {
             failures.join("; ")
         );
         Ok(urls.into_iter().map(|(url, member)| (Endpoint::parse(url), member)).collect())
+    }
+
+    /// Returns the reports of the running voters at these peer URLs, best source first, and for
+    /// each URL the reason to print if no client URL is found.
+    fn ask_voters(&self, urls: &[String]) -> (Vec<MemberReport>, Vec<String>) {
+        let mut reports = Vec::new();
+        let mut failures = Vec::new();
+        for (reply, url) in self.peer_ports.ask(urls).into_iter().zip(urls) {
+            let why = match reply {
+                Reply::Reported(one) if one.state == State::Stopped => "it has not started".into(),
+                // A learner serves no snapshot.
+                Reply::Reported(one) if one.own().is_none_or(|own| own.is_learner) => {
+                    "it is not a voting member".into()
+                }
+                Reply::Reported(one) => {
+                    reports.push(*one);
+                    "it has not published a client URL".into()
+                }
+                Reply::Unreachable => "it is unreachable".into(),
+                Reply::Stalled => "it did not respond".into(),
+                Reply::Failed(why) => why,
+            };
+            failures.push(format!("{url}: {why}"));
+        }
+
+        // A member without quorum has only applied committed entries, so its snapshot is valid too.
+        // Stopping the member that is to be rebuilt may have cost the quorum, or started an
+        // election.
+        reports.sort_by_key(|one| {
+            (Reverse(one.removed.len()), one.fault.is_some(), one.state != State::Serving)
+        });
+        (reports, failures)
     }
 
     /// Runs `work` with one member after another, until it succeeds. `former` are peer URLs to
@@ -188,6 +201,7 @@ impl<'a> Dialer<'a> {
             etcdctl.0.push(("user", name.clone()));
             config.credentials = Some(Credentials::Password { name, password });
         }
+
         let (client, status) = self.call(&etcdctl, async {
             let client = Client::with_proxy(config, None).await?.pinned_to(member);
             let status = client.with_timeout(RESPONSE_LIMIT).status(StatusRequest {}).await?;
@@ -214,24 +228,14 @@ impl<'a> Dialer<'a> {
             dial(&plain, tls::Scheme::Plain, endpoint).await?;
             return Ok(None);
         }
+
         let mut first = None;
         for (certificates, connector) in &self.choices {
             let failure = match connector {
                 Err(error) => format!("{error:#}"),
-                Ok(connector) => match dial(connector, tls::Scheme::Tls, endpoint).await {
-                    Err(error @ (tls::Error::Dial { .. } | tls::Error::DialTimeout(_))) => {
-                        bail!(error)
-                    }
-                    Err(error) => error.to_string(),
-                    Ok(mut stream) => {
-                        match tokio::time::timeout(REJECTION_WAIT, stream.read(&mut [0])).await {
-                            Ok(Err(error)) => {
-                                format!("the server rejected the client certificate: {error}")
-                            }
-                            Ok(Ok(0)) => "the server rejected the client certificate".to_owned(),
-                            _ => return Ok(Some((certificates, connector))),
-                        }
-                    }
+                Ok(connector) => match rejection(connector, endpoint).await? {
+                    Some(failure) => failure,
+                    None => return Ok(Some((certificates, connector))),
                 },
             };
             first.get_or_insert(failure);
@@ -264,6 +268,21 @@ impl<'a> Dialer<'a> {
             _ => anyhow!(error),
         })
     }
+}
+
+/// Returns why the endpoint rejects these TLS files, if it does. Fails if it cannot be reached.
+async fn rejection(connector: &tls::Connector, endpoint: &Endpoint) -> Result<Option<String>> {
+    let mut stream = match dial(connector, tls::Scheme::Tls, endpoint).await {
+        Err(error @ (tls::Error::Dial { .. } | tls::Error::DialTimeout(_))) => bail!(error),
+        Err(error) => return Ok(Some(error.to_string())),
+        Ok(stream) => stream,
+    };
+
+    Ok(match tokio::time::timeout(REJECTION_WAIT, stream.read(&mut [0])).await {
+        Ok(Err(error)) => Some(format!("the server rejected the client certificate: {error}")),
+        Ok(Ok(0)) => Some("the server rejected the client certificate".to_owned()),
+        _ => None,
+    })
 }
 
 async fn dial(
@@ -324,6 +343,7 @@ impl Source<'_> {
         // If a leftover cannot be removed, creating the file reports it.
         let _ = std::fs::remove_file(path);
         let mut file = File::create_new(path).with_context(failed)?;
+
         let mut step = Some(Step::begin("Waiting for the peer to send a snapshot"));
         let client = self.client.with_v2_keys();
         let mut chunks = self.call(client.snapshot())?;

@@ -41,6 +41,8 @@ impl Received {
         let opened = fs::File::options().write(true).open(path);
         let cut = opened.and_then(|file| file.set_len(len).and_then(|()| file.sync_all()));
         cut.with_context(|| format!("truncate {}", path.display()))?;
+
+        // Every row is read, but only the small buckets are kept in memory.
         let db = open::open_db(path, Share::Readers, None).map_err(|why| anyhow!("{why}"))?;
         let small = MemBackend::new();
         let kept = [Bucket::Meta, Bucket::Members, Bucket::MembersRemoved, Bucket::Cluster];
@@ -55,6 +57,7 @@ impl Received {
         for op in v2.into_iter().flatten() {
             small.commit(&[op?])?;
         }
+
         let view = small.read()?;
         let consistent = meta::read_consistent(&*view)?.filter(|(_, term)| term.0 > 0);
         let (RaftIndex(index), term) =

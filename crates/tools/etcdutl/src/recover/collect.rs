@@ -18,8 +18,14 @@ use crate::{
     peer_query::{PeerQuery, Reply},
 };
 
-/// The reason that is shown for a peer that does not respond.
-pub(super) const STALLED: &str = "the peer accepts connections but does not respond";
+/// Why a peer that listens has not reported its Raft state.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum Unclear {
+    #[error("the peer accepts connections but does not respond")]
+    Stalled,
+    #[error("{0}")]
+    Failed(String),
+}
 
 /// The members of one cluster that were found.
 #[derive(Default)]
@@ -37,7 +43,7 @@ pub(super) struct Found {
     /// The corrupt rows of stopped members, with what a recovery would do about each.
     pub(super) corrupt_rows: BTreeMap<u64, Vec<String>>,
     /// URLs at which something listens that has not reported its Raft state, each with the reason.
-    pub(super) unclear: Vec<(String, String)>,
+    pub(super) unclear: Vec<(String, Unclear)>,
     /// Every member that was ever mentioned, for its name.
     known: Vec<Peer>,
 }
@@ -82,8 +88,8 @@ impl Found {
             }
             for (reply, url) in peers.ask(&urls).into_iter().zip(urls) {
                 match reply {
-                    Reply::Failed(why) => self.unclear.push((url, why)),
-                    Reply::Stalled => self.unclear.push((url, STALLED.to_owned())),
+                    Reply::Failed(why) => self.unclear.push((url, Unclear::Failed(why))),
+                    Reply::Stalled => self.unclear.push((url, Unclear::Stalled)),
                     reply => reply.into_state().into_iter().for_each(|one| self.add(one)),
                 }
             }
@@ -117,6 +123,7 @@ impl Found {
         if own.last.is_none() || !matches!(own.fault, Some(Fault::Rows(_) | Fault::Files(_))) {
             return Ok(Some(own));
         }
+
         match member.held.corrupt_rows() {
             Ok(rows) if !rows.is_empty() => {
                 // Some rows keep the backend from opening until they are dropped.
@@ -157,9 +164,11 @@ pub(super) fn collect(config: &Recover, peers: &PeerQuery) -> Result<Found> {
         local.push((dir, ids, read.is_none(), mark));
         read.into_iter().for_each(|own| found.add(own));
     }
+
     found.query_all(peers, &urls);
     let unclear: String =
         found.unclear.iter().map(|(url, why)| format!("; {url}: {why}")).collect();
+
     if let Some(overruled) = config.overrule {
         let is_marked =
             local.iter().any(|(.., mark)| mark.as_ref().is_some_and(|m| m.by == overruled));
@@ -211,6 +220,7 @@ pub(super) fn collect(config: &Recover, peers: &PeerQuery) -> Result<Found> {
             found.superseded.push((dir.clone(), own));
             continue;
         }
+
         let actual = ClusterId(ids.cluster_id);
         let wanted = ClusterId(cluster);
         ensure!(actual == wanted, "{path} belongs to cluster {actual}, not to {wanted}");
@@ -226,6 +236,7 @@ pub(super) fn collect(config: &Recover, peers: &PeerQuery) -> Result<Found> {
             );
             found.marks.push(mark);
         }
+
         let Some(reported) = found.state_of(id.0) else {
             bail!(
                 "a member is running on {path} but did not report its Raft state: specify the \

@@ -62,11 +62,13 @@ impl Comparison {
                 false => Comparison::default(),
             };
         };
+
         let (catalog, restore) = match list(dir, &location.url) {
             Ok(listed) => listed,
             Err(why) => return unknown(why),
         };
         let highest = revisions::highest(&catalog);
+
         let cluster = ClusterId(plan.order.cluster);
         let restorable = catalog.timelines.iter().filter(|(_, it)| !it.full_backups.is_empty());
         let timelines: Vec<Timeline> = restorable.map(|(timeline, _)| *timeline).collect();
@@ -78,26 +80,13 @@ impl Comparison {
             let why = format!("{} has no full backup of cluster {cluster}", location.url);
             return Comparison { highest, restore, ..unknown(why) };
         };
-        let point = RecoveryPoint {
-            index: RaftIndex(plan.order.last.index),
-            term: Term(plan.order.last.term),
-            committed: RaftIndex(plan.certain),
-            revision: survivor_revision,
-        };
-        // Several heads have different Raft logs, so only their revisions can be compared. Each
-        // entry that the survivor has yet to commit adds one revision at most.
-        let uncommitted = point.index.0.saturating_sub(point.committed.0);
-        let is_higher = revision > survivor_revision.saturating_add_unsigned(uncommitted);
+
         let has_rivals = heads.len() > 1;
-        let end = match has_rivals && is_higher {
-            true => catalog.plan(Target::Latest, Some(timeline)).ok().map(|plan| plan.end()),
-            false => catalog
-                .end_beyond(timeline, &point)
-                .filter(|_| !has_rivals || revision >= survivor_revision),
-        };
+        let end = end_beyond(&catalog, timeline, has_rivals, plan, survivor_revision);
         let later = timelines.last().copied().filter(|newest| newest.cluster != cluster);
         let is_covered = end.is_none() && !has_rivals;
         let lacking = own.into_iter().filter(|it| !is_covered || *it != timeline).chain(later);
+
         let advice = || {
             let own = found.state_of(id).and_then(|one| one.own());
             dir.backup_advice(own, &format!(" --timeline {timeline}")).unwrap_or_default()
@@ -152,6 +141,34 @@ impl Comparison {
             format!("Backup: {name} lacks the writes of cluster {cluster} in the newer timeline {timeline}.\n")
         }));
         text
+    }
+}
+
+/// Returns the last entry of a timeline, if that has writes which the survivor lacks.
+fn end_beyond(
+    catalog: &Catalog,
+    timeline: Timeline,
+    has_rivals: bool,
+    plan: &Plan,
+    survivor_revision: i64,
+) -> Option<RaftIndex> {
+    let revision = catalog.last_revision(timeline);
+    let point = RecoveryPoint {
+        index: RaftIndex(plan.order.last.index),
+        term: Term(plan.order.last.term),
+        committed: RaftIndex(plan.certain),
+        revision: survivor_revision,
+    };
+
+    // Several heads have different Raft logs, so only their revisions can be compared. Each
+    // entry that the survivor has yet to commit adds one revision at most.
+    let uncommitted = point.index.0.saturating_sub(point.committed.0);
+    let is_higher = revision > survivor_revision.saturating_add_unsigned(uncommitted);
+    match has_rivals && is_higher {
+        true => catalog.plan(Target::Latest, Some(timeline)).ok().map(|plan| plan.end()),
+        false => catalog
+            .end_beyond(timeline, &point)
+            .filter(|_| !has_rivals || revision >= survivor_revision),
     }
 }
 

@@ -37,6 +37,7 @@ impl Proposal {
             plan::plan(&found.states, options, salt).map_err(|why| explain(found, config, why))?;
         let survivor = found.state_of(plan.order.survivor.id).expect("the survivor was found");
         let backup = Comparison::of(found, &plan, survivor.revision);
+
         let ahead = plan.ahead.iter().map(|(id, _)| id).chain(&plan.order.impostors);
         let lost = ahead.filter_map(|id| found.state_of(*id)).map(|one| one.revision);
         let all = found.states.iter().chain(&found.overruled).map(|one| one.revision);
@@ -51,6 +52,7 @@ impl Proposal {
             may_lose: !plan.loses_nothing() || backup.has_more(),
         };
         plan.order.skipped = fence::skipped(survivor, options.overrule, &seen.rivals);
+
         let now_ms = restore::now_ms();
         let start = start::decide(&seen, config.bump_revision, now_ms);
         ensure!(
@@ -87,6 +89,7 @@ fn explain(found: &Found, config: &Recover, why: Refusal) -> anyhow::Error {
         Refusal::NoSurvivor | Refusal::Unfit(_) => unconverted.map(|one| one.member),
         _ => None,
     };
+
     match (id.and_then(|id| found.dirs.get(&id)), why) {
         (Some(dir), Refusal::CorruptRows(id)) => {
             let name = found.label(id.0);
@@ -100,31 +103,34 @@ fn explain(found: &Found, config: &Recover, why: Refusal) -> anyhow::Error {
             dir.root().display(),
             config.command(dir, "recover")
         ),
-        (None, why @ (Refusal::NoSurvivor | Refusal::Unfit(_))) => {
-            // A member that still has its WAL may be repaired without loss.
-            let corrupt = found.states.iter().filter(|one| {
-                one.last.is_none() || matches!(one.fault, Some(Fault::Rows(_) | Fault::Files(_)))
-            });
-            let dirs = corrupt.filter_map(|one| Some((one, found.dirs.get(&one.member)?)));
-            let best = dirs.max_by_key(|(one, dir)| {
-                (dir.own_copy().and(one.last), one.last.is_none(), one.applied)
-            });
-            match best {
-                Some((one, dir)) if one.last.is_none() => anyhow!(dir.without_wal(why)),
-                Some((one, dir)) if one.fault == Some(outdated::fault()) => anyhow!(
-                    "cannot recover from {}, whose data is marked as outdated: run this command \
-                     on another member that has data; if none has, delete {} and run it again",
-                    found.label(one.member),
-                    dir.root().join(outdated::MARKER).display()
-                ),
-                Some((one, dir)) => {
-                    let name = found.label(one.member);
-                    let refusal = format!("cannot recover from {name}, whose backend is corrupt");
-                    anyhow!(dir.without_backend(refusal, None))
-                }
-                None => why.into(),
-            }
-        }
+        (None, why @ (Refusal::NoSurvivor | Refusal::Unfit(_))) => explain_corruption(found, why),
         (None, why) => why.into(),
+    }
+}
+
+/// Adds the remedies for the most promising of the data dirs, none of which is usable.
+fn explain_corruption(found: &Found, why: Refusal) -> anyhow::Error {
+    // A member that still has its WAL may be repaired without loss.
+    let corrupt = found.states.iter().filter(|one| {
+        one.last.is_none() || matches!(one.fault, Some(Fault::Rows(_) | Fault::Files(_)))
+    });
+    let dirs = corrupt.filter_map(|one| Some((one, found.dirs.get(&one.member)?)));
+    let best = dirs
+        .max_by_key(|(one, dir)| (dir.own_copy().and(one.last), one.last.is_none(), one.applied));
+
+    match best {
+        Some((one, dir)) if one.last.is_none() => anyhow!(dir.without_wal(why)),
+        Some((one, dir)) if one.fault == Some(outdated::fault()) => anyhow!(
+            "cannot recover from {}, whose data is marked as outdated: run this command \
+             on another member that has data; if none has, delete {} and run it again",
+            found.label(one.member),
+            dir.root().join(outdated::MARKER).display()
+        ),
+        Some((one, dir)) => {
+            let name = found.label(one.member);
+            let refusal = format!("cannot recover from {name}, whose backend is corrupt");
+            anyhow!(dir.without_backend(refusal, None))
+        }
+        None => why.into(),
     }
 }

@@ -32,6 +32,7 @@ pub(super) fn table(found: &Found) -> String {
         };
         [&[found.label(id), MemberId(id).to_string(), role.to_owned()][..], &rest].concat()
     };
+
     let mut rows: Vec<_> = found.states.iter().map(|one| row(one.member, cells(one))).collect();
     let missing =
         members.iter().filter(|peer| found.states.iter().all(|one| one.member != peer.id));
@@ -39,6 +40,7 @@ pub(super) fn table(found: &Found) -> String {
         missing.map(|peer| row(peer.id, ["unreachable", "", "", "", "", ""].map(String::from))),
     );
     rows.sort();
+
     let mut text = go_flags::format::table(&HEADINGS, &rows);
     for one in &found.states {
         text.extend(
@@ -107,6 +109,7 @@ pub(super) fn plan(found: &Found, proposal: &Proposal) -> String {
              received a response.\n"
         );
     }
+
     for (id, index) in &plan.ahead {
         text += &format!(
             "Lost: entries that {} has and {name} does not, up to entry {index}.\n",
@@ -114,6 +117,7 @@ pub(super) fn plan(found: &Found, proposal: &Proposal) -> String {
         );
         text.extend(repair_first(found, *id));
     }
+
     if !plan.order.unheard.is_empty() {
         let names: Vec<String> = plan.order.unheard.iter().map(|id| found.label(*id)).collect();
         let which = match plan.order.overrule.map(ClusterId) {
@@ -128,6 +132,7 @@ pub(super) fn plan(found: &Found, proposal: &Proposal) -> String {
             names.join(", ")
         );
     }
+
     if plan.salvages {
         text += &format!(
             "Lost: the corrupt rows of {name}. A key whose current value is corrupt is deleted.\n"
@@ -136,28 +141,36 @@ pub(super) fn plan(found: &Found, proposal: &Proposal) -> String {
     } else if plan.loses_nothing() && !backup.is_ahead() && plan.order.overrule.is_none() {
         text += "Lost: no acknowledged write.\n";
     }
-    if let Some(cluster) = plan.order.overrule {
+    text += &overruled(&plan.order, &name);
+
+    for id in &plan.order.impostors {
+        text += &format!("Ignored: {}, which was started without its data.\n", found.label(*id));
+    }
+    text += &backup.describe(&name);
+    text + &revisions(start, plan.loses_nothing() && !backup.has_more())
+}
+
+/// Describes the other recovered clusters that the survivor `name` would stop.
+fn overruled(order: &plan::Order, name: &str) -> String {
+    let mut text = String::new();
+    if let Some(cluster) = order.overrule {
         text += &format!(
             "Lost: every write that cluster {} has accepted since its recovery. Its members stop \
              as soon as they reach {name}.\n",
             ClusterId(cluster)
         );
     }
-    for cluster in &plan.order.skipped {
+    for cluster in &order.skipped {
         text += &format!(
             "Lost: also every write of cluster {}, which another recovery created. Its members stop \
              too. Check that the data of {name} is not an older copy than the one that you want.\n",
             ClusterId(*cluster)
         );
     }
-    if plan.order.overrule.is_some() {
+    if order.overrule.is_some() {
         text += "  Any cluster that was recovered from a lost one stops and is lost too.\n";
     }
-    for id in &plan.order.impostors {
-        text += &format!("Ignored: {}, which was started without its data.\n", found.label(*id));
-    }
-    text += &backup.describe(&name);
-    text + &revisions(start, plan.loses_nothing() && !backup.has_more())
+    text
 }
 
 /// Returns a line with the repair that avoids a loss which a member's corrupt backend causes.
@@ -187,6 +200,7 @@ fn revisions(start: &Start, loses_nothing: bool) -> String {
         None => "",
     }
     .to_owned();
+
     text += &match (start.revision, start.bump) {
         (Some(revision), _) => format!(
             "The revision will increase to {revision}, and all earlier revisions will be \
@@ -203,6 +217,7 @@ fn revisions(start: &Start, loses_nothing: bool) -> String {
             "The revision will increase by {bump}, and all earlier revisions will be compacted.\n"
         ),
     };
+
     if start.lead > 0 {
         text += &format!(
             "  That is ahead of this machine's clock. To keep revisions from repeating, give a \
@@ -235,6 +250,7 @@ pub(super) fn done(
         text += "Corrupt rows, which are also listed in member/oxetcd.dropped-rows:\n";
         text += &listed(dropped);
     }
+
     text + &match new.self_heal {
         true => {
             "The other members rejoin automatically when they start with --self-heal, with their \

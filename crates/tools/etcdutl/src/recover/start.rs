@@ -4,7 +4,7 @@
 use backup::revisions::{self, Earlier};
 use repair::{member_report::MemberReport, record::Recovery};
 
-/// The bump that earlier releases made by default, and that Kubernetes documents for restores.
+/// The bump that Kubernetes documents, and that a record without `start_revision` implies.
 const USUAL_BUMP: u32 = 1_000_000_000;
 
 /// What is known about the revisions that clients have seen.

@@ -150,6 +150,7 @@ impl Creation {
         let Places { data_dir, wal_dir, wal_in_member, .. } = &self.places;
         // The directories may have changed while the data was read.
         Places::of(data_dir, Some(wal_dir))?;
+
         let wal_dir = match wal_in_member {
             Some(within) => self.staged().join(within),
             None => {
@@ -161,6 +162,7 @@ impl Creation {
         let snap_dir = self.staged().join("snap");
         make_dir(&snap_dir)?;
         wal_dir.parent().map_or(Ok(()), make_dir)?;
+
         write(&NewFiles {
             name,
             cluster,

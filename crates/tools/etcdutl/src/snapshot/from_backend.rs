@@ -145,20 +145,14 @@ fn apply_tail(file: &Path, copy: &Arc<dyn Backend>) -> Result<Result<Tail, Gap>,
     let Some(root) = open::data_dir_of(file) else {
         return only_backend("the file is not in a data directory", USUAL_LOSS.to_owned());
     };
+
     let dir = DataDir::locate(&root, None).unwrap_or_else(|_| DataDir::new(&root, None));
     let wal = dir.wal().display();
     let (applied, _) = schema::read_consistent(&*copy.read()?)?.unwrap_or_default();
-    let (log, corruption) = match Log::read(&OsFs, dir.wal()) {
-        Ok(log) => (Ok(log), None),
-        Err(error) => match Wal::read_prefix(&OsFs, dir.wal(), applied) {
-            Ok(prefix) if prefix.outline.last().0 > applied => {
-                (Ok(Log::of(&OsFs, dir.wal(), &prefix)), Some(error))
-            }
-            _ => (Err(error), None),
-        },
-    };
+    let (log, corruption) = read_log(&dir, applied);
     let (first, last) = log.as_ref().map_or((0, 0), |log| (log.first, log.last.index));
     let log = log.map_err(tail::Error::from);
+
     match (log.and_then(|log| tail::commit(copy, &log, Until::Committed)), corruption) {
         (Ok(tail), None) => Ok(Ok(tail)),
         (Ok(_), Some(error)) => Ok(Err(Gap {
@@ -186,5 +180,22 @@ fn apply_tail(file: &Path, copy: &Arc<dyn Backend>) -> Result<Result<Tail, Gap>,
             &format!("the WAL in {wal} cannot be used ({error})"),
             format!("{USUAL_LOSS}{}", open::missing_wal_advice(&dir, &error)),
         ),
+    }
+}
+
+/// Reads the WAL, or else its intact part if that has entries after `applied`. In that case it also
+/// returns the error in the rest.
+fn read_log(
+    dir: &DataDir,
+    applied: api::ids::RaftIndex,
+) -> (Result<Log<'static>, wal::Error>, Option<wal::Error>) {
+    match Log::read(&OsFs, dir.wal()) {
+        Ok(log) => (Ok(log), None),
+        Err(error) => match Wal::read_prefix(&OsFs, dir.wal(), applied) {
+            Ok(prefix) if prefix.outline.last().0 > applied => {
+                (Ok(Log::of(&OsFs, dir.wal(), &prefix)), Some(error))
+            }
+            _ => (Err(error), None),
+        },
     }
 }

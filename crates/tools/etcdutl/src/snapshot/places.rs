@@ -16,7 +16,7 @@ use crate::{defrag::sync_dir, exit::io};
 
 /// The only segment of a restored WAL.
 const SEGMENT: &str = "0000000000000000-0000000000000000.wal";
-/// The suffix for a `member` that an earlier release may have left incomplete.
+/// The suffix for a `member` that may be incomplete, as [`datadir::RESTORE_MARKER`] shows.
 const ASIDE: &str = "interrupted";
 
 pub(super) fn nearest_existing(path: &Path) -> &Path {
@@ -52,7 +52,7 @@ pub(super) struct Places {
     pub(super) wal_in_member: Option<PathBuf>,
     /// Whether a separate WAL directory has the files of an interrupted restore.
     has_left_wal: bool,
-    /// Whether an earlier release was interrupted while it wrote `member`.
+    /// Whether a restore that wrote `member` in place has left [`datadir::RESTORE_MARKER`].
     has_left_member: bool,
     /// The outermost directories that the restore creates or, if they exist, the data dir and the
     /// WAL's.

@@ -29,6 +29,7 @@ pub(crate) fn restore(config: &Restore) -> Result<(), Failure> {
         return Err(Failure::bad_args(message));
     }
     cluster(config)?;
+
     let creation = Creation::begin(config)?;
     log_places(config, &creation, "restoring snapshot");
     let write = |source: &dyn Rows, v2: Option<&v2store::Store>| {
@@ -38,6 +39,7 @@ pub(crate) fn restore(config: &Restore) -> Result<(), Failure> {
         report_start(config, written.start);
         Ok(written.revision)
     };
+
     let backend = from_backend::file_of(&config.snapshot);
     match &backend {
         Some(file) => from_backend::restore(config, file, creation.scratch(), write)?,
@@ -45,6 +47,7 @@ pub(crate) fn restore(config: &Restore) -> Result<(), Failure> {
             _ = write(&Db::open(open::verified(&config.snapshot, config.skip_hash_check)?)?, None)?
         }
     }
+
     // Unlike a snapshot, a member's own file shows which user the member runs as.
     let is_of_member = backend.is_some() || open::data_dir_of(&config.snapshot).is_some();
     creation.finish(if is_of_member { owner(&config.snapshot) } else { 0 })

@@ -58,11 +58,13 @@ pub(crate) fn status(path: &Path, timeout: Timeout) -> Result<Status, Failure> {
     open::exists(path)?;
     let db = open::open_db(path, Share::Readers, timeout)?;
     check(&db)?;
+
     let meta = db.bucket(Bucket::Meta.name().as_bytes())?;
     let version = match meta {
         Some(meta) => meta.get(b"storageVersion")?,
         None => None,
     };
+
     let mut sums = Sums { hash: 0, revision: 0, live: HashSet::new() };
     let mut names = db.root().cursor();
     while let Some(name) = names.next()? {
@@ -70,6 +72,7 @@ pub(crate) fn status(path: &Path, timeout: Timeout) -> Result<Status, Failure> {
         let Some(bucket) = found? else {
             return Err(Failure::error(format!("nil bucket: {}", quote(name.key))));
         };
+
         sums.hash(name.key);
         let is_key = name.key == Bucket::Key.name().as_bytes();
         let mut cursor = bucket.cursor();
@@ -82,6 +85,7 @@ pub(crate) fn status(path: &Path, timeout: Timeout) -> Result<Status, Failure> {
             })?;
         }
     }
+
     Ok(Status {
         hash: sums.hash,
         revision: sums.revision,

@@ -139,7 +139,7 @@ fn the_flag_adds_exactly_its_amount_unless_that_is_known_to_be_too_little() {
 fn a_recovery_starts_above_a_cluster_that_is_ahead_of_the_clock() {
     let survivor = kubernetes_at(revisions::of_clock(NOW_MS - 5_000));
     let ahead = survivor.revision + i64::from(USUAL_BUMP);
-    // Earlier releases recorded only the revision before the bump.
+    // A record without `start_revision` has only the revision before the bump.
     for start_revision in [Some(ahead), None] {
         let revision = survivor.revision;
         let rival =
