@@ -6,9 +6,12 @@
 //! was recovered without it. Its flags need not change, because an existing data dir determines a
 //! member's identity.
 //!
+//! The command collects [`Evidence`], makes a [`Plan`] from it without I/O, and then acts.
 //! Everything is checked and staged before the membership changes. After an interruption the
 //! command continues where it was: the addresses are in the data dir's roster before the member is
 //! removed, and a member that has those addresses and has never started is the one that was added.
+
+mod plan;
 
 use std::time::{Duration, Instant};
 
@@ -21,14 +24,16 @@ use api::{
     walpb::Metadata,
 };
 use backend::engine::STORE_NAME;
-use datadir::{DataDir, Fence, Repair, Roster};
+use datadir::{DataDir, Fence, Repair, Roster, Staged};
 use go_flags::progress::Step;
 use repair::{
     log::Log,
+    loss::Loss,
     member_report::{MemberReport, Peer, State},
 };
-use vfs::os::OsFs;
+use vfs::os::{Lockable, OsFs};
 
+use self::plan::{Evidence, Plan};
 use super::{
     Rebuild,
     fetch::{Dialer, RESPONSE_LIMIT, Refused, Source},
@@ -64,11 +69,6 @@ struct Replacement<'a> {
     ids: Metadata,
 }
 
-/// Returns whether a cluster keeps its quorum if it gets another voter that is not running.
-fn tolerates_another_voter(voters: usize, running: usize) -> bool {
-    running > voters.div_ceil(2)
-}
-
 /// Returns whether the data dir has a snapshot that its next start loads, and no backend yet.
 pub(crate) fn has_pending_snapshot(dir: &DataDir) -> bool {
     let is_there = |log: Log| dir.snap().join(format!("{:016x}.snap.db", log.first)).exists();
@@ -89,18 +89,39 @@ impl Replacement<'_> {
     fn run(&self, source: &Source) -> Result<String> {
         let dir = self.member.dir;
         let old = MemberId(self.ids.node_id);
-        let client = source.client.with_timeout(RESPONSE_LIMIT);
-        let list = source.call(client.member_list(MemberListRequest { linearizable: true }))?;
-        let members: Vec<Peer> = (list.members.into_iter())
-            .map(|m| Peer { id: m.id, name: m.name, urls: m.peer_urls, is_learner: m.is_learner })
-            .collect();
-        let listed = members.iter().find(|peer| peer.id == old.0);
-        if let Some(new) = listed.filter(|own| own.name.is_empty() && has_pending_snapshot(dir)) {
+        let members = list_members(source)?;
+        let unstarted = members.iter().find(|peer| peer.id == old.0 && peer.name.is_empty());
+        if let Some(new) = unstarted.filter(|_| has_pending_snapshot(dir)) {
             return Ok(format!(
                 "Member {old} is already a replacement. {}",
                 next_step(source, new)
             ));
         }
+
+        let evidence = self.collect(source, members)?;
+        let stopped = self.member.stopped()?;
+        let plan = Plan::make(&evidence, &self.config.peer_urls)
+            .map_err(|refusal| Refused(refusal.to_string()))?;
+        check_version(source, old)?;
+
+        let repair = Repair::Replace { snapshot_bytes: source.snapshot_bytes()? };
+        let staged = self.member.held.prepare(repair).map_err(Refused::from)?;
+        if evidence.listed().is_some() {
+            dir.write(&Roster(evidence.members.clone()))?;
+            remove(source, old)?;
+        }
+        self.complete(source, &evidence, plan, staged, stopped).map_err(|error| {
+            anyhow!(
+                "{error:#}; the old member is no longer part of the cluster: run this command \
+                 again to continue"
+            )
+        })
+    }
+
+    /// Asks the members, and reads the data dir. Fails if this data must not be replaced.
+    fn collect(&self, source: &Source, members: Vec<Peer>) -> Result<Evidence> {
+        let dir = self.member.dir;
+        let old = MemberId(self.ids.node_id);
         let (running, reports) = self.survey(&members);
         if reports.iter().any(|one| one.member == old.0 && one.state != State::Stopped) {
             let root = dir.root().display();
@@ -108,94 +129,44 @@ impl Replacement<'_> {
                 "member {old} is running with a data directory other than {root}"
             )));
         }
+
         let discarded = self.check_cluster(source.cluster, &reports)?;
-        let stopped = self.member.stopped()?;
+        let recorded = dir.roster().into_iter().find(|peer| peer.id == old.0);
+        Ok(Evidence { old, members, running, recorded, discarded })
+    }
 
-        let was =
-            listed.cloned().or_else(|| dir.roster().into_iter().find(|peer| peer.id == old.0));
-        let mut new = Peer { name: String::new(), ..was.unwrap_or_default() };
-        if !self.config.peer_urls.is_empty() {
-            new.urls.clone_from(&self.config.peer_urls);
-        }
-        if new.urls.is_empty() {
-            bail!(Refused(format!(
-                "member {old} is no longer part of the cluster: specify its peer URLs with --peer-urls"
-            )));
-        }
-        let others = || members.iter().filter(|peer| peer.id != old.0);
-        let added = others().find(|peer| peer.urls.iter().any(|url| new.urls.contains(url)));
-        if let Some(started) = added.filter(|peer| !peer.name.is_empty()) {
-            let id = MemberId(started.id);
-            bail!(Refused(format!(
-                "member {old} has already been replaced by member {id}, which has started: start \
-                 that member on its own data; if that is lost, run `etcdctl member remove {id}`, \
-                 and then this command again"
-            )));
-        }
-        let voters = || others().filter(|peer| !peer.is_learner);
-        let running = voters().filter(|peer| running.contains(&peer.id)).count();
-        new.is_learner |=
-            discarded.is_some() || !tolerates_another_voter(voters().count(), running);
-
-        let version = source.call(client.status(Default::default()))?.version;
-        ensure!(
-            membership::Version::parse(&version)
-                .is_none_or(|it| !it.has(api::release::Capability::V2Api)),
-            "the peer runs etcd {version}, whose snapshots lack the v2 API keys: try a peer that \
-             runs oxetcd, or remove this member with `{}`, and add it again with an empty data \
-             directory",
-            source.etcdctl.member("remove", old.0)
-        );
-        let repair = Repair::Replace { snapshot_bytes: source.snapshot_bytes()? };
-        let staged = self.member.held.prepare(repair).map_err(Refused::from)?;
-        if listed.is_some() {
-            dir.write(&Roster(members.clone()))?;
-            let request = MemberRemoveRequest { id: old.0 };
-            with_retries(source, async |client| match client.member_remove(request).await {
-                // The request of an interrupted run was applied after the members were listed.
-                Err(error) if error.is(Error::MemberNotFound) => Ok(()),
-                removed => removed.map(drop),
-            })?;
-        }
-        let complete = || -> Result<(Peer, u64, String)> {
-            let new = match added {
-                Some(added) => added.clone(),
-                None => self.add(source, new, &members)?,
-            };
-            let snap = staged.snap();
-            let path = staged.snap().join("tmp-rebuild");
-            source.download(&path)?;
-            let snapshot = Received::check(&path, source.cluster)?;
-            ensure!(
-                snapshot.has_member(MemberId(new.id)),
-                "the peer has not applied the new member yet"
-            );
-            snapshot.place(&snap)?;
-            let mut wal =
-                staged.create_wal(&Metadata { node_id: new.id, cluster_id: source.cluster.0 })?;
-            let state = HardState { term: snapshot.term, vote: 0, commit: snapshot.index };
-            snapshot.record(&mut wal, &snap, &state)?;
-            wal.close()?;
-            staged.write(&Roster(
-                others().filter(|peer| peer.id != new.id).cloned().chain([new.clone()]).collect(),
-            ))?;
-            let _stopped = vfs::os::renames_open_files(&snap).then_some(stopped);
-            let aside =
-                staged.swap(if discarded.is_some() { "before-recovery" } else { "damaged" })?;
-            Ok((new, snapshot.index, aside))
+    /// Adds the new member, and puts its directories in place. Returns the output.
+    fn complete(
+        &self,
+        source: &Source,
+        evidence: &Evidence,
+        plan: Plan,
+        staged: Staged,
+        stopped: Option<Lockable>,
+    ) -> Result<String> {
+        let new = match plan {
+            Plan::Add(new) => self.add(source, new, &evidence.members)?,
+            Plan::Resume(added) => added,
         };
-        let (new, index, aside) = complete().map_err(|error| {
-            anyhow!("{error:#}; the old member is no longer part of the cluster: run this command again to continue")
-        })?;
+
+        let index = write_snapshot(source, &staged, MemberId(new.id))?.index;
+        let others = evidence.others().filter(|peer| peer.id != new.id);
+        staged.write(&Roster(others.chain([&new]).cloned().collect()))?;
+
+        let _stopped = vfs::os::renames_open_files(&staged.snap()).then_some(stopped);
+        let label = if evidence.discarded.is_some() { "before-recovery" } else { "damaged" };
+        let aside = staged.swap(label)?;
+
+        let advice = match evidence.discarded.filter(|loss| !loss.is_none()) {
+            Some(loss) => format!("That data {loss}, and may be their only copy."),
+            None => "Delete it after you have verified the member.".to_owned(),
+        };
         Ok(format!(
-            "Member {old} was replaced by member {}, built from a peer's snapshot at index {index}. {}\
-             Its old data is in {aside}. {}\n",
+            "Member {} was replaced by member {}, built from a peer's snapshot at index {index}. {}\
+             Its old data is in {aside}. {advice}\n",
+            evidence.old,
             MemberId(new.id),
             next_step(source, &new),
-            match discarded.filter(|loss| !loss.is_none()) {
-                Some(loss) => format!("That data {loss}, and may be their only copy."),
-                None => "Delete it after you have verified the member.".to_owned(),
-            }
         ))
     }
 
@@ -222,11 +193,7 @@ impl Replacement<'_> {
 
     /// Checks that the member may join this cluster. For a cluster that has replaced the member's
     /// own, returns the writes that are given up.
-    fn check_cluster(
-        &self,
-        cluster: ClusterId,
-        reports: &[MemberReport],
-    ) -> Result<Option<repair::loss::Loss>> {
+    fn check_cluster(&self, cluster: ClusterId, reports: &[MemberReport]) -> Result<Option<Loss>> {
         let dir = self.member.dir;
         let mark = dir.read::<Fence>()?;
         let expected = ClusterId(mark.as_ref().map_or(self.ids.cluster_id, |mark| mark.by));
@@ -237,6 +204,7 @@ impl Replacement<'_> {
             );
             return Ok(None);
         }
+
         let own = self.member.examine()?.context("the member has started: stop it first")?;
         let winner = reports
             .iter()
@@ -249,6 +217,7 @@ impl Replacement<'_> {
                 dir.command("recover")
             )
         })?;
+
         let loss = lost_writes::assess(dir, &own, &fence);
         if !loss.is_none() && !self.config.discard_writes {
             bail!(Refused(format!(
@@ -281,9 +250,61 @@ impl Replacement<'_> {
     }
 }
 
+fn list_members(source: &Source) -> Result<Vec<Peer>> {
+    let client = source.client.with_timeout(RESPONSE_LIMIT);
+    let list = source.call(client.member_list(MemberListRequest { linearizable: true }))?;
+    let peers = list.members.into_iter().map(|listed| Peer {
+        id: listed.id,
+        name: listed.name,
+        urls: listed.peer_urls,
+        is_learner: listed.is_learner,
+    });
+    Ok(peers.collect())
+}
+
+/// Refuses a peer whose snapshot would be rejected after `old` has been removed.
+fn check_version(source: &Source, old: MemberId) -> Result<()> {
+    let client = source.client.with_timeout(RESPONSE_LIMIT);
+    let version = source.call(client.status(Default::default()))?.version;
+    ensure!(
+        membership::Version::parse(&version)
+            .is_none_or(|it| !it.has(api::release::Capability::V2Api)),
+        "the peer runs etcd {version}, whose snapshots lack the v2 API keys: try a peer that \
+         runs oxetcd, or remove this member with `{}`, and add it again with an empty data \
+         directory",
+        source.etcdctl.member("remove", old.0)
+    );
+    Ok(())
+}
+
+fn remove(source: &Source, old: MemberId) -> Result<()> {
+    let request = MemberRemoveRequest { id: old.0 };
+    with_retries(source, async |client| match client.member_remove(request).await {
+        // The request of an interrupted run was applied after the members were listed.
+        Err(error) if error.is(Error::MemberNotFound) => Ok(()),
+        removed => removed.map(drop),
+    })
+}
+
+/// Downloads a snapshot that has the member `id`, and begins that member's WAL with it.
+fn write_snapshot(source: &Source, staged: &Staged, id: MemberId) -> Result<Received> {
+    let snap = staged.snap();
+    let path = snap.join("tmp-rebuild");
+    source.download(&path)?;
+    let snapshot = Received::check(&path, source.cluster)?;
+    ensure!(snapshot.has_member(id), "the peer has not applied the new member yet");
+    snapshot.place(&snap)?;
+
+    let mut wal = staged.create_wal(&Metadata { node_id: id.0, cluster_id: source.cluster.0 })?;
+    let state = HardState { term: snapshot.term, vote: 0, commit: snapshot.index };
+    snapshot.record(&mut wal, &snap, &state)?;
+    wal.close()?;
+    Ok(snapshot)
+}
+
 /// Retries a membership change while the members have not been connected for long enough, or while
-/// the new ID is that of a removed member: etcd and earlier releases derive it from the current
-/// second.
+/// the new ID is that of a removed member: etcd and builds before commit 4c80c8f7 derive it from
+/// the current second.
 fn with_retries<T>(
     source: &Source,
     change: impl AsyncFn(client::client::Client) -> Result<T, client::error::Error>,
@@ -303,23 +324,4 @@ fn with_retries<T>(
             }
         }
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::tolerates_another_voter;
-
-    #[test]
-    fn a_voter_is_added_only_if_the_running_voters_remain_a_quorum() {
-        for voters in 1..=7 {
-            for running in 1..=voters {
-                let is_quorum = 2 * running > voters + 1;
-                assert_eq!(
-                    tolerates_another_voter(voters, running),
-                    is_quorum,
-                    "{running} of {voters}"
-                );
-            }
-        }
-    }
 }
