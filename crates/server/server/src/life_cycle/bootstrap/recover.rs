@@ -1,21 +1,29 @@
 //! Opens the WAL at its newest snapshot, loads the matching backend, and reads the entries that
 //! follow.
+//!
+//! [`recover`] takes three steps:
+//!
+//! 1. It opens the files, and completes what a crash has interrupted. That gives the [`Evidence`].
+//! 2. [`Plan::make`] decides with which Raft state the member continues. It does no I/O.
+//! 3. It carries out `--force-new-cluster`, and hands the parts to the member.
 
 use std::{path::Path, sync::Arc};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, bail};
 use api::{
     ids::{ClusterId, MemberId, RaftIndex, Term},
-    raftpb::{self, Entry, EntryType},
+    raftpb::{self, ConfState, Entry, EntryType, HardState},
     walpb,
 };
 use apply::StateMachine;
 use backend::{Backend, schema::meta};
+use membership::Membership;
 use raft_node::Recovered;
 use wal::{Keep, LogOutline, Wal};
 
 use super::{
-    Identity, Parts, check_learners, force, initial, pairing, reversible, takeover, wal_options,
+    Identity, LostWal, Parts, check_learners, force, initial, pairing, reversible, takeover,
+    wal_options,
 };
 use member_runtime::{operations::v2, threads::snapshots};
 
@@ -30,21 +38,126 @@ pub(super) fn recover(
     backend: Arc<dyn Backend>,
     identity: Option<Identity>,
 ) -> Result<Parts> {
-    let snap_dir = settings.data_dir.join("member/snap");
-    let records =
-        Wal::newest_snapshots(&**fs, &settings.wal_dir).context("failed to read the WAL")?;
-    catch_up(&**fs, &*backend, &snap_dir, records.last())?;
-    let is_reversible = settings.dir().is_reversible();
-    // etcd needs a database from the leader until its own has been renewed.
-    if !is_reversible {
-        snapshots::remove_covered(&snap_dir, RaftIndex(applied(&*backend)?));
+    let at = starting_snapshot(settings, &**fs, &*backend)?;
+    let (mut wal, log) = open_wal(settings, fs, &*backend, &at)?;
+    let (machine, applied) = load_state(settings, fs, &backend, &at, &log)?;
+    let membership = machine.shared().membership().clone();
+    let last = log.entries.last().map_or(log.start.0, |entry| RaftIndex(entry.index));
+
+    let evidence =
+        Evidence { snapshot: &at, logged: log.hard_state, last, applied, membership: &membership };
+    let Plan { mut hard_state, conf_state } = Plan::make(&evidence)?;
+    check_learners(settings, membership.members())?;
+
+    let member = MemberId(log.metadata.node_id);
+    let cluster = ClusterId(log.metadata.cluster_id);
+    let (applied, _) = applied;
+    let had_data = identity.is_none();
+    let mut entries = log.entries;
+    if settings.config.force_new_cluster() && had_data && force::applies(last.0) {
+        force::make_alone(member, &membership, applied, &mut hard_state, &mut entries, &mut wal)?;
     }
-    let at = newest_covered(&*backend, &settings.dir(), records)?;
+    if had_data {
+        tracing::info!(
+            "cluster-id" = %cluster,
+            "local-member-id" = %member,
+            "commit-index" = hard_state.commit,
+            "restarting local member"
+        );
+    }
+
+    let (remotes, founders) =
+        identity.map_or_else(Default::default, |first| (first.remotes, first.founders));
+    let members = membership.members().count().max(remotes.len()).max(added(&entries));
+    let recorded = RaftIndex(at.index);
+    let snapshot = (log.start.0, log.start.1, conf_state);
+    Ok(Parts {
+        reversible: reversible::open(settings, &*backend, &log.outline)?,
+        member,
+        cluster,
+        backend,
+        machine,
+        wal,
+        recovered: Recovered { snapshot, hard_state, entries, applied: applied.max(recorded) },
+        recorded,
+        remotes,
+        founders,
+        members,
+        had_data,
+    })
+}
+
+/// What the WAL and the backend say.
+struct Evidence<'a> {
+    /// The WAL's newest snapshot record.
+    snapshot: &'a walpb::Snapshot,
+    logged: HardState,
+    /// The WAL's last entry.
+    last: RaftIndex,
+    /// The backend's last entry.
+    applied: (RaftIndex, Term),
+    /// The members in the backend.
+    membership: &'a Membership,
+}
+
+/// The state with which Raft continues.
+struct Plan {
+    hard_state: HardState,
+    conf_state: ConfState,
+}
+
+impl Plan {
+    fn make(evidence: &Evidence) -> Result<Plan, LostWal> {
+        let Evidence { snapshot, logged, last, applied: (applied, term), membership } = *evidence;
+        if applied > last {
+            return Err(LostWal::EndsEarly { applied: applied.0, last: last.0 });
+        }
+
+        // Entries that the backend has applied were committed, even if the WAL lost that index.
+        let hard_state = HardState {
+            commit: logged.commit.max(applied.0),
+            term: logged.term.max(term.0),
+            vote: logged.vote,
+        };
+        let conf_state = match membership.members().next() {
+            Some(_) => membership.conf_state(),
+            None => snapshot.conf_state.clone().unwrap_or_default(),
+        };
+        Ok(Plan { hard_state, conf_state })
+    }
+}
+
+/// Brings the backend up to the WAL's newest snapshot record, and returns that record.
+fn starting_snapshot(
+    settings: &Settings,
+    fs: &dyn vfs::Fs,
+    backend: &dyn Backend,
+) -> Result<walpb::Snapshot> {
+    let snap_dir = settings.data_dir.join("member/snap");
+    let records = Wal::newest_snapshots(fs, &settings.wal_dir).context("failed to read the WAL")?;
+    catch_up(fs, backend, &snap_dir, records.last())?;
+
+    // etcd needs a database from the leader until its own has been renewed.
+    if !settings.dir().is_reversible() {
+        snapshots::remove_covered(&snap_dir, RaftIndex(applied(backend)?));
+    }
+    newest_covered(backend, &settings.dir(), records)
+}
+
+/// Opens the WAL after the snapshot `at`. An empty WAL of a new cluster gets its first entries,
+/// which the outline does not include.
+fn open_wal(
+    settings: &Settings,
+    fs: &Arc<dyn vfs::Fs>,
+    backend: &dyn Backend,
+    at: &walpb::Snapshot,
+) -> Result<(Wal, wal::Recovered)> {
     let log_bytes_max = settings.limits.raft_log_bytes_max() as u64;
-    let keep = Keep::for_restart(RaftIndex(applied(&*backend)?), log_bytes_max);
-    let (mut wal, log) =
-        Wal::open_keeping(fs.clone(), &settings.wal_dir, &at, wal_options(settings), keep)
+    let keep = Keep::for_restart(RaftIndex(applied(backend)?), log_bytes_max);
+    let (mut wal, mut log) =
+        Wal::open_keeping(fs.clone(), &settings.wal_dir, at, wal_options(settings), keep)
             .context("failed to open the WAL")?;
+
     if let Some(repaired) = &log.repaired {
         tracing::info!(?repaired, "repaired WAL");
     }
@@ -55,85 +168,49 @@ pub(super) fn recover(
             "repaired a flipped bit in the length of a WAL record; the disk may be failing"
         );
     }
-    let mut hard_state = log.hard_state;
-    let mut entries = log.entries;
+
     if log.outline.last().0 == RaftIndex(0)
         && let Some(first) = initial::first_entries(settings, &log.metadata)?
     {
-        (hard_state, entries) = first;
-        wal.save(Some(&hard_state), &entries).context("failed to write the WAL")?;
+        (log.hard_state, log.entries) = first;
+        wal.save(Some(&log.hard_state), &log.entries).context("failed to write the WAL")?;
     }
-    let member = MemberId(log.metadata.node_id);
-    let cluster = ClusterId(log.metadata.cluster_id);
-    if !is_reversible {
-        takeover::repair_members(settings, &snap_dir, &*backend, &at, &log.outline)
+    Ok((wal, log))
+}
+
+/// Loads the backend, and also returns its last entry. Fails if it does not belong to the WAL.
+fn load_state(
+    settings: &Settings,
+    fs: &Arc<dyn vfs::Fs>,
+    backend: &Arc<dyn Backend>,
+    at: &walpb::Snapshot,
+    log: &wal::Recovered,
+) -> Result<(StateMachine, (RaftIndex, Term))> {
+    let snap_dir = settings.data_dir.join("member/snap");
+    if !settings.dir().is_reversible() {
+        takeover::repair_members(settings, &snap_dir, &**backend, at, &log.outline)
             .context("failed to check the members in the backend")?;
     }
-    let config = apply_config(settings, member, cluster);
+
+    let ids = log.metadata;
+    let config = apply_config(settings, MemberId(ids.node_id), ClusterId(ids.cluster_id));
     let dir = member_runtime::threads::checkpoint_loop::dir(fs, &snap_dir, settings.limits.cpus);
-    let (mut machine, (applied, applied_term)) =
-        StateMachine::open_from(backend.clone(), config, Some(&dir))
-            .context("failed to load the backend")?;
+    let (mut machine, applied) = StateMachine::open_from(backend.clone(), config, Some(&dir))
+        .context("failed to load the backend")?;
+
     let pair = pairing::Pair {
-        applied: (applied, applied_term),
+        applied,
         has_revisions: machine.shared().store.revision() > 1,
         snapshot: at.index,
         start: log.start,
-        entries: &entries,
-        commit: hard_state.commit,
+        entries: &log.entries,
+        commit: log.hard_state.commit,
     };
     pairing::check(settings, &snap_dir, pair)?;
-    let snapshot = snapshot_at(&**fs, &snap_dir, &at);
-    seed_v2(settings, &*backend, snapshot.as_ref(), &mut machine, &log.outline)?;
-    let last = entries.last().map_or(log.start.0.0, |entry| entry.index);
-    ensure!(applied.0 <= last, super::LostWal::EndsEarly { applied: applied.0, last });
-    // Entries that the backend has applied were committed, even if the WAL lost the commit index.
-    hard_state.commit = hard_state.commit.max(applied.0);
-    hard_state.term = hard_state.term.max(applied_term.0);
-    let shared = machine.shared();
-    let membership = shared.membership();
-    check_learners(settings, membership.members())?;
-    if settings.config.force_new_cluster() && identity.is_none() && force::applies(last) {
-        force::make_alone(member, &membership, applied, &mut hard_state, &mut entries, &mut wal)?;
-    }
-    let known = membership.members().count();
-    let conf_state = match known {
-        0 => at.conf_state.clone().unwrap_or_default(),
-        _ => membership.conf_state(),
-    };
-    drop(membership);
-    let had_data = identity.is_none();
-    if had_data {
-        tracing::info!(
-            "cluster-id" = %cluster,
-            "local-member-id" = %member,
-            "commit-index" = hard_state.commit,
-            "restarting local member"
-        );
-    }
-    let (remotes, founders) =
-        identity.map_or_else(Default::default, |first| (first.remotes, first.founders));
-    let recovered = Recovered {
-        snapshot: (log.start.0, log.start.1, conf_state),
-        hard_state,
-        entries,
-        applied: RaftIndex(applied.0.max(at.index)),
-    };
-    let members = known.max(remotes.len()).max(added(&recovered.entries));
-    Ok(Parts {
-        reversible: reversible::open(settings, &*backend, &log.outline)?,
-        member,
-        cluster,
-        backend,
-        machine,
-        wal,
-        recovered,
-        recorded: RaftIndex(at.index),
-        remotes,
-        founders,
-        members,
-        had_data,
-    })
+
+    let snapshot = snapshot_at(&**fs, &snap_dir, at);
+    seed_v2(settings, &**backend, snapshot.as_ref(), &mut machine, &log.outline)?;
+    Ok((machine, applied))
 }
 
 /// Counts the membership changes in the WAL, which estimates the cluster size before anything is
@@ -193,12 +270,14 @@ fn catch_up(
         // The caller reports a missing or outdated backend.
         return Ok(());
     }
+
     tracing::info!(
         path = %path.display(),
         "snapshot-index" = newest.index,
         "applied-index" = applied,
         "replacing the backend with a snapshot from the leader"
     );
+
     let db = peers::received::open(fs, &path)
         .with_context(|| format!("failed to read {}", path.display()))?;
     let at = (RaftIndex(newest.index), Term(newest.term));
@@ -253,6 +332,7 @@ fn newest_covered(
         if applied == 0 {
             bail!("database file ({}) of the backend is missing; {remedy}", path.display());
         }
+
         let takeover = match dir.has_database() {
             true => format!(
                 ". If etcd has run on this data dir, rename the backend to {} and start again to \
@@ -267,6 +347,7 @@ fn newest_covered(
             path.display()
         );
     }
+
     let newest = records.into_iter().max_by_key(|snapshot| snapshot.index);
     newest.context("the WAL has no snapshot record")
 }
