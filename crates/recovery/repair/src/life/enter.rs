@@ -131,6 +131,7 @@ async fn found(host: &impl Starting, own: &Confirmation) -> Result<Outcome, Stri
     if let Some(advice) = founding::called_by(own, &host.callers().await) {
         return Ok(Outcome::Wait(advice));
     }
+
     let staged = match host.stage(true).await {
         Ok(Some(staged)) => staged,
         Ok(None) => return Ok(Outcome::Interrupted),
@@ -140,6 +141,7 @@ async fn found(host: &impl Starting, own: &Confirmation) -> Result<Outcome, Stri
         Ok(is_restored) => is_restored,
         Err(error) => return Ok(Outcome::Unable(error)),
     };
+
     let mut confirmed = Vec::new();
     loop {
         let (others, _) = host.survey(flags.other_listed()).await;
@@ -152,6 +154,7 @@ async fn found(host: &impl Starting, own: &Confirmation) -> Result<Outcome, Stri
     if let Some(advice) = founding::called_by(own, &host.callers().await) {
         return Ok(Outcome::Wait(advice));
     }
+
     host.found(staged, is_restored).await?;
     host.record_source(&flags.restore_from).await?;
     Ok(Outcome::Replaced)

@@ -84,12 +84,14 @@ impl Gate {
         if !race(announce, async { Err(self.watch(host).await) }).await? {
             return Ok(false);
         }
+
         // A sole voter has needed nobody to get this far, and its list may lack the rest of its
         // cluster.
         if auto && host.view().await.is_sole_voter() {
             host.listen().await;
             history::check(host).await?;
         }
+
         host.show_service(Service::Imminent).await;
         while auto && !self.review(host).await? {
             host.sleep(PAUSE_MS).await;
@@ -120,11 +122,13 @@ impl Gate {
             self.advise(host, &view, stuck::way_out_alone(flags, &view)).await;
             return Ok(true);
         };
+
         let Some(own) = host.report().await else { return Ok(false) };
         let listed = peers.len();
         peers.extend(callers);
         let (seen, _) = host.survey(peers).await;
         let (others, callers) = seen.split_at(listed);
+
         let roster = if own.own().is_none() { host.roster().await } else { Vec::new() };
         let way_out = stuck::way_out(flags, &view, &own, others);
         match founding::review(&own, &flags.name, &roster, others, callers) {

@@ -1,4 +1,5 @@
-//! The machine's actions, and the observations that they return. An error is a complete sentence.
+//! The machine's actions, and the observations that they return. An error is a complete sentence,
+//! which the machine passes on without reading it.
 
 #![allow(async_fn_in_trait, reason = "each driver is a concrete type, which decides about `Send`")]
 
@@ -160,7 +161,7 @@ pub enum Query {
 /// The result of asking a member for its report.
 pub enum Reply {
     Report(Box<MemberReport>),
-    /// It runs etcd, or an earlier release.
+    /// It has no path for reports, like etcd and the build of commit 60551bf.
     Unsupported,
     Silent,
 }

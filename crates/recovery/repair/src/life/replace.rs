@@ -77,12 +77,15 @@ impl Application {
         if let Err(outcome) = self.ask(host, true).await {
             return Ok(outcome);
         }
+
+        // Staging comes first, so that a full disk cannot cost the member its place.
         let staged = match host.stage(false).await {
             Ok(Some(staged)) => staged,
             Ok(None) => return Ok(Outcome::Interrupted),
             Err(error) => return Ok(Outcome::Unable(error)),
         };
         host.log(Event::Staged);
+
         for _ in 0..STEPS_MAX {
             let (member, roster) = match self.ask(host, false).await {
                 Ok(Decision::Join { new_id, members }) => (new_id, members),
@@ -137,6 +140,7 @@ pub(super) async fn heal(
     host.show(own, Activity::Healing).await;
     let target = Fence { by: own.cluster, recoveries: own.recoveries.clone(), ..Fence::default() };
     let application = Application::new(host, own, &target, Route::Heal, Aside::Corrupt).await;
+
     loop {
         let advice = match application.attempt(host).await? {
             Outcome::Replaced => return Ok(OPEN),
@@ -165,6 +169,8 @@ pub(super) async fn heal(
         };
         host.wait_for(&advice).await;
         host.sleep(PAUSE_MS).await;
+
+        // The cluster may have been recovered without this member meanwhile.
         let replies = host.ask(&application.others, Query::Plain).await;
         let winner = fencing::find_winner(host, own, None, &application.others, &replies).await;
         if let Some(mark) = winner {
@@ -187,6 +193,7 @@ pub(super) async fn rejoin(
     host.show(own, Activity::Fenced).await;
     let new_id = host.random_id().await;
     let mut is_logged = false;
+
     while !host.has_changed().await {
         let urls = other_urls(host, own, &mark.peer_urls).await;
         let others = reports(host, &urls, Query::Plain).await;
@@ -196,6 +203,7 @@ pub(super) async fn rejoin(
             host.sleep(INTERVAL_MS).await;
             continue;
         }
+
         let loss = loss::assess(own, log.as_ref(), &mark.recoveries);
         let refusal = fencing::refusal(own, &mark, loss);
         match (loss.is_none(), flags.heals, flags.auto) {
@@ -212,13 +220,8 @@ pub(super) async fn rejoin(
             let cause = fencing::cause(own, &mark);
             host.log(Event::Rejoining(&format!("{cause}; this member {loss}")));
         }
-        let mut application =
-            Application::new(host, own, &mark, Route::Rejoin, Aside::Fenced).await;
-        if flags.auto {
-            // Rejoining would wait for former members that may no longer be listed.
-            application.route = Route::Join;
-            application.request.member = new_id;
-        }
+
+        let application = apply_to_winner(host, own, &mark, new_id).await;
         match application.attempt(host).await? {
             Outcome::Replaced => return Ok(OPEN),
             Outcome::Gone if flags.auto => break,
@@ -236,6 +239,21 @@ pub(super) async fn rejoin(
         host.sleep(PAUSE_MS).await;
     }
     Ok(State::Examining)
+}
+
+async fn apply_to_winner(
+    host: &impl Starting,
+    own: &MemberReport,
+    mark: &Fence,
+    new_id: u64,
+) -> Application {
+    let mut application = Application::new(host, own, mark, Route::Rejoin, Aside::Fenced).await;
+    if host.flags().auto {
+        // Rejoining would wait for former members that may no longer be listed.
+        application.route = Route::Join;
+        application.request.member = new_id;
+    }
+    application
 }
 
 /// Adds the way out to the reason why the cluster that has fenced a member does not admit it.
@@ -263,6 +281,7 @@ pub(super) async fn start_empty(host: &impl Starting) -> Result<State, Advice> {
     host.watch_dir().await;
     let roster = host.roster().await;
     let (urls, others) = host.flags().addresses(&roster, &own, &[]);
+
     // Only a member that has waited finds it worth the delay to ask about the quorum.
     let mut next_query = Query::Plain;
     let mut has_waited = false;
@@ -273,6 +292,7 @@ pub(super) async fn start_empty(host: &impl Starting) -> Result<State, Advice> {
         if decision != EmptyStart::Ordinary && !std::mem::replace(&mut has_waited, true) {
             host.show(&own, Activity::Empty).await;
         }
+
         match decision {
             EmptyStart::Ordinary => return Ok(OPEN),
             EmptyStart::Refuse(cluster) => return Err(unexpected(cluster)),

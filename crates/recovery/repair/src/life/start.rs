@@ -65,6 +65,7 @@ pub async fn start(host: &impl Starting) -> Result<Opening, Advice> {
     if !flags.heals && !host.is_marked().await {
         return Ok(Opening { is_corrupt: false });
     }
+
     host.show(&host.brief_report().await, Activity::None).await;
     let mut state = State::Examining;
     loop {
