@@ -18,6 +18,7 @@ use crate::{
     healing::{self, Decision, Request, Step},
     leader::View,
     member_report::{Peer, State},
+    obstacle::Obstacle,
     rejoin,
     resize::is_listed,
 };
@@ -72,11 +73,11 @@ pub fn decide(view: &View, route: Route, request: &Request) -> Step {
         Route::Promote => promote(view, MemberId(request.member)),
     };
     let step = next.and_then(|next| guard(view, next));
-    step.unwrap_or_else(|why| Step::Respond(Decision::Wait(why)))
+    step.unwrap_or_else(|why| Step::Respond(Decision::Wait(why.to_string())))
 }
 
 /// Returns the step for `next`, or why it must wait.
-fn guard(view: &View, next: Next) -> Result<Step, String> {
+fn guard(view: &View, next: Next) -> Result<Step, Obstacle> {
     Ok(match next {
         Next::Retire(id) => {
             view.can_do_without(id)?;
@@ -109,49 +110,41 @@ fn update(member: &Member) -> ConfChange {
     }
 }
 
-fn check_place(view: &View) -> Result<(), String> {
+fn check_place(view: &View) -> Result<(), Obstacle> {
     match view.members.learners().next() {
         _ if view.free_places() > 0 => Ok(()),
-        Some(other) => Err(format!(
-            "the learner at {} must be promoted first, or --max-learners must allow another",
-            other.peer_urls.join(",")
-        )),
-        None => Err("--max-learners allows no learner".to_owned()),
+        Some(other) => Err(Obstacle::OtherLearner(other.peer_urls.clone())),
+        None => Err(Obstacle::NoLearnerAllowed),
     }
 }
 
 /// The leader may be corrupt, because it can only heal once the learner votes.
-fn check_promotion(view: &View, id: MemberId) -> Result<(), String> {
+fn check_promotion(view: &View, id: MemberId) -> Result<(), Obstacle> {
     let stages = view.health(view.leader).zip(view.health(id));
     let keeps_data = stages.is_some_and(|(own, learner)| may_vote(own.stage, learner.stage));
     if !keeps_data || !view.is_healthy(id) {
-        return Err("it has not caught up with the leader".to_owned());
+        return Err(Obstacle::Behind);
     }
 
     let voters = view.members.voters().count() + 1;
     let healthy = view.healthy_voters().count() + 1;
     match healthy > voters / 2 {
         true => Ok(()),
-        false => Err(format!(
-            "with this member, only {healthy} of {voters} voters would be intact and up to date, \
-             which is not a quorum"
-        )),
+        false => Err(Obstacle::PromotionCostsQuorum { healthy, voters }),
     }
 }
 
 /// Fails if the last `etcdutl resize` has left out the member at `urls`.
-pub(crate) fn check_wanted(view: &View, urls: &[String]) -> Result<(), String> {
+pub(crate) fn check_wanted(view: &View, urls: &[String]) -> Result<(), Obstacle> {
     match &view.wanted {
         Some(list) if !is_listed(list, urls) && !is_on(Mutant::SurplusReturns) => {
-            Err("the last `etcdutl resize` did not list this member; stop the member, or run that \
-             command with a list that has it"
-                .to_owned())
+            Err(Obstacle::Unlisted)
         }
         _ => Ok(()),
     }
 }
 
-fn join(view: &View, request: &Request, was_removed: bool) -> Result<Next, String> {
+fn join(view: &View, request: &Request, was_removed: bool) -> Result<Next, Obstacle> {
     let members = &view.members;
     let id = MemberId(request.member);
 
@@ -172,9 +165,7 @@ fn join(view: &View, request: &Request, was_removed: bool) -> Result<Next, Strin
     }
 
     if was_removed && (!has_list || holder.is_some()) {
-        let why = "this member was removed from the cluster; to add it again, restart it or list \
-                   it in `etcdutl resize`";
-        return Err(why.to_owned());
+        return Err(Obstacle::Removed);
     }
     check_applicant(view, request)?;
 
@@ -188,24 +179,21 @@ fn join(view: &View, request: &Request, was_removed: bool) -> Result<Next, Strin
 }
 
 /// Fails if the request is a late one, or comes from a process that is not at its URLs.
-fn check_applicant(view: &View, request: &Request) -> Result<(), String> {
-    let urls = request.urls.join(",");
+fn check_applicant(view: &View, request: &Request) -> Result<(), Obstacle> {
+    let urls = request.urls.clone();
     let Some(found) = &view.applicant else {
-        return Err(format!(
-            "the leader cannot reach this member at {urls}; check DNS, the firewall and the names \
-             in the peer certificates"
-        ));
+        return Err(Obstacle::Unreachable(urls));
     };
     if found.state != State::Stopped || view.members.member(MemberId(found.member)).is_some() {
-        return Err(format!("member {} is running at {urls}", MemberId(found.member)));
+        return Err(Obstacle::OtherMember { id: MemberId(found.member), urls });
     }
     if found.empty.as_ref().is_some_and(|empty| empty.nonce != request.member) {
-        return Err(format!("another process is running at {urls}"));
+        return Err(Obstacle::OtherProcess(urls));
     }
     Ok(())
 }
 
-fn promote(view: &View, id: MemberId) -> Result<Next, String> {
+fn promote(view: &View, id: MemberId) -> Result<Next, Obstacle> {
     match view.members.member(id).filter(|member| member.is_learner) {
         Some(learner) => check_wanted(view, &learner.peer_urls).map(|()| Next::Promote(id)),
         None => Ok(Next::Gone),

@@ -21,7 +21,7 @@ use api::{
 use membership::{Member, Membership};
 use serde::{Deserialize, Serialize};
 
-use crate::{admission::Next, leader::View, member_report::Peer};
+use crate::{admission::Next, leader::View, member_report::Peer, obstacle::Obstacle};
 
 /// The number of replacements that a member can have. An ID is used up when the replacement is
 /// removed.
@@ -94,12 +94,12 @@ pub(crate) fn is_placeholder(member: &Member) -> bool {
     member.peer_urls.iter().any(|url| url.starts_with(PLACEHOLDER))
 }
 
-pub(crate) fn next(view: &View, request: &Request) -> Result<Next, String> {
+pub(crate) fn next(view: &View, request: &Request) -> Result<Next, Obstacle> {
     let old = MemberId(request.member);
     Ok(match (view.members.member(old), replacement(&view.members, old)) {
         // A member that heals has stopped, so this request comes from a corrupt copy of its data.
         (Some(_), _) if view.health(old).is_some() && !request.dry_run => {
-            return Err("a member with this ID is still running".to_owned());
+            return Err(Obstacle::StillRunning);
         }
 
         // Steps 1 and 2: the corrupt member is still a member.
@@ -133,7 +133,7 @@ fn is_in_the_way(view: &View, corrupt: &Member) -> bool {
 }
 
 /// Fails with the reason if the member cannot be removed safely now.
-fn may_leave(view: &View, old: MemberId, has_replacement: bool) -> Result<(), String> {
+fn may_leave(view: &View, old: MemberId, has_replacement: bool) -> Result<(), Obstacle> {
     view.can_do_without(old)?;
 
     let members = &view.members;
@@ -146,18 +146,16 @@ fn may_leave(view: &View, old: MemberId, has_replacement: bool) -> Result<(), St
     let candidates =
         members.members().map(|member| member.id).filter(|id| !has_replacement || *id < old);
     match members.removed().chain(candidates).find(is_unfinished) {
-        Some(other) => Err(format!("member {other} must finish healing first")),
+        Some(other) => Err(Obstacle::OtherHeals(other)),
         None => Ok(()),
     }
 }
 
-fn add_replacement(members: &Membership, corrupt: &Member) -> Result<Next, String> {
+fn add_replacement(members: &Membership, corrupt: &Member) -> Result<Next, Obstacle> {
     // If a replacement becomes corrupt before its promotion, its own replacement is promoted.
     let votes = !corrupt.is_learner || awaited_vote(members, corrupt.id).is_some();
     let id = replacement_ids(corrupt.id, votes).find(|id| !members.is_removed(*id));
-    let id = id.ok_or_else(|| {
-        format!("healing of this member has already been aborted {REPLACEMENTS_MAX} times")
-    })?;
+    let id = id.ok_or(Obstacle::AbortedTooOften(REPLACEMENTS_MAX))?;
     Ok(Next::add_learner(id, placeholder(corrupt.id)))
 }
 

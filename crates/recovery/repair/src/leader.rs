@@ -8,13 +8,13 @@ use mutants::{Mutant, is_on};
 use crate::{
     founding::{Stage, may_vote},
     member_report::{MemberReport, State},
+    obstacle::Obstacle,
     record::Recovery,
 };
 
 /// The number of entries by which a member may be behind the commit index and count as caught up. A
 /// busy follower has about this many in flight.
 const LAG_MAX: u64 = 1_000;
-const CORRUPT_LEADER: &str = "the leader, which would send the snapshot, has corrupt data";
 /// A learner that has not responded for this long gives up its place to an applicant.
 pub(crate) const SILENT_MS: u64 = 15_000;
 
@@ -114,23 +114,20 @@ impl View {
         self.members.learner_limit().saturating_sub(self.members.learners().count())
     }
 
-    pub(crate) fn check_leader(&self) -> Result<(), String> {
+    pub(crate) fn check_leader(&self) -> Result<(), Obstacle> {
         match self.is_healthy(self.leader) {
             true => Ok(()),
-            false => Err(CORRUPT_LEADER.to_owned()),
+            false => Err(Obstacle::CorruptLeader),
         }
     }
 
     /// Fails with the reason unless the leader and a quorum are healthy without the member `old`.
-    pub(crate) fn can_do_without(&self, old: MemberId) -> Result<(), String> {
+    pub(crate) fn can_do_without(&self, old: MemberId) -> Result<(), Obstacle> {
         let voters = self.members.voters().count();
         let healthy = self.healthy_voters().filter(|voter| voter.id != old).count();
         if healthy <= voters / 2 && !is_on(Mutant::HealingCostsQuorum) {
-            return Err(format!(
-                "without this member, only {healthy} of {voters} voters are intact and up to date, \
-                 which is not a quorum"
-            ));
+            return Err(Obstacle::RemovalCostsQuorum { healthy, voters });
         }
-        if self.leader == old { Err(CORRUPT_LEADER.to_owned()) } else { self.check_leader() }
+        if self.leader == old { Err(Obstacle::CorruptLeader) } else { self.check_leader() }
     }
 }

@@ -28,6 +28,7 @@ pub mod life;
 pub mod log;
 pub mod loss;
 pub mod member_report;
+pub mod obstacle;
 pub mod outdated;
 pub mod plan;
 pub mod record;

@@ -14,6 +14,7 @@ use crate::{
     healing,
     leader::View,
     member_report::{Activity, MemberReport, Peer, State},
+    obstacle::Obstacle,
     record::{Expected, Recovery},
 };
 
@@ -52,7 +53,7 @@ pub(crate) fn reserve(
 }
 
 /// Chooses the next change for the fenced or empty member at `urls`.
-pub(crate) fn next(view: &View, urls: &[String]) -> Result<Next, String> {
+pub(crate) fn next(view: &View, urls: &[String]) -> Result<Next, Obstacle> {
     check_wanted(view, urls)?;
 
     let members = &view.members;
@@ -73,12 +74,11 @@ pub(crate) fn next(view: &View, urls: &[String]) -> Result<Next, String> {
     {
         let name = other.peer.label();
         let id = MemberId(other.replacement);
-        return Err(format!("{name} must finish rejoining first, as member {id}"));
+        return Err(Obstacle::OtherRejoins { name, id });
     }
     let awaits_voter = pending.iter().any(|one| !one.peer.is_learner);
     if own.peer.is_learner && view.free_places() == 1 && awaits_voter {
-        let why = "the voters rejoin first, because --max-learners allows only one more learner";
-        return Err(why.to_owned());
+        return Err(Obstacle::VotersFirst);
     }
 
     let is_learner = !is_on(Mutant::RejoinsAsVoter);

@@ -13,6 +13,7 @@ use crate::{
     healing,
     leader::View,
     member_report::{MemberReport, Peer, State},
+    obstacle::Obstacle,
 };
 
 /// The path on the peer port that takes a [`Request`].
@@ -53,18 +54,10 @@ pub fn is_listed(list: &InitialCluster, urls: &[String]) -> bool {
 }
 
 /// Fails if the list has the name of an unlisted member, which means that it is meant to stay.
-pub fn check_address(list: &InitialCluster, unlisted: &Peer) -> Result<(), String> {
+pub fn check_address(list: &InitialCluster, unlisted: &Peer) -> Result<(), Obstacle> {
     let listed = list.urls_of(&unlisted.name).filter(|_| !unlisted.name.is_empty());
     listed.map_or(Ok(()), |listed| {
-        Err(format!(
-            "the list has {} at {}, but the cluster has it at {}; keep the scheme, host and port, \
-             or first change them with `etcdctl member update`; if a new machine has replaced that \
-             member, first run `etcdctl member remove {}`",
-            unlisted.name,
-            listed.join(","),
-            unlisted.urls.join(","),
-            MemberId(unlisted.id)
-        ))
+        Err(Obstacle::OtherAddress { member: unlisted.clone(), listed: listed.to_vec() })
     })
 }
 
@@ -88,7 +81,7 @@ pub fn surplus(list: &InitialCluster, reports: &[MemberReport]) -> Vec<Peer> {
 pub fn next_step(view: &View, list: &InitialCluster) -> Step {
     let (staying, surplus) = divide(view, list);
     if let Err(why) = surplus.iter().try_for_each(|it| check_address(list, &Peer::from(*it))) {
-        return Step::Wait(why);
+        return Step::Wait(why.to_string());
     }
     let Some(next) = surplus.iter().min_by_key(|it| (!it.is_learner, view.is_healthy(it.id)))
     else {

@@ -63,7 +63,7 @@ pub(crate) fn resize(config: &Resize) -> Result<String> {
 
     let surplus = surplus(list, &reports);
     for peer in &surplus {
-        check_address(list, peer).map_err(anyhow::Error::msg)?;
+        check_address(list, peer)?;
         urls.extend_from_slice(&peer.urls);
     }
     let is_split = reports.iter().any(|one| one.state == State::Serving && one.cluster != cluster);

@@ -21,7 +21,15 @@ use crate::{
 const TRANSFER_PAUSE_MS: u64 = 30_000;
 /// The pause before a member that cannot stage its new directories tries again.
 const REHEARSAL_PAUSE_MS: u64 = 10_000;
-const CANNOT_HEAL: &str = "this member is corrupt and cannot heal, so it keeps serving";
+
+/// Why a corrupt member does not heal now.
+#[derive(Debug, thiserror::Error)]
+enum Delay {
+    #[error("self-healing cannot replace the corrupt member yet: {0}")]
+    NotItsTurn(String),
+    #[error("this member is corrupt and cannot heal, so it keeps serving: {0}")]
+    CannotStage(String),
+}
 
 /// Runs until the member must stop.
 pub async fn monitor(host: &impl Running) -> Stop {
@@ -78,32 +86,39 @@ async fn watch_repairs(host: &impl Running) -> Stop {
     if !host.flags().heals {
         return std::future::pending().await;
     }
-    let auto = host.flags().auto;
+
     let mut transferred_ms = None;
     loop {
         let view = host.view().await;
-        let state = match healing::awaited_vote(&view.members, view.member) {
-            _ if view.is_corrupt => match seek_healing(host, &view, &mut transferred_ms).await {
-                Some(state) => Some(state),
-                None => return Stop::Corrupt,
-            },
-            Some(old) => {
-                request(host, &view, Route::Heal, old, false).await;
-                Some(format!(
-                    "this member replaces voter {old}, and is promoted when it has caught up"
-                ))
+        let mut pause_ms = if view.is_voter() { INTERVAL_MS } else { PAUSE_MS };
+        let state = if view.is_corrupt {
+            let Some(delay) = seek_healing(host, &view, &mut transferred_ms).await else {
+                return Stop::Corrupt;
+            };
+            if let Delay::CannotStage(_) = delay {
+                pause_ms = REHEARSAL_PAUSE_MS;
             }
-            None if auto && is_to_vote(&view) => seek_promotion(host, &view).await,
-            None if auto && view.is_voter() => waiting_members(host, &view).await,
-            None => None,
+            Some(delay.to_string())
+        } else {
+            follow_admissions(host, &view).await
         };
-        let pause_ms = match &state {
-            Some(state) if state.starts_with(CANNOT_HEAL) => REHEARSAL_PAUSE_MS,
-            _ if view.is_voter() => INTERVAL_MS,
-            _ => PAUSE_MS,
-        };
+
         host.show_repair(state).await;
         host.sleep(pause_ms).await;
+    }
+}
+
+/// Asks for an intact learner's promotion. Returns what this member or a listed one waits for.
+async fn follow_admissions(host: &impl Running, view: &View) -> Option<String> {
+    let auto = host.flags().auto;
+    match healing::awaited_vote(&view.members, view.member) {
+        Some(old) => {
+            request(host, view, Route::Heal, old, false).await;
+            Some(format!("this member replaces voter {old}, and is promoted when it has caught up"))
+        }
+        None if auto && is_to_vote(view) => seek_promotion(host, view).await,
+        None if auto && view.is_voter() => waiting_members(host, view).await,
+        None => None,
     }
 }
 
@@ -112,23 +127,24 @@ async fn seek_healing(
     host: &impl Running,
     view: &View,
     transferred_ms: &mut Option<u64>,
-) -> Option<String> {
+) -> Option<Delay> {
     let now_ms = host.now_ms().await;
     let is_due = transferred_ms.is_none_or(|at| now_ms - at > TRANSFER_PAUSE_MS);
     if is_due && view.leads && view.peers().len() > 1 {
         host.hand_over_leadership().await;
         *transferred_ms = Some(host.now_ms().await);
     }
+
     let why = match request(host, view, Route::Heal, view.member, true).await {
         LeaderResponse::Leader(Decision::Wait(why)) => why,
         LeaderResponse::Leader(Decision::Gone) => "it has been removed from the cluster".to_owned(),
         LeaderResponse::NoLeader { is_removed: false } => Route::Heal.no_leader().to_owned(),
         // The member must not stop serving for an attempt that must fail.
         LeaderResponse::Leader(_) | LeaderResponse::NoLeader { .. } => {
-            return host.rehearse().await.err().map(|error| format!("{CANNOT_HEAL}: {error}"));
+            return host.rehearse().await.err().map(Delay::CannotStage);
         }
     };
-    Some(format!("self-healing cannot replace the corrupt member yet: {why}"))
+    Some(Delay::NotItsTurn(why))
 }
 
 /// Returns whether this member is a learner that `--auto-membership` makes a voter.
