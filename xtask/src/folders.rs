@@ -36,6 +36,7 @@ const DETERMINISTIC: &[&str] = &[
     "crates/state",
     "crates/consensus",
     "crates/recovery/backup",
+    "crates/recovery/export",
     "crates/recovery/repair",
 ];
 

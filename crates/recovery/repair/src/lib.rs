@@ -19,7 +19,6 @@
 
 pub mod admission;
 pub mod advice;
-pub mod export;
 pub mod fence;
 pub mod founding;
 pub mod healing;

@@ -23,10 +23,7 @@ pub struct Log<'a> {
     pub(crate) commit: u64,
 }
 
-pub(crate) fn newest_snapshot(
-    fs: &dyn Fs,
-    dir: &Path,
-) -> Result<Option<walpb::Snapshot>, wal::Error> {
+pub fn newest_snapshot(fs: &dyn Fs, dir: &Path) -> Result<Option<walpb::Snapshot>, wal::Error> {
     Ok(Wal::newest_snapshots(fs, dir)?.into_iter().max_by_key(|record| record.index))
 }
 

@@ -238,7 +238,7 @@ async fn run_until(
 /// a downgrade has set.
 async fn close_files(handle: Handle, settings: &Settings, lowered: Option<Version>) {
     let snap_dir = handle.snap_dir.to_owned();
-    let files = repair::export::Files::new(settings.fs.clone(), snap_dir, settings.wal_dir.clone());
+    let files = ::export::Files::new(settings.fs.clone(), snap_dir, settings.wal_dir.clone());
     export::export_if_due(&handle, &files, lowered);
 
     handle.observers().tracer.close().await;

@@ -148,7 +148,7 @@ mutants! {
         "the WAL is read without verifying its checksums";
     FailedSyncIgnored = "failed-sync-ignored", "oxetcd", "wal::Wal", Restart, Rare,
         "a failed sync is treated as successful";
-    OldSegmentsUnverified = "old-segments-unverified", "oxetcd", "repair::export::reversible", Rollback, Rare,
+    OldSegmentsUnverified = "old-segments-unverified", "oxetcd", "export::reversible", Rollback, Rare,
         "a member reports that etcd can start without verifying the WAL before its newest snapshot";
     RecordBeforeStore = "record-before-store", "oxetcd", "member_core::snapshots", Restart, Common,
         "a Raft snapshot is recorded before the backend has committed up to its index";

@@ -10,13 +10,13 @@ use backend::{
     image::Image,
 };
 use datadir::{DataDir, Fence, Repair};
+use export::{EXPORTED_NAME, Files, Target};
 use go_flags::{
     exit::Failure,
     flag::{Flag, Flags, Kind},
     progress::{Progress, Step},
 };
 use membership::Membership;
-use repair::export::{EXPORTED_NAME, Files, Target};
 use repair::tail;
 use vfs::os::OsFs;
 
@@ -104,7 +104,7 @@ fn from_file(
         .map_err(|why| Failure::error(format!("open and lock {}: {why}", path.display())))?;
     let backend = FileStore::new(db)?;
     let version = Membership::load(&*backend.read()?, ClusterId(0), 0)?.cluster_version();
-    let version = version.unwrap_or(repair::export::OLDEST);
+    let version = version.unwrap_or(export::OLDEST);
     if target.release.is_some_and(|release| release < version) {
         return write(dir, Arc::new(backend), target);
     }
@@ -126,7 +126,7 @@ fn write(dir: &DataDir, backend: Arc<dyn Backend>, target: Target) -> Result<Str
 
     let files = Files::new(Arc::new(OsFs), dir.snap(), dir.wal().to_owned());
     let mut progress = None;
-    let done = repair::export::export(&files, backend, target, &mut |bytes, total| {
+    let done = export::export(&files, backend, target, &mut |bytes, total| {
         step = None;
         progress.get_or_insert_with(|| Progress::new("writing the database", total)).add(bytes);
     });
@@ -161,18 +161,16 @@ fn write(dir: &DataDir, backend: Arc<dyn Backend>, target: Target) -> Result<Str
 }
 
 /// Adds the next step to a refusal.
-fn explain(dir: &DataDir, error: repair::export::Error) -> Failure {
+fn explain(dir: &DataDir, error: export::Error) -> Failure {
     match error {
-        repair::export::Error::Log(wal::Error::Locked(_)) => error.into(),
-        repair::export::Error::Log(cause) if cause.is_disk_full() => Failure::error(cause),
-        repair::export::Error::Log(_) | repair::export::Error::Tail(tail::Error::WalBehind(_)) => {
+        export::Error::Log(wal::Error::Locked(_)) => error.into(),
+        export::Error::Log(cause) if cause.is_disk_full() => Failure::error(cause),
+        export::Error::Log(_) | export::Error::Tail(tail::Error::WalBehind(_)) => {
             Failure::error(dir.without_wal(error))
         }
-        repair::export::Error::Tail(tail::Error::OtherHistory(_)) => {
-            Failure::error(dir.without_wal(format_args!(
-                "{error}: specify the WAL of this data directory with --wal-dir"
-            )))
-        }
+        export::Error::Tail(tail::Error::OtherHistory(_)) => Failure::error(dir.without_wal(
+            format_args!("{error}: specify the WAL of this data directory with --wal-dir"),
+        )),
         error => error.into(),
     }
 }

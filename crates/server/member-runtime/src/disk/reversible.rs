@@ -8,9 +8,9 @@ use std::sync::{
 use api::oxetcdpb::Reversibility;
 use backend::engine::DbFile;
 use datadir::DataDir;
+use export::reversible::{Activity, Facts, Mirror, Status};
 use membership::{Membership, Version};
 use parking_lot::Mutex;
-use repair::export::reversible::{Activity, Facts, Mirror, Status};
 
 use crate::common::clock;
 
@@ -52,8 +52,8 @@ impl Reversible {
     /// its version to its peers. That holds the cluster version, whichever program leads.
     pub fn release(&self, members: &Membership) -> Option<Version> {
         let first = self.release.filter(|_| !self.is_finalized.load(Ordering::SeqCst))?;
-        let is_decided = members.cluster_version() >= Some(repair::export::OLDEST);
-        Some(if is_decided { repair::export::release_of(members) } else { first })
+        let is_decided = members.cluster_version() >= Some(export::OLDEST);
+        Some(if is_decided { export::release_of(members) } else { first })
     }
 
     /// Returns whether etcd can start now, if the migration is reversible. It never waits for a

@@ -1,5 +1,5 @@
 //! The thread that maintains etcd's database while a migration is reversible, by the rules of
-//! `repair::export::reversible`.
+//! `export::reversible`.
 
 use std::{
     io,
@@ -14,16 +14,13 @@ use backend::{
     engine::{DB_NAME, DbFile, STORE_NAME, Share, free_disk_space},
 };
 use config::GoDuration;
+use export::reversible::{Facts, Member, Mirror, Step};
 use member_core::snapshots::Recording;
-use repair::export::reversible::{Facts, Member, Mirror, Step};
 
 use super::snapshots;
 use crate::{
     common::{NodeEvent, Pacer, clock},
-    disk,
-};
-use crate::{
-    disk::{reversible::Start, space::keeper},
+    disk::{self, reversible::Start, space::keeper},
     handle::Handle,
 };
 
@@ -145,8 +142,8 @@ fn lock(handle: &Handle) -> Option<DbFile> {
 
 fn facts(handle: &Handle) -> Facts {
     let release = handle.store.reversible.release(&handle.shared().membership());
-    let release = release.unwrap_or(repair::export::NEWEST);
-    let has_v2_data = repair::export::check_v2_keys(&handle.shared().v2(), release).is_err();
+    let release = release.unwrap_or(export::NEWEST);
+    let has_v2_data = export::check_v2_keys(&handle.shared().v2(), release).is_err();
     let has_alarm = (handle.shared().alarms().list(AlarmType::Corrupt as i32))
         .any(|alarm| alarm.member_id == handle.member().0);
     Facts {

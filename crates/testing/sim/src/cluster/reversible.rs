@@ -6,12 +6,12 @@ use std::{io, sync::Arc};
 use api::{ids::RaftIndex, range::KeyRange};
 use apply::{Context, StateMachine};
 use backend::{Backend, ReadTx, engine::DB_NAME, image, mem::MemBackend, schema};
-use member_core::{snapshots::Recording, transfer::received};
-use mvcc::RangeQuery;
-use repair::export::{
+use export::{
     Files,
     reversible::{Facts, Limits, Member, Mirror, Step},
 };
+use member_core::{snapshots::Recording, transfer::received};
+use mvcc::RangeQuery;
 use vfs::Fs;
 use wal::{Keep, LogOutline, Wal};
 
@@ -116,7 +116,7 @@ impl Live {
         let Some(mut mirror) = env.mirror.take() else { return Ok(()) };
         let facts = Facts {
             applied,
-            release: repair::export::OLDEST,
+            release: export::OLDEST,
             has_v2_data: false,
             is_corrupt: false,
             // A run is too short to write twice the size of its backend more than once.

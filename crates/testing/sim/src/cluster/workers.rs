@@ -69,7 +69,7 @@ pub(super) struct Environment {
     pub(super) next_commit: Schedule,
     pub(super) watching: Watching,
     pub(super) waiters: Waiters,
-    pub(super) mirror: Option<repair::export::reversible::Mirror>,
+    pub(super) mirror: Option<export::reversible::Mirror>,
     /// Whether databases from the leader are kept until the mirror removes them.
     pub(super) is_holding: bool,
     /// The size that the quota counts, as of the last flush.

@@ -337,7 +337,7 @@ fn newest_covered(
             true => format!(
                 ". If etcd has run on this data dir, rename the backend to {} and start again to \
                  take over `db`. Otherwise,",
-                repair::export::EXPORTED_NAME
+                export::EXPORTED_NAME
             ),
             false => ";".to_owned(),
         };

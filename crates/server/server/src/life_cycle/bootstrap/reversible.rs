@@ -15,16 +15,16 @@ use backend::{
     schema::{cluster, meta},
 };
 use datadir::Reversible;
+use export::{
+    Files,
+    reversible::{Limits, Mirror},
+};
 use futures_util::future::join_all;
 use member_runtime::{
     common::clock, disk::reversible::Start, peers::client::PeerClient,
     threads::mirror_loop::RETRY_MS,
 };
 use membership::{InitialCluster, Membership, Version};
-use repair::export::{
-    Files,
-    reversible::{Limits, Mirror},
-};
 use wal::{Keep, LogOutline, Wal};
 
 use crate::settings::Settings;
@@ -43,7 +43,7 @@ pub(super) fn mark(settings: &Settings, release: Version) -> Result<()> {
     if dir.is_reversible() {
         return Ok(());
     }
-    let release = release.clamp(repair::export::OLDEST, repair::export::NEWEST);
+    let release = release.clamp(export::OLDEST, export::NEWEST);
     if requested(settings).is_some_and(|requested| requested != release) {
         tracing::warn!(
             release = release.short(),

@@ -48,7 +48,7 @@ impl Takeover {
     /// Completes the takeover once the member has started. A reversible member also removes its
     /// former backend, because the operator is never asked to.
     pub(crate) fn finish(self) {
-        let former = self.snap_dir.join(repair::export::EXPORTED_NAME);
+        let former = self.snap_dir.join(export::EXPORTED_NAME);
         if self.is_reversible
             && former.exists()
             && let Err(error) = fs::remove_dir_all(&former)
@@ -137,13 +137,13 @@ fn import_making_room(
     let imported = match import(adoption, snap_dir, options) {
         // Every restart during a downgrade exports and takes over, and `db` is newer than both
         // copies.
-        Err(backend::Error::Full(_)) if snap_dir.join(repair::export::EXPORTED_NAME).exists() => {
+        Err(backend::Error::Full(_)) if snap_dir.join(export::EXPORTED_NAME).exists() => {
             tracing::warn!(
                 "not enough disk space to import the database; removing the backends from before \
                  the last export"
             );
             let _none = fs::remove_file(snap_dir.join(ADOPTED_NAME));
-            fs::remove_dir_all(snap_dir.join(repair::export::EXPORTED_NAME))?;
+            fs::remove_dir_all(snap_dir.join(export::EXPORTED_NAME))?;
             import(adoption, snap_dir, options)
         }
         imported => imported,

@@ -1,10 +1,9 @@
 //! Exports the data directory when a member stops during a downgrade, because the older release of
 //! etcd will open it next (docs/start/rollback.md).
 
-use membership::Version;
-use repair::export::{Files, Target};
-
+use export::{Files, Target};
 use member_runtime::handle::Handle;
+use membership::Version;
 
 /// Tracks the cluster version until the member stops, and returns the last one that resulted from a
 /// downgrade.
@@ -41,12 +40,12 @@ pub(crate) fn export_if_due(handle: &Handle, files: &Files, seen: Option<Version
         "exporting the data dir for etcd; if this is interrupted, run etcdutl export"
     );
     let target = Target { release: Some(release), all_stopped: false };
-    match repair::export::export(files, handle.store.backend.clone(), target, &mut |_, _| {}) {
+    match export::export(files, handle.store.backend.clone(), target, &mut |_, _| {}) {
         Ok(done) => tracing::info!(
             "target-version" = %release,
             bytes = done.bytes,
             "consistent-index" = done.tail.applied,
-            "former-store" = repair::export::EXPORTED_NAME,
+            "former-store" = export::EXPORTED_NAME,
             "exported the data dir for etcd"
         ),
         Err(error) => tracing::error!(

@@ -79,7 +79,7 @@ fn announce_downgrade(handle: &StoreHandle, target: Version) {
         "server-version" = api::version::SERVER,
         "The server is ready to downgrade"
     );
-    if let Err(error) = repair::export::check_v2_keys(&handle.status.shared.v2(), target) {
+    if let Err(error) = export::check_v2_keys(&handle.status.shared.v2(), target) {
         tracing::warn!(%error, "the data dir cannot be exported for the target version yet");
     }
 }

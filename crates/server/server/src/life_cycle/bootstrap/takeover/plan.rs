@@ -19,9 +19,10 @@ use backend::{
     engine::{self, Adoption},
     schema::meta,
 };
+use export::EXPORTED_NAME;
 use member_runtime::peers;
 use membership::{Membership, Version};
-use repair::{export::EXPORTED_NAME, member_report::Position};
+use repair::member_report::Position;
 use wal::{Keep, Recovered, Wal};
 
 use super::{

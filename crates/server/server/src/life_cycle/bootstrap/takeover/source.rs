@@ -14,8 +14,8 @@ use api::{
     walpb,
 };
 use backend::{Backend, engine, schema::meta};
+use export::{EXPORTED_NAME, OLDEST, release_of};
 use membership::{Membership, Version};
-use repair::export::{EXPORTED_NAME, OLDEST, release_of};
 use wal::{Keep, LogOutline, Wal};
 
 use crate::{

@@ -37,20 +37,18 @@ use backend::{
 };
 use member_core::{snapshots::Recording, transfer};
 use membership::Membership;
+use repair::log::newest_snapshot;
 use vfs::{File, OpenMode};
 use wal::{Keep, LogOutline, Wal};
 
 use crate::{
-    export::{
-        Error, Files, OLDEST, UNFINISHED_DB, database, error::failed, plan, rename, write_snap,
-    },
-    log::newest_snapshot,
+    Error, Files, OLDEST, UNFINISHED_DB, database, error::failed, plan, rename, write_snap,
 };
+use segments::Segments;
+use verification::Verification;
 
 pub use activity::Activity;
-use segments::Segments;
 pub use status::{Database, Facts, Limits, Status};
-use verification::Verification;
 
 /// The free space that a renewal must leave for writes.
 const FREE_BYTES_MIN: u64 = 48 << 20;

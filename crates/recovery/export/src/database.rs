@@ -11,7 +11,7 @@ use backend::{
 };
 use vfs::{Fs, OpenMode, os::WriteBehind};
 
-use crate::export::{
+use crate::{
     UNFINISHED_DB,
     error::{Error, failed},
 };

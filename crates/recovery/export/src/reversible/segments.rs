@@ -10,7 +10,7 @@ use super::{
     Facts, Status,
     verification::{PAUSE_MS, STEP_BYTES},
 };
-use crate::export::Files;
+use crate::Files;
 
 #[derive(Default)]
 pub(super) struct Segments {

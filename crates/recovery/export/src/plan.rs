@@ -1,7 +1,6 @@
 //! Decides whether an etcd release can start from a backend and its WAL, and what the export must
 //! write for it.
 
-use crate::{log::Log, member_report::Position};
 use api::{
     etcdserverpb::InternalRaftRequest,
     ids::{ClusterId, MemberId, Term},
@@ -15,8 +14,9 @@ use backend::{
 };
 use membership::{Downgrade, Membership, Version};
 use prost::Message;
+use repair::{log::Log, member_report::Position};
 
-use crate::export::error::Error;
+use crate::error::Error;
 
 /// The oldest supported target.
 pub const OLDEST: Version = Capability::Rollback.oldest();

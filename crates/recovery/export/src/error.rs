@@ -5,9 +5,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use crate::tail;
 use api::release::Capability;
 use membership::Version;
+use repair::tail;
 
 const RESTART_ADVICE: &str =
     "start the member with oxetcd, stop it gracefully once it is healthy, and export again";

@@ -8,7 +8,7 @@ use membership::Membership;
 use wal::LogOutline;
 
 use super::{Activity, Database, activity::Totals};
-use crate::export::{Error, Files, plan};
+use crate::{Error, Files, plan};
 
 /// The `db` of a starting member.
 pub(super) struct Found {

@@ -12,7 +12,7 @@ use prost::Message;
 use vfs::{Fs, mem::MemFs};
 
 use super::*;
-use crate::export::NEWEST;
+use crate::NEWEST;
 
 const MIB: u64 = 1 << 20;
 const MINUTE: u64 = 60_000;

@@ -19,6 +19,8 @@
 //! databases. Each is a prefix of the same WAL, and neither program starts from a database that is
 //! older than the WAL's snapshot record.
 
+#![forbid(unsafe_code)]
+
 mod database;
 mod error;
 mod plan;
@@ -31,10 +33,6 @@ use std::{
     sync::Arc,
 };
 
-use crate::{
-    log::{Log, newest_snapshot},
-    tail::{self, Tail, Until},
-};
 use api::{
     ids::{RaftIndex, Term},
     raftpb::{Snapshot, SnapshotMetadata},
@@ -45,6 +43,10 @@ use backend::{
     engine::{DB_NAME, STORE_NAME},
 };
 use membership::Version;
+use repair::{
+    log::{Log, newest_snapshot},
+    tail::{self, Tail, Until},
+};
 use vfs::{Fs, OpenMode};
 use wal::{CorruptSegment, Keep, Wal};
 
