@@ -13,7 +13,7 @@ use backend::{
 };
 use go_text::quote::shell_word;
 use object_storage::envelope::Keys;
-use repair::member_report::Peer;
+use repair::reports::Peer;
 
 use crate::place::{DEFAULT_WAL, DataDir, quoted, with_suffix};
 
@@ -81,7 +81,7 @@ impl DataDir {
         let is_restored = || -> anyhow::Result<bool> {
             let db = read_cluster_buckets(&self.snap().join(DB_NAME))?;
             let (applied, _) = read_consistent(&*db.read()?)?.unwrap_or_default();
-            let log = repair::log::Log::read(&vfs::os::OsFs, self.wal())?;
+            let log = repair::readers::log::Log::read(&vfs::os::OsFs, self.wal())?;
             Ok(log.term == 1 && applied.0 > 0 && [log.first, log.last.index] == [applied.0; 2])
         };
         self.store().is_dir() && is_restored().unwrap_or(false)

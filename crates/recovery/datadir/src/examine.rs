@@ -7,7 +7,7 @@ use backend::{
     engine::{self, Adoption, DATA_NAME, LmdbBackend, LmdbOptions, STORE_NAME},
     mem::MemBackend,
 };
-use repair::member_report::{Fault, MemberReport};
+use repair::reports::{Fault, MemberReport};
 use vfs::os::{Lockable, OsFs};
 
 use crate::place::{Held, flock};
@@ -40,7 +40,7 @@ impl Held {
     /// corruption is of a kind that dropping rows does not repair.
     pub fn corrupt_rows(&self) -> Result<Vec<String>> {
         let backend = open_checked(&self.dir.store())?;
-        Ok(repair::salvage::survey(&backend)?.rows)
+        Ok(repair::readers::salvage::survey(&backend)?.rows)
     }
 }
 

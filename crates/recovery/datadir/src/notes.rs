@@ -10,7 +10,10 @@ use std::{
 };
 
 use anyhow::{Context, Result};
-use repair::{fence::Fence, member_report::Peer, plan::Order};
+use repair::{
+    reports::Peer,
+    rules::{fence::Fence, plan::Order},
+};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::place::{At, DataDir, rename, sync, with_suffix};

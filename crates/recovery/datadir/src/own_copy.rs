@@ -13,7 +13,7 @@ use backend::{
     engine::{ADOPTED_NAME, DB_NAME, LmdbBackend, LmdbOptions, open_db, read_cluster_buckets},
     image,
 };
-use repair::{
+use repair::readers::{
     log::Log,
     salvage,
     tail::{self, Until},

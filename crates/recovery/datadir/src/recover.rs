@@ -9,11 +9,13 @@ use backend::{
     engine::{DATA_NAME, LmdbBackend, LmdbOptions, STORE_NAME},
 };
 use repair::{
-    fence::Fence,
-    log::Log,
-    member_report::{Fault, MemberReport},
-    plan::Order,
-    recreate::{NewLog, recreate},
+    readers::log::Log,
+    reports::{Fault, MemberReport},
+    rules::{
+        fence::Fence,
+        plan::Order,
+        recreate::{NewLog, recreate},
+    },
 };
 use serde::{Deserialize, Serialize};
 use vfs::os::{OsFs, renames_open_files};
@@ -81,8 +83,9 @@ impl Held {
     /// left behind. They are only a hint, so an unreadable backend has none.
     pub fn former_urls(&self, cluster: u64) -> Vec<String> {
         let backend = open_checked(&self.dir.store()).ok();
-        let all = backend.and_then(|it| repair::record::load(&*it.read().ok()?, cluster).ok());
-        repair::fence::former_urls(&all.unwrap_or_default()).cloned().collect()
+        let all =
+            backend.and_then(|it| repair::readers::record::load(&*it.read().ok()?, cluster).ok());
+        repair::rules::fence::former_urls(&all.unwrap_or_default()).cloned().collect()
     }
 
     /// Performs a recovery on a copy of the backend, which is read in full before and after.
@@ -109,7 +112,7 @@ impl Held {
         }
         if order.drop_corrupt_rows && matches!(old.fault, Some(Fault::Rows(_) | Fault::Files(_))) {
             let backend = open_checked(&store)?;
-            let salvage = repair::salvage::survey(&backend)?;
+            let salvage = repair::readers::salvage::survey(&backend)?;
             backend.commit(&salvage.ops)?;
             drop(backend);
             staged.write(&DroppedRows(salvage.rows))?;
@@ -124,7 +127,7 @@ impl Held {
 
         let log = Log::read(&OsFs, self.dir.wal())?;
         let backend = Arc::new(LmdbBackend::open(&store, LmdbOptions::default())?);
-        repair::tail::check(&*backend, &log)?;
+        repair::readers::tail::check(&*backend, &log)?;
         let new =
             NewLog { fs: Arc::new(OsFs), wal_dir: &wal, snap_dir: &snap, options: wal_options() };
         let wal_parent = self.dir.act_in_parent_of(&wal)?;

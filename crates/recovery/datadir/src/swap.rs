@@ -13,7 +13,7 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use api::walpb::Metadata;
-use repair::plan::Order;
+use repair::rules::plan::Order;
 use serde::{Deserialize, Serialize};
 use vfs::os::OsFs;
 use wal::Wal;

@@ -7,7 +7,7 @@ use std::{
 
 use api::release::Capability;
 use membership::Version;
-use repair::tail;
+use repair::readers::tail;
 
 const RESTART_ADVICE: &str =
     "start the member with oxetcd, stop it gracefully once it is healthy, and export again";

@@ -43,7 +43,7 @@ use backend::{
     engine::{DB_NAME, STORE_NAME},
 };
 use membership::Version;
-use repair::{
+use repair::readers::{
     log::{Log, newest_snapshot},
     tail::{self, Tail, Until},
 };

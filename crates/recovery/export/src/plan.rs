@@ -14,7 +14,7 @@ use backend::{
 };
 use membership::{Downgrade, Membership, Version};
 use prost::Message;
-use repair::{log::Log, member_report::Position};
+use repair::{readers::log::Log, reports::Position};
 
 use crate::error::Error;
 

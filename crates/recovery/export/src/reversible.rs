@@ -37,7 +37,7 @@ use backend::{
 };
 use member_core::{snapshots::Recording, transfer};
 use membership::Membership;
-use repair::log::newest_snapshot;
+use repair::readers::log::newest_snapshot;
 use vfs::{File, OpenMode};
 use wal::{Keep, LogOutline, Wal};
 

@@ -2,7 +2,12 @@
 //! corrupt member is replaced (`docs/operate/recovery.md`, `docs/operate/self-healing.md`).
 //!
 //! Disks, time and random numbers are arguments, so `etcdutl`, the server and the simulator run the
-//! same code. [`life`] is the state machine that applies these rules in order.
+//! same code. It has four layers, each of which uses only those before it:
+//!
+//! 1. [`reports`] are what members say about themselves.
+//! 2. [`readers`] get such facts from a WAL and a backend.
+//! 3. [`rules`] decide from the facts.
+//! 4. [`life`] is the state machine that applies the rules in order.
 //!
 //! **Invariants**
 //! - A recovered cluster has a new ID, and a record of the recovery that every later member
@@ -17,27 +22,10 @@
 
 #![forbid(unsafe_code)]
 
-pub mod admission;
-pub mod advice;
-pub mod fence;
-pub mod founding;
-pub mod healing;
-pub mod leader;
 pub mod life;
-pub mod log;
-pub mod loss;
-pub mod member_report;
-pub mod obstacle;
-pub mod outdated;
-pub mod plan;
-pub mod record;
-pub mod recreate;
-pub mod rejoin;
-pub mod resize;
-pub mod rivals;
-pub mod salvage;
-pub mod tail;
-pub mod unused;
+pub mod readers;
+pub mod reports;
+pub mod rules;
 
 #[cfg(test)]
 mod tests;

@@ -9,7 +9,7 @@
 //!
 //! A driver runs these parts in order:
 //!
-//! 1. [`start`] makes the data dir fit to be opened, or fails with [`crate::advice::Advice`].
+//! 1. [`start`] makes the data dir fit to be opened, or fails with [`crate::rules::advice::Advice`].
 //! 2. [`check_before_raft`] holds back a member whose data is a copy.
 //! 3. Beside Raft, [`Gate::run`] lets clients in, and [`monitor`] looks for a reason to stop.
 //!    [`Gate::removed`] follows the member's removal, and [`accept_fence`] a peer's notice.
@@ -17,8 +17,10 @@
 //! Directories are replaced only in the first part. The others return a [`Stop`], after which the
 //! driver stores its note and begins again with [`start`].
 
+mod common;
 mod enter;
 mod fencing;
+mod flags;
 mod gate;
 mod history;
 mod host;
@@ -27,12 +29,14 @@ mod notes;
 mod recover;
 mod replace;
 mod start;
+mod step;
 mod stuck;
 
-use std::task::Poll;
-
+use self::common::{PAUSE_MS, other_urls, reports};
 pub use self::{
+    common::{INTERVAL_MS, race},
     fencing::accept_fence,
+    flags::Flags,
     gate::{Gate, NO_QUORUM_YET, reported_service},
     history::check_before_raft,
     host::{
@@ -41,90 +45,6 @@ pub use self::{
     },
     monitor::{monitor, outdates_list},
     notes::{Notes, Outdated, Standing, Stop},
-    start::{Opening, start},
+    start::start,
+    step::Opening,
 };
-use crate::{
-    admission::Route,
-    fence::former_urls,
-    member_report::{MemberReport, Peer},
-};
-
-/// The pause between two attempts.
-const PAUSE_MS: u64 = 200;
-/// The pause between two checks of a member that runs, or that may wait for days.
-pub const INTERVAL_MS: u64 = 1_000;
-
-/// What a process knows without asking its disk or its peers.
-#[derive(Clone, Debug, Default)]
-pub struct Flags {
-    pub name: String,
-    /// `--initial-advertise-peer-urls`.
-    pub urls: Vec<String>,
-    /// `--advertise-client-urls`.
-    pub client_urls: Vec<String>,
-    /// The members in `--initial-cluster`, ordered by name.
-    pub list: Vec<Peer>,
-    /// The cluster that the flags would create on an empty data dir, without `--auto-membership`.
-    pub founds: Option<u64>,
-    /// `--self-heal`, which `--auto-membership` implies.
-    pub heals: bool,
-    /// `--auto-membership`.
-    pub auto: bool,
-    /// `--force-new-cluster`.
-    pub is_forced: bool,
-    /// `--restore-from`, redacted.
-    pub restore_from: String,
-    /// Whether the process follows a [`Stop`], as opposed to having been started by an operator.
-    pub has_restarted: bool,
-}
-
-impl Flags {
-    fn other_listed(&self) -> Vec<Peer> {
-        self.list.iter().filter(|peer| peer.name != self.name).cloned().collect()
-    }
-
-    /// Returns the peer URLs of this member and those of all others, from every source that is
-    /// still readable.
-    pub fn addresses(
-        &self,
-        roster: &[Peer],
-        own: &MemberReport,
-        more: &[String],
-    ) -> (Vec<String>, Vec<String>) {
-        let known = || roster.iter().chain(&own.members);
-        let listed = known().find(|peer| peer.id == own.member);
-        let urls = listed.map_or(&self.urls, |peer| &peer.urls).clone();
-        let others = known().chain(&self.list).flat_map(|peer| &peer.urls);
-        let mut others: Vec<String> =
-            others.chain(former_urls(&own.recoveries)).chain(more).cloned().collect();
-        others.retain(|url| !urls.contains(url) && !self.urls.contains(url));
-        others.sort_unstable();
-        others.dedup();
-        (urls, others)
-    }
-}
-
-/// Returns the peer URLs of all other members that are known, and `more`.
-async fn other_urls(host: &impl Host, own: &MemberReport, more: &[String]) -> Vec<String> {
-    let roster = host.roster().await;
-    host.flags().addresses(&roster, own, more).1
-}
-
-/// Returns the reports of those members at these URLs that send one.
-async fn reports(host: &impl Host, urls: &[String], query: Query) -> Vec<MemberReport> {
-    let replies = host.ask(urls, query).await;
-    replies.into_iter().filter_map(Reply::into_report).collect()
-}
-
-/// Runs two parts of the machine side by side, until one of them ends.
-pub fn race<T>(
-    one: impl Future<Output = T>,
-    other: impl Future<Output = T>,
-) -> impl Future<Output = T> {
-    let mut one = Box::pin(one);
-    let mut other = Box::pin(other);
-    std::future::poll_fn(move |context| match one.as_mut().poll(context) {
-        Poll::Pending => other.as_mut().poll(context),
-        ended => ended,
-    })
-}

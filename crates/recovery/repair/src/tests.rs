@@ -13,14 +13,14 @@ use api::ids::{ClusterId, MemberId};
 use membership::{Change, Member, Membership};
 
 use crate::{
-    admission::{self, Route},
-    fence,
-    founding::Stage,
-    healing::{self, Decision, Request, Step},
-    leader::{Contact, Health, View},
-    member_report::{Activity, Fault, MemberReport, Peer, Position, State},
-    plan::{Outdated, PlanOptions, Refusal, plan, recheck},
-    record::Recovery,
+    reports::{Activity, Fault, MemberReport, Peer, Position, Recovery, Stage, State},
+    rules::{
+        admission::{self, Route},
+        fence,
+        healing::{self, Decision, Request, Step},
+        leader::{Contact, Health, View},
+        plan::{Outdated, PlanOptions, Refusal, plan, recheck},
+    },
 };
 
 /// Members 1 to 5 vote, and 6 is a learner.

@@ -39,7 +39,7 @@ use crate::{
 };
 
 /// The term of the first entries of a cluster.
-pub const TERM: u64 = repair::unused::FIRST_TERM;
+pub const TERM: u64 = repair::readers::unused::FIRST_TERM;
 /// The highest revision after a bump, which leaves enough for later writes.
 const BUMPED_MAX: i64 = schema::key::REVISION_MAX - (1 << 40);
 
@@ -255,6 +255,6 @@ fn write_wal(
         ),
         metadata: Some(SnapshotMetadata { conf_state, index: commit, term: TERM }),
     };
-    repair::recreate::record(&mut log, &OsFs, snap_dir, &snapshot, &hard_state)?;
+    repair::rules::recreate::record(&mut log, &OsFs, snap_dir, &snapshot, &hard_state)?;
     log.close().map_err(Failure::error)
 }

@@ -164,15 +164,15 @@ mutants! {
         "an identity resolved before a permission change is still accepted";
     CompactedReadable = "compacted-readable", "oxetcd", "mvcc::Store", Reads, Common,
         "a read at a compacted revision succeeds instead of returning an error";
-    RecoveryKeepsId = "recovery-keeps-id", "etcd, --force-new-cluster", "repair::plan", ClusterIds, Common,
+    RecoveryKeepsId = "recovery-keeps-id", "etcd, --force-new-cluster", "repair::rules::plan", ClusterIds, Common,
         "a recovered cluster keeps the ID of the cluster that lost quorum";
-    RecoveryDropsTail = "recovery-drops-tail", "etcd, --force-new-cluster", "repair::recreate", RecoveryLoss, Common,
+    RecoveryDropsTail = "recovery-drops-tail", "etcd, --force-new-cluster", "repair::rules::recreate", RecoveryLoss, Common,
         "a surviving member drops the entries that it does not know to be committed";
-    TwinsIgnored = "twins-ignored", "oxetcd", "repair::fence", Twins, Common,
+    TwinsIgnored = "twins-ignored", "oxetcd", "repair::rules::fence", Twins, Common,
         "two clusters that were recovered from the same one both continue after they meet";
-    RejoinsAsVoter = "rejoins-as-voter", "oxetcd", "repair::rejoin", RejoinQuorum, Rare,
+    RejoinsAsVoter = "rejoins-as-voter", "oxetcd", "repair::rules::rejoin", RejoinQuorum, Rare,
         "a former member is added to the recovered cluster as a voter before it has any data";
-    HealingCostsQuorum = "healing-costs-quorum", "oxetcd", "repair::leader", Healing, Rare,
+    HealingCostsQuorum = "healing-costs-quorum", "oxetcd", "repair::rules::leader", Healing, Rare,
         "a corrupt member is removed while the other members have no quorum";
     PromotedUnready = "promoted-unready", "oxetcd", "member_core::autopilot", Autopilot, Rare,
         "a learner is promoted even if it has not caught up";
@@ -202,7 +202,7 @@ mutants! {
         "a snapshot restore does not warn although its exact bump ends below the clock";
     ReusedStartSilent = "reused-start-silent", "oxetcd", "backup::revisions", SilentFall, Common,
         "a recent start revision is taken for that of a further member, although its cluster may have served";
-    UnreadableWalUnused = "unreadable-wal-unused", "oxetcd", "repair::unused", MemberKept, Common,
+    UnreadableWalUnused = "unreadable-wal-unused", "oxetcd", "repair::readers::unused", MemberKept, Common,
         "a repeated restore takes a WAL that cannot be read from index 0 for one that never ran";
     PiecesOfLongerKeys = "pieces-of-longer-keys", "oxetcd", "backend::engine", Storage, Rare,
         "the pieces of a large row include those of every row whose key starts with its key";
@@ -216,7 +216,7 @@ mutants! {
         "a compaction is reported as finished only when no later one is queued";
     RecordAheadOfEtcd = "record-ahead-of-etcd", "oxetcd", "member_core::snapshots", Rollback, Common,
         "a reversible member records a Raft snapshot that etcd's database does not contain";
-    FormerPeersForgotten = "former-peers-forgotten", "oxetcd", "repair::fence", Twins, Common,
+    FormerPeersForgotten = "former-peers-forgotten", "oxetcd", "repair::rules::fence", Twins, Common,
         "a recovered member forgets its former peers, so two recovered clusters never meet";
     StaleChangeAccepted = "stale-change-accepted", "oxetcd", "raft_node::Node", ChangeChecked, Common,
         "a queued membership change is appended although the membership has changed since its check";
@@ -262,27 +262,27 @@ mutants! {
         "a part of a watcher's backlog carries the current revision in its header";
     ForeignFounderSucceeds = "foreign-founder-succeeds", "oxetcd", "backup::succession", Installations, Common,
         "a restore names itself the successor of another installation's timeline";
-    MajorityFounds = "majority-founds", "oxetcd", "repair::founding", Founding, Common,
+    MajorityFounds = "majority-founds", "oxetcd", "repair::rules::founding", Founding, Common,
         "a cluster is founded as soon as a majority of the listed members is empty";
-    ServesUnformed = "serves-unformed", "oxetcd", "repair::founding", WritesKept, Common,
+    ServesUnformed = "serves-unformed", "oxetcd", "repair::rules::founding", WritesKept, Common,
         "a founder serves clients before the other listed members vote";
-    RivalsIgnored = "rivals-ignored", "oxetcd", "repair::founding", OneCluster, Rare,
+    RivalsIgnored = "rivals-ignored", "oxetcd", "repair::rules::founding", OneCluster, Rare,
         "members on old volumes serve beside an unrelated cluster";
-    StrandedStays = "stranded-stays", "oxetcd", "repair::founding", Converges, Rare,
+    StrandedStays = "stranded-stays", "oxetcd", "repair::rules::founding", Converges, Rare,
         "a member keeps the data of a cluster that has lost its quorum before it formed";
-    EmptyKeepsId = "empty-keeps-id", "oxetcd", "repair::admission", OneHistory, Rare,
+    EmptyKeepsId = "empty-keeps-id", "oxetcd", "repair::rules::admission", OneHistory, Rare,
         "a member that has lost its volume starts again under its former ID";
-    SurplusReturns = "surplus-returns", "oxetcd", "repair::admission", Scaling, Rare,
+    SurplusReturns = "surplus-returns", "oxetcd", "repair::rules::admission", Scaling, Rare,
         "a member that a resize has removed joins again before its pod is deleted";
-    ResizeCostsQuorum = "resize-costs-quorum", "oxetcd", "repair::resize", Scaling, Rare,
+    ResizeCostsQuorum = "resize-costs-quorum", "oxetcd", "repair::rules::resize", Scaling, Rare,
         "a resize removes voters although those that stay are no healthy quorum";
-    CallersIgnored = "callers-ignored", "oxetcd", "repair::founding", Founding, Rare,
+    CallersIgnored = "callers-ignored", "oxetcd", "repair::rules::founding", Founding, Rare,
         "an empty member with an old list founds a cluster although its own cluster calls it";
-    QuorumYields = "quorum-yields", "oxetcd", "repair::rivals", QuorumServes, Rare,
+    QuorumYields = "quorum-yields", "oxetcd", "repair::rules::rivals", QuorumServes, Rare,
         "a serving cluster stops for any unrelated one that serves, even a single member";
-    OldCopyServes = "old-copy-serves", "oxetcd", "repair::outdated", OneHistory, Rare,
+    OldCopyServes = "old-copy-serves", "oxetcd", "repair::rules::outdated", OneHistory, Rare,
         "a member on a copy of its volume from when it was alone serves beside its cluster";
-    LeftoverFences = "leftover-fences", "oxetcd", "repair::fence", QuorumServes, Rare,
+    LeftoverFences = "leftover-fences", "oxetcd", "repair::rules::fence", QuorumServes, Rare,
         "a member that is left over from an earlier recovery fences a serving cluster";
     AdviceCircles = "advice-circles", "oxetcd", "repair::life", Advice, Rare,
         "an outdated member advises a recovery, which is refused because its cluster has a quorum";

@@ -23,7 +23,7 @@ use backend::{
 };
 use datadir::DataDir;
 use go_flags::exit::Failure;
-use repair::{log::Log, salvage, tail};
+use repair::readers::{log::Log, salvage, tail};
 use vfs::{Fs, os::OsFs};
 use wal::{Keep, Wal};
 

@@ -6,7 +6,7 @@ use backend::engine::{DATA_NAME, LmdbBackend, LmdbOptions, Share};
 use datadir::DataDir;
 use go_flags::exit::Failure;
 use mvcc::{HashKv, ReadError, Store};
-use repair::{log::Log, tail};
+use repair::readers::{log::Log, tail};
 use vfs::os::OsFs;
 
 use crate::{

@@ -19,11 +19,16 @@ use bytes::Bytes;
 use datadir::{DataDir, Fence};
 use prost::Message;
 use repair::{
-    fence::{are_twins, former_urls, yields_to},
-    log::Log,
-    loss::{self, Loss, Summary},
-    member_report::{Fault, MemberReport},
-    outdated,
+    readers::{
+        log::Log,
+        summary::{Summary, is_write},
+    },
+    reports::{Fault, MemberReport},
+    rules::{
+        fence::{are_twins, former_urls, yields_to},
+        loss::{self, Loss},
+        outdated,
+    },
 };
 use serde_json::{Value, json};
 use vfs::os::OsFs;
@@ -147,7 +152,7 @@ fn list_all(dir: &DataDir, own: &MemberReport, as_json: bool) -> Result<String> 
         history(dir, 0, &mut writes)?;
     }
     if let Ok(log) = &log {
-        logged(log, log.first, own, loss::is_write, &mut writes)?;
+        logged(log, log.first, own, is_write, &mut writes)?;
     }
     if as_json {
         return Ok(json_report(Loss { is_partial: true, ..Loss::default() }, &writes));

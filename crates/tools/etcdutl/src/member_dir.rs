@@ -6,7 +6,7 @@ use anyhow::{Result, anyhow, ensure};
 use api::walpb::Metadata;
 use datadir::{Acting, DataDir, Held};
 use go_flags::progress::Step;
-use repair::member_report::MemberReport;
+use repair::reports::MemberReport;
 use vfs::os::OsFs;
 use wal::Wal;
 

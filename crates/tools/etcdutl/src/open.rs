@@ -7,15 +7,15 @@ use std::{
     time::{Duration, Instant},
 };
 
-use backend::bbolt::{self, Db};
 use backend::{
     Backend,
+    bbolt::{self, Db},
     engine::{DATA_NAME, DB_NAME, DbFile, STORE_NAME, Share, read_cluster_buckets},
     schema::read_consistent,
 };
 use datadir::{DataDir, describe_mark};
 use go_flags::{exit::Failure, progress::Step};
-use repair::{log::Log, tail};
+use repair::readers::{log::Log, tail};
 use vfs::os::OsFs;
 
 use crate::exit::io;

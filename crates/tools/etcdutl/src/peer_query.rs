@@ -10,7 +10,7 @@ use futures_util::future::join_all;
 use go_flags::progress::Step;
 use http::{Method, StatusCode};
 use rafthttp::{Dial, url::PeerUrl};
-use repair::member_report::{MemberReport, PATH, QUORUM_QUERY, RESPONSE_BYTES_MAX};
+use repair::reports::{MemberReport, PATH, QUORUM_QUERY, RESPONSE_BYTES_MAX};
 
 use crate::certificates::Certificates;
 

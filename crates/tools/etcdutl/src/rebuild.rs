@@ -41,7 +41,7 @@ use backend::engine::STORE_NAME;
 use client::endpoint::Endpoint;
 use datadir::{DataDir, Fence, Repair};
 use go_flags::progress::Step;
-use repair::member_report::Fault;
+use repair::reports::Fault;
 use vfs::os::OsFs;
 use wal::{Keep, Wal};
 

@@ -21,8 +21,8 @@ use api::ids::{ClusterId, MemberId};
 use datadir::{DataDir, DroppedRows, Failure, Fence, Repair};
 use go_flags::progress::Step;
 use repair::{
-    member_report::{MemberReport, State},
-    plan::{self, Order, PlanOptions, Refusal},
+    reports::{MemberReport, State},
+    rules::plan::{self, Order, PlanOptions, Refusal},
 };
 
 use self::{

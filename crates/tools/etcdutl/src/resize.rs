@@ -1,5 +1,5 @@
 //! `etcdutl resize`, which has the leader remove the members that a list leaves out. The rules are
-//! in `repair::resize`.
+//! in `repair::rules::resize`.
 
 use std::time::{Duration, Instant};
 
@@ -8,8 +8,11 @@ use http::StatusCode;
 use membership::InitialCluster;
 use rafthttp::url::PeerUrl;
 use repair::{
-    member_report::{MemberReport, Peer, State},
-    resize::{PATH, Progress, Request, check_address, is_listed, surplus},
+    reports::{MemberReport, Peer, State},
+    rules::{
+        leader::is_listed,
+        resize::{PATH, Progress, Request, check_address, surplus},
+    },
 };
 
 use crate::{

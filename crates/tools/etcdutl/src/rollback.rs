@@ -17,7 +17,7 @@ use go_flags::{
     progress::{Progress, Step},
 };
 use membership::Membership;
-use repair::tail;
+use repair::readers::tail;
 use vfs::os::OsFs;
 
 use crate::{
@@ -178,7 +178,7 @@ fn explain(dir: &DataDir, error: export::Error) -> Failure {
 /// Warns if members of the cluster that this one was recovered from may still return.
 fn fencing_warning(cluster: u64, view: &dyn ReadTx) -> Result<String, Failure> {
     let members = Membership::load(view, ClusterId(cluster), 0)?;
-    let recoveries = repair::record::load(view, cluster)?;
+    let recoveries = repair::readers::record::load(view, cluster)?;
     // An old data dir is known to be gone only if a member has started at its address.
     let is_back = |urls: &[String]| {
         members

@@ -2,16 +2,20 @@
 //! cluster. The rules are in [`founding`] and [`rivals`].
 
 use super::{
-    Aside, INTERVAL_MS, PAUSE_MS, Route, Standing, Starting,
+    Aside, INTERVAL_MS, PAUSE_MS, Standing, Starting,
     replace::{Application, Outcome, with_recovery},
-    start::{OPEN, State},
+    step::{OPEN, State},
 };
 use crate::{
-    advice::{Advice, Remedy},
-    fence::Fence,
-    founding::{self, Caller, Confirmation, Seen, Stage, Start},
-    member_report::{Activity, MemberReport},
-    rivals,
+    reports::{Activity, Confirmation, MemberReport, Stage},
+    rules::{
+        admission::Route,
+        advice::{Advice, Remedy},
+        fence::Fence,
+        founding::{self, Start},
+        rivals,
+        survey::{Caller, Seen},
+    },
 };
 
 const NOT_RESTORED: &str =

@@ -1,15 +1,17 @@
 //! Finds a cluster that has replaced the member's, or that the member's has replaced. The rules are
-//! in [`crate::fence`].
+//! in [`crate::rules::fence`].
 
 use api::ids::ClusterId;
 
 use super::{Host, Query, Reply, Running, Stop, View, other_urls, reports};
 use crate::{
-    advice::{Advice, Remedy},
-    fence::{Fence, absent, are_twins, may_be_leftover, yields_to},
-    loss::Loss,
-    member_report::{Activity, MemberReport, Peer, State},
-    unused::FIRST_TERM,
+    readers::unused::FIRST_TERM,
+    reports::{Activity, MemberReport, Peer, State},
+    rules::{
+        advice::{Advice, Remedy},
+        fence::{Fence, absent, are_twins, may_be_leftover, yields_to},
+        loss::Loss,
+    },
 };
 
 /// Decides on a notice that the cluster of `other` has replaced this member's. The driver stores

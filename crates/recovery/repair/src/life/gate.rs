@@ -5,10 +5,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::{Flags, PAUSE_MS, Running, Standing, Stop, View, fencing, history, race, stuck};
 use crate::{
-    advice::Advice,
-    founding::{self, Caller, Hold, Review, Service, Stage},
-    healing,
-    member_report::{MemberReport, Peer},
+    reports::{Hold, MemberReport, Peer, Service, Stage},
+    rules::{
+        advice::Advice,
+        founding, healing,
+        survey::{Caller, Review},
+    },
 };
 
 /// The reason that a member with `--auto-membership` reports until its gate has another.

@@ -8,11 +8,12 @@ use super::{
     Flags, Host, INTERVAL_MS, Outdated, Query, Reply, Running, Starting, Stop, View, reports,
 };
 use crate::{
-    advice::{Advice, Remedy},
-    fence::former_urls,
-    founding::Service,
-    member_report::{Activity, MemberReport, Peer},
-    outdated::{self, Evidence, Own},
+    reports::{Activity, MemberReport, Peer, Service},
+    rules::{
+        advice::{Advice, Remedy},
+        fence::former_urls,
+        outdated::{self, Evidence, Own},
+    },
 };
 
 /// How long a sole voter still waits after the last evidence. The others may merely be restarting.

@@ -9,16 +9,17 @@ use membership::Membership;
 
 use super::{Flags, Notes, Standing, Stop};
 use crate::{
-    admission::Route,
-    advice::Advice,
-    fence::Fence,
-    founding::{Caller, Seen, Service, Stage},
-    healing::{Decision, Request},
-    loss::Summary,
-    member_report::{Activity, Fault, MemberReport, Peer},
-    outdated,
-    plan::Order,
-    record::Recovery,
+    readers::summary::Summary,
+    reports::{Activity, Fault, MemberReport, Peer, Recovery, Service, Stage},
+    rules::{
+        admission::Route,
+        advice::Advice,
+        fence::Fence,
+        healing::{Decision, Request},
+        outdated,
+        plan::Order,
+        survey::{Caller, Seen},
+    },
 };
 
 /// The actions that are possible at any time.
@@ -36,7 +37,7 @@ pub trait Host {
     async fn probe_etcd(&self, url: &str, own: ClusterId) -> Option<ClusterId>;
     /// Sends a request to all of these URLs, of which only a leader decides it.
     async fn request(&self, urls: &[String], route: Route, request: &Request) -> LeaderResponse;
-    /// Waits until the peer port has responded for [`crate::founding::LISTEN_MS`].
+    /// Waits until the peer port has responded for [`crate::rules::founding::LISTEN_MS`].
     async fn listen(&self);
     async fn callers(&self) -> Vec<Caller>;
     /// Reads the last membership that included this member.

@@ -8,13 +8,16 @@ use api::ids::MemberId;
 use membership::InitialCluster;
 
 use super::{
-    INTERVAL_MS, LeaderResponse, PAUSE_MS, Query, Reply, Route, Running, Stop, View, fencing,
-    history, race,
+    INTERVAL_MS, LeaderResponse, PAUSE_MS, Query, Reply, Running, Stop, View, fencing, history,
+    race,
 };
 use crate::{
-    healing::{self, Decision, Request},
-    member_report::Peer,
-    resize::is_listed,
+    reports::Peer,
+    rules::{
+        admission::Route,
+        healing::{self, Decision, Request},
+        leader::is_listed,
+    },
 };
 
 /// The pause before a corrupt leader transfers leadership again. The transferee may be corrupt too.

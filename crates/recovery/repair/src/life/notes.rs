@@ -3,8 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    fence::Fence,
-    founding::{Hold, Stage},
+    reports::{Hold, Stage},
+    rules::fence::Fence,
 };
 
 /// What keeps a member from serving its data. A data dir without this note has the default.

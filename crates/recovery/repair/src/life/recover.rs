@@ -4,9 +4,11 @@ use api::ids::MemberId;
 
 use super::{Marker, PAUSE_MS, Query, Starting, other_urls, reports};
 use crate::{
-    fence::{self, Claim},
-    member_report::{Activity, MemberReport},
-    plan::{self, Order},
+    reports::{Activity, MemberReport},
+    rules::{
+        fence::{self, Claim},
+        plan::{self, Order},
+    },
 };
 
 /// The time for another survivor with a recovery order to withdraw it.

@@ -7,19 +7,21 @@
 use api::ids::ClusterId;
 
 use super::{
-    Aside, Event, INTERVAL_MS, LeaderResponse, Opening, PAUSE_MS, Query, Replacement, Route,
-    Standing, Starting, fencing, other_urls, reports,
-    start::{OPEN, State},
+    Aside, Event, INTERVAL_MS, LeaderResponse, Opening, PAUSE_MS, Query, Replacement, Standing,
+    Starting, fencing, other_urls, reports,
+    step::{OPEN, State},
 };
 use crate::{
-    advice::{Advice, Remedy},
-    fence::{self, Fence},
-    founding::{Hold, Stage},
-    healing::{Decision, Request},
-    loss::{self, Summary},
-    member_report::{self, Activity, Fault, MemberReport},
-    record::Recovery,
-    rejoin::{EmptyStart, empty_start},
+    readers::summary::Summary,
+    reports::{Activity, Fault, Hold, MemberReport, Recovery, Stage},
+    rules::{
+        admission::Route,
+        advice::{Advice, Remedy},
+        fence::{self, Fence},
+        healing::{Decision, Request},
+        loss,
+        rejoin::{EmptyStart, empty_start},
+    },
 };
 
 /// The number of requests in one attempt. Healing takes three changes and a final response.
@@ -264,7 +266,7 @@ fn with_way_back(
     others: &[MemberReport],
 ) -> Advice {
     let runs =
-        |it: &&MemberReport| it.cluster == mark.by && it.state != member_report::State::Stopped;
+        |it: &&MemberReport| it.cluster == mark.by && it.state != crate::reports::State::Stopped;
     match others.iter().filter(runs).max_by_key(|it| it.service) {
         _ if advice.remedy != Remedy::None => advice,
         Some(other) => with_recovery(advice, other),

@@ -1,7 +1,7 @@
-//! The states of a member before it opens its data, and the tables that choose among them.
+//! The tables that choose a member's next step before it opens its data.
 //!
 //! The member reads its notes, then looks at its files, and only then reads all of its data. Each
-//! of these observations has a table. A state that waits ends when the data dir changes, because an
+//! of these observations has a table. A step that waits ends when the data dir changes, because an
 //! operator may run `etcdutl` on it meanwhile.
 
 use mutants::{Mutant, is_on};
@@ -9,48 +9,12 @@ use mutants::{Mutant, is_on};
 use super::{
     Event, Files, Flags, INTERVAL_MS, Marker, Notes, Outdated, Standing, Starting, Verified, enter,
     recover, replace,
+    step::{OPEN, Opening, State},
 };
 use crate::{
-    advice::{Advice, Remedy},
-    fence::Fence,
-    founding::Hold,
-    loss::Summary,
-    member_report::{Activity, Fault, MemberReport},
+    reports::{Activity, Fault, Hold, MemberReport},
+    rules::advice::{Advice, Remedy},
 };
-
-/// The end of a start.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Opening {
-    /// Whether the member starts with corrupt rows, because it cannot heal yet.
-    pub is_corrupt: bool,
-}
-
-#[derive(Debug)]
-pub(super) enum State {
-    /// It completes a swap or carries out a recovery order, and reads its notes.
-    Examining,
-    /// It looks at which files it has.
-    Inspecting(Notes),
-    /// It reads all of its data.
-    Verifying(Notes),
-    /// It waits for an operator to change its data dir. Without a report, it shows a brief one.
-    Held(Option<MemberReport>, Advice),
-    /// It has no data, and lacks `--auto-membership`.
-    Empty,
-    /// It has no data, and founds or joins a cluster.
-    Entering,
-    /// It was removed, and joins its cluster again.
-    Returning(MemberReport, Standing),
-    /// It waits until the member with this name no longer belongs to an unrelated cluster.
-    Outwaiting(MemberReport, String),
-    /// It is corrupt, and asks to be replaced.
-    Healing(MemberReport, Fault),
-    /// It is fenced, and asks the recovered cluster to add it.
-    Rejoining(MemberReport, Box<Fence>, Option<Summary>),
-    Opening(Opening),
-}
-
-pub(super) const OPEN: State = State::Opening(Opening { is_corrupt: false });
 
 /// Performs any repair that must precede opening the data dir.
 pub async fn start(host: &impl Starting) -> Result<Opening, Advice> {
@@ -205,7 +169,7 @@ async fn hold(host: &impl Starting, own: Option<MemberReport>, advice: &Advice) 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::member_report::Peer;
+    use crate::reports::Peer;
 
     fn flags(heals: bool, auto: bool) -> Flags {
         Flags { heals, auto, ..Flags::default() }

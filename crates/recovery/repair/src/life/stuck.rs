@@ -4,11 +4,12 @@ use api::ids::ClusterId;
 
 use super::{Flags, View};
 use crate::{
-    advice::{Advice, Remedy},
-    fence,
-    founding::{Seen, Service, Stage},
-    member_report::{MemberReport, Peer},
-    rivals,
+    reports::{MemberReport, Peer, Service, Stage},
+    rules::{
+        advice::{Advice, Remedy},
+        fence, rivals,
+        survey::Seen,
+    },
 };
 
 /// `others` are the listed members that the gate has just asked.

@@ -3,11 +3,13 @@
 use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{
-    fence::Fence,
-    healing::{Decision, Request},
-    member_report::MemberReport,
-    plan::Order,
-    resize,
+    reports::MemberReport,
+    rules::{
+        fence::Fence,
+        healing::{Decision, Request},
+        plan::Order,
+        resize,
+    },
 };
 
 const PEER: &str = r#"{"id":18446744073709551615,"name":"a","urls":["u"],"is_learner":true}"#;

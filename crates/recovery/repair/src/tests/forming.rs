@@ -2,11 +2,11 @@
 
 use super::peer;
 use crate::{
-    founding::{
-        self, Caller, Confirmation, Hold, Review, Seen, Service, Stage, Start, called_by, may_vote,
-        start_empty, start_removed,
+    reports::{Confirmation, Hold, MemberReport, Peer, Service, Stage, State},
+    rules::{
+        founding::{self, Start, called_by, may_vote, start_empty, start_removed},
+        survey::{Caller, Review, Seen},
     },
-    member_report::{MemberReport, Peer, State},
 };
 
 fn review(own: &MemberReport, name: &str, roster: &[Peer], others: &[Seen]) -> Review {

@@ -2,11 +2,13 @@
 
 use super::{forming::seen, peer};
 use crate::{
-    fence::{Fence, may_be_leftover, refreshed},
-    founding::{Confirmation, Review, Service, Stage, Start, review, start_empty},
-    member_report::{MemberReport, State},
-    outdated::of_leftover,
-    record::Recovery,
+    reports::{Confirmation, MemberReport, Recovery, Service, Stage, State},
+    rules::{
+        fence::{Fence, may_be_leftover, refreshed},
+        founding::{Start, review, start_empty},
+        outdated::of_leftover,
+        survey::Review,
+    },
 };
 
 /// Returns a running member of the cluster that `voters[0]` has recovered from cluster 9.

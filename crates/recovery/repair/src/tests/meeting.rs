@@ -5,9 +5,13 @@ use super::{
     *,
 };
 use crate::{
-    founding::{Caller, Hold, Review, Seen, Service, Stage, review},
-    outdated::{self, Evidence, Own, Sender},
-    rivals::held_by,
+    reports::{Hold, Service, Stage},
+    rules::{
+        founding::review,
+        outdated::{self, Evidence, Own, Sender},
+        rivals::held_by,
+        survey::{Caller, Review, Seen},
+    },
 };
 
 /// Returns the report of a serving member, whose cluster has the ID `cluster`.

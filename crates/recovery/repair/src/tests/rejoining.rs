@@ -10,15 +10,17 @@ use prost::Message;
 
 use super::{at, cluster, peer, request, run, waits};
 use crate::{
-    admission::{self, Route},
-    fence::{Claim, are_twins, claim, yields_to},
-    healing::{self, Decision},
-    leader::View,
-    loss::{Loss, Summary, assess},
-    member_report::{Activity, MemberReport, Position, State},
-    plan::{PlanOptions, plan},
-    record::Recovery,
-    rejoin::{self, EmptyStart, empty_start},
+    readers::summary::Summary,
+    reports::{Activity, MemberReport, Position, Recovery, State, expected},
+    rules::{
+        admission::{self, Route},
+        fence::{Claim, are_twins, claim, yields_to},
+        healing::{self, Decision},
+        leader::View,
+        loss::{Loss, assess},
+        plan::{PlanOptions, plan},
+        rejoin::{self, EmptyStart, empty_start},
+    },
 };
 
 /// Returns a member of the cluster that results from these recoveries of cluster 9: (new ID, time).
@@ -184,7 +186,7 @@ fn members_rejoin_one_at_a_time_as_learners_and_only_once() {
     }
     let learner = join(&record, &mut members, 6);
     assert_eq!(healing::awaited_vote(&members, learner), None);
-    assert_eq!(rejoin::expected(&record, &members), []);
+    assert_eq!(expected(&record, &members), []);
     assert_eq!(ask(&record, &mut members, 7), Decision::Gone);
 }
 
@@ -194,7 +196,7 @@ fn a_member_is_no_longer_expected_once_the_operator_has_taken_over() {
     let after = |changes: &[Change]| {
         let mut members = members.clone();
         changes.iter().for_each(|change| members.apply(change, &mut Vec::new()));
-        rejoin::expected(&record, &members).iter().map(|peer| peer.id).collect::<Vec<_>>()
+        expected(&record, &members).iter().map(|peer| peer.id).collect::<Vec<_>>()
     };
     let add = |id, at| Change::Add(Member { id: MemberId(id), ..Member::from(&peer(at)) });
     let remove = |id| Change::Remove(MemberId(id));

@@ -7,7 +7,7 @@ use backend::{Backend, Bucket, Op, mem::MemBackend};
 use bytes::Bytes;
 use mvcc::{Compaction, RangeQuery, Store};
 
-use crate::salvage::{Error, survey};
+use crate::readers::salvage::{Error, survey};
 
 /// One revision each. A change without a value deletes its key.
 const HISTORY: [(&str, Option<&str>); 8] = [

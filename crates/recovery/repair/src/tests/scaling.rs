@@ -4,7 +4,10 @@ use member_core::autopilot::Policy;
 use membership::InitialCluster;
 
 use super::*;
-use crate::{founding::Confirmation, leader::SILENT_MS, resize};
+use crate::{
+    reports::Confirmation,
+    rules::{leader::SILENT_MS, resize},
+};
 
 fn list(ids: &[u64]) -> InitialCluster {
     let entries: Vec<_> = ids.iter().map(|id| format!("m{id}=http://m{id}:1")).collect();

@@ -2,9 +2,9 @@
 
 use api::ids::{ClusterId, MemberId};
 use datadir::{DataDir, shell_word};
-use repair::{
+use repair::rules::{
     advice::{Advice, Remedy},
-    founding::Caller,
+    survey::Caller,
 };
 
 use super::{local::Local, notes::OutdatedNote};

@@ -9,10 +9,7 @@ use http_stack::reply::go_error;
 use member_runtime::handle::Handle;
 use parking_lot::Mutex;
 use rafthttp::headers;
-use repair::{
-    founding::{Caller, LISTEN_MS},
-    outdated,
-};
+use repair::rules::{founding::LISTEN_MS, outdated, survey::Caller};
 use tokio::{
     sync::Notify,
     time::{Instant, sleep_until},

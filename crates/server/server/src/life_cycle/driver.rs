@@ -9,11 +9,13 @@ use std::time::Duration;
 use api::ids::ClusterId;
 use member_runtime::{common::fatal, peers::client::PeerClient};
 use repair::{
-    admission::Route,
-    founding::{Caller, Hold, Seen},
-    healing::Request,
     life::{Event, Flags, Host, LeaderResponse, Query, Reply, Standing, Stop},
-    member_report::Peer,
+    reports::{Hold, Peer},
+    rules::{
+        admission::Route,
+        healing::Request,
+        survey::{Caller, Seen},
+    },
 };
 use tokio::time::{Instant, sleep};
 

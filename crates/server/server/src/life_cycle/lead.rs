@@ -9,11 +9,13 @@ use futures_util::future::join_all;
 use member_runtime::{common::Failure, handle::Handle, operations::members};
 use membership::InitialCluster;
 use repair::{
-    admission::{self, Route},
-    healing::{self, Decision, Request, Step},
-    leader::{Contact, Health, View},
-    member_report::Peer,
-    resize::{self, Progress},
+    reports::Peer,
+    rules::{
+        admission::{self, Route},
+        healing::{self, Decision, Request, Step},
+        leader::{Contact, Health, View},
+        resize::{self, Progress},
+    },
 };
 
 use super::{

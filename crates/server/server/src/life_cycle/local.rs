@@ -6,9 +6,8 @@ use datadir::DataDir;
 use membership::InitialCluster;
 use parking_lot::Mutex;
 use repair::{
-    founding::{Service, Stage},
     life::Flags,
-    member_report::{MemberReport, Peer},
+    reports::{MemberReport, Peer, Service, Stage},
 };
 
 use super::{callers::Callers, has_restarted, notes::Origin, seed, wanted::Wanted};

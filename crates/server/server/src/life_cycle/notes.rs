@@ -3,8 +3,8 @@
 use datadir::Note;
 use repair::{
     life::{Outdated, Standing},
-    outdated,
-    record::Recovery,
+    reports::Recovery,
+    rules::outdated,
 };
 use serde::{Deserialize, Serialize};
 
@@ -33,7 +33,7 @@ impl Note for Origin {
 
 #[cfg(test)]
 mod tests {
-    use repair::founding::{Hold, Stage};
+    use repair::reports::{Hold, Stage};
 
     use super::*;
 

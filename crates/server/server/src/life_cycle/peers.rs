@@ -8,11 +8,13 @@ use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use member_runtime::peers::client::{PeerClient, PeerRequest, PeerResponse};
 use rafthttp::headers;
 use repair::{
-    admission::{JOIN_PATH, PROMOTE_PATH, RETURN_PATH, Route},
-    founding::Seen,
-    healing::Request,
     life::LeaderResponse,
-    member_report::{self, MemberReport, Peer},
+    reports::{self, MemberReport, Peer},
+    rules::{
+        admission::{JOIN_PATH, PROMOTE_PATH, RETURN_PATH, Route},
+        healing::Request,
+        survey::Seen,
+    },
 };
 use serde::Serialize;
 
@@ -32,7 +34,7 @@ const STEP_LIMIT: Duration = Duration::from_secs(10);
 
 async fn send(client: &PeerClient, request: PeerRequest<'_>) -> Option<PeerResponse> {
     client
-        .send(PeerRequest { response_bytes_max: member_report::RESPONSE_BYTES_MAX, ..request })
+        .send(PeerRequest { response_bytes_max: reports::RESPONSE_BYTES_MAX, ..request })
         .await
         .ok()
 }
@@ -64,8 +66,8 @@ pub(super) async fn ask(
     quorum: Option<Duration>,
 ) -> Vec<Reply> {
     let path = match quorum {
-        Some(_) => format!("{}?{}", member_report::PATH, member_report::QUORUM_QUERY),
-        None => member_report::PATH.to_owned(),
+        Some(_) => format!("{}?{}", reports::PATH, reports::QUORUM_QUERY),
+        None => reports::PATH.to_owned(),
     };
     let limit = REPORT_LIMIT + quorum.unwrap_or_default();
     let pending: Vec<_> = urls
@@ -95,8 +97,8 @@ async fn ask_member(client: &PeerClient, peer: &Peer) -> Result<MemberReport, St
     let mut failure = String::new();
     for url in &peer.urls {
         let request = PeerRequest {
-            response_bytes_max: member_report::RESPONSE_BYTES_MAX,
-            ..PeerRequest::new(Method::GET, url, member_report::PATH, REPORT_LIMIT)
+            response_bytes_max: reports::RESPONSE_BYTES_MAX,
+            ..PeerRequest::new(Method::GET, url, reports::PATH, REPORT_LIMIT)
         };
         failure = match client.send(request).await {
             Ok(response) if response.status != StatusCode::OK => response.status.to_string(),

@@ -9,10 +9,12 @@ use hyper::body::Incoming;
 use member_runtime::{common::Failure, handle::Handle};
 use membership::InitialCluster;
 use repair::{
-    admission::{JOIN_PATH, PROMOTE_PATH, RETURN_PATH, Route},
-    healing::{Decision, Request},
-    member_report::{self, Fault, MemberReport, Position, State},
-    resize,
+    reports::{self, Fault, MemberReport, Position, State},
+    rules::{
+        admission::{JOIN_PATH, PROMOTE_PATH, RETURN_PATH, Route},
+        healing::{Decision, Request},
+        resize,
+    },
 };
 use tokio::time::timeout;
 use tonic::body::Body;
@@ -42,15 +44,11 @@ pub(crate) async fn route(
 ) -> Response<Body> {
     let admit = |route, request| admit(handle, local, sender, route, request);
     let response = match (request.uri().path(), request.method()) {
-        (member_report::PATH, &Method::GET) => {
-            respond_with_report(
-                handle,
-                local,
-                request.uri().query() == Some(member_report::QUORUM_QUERY),
-            )
-            .await
+        (reports::PATH, &Method::GET) => {
+            respond_with_report(handle, local, request.uri().query() == Some(reports::QUORUM_QUERY))
+                .await
         }
-        (member_report::PATH, _) => return method_not_allowed("GET"),
+        (reports::PATH, _) => return method_not_allowed("GET"),
         (FENCE_PATH, &Method::POST) => accept_fence(handle, local, sender, request).await,
         (HEAL_PATH, &Method::POST) if local.heals => admit(Route::Heal, request).await,
         (REJOIN_PATH, &Method::POST) if local.heals => admit(Route::Rejoin, request).await,
@@ -125,7 +123,7 @@ async fn accept_fence(
     sender: &Sender,
     request: http::Request<Incoming>,
 ) -> Result<Response<Body>, Failure> {
-    let body = Limited::new(request.into_body(), member_report::RESPONSE_BYTES_MAX).collect().await;
+    let body = Limited::new(request.into_body(), reports::RESPONSE_BYTES_MAX).collect().await;
     let Some(other) =
         body.ok().and_then(|body| serde_json::from_slice::<MemberReport>(&body.to_bytes()).ok())
     else {

@@ -6,7 +6,7 @@ use anyhow::{Context, Result, anyhow, ensure};
 use backup::succession::Installation;
 use datadir::{DataDir, Note, Staged};
 use membership::InitialCluster;
-use repair::log::Log;
+use repair::readers::log::Log;
 use restore::{Founder, Reporter, Source, create::TERM};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, timeout};

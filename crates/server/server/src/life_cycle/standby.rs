@@ -14,7 +14,7 @@ use hyper_util::{
     server::conn::auto,
 };
 use parking_lot::Mutex;
-use repair::member_report::{self, Activity, MemberReport};
+use repair::reports::{self, Activity, MemberReport};
 use tls::Acceptor;
 use tokio::{sync::Notify, task::JoinSet, time::timeout};
 use tonic::body::Body;
@@ -179,7 +179,7 @@ impl Standby {
             return peer_trust::refusal();
         }
         let report = self.report.lock();
-        if path != member_report::PATH {
+        if path != reports::PATH {
             return go_error(
                 StatusCode::SERVICE_UNAVAILABLE,
                 &format!("the member is {}", report.activity),

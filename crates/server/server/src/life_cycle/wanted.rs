@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::Result;
 use datadir::{DataDir, Note};
 use membership::InitialCluster;
-use repair::{member_report::Peer, resize::is_listed};
+use repair::{reports::Peer, rules::leader::is_listed};
 use serde::{Deserialize, Serialize};
 
 /// How long a restarted member keeps the list.

@@ -33,7 +33,8 @@ pub(crate) async fn describe(member: &Handle, is_admin: bool) -> Result<InspectR
     let findings = member.monitoring.findings();
     let members = member.status.shared.membership().clone();
     let learners = members.learners().map(|learner| learner.id);
-    let replacements = learners.filter(|id| repair::healing::awaited_vote(&members, *id).is_some());
+    let replacements =
+        learners.filter(|id| repair::rules::healing::awaited_vote(&members, *id).is_some());
     let backup = member.backup.get().map(|backup| backup.status()).unwrap_or_default();
 
     let mut response = InspectResponse {

@@ -17,7 +17,7 @@ use member_core::{
     store::Parts,
 };
 use raft_node::{Input, Refusal};
-use repair::member_report::{MemberReport, Position, State};
+use repair::reports::{MemberReport, Position, State};
 use vfs::fault::{Fault, Operation};
 
 use super::{

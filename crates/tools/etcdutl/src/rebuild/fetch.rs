@@ -15,7 +15,7 @@ use client::{
 };
 use datadir::{Fence, TlsFiles};
 use go_flags::progress::{Progress, Step};
-use repair::member_report::{MemberReport, State};
+use repair::reports::{MemberReport, State};
 use tokio::io::AsyncReadExt;
 
 use super::{

@@ -100,6 +100,12 @@ impl Received {
             Some(v2) => v2.save(&self.members.to_v2_node()).into(),
             None => self.members.to_v2_store().into(),
         };
-        Ok(repair::recreate::record(wal, &OsFs, snap_dir, &Snapshot { data, metadata }, state)?)
+        Ok(repair::rules::recreate::record(
+            wal,
+            &OsFs,
+            snap_dir,
+            &Snapshot { data, metadata },
+            state,
+        )?)
     }
 }

@@ -27,9 +27,9 @@ use backend::engine::STORE_NAME;
 use datadir::{DataDir, Fence, Repair, Roster, Staged};
 use go_flags::progress::Step;
 use repair::{
-    log::Log,
-    loss::Loss,
-    member_report::{MemberReport, Peer, State},
+    readers::log::Log,
+    reports::{MemberReport, Peer, State},
+    rules::loss::Loss,
 };
 use vfs::os::{Lockable, OsFs};
 

@@ -8,8 +8,8 @@ use api::ids::{ClusterId, MemberId};
 use backend::engine::STORE_NAME;
 use datadir::{DataDir, Fence};
 use repair::{
-    fence::yields_to,
-    member_report::{Fault, MemberReport, Peer, State},
+    reports::{Fault, MemberReport, Peer, State},
+    rules::fence::yields_to,
 };
 
 use super::Recover;
@@ -117,8 +117,8 @@ impl Found {
     fn examine(&mut self, member: &MemberDir) -> Result<Option<MemberReport>> {
         let Some(mut own) = member.examine()? else { return Ok(None) };
         // An outdated member has intact files, but will never vote again.
-        if member.dir.root().join(repair::outdated::MARKER).exists() {
-            return Ok(Some(MemberReport { fault: Some(repair::outdated::fault()), ..own }));
+        if member.dir.root().join(repair::rules::outdated::MARKER).exists() {
+            return Ok(Some(MemberReport { fault: Some(repair::rules::outdated::fault()), ..own }));
         }
         if own.last.is_none() || !matches!(own.fault, Some(Fault::Rows(_) | Fault::Files(_))) {
             return Ok(Some(own));

@@ -12,7 +12,7 @@ use backup::{
 };
 use datadir::DataDir;
 use go_flags::progress::Step;
-use repair::plan::Plan;
+use repair::rules::plan::Plan;
 use restore::{Fetch, flags::REPORTER};
 
 use super::collect::Found;

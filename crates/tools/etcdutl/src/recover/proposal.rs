@@ -2,10 +2,11 @@
 
 use anyhow::{Result, anyhow, ensure};
 use repair::{
-    fence,
-    member_report::Fault,
-    outdated,
-    plan::{self, Order, Plan, PlanOptions, Refusal},
+    reports::Fault,
+    rules::{
+        fence, outdated,
+        plan::{self, Order, Plan, PlanOptions, Refusal},
+    },
 };
 
 use super::{

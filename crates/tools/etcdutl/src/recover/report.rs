@@ -3,8 +3,8 @@
 use api::ids::{ClusterId, MemberId};
 use datadir::{DataDir, Fence};
 use repair::{
-    member_report::{Activity, Fault, MemberReport, State},
-    plan,
+    reports::{Activity, Fault, MemberReport, State},
+    rules::plan,
 };
 
 use super::{

@@ -2,7 +2,7 @@
 //! [`revisions::above`], as that of a restore does.
 
 use backup::revisions::{self, Earlier};
-use repair::{member_report::MemberReport, record::Recovery};
+use repair::reports::{MemberReport, Recovery};
 
 /// The bump that Kubernetes documents, and that a record without `start_revision` implies.
 const USUAL_BUMP: u32 = 1_000_000_000;

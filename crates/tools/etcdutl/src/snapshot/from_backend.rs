@@ -16,7 +16,7 @@ use backend::{
 };
 use datadir::DataDir;
 use go_flags::{exit::Failure, progress::Step};
-use repair::{
+use repair::readers::{
     log::Log,
     tail::{self, Tail, Until},
 };
@@ -25,7 +25,6 @@ use vfs::os::{FlockOperation, Lockable, OsFs};
 use wal::Wal;
 
 use super::create::Restore;
-
 use crate::{exit::io, open};
 
 /// The writes that a backend lacks if nothing is known about its WAL.

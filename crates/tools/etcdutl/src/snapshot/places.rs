@@ -40,7 +40,7 @@ fn is_restored_wal_file(name: &str) -> bool {
 }
 
 fn has_no_writes(wal_dir: &Path) -> bool {
-    !wal_dir.is_dir() || repair::unused::has_no_writes(&OsFs, wal_dir)
+    !wal_dir.is_dir() || repair::readers::unused::has_no_writes(&OsFs, wal_dir)
 }
 
 /// The directories of a restored member.

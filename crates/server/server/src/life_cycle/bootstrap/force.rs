@@ -85,7 +85,7 @@ fn committed_state(
 ) -> (u64, Membership) {
     let mut members = members.clone();
     for entry in entries.iter().filter(|entry| entry.index > applied.0) {
-        if !repair::tail::is_committed(entry.index, commit, &members, own) {
+        if !repair::readers::tail::is_committed(entry.index, commit, &members, own) {
             break;
         }
         members.replay(entry, |_| false);

@@ -12,7 +12,7 @@ use api::{
     ids::{RaftIndex, Term},
     raftpb::{Entry, EntryType},
 };
-use repair::tail::term_conflict;
+use repair::readers::tail::term_conflict;
 use wal::{Keep, Wal};
 
 use crate::settings::Settings;

@@ -66,7 +66,7 @@ pub(super) async fn mark_new_member(settings: &Settings, client: &PeerClient) ->
     }
     urls.retain(|url| !settings.peer_urls.contains(url) && !dir.is_reversible());
     let queries =
-        urls.iter().map(|url| client.etcd_release(url, repair::member_report::PATH, PEER_LIMIT));
+        urls.iter().map(|url| client.etcd_release(url, repair::reports::PATH, PEER_LIMIT));
     let release = join_all(queries).await.into_iter().flatten().max().or(requested(settings));
     release.map_or(Ok(()), |release| mark(settings, release))
 }

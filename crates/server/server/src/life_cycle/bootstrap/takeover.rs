@@ -199,7 +199,7 @@ fn record(settings: &Settings, snap_dir: &Path, snapshot: &Snapshot) -> Result<(
     let old = log.hard_state;
     let vote = if at.term > old.term { 0 } else { old.vote };
     let state = HardState { term: old.term.max(at.term), vote, commit: at.index };
-    repair::recreate::record(&mut wal, &**fs, snap_dir, snapshot, &state)?;
+    repair::rules::recreate::record(&mut wal, &**fs, snap_dir, snapshot, &state)?;
     Ok(wal.close()?)
 }
 

@@ -7,10 +7,9 @@ use api::ids::MemberId;
 use datadir::{Fence, Repair, Roster};
 use member_runtime::{common::fatal, handle::Handle, peers::client::PeerClient};
 use repair::{
-    advice::Advice,
-    founding::{Service, Stage},
     life::{self, Gate, INTERVAL_MS, NO_QUORUM_YET, Reply, Running, Stop, View},
-    member_report::{MemberReport, Peer},
+    reports::{MemberReport, Peer, Service, Stage},
+    rules::advice::Advice,
 };
 use tokio::time::timeout;
 

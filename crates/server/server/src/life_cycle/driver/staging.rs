@@ -8,8 +8,8 @@ use api::{ids::MemberId, walpb::Metadata};
 use datadir::{DataDir, Held, Repair, Roster, Staged};
 use membership::Member;
 use repair::{
-    founding::Stage,
     life::{Aside, Flags, Replacement, Standing},
+    reports::Stage,
 };
 
 use super::starting::Version;

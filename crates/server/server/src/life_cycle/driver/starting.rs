@@ -13,12 +13,14 @@ use member_runtime::{peers::client::PeerClient, running::Parts};
 use membership::Member;
 use parking_lot::Mutex;
 use repair::{
-    advice::Advice,
     life::{self, Files, Marker, Notes, Replacement, Starting, Verified},
-    loss::Summary,
-    member_report::{Activity, MemberReport},
-    outdated,
-    plan::{ORDER_VALID, Order},
+    readers::summary::Summary,
+    reports::{Activity, MemberReport},
+    rules::{
+        advice::Advice,
+        outdated,
+        plan::{ORDER_VALID, Order},
+    },
 };
 use vfs::os::OsFs;
 use wal::Wal;
@@ -91,7 +93,8 @@ pub(crate) async fn before_raft(
     let cluster = parts.cluster.0;
     let member = parts.member.0;
     // A corrupt row is reported by the scrub, and leaves the record empty.
-    let recoveries = parts.backend.read().and_then(|tx| repair::record::load(&*tx, cluster));
+    let recoveries =
+        parts.backend.read().and_then(|tx| repair::readers::record::load(&*tx, cluster));
     let recoveries = recoveries.unwrap_or_default();
     let own = MemberReport { cluster, member, recoveries, ..MemberReport::default() };
 

@@ -19,10 +19,12 @@ mod site;
 use std::collections::{BTreeMap, BTreeSet};
 
 use ::repair::{
-    advice::Remedy,
-    fence,
-    member_report::{MemberReport, Peer},
-    plan::{self, PlanOptions},
+    reports::{MemberReport, Peer},
+    rules::{
+        advice::Remedy,
+        fence,
+        plan::{self, PlanOptions},
+    },
 };
 use api::{
     etcdserverpb::{InternalRaftRequest, PutRequest, RequestHeader},

@@ -16,13 +16,9 @@ use std::{
 };
 
 use ::repair::{
-    admission::Route,
-    advice::Advice,
-    founding::{Caller, Stage},
-    healing::Request,
     life::{self, Flags, Gate, Stop, race},
-    member_report::MemberReport,
-    plan::Order,
+    reports::{MemberReport, Stage},
+    rules::{admission::Route, advice::Advice, healing::Request, plan::Order, survey::Caller},
 };
 use raft_node::Input;
 

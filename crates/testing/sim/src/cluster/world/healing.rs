@@ -5,12 +5,14 @@
 //! to do.
 
 use ::repair::{
-    admission::{self, Route},
-    advice::Remedy,
-    healing::{self, Decision, Request, Step},
-    leader::Health,
     life::Flags,
-    member_report::{Fault, Peer},
+    reports::{Fault, Peer},
+    rules::{
+        admission::{self, Route},
+        advice::Remedy,
+        healing::{self, Decision, Request, Step},
+        leader::Health,
+    },
 };
 use api::ids::MemberId;
 use raft_node::Input;

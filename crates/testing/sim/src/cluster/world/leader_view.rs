@@ -1,6 +1,6 @@
 //! Gives the `repair` crate what a simulated leader knows about its cluster.
 
-use ::repair::leader::{Contact, Health, View};
+use ::repair::rules::leader::{Contact, Health, View};
 use api::ids::MemberId;
 use membership::Membership;
 use raft_node::{Node, PeerProgress};

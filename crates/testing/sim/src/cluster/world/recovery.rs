@@ -6,12 +6,13 @@
 
 use std::{collections::BTreeSet, path::Path, sync::Arc};
 
-use crate::model::Model;
 use ::repair::{
-    log::Log,
-    member_report::MemberReport,
-    plan::{self, Order, Plan, PlanOptions},
-    recreate::{NewLog, recreate},
+    readers::log::Log,
+    reports::MemberReport,
+    rules::{
+        plan::{self, Order, Plan, PlanOptions},
+        recreate::{NewLog, recreate},
+    },
 };
 use api::{
     etcdserverpb::InternalRaftRequest,
@@ -32,6 +33,7 @@ use crate::{
         member::{Identity, Live, snap_dir, view, wal_dir},
         tuning::Tuning,
     },
+    model::Model,
     verdict::{Check, Failure, fail},
 };
 

@@ -161,7 +161,7 @@ impl World {
             let (last, _) = env.durable;
             // The first entries only list the members.
             let has_run = last.0 > self.swarm.members;
-            if has_run && repair::unused::has_no_writes(&env.disk.fs, &wal_dir()) {
+            if has_run && repair::readers::unused::has_no_writes(&env.disk.fs, &wal_dir()) {
                 let what = format!("a restore would remove the WAL of member {id}");
                 return fail(Check::MemberKept, format!("{what}, which ends at {last}"));
             }

@@ -3,14 +3,9 @@
 use std::{collections::BTreeMap, rc::Rc};
 
 use ::repair::{
-    advice::Advice,
-    fence::Fence,
-    founding::{Hold, Seen, Service, Stage},
-    healing::Decision,
     life::{self, Flags, Notes},
-    member_report::{Fault, MemberReport, Peer},
-    plan::Order,
-    record::Recovery,
+    reports::{Fault, Hold, MemberReport, Peer, Recovery, Service, Stage},
+    rules::{advice::Advice, fence::Fence, healing::Decision, plan::Order, survey::Seen},
 };
 use api::{
     etcdserverpb::InternalRaftRequest,

@@ -1,7 +1,7 @@
 //! Decides under which addresses and in which role a replaced member returns. It does no I/O.
 
 use api::ids::MemberId;
-use repair::{loss::Loss, member_report::Peer};
+use repair::{reports::Peer, rules::loss::Loss};
 
 /// What the cluster and the data dir say.
 #[derive(Default)]

@@ -57,7 +57,7 @@ fn put_old_member_back(dir: &DataDir) -> [std::path::PathBuf; 2] {
     let metadata = SnapshotMetadata { index: 20, term: 3, conf_state: Some(Default::default()) };
     let snapshot = Snapshot { data: "{}".into(), metadata: Some(metadata) };
     let state = HardState { term: 3, vote: 0, commit: 20 };
-    repair::recreate::record(&mut log, &OsFs, &dir.snap(), &snapshot, &state).unwrap();
+    repair::rules::recreate::record(&mut log, &OsFs, &dir.snap(), &snapshot, &state).unwrap();
     log.save(None, &[api::raftpb::Entry { index: 21, term: 3, ..Default::default() }]).unwrap();
     log.close().unwrap();
     [dir.snap().join("db"), dir.wal().join("0000000000000000-0000000000000000.wal")]

@@ -6,7 +6,7 @@
 //! short gap. The WAL can be older than the database, as after a careless restore. Or etcd has run
 //! with another WAL, and the two have different entries. This module does no I/O.
 
-use repair::member_report::Position;
+use repair::reports::Position;
 
 /// The most entries that a crashed etcd is assumed to have applied before they were in its WAL.
 const CRASH_GAP_MAX: u64 = 1_000;

@@ -22,7 +22,7 @@ use backend::{
 use export::EXPORTED_NAME;
 use member_runtime::peers;
 use membership::{Membership, Version};
-use repair::member_report::Position;
+use repair::reports::Position;
 use wal::{Keep, Recovered, Wal};
 
 use super::{
@@ -188,7 +188,7 @@ fn find_swap(settings: &Settings, snap_dir: &Path, applied: u64) -> Swap {
     if default_dir.canonicalize().ok() == settings.wal_dir.canonicalize().ok() {
         return Swap::Yes;
     }
-    match repair::log::Log::read(&*settings.fs, &default_dir) {
+    match repair::readers::log::Log::read(&*settings.fs, &default_dir) {
         Ok(other) if other.last.index >= applied => Swap::WithOtherWal,
         Ok(_) | Err(_) => Swap::Yes,
     }

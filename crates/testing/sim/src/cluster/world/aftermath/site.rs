@@ -3,14 +3,16 @@
 use std::collections::BTreeSet;
 
 use ::repair::{
-    admission::{self, Route},
-    advice::Remedy,
-    healing::{Decision, Request, Step},
-    leader::{Health, View},
     life::{Flags, Stop},
-    log::Log,
-    member_report::Peer,
-    plan::Order,
+    readers::log::Log,
+    reports::Peer,
+    rules::{
+        admission::{self, Route},
+        advice::Remedy,
+        healing::{Decision, Request, Step},
+        leader::{Health, View},
+        plan::Order,
+    },
 };
 use api::{etcdserverpb::InternalRaftRequest, ids::MemberId};
 use bytes::Bytes;
@@ -51,7 +53,8 @@ pub(super) struct Host {
 impl Host {
     pub(super) fn is_outdated(&self) -> bool {
         let advice = self.server.process.advice.as_ref();
-        advice.is_some_and(|it| matches!(it.remedy, ::repair::advice::Remedy::JudgeWitness(_)))
+        advice
+            .is_some_and(|it| matches!(it.remedy, ::repair::rules::advice::Remedy::JudgeWitness(_)))
     }
 
     /// Returns whether it has data that nothing keeps it from serving, and is not running Raft.

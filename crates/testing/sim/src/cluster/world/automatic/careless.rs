@@ -5,9 +5,8 @@
 //! therefore put back only if it had no other members, or if the others have everything.
 
 use ::repair::{
-    founding::Service,
-    healing,
-    member_report::{MemberReport, Peer},
+    reports::{MemberReport, Peer, Service},
+    rules::healing,
 };
 use api::ids::MemberId;
 use rand::Rng;

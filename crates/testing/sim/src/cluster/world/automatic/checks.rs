@@ -3,9 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ::repair::{
-    founding::{LISTEN_MS, Service, Stage},
-    member_report::Peer,
-    plan::Order,
+    reports::{Peer, Service, Stage},
+    rules::{founding::LISTEN_MS, plan::Order},
 };
 use api::{
     kv::KeyValue,

@@ -1,7 +1,7 @@
 //! Requests to a leader. They may arrive after their sender has died, and the leader decides each
 //! one after a quorum has confirmed a read.
 
-use ::repair::{
+use ::repair::rules::{
     admission,
     healing::{Decision, Request, Step},
     leader::{Health, View},

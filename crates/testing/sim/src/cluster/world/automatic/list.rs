@@ -1,6 +1,6 @@
 //! The values of `--initial-cluster`, and the addresses of pods.
 
-use ::repair::member_report::Peer;
+use ::repair::reports::Peer;
 use membership::InitialCluster;
 
 use super::PODS;

@@ -1,11 +1,12 @@
 //! The faults, and the actions of the operator and of the chart's hook.
 
 use ::repair::{
-    founding::Hold,
-    healing,
-    member_report::{MemberReport, Peer, State},
-    plan::{self, Order, PlanOptions},
-    resize::{self, Step},
+    reports::{Hold, MemberReport, Peer, State},
+    rules::{
+        healing,
+        plan::{self, Order, PlanOptions},
+        resize::{self, Step},
+    },
 };
 use api::ids::Term;
 use raft_node::Input;

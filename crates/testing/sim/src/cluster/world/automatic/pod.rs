@@ -2,10 +2,7 @@
 
 use std::{collections::BTreeMap, fmt};
 
-use ::repair::{
-    founding::Service,
-    member_report::{MemberReport, Peer},
-};
+use ::repair::reports::{MemberReport, Peer, Service};
 
 use super::list::{List, ordinal};
 use crate::cluster::{

@@ -2,12 +2,14 @@
 //! its clients.
 
 use ::repair::{
-    admission,
-    founding::{Caller, Hold, Service},
-    healing::{Decision, Request},
     life::{self, Flags, Stop},
-    member_report::{MemberReport, Peer},
-    outdated,
+    reports::{Hold, MemberReport, Peer, Service},
+    rules::{
+        admission,
+        healing::{Decision, Request},
+        outdated,
+        survey::Caller,
+    },
 };
 use api::{
     etcdserverpb::{InternalRaftRequest, PutRequest},

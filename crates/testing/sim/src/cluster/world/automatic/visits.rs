@@ -2,10 +2,11 @@
 //! otherwise only follows the remedies that waiting members print.
 
 use ::repair::{
-    advice::{Advice, Remedy},
-    founding::Service,
-    member_report::{Activity, MemberReport},
-    plan::{self, PlanOptions},
+    reports::{Activity, MemberReport, Service},
+    rules::{
+        advice::{Advice, Remedy},
+        plan::{self, PlanOptions},
+    },
 };
 use rand::Rng;
 

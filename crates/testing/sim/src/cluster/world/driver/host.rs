@@ -1,11 +1,14 @@
 //! The actions that are possible at any time.
 
 use ::repair::{
-    admission::Route,
-    founding::{Caller, LISTEN_MS, Seen},
-    healing::Request,
     life::{Event, Flags, Host, LeaderResponse, Query, Reply, Standing},
-    member_report::{MemberReport, Peer, State},
+    reports::{MemberReport, Peer, State},
+    rules::{
+        admission::Route,
+        founding::LISTEN_MS,
+        healing::Request,
+        survey::{Caller, Seen},
+    },
 };
 use api::ids::ClusterId;
 

@@ -1,11 +1,12 @@
 //! The actions of a member that takes part in Raft. It has no corrupt rows.
 
 use ::repair::{
-    advice::Advice,
-    fence::{self, Fence},
-    founding::{Service, Stage},
     life::{Host, INTERVAL_MS, Reply, Running, Stop, View},
-    member_report::{MemberReport, Peer},
+    reports::{MemberReport, Peer, Service, Stage},
+    rules::{
+        advice::Advice,
+        fence::{self, Fence},
+    },
 };
 use api::{
     etcdserverpb::{InternalRaftRequest, RequestHeader},

@@ -2,15 +2,10 @@
 //! is restored.
 
 use ::repair::{
-    advice::Advice,
-    fence::Fence,
-    founding::Stage,
     life::{Files, Marker, Notes, Replacement, Standing, Starting, Verified},
-    log::Log,
-    loss::Summary,
-    member_report::{Activity, MemberReport},
-    outdated,
-    plan::Order,
+    readers::{log::Log, summary::Summary},
+    reports::{Activity, MemberReport, Stage},
+    rules::{advice::Advice, fence::Fence, outdated, plan::Order},
 };
 use api::{
     ids::{ClusterId, MemberId},

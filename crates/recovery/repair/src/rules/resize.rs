@@ -10,10 +10,12 @@ use mutants::{Mutant, is_on};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    healing,
-    leader::View,
-    member_report::{MemberReport, Peer, State},
-    obstacle::Obstacle,
+    reports::{MemberReport, Peer, State},
+    rules::{
+        healing,
+        leader::{View, is_listed},
+        obstacle::Obstacle,
+    },
 };
 
 /// The path on the peer port that takes a [`Request`].
@@ -47,10 +49,6 @@ pub enum Step {
     Wait(String),
     /// Every member is listed.
     Done,
-}
-
-pub fn is_listed(list: &InitialCluster, urls: &[String]) -> bool {
-    list.iter().flat_map(|(_, listed)| listed).any(|url| urls.contains(url))
 }
 
 /// Fails if the list has the name of an unlisted member, which means that it is meant to stay.

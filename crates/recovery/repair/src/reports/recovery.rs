@@ -5,13 +5,10 @@
 //! facts.
 
 use api::ids::MemberId;
-use backend::{Op, ReadTx, schema};
 use membership::Membership;
 use serde::{Deserialize, Serialize};
 
-use crate::member_report::{Peer, Position};
-
-const KEPT_MAX: usize = 16;
+use super::{Peer, Position};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -82,17 +79,8 @@ impl Recovery {
     }
 }
 
-/// Returns the recoveries that led to `cluster`, oldest first. A cluster that was restored from a
-/// snapshot has the row of another cluster, which does not apply to it.
-pub fn load(tx: &dyn ReadTx, cluster: u64) -> Result<Vec<Recovery>, backend::Error> {
-    let json = schema::cluster::read_recoveries(tx)?;
-    let all = json.and_then(|json| serde_json::from_slice::<Vec<Recovery>>(&json).ok());
-    Ok(all.filter(|all| all.last().is_some_and(|last| last.to == cluster)).unwrap_or_default())
-}
-
-/// Returns the write that stores the most recent of these recoveries.
-pub(crate) fn store(all: &[Recovery]) -> Op {
-    let kept = &all[all.len().saturating_sub(KEPT_MAX)..];
-    let json = serde_json::to_vec(kept).expect("numbers and strings are valid JSON");
-    schema::cluster::put_recoveries(json.into())
+/// Returns the former members that have not finished rejoining.
+pub fn expected(recoveries: &[Recovery], members: &Membership) -> Vec<Peer> {
+    let pending = recoveries.last().into_iter().flat_map(|last| last.pending(members));
+    pending.map(|one| one.peer.clone()).collect()
 }

@@ -6,7 +6,7 @@ use api::{ids::RaftIndex, walpb};
 use vfs::Fs;
 use wal::{Keep, LogOutline, Wal};
 
-use crate::member_report::Position;
+use crate::reports::Position;
 
 /// The Raft log that a start would read from a WAL.
 pub struct Log<'a> {

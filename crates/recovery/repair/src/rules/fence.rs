@@ -14,10 +14,8 @@ use mutants::{Mutant, is_on};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    founding::Service,
-    member_report::{Activity, MemberReport, Peer},
-    plan::Order,
-    record::Recovery,
+    reports::{Activity, MemberReport, Peer, Recovery, Service},
+    rules::plan::Order,
 };
 
 /// What a fenced member knows about the cluster that has replaced its own.

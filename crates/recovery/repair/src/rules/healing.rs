@@ -21,7 +21,13 @@ use api::{
 use membership::{Member, Membership};
 use serde::{Deserialize, Serialize};
 
-use crate::{admission::Next, leader::View, member_report::Peer, obstacle::Obstacle};
+use crate::{
+    reports::Peer,
+    rules::{
+        leader::{Next, View},
+        obstacle::Obstacle,
+    },
+};
 
 /// The number of replacements that a member can have. An ID is used up when the replacement is
 /// removed.

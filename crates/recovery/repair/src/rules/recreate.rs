@@ -19,12 +19,13 @@ use vfs::Fs;
 use wal::Wal;
 
 use crate::{
-    log::Log,
-    member_report::Position,
-    plan::Order,
-    record::{self, Recovery},
-    rejoin,
-    tail::{self, Until},
+    readers::{
+        log::Log,
+        record,
+        tail::{self, Until},
+    },
+    reports::{Position, Recovery},
+    rules::{plan::Order, rejoin},
 };
 
 #[derive(Debug, thiserror::Error)]

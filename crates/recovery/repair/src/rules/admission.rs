@@ -14,13 +14,14 @@ use membership::Member;
 use mutants::{Mutant, is_on};
 
 use crate::{
-    founding::may_vote,
-    healing::{self, Decision, Request, Step},
-    leader::View,
-    member_report::{Peer, State},
-    obstacle::Obstacle,
-    rejoin,
-    resize::is_listed,
+    reports::{Peer, State},
+    rules::{
+        founding::may_vote,
+        healing::{self, Decision, Request, Step},
+        leader::{Next, View, check_wanted},
+        obstacle::Obstacle,
+        rejoin,
+    },
 };
 
 /// The path on the peer port that takes an applicant's [`Request`], with the ID that it has drawn.
@@ -43,24 +44,6 @@ pub enum Route {
     Return,
     /// The promotion of a learner that has joined.
     Promote,
-}
-
-/// What a route asks for next.
-pub(crate) enum Next {
-    Retire(MemberId),
-    Add(Member),
-    /// Gives a learner these peer URLs.
-    Move(Member),
-    /// Lets a learner start with an empty WAL. No quorum depends on its votes or entries.
-    Start(MemberId),
-    Promote(MemberId),
-    Gone,
-}
-
-impl Next {
-    pub(crate) fn add_learner(id: MemberId, peer_urls: Vec<String>) -> Next {
-        Next::Add(Member { id, peer_urls, is_learner: true, ..Member::default() })
-    }
 }
 
 /// Decides the leader's next step for a request.
@@ -131,16 +114,6 @@ fn check_promotion(view: &View, id: MemberId) -> Result<(), Obstacle> {
     match healthy > voters / 2 {
         true => Ok(()),
         false => Err(Obstacle::PromotionCostsQuorum { healthy, voters }),
-    }
-}
-
-/// Fails if the last `etcdutl resize` has left out the member at `urls`.
-pub(crate) fn check_wanted(view: &View, urls: &[String]) -> Result<(), Obstacle> {
-    match &view.wanted {
-        Some(list) if !is_listed(list, urls) && !is_on(Mutant::SurplusReturns) => {
-            Err(Obstacle::Unlisted)
-        }
-        _ => Ok(()),
     }
 }
 

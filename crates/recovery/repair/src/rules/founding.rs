@@ -12,111 +12,19 @@
 
 use api::ids::ClusterId;
 use mutants::{Mutant, is_on};
-use serde::{Deserialize, Serialize};
 
 use crate::{
-    advice::{Advice, Remedy},
-    fence::{Fence, may_be_leftover, outranks, yields_to},
-    member_report::{Activity, MemberReport, Peer, State},
-    rivals::{self, are_related, colleagues, overlap, rivalry},
+    reports::{Activity, Confirmation, Hold, MemberReport, Peer, Service, Stage},
+    rules::{
+        advice::{Advice, Remedy},
+        fence::{Fence, may_be_leftover, outranks, yields_to},
+        rivals::{self, are_related, colleagues, overlap, rivalry},
+        survey::{Caller, Review, Seen},
+    },
 };
 
 /// How long a member listens for callers. Members repeat a failed call after 100 ms.
 pub const LISTEN_MS: u64 = 1_000;
-
-/// How far a member knows its cluster to have formed. It is stored before it is reported.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Stage {
-    /// No client has been served, so the member may abandon its data.
-    Forming,
-    /// The member keeps its data, because another one may have begun to serve.
-    Sealed,
-    #[default]
-    Formed,
-}
-
-/// How close a running member is to serving clients.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Service {
-    /// It has no leader, has not finished starting, or lacks `--auto-membership`.
-    #[default]
-    None,
-    /// It serves unless its next [`review`] objects. It reports this before it asks the others, so
-    /// that of two rivals at least one sees the other.
-    Imminent,
-    Serving,
-}
-
-/// The statement of a process that it has no data.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Confirmation {
-    /// A random number, which is drawn again whenever the process may have had data.
-    pub nonce: u64,
-    pub name: String,
-    /// The listed members, ordered by name. Their IDs are 0.
-    pub list: Vec<Peer>,
-}
-
-/// The reason why a member does not start on its data. It is stored with that data.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Hold {
-    /// The data has no write of a client, and its cluster cannot continue. The member is empty.
-    Abandoned,
-    /// The member was removed. It keeps the data until its cluster admits it again.
-    Removed,
-    /// The member with this name has served an unrelated cluster. A [`Caller`] is named by its
-    /// URLs.
-    Rival(String),
-}
-
-/// The sender of a Raft request that the receiver does not know as a member.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Caller {
-    pub cluster: u64,
-    pub urls: Vec<String>,
-}
-
-impl Caller {
-    /// Returns it as a peer whose name is its URLs.
-    pub fn peer(&self) -> Peer {
-        Peer { name: self.urls.join(","), urls: self.urls.clone(), ..Peer::default() }
-    }
-
-    /// Returns the peer with this name, if that is the name of a caller.
-    pub fn named(name: &str) -> Option<Peer> {
-        let urls = name.split(',').map(str::to_owned).collect();
-        name.contains("://").then(|| Caller { cluster: 0, urls }.peer())
-    }
-
-    pub fn is_in(&self, list: &[Peer]) -> bool {
-        list.iter().any(|peer| peer.is_at(&self.urls))
-    }
-}
-
-/// Another member, and the report that it has just sent.
-#[derive(Clone, Debug)]
-pub struct Seen {
-    pub peer: Peer,
-    pub report: Option<MemberReport>,
-}
-
-impl Seen {
-    pub(crate) fn with_data(&self) -> Option<&MemberReport> {
-        self.report.as_ref().filter(|report| report.cluster != 0)
-    }
-
-    /// An outdated DNS record can lead to a stranger, so the member must have the listed URL.
-    pub(crate) fn running(&self) -> Option<&MemberReport> {
-        self.with_data().filter(|report| {
-            report.state != State::Stopped
-                && report.own().is_some_and(|own| own.is_at(&self.peer.urls))
-        })
-    }
-
-    fn confirmation(&self) -> Option<&Confirmation> {
-        self.report.as_ref()?.empty.as_ref().filter(|it| it.name == self.peer.name)
-    }
-}
 
 /// The next action of an empty or removed member.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -275,20 +183,6 @@ fn uninvited(other: &MemberReport, urls: &[String], others: &[Seen]) -> Option<A
 
 fn has_voter_at(report: &MemberReport, urls: &[String]) -> bool {
     report.voters().any(|peer| peer.is_at(urls))
-}
-
-/// The next action of a running member.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Review {
-    Serve,
-    /// It serves no client yet, for this reason.
-    Wait(String),
-    /// It stores this stage.
-    Advance(Stage),
-    /// It stores this reason, and stops taking part in Raft.
-    Leave(Hold),
-    /// It stores this marker and stops, because a recovered cluster has replaced its own.
-    Fence(Fence),
 }
 
 /// Decides for the running member `name`, before it serves and periodically. `roster` lists the

@@ -13,8 +13,8 @@ use membership::Membership;
 use mutants::{Mutant, is_on};
 
 use crate::{
-    fence::may_be_leftover,
-    member_report::{Activity, Fault, MemberReport, Peer, State},
+    reports::{Activity, Fault, MemberReport, Peer, State},
+    rules::fence::may_be_leftover,
 };
 
 /// The marker of an outdated member, relative to its data dir.

@@ -6,10 +6,8 @@ use membership::{InitialCluster, Member, Membership};
 use mutants::{Mutant, is_on};
 
 use crate::{
-    founding::{Stage, may_vote},
-    member_report::{MemberReport, State},
-    obstacle::Obstacle,
-    record::Recovery,
+    reports::{MemberReport, Recovery, Stage, State},
+    rules::{founding::may_vote, obstacle::Obstacle},
 };
 
 /// The number of entries by which a member may be behind the commit index and count as caught up. A
@@ -130,4 +128,36 @@ impl View {
         }
         if self.leader == old { Err(Obstacle::CorruptLeader) } else { self.check_leader() }
     }
+}
+
+/// The change that an admission needs next.
+pub(crate) enum Next {
+    Retire(MemberId),
+    Add(Member),
+    /// Gives a learner these peer URLs.
+    Move(Member),
+    /// Lets a learner start with an empty WAL. No quorum depends on its votes or entries.
+    Start(MemberId),
+    Promote(MemberId),
+    Gone,
+}
+
+impl Next {
+    pub(crate) fn add_learner(id: MemberId, peer_urls: Vec<String>) -> Next {
+        Next::Add(Member { id, peer_urls, is_learner: true, ..Member::default() })
+    }
+}
+
+/// Fails if the last `etcdutl resize` has left out the member at `urls`.
+pub(crate) fn check_wanted(view: &View, urls: &[String]) -> Result<(), Obstacle> {
+    match &view.wanted {
+        Some(list) if !is_listed(list, urls) && !is_on(Mutant::SurplusReturns) => {
+            Err(Obstacle::Unlisted)
+        }
+        _ => Ok(()),
+    }
+}
+
+pub fn is_listed(list: &InitialCluster, urls: &[String]) -> bool {
+    list.iter().flat_map(|(_, listed)| listed).any(|url| urls.contains(url))
 }

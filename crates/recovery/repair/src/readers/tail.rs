@@ -18,7 +18,7 @@ use member_core::store::Parts;
 use membership::{Invalid, Membership};
 use prost::Message;
 
-use crate::{log::Log, loss::is_write};
+use crate::readers::{log::Log, summary::is_write};
 
 /// Changes are committed when this many bytes are pending, which bounds the memory use.
 const BATCH_BYTES: usize = 4 << 20;

@@ -13,9 +13,11 @@ use api::ids::ClusterId;
 use mutants::{Mutant, is_on};
 
 use crate::{
-    advice::{Advice, Remedy},
-    founding::{Hold, Review, Seen, Service},
-    member_report::{MemberReport, Peer},
+    reports::{Hold, MemberReport, Peer, Service},
+    rules::{
+        advice::{Advice, Remedy},
+        survey::{Review, Seen},
+    },
 };
 
 /// Returns whether two members belong to one cluster, or to clusters that recoveries connect.

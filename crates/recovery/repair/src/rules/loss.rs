@@ -1,24 +1,14 @@
 //! Finds the writes that a fenced member has and the recovered cluster lacks.
 
-use std::{fmt, path::Path};
+use std::fmt;
 
-use api::{
-    etcdserverpb::InternalRaftRequest,
-    ids::{ClusterId, MemberId},
-    method::V2Method,
-    raftpb::{Entry, EntryType},
-};
-use apply::{Payload, V2Request};
+use api::ids::{ClusterId, MemberId};
 use membership::{Member, Membership};
-use prost::Message;
-use vfs::Fs;
 
 use crate::{
-    fence::fork,
-    log::Log,
-    member_report::{MemberReport, Position},
-    outdated,
-    record::Recovery,
+    readers::summary::Summary,
+    reports::{MemberReport, Position, Recovery},
+    rules::{fence::fork, outdated},
 };
 
 /// What would be lost with a fenced member's data.
@@ -60,47 +50,6 @@ impl fmt::Display for Loss {
             )?,
         }
         f.write_str(" that the recovered cluster lacks")
-    }
-}
-
-/// The parts of a member's Raft log that [`assess`] needs. It holds no keys or values.
-#[derive(Debug, Default)]
-pub struct Summary {
-    /// The newest snapshot.
-    first: Position,
-    has_entries: bool,
-    writes: Vec<Position>,
-    /// The entries that add or remove members, or publish their client URLs.
-    about_members: Vec<Entry>,
-}
-
-impl Summary {
-    pub fn read(fs: &dyn Fs, dir: &Path) -> Result<Summary, wal::Error> {
-        let log = Log::read(fs, dir)?;
-        Summary::of(log.position(log.first).unwrap_or_default(), log.entries(log.first))
-    }
-
-    pub(crate) fn of(
-        first: Position,
-        entries: impl Iterator<Item = Result<Entry, wal::Error>>,
-    ) -> Result<Summary, wal::Error> {
-        let mut summary = Summary { first, ..Summary::default() };
-        for entry in entries {
-            let entry = entry?;
-            summary.has_entries = true;
-            if is_write(&entry) {
-                summary.writes.push(Position { term: entry.term, index: entry.index });
-                continue;
-            }
-            let is_about_members = match Payload::decode(&entry) {
-                Ok(Payload::Request(request)) => request.cluster_member_attr_set.is_some(),
-                Ok(Payload::V2(request)) => request.path.starts_with(b"/0/"),
-                Ok(Payload::ConfChange(_)) => true,
-                Ok(Payload::Empty) | Err(_) => false,
-            };
-            summary.about_members.extend(is_about_members.then_some(entry));
-        }
-        Ok(summary)
     }
 }
 
@@ -220,48 +169,4 @@ pub fn assess(own: &MemberReport, log: Option<&Summary>, winner: &[Recovery]) ->
 /// are committed.
 pub fn lost_writes(own: &MemberReport, log: &Summary, winner: &[Recovery]) -> Vec<u64> {
     Shared::of(own, Some(log), winner).lost(log)
-}
-
-/// Returns whether an entry can change keys, leases, users or roles. Members add other entries on
-/// their own.
-pub fn is_write(entry: &Entry) -> bool {
-    if entry.r#type != EntryType::EntryNormal as i32 || entry.data.is_empty() {
-        return false;
-    }
-
-    match InternalRaftRequest::decode(entry.data.clone()) {
-        Ok(request) => is_v3_write(&request),
-        Err(_) => V2Request::decode(entry.data.clone()).map_or(true, |v2| is_v2_write(&v2)),
-    }
-}
-
-fn is_v3_write(request: &InternalRaftRequest) -> bool {
-    [
-        request.put.is_some(),
-        request.delete_range.is_some(),
-        request.txn.is_some(),
-        request.lease_grant.is_some(),
-        request.lease_revoke.is_some(),
-        request.auth_enable.is_some(),
-        request.auth_disable.is_some(),
-        request.auth_user_add.is_some(),
-        request.auth_user_delete.is_some(),
-        request.auth_user_change_password.is_some(),
-        request.auth_user_grant_role.is_some(),
-        request.auth_user_revoke_role.is_some(),
-        request.auth_role_add.is_some(),
-        request.auth_role_delete.is_some(),
-        request.auth_role_grant_permission.is_some(),
-        request.auth_role_revoke_permission.is_some(),
-    ]
-    .contains(&true)
-}
-
-fn is_v2_write(request: &V2Request) -> bool {
-    use V2Method::{Delete, Get, Head, Post, Put, QuorumGet, Sync};
-    match request.kind() {
-        // The paths below `/0` describe the cluster itself.
-        Some(Put | Post | Delete) => !request.path.starts_with(b"/0/"),
-        Some(Get | Head | QuorumGet | Sync) | None => false,
-    }
 }

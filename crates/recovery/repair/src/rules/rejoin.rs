@@ -10,19 +10,13 @@ use membership::{Member, Membership};
 use mutants::{Mutant, is_on};
 
 use crate::{
-    admission::{Next, check_wanted},
-    healing,
-    leader::View,
-    member_report::{Activity, MemberReport, Peer, State},
-    obstacle::Obstacle,
-    record::{Expected, Recovery},
+    reports::{Activity, Expected, MemberReport, Peer, Recovery, State, expected},
+    rules::{
+        healing,
+        leader::{Next, View, check_wanted},
+        obstacle::Obstacle,
+    },
 };
-
-/// Returns the former members that have not finished rejoining.
-pub fn expected(recoveries: &[Recovery], members: &Membership) -> Vec<Peer> {
-    let pending = recoveries.last().into_iter().flat_map(|last| last.pending(members));
-    pending.map(|one| one.peer.clone()).collect()
-}
 
 /// Lists the members that may rejoin after `survivor` recovers a cluster with these members. That
 /// includes members that the cluster was still expecting after an earlier recovery.

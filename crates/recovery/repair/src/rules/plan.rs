@@ -13,7 +13,7 @@ use api::ids::MemberId;
 use mutants::{Mutant, is_on};
 use serde::{Deserialize, Serialize};
 
-use crate::member_report::{Activity, Fault, MemberReport, Peer, Position, State};
+use crate::reports::{Activity, Fault, MemberReport, Peer, Position, State};
 
 /// The time within which a running member must pick up an [`Order`].
 pub const ORDER_VALID: std::time::Duration = std::time::Duration::from_secs(30);

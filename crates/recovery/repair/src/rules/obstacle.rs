@@ -2,7 +2,7 @@
 
 use api::ids::MemberId;
 
-use crate::member_report::Peer;
+use crate::reports::Peer;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Obstacle {

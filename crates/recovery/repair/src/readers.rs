@@ -1,0 +1,9 @@
+//! Reads a member's WAL and backend. Only [`tail`] writes, and only entries that the WAL has.
+
+pub mod log;
+mod member;
+pub mod record;
+pub mod salvage;
+pub mod summary;
+pub mod tail;
+pub mod unused;

@@ -1,0 +1,24 @@
+//! The decisions, as functions of reports. Only [`recreate`] touches a disk.
+//!
+//! - **After a loss of quorum**, [`plan`] chooses the survivor, [`recreate`] makes it a cluster,
+//!   [`fence`] stops the old one, and [`loss`] counts the writes that only old members have.
+//! - **A member** decides whether it may serve by [`founding`], [`rivals`] and [`outdated`], from a
+//!   [`survey`] of the others. If it may not, it gives [`advice`].
+//! - **A [`leader`]** changes the membership by [`admission`], which includes [`healing`] and
+//!   [`rejoin`], and by [`resize`]. If it may not, it names the [`obstacle`].
+
+pub mod admission;
+pub mod advice;
+pub mod fence;
+pub mod founding;
+pub mod healing;
+pub mod leader;
+pub mod loss;
+pub mod obstacle;
+pub mod outdated;
+pub mod plan;
+pub mod recreate;
+pub mod rejoin;
+pub mod resize;
+pub mod rivals;
+pub mod survey;
