@@ -11,6 +11,7 @@ mod dist;
 mod folders;
 mod ignored;
 mod interop;
+mod layers;
 mod paths;
 mod peers;
 mod shell;
