@@ -7,7 +7,7 @@ mod peer;
 mod recovery;
 
 pub use self::{
-    condition::{Activity, Hold, Service, Stage, State},
+    condition::{Activity, Hold, Service, Stage},
     member::{Confirmation, Fault, MemberReport, PATH, QUORUM_QUERY, RESPONSE_BYTES_MAX},
     peer::{Peer, Position},
     recovery::{Expected, Recovery, expected},

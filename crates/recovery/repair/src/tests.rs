@@ -13,7 +13,7 @@ use api::ids::{ClusterId, MemberId};
 use membership::{Change, Member, Membership};
 
 use crate::{
-    reports::{Activity, Fault, MemberReport, Peer, Position, Recovery, Stage, State},
+    reports::{Activity, Fault, MemberReport, Peer, Position, Recovery, Stage},
     rules::{
         admission::{self, Route},
         fence,
@@ -62,7 +62,7 @@ fn stored_recoveries_with_and_without_overruled_clusters_name_the_skipped_ones()
 
 #[test]
 fn an_order_is_dropped_if_members_return_with_a_quorum_or_with_newer_data() {
-    let running = |id, index| MemberReport { state: State::Running, ..at(id, 2, index) };
+    let running = |id, index| MemberReport { activity: Activity::Running, ..at(id, 2, index) };
     let order = |force| {
         let found = [at(1, 2, 9), running(2, 9)];
         plan(&found, PlanOptions { force, ..PlanOptions::default() }, 1).unwrap().order
@@ -73,7 +73,7 @@ fn an_order_is_dropped_if_members_return_with_a_quorum_or_with_newer_data() {
     assert_eq!(check(false, &[running(2, 9), running(3, 9)]), Err(Outdated::Quorum));
     assert_eq!(check(true, &[running(2, 9), running(3, 9)]), Ok(()));
     assert_eq!(check(true, &[running(3, 10)]), Err(Outdated::Ahead(MemberId(3))));
-    let serving = MemberReport { state: State::Serving, ..at(2, 2, 9) };
+    let serving = MemberReport { activity: Activity::InQuorum, ..at(2, 2, 9) };
     assert_eq!(check(true, &[MemberReport { cluster: 8, ..serving.clone() }]), Ok(()));
     assert_eq!(check(true, &[serving]), Err(Outdated::Quorum));
 }
@@ -102,7 +102,7 @@ fn a_quorum_of_data_dirs_needs_force_and_a_serving_cluster_is_never_recovered() 
     let other = plan(&found, force, 2).unwrap();
     assert!(one.loses_nothing());
     assert_ne!(one.order.new_cluster, other.order.new_cluster);
-    found[3].state = State::Serving;
+    found[3].activity = Activity::InQuorum;
     assert_eq!(plan(&found, force, 1), Err(Refusal::HasQuorum));
 }
 
@@ -259,7 +259,8 @@ fn a_quorum_of_members_that_were_started_empty_does_not_hide_the_survivor() {
         revision: 1,
         ..one
     };
-    let empty = |id| MemberReport { state: State::Serving, ..knows(at(id, 7, 9), &[2, 3, 4]) };
+    let empty =
+        |id| MemberReport { activity: Activity::InQuorum, ..knows(at(id, 7, 9), &[2, 3, 4]) };
     let mut found = [knows(at(1, 2, 90), &[1, 2, 3, 4, 5]), empty(2), empty(3), empty(4)];
     let made = plan(&found, PlanOptions::default(), 1).unwrap();
     assert_eq!((made.order.survivor.id, made.order.impostors), (1, vec![2, 3, 4]));

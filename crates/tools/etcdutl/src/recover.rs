@@ -21,7 +21,7 @@ use api::ids::{ClusterId, MemberId};
 use datadir::{DataDir, DroppedRows, Failure, Fence, Repair};
 use go_flags::progress::Step;
 use repair::{
-    reports::{MemberReport, State},
+    reports::MemberReport,
     rules::plan::{self, Order, PlanOptions, Refusal},
 };
 
@@ -115,7 +115,7 @@ pub(crate) fn recover(config: &Recover) -> Result<String> {
 
 fn preflight(dir: &DataDir, survivor: &MemberReport) -> Result<()> {
     // A running member does the work itself, without root's permissions.
-    let checked = if survivor.state == State::Stopped {
+    let checked = if !survivor.is_running() {
         let _owner = dir.act_as_owner()?;
         dir.preflight(Repair::Recover)
     } else {
@@ -188,7 +188,7 @@ fn carry_out(
 
 /// Names the members whose state differs between two surveys.
 fn changed_members(before: &Found, after: &Found) -> String {
-    let state = |found: &Found, id: u64| found.state_of(id).map(|one| (one.state, one.applied));
+    let state = |found: &Found, id: u64| found.state_of(id).map(|one| (one.activity, one.applied));
     let ids: BTreeSet<u64> =
         before.states.iter().chain(&after.states).map(|one| one.member).collect();
     let changed = ids.into_iter().filter(|id| state(before, *id) != state(after, *id));
@@ -346,8 +346,8 @@ fn await_service(dir: &DataDir, order: &Order, peers: &PeerQuery) -> Result<Memb
     let began = Instant::now();
     while began.elapsed() < VERIFY_LIMIT {
         let mut reports = peers.ask(&order.survivor.urls).into_iter().filter_map(Reply::into_state);
-        let serving = (order.new_cluster, State::Serving);
-        if let Some(new) = reports.find(|new| (new.cluster, new.state) == serving) {
+        if let Some(new) = reports.find(|new| new.cluster == order.new_cluster && new.has_quorum())
+        {
             return Ok(new);
         }
         if let Some(Fence { by, .. }) = dir.read()? {

@@ -8,7 +8,7 @@ use http::StatusCode;
 use membership::InitialCluster;
 use rafthttp::url::PeerUrl;
 use repair::{
-    reports::{MemberReport, Peer, State},
+    reports::{MemberReport, Peer},
     rules::{
         leader::is_listed,
         resize::{PATH, Progress, Request, check_address, surplus},
@@ -59,7 +59,7 @@ pub(crate) fn resize(config: &Resize) -> Result<String> {
     urls.extend_from_slice(&config.unlisted);
     let (reports, silent) = collect(config, &peers, &urls)?;
     check_restore(&config.restore_from, &reports)?;
-    let rank = |one: &&MemberReport| (one.state == State::Serving, one.state == State::Running);
+    let rank = |one: &&MemberReport| (one.has_quorum(), one.is_running());
     let Some(cluster) = reports.iter().max_by_key(rank).map(|best| best.cluster) else {
         return Ok("No member reports a cluster, so nothing was checked or changed.\n".to_owned());
     };
@@ -69,7 +69,7 @@ pub(crate) fn resize(config: &Resize) -> Result<String> {
         check_address(list, peer)?;
         urls.extend_from_slice(&peer.urls);
     }
-    let is_split = reports.iter().any(|one| one.state == State::Serving && one.cluster != cluster);
+    let is_split = reports.iter().any(|one| one.has_quorum() && one.cluster != cluster);
     ensure!(
         surplus.is_empty() || !is_split,
         "the members belong to several clusters; run `etcdctl doctor` with all of their endpoints"
@@ -101,7 +101,7 @@ pub(crate) fn resize(config: &Resize) -> Result<String> {
             Err(_) if !needs_leader => {
                 // Without a quorum, those that responded may have missed the addition of a member.
                 ensure!(
-                    silent.is_empty() || reports.iter().any(|one| one.state == State::Serving),
+                    silent.is_empty() || reports.iter().any(|one| one.has_quorum()),
                     "cannot tell whether the cluster has members at {}, because neither they nor a \
                      quorum have responded; start them, or restore the quorum first",
                     silent.join(", ")
@@ -150,7 +150,7 @@ fn newcomers(list: &InitialCluster, reports: &[MemberReport]) -> Vec<String> {
 fn check_restore(value: &str, reports: &[MemberReport]) -> Result<()> {
     let value = logging::redact::value("restore-from", value);
     // etcd's reports have the cluster ID 0, and no state.
-    let mut running = reports.iter().filter(|one| one.cluster == 0 || one.state != State::Stopped);
+    let mut running = reports.iter().filter(|one| one.cluster == 0 || one.is_running());
     ensure!(
         value.is_empty() || running.all(|one| one.restored_from == value),
         "cannot restore, because a cluster is running without this value of --restore-from: to \

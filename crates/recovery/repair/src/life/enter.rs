@@ -4,7 +4,7 @@
 use super::{
     Aside, INTERVAL_MS, PAUSE_MS, Standing, Starting,
     replace::{Application, Outcome, with_recovery},
-    step::{OPEN, State},
+    step::{OPEN, StartStep},
 };
 use crate::{
     reports::{Activity, Confirmation, MemberReport, Stage},
@@ -31,7 +31,7 @@ struct Newcomer<'a> {
 }
 
 /// Founds or joins a cluster, and waits for as long as neither is safe.
-pub(super) async fn enter(host: &impl Starting) -> Result<State, String> {
+pub(super) async fn enter(host: &impl Starting) -> Result<StartStep, String> {
     let flags = host.flags();
     let id = host.random_id().await;
     let empty = Confirmation { nonce: id, name: flags.name.clone(), list: flags.list.clone() };
@@ -44,7 +44,7 @@ pub(super) async fn come_back(
     host: &impl Starting,
     own: &MemberReport,
     standing: &Standing,
-) -> Result<State, String> {
+) -> Result<StartStep, String> {
     let has_served = standing.had_served && host.flags().has_restarted;
     let route = if has_served { Route::Return } else { Route::Join };
     let id = host.random_id().await;
@@ -52,7 +52,7 @@ pub(super) async fn come_back(
 }
 
 impl Newcomer<'_> {
-    async fn persist(&self, host: &impl Starting) -> Result<State, String> {
+    async fn persist(&self, host: &impl Starting) -> Result<StartStep, String> {
         host.show(self.own, Activity::Waiting).await;
         let mut pause_ms = PAUSE_MS;
         while !host.has_changed().await {
@@ -70,7 +70,7 @@ impl Newcomer<'_> {
             host.sleep(pause_ms).await;
             pause_ms = INTERVAL_MS.min(pause_ms + PAUSE_MS / 10);
         }
-        Ok(State::Examining)
+        Ok(StartStep::Examining)
     }
 
     async fn attempt(&self, host: &impl Starting) -> Result<Outcome, String> {
@@ -169,7 +169,7 @@ pub(super) async fn outwait(
     host: &impl Starting,
     own: MemberReport,
     rival: &str,
-) -> Result<State, String> {
+) -> Result<StartStep, String> {
     let flags = host.flags();
     host.show(&own, Activity::Waiting).await;
     let own = MemberReport { list: flags.list.clone(), ..own };
@@ -184,5 +184,5 @@ pub(super) async fn outwait(
         host.wait_for(&advice).await;
         host.sleep(INTERVAL_MS).await;
     }
-    Ok(State::Examining)
+    Ok(StartStep::Examining)
 }

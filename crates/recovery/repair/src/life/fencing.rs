@@ -6,7 +6,7 @@ use api::ids::ClusterId;
 use super::{Host, Query, Reply, Running, Stop, View, other_urls, reports};
 use crate::{
     readers::unused::FIRST_TERM,
-    reports::{Activity, MemberReport, Peer, State},
+    reports::{Activity, MemberReport, Peer},
     rules::{
         advice::{Advice, Remedy},
         fence::{Fence, absent, are_twins, may_be_leftover, yields_to},
@@ -87,7 +87,7 @@ pub(super) async fn find_winner(
 
 async fn has_quorum(host: &impl Host, urls: &[String], other: &MemberReport) -> bool {
     let found = reports(host, urls, Query::Quorum).await;
-    found.iter().any(|it| it.cluster == other.cluster && it.state == State::Serving)
+    found.iter().any(|it| it.cluster == other.cluster && it.has_quorum())
 }
 
 /// Asks the absent members which cluster they belong to. Stops this member, or them.
@@ -113,7 +113,7 @@ pub(super) async fn check(host: &impl Running) -> Result<(), Stop> {
         let Reply::Report(other) = reply else { continue };
         let loses = yields_to(&other, &own)
             && (!may_be_leftover(&own, &other) || host.confirm_read().await);
-        if loses && other.state != State::Stopped {
+        if loses && other.is_running() {
             host.fence(&urls[at], &own).await;
         }
         if are_twins(&own, &other) && (loses || other.activity == Activity::Fenced) {

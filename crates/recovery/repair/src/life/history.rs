@@ -55,7 +55,7 @@ async fn wait_while_duplicate(
     }
 
     // The stored address may lead to this very process, which then reports that it is stopped.
-    host.show(&host.brief_report().await, Activity::None).await;
+    host.show(&host.brief_report().await, Activity::Stopped).await;
     let found = reports(host, &stored.urls, Query::Plain).await;
     if !found.iter().any(|other| outdated::is_original(other, own)) {
         return Ok(());
@@ -86,7 +86,7 @@ async fn wait_while_outdated(
         return Ok(());
     }
 
-    host.show(&host.brief_report().await, Activity::None).await;
+    host.show(&host.brief_report().await, Activity::Stopped).await;
     if flags.has_restarted {
         // The previous process may have stopped because of a caller.
         host.listen().await;

@@ -28,12 +28,12 @@ pub(super) async fn obey_order<H: Starting>(host: &H) -> Result<bool, String> {
     };
     match recovered {
         Ok(new) => {
-            host.show(&new, Activity::None).await;
+            host.show(&new, Activity::Stopped).await;
             Ok(true)
         }
         Err(error) if host.is_in_repair().await => Err(error),
         Err(error) => {
-            host.show(&old, Activity::None).await;
+            host.show(&old, Activity::Stopped).await;
             host.decline(error).await;
             Ok(false)
         }

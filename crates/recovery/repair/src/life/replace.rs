@@ -9,7 +9,7 @@ use api::ids::ClusterId;
 use super::{
     Aside, Event, INTERVAL_MS, LeaderResponse, Opening, PAUSE_MS, Query, Replacement, Standing,
     Starting, fencing, other_urls, reports,
-    step::{OPEN, State},
+    step::{OPEN, StartStep},
 };
 use crate::{
     readers::summary::Summary,
@@ -137,7 +137,7 @@ pub(super) async fn heal(
     host: &impl Starting,
     own: &MemberReport,
     fault: &Fault,
-) -> Result<State, Advice> {
+) -> Result<StartStep, Advice> {
     host.log(Event::Corrupt(fault));
     host.show(own, Activity::Healing).await;
     let target = Fence { by: own.cluster, recoveries: own.recoveries.clone(), ..Fence::default() };
@@ -148,14 +148,14 @@ pub(super) async fn heal(
             Outcome::Replaced => return Ok(OPEN),
             Outcome::Gone if host.flags().auto => {
                 host.store(&Standing { hold: Some(Hold::Removed), ..Standing::default() }).await?;
-                return Ok(State::Examining);
+                return Ok(StartStep::Examining);
             }
             Outcome::Gone => {
                 return Err("the member has been permanently removed from the cluster".into());
             }
             // The running member logs the reason, and keeps trying.
             Outcome::Wait(_) | Outcome::Unable(_) if matches!(fault, Fault::Rows(_)) => {
-                return Ok(State::Opening(Opening { is_corrupt: true }));
+                return Ok(StartStep::Opening(Opening { is_corrupt: true }));
             }
             Outcome::Unable(error) => {
                 let why = format!("the member cannot start because {fault}, and cannot heal");
@@ -179,7 +179,7 @@ pub(super) async fn heal(
             host.mark_fenced(&mark).await?;
         }
         if host.has_changed().await {
-            return Ok(State::Examining);
+            return Ok(StartStep::Examining);
         }
     }
 }
@@ -190,7 +190,7 @@ pub(super) async fn rejoin(
     own: &MemberReport,
     mut mark: Fence,
     log: Option<Summary>,
-) -> Result<State, Advice> {
+) -> Result<StartStep, Advice> {
     let flags = host.flags();
     host.show(own, Activity::Fenced).await;
     let new_id = host.random_id().await;
@@ -240,7 +240,7 @@ pub(super) async fn rejoin(
         }
         host.sleep(PAUSE_MS).await;
     }
-    Ok(State::Examining)
+    Ok(StartStep::Examining)
 }
 
 async fn apply_to_winner(
@@ -265,8 +265,7 @@ fn with_way_back(
     mark: &Fence,
     others: &[MemberReport],
 ) -> Advice {
-    let runs =
-        |it: &&MemberReport| it.cluster == mark.by && it.state != crate::reports::State::Stopped;
+    let runs = |it: &&MemberReport| it.cluster == mark.by && it.is_running();
     match others.iter().filter(runs).max_by_key(|it| it.service) {
         _ if advice.remedy != Remedy::None => advice,
         Some(other) => with_recovery(advice, other),
@@ -278,7 +277,7 @@ fn with_way_back(
 
 /// Starts a member without data normally, rejoins it to a recovered cluster that expects it, or
 /// waits for a recovery. It may be new, may have lost its volume, or may replace a lost machine.
-pub(super) async fn start_empty(host: &impl Starting) -> Result<State, Advice> {
+pub(super) async fn start_empty(host: &impl Starting) -> Result<StartStep, Advice> {
     let own = MemberReport::default();
     host.watch_dir().await;
     let roster = host.roster().await;
@@ -322,7 +321,7 @@ pub(super) async fn start_empty(host: &impl Starting) -> Result<State, Advice> {
         }
         host.sleep(PAUSE_MS).await;
     }
-    Ok(State::Examining)
+    Ok(StartStep::Examining)
 }
 
 /// Describes `cluster` as the most up-to-date of these reports has it.

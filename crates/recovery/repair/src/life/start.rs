@@ -9,7 +9,7 @@ use mutants::{Mutant, is_on};
 use super::{
     Event, Files, Flags, INTERVAL_MS, Marker, Notes, Outdated, Standing, Starting, Verified, enter,
     recover, replace,
-    step::{OPEN, Opening, State},
+    step::{OPEN, Opening, StartStep},
 };
 use crate::{
     reports::{Activity, Fault, Hold, MemberReport},
@@ -30,30 +30,30 @@ pub async fn start(host: &impl Starting) -> Result<Opening, Advice> {
         return Ok(Opening { is_corrupt: false });
     }
 
-    host.show(&host.brief_report().await, Activity::None).await;
-    let mut state = State::Examining;
+    host.show(&host.brief_report().await, Activity::Stopped).await;
+    let mut state = StartStep::Examining;
     loop {
         state = match state {
-            State::Examining => examine(host).await?,
-            State::Inspecting(notes) => inspect(host, notes).await,
-            State::Verifying(notes) => verify(host, notes).await?,
-            State::Held(own, advice) => hold(host, own, &advice).await,
-            State::Empty => replace::start_empty(host).await?,
-            State::Entering => enter::enter(host).await?,
-            State::Returning(own, standing) => enter::come_back(host, &own, &standing).await?,
-            State::Outwaiting(own, rival) => enter::outwait(host, own, &rival).await?,
-            State::Healing(own, fault) => replace::heal(host, &own, &fault).await?,
-            State::Rejoining(own, mark, log) => replace::rejoin(host, &own, *mark, log).await?,
-            State::Opening(opening) => return Ok(opening),
+            StartStep::Examining => examine(host).await?,
+            StartStep::Inspecting(notes) => inspect(host, notes).await,
+            StartStep::Verifying(notes) => verify(host, notes).await?,
+            StartStep::Held(own, advice) => hold(host, own, &advice).await,
+            StartStep::Empty => replace::start_empty(host).await?,
+            StartStep::Entering => enter::enter(host).await?,
+            StartStep::Returning(own, standing) => enter::come_back(host, &own, &standing).await?,
+            StartStep::Outwaiting(own, rival) => enter::outwait(host, own, &rival).await?,
+            StartStep::Healing(own, fault) => replace::heal(host, &own, &fault).await?,
+            StartStep::Rejoining(own, mark, log) => replace::rejoin(host, &own, *mark, log).await?,
+            StartStep::Opening(opening) => return Ok(opening),
         };
-        if flags.auto && matches!(state, State::Examining) {
+        if flags.auto && matches!(state, StartStep::Examining) {
             // This withdraws the confirmation that the member is empty.
-            host.show(&host.brief_report().await, Activity::None).await;
+            host.show(&host.brief_report().await, Activity::Stopped).await;
         }
     }
 }
 
-async fn examine(host: &impl Starting) -> Result<State, Advice> {
+async fn examine(host: &impl Starting) -> Result<StartStep, Advice> {
     if host.is_in_repair().await && recover::obey_order(host).await? {
         return Ok(OPEN);
     }
@@ -66,11 +66,11 @@ async fn examine(host: &impl Starting) -> Result<State, Advice> {
     by_notes(host.flags(), notes)
 }
 
-fn by_notes(flags: &Flags, notes: Notes) -> Result<State, Advice> {
+fn by_notes(flags: &Flags, notes: Notes) -> Result<StartStep, Advice> {
     match &notes.outdated {
-        Some(note) if flags.auto => Ok(State::Held(None, drop_outdated(note))),
+        Some(note) if flags.auto => Ok(StartStep::Held(None, drop_outdated(note))),
         Some(note) => Err(drop_outdated(note)),
-        _ if notes.is_fenced || flags.heals => Ok(State::Inspecting(notes)),
+        _ if notes.is_fenced || flags.heals => Ok(StartStep::Inspecting(notes)),
         _ => Ok(OPEN),
     }
 }
@@ -83,37 +83,37 @@ fn drop_outdated(note: &Outdated) -> Advice {
     Advice::new(format!("this member's data is outdated: {}", note.evidence), remedy)
 }
 
-async fn inspect(host: &impl Starting, notes: Notes) -> State {
+async fn inspect(host: &impl Starting, notes: Notes) -> StartStep {
     // An operator may restore into the data dir of a member that waits.
     if host.flags().auto
         && let Err(unfinished) = host.check_restore().await
     {
         host.wait_for(&unfinished.into()).await;
         host.sleep(INTERVAL_MS).await;
-        return State::Examining;
+        return StartStep::Examining;
     }
     by_files(host.flags(), notes, host.files().await)
 }
 
-fn by_files(flags: &Flags, notes: Notes, files: Files) -> State {
+fn by_files(flags: &Flags, notes: Notes, files: Files) -> StartStep {
     match (&notes.standing.hold, files) {
-        (Some(Hold::Abandoned), _) => State::Entering,
-        _ if notes.is_fenced => State::Verifying(notes),
-        (_, Files::None) if flags.auto => State::Entering,
-        (_, Files::None) => State::Empty,
+        (Some(Hold::Abandoned), _) => StartStep::Entering,
+        _ if notes.is_fenced => StartStep::Verifying(notes),
+        (_, Files::None) if flags.auto => StartStep::Entering,
+        (_, Files::None) => StartStep::Empty,
         (_, Files::BackendOnly) if flags.auto => {
             let reason = "the backend has data, but the WAL is missing";
-            State::Held(None, Advice::new(reason, Remedy::FindWal))
+            StartStep::Held(None, Advice::new(reason, Remedy::FindWal))
         }
         // Opening the data reports these with etcd's errors.
         (_, Files::BackendOnly | Files::Other) => OPEN,
         // Healing would discard an intact WAL. Opening checks whether it matches the backend.
         (None, Files::ForeignWal) => OPEN,
-        (_, Files::ForeignWal | Files::Wal) => State::Verifying(notes),
+        (_, Files::ForeignWal | Files::Wal) => StartStep::Verifying(notes),
     }
 }
 
-async fn verify(host: &impl Starting, notes: Notes) -> Result<State, String> {
+async fn verify(host: &impl Starting, notes: Notes) -> Result<StartStep, String> {
     match host.verify().await {
         Ok(verified) => Ok(by_data(host.flags(), notes.standing, verified)),
         Err(error) if notes.is_fenced => Err(format!(
@@ -130,18 +130,18 @@ async fn verify(host: &impl Starting, notes: Notes) -> Result<State, String> {
     }
 }
 
-fn by_data(flags: &Flags, standing: Standing, verified: Verified) -> State {
+fn by_data(flags: &Flags, standing: Standing, verified: Verified) -> StartStep {
     let own = MemberReport { stage: standing.stage, ..verified.own };
     // Two processes must not vote under one ID.
     if let Some(owner) = other_owner(flags, &own) {
         let reason = format!("has the data of {owner}");
-        return State::Held(Some(own), Advice::new(reason, Remedy::ReturnData(owner)));
+        return StartStep::Held(Some(own), Advice::new(reason, Remedy::ReturnData(owner)));
     }
     match (&standing.hold, verified.mark, own.fault.clone()) {
-        (Some(Hold::Removed), ..) => State::Returning(own, standing),
-        (Some(Hold::Rival(name)), ..) => State::Outwaiting(own, name.clone()),
-        (_, Some(mark), _) => State::Rejoining(own, Box::new(mark), verified.log),
-        (.., Some(fault @ (Fault::Rows(_) | Fault::Files(_)))) => State::Healing(own, fault),
+        (Some(Hold::Removed), ..) => StartStep::Returning(own, standing),
+        (Some(Hold::Rival(name)), ..) => StartStep::Outwaiting(own, name.clone()),
+        (_, Some(mark), _) => StartStep::Rejoining(own, Box::new(mark), verified.log),
+        (.., Some(fault @ (Fault::Rows(_) | Fault::Files(_)))) => StartStep::Healing(own, fault),
         _ => OPEN,
     }
 }
@@ -153,7 +153,7 @@ fn other_owner(flags: &Flags, own: &MemberReport) -> Option<String> {
     others.find(|it| it.name == owner.name && it.is_at(&owner.urls)).map(|it| it.name)
 }
 
-async fn hold(host: &impl Starting, own: Option<MemberReport>, advice: &Advice) -> State {
+async fn hold(host: &impl Starting, own: Option<MemberReport>, advice: &Advice) -> StartStep {
     let own = match own {
         Some(own) => own,
         None => host.brief_report().await,
@@ -163,7 +163,7 @@ async fn hold(host: &impl Starting, own: Option<MemberReport>, advice: &Advice) 
     while !host.has_changed().await {
         host.sleep(INTERVAL_MS).await;
     }
-    State::Examining
+    StartStep::Examining
 }
 
 #[cfg(test)]
@@ -183,7 +183,7 @@ mod tests {
     fn an_outdated_member_waits_with_automatic_membership_and_otherwise_exits() {
         let outdated = Some(Outdated { evidence: String::new(), is_sole_voter: true });
         let notes = Notes { outdated, ..Notes::default() };
-        assert!(matches!(by_notes(&flags(true, true), notes.clone()), Ok(State::Held(..))));
+        assert!(matches!(by_notes(&flags(true, true), notes.clone()), Ok(StartStep::Held(..))));
         let refusal = by_notes(&flags(true, false), notes).unwrap_err();
         assert_eq!(refusal.remedy, Remedy::DropOutdated { is_sole_voter: true });
     }
@@ -192,22 +192,22 @@ mod tests {
     fn a_fenced_member_is_never_opened_or_taken_for_empty() {
         let plain = flags(false, false);
         let fenced = Notes { is_fenced: true, ..Notes::default() };
-        assert!(matches!(by_notes(&plain, fenced.clone()), Ok(State::Inspecting(_))));
+        assert!(matches!(by_notes(&plain, fenced.clone()), Ok(StartStep::Inspecting(_))));
         for files in [Files::None, Files::BackendOnly, Files::ForeignWal, Files::Wal, Files::Other]
         {
-            assert!(matches!(by_files(&plain, fenced.clone(), files), State::Verifying(_)));
+            assert!(matches!(by_files(&plain, fenced.clone(), files), StartStep::Verifying(_)));
         }
     }
 
     #[test]
     fn only_missing_or_abandoned_data_lets_a_member_found() {
         let decide = |notes, files| by_files(&flags(true, true), notes, files);
-        assert!(matches!(decide(Notes::default(), Files::None), State::Entering));
-        assert!(matches!(decide(held(Hold::Abandoned), Files::Wal), State::Entering));
-        assert!(matches!(decide(Notes::default(), Files::BackendOnly), State::Held(..)));
-        assert!(matches!(decide(Notes::default(), Files::Other), State::Opening(_)));
-        assert!(matches!(decide(Notes::default(), Files::ForeignWal), State::Opening(_)));
-        assert!(matches!(decide(held(Hold::Removed), Files::ForeignWal), State::Verifying(_)));
+        assert!(matches!(decide(Notes::default(), Files::None), StartStep::Entering));
+        assert!(matches!(decide(held(Hold::Abandoned), Files::Wal), StartStep::Entering));
+        assert!(matches!(decide(Notes::default(), Files::BackendOnly), StartStep::Held(..)));
+        assert!(matches!(decide(Notes::default(), Files::Other), StartStep::Opening(_)));
+        assert!(matches!(decide(Notes::default(), Files::ForeignWal), StartStep::Opening(_)));
+        assert!(matches!(decide(held(Hold::Removed), Files::ForeignWal), StartStep::Verifying(_)));
     }
 
     #[test]
@@ -223,7 +223,7 @@ mod tests {
             let verified = Verified { own: own.clone(), mark: None, log: None };
             by_data(&Flags { list, ..flags(true, true) }, Standing::default(), verified)
         };
-        assert!(matches!(decide(vec![owner]), State::Held(Some(_), _)));
-        assert!(matches!(decide(Vec::new()), State::Healing(..)));
+        assert!(matches!(decide(vec![owner]), StartStep::Held(Some(_), _)));
+        assert!(matches!(decide(Vec::new()), StartStep::Healing(..)));
     }
 }

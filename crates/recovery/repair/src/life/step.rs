@@ -15,7 +15,7 @@ pub struct Opening {
 }
 
 #[derive(Debug)]
-pub(super) enum State {
+pub(super) enum StartStep {
     /// It completes a swap or carries out a recovery order, and reads its notes.
     Examining,
     /// It looks at which files it has.
@@ -39,4 +39,4 @@ pub(super) enum State {
     Opening(Opening),
 }
 
-pub(super) const OPEN: State = State::Opening(Opening { is_corrupt: false });
+pub(super) const OPEN: StartStep = StartStep::Opening(Opening { is_corrupt: false });

@@ -1,23 +1,28 @@
-//! A member's condition.
+//! A member's condition. Two types describe its process, and two its data.
+//!
+//! | Type | Question | Kept |
+//! |---|---|---|
+//! | [`Activity`] | Does the process take part in Raft, and if not, what does it do? | Reported |
+//! | [`Service`] | Does it let clients in? | Reported |
+//! | [`Stage`] | Has the cluster of its data finished forming? | Stored and reported |
+//! | [`Hold`] | Why must the next start not use the data? | Stored |
+//!
+//! The last three change only with `--auto-membership`. None follows from another: a new cluster
+//! has a quorum before it lets clients in, and a member can be removed at any stage.
+//!
+//! The steps in `life/step.rs` are private to one start. Each shows itself as an [`Activity`].
 
 use std::fmt;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum State {
-    /// It does not take part in Raft. Its data dir was read, by a tool or by its own process.
-    #[default]
-    Stopped,
-    /// It takes part in Raft.
-    Running,
-    /// A quorum has just confirmed one of its reads.
-    Serving,
-}
-
-/// What a member's process is doing instead of, or in addition to, serving.
+/// What a member's process is doing. It takes part in Raft only in the first two cases.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Activity {
+    /// It has not been asked for its quorum, or has none.
+    Running,
+    /// A quorum has just confirmed one of its reads.
+    InQuorum,
     /// It is about to recover the cluster, unless it finds that another member does.
     Claiming,
     Recovering,
@@ -29,10 +34,10 @@ pub enum Activity {
     Empty,
     /// It is empty, removed or beside an unrelated cluster, and runs with `--auto-membership`.
     Waiting,
-    /// No activity, or one that only a later release knows.
+    /// It has no process, is starting, or does something that this build does not know.
     #[default]
-    #[serde(other)]
-    None,
+    #[serde(other, rename = "None")]
+    Stopped,
 }
 
 impl fmt::Display for Activity {
@@ -42,7 +47,45 @@ impl fmt::Display for Activity {
             Activity::Healing => "waiting to be replaced",
             Activity::Fenced | Activity::Empty => "waiting to rejoin",
             Activity::Waiting => "waiting for its cluster",
-            Activity::None => "starting",
+            Activity::Stopped => "starting",
+            Activity::Running | Activity::InQuorum => "running",
+        })
+    }
+}
+
+/// The two fields in which a report has its [`Activity`].
+#[derive(Deserialize)]
+pub(super) struct ActivityFields {
+    pub(super) state: StateField,
+    /// It counts only while the member is stopped.
+    #[serde(default)]
+    pub(super) activity: Activity,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) enum StateField {
+    Stopped,
+    Running,
+    Serving,
+}
+
+impl Activity {
+    pub(super) fn to_fields(self) -> ActivityFields {
+        let state = match self {
+            Activity::Running => StateField::Running,
+            Activity::InQuorum => StateField::Serving,
+            activity => return ActivityFields { state: StateField::Stopped, activity },
+        };
+        ActivityFields { state, activity: Activity::Stopped }
+    }
+
+    pub(super) fn from_fields<'de, D: Deserializer<'de>>(fields: D) -> Result<Activity, D::Error> {
+        let ActivityFields { state, activity } = ActivityFields::deserialize(fields)?;
+        Ok(match (state, activity) {
+            (StateField::Running, _) => Activity::Running,
+            (StateField::Serving, _) => Activity::InQuorum,
+            (StateField::Stopped, Activity::Running | Activity::InQuorum) => Activity::Stopped,
+            (StateField::Stopped, activity) => activity,
         })
     }
 }

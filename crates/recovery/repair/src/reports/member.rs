@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer, ser::SerializeMap};
 
-use super::{Activity, Peer, Position, Recovery, Service, Stage, State};
+use super::{Activity, Peer, Position, Recovery, Service, Stage, condition::ActivityFields};
 
 /// The path on the peer port at which a member responds with its [`MemberReport`].
 pub const PATH: &str = "/oxetcd/standing";
@@ -48,11 +48,10 @@ pub struct Confirmation {
 }
 
 /// The report of one member. The cluster and member IDs of a member without data are 0.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 pub struct MemberReport {
     pub cluster: u64,
     pub member: u64,
-    pub state: State,
     /// The end of its Raft log; `None` if the WAL cannot be read.
     pub last: Option<Position>,
     /// The last entry that it knows to be committed.
@@ -82,7 +81,7 @@ pub struct MemberReport {
     /// Whether its process runs with `--self-heal`.
     #[serde(default)]
     pub self_heal: bool,
-    #[serde(default)]
+    #[serde(flatten, deserialize_with = "Activity::from_fields")]
     pub activity: Activity,
     /// Why that activity makes no progress; empty if it does.
     #[serde(default)]
@@ -117,6 +116,16 @@ fn true_if_absent() -> bool {
 }
 
 impl MemberReport {
+    /// Returns whether it takes part in Raft.
+    pub fn is_running(&self) -> bool {
+        matches!(self.activity, Activity::Running | Activity::InQuorum)
+    }
+
+    /// Only the response to a [`QUORUM_QUERY`] can show a quorum.
+    pub fn has_quorum(&self) -> bool {
+        self.activity == Activity::InQuorum
+    }
+
     pub fn note(&mut self, fault: Fault) {
         self.fault.get_or_insert(fault);
     }
@@ -139,5 +148,48 @@ impl MemberReport {
     /// Returns whether its cluster has replaced `cluster`, by one recovery or several.
     pub fn supersedes(&self, cluster: u64) -> bool {
         self.cluster != cluster && self.removed.contains(&cluster)
+    }
+}
+
+/// This is not derived, because the two fields of the activity are not adjacent.
+impl Serialize for MemberReport {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let MemberReport {
+            cluster,
+            member,
+            last,
+            commit,
+            applied,
+            revision,
+            members,
+            removed,
+            fault,
+            client_urls,
+            recoveries,
+            expected,
+            kubernetes,
+            self_heal,
+            activity,
+            waiting_for,
+            ignores_start_revision,
+            empty,
+            stage,
+            service,
+            restored_from,
+            list,
+            admits,
+            has_served,
+        } = self;
+        let ActivityFields { state, activity } = &activity.to_fields();
+
+        let mut map = serializer.serialize_map(None)?;
+        macro_rules! write_fields {
+            ($($field:ident),*) => { $(map.serialize_entry(stringify!($field), $field)?;)* };
+        }
+        write_fields!(cluster, member, state, last, commit, applied, revision, members, removed);
+        write_fields!(fault, client_urls, recoveries, expected, kubernetes, self_heal, activity);
+        write_fields!(waiting_for, ignores_start_revision, empty, stage, service, restored_from);
+        write_fields!(list, admits, has_served);
+        map.end()
     }
 }

@@ -14,7 +14,7 @@ use membership::Member;
 use mutants::{Mutant, is_on};
 
 use crate::{
-    reports::{Peer, State},
+    reports::Peer,
     rules::{
         founding::may_vote,
         healing::{self, Decision, Request, Step},
@@ -157,7 +157,7 @@ fn check_applicant(view: &View, request: &Request) -> Result<(), Obstacle> {
     let Some(found) = &view.applicant else {
         return Err(Obstacle::Unreachable(urls));
     };
-    if found.state != State::Stopped || view.members.member(MemberId(found.member)).is_some() {
+    if found.is_running() || view.members.member(MemberId(found.member)).is_some() {
         return Err(Obstacle::OtherMember { id: MemberId(found.member), urls });
     }
     if found.empty.as_ref().is_some_and(|empty| empty.nonce != request.member) {

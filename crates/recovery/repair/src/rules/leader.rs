@@ -6,7 +6,7 @@ use membership::{InitialCluster, Member, Membership};
 use mutants::{Mutant, is_on};
 
 use crate::{
-    reports::{MemberReport, Recovery, Stage, State},
+    reports::{MemberReport, Recovery, Stage},
     rules::{founding::may_vote, obstacle::Obstacle},
 };
 
@@ -26,7 +26,7 @@ pub struct Health {
 impl Health {
     /// Reads a report, if its sender takes part in Raft as the member `id`.
     pub fn of(id: MemberId, report: &MemberReport) -> Option<Health> {
-        (report.member == id.0 && report.state != State::Stopped)
+        (report.member == id.0 && report.is_running())
             .then_some(Health { is_corrupt: report.fault.is_some(), stage: report.stage })
     }
 

@@ -13,7 +13,7 @@ use membership::Membership;
 use mutants::{Mutant, is_on};
 
 use crate::{
-    reports::{Activity, Fault, MemberReport, Peer, State},
+    reports::{Activity, Fault, MemberReport, Peer},
     rules::fence::may_be_leftover,
 };
 
@@ -84,7 +84,7 @@ fn testimony(own: &Own, other: &MemberReport) -> Option<Evidence> {
              lacks"
         )
     };
-    Some(Evidence { witness, text, has_quorum: other.state == State::Serving })
+    Some(Evidence { witness, text, has_quorum: other.has_quorum() })
 }
 
 /// Returns whether the cluster of `other` has a member at the addresses of `own`. A copy that runs
@@ -98,7 +98,7 @@ fn expects(other: &MemberReport, own: &Own) -> bool {
 }
 
 fn runs(member: &MemberReport, cluster: u64) -> bool {
-    member.cluster == cluster && member.state != State::Stopped
+    member.cluster == cluster && member.is_running()
 }
 
 /// Returns whether `other` runs another history of this cluster, given its current `members`.
@@ -131,13 +131,9 @@ pub(crate) fn of_leftover(own: &MemberReport, others: &[MemberReport]) -> Option
     // A cluster with a fenced member has already begun to give way.
     let is_fenced =
         |id| others.iter().any(|it| it.cluster == id && it.activity == Activity::Fenced);
-    let counts = |it: &&MemberReport| match it.state {
-        State::Serving => true,
-        State::Running => !is_fenced(it.cluster),
-        State::Stopped => false,
-    };
+    let counts = |it: &&MemberReport| it.has_quorum() || it.is_running() && !is_fenced(it.cluster);
     let found = others.iter().filter(counts).filter(|it| has_done_without(it, own));
-    let other = found.min_by_key(|it| it.state != State::Serving)?;
+    let other = found.min_by_key(|it| !it.has_quorum())?;
 
     let witness = other.own()?.label();
     let text = format!(
@@ -145,7 +141,7 @@ pub(crate) fn of_leftover(own: &MemberReport, others: &[MemberReport]) -> Option
          that cluster",
         ClusterId(other.cluster)
     );
-    Some(Evidence { witness, text, has_quorum: other.state == State::Serving })
+    Some(Evidence { witness, text, has_quorum: other.has_quorum() })
 }
 
 pub fn is_sole_voter(members: &Membership, own: MemberId) -> bool {

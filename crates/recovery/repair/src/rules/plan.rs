@@ -13,7 +13,7 @@ use api::ids::MemberId;
 use mutants::{Mutant, is_on};
 use serde::{Deserialize, Serialize};
 
-use crate::reports::{Activity, Fault, MemberReport, Peer, Position, State};
+use crate::reports::{Activity, Fault, MemberReport, Peer, Position};
 
 /// The time within which a running member must pick up an [`Order`].
 pub const ORDER_VALID: std::time::Duration = std::time::Duration::from_secs(30);
@@ -164,12 +164,11 @@ fn impostors(found: &[MemberReport]) -> Vec<u64> {
     };
     // A report without the field `client_urls` says nothing about who has started.
     let reporting = || found.iter().filter(|one| !one.client_urls.is_empty());
-    let started = found
-        .iter()
-        .filter(|one| one.state != State::Serving && one.client_urls.contains_key(&one.member));
+    let started =
+        found.iter().filter(|one| !one.has_quorum() && one.client_urls.contains_key(&one.member));
     let unseen: Vec<u64> = started
         .map(|one| one.member)
-        .filter(|id| reporting().any(|one| one.state == State::Serving && missed(one, *id)))
+        .filter(|id| reporting().any(|one| one.has_quorum() && missed(one, *id)))
         .collect();
     let others = reporting().filter(|one| unseen.iter().any(|id| missed(one, *id)));
     others.map(|one| one.member).collect()
@@ -238,7 +237,7 @@ fn check_quorum_is_lost(
     if let Some(busy) = found.iter().find(is_busy) {
         return Err(Refusal::InProgress(MemberId(busy.member)));
     }
-    if found.iter().any(|one| one.state == State::Serving) {
+    if found.iter().any(|one| one.has_quorum()) {
         return Err(Refusal::HasQuorum);
     }
 
@@ -294,7 +293,7 @@ pub fn recheck(order: &Order, others: &[MemberReport]) -> Result<(), Outdated> {
 
     // A member with several peer URLs reports once for each.
     let is_present = |peer: &&Peer| {
-        let is_intact = |one: &MemberReport| one.state != State::Stopped && one.fault.is_none();
+        let is_intact = |one: &MemberReport| one.is_running() && one.fault.is_none();
         peer.id == own.id || others.iter().any(|one| one.member == peer.id && is_intact(one))
     };
     let mut voters = members(&others);
@@ -302,7 +301,7 @@ pub fn recheck(order: &Order, others: &[MemberReport]) -> Result<(), Outdated> {
     let mut returned = others.iter().filter(|one| order.unheard.contains(&one.member));
     let could_elect = returned.clone().any(|one| one.last.is_some())
         && voters.iter().filter(is_present).count() > voters.len() / 2;
-    if others.iter().any(|one| one.state == State::Serving) || could_elect && !order.force {
+    if others.iter().any(|one| one.has_quorum()) || could_elect && !order.force {
         return Err(Outdated::Quorum);
     }
 

@@ -10,7 +10,7 @@ use membership::{Member, Membership};
 use mutants::{Mutant, is_on};
 
 use crate::{
-    reports::{Activity, Expected, MemberReport, Peer, Recovery, State, expected},
+    reports::{Activity, Expected, MemberReport, Peer, Recovery, expected},
     rules::{
         healing,
         leader::{Next, View, check_wanted},
@@ -103,7 +103,7 @@ pub fn empty_start(
     has_waited: bool,
     others: &[MemberReport],
 ) -> EmptyStart {
-    let running = || others.iter().filter(|other| other.state != State::Stopped);
+    let running = || others.iter().filter(|other| other.is_running());
     let expects = |other: &&MemberReport| other.expected.iter().any(|peer| peer.is_at(urls));
     if let Some(other) = running().find(expects) {
         return EmptyStart::Rejoin(other.cluster);
@@ -118,7 +118,7 @@ pub fn empty_start(
         Some(_) => running().any(|other| has_run_at(other, urls)),
         None => has_waited || founds.is_some() && others.iter().any(knows_cluster),
     };
-    match exists && running().all(|other| other.state != State::Serving) {
+    match exists && running().all(|other| !other.has_quorum()) {
         true => EmptyStart::Wait,
         false => EmptyStart::Ordinary,
     }

@@ -10,7 +10,7 @@ use mutants::{Mutant, is_on};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    reports::{MemberReport, Peer, State},
+    reports::{MemberReport, Peer},
     rules::{
         healing,
         leader::{View, is_listed},
@@ -62,11 +62,11 @@ pub fn check_address(list: &InitialCluster, unlisted: &Peer) -> Result<(), Obsta
 /// Returns the unlisted members that may exist according to these reports. Only a report that a
 /// quorum has confirmed is known to be complete, so without one, all of them count.
 pub fn surplus(list: &InitialCluster, reports: &[MemberReport]) -> Vec<Peer> {
-    let has_quorum = reports.iter().any(|one| one.state == State::Serving);
+    let has_quorum = reports.iter().any(|one| one.has_quorum());
     let is_removed = |peer: &Peer| reports.iter().any(|one| one.removed.contains(&peer.id));
     let mut all: Vec<Peer> = reports
         .iter()
-        .filter(|one| !has_quorum || one.state == State::Serving)
+        .filter(|one| !has_quorum || one.has_quorum())
         .flat_map(|one| one.members.clone())
         .filter(|peer| !is_listed(list, &peer.urls) && !is_removed(peer))
         .filter(|peer| !healing::is_placeholder(&Member::from(peer)))

@@ -1,7 +1,7 @@
 //! What a member with `--auto-membership` sees of the others, and what it concludes while it runs.
 
 use crate::{
-    reports::{Confirmation, Hold, MemberReport, Peer, Stage, State},
+    reports::{Confirmation, Hold, MemberReport, Peer, Stage},
     rules::fence::Fence,
 };
 
@@ -44,8 +44,7 @@ impl Seen {
     /// An outdated DNS record can lead to a stranger, so the member must have the listed URL.
     pub(crate) fn running(&self) -> Option<&MemberReport> {
         self.with_data().filter(|report| {
-            report.state != State::Stopped
-                && report.own().is_some_and(|own| own.is_at(&self.peer.urls))
+            report.is_running() && report.own().is_some_and(|own| own.is_at(&self.peer.urls))
         })
     }
 

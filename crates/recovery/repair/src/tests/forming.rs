@@ -2,7 +2,7 @@
 
 use super::peer;
 use crate::{
-    reports::{Confirmation, Hold, MemberReport, Peer, Service, Stage, State},
+    reports::{Activity, Confirmation, Hold, MemberReport, Peer, Service, Stage},
     rules::{
         founding::{self, Start, called_by, may_vote, start_empty, start_removed},
         survey::{Caller, Review, Seen},
@@ -36,8 +36,8 @@ pub(super) fn silent(id: u64) -> Seen {
 /// A running member of cluster 7, in which the first `voters` members vote.
 pub(super) fn running(member: u64, voters: u64, stage: Stage) -> MemberReport {
     let members = (1..=voters).map(peer).collect();
-    let state = State::Running;
-    MemberReport { cluster: 7, member, members, state, stage, ..MemberReport::default() }
+    let activity = Activity::Running;
+    MemberReport { cluster: 7, member, members, activity, stage, ..MemberReport::default() }
 }
 
 fn stranger(id: u64, service: Service) -> Seen {

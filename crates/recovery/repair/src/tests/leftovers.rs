@@ -2,7 +2,7 @@
 
 use super::{forming::seen, peer};
 use crate::{
-    reports::{Confirmation, MemberReport, Recovery, Service, Stage, State},
+    reports::{Activity, Confirmation, MemberReport, Recovery, Service, Stage},
     rules::{
         fence::{Fence, may_be_leftover, refreshed},
         founding::{Start, review, start_empty},
@@ -18,7 +18,7 @@ fn recovered(cluster: u64, decided_ms: u64, voters: &[u64]) -> MemberReport {
     MemberReport {
         cluster,
         member: voters[0],
-        state: State::Running,
+        activity: Activity::Running,
         members: voters.iter().copied().map(peer).collect(),
         removed: vec![9],
         recoveries: vec![recovery],
@@ -27,7 +27,7 @@ fn recovered(cluster: u64, decided_ms: u64, voters: &[u64]) -> MemberReport {
 }
 
 fn serving(report: MemberReport) -> MemberReport {
-    MemberReport { state: State::Serving, service: Service::Serving, ..report }
+    MemberReport { activity: Activity::InQuorum, service: Service::Serving, ..report }
 }
 
 #[test]
@@ -50,7 +50,10 @@ fn a_starting_survivor_gives_way_to_a_larger_twin_and_waits_while_that_lacks_a_q
     let judge = |other| of_leftover(&recovered(20, 1, &[1]), &[other]).map(|it| it.has_quorum);
     assert_eq!(judge(serving(recovered(30, 2, &[2, 3]))), Some(true));
     assert_eq!(judge(recovered(30, 2, &[2, 3])), Some(false));
-    assert_eq!(judge(MemberReport { state: State::Stopped, ..recovered(30, 2, &[2, 3]) }), None);
+    assert_eq!(
+        judge(MemberReport { activity: Activity::Stopped, ..recovered(30, 2, &[2, 3]) }),
+        None
+    );
     assert_eq!(judge(serving(recovered(30, 2, &[2]))), None);
 }
 

@@ -197,7 +197,7 @@ fn a_caller_with_a_dead_member_at_one_address_stops_no_independent_cluster() {
 fn only_a_witness_with_a_quorum_proves_that_a_member_is_outdated() {
     let judge = |all: &[_]| evidence(&membership(&[1]), all).map(|it| (it.witness, it.has_quorum));
     let leftover = serving(2, 7, &[1, 2, 3], &[]);
-    let confirmed = MemberReport { state: State::Serving, ..serving(3, 7, &[1, 2, 3], &[]) };
+    let confirmed = MemberReport { activity: Activity::InQuorum, ..serving(3, 7, &[1, 2, 3], &[]) };
     let both = [leftover, confirmed];
     assert_eq!(judge(&both[..1]), Some((peer(2).name, false)));
     assert_eq!(judge(&both), Some((peer(3).name, true)));

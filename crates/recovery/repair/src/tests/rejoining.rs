@@ -11,7 +11,7 @@ use prost::Message;
 use super::{at, cluster, peer, request, run, waits};
 use crate::{
     readers::summary::Summary,
-    reports::{Activity, MemberReport, Position, Recovery, State, expected},
+    reports::{Activity, MemberReport, Position, Recovery, expected},
     rules::{
         admission::{self, Route},
         fence::{Claim, are_twins, claim, yields_to},
@@ -76,7 +76,7 @@ fn of_two_survivors_with_an_order_only_one_proceeds() {
     assert_eq!(claim(&order(2), &doing(1, Activity::Claiming)), Claim::LostTo(1));
     assert_eq!(claim(&order(1), &doing(2, Activity::Claiming)), Claim::Undecided);
     assert_eq!(claim(&order(1), &doing(2, Activity::Recovering)), Claim::LostTo(2));
-    assert_eq!(claim(&order(1), &doing(2, Activity::None)), Claim::Granted);
+    assert_eq!(claim(&order(1), &doing(2, Activity::Stopped)), Claim::Granted);
     assert_eq!(claim(&order(2), &[recovered(&[(20, 5)])]), Claim::LostTo(1));
 }
 
@@ -212,14 +212,14 @@ fn an_empty_member_rejoins_only_a_recovered_cluster_that_expects_it() {
     let decide = |has_waited, others: &[MemberReport]| {
         empty_start(&peer(2).urls, Some(9), has_waited, others)
     };
-    let fresh = MemberReport { state: State::Running, ..at(1, 2, 9) };
+    let fresh = MemberReport { activity: Activity::Running, ..at(1, 2, 9) };
     let client_urls = [(2, vec!["http://m2:2".to_owned()])].into();
     let old = MemberReport { client_urls, ..fresh.clone() };
-    let new = MemberReport { state: State::Running, ..recovered(&[(20, 5)]) };
+    let new = MemberReport { activity: Activity::Running, ..recovered(&[(20, 5)]) };
     assert_eq!(decide(false, &[]), EmptyStart::Ordinary);
     assert_eq!(decide(false, &[fresh]), EmptyStart::Ordinary);
     assert_eq!(
-        decide(true, &[MemberReport { state: State::Serving, ..old.clone() }]),
+        decide(true, &[MemberReport { activity: Activity::InQuorum, ..old.clone() }]),
         EmptyStart::Ordinary
     );
     assert_eq!(decide(false, &[old]), EmptyStart::Wait);

@@ -49,7 +49,7 @@ fn two_lost_members_of_five_are_replaced_in_turn_also_if_one_is_lost_again() {
 #[test]
 fn a_member_is_replaced_only_if_the_process_at_its_url_lacks_its_data() {
     let members = &mut cluster(3, 1);
-    let foreign = MemberReport { state: State::Running, ..at(77, 1, 1) };
+    let foreign = MemberReport { activity: Activity::Running, ..at(77, 1, 1) };
     let empty = Some(Confirmation { nonce: 31, name: "m3".to_owned(), list: Vec::new() });
     let later = MemberReport { empty, ..MemberReport::default() };
     for (found, why) in [
@@ -173,6 +173,6 @@ fn without_a_quorum_a_member_is_surplus_if_any_report_has_it_and_none_has_remove
     let knows = |size: u64| MemberReport { members: (1..=size).map(peer).collect(), ..at(1, 1, 1) };
     let mut reports = [MemberReport { removed: vec![3], ..knows(1) }, knows(3), knows(2)];
     assert_eq!(resize::surplus(&list(&[1]), &reports), [peer(2)]);
-    reports[0].state = State::Serving;
+    reports[0].activity = Activity::InQuorum;
     assert!(resize::surplus(&list(&[1]), &reports).is_empty());
 }

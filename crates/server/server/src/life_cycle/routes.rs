@@ -9,7 +9,7 @@ use hyper::body::Incoming;
 use member_runtime::{common::Failure, handle::Handle};
 use membership::InitialCluster;
 use repair::{
-    reports::{self, Fault, MemberReport, Position, State},
+    reports::{self, Activity, Fault, MemberReport, Position},
     rules::{
         admission::{JOIN_PATH, PROMOTE_PATH, RETURN_PATH, Route},
         healing::{Decision, Request},
@@ -73,7 +73,7 @@ pub(super) async fn report(handle: &Handle, local: &Local) -> Result<MemberRepor
     let mut own = MemberReport {
         cluster: handle.cluster().0,
         member: handle.member().0,
-        state: State::Running,
+        activity: Activity::Running,
         last: Some(Position { term: status.last_term.0, index: status.positions.last.0 }),
         commit: status.positions.committed.0,
         fault: handle.store.corrupt_rows.reason().map(Fault::Rows),
@@ -111,8 +111,8 @@ async fn respond_with_report(
     // An election that is under way has ended by then.
     let limit = 3 * handle.limits().election_timeout;
     let serves = checks_quorum && timeout(limit, handle.reader.linearizable()).await == Ok(Ok(()));
-    let state = if serves { State::Serving } else { State::Running };
-    Ok(json(StatusCode::OK, &MemberReport { state, ..report(handle, local).await? }))
+    let activity = if serves { Activity::InQuorum } else { Activity::Running };
+    Ok(json(StatusCode::OK, &MemberReport { activity, ..report(handle, local).await? }))
 }
 
 /// Marks the data directory if the sender's cluster has replaced this member's. The monitor then

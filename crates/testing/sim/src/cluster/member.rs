@@ -17,7 +17,7 @@ use member_core::{
     store::Parts,
 };
 use raft_node::{Input, Refusal};
-use repair::reports::{MemberReport, Position, State};
+use repair::reports::{Activity, MemberReport, Position};
 use vfs::fault::{Fault, Operation};
 
 use super::{
@@ -277,7 +277,7 @@ impl Live {
         let mut own = MemberReport {
             cluster: self.workers.env.identity.cluster.0,
             member: status.id.0,
-            state: State::Running,
+            activity: Activity::Running,
             last: Some(Position { term: status.last_term.0, index: status.positions.last.0 }),
             commit: status.positions.committed.0,
             ..MemberReport::default()

@@ -15,7 +15,7 @@ use client::{
 };
 use datadir::{Fence, TlsFiles};
 use go_flags::progress::{Progress, Step};
-use repair::reports::{MemberReport, State};
+use repair::reports::MemberReport;
 use tokio::io::AsyncReadExt;
 
 use super::{
@@ -136,7 +136,7 @@ impl<'a> Dialer<'a> {
         let mut failures = Vec::new();
         for (reply, url) in self.peer_ports.ask(urls).into_iter().zip(urls) {
             let why = match reply {
-                Reply::Reported(one) if one.state == State::Stopped => "it has not started".into(),
+                Reply::Reported(one) if !one.is_running() => "it has not started".into(),
                 // A learner serves no snapshot.
                 Reply::Reported(one) if one.own().is_none_or(|own| own.is_learner) => {
                     "it is not a voting member".into()
@@ -156,7 +156,7 @@ impl<'a> Dialer<'a> {
         // Stopping the member that is to be rebuilt may have cost the quorum, or started an
         // election.
         reports.sort_by_key(|one| {
-            (Reverse(one.removed.len()), one.fault.is_some(), one.state != State::Serving)
+            (Reverse(one.removed.len()), one.fault.is_some(), !one.has_quorum())
         });
         (reports, failures)
     }

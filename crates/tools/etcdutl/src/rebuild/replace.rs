@@ -28,7 +28,7 @@ use datadir::{DataDir, Fence, Repair, Roster, Staged};
 use go_flags::progress::Step;
 use repair::{
     readers::log::Log,
-    reports::{MemberReport, Peer, State},
+    reports::{MemberReport, Peer},
     rules::loss::Loss,
 };
 use vfs::os::{Lockable, OsFs};
@@ -123,7 +123,7 @@ impl Replacement<'_> {
         let dir = self.member.dir;
         let old = MemberId(self.ids.node_id);
         let (running, reports) = self.survey(&members);
-        if reports.iter().any(|one| one.member == old.0 && one.state != State::Stopped) {
+        if reports.iter().any(|one| one.member == old.0 && one.is_running()) {
             let root = dir.root().display();
             bail!(Refused(format!(
                 "member {old} is running with a data directory other than {root}"
@@ -179,9 +179,7 @@ impl Replacement<'_> {
         let mut reports = Vec::new();
         for (reply, id) in self.dialer.peer_ports.ask(&urls).into_iter().zip(ids) {
             match &reply {
-                Reply::Reported(one) if one.member == id && one.state == State::Serving => {
-                    running.push(id)
-                }
+                Reply::Reported(one) if one.member == id && one.has_quorum() => running.push(id),
                 // It runs etcd, or the peer certificates are not available here.
                 Reply::Failed(_) => running.push(id),
                 _ => {}

@@ -8,7 +8,7 @@ use api::ids::{ClusterId, MemberId};
 use backend::engine::STORE_NAME;
 use datadir::{DataDir, Fence};
 use repair::{
-    reports::{Fault, MemberReport, Peer, State},
+    reports::{Fault, MemberReport, Peer},
     rules::fence::yields_to,
 };
 
@@ -103,9 +103,11 @@ impl Found {
         // A member that is waiting for a repair reports only the state of its files, which have
         // just been verified here.
         if let Some(old) = self.states.iter_mut().find(|old| is_same(old))
-            && new.state == State::Stopped
+            && !new.is_running()
         {
-            old.activity = new.activity;
+            if !old.is_running() {
+                old.activity = new.activity;
+            }
             old.self_heal = new.self_heal;
             return;
         }
@@ -244,7 +246,7 @@ pub(super) fn collect(config: &Recover, peers: &PeerQuery) -> Result<Found> {
                  stop it{unclear}"
             );
         };
-        let is_copy = !is_in_use && reported.state != State::Stopped;
+        let is_copy = !is_in_use && reported.is_running();
         ensure!(!is_copy, "member {id} is running with a data directory other than {path}");
         ensure!(
             found.dirs.insert(id.0, dir.clone()).is_none(),

@@ -3,7 +3,7 @@
 use api::ids::{ClusterId, MemberId};
 use datadir::{DataDir, Fence};
 use repair::{
-    reports::{Activity, Fault, MemberReport, State},
+    reports::{Activity, Fault, MemberReport},
     rules::plan,
 };
 
@@ -47,7 +47,7 @@ pub(super) fn table(found: &Found) -> String {
             one.fault.iter().map(|fault| format!("{}: {fault}\n", found.label(one.member))),
         );
         text.extend(found.corrupt_rows.get(&one.member).map(|rows| listed(rows)));
-        if one.activity != Activity::None {
+        if !one.is_running() && one.activity != Activity::Stopped {
             text += &format!("{}: {}\n", found.label(one.member), one.activity);
         }
     }
@@ -59,10 +59,10 @@ pub(super) fn table(found: &Found) -> String {
 }
 
 fn cells(one: &MemberReport) -> [String; 6] {
-    let state = match one.state {
-        State::Stopped => "stopped",
-        State::Running => "no quorum",
-        State::Serving => "serving",
+    let state = match one.activity {
+        Activity::InQuorum => "serving",
+        Activity::Running => "no quorum",
+        _ => "stopped",
     };
     let number = |number: u64| if number == 0 { String::new() } else { number.to_string() };
     let last = one.last.unwrap_or_default();
@@ -236,8 +236,8 @@ pub(super) fn done(
     aside: &str,
     dropped: &[String],
 ) -> String {
-    let state = match new.state {
-        State::Serving => "It accepts writes.",
+    let state = match new.activity {
+        Activity::InQuorum => "It accepts writes.",
         _ => "Its new data directory was verified. Start it with the same flags as before.",
     };
     let mut text = format!(

@@ -1,7 +1,7 @@
 //! The faults, and the actions of the operator and of the chart's hook.
 
 use ::repair::{
-    reports::{Hold, MemberReport, Peer, State},
+    reports::{Hold, MemberReport, Peer},
     rules::{
         healing,
         plan::{self, Order, PlanOptions},
@@ -142,7 +142,7 @@ impl Installation {
         let reports = (0..PODS).filter_map(|to| self.ask(beside, to));
         let mut reports: Vec<MemberReport> = reports.filter(|it| !it.members.is_empty()).collect();
         // As the command does, it prefers a member that runs Raft to one that only has data.
-        let best = reports.iter().max_by_key(|it| (it.service, it.state != State::Stopped));
+        let best = reports.iter().max_by_key(|it| (it.service, it.is_running()));
         let cluster = best.map_or(0, |best| best.cluster);
         reports.retain(|it| it.cluster == cluster);
         let dry_run = !resize::surplus(&self.list(size).parsed(), &reports).is_empty();

@@ -2,7 +2,7 @@
 
 use ::repair::{
     life::{Event, Flags, Host, LeaderResponse, Query, Reply, Standing},
-    reports::{MemberReport, Peer, State},
+    reports::{Activity, MemberReport, Peer},
     rules::{
         admission::Route,
         founding::LISTEN_MS,
@@ -21,7 +21,7 @@ fn ask(site: &dyn Site, from: usize, url: &str, query: Query) -> Option<MemberRe
     let to = locate(site, from, url)?;
     let report = site.report(to);
     match query == Query::Quorum && has_quorum(site, to) {
-        true => Some(MemberReport { state: State::Serving, ..report }),
+        true => Some(MemberReport { activity: Activity::InQuorum, ..report }),
         false => Some(report),
     }
 }
