@@ -1,10 +1,12 @@
 //! Identifiers as newtypes, so that an index cannot be mistaken for a revision.
 
-/// Declares a newtype over an integer that is displayed in etcd's format.
+/// Declares a newtype over an integer that is displayed in etcd's format, and is a number in JSON.
 macro_rules! id {
     ($(#[$doc:meta])* $name:ident($inner:ty), $format:literal) => {
         $(#[$doc])*
         #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
+        #[derive(serde::Serialize, serde::Deserialize)]
+        #[serde(transparent)]
         pub struct $name(pub $inner);
 
         impl std::fmt::Display for $name {

@@ -6,6 +6,7 @@
 
 use std::{fmt, path::Path};
 
+use api::ids::{MemberId, Term};
 use backend::{
     Backend,
     engine::{DATA_NAME, DB_NAME, read_cluster_buckets},
@@ -82,7 +83,7 @@ impl DataDir {
             let db = read_cluster_buckets(&self.snap().join(DB_NAME))?;
             let (applied, _) = read_consistent(&*db.read()?)?.unwrap_or_default();
             let log = repair::readers::log::Log::read(&vfs::os::OsFs, self.wal())?;
-            Ok(log.term == 1 && applied.0 > 0 && [log.first, log.last.index] == [applied.0; 2])
+            Ok(log.term == Term(1) && applied.0 > 0 && [log.first, log.last.index] == [applied; 2])
         };
         self.store().is_dir() && is_restored().unwrap_or(false)
     }
@@ -189,7 +190,8 @@ impl DataDir {
     fn own_peer(&self) -> Option<Peer> {
         let roster = self.roster();
         let owner = wal::Wal::owner(&vfs::os::OsFs, self.wal()).ok();
-        let is_own = |id| roster.len() == 1 || owner.is_some_and(|owner| owner.node_id == id);
+        let is_own =
+            |id| roster.len() == 1 || owner.is_some_and(|owner| MemberId(owner.node_id) == id);
         roster.iter().find(|peer| is_own(peer.id)).cloned()
     }
 }

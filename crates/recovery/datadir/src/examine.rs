@@ -3,6 +3,7 @@
 use std::{path::Path, sync::Arc};
 
 use anyhow::{Context, Result};
+use api::ids::RaftIndex;
 use backend::{
     engine::{self, Adoption, DATA_NAME, LmdbBackend, LmdbOptions, STORE_NAME},
     mem::MemBackend,
@@ -64,7 +65,7 @@ pub(crate) fn examine(wal: &Path, snap: &Path) -> Result<MemberReport> {
     let (mut report, log) = MemberReport::of_log(&OsFs, wal)
         .with_context(|| format!("{} does not contain a valid WAL", wal.display()))?;
     let store = snap.join(STORE_NAME);
-    let first = log.as_ref().map_or(0, |log| log.first);
+    let first = log.as_ref().map_or(0, |log| log.first.0);
     let is_wal_intact = report.fault.is_none();
 
     if store.join(DATA_NAME).exists() {
@@ -77,13 +78,13 @@ pub(crate) fn examine(wal: &Path, snap: &Path) -> Result<MemberReport> {
     } else {
         // A WAL that still has its first entry rebuilds the backend.
         report.read_backend(Arc::new(MemBackend::new()), log.as_ref().filter(|_| first > 0))?;
-        if report.last.is_some_and(|last| last.index > 0) {
+        if report.last.is_some_and(|last| last.index > RaftIndex(0)) {
             report.note(Fault::NoBackend);
         }
     }
 
     // A backend that is behind the WAL is not corrupt if the next start loads a peer's snapshot.
-    let is_behind = report.revision > 0 && report.applied < first;
+    let is_behind = report.revision > 0 && report.applied.0 < first;
     if is_wal_intact && is_behind && snap.join(format!("{first:016x}.snap.db")).exists() {
         report.fault = Some(Fault::Unopened);
     }

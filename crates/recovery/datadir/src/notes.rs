@@ -156,7 +156,7 @@ mod tests {
         let dir = &DataDir::new(top.path(), None);
         fs::create_dir(dir.member()).unwrap();
         std::thread::scope(|scope| {
-            for by in 1..=4 {
+            for by in (1..=4).map(api::ids::ClusterId) {
                 scope.spawn(move || {
                     for _ in 0..20 {
                         dir.write(&Fence { by, ..Fence::default() }).unwrap();

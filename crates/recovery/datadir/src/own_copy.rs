@@ -8,6 +8,7 @@ use std::{
 };
 
 use anyhow::{Result, bail, ensure};
+use api::ids::RaftIndex;
 use backend::{
     Backend,
     engine::{ADOPTED_NAME, DB_NAME, LmdbBackend, LmdbOptions, open_db, read_cluster_buckets},
@@ -61,7 +62,7 @@ impl DataDir {
             let is_doubtful = !has_database && applied > log.first;
             return Some(OwnCopy { database: Some(path), is_doubtful });
         }
-        (log.first == 0 && !has_database)
+        (log.first == RaftIndex(0) && !has_database)
             .then(|| OwnCopy { database: None, is_doubtful: path.exists() })
     }
 }

@@ -3,7 +3,7 @@
 use std::{fs, io, os::unix::fs::OpenOptionsExt, path::Path, sync::Arc};
 
 use anyhow::{Result, bail, ensure};
-use api::walpb::Metadata;
+use api::{ids::ClusterId, walpb::Metadata};
 use backend::{
     Backend,
     engine::{DATA_NAME, LmdbBackend, LmdbOptions, STORE_NAME},
@@ -81,7 +81,7 @@ impl Recovered {
 impl Held {
     /// Returns the peer URLs of the members that the recoveries of a stopped member's cluster have
     /// left behind. They are only a hint, so an unreadable backend has none.
-    pub fn former_urls(&self, cluster: u64) -> Vec<String> {
+    pub fn former_urls(&self, cluster: ClusterId) -> Vec<String> {
         let backend = open_checked(&self.dir.store()).ok();
         let all =
             backend.and_then(|it| repair::readers::record::load(&*it.read().ok()?, cluster).ok());

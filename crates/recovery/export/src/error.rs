@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use api::release::Capability;
+use api::{ids::RaftIndex, release::Capability};
 use membership::Version;
 use repair::readers::tail;
 
@@ -41,7 +41,7 @@ pub enum Error {
     #[error(
         "the backend has only applied entry {0} and is behind the start of the WAL: {RESTART_ADVICE}"
     )]
-    BackendBehind(u64),
+    BackendBehind(RaftIndex),
     #[error(transparent)]
     Tail(tail::Error),
     #[error("failed to access the WAL: {0}")]

@@ -3,7 +3,7 @@
 
 use api::{
     etcdserverpb::InternalRaftRequest,
-    ids::{ClusterId, MemberId, Term},
+    ids::{ClusterId, MemberId, RaftIndex},
     raftpb::{Entry, EntryType, HardState},
     release::Capability,
     walpb,
@@ -56,8 +56,8 @@ impl Plan {
     ) -> Result<Plan, Error> {
         let (applied, _) = meta::read_consistent(view)?.unwrap_or_default();
         let mut members = Membership::load(view, ClusterId(read.metadata.cluster_id), usize::MAX)?;
-        let end = log.position(applied.0).filter(|_| members.members().next().is_some());
-        let end = end.ok_or(Error::BackendBehind(applied.0))?;
+        let end = log.position(applied).filter(|_| members.members().next().is_some());
+        let end = end.ok_or(Error::BackendBehind(applied))?;
 
         let cluster = release_of(&members);
         let release = target.release.unwrap_or(cluster);
@@ -80,8 +80,9 @@ impl Plan {
             }
             kind => kind,
         };
+        let previous = RaftIndex(applied.0.saturating_sub(1));
         let mut may_replay_last = false;
-        for entry in log.entries(applied.0.saturating_sub(1)) {
+        for entry in log.entries(previous) {
             let entry = entry?;
             if entry.index > applied.0 {
                 check_unapplied(entry.index, kind(&entry), release, lowers)?;
@@ -99,22 +100,26 @@ impl Plan {
             members.set_downgrade(Downgrade::default(), &mut changes);
         }
         changes.extend(required_rows(&members));
-        changes.extend(meta::put_consistent(applied, Term(end.term)));
+        changes.extend(meta::put_consistent(applied, end.term));
 
         // etcd drops entries that a later leader has overwritten only if it reads a newer entry
         // after the snapshot record. The last applied entry therefore stays after the record if
         // replaying it is harmless.
-        let before = log.position(applied.0.saturating_sub(1)).filter(|_| may_replay_last);
+        let before = log.position(previous).filter(|_| may_replay_last);
         let Position { index, term } = before.unwrap_or(end);
         Ok(Plan {
             release,
             changes,
-            cut: walpb::Snapshot { index, term, conf_state: Some(members.conf_state()) },
+            cut: walpb::Snapshot {
+                index: index.0,
+                term: term.0,
+                conf_state: Some(members.conf_state()),
+            },
             v2_store: v2.save(&members.to_v2_node()),
             // An entry in the backend is committed, even if the WAL has lost that commit index.
             hard_state: HardState {
                 commit: read.hard_state.commit.max(applied.0),
-                term: read.hard_state.term.max(end.term),
+                term: read.hard_state.term.max(end.term.0),
                 vote: read.hard_state.vote,
             },
         })

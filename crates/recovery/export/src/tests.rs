@@ -173,10 +173,14 @@ fn a_sole_voter_knows_that_its_entries_are_committed_until_it_adds_a_voter() {
     use api::raftpb::{ConfChange, ConfChangeType, EntryType};
     let tail = |applied, uncertain, has_committed| Tail { applied, uncertain, has_committed };
     for (kind, limit, expected) in [
-        (ConfChangeType::ConfChangeAddLearnerNode, r#""maxLearners":2,"#, tail(5, 0, false)),
+        (
+            ConfChangeType::ConfChangeAddLearnerNode,
+            r#""maxLearners":2,"#,
+            tail(RaftIndex(5), 0, false),
+        ),
         // Without a limit in the entry, the member's flags decide whether the learner is added.
-        (ConfChangeType::ConfChangeAddLearnerNode, "", tail(APPLIED, 1, true)),
-        (ConfChangeType::ConfChangeAddNode, "", tail(4, 1, false)),
+        (ConfChangeType::ConfChangeAddLearnerNode, "", tail(RaftIndex(APPLIED), 1, true)),
+        (ConfChangeType::ConfChangeAddNode, "", tail(RaftIndex(4), 1, false)),
     ] {
         let member = Stopped::new(1, &[]);
         let is_learner = kind == ConfChangeType::ConfChangeAddLearnerNode;
@@ -213,7 +217,10 @@ fn a_lease_checkpoint_is_left_to_etcd_if_a_feature_gate_decides_its_result() {
         ..Default::default()
     };
     let unapplied = [vec![], checkpoint.encode_to_vec()];
-    assert_eq!(Stopped::new(1, &unapplied).export(Target::default()).unwrap().tail.applied, 5);
+    assert_eq!(
+        Stopped::new(1, &unapplied).export(Target::default()).unwrap().tail.applied,
+        RaftIndex(5)
+    );
 
     let member = Stopped::new(1, &unapplied);
     let mut ops = vec![meta::delete_storage_version()];
@@ -265,9 +272,12 @@ fn a_wal_that_is_in_use_or_does_not_overlap_the_backend_is_refused() {
     log.save_snapshot(&walpb::Snapshot { index: 8, term: 2, conf_state }).unwrap();
     log.save(Some(&HardState { term: 2, vote: 1, commit: 8 }), &[]).unwrap();
     log.close().unwrap();
-    assert!(matches!(member.export(TO_OLDEST), Err(Error::BackendBehind(APPLIED))));
+    assert!(matches!(member.export(TO_OLDEST), Err(Error::BackendBehind(RaftIndex(APPLIED)))));
     member.store.commit(&meta::put_consistent(RaftIndex(9), Term(2))).unwrap();
-    assert!(matches!(member.export(TO_OLDEST), Err(Error::Tail(tail::Error::WalBehind(9)))));
+    assert!(matches!(
+        member.export(TO_OLDEST),
+        Err(Error::Tail(tail::Error::WalBehind(RaftIndex(9))))
+    ));
 }
 
 #[test]
@@ -275,7 +285,10 @@ fn a_tail_is_applied_up_to_an_index_even_if_none_of_it_is_known_to_be_committed(
     let Stopped { disk, store } = Stopped::new(3, &[vec![], vec![]]);
     let store: Arc<dyn Backend> = store;
     let log = Log::read(&disk, Path::new("/wal")).unwrap();
-    assert_eq!(tail::commit(&store, &log, Until::Index(5)).unwrap().applied, 5);
+    assert_eq!(
+        tail::commit(&store, &log, Until::Index(RaftIndex(5))).unwrap().applied,
+        RaftIndex(5)
+    );
 }
 
 #[test]

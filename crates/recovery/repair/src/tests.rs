@@ -9,7 +9,7 @@ mod rejoining;
 mod salvaging;
 mod scaling;
 
-use api::ids::{ClusterId, MemberId};
+use api::ids::{ClusterId, MemberId, RaftIndex, Term};
 use membership::{Change, Member, Membership};
 
 use crate::{
@@ -25,13 +25,29 @@ use crate::{
 
 /// Members 1 to 5 vote, and 6 is a learner.
 fn peer(id: u64) -> Peer {
-    Peer { id, name: format!("m{id}"), urls: vec![format!("http://m{id}:1")], is_learner: id == 6 }
+    Peer {
+        id: MemberId(id),
+        name: format!("m{id}"),
+        urls: vec![format!("http://m{id}:1")],
+        is_learner: id == 6,
+    }
+}
+
+fn ids(numbers: &[u64]) -> Vec<MemberId> {
+    numbers.iter().copied().map(MemberId).collect()
 }
 
 fn at(member: u64, term: u64, index: u64) -> MemberReport {
-    let last = Some(Position { term, index });
+    let last = Some(Position { term: Term(term), index: RaftIndex(index) });
     let members = (1..=6).map(peer).collect();
-    MemberReport { cluster: 9, member, last, commit: 5, members, ..MemberReport::default() }
+    MemberReport {
+        cluster: ClusterId(9),
+        member: MemberId(member),
+        last,
+        commit: RaftIndex(5),
+        members,
+        ..MemberReport::default()
+    }
 }
 
 #[test]
@@ -39,16 +55,17 @@ fn the_later_term_wins_over_the_longer_log_and_a_learner_may_win() {
     let made =
         plan(&[at(1, 2, 90), at(2, 3, 40), at(6, 3, 41)], PlanOptions::default(), 1).unwrap();
     assert_eq!(
-        (made.order.survivor.id, made.ahead, made.order.unheard),
-        (6, vec![], vec![3, 4, 5])
+        (made.order.survivor.id.0, made.ahead, made.order.unheard),
+        (6, vec![], ids(&[3, 4, 5]))
     );
 }
 
 #[test]
 fn a_promotion_counts_even_if_the_member_with_the_older_backend_reports_it() {
-    let mut found = [at(1, 2, 9), MemberReport { applied: 4, ..at(2, 2, 4) }, at(3, 2, 4)];
+    let mut found =
+        [at(1, 2, 9), MemberReport { applied: RaftIndex(4), ..at(2, 2, 4) }, at(3, 2, 4)];
     found[0].members[5].is_learner = false;
-    assert_eq!(plan(&found, PlanOptions::default(), 1).unwrap().order.unheard, [4, 5, 6]);
+    assert_eq!(plan(&found, PlanOptions::default(), 1).unwrap().order.unheard, ids(&[4, 5, 6]));
 }
 
 #[test]
@@ -56,8 +73,11 @@ fn stored_recoveries_with_and_without_overruled_clusters_name_the_skipped_ones()
     let stored = r#"[{"from":8,"to":9,"overruled":[7]},{"from":9,"to":20},
                      {"from":20,"to":30,"overruled":[25]}]"#;
     let rivals: Vec<Recovery> = serde_json::from_str(stored).unwrap();
-    let survivor = MemberReport { removed: vec![7, 8], ..at(1, 2, 9) };
-    assert_eq!(fence::skipped(&survivor, Some(30), &Vec::from_iter(&rivals)), [20, 25].into());
+    let survivor = MemberReport { removed: vec![MemberId(7), MemberId(8)], ..at(1, 2, 9) };
+    assert_eq!(
+        fence::skipped(&survivor, Some(ClusterId(30)), &Vec::from_iter(&rivals)),
+        [20, 25].map(ClusterId).into()
+    );
 }
 
 #[test]
@@ -74,19 +94,22 @@ fn an_order_is_dropped_if_members_return_with_a_quorum_or_with_newer_data() {
     assert_eq!(check(true, &[running(2, 9), running(3, 9)]), Ok(()));
     assert_eq!(check(true, &[running(3, 10)]), Err(Outdated::Ahead(MemberId(3))));
     let serving = MemberReport { activity: Activity::InQuorum, ..at(2, 2, 9) };
-    assert_eq!(check(true, &[MemberReport { cluster: 8, ..serving.clone() }]), Ok(()));
+    assert_eq!(check(true, &[MemberReport { cluster: ClusterId(8), ..serving.clone() }]), Ok(()));
     assert_eq!(check(true, &[serving]), Err(Outdated::Quorum));
 }
 
 #[test]
 fn corrupt_and_removed_members_are_skipped_and_their_entries_are_reported_as_lost() {
     let corrupt = MemberReport { fault: Some(Fault::Alarm), ..at(1, 2, 90) };
-    let mut removed = MemberReport { removed: vec![2], ..at(2, 2, 80) };
+    let mut removed = MemberReport { removed: vec![MemberId(2)], ..at(2, 2, 80) };
     removed.members.remove(1);
     let found = [corrupt, removed, at(3, 2, 70)];
     let made = plan(&found, PlanOptions::default(), 1).unwrap();
-    assert_eq!((made.order.survivor.id, made.ahead), (3, vec![(1, 90), (2, 80)]));
-    let options = PlanOptions { from: Some(1), ..PlanOptions::default() };
+    assert_eq!(
+        (made.order.survivor.id.0, made.ahead),
+        (3, vec![(MemberId(1), RaftIndex(90)), (MemberId(2), RaftIndex(80))])
+    );
+    let options = PlanOptions { from: Some(MemberId(1)), ..PlanOptions::default() };
     assert_eq!(plan(&found, options, 1), Err(Refusal::Unfit(MemberId(1))));
     assert_eq!(plan(&found[..2], PlanOptions::default(), 1), Err(Refusal::NoSurvivor));
 }
@@ -115,15 +138,26 @@ fn cluster(size: u64, learners_max: usize) -> Membership {
 fn view(members: &Membership, intact: &[u64]) -> View {
     let contact = |member: &Member| {
         let health = intact.contains(&member.id.0).then(Health::default);
-        Contact { id: member.id, matched: 7, silent_ms: 0, health }
+        Contact { id: member.id, matched: RaftIndex(7), silent_ms: 0, health }
     };
     let contacts = members.members().map(contact).collect();
-    View { leader: MemberId(1), members: members.clone(), commit: 7, contacts, ..View::default() }
+    View {
+        leader: MemberId(1),
+        members: members.clone(),
+        commit: RaftIndex(7),
+        contacts,
+        ..View::default()
+    }
 }
 
 /// Returns a request about `member` from a process at the URL of member `place`.
 fn request(place: u64, member: u64) -> Request {
-    Request { cluster: 9, member, urls: peer(place).urls, dry_run: false }
+    Request {
+        cluster: ClusterId(9),
+        member: MemberId(member),
+        urls: peer(place).urls,
+        dry_run: false,
+    }
 }
 
 /// Applies the leader's steps until it responds.
@@ -156,10 +190,10 @@ fn two_corrupt_members_heal_one_after_the_other() {
     let Decision::Join { new_id, .. } = heal(&mut members, 5, &[1, 2, 3]) else {
         panic!("no replacement")
     };
-    assert_eq!(members.member(MemberId(new_id)).unwrap().peer_urls, peer(5).urls);
-    assert_eq!(healing::awaited_vote(&members, MemberId(new_id)), Some(MemberId(5)));
+    assert_eq!(members.member(new_id).unwrap().peer_urls, peer(5).urls);
+    assert_eq!(healing::awaited_vote(&members, new_id), Some(MemberId(5)));
     assert!(waits(heal(&mut members, 4, &[1, 2, 3]), "member 5 must finish healing first"));
-    assert_eq!(heal(&mut members, 5, &[1, 2, 3, new_id]), Decision::Gone);
+    assert_eq!(heal(&mut members, 5, &[1, 2, 3, new_id.0]), Decision::Gone);
     assert_eq!(members.voters().count(), 5);
     assert!(matches!(heal(&mut members, 4, &[1, 2, 3]), Decision::Join { .. }));
 }
@@ -188,16 +222,16 @@ fn a_replacement_votes_once_it_has_started_and_keeps_its_data_even_under_a_corru
     let mut members = cluster(3, 1);
     let Decision::Join { new_id, .. } = heal(&mut members, 3, &[1, 2]) else { panic!("it waits") };
     let is_promoted = |members: &Membership, stage| {
-        let mut view = view(members, &[1, 2, new_id]);
+        let mut view = view(members, &[1, 2, new_id.0]);
         view.contacts[0].health = Some(Health { is_corrupt: true, stage: Stage::Formed });
         view.contacts[2].health = Some(Health { is_corrupt: false, stage });
         let promotes = |route, member| {
             matches!(admission::decide(&view, route, &request(3, member)), Step::Propose(_))
         };
-        [promotes(Route::Heal, 3), promotes(Route::Promote, new_id)]
+        [promotes(Route::Heal, 3), promotes(Route::Promote, new_id.0)]
     };
     assert!(!is_promoted(&members, Stage::Formed)[0]);
-    members.set_attributes(MemberId(new_id), "m3", &[], &mut Vec::new());
+    members.set_attributes(new_id, "m3", &[], &mut Vec::new());
     assert_eq!(is_promoted(&members, Stage::Forming), [false; 2]);
     assert_eq!(is_promoted(&members, Stage::Sealed), [true; 2]);
 }
@@ -208,8 +242,8 @@ fn a_learner_stays_a_learner_and_a_removed_member_stays_removed() {
     let Decision::Join { new_id, .. } = heal(&mut members, 6, &[1, 2, 3]) else {
         panic!("no replacement")
     };
-    heal(&mut members, 6, &[1, 2, 3, new_id]);
-    assert!(members.member(MemberId(new_id)).unwrap().is_learner);
+    heal(&mut members, 6, &[1, 2, 3, new_id.0]);
+    assert!(members.member(new_id).unwrap().is_learner);
     members.apply(&Change::Remove(MemberId(5)), &mut Vec::new());
     assert_eq!(heal(&mut members, 5, &[1, 2, 3, 4]), Decision::Gone);
 }
@@ -220,10 +254,10 @@ fn the_replacement_of_a_corrupt_unpromoted_replacement_is_promoted() {
     let Decision::Join { new_id: first, .. } = heal(&mut members, 5, &[1, 2, 3]) else {
         panic!("no replacement")
     };
-    let Decision::Join { new_id, .. } = heal(&mut members, first, &[1, 2, 3]) else {
+    let Decision::Join { new_id, .. } = heal(&mut members, first.0, &[1, 2, 3]) else {
         panic!("it waits")
     };
-    assert_eq!(heal(&mut members, first, &[1, 2, 3, new_id]), Decision::Gone);
+    assert_eq!(heal(&mut members, first.0, &[1, 2, 3, new_id.0]), Decision::Gone);
     assert_eq!(members.voters().count(), 5);
 }
 
@@ -234,7 +268,7 @@ fn the_plan_does_not_depend_on_the_order_of_the_reports() {
     let from_one = plan(&[one.clone(), two.clone()], PlanOptions::default(), 1).unwrap();
     assert_eq!(plan(&[two.clone(), one.clone()], PlanOptions::default(), 1), Ok(from_one));
     let busy = MemberReport { activity: Activity::Recovering, ..one };
-    let forced = PlanOptions { from: Some(2), force: true, ..PlanOptions::default() };
+    let forced = PlanOptions { from: Some(MemberId(2)), force: true, ..PlanOptions::default() };
     assert_eq!(plan(&[two, busy], forced, 1), Err(Refusal::InProgress(MemberId(1))));
 }
 
@@ -243,7 +277,7 @@ fn corrupt_rows_are_dropped_only_on_request() {
     let corrupt = MemberReport { fault: Some(Fault::Rows("one row".to_owned())), ..at(1, 2, 9) };
     let survivor = |found: &[MemberReport], salvage| {
         let made = plan(found, PlanOptions { salvage, ..PlanOptions::default() }, 1);
-        made.map(|made| (made.order.survivor.id, made.salvages))
+        made.map(|made| (made.order.survivor.id.0, made.salvages))
     };
     let found = [corrupt.clone(), at(2, 2, 8)];
     assert_eq!(survivor(&found[..1], false), Err(Refusal::CorruptRows(MemberId(1))));
@@ -255,7 +289,10 @@ fn corrupt_rows_are_dropped_only_on_request() {
 #[test]
 fn a_quorum_of_members_that_were_started_empty_does_not_hide_the_survivor() {
     let knows = |one: MemberReport, started: &[u64]| MemberReport {
-        client_urls: started.iter().map(|id| (*id, vec![format!("http://m{id}:2")])).collect(),
+        client_urls: started
+            .iter()
+            .map(|id| (MemberId(*id), vec![format!("http://m{id}:2")]))
+            .collect(),
         revision: 1,
         ..one
     };
@@ -263,7 +300,7 @@ fn a_quorum_of_members_that_were_started_empty_does_not_hide_the_survivor() {
         |id| MemberReport { activity: Activity::InQuorum, ..knows(at(id, 7, 9), &[2, 3, 4]) };
     let mut found = [knows(at(1, 2, 90), &[1, 2, 3, 4, 5]), empty(2), empty(3), empty(4)];
     let made = plan(&found, PlanOptions::default(), 1).unwrap();
-    assert_eq!((made.order.survivor.id, made.order.impostors), (1, vec![2, 3, 4]));
+    assert_eq!((made.order.survivor.id.0, made.order.impostors), (1, ids(&[2, 3, 4])));
     found[1].revision = 2;
     assert_eq!(plan(&found, PlanOptions::default(), 1), Err(Refusal::OtherHistory(MemberId(2))));
 }

@@ -39,7 +39,7 @@ use crate::{
 };
 
 /// The term of the first entries of a cluster.
-pub const TERM: u64 = repair::readers::unused::FIRST_TERM;
+pub const TERM: u64 = repair::readers::unused::FIRST_TERM.0;
 /// The highest revision after a bump, which leaves enough for later writes.
 const BUMPED_MAX: i64 = schema::key::REVISION_MAX - (1 << 40);
 

@@ -62,7 +62,7 @@ pub(crate) fn check(dir: &DataDir) -> Result<String, Failure> {
     let log = log(dir.wal(), &mut findings);
     snapshots(&snap_dir, &mut findings)?;
     // The next start replaces older data with this snapshot, so that need not reach the WAL.
-    let pending = log.as_ref().map(|log| snap_dir.join(format!("{:016x}.snap.db", log.first)));
+    let pending = log.as_ref().map(|log| snap_dir.join(format!("{:016x}.snap.db", log.first.0)));
     let has_snapshot = pending.is_some_and(|path| check_snap_db(&path).is_ok());
     let start = Start { log: log.as_ref(), has_snapshot };
 
@@ -72,7 +72,7 @@ pub(crate) fn check(dir: &DataDir) -> Result<String, Failure> {
         check_store(dir, start, &mut findings)?;
     } else if dir.has_database() {
         check_database(&snap_dir, start, &mut findings)?;
-    } else if !has_snapshot && log.as_ref().is_none_or(|log| log.last.index > 0) {
+    } else if !has_snapshot && log.as_ref().is_none_or(|log| log.last.index > RaftIndex(0)) {
         findings.fault(&format!("backend: {} is missing", snap_dir.join(STORE_NAME).display()));
     }
     let data_faults = findings.faults;

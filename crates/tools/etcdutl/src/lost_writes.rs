@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 use anyhow::{Context, Result};
 use api::{
     etcdserverpb::{InternalRaftRequest, RequestOp, request_op::Request},
-    ids::MemberId,
+    ids::RaftIndex,
     raftpb::Entry,
 };
 use backend::{
@@ -114,14 +114,14 @@ pub(crate) fn list(
     }
     let lost = log.map_or(Vec::new(), |log| loss::lost_writes(&own, &log, &fence.recoveries));
     if let Some(first) = lost.first() {
-        let is_lost = |entry: &Entry| lost.binary_search(&entry.index).is_ok();
-        logged(&Log::read(&OsFs, dir.wal())?, first - 1, &own, is_lost, &mut writes)?;
+        let is_lost = |entry: &Entry| lost.binary_search(&RaftIndex(entry.index)).is_ok();
+        logged(&Log::read(&OsFs, dir.wal())?, RaftIndex(first.0 - 1), &own, is_lost, &mut writes)?;
     }
 
     if as_json {
         return Ok(json_report(loss, &writes));
     }
-    let mut text = format!("Member {} {loss}.\n", MemberId(own.member));
+    let mut text = format!("Member {} {loss}.\n", own.member);
     if loss.is_partial {
         text += "The list may be incomplete, because the WAL does not reach back to the recovery \
                  point, or that point is unknown. Lines that begin with \"revision\" come from the \
@@ -147,7 +147,7 @@ fn ask_for_fence(dir: &DataDir, own: &MemberReport, peers: &PeerQuery) -> Option
 fn list_all(dir: &DataDir, own: &MemberReport, as_json: bool) -> Result<String> {
     let log = Log::read(&OsFs, dir.wal());
     let mut writes = Vec::new();
-    let needs_backend = !log.as_ref().is_ok_and(|log| log.first == 0);
+    let needs_backend = !log.as_ref().is_ok_and(|log| log.first == RaftIndex(0));
     if needs_backend && is_readable(own) {
         history(dir, 0, &mut writes)?;
     }
@@ -163,7 +163,7 @@ fn list_all(dir: &DataDir, own: &MemberReport, as_json: bool) -> Result<String> 
          are the writes that it still has, oldest first, so the cluster lacks only the last \
          ones, if any. A sole voter begins a new term at every start. Lines that begin with \
          \"revision\" come from the backend's history, and may repeat WAL entries.\n",
-        MemberId(own.member)
+        own.member
     );
     if let Err(error) = &log {
         text += &format!("The list is incomplete, because the WAL cannot be read: {error}\n");
@@ -197,7 +197,7 @@ fn json_report(loss: Loss, writes: &[Write]) -> String {
 /// Adds the operations of the entries after an index that `is_wanted` accepts.
 fn logged(
     log: &Log,
-    after: u64,
+    after: RaftIndex,
     own: &MemberReport,
     is_wanted: impl Fn(&Entry) -> bool,
     writes: &mut Vec<Write>,
@@ -206,7 +206,7 @@ fn logged(
         let entry = entry?;
         if is_wanted(&entry) {
             let Entry { index, term, .. } = entry;
-            let is_committed = index <= own.commit;
+            let is_committed = RaftIndex(index) <= own.commit;
             let decoded = decode(&entry).into_iter();
             writes.extend(decoded.map(|write| Write { index, term, is_committed, ..write }));
         }

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, ensure};
-use api::walpb::Metadata;
+use api::ids::{ClusterId, MemberId};
 use datadir::{Acting, DataDir, Held};
 use go_flags::progress::Step;
 use repair::reports::MemberReport;
@@ -21,6 +21,12 @@ pub(crate) struct MemberDir<'a> {
     pub(crate) dir: &'a DataDir,
     pub(crate) held: Held,
     _owner: Acting,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct Ids {
+    pub(crate) cluster: ClusterId,
+    pub(crate) member: MemberId,
 }
 
 impl MemberDir<'_> {
@@ -59,13 +65,14 @@ impl MemberDir<'_> {
     }
 
     /// Returns the cluster and member IDs in the WAL.
-    pub(crate) fn ids(&self) -> Result<Metadata> {
-        Wal::owner(&OsFs, self.dir.wal()).map_err(|error| {
+    pub(crate) fn ids(&self) -> Result<Ids> {
+        let owner = Wal::owner(&OsFs, self.dir.wal()).map_err(|error| {
             anyhow!(self.dir.without_wal(format_args!(
                 "{} does not contain a valid WAL (if the member has a separate WAL directory, \
                  specify it with --wal-dir): {error}",
                 self.dir.wal().display()
             )))
-        })
+        })?;
+        Ok(Ids { cluster: ClusterId(owner.cluster_id), member: MemberId(owner.node_id) })
     }
 }

@@ -81,7 +81,7 @@ fn has_all_writes(path: &Path) -> bool {
     let dir = DataDir::locate(&root, None).unwrap_or_else(|_| DataDir::new(&root, None));
     let applied = read_cluster_buckets(path).and_then(|db| read_consistent(&*db.read()?));
     let Ok(Some((index, _))) = applied else { return false };
-    Log::read(&OsFs, dir.wal()).is_ok_and(|log| log.last.index == index.0)
+    Log::read(&OsFs, dir.wal()).is_ok_and(|log| log.last.index == index)
 }
 
 /// Returns advice on how to supply a WAL that was not found, or an empty string for any other

@@ -33,7 +33,7 @@ impl Reply {
     /// Returns the Raft state of a member that has data.
     pub(crate) fn into_state(self) -> Option<MemberReport> {
         match self {
-            Reply::Reported(state) if state.cluster != 0 => Some(*state),
+            Reply::Reported(state) if state.has_data() => Some(*state),
             _ => None,
         }
     }

@@ -33,10 +33,7 @@ mod replace;
 use std::{fs, path::PathBuf, sync::Arc};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use api::{
-    ids::{ClusterId, MemberId},
-    raftpb::HardState,
-};
+use api::raftpb::HardState;
 use backend::engine::STORE_NAME;
 use client::endpoint::Endpoint;
 use datadir::{DataDir, Fence, Repair};
@@ -75,8 +72,8 @@ pub(crate) fn rebuild(config: &Rebuild) -> Result<String> {
     let member = MemberDir::hold(dir, config.timeout)?;
     let stopped = member.stopped()?;
     let ids = member.ids()?;
-    let cluster = ClusterId(ids.cluster_id);
-    let id = MemberId(ids.node_id);
+    let cluster = ids.cluster;
+    let id = ids.member;
     let replace =
         format!("to rejoin as a new member, run `{}`", dialer.advice.command_with("--replace"));
     ensure!(
@@ -211,7 +208,7 @@ fn without_peer(member: &MemberDir, why: anyhow::Error) -> Result<String> {
     Ok(format!(
         "No peer supplied a snapshot, so member {} will rebuild its backend from {copy}. Start \
          it.\nThat copy was replayed, {compared}.\n{}",
-        MemberId(own.member),
+        own.member,
         kept(aside)
     ))
 }

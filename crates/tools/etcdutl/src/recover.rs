@@ -50,7 +50,7 @@ pub(crate) struct Recover {
     /// respond.
     pub(crate) force: bool,
     /// A recovered cluster that is to be replaced, even if it responds.
-    pub(crate) overrule: Option<u64>,
+    pub(crate) overrule: Option<ClusterId>,
     pub(crate) timeout: Timeout,
     pub(crate) certificates: Certificates,
     /// The name or ID of the survivor; empty for the best one.
@@ -188,8 +188,9 @@ fn carry_out(
 
 /// Names the members whose state differs between two surveys.
 fn changed_members(before: &Found, after: &Found) -> String {
-    let state = |found: &Found, id: u64| found.state_of(id).map(|one| (one.activity, one.applied));
-    let ids: BTreeSet<u64> =
+    let state =
+        |found: &Found, id: MemberId| found.state_of(id).map(|one| (one.activity, one.applied));
+    let ids: BTreeSet<MemberId> =
         before.states.iter().chain(&after.states).map(|one| one.member).collect();
     let changed = ids.into_iter().filter(|id| state(before, *id) != state(after, *id));
     let names: Vec<String> = changed.map(|id| before.label(id)).collect();
@@ -199,7 +200,7 @@ fn changed_members(before: &Found, after: &Found) -> String {
 /// Returns a message if the cluster has quorum, or is one intact member that only has to be
 /// started.
 fn nothing_to_do(found: &Found, config: &Recover) -> Option<String> {
-    let cluster = ClusterId(found.cluster());
+    let cluster = found.cluster();
     // A voter that has not learned of the others' removal still needs their votes.
     let members = plan::members(&found.states);
     let mut voters =
@@ -242,14 +243,14 @@ fn fence_all(old: &[(DataDir, MemberReport)], fence: &Fence, config: &Recover) -
         let member = MemberDir::hold(dir, config.timeout)?;
         let root = dir.root().display();
         // A member with --self-heal may have rejoined since its data dir was read.
-        if member.ids()?.cluster_id != own.cluster {
+        if member.ids()?.cluster != own.cluster {
             continue;
         }
         if !config.dry_run {
             dir.write(fence).and_then(|()| dir.drop_outdated_database()).with_context(|| {
                 format!("the cluster was recovered, but {root} could not be marked as superseded")
             })?;
-            text += &format!("Marked {root} as superseded by cluster {}.\n", ClusterId(fence.by));
+            text += &format!("Marked {root} as superseded by cluster {}.\n", fence.by);
         }
         text += &report::rejoining(config, dir, own, fence);
     }
@@ -293,7 +294,7 @@ fn apply(
     dir.remove::<Failure>()?;
     dir.write(order)?;
     drop(member);
-    println!("Waiting for member {} to restart and copy its backend.", MemberId(order.survivor.id));
+    println!("Waiting for member {} to restart and copy its backend.", order.survivor.id);
     let new = verify(dir, order, peers, config);
     // Remove a request that was not picked up, so that a later start does not act on it.
     let _owner = dir.act_as_owner()?;
@@ -332,7 +333,7 @@ fn verify(
         bail!("{why}; the member's data was not changed");
     }
     ensure!(
-        wal::Wal::owner(&vfs::os::OsFs, dir.wal())?.cluster_id == order.new_cluster,
+        wal::Wal::owner(&vfs::os::OsFs, dir.wal())?.cluster_id == order.new_cluster.0,
         "the member did not perform the recovery, and its data was not changed: see its server \
          log for the cause"
     );
@@ -354,7 +355,7 @@ fn await_service(dir: &DataDir, order: &Order, peers: &PeerQuery) -> Result<Memb
             bail!(
                 "another member has recovered the cluster first, as cluster {}: to join it, stop \
                  this member and run `{}`",
-                ClusterId(by),
+                by,
                 dir.command("rebuild --replace")
             );
         }

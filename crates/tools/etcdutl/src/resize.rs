@@ -4,6 +4,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail, ensure};
+use api::ids::ClusterId;
 use http::StatusCode;
 use membership::InitialCluster;
 use rafthttp::url::PeerUrl;
@@ -150,7 +151,7 @@ fn newcomers(list: &InitialCluster, reports: &[MemberReport]) -> Vec<String> {
 fn check_restore(value: &str, reports: &[MemberReport]) -> Result<()> {
     let value = logging::redact::value("restore-from", value);
     // etcd's reports have the cluster ID 0, and no state.
-    let mut running = reports.iter().filter(|one| one.cluster == 0 || one.is_running());
+    let mut running = reports.iter().filter(|one| !one.has_data() || one.is_running());
     ensure!(
         value.is_empty() || running.all(|one| one.restored_from == value),
         "cannot restore, because a cluster is running without this value of --restore-from: to \
@@ -176,7 +177,7 @@ fn collect(
         let stays = is_listed(&config.list, std::slice::from_ref(url));
         let may_want_tls = matches!(reply, Reply::Failed(_)) && url.starts_with("http:");
         let report = match reply {
-            Reply::Reported(report) if report.cluster == 0 => continue,
+            Reply::Reported(report) if !report.has_data() => continue,
             Reply::Reported(report) if report.members.is_empty() => {
                 Err("it is starting".to_owned())
             }
@@ -211,8 +212,8 @@ fn collect(
     }
 
     // An unlisted address may have been reused by another cluster.
-    let is_known = !clusters.is_empty() && !clusters.contains(&0);
-    reports.retain(|one| !is_known || one.cluster == 0 || clusters.contains(&one.cluster));
+    let is_known = !clusters.is_empty() && !clusters.contains(&ClusterId(0));
+    reports.retain(|one| !is_known || !one.has_data() || clusters.contains(&one.cluster));
     Ok((reports, silent))
 }
 

@@ -121,7 +121,7 @@ fn write(dir: &DataDir, backend: Arc<dyn Backend>, target: Target) -> Result<Str
     dir.preflight(Repair::Export { database_bytes }).map_err(chain)?;
     let owner = wal::Wal::owner(&OsFs, dir.wal());
     let owner = owner.map_err(|error| explain(dir, error.into()))?;
-    let mut warning = fencing_warning(owner.cluster_id, &*view)?;
+    let mut warning = fencing_warning(ClusterId(owner.cluster_id), &*view)?;
     drop(view);
 
     let files = Files::new(Arc::new(OsFs), dir.snap(), dir.wal().to_owned());
@@ -176,8 +176,8 @@ fn explain(dir: &DataDir, error: export::Error) -> Failure {
 }
 
 /// Warns if members of the cluster that this one was recovered from may still return.
-fn fencing_warning(cluster: u64, view: &dyn ReadTx) -> Result<String, Failure> {
-    let members = Membership::load(view, ClusterId(cluster), 0)?;
+fn fencing_warning(cluster: ClusterId, view: &dyn ReadTx) -> Result<String, Failure> {
+    let members = Membership::load(view, cluster, 0)?;
     let recoveries = repair::readers::record::load(view, cluster)?;
     // An old data dir is known to be gone only if a member has started at its address.
     let is_back = |urls: &[String]| {

@@ -1,6 +1,8 @@
 //! Starts a member with `--auto-membership` that is empty, was removed, or has met an unrelated
 //! cluster. The rules are in [`founding`] and [`rivals`].
 
+use api::ids::MemberId;
+
 use super::{
     Aside, INTERVAL_MS, PAUSE_MS, Standing, Starting,
     replace::{Application, Outcome, with_recovery},
@@ -25,7 +27,7 @@ const NOT_RESTORED: &str =
 struct Newcomer<'a> {
     own: &'a MemberReport,
     /// The ID that it asks for.
-    id: u64,
+    id: MemberId,
     route: Route,
     aside: Aside,
 }
@@ -34,7 +36,7 @@ struct Newcomer<'a> {
 pub(super) async fn enter(host: &impl Starting) -> Result<StartStep, String> {
     let flags = host.flags();
     let id = host.random_id().await;
-    let empty = Confirmation { nonce: id, name: flags.name.clone(), list: flags.list.clone() };
+    let empty = Confirmation { nonce: id.0, name: flags.name.clone(), list: flags.list.clone() };
     let own = &MemberReport { empty: Some(empty), ..MemberReport::default() };
     Newcomer { own, id, route: Route::Join, aside: Aside::Abandoned }.persist(host).await
 }
@@ -122,7 +124,7 @@ impl Newcomer<'_> {
 fn with_way_out(advice: Advice, own: &MemberReport, others: &[Seen]) -> Advice {
     let reports = || others.iter().filter_map(|seen| seen.report.as_ref());
     let has_data = own.empty.is_none();
-    let is_stuck = (has_data || reports().any(|it| it.cluster != 0))
+    let is_stuck = (has_data || reports().any(|it| it.has_data()))
         && reports().all(|it| it.activity == Activity::Waiting);
     if is_stuck { Advice { remedy: Remedy::StartOver { has_data }, ..advice } } else { advice }
 }

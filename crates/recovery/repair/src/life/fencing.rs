@@ -1,7 +1,7 @@
 //! Finds a cluster that has replaced the member's, or that the member's has replaced. The rules are
 //! in [`crate::rules::fence`].
 
-use api::ids::ClusterId;
+use api::ids::{ClusterId, MemberId};
 
 use super::{Host, Query, Reply, Running, Stop, View, other_urls, reports};
 use crate::{
@@ -75,8 +75,8 @@ pub(super) async fn find_winner(
                 }
             }
             Reply::Unsupported => {
-                if let Some(by) = host.probe_etcd(&urls[at], ClusterId(own.cluster)).await {
-                    return Some(Fence { by: by.0, ..Fence::default() });
+                if let Some(by) = host.probe_etcd(&urls[at], own.cluster).await {
+                    return Some(Fence { by, ..Fence::default() });
                 }
             }
             Reply::Report(_) | Reply::Silent => {}
@@ -130,7 +130,7 @@ pub(super) async fn check(host: &impl Running) -> Result<(), Stop> {
 fn is_complete(view: &View) -> bool {
     view.members.member(view.member).is_some()
         && view.members.removed().next().is_none()
-        && view.members.members().all(|member| view.is_present(member.id.0))
+        && view.members.members().all(|member| view.is_present(member.id))
 }
 
 pub(super) fn stop(own: &MemberReport, mark: Fence) -> Stop {
@@ -138,13 +138,11 @@ pub(super) fn stop(own: &MemberReport, mark: Fence) -> Stop {
 }
 
 /// Describes two clusters that were recovered from the same one, of which `winner` continues.
-fn twins(loser: u64, winner: u64) -> String {
+fn twins(loser: ClusterId, winner: ClusterId) -> String {
     format!(
-        "split brain: clusters {0} and {1} were recovered from the same cluster independently; {0} \
-         stops and keeps its data, and {1} continues; restart the clients of {0}, which may have \
-         seen higher revisions",
-        ClusterId(loser),
-        ClusterId(winner)
+        "split brain: clusters {loser} and {winner} were recovered from the same cluster independently; {loser} \
+         stops and keeps its data, and {winner} continues; restart the clients of {loser}, which may have \
+         seen higher revisions"
     )
 }
 
@@ -153,15 +151,14 @@ pub(super) fn cause(own: &MemberReport, mark: &Fence) -> String {
     let winner = MemberReport {
         cluster: mark.by,
         recoveries: mark.recoveries.clone(),
-        removed: mark.recoveries.iter().map(|recovery| recovery.from).collect(),
+        removed: mark.recoveries.iter().map(|recovery| MemberId(recovery.from.0)).collect(),
         ..MemberReport::default()
     };
     match are_twins(own, &winner) {
         true => twins(own.cluster, mark.by),
-        false => format!(
-            "this member's cluster was recovered without it and now has the ID {}",
-            ClusterId(mark.by)
-        ),
+        false => {
+            format!("this member's cluster was recovered without it and now has the ID {}", mark.by)
+        }
     }
 }
 
@@ -175,7 +172,7 @@ pub(super) fn outlived(
     let is_gone = others.iter().all(|it| it.cluster != mark.by);
     let reason = format!(
         "this member was fenced by cluster {}, which does not respond, while its own cluster serves",
-        ClusterId(mark.by)
+        mark.by
     );
     (serves && is_gone).then(|| Advice::new(reason, Remedy::DropFenced))
 }

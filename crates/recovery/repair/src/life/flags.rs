@@ -1,5 +1,7 @@
 //! A member's flags, as far as its life cycle depends on them.
 
+use api::ids::ClusterId;
+
 use crate::{
     reports::{MemberReport, Peer},
     rules::fence::former_urls,
@@ -16,7 +18,7 @@ pub struct Flags {
     /// The members in `--initial-cluster`, ordered by name.
     pub list: Vec<Peer>,
     /// The cluster that the flags would create on an empty data dir, without `--auto-membership`.
-    pub founds: Option<u64>,
+    pub founds: Option<ClusterId>,
     /// `--self-heal`, which `--auto-membership` implies.
     pub heals: bool,
     /// `--auto-membership`.

@@ -190,7 +190,7 @@ async fn advance(host: &impl Running, stage: Stage) -> Result<(), Stop> {
 
 /// Returns the listed members and the callers that a review must ask, or `None` if it is needless.
 fn to_ask(flags: &Flags, view: &View, mut callers: Vec<Caller>) -> Option<(Vec<Peer>, Vec<Peer>)> {
-    callers.retain(|it| it.cluster != view.cluster.0 && !it.is_in(&flags.list));
+    callers.retain(|it| it.cluster != view.cluster && !it.is_in(&flags.list));
     let mut absent = flags.other_listed();
     absent.retain(|peer| !view.is_connected_at(&peer.urls));
     if view.stage == Stage::Formed && callers.is_empty() && absent.is_empty() {

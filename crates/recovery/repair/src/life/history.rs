@@ -1,7 +1,7 @@
 //! Holds back a member whose data is a copy, and reports the forks that call a member. The rules
 //! are in [`outdated`].
 
-use api::ids::MemberId;
+use api::ids::{ClusterId, MemberId};
 use membership::Membership;
 
 use super::{
@@ -32,9 +32,9 @@ pub async fn check_before_raft(
         return Ok(());
     }
 
-    let own = MemberReport { removed: members.removed().map(|id| id.0).collect(), ..own };
+    let own = MemberReport { removed: members.removed().collect(), ..own };
     wait_while_duplicate(host, &own, members).await?;
-    if outdated::is_sole_voter(members, MemberId(own.member)) {
+    if outdated::is_sole_voter(members, own.member) {
         wait_while_outdated(host, &own, members).await?;
     }
     Ok(())
@@ -48,7 +48,7 @@ async fn wait_while_duplicate(
     members: &Membership,
 ) -> Result<(), Stop> {
     let advertised = &host.flags().urls;
-    let stored = members.member(MemberId(own.member)).map(Peer::from);
+    let stored = members.member(own.member).map(Peer::from);
     let Some(stored) = stored.filter(|it| !it.is_at(advertised)) else { return Ok(()) };
     if members.members().count() == 1 {
         return Ok(());
@@ -63,10 +63,10 @@ async fn wait_while_duplicate(
 
     let reason = format!(
         "this member's data is a copy: member {} was running at {} when this one started",
-        MemberId(own.member),
+        own.member,
         stored.urls.join(",")
     );
-    let advice = Advice::new(reason, Remedy::SeparateCopy(MemberId(own.member)));
+    let advice = Advice::new(reason, Remedy::SeparateCopy(own.member));
     let urls = sorted(members.members().flat_map(|it| it.peer_urls.clone()).collect());
     begin_waiting(host).await;
     while !outdated::has_moved(own, advertised, &reports(host, &urls, Query::Plain).await) {
@@ -116,7 +116,7 @@ async fn find_evidence(
 ) -> Option<Evidence> {
     let flags = host.flags();
     let urls = sorted([acquaintances(flags, own), caller_urls(host, own.cluster).await].concat());
-    let copy = describe(flags, own.cluster, MemberId(own.member), members);
+    let copy = describe(flags, own.cluster, own.member, members);
 
     // A quorum query can take three election timeouts, so it needs a reason.
     let mut others = reports(host, &urls, Query::Plain).await;
@@ -182,7 +182,7 @@ pub(super) async fn check(host: &impl Running) -> Result<(), Stop> {
 
     let absent = flags.other_listed().into_iter();
     let absent = absent.filter(|it| !flags.is_forced && !view.is_connected_at(&it.urls));
-    let callers = caller_urls(host, view.cluster.0).await;
+    let callers = caller_urls(host, view.cluster).await;
     let urls = sorted(absent.flat_map(|it| it.urls).chain(callers).collect());
     if urls.is_empty() {
         return Ok(());
@@ -209,7 +209,7 @@ pub(super) async fn check(host: &impl Running) -> Result<(), Stop> {
 }
 
 fn judge(flags: &Flags, view: &View, others: &[MemberReport]) -> Option<Evidence> {
-    outdated::of_old_copy(&describe(flags, view.cluster.0, view.member, &view.members), others)
+    outdated::of_old_copy(&describe(flags, view.cluster, view.member, &view.members), others)
 }
 
 /// Reports the callers that run another history under this cluster's ID, for as long as they do.
@@ -220,7 +220,7 @@ pub(super) async fn report_forks(host: &impl Running, known: &mut Vec<String>) {
         return;
     }
 
-    let cluster = host.view().await.cluster.0;
+    let cluster = host.view().await.cluster;
     let callers = callers.into_iter().filter(|it| it.cluster == cluster).flat_map(|it| it.urls);
     let urls = sorted(callers.chain(known.iter().cloned()).collect());
     let replies = host.ask(&urls, Query::Plain).await;
@@ -242,13 +242,18 @@ pub(super) async fn report_forks(host: &impl Running, known: &mut Vec<String>) {
 
 fn forks(view: &View, urls: &[String], replies: &[Reply]) -> Vec<String> {
     let is_fork = |reply: &Reply| match reply {
-        Reply::Report(other) => outdated::is_fork(view.cluster.0, &view.members, other),
+        Reply::Report(other) => outdated::is_fork(view.cluster, &view.members, other),
         Reply::Unsupported | Reply::Silent => false,
     };
     urls.iter().zip(replies).filter(|(_, it)| is_fork(it)).map(|(url, _)| url.clone()).collect()
 }
 
-fn describe<'a>(flags: &'a Flags, cluster: u64, id: MemberId, members: &'a Membership) -> Own<'a> {
+fn describe<'a>(
+    flags: &'a Flags,
+    cluster: ClusterId,
+    id: MemberId,
+    members: &'a Membership,
+) -> Own<'a> {
     let Flags { urls, client_urls, list, .. } = flags;
     Own { cluster, id, members, urls, client_urls, list }
 }
@@ -260,7 +265,7 @@ fn acquaintances(flags: &Flags, own: &MemberReport) -> Vec<String> {
     listed.chain(former.cloned()).collect()
 }
 
-async fn caller_urls(host: &impl Host, cluster: u64) -> Vec<String> {
+async fn caller_urls(host: &impl Host, cluster: ClusterId) -> Vec<String> {
     let callers = host.callers().await.into_iter();
     callers.filter(|it| it.cluster == cluster).flat_map(|it| it.urls).collect()
 }

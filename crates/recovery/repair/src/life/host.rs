@@ -53,8 +53,8 @@ pub trait Starting: Host {
     /// Like `Staged`, with the result of a recovery.
     type Recovered;
 
-    /// Returns a random number other than 0.
-    async fn random_id(&self) -> u64;
+    /// Returns a random ID other than 0.
+    async fn random_id(&self) -> MemberId;
     /// Replaces the report on the peer port.
     async fn show(&self, own: &MemberReport, activity: Activity);
     /// Adds the reason for waiting to that report.
@@ -227,8 +227,8 @@ pub struct Verified {
 
 /// The identity under which a member starts again with an empty WAL.
 pub struct Replacement {
-    pub cluster: u64,
-    pub member: u64,
+    pub cluster: ClusterId,
+    pub member: MemberId,
     pub roster: Vec<Peer>,
     /// The recoveries that led to the cluster.
     pub origin: Vec<Recovery>,
@@ -253,7 +253,7 @@ pub struct View {
     pub members: Membership,
     /// The other members that have a connection to it. They come from the roster while `members` is
     /// empty.
-    pub connected: Vec<u64>,
+    pub connected: Vec<MemberId>,
     pub policy: Policy,
     pub leads: bool,
     pub has_leader: bool,
@@ -277,8 +277,8 @@ impl View {
     }
 
     /// Returns whether this is the member itself, or one that is connected to it.
-    pub(super) fn is_present(&self, id: u64) -> bool {
-        id == self.member.0 || self.connected.contains(&id)
+    pub(super) fn is_present(&self, id: MemberId) -> bool {
+        id == self.member || self.connected.contains(&id)
     }
 
     pub(super) fn is_voter(&self) -> bool {

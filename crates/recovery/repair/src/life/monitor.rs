@@ -206,8 +206,8 @@ async fn request(
     let mut urls = Vec::new();
     let mut others = Vec::new();
     for peer in view.peers() {
-        if peer.id == view.member.0 { &mut urls } else { &mut others }.extend(peer.urls);
+        if peer.id == view.member { &mut urls } else { &mut others }.extend(peer.urls);
     }
-    let request = Request { cluster: view.cluster.0, member: member.0, urls, dry_run };
+    let request = Request { cluster: view.cluster, member, urls, dry_run };
     host.request(&others, route, &request).await
 }

@@ -1,7 +1,5 @@
 //! Carries out the recovery that `etcdutl recover` has requested of a running member.
 
-use api::ids::MemberId;
-
 use super::{Marker, PAUSE_MS, Query, Starting, other_urls, reports};
 use crate::{
     reports::{Activity, MemberReport},
@@ -65,8 +63,7 @@ async fn claim(host: &impl Starting, order: &Order, others: &[String]) -> Result
             Claim::Granted => return Ok(()),
             Claim::LostTo(other) => {
                 return Err(format!(
-                    "member {} is recovering the cluster, or has already recovered it",
-                    MemberId(other)
+                    "member {other} is recovering the cluster, or has already recovered it"
                 ));
             }
             Claim::Undecided if host.now_ms().await < deadline_ms => host.sleep(PAUSE_MS).await,

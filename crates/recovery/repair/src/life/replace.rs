@@ -4,7 +4,7 @@
 //! dir. When the leader agrees, it stages the new directories, and only then asks for the
 //! membership to be changed.
 
-use api::ids::ClusterId;
+use api::ids::{ClusterId, MemberId};
 
 use super::{
     Aside, Event, INTERVAL_MS, LeaderResponse, Opening, PAUSE_MS, Query, Replacement, Standing,
@@ -247,7 +247,7 @@ async fn apply_to_winner(
     host: &impl Starting,
     own: &MemberReport,
     mark: &Fence,
-    new_id: u64,
+    new_id: MemberId,
 ) -> Application {
     let mut application = Application::new(host, own, mark, Route::Rejoin, Aside::Fenced).await;
     if host.flags().auto {
@@ -325,15 +325,14 @@ pub(super) async fn start_empty(host: &impl Starting) -> Result<StartStep, Advic
 }
 
 /// Describes `cluster` as the most up-to-date of these reports has it.
-fn latest(found: &[MemberReport], cluster: u64) -> Fence {
+fn latest(found: &[MemberReport], cluster: ClusterId) -> Fence {
     let best = found.iter().filter(|it| it.cluster == cluster).max_by_key(|it| it.applied);
     Fence::of(best.expect("the decision is based on a report"))
 }
 
-fn unexpected(cluster: u64) -> Advice {
+fn unexpected(cluster: ClusterId) -> Advice {
     let reason = format!(
-        "the data dir is empty, and the recovered cluster {} does not expect this member",
-        ClusterId(cluster)
+        "the data dir is empty, and the recovered cluster {cluster} does not expect this member"
     );
     Advice::new(reason, Remedy::AddAgain)
 }

@@ -168,6 +168,8 @@ async fn hold(host: &impl Starting, own: Option<MemberReport>, advice: &Advice) 
 
 #[cfg(test)]
 mod tests {
+    use api::ids::MemberId;
+
     use super::*;
     use crate::reports::Peer;
 
@@ -212,9 +214,10 @@ mod tests {
 
     #[test]
     fn the_data_of_another_listed_member_is_not_healed() {
-        let owner = Peer { id: 2, name: "b".into(), urls: vec!["b".into()], is_learner: false };
+        let owner =
+            Peer { id: MemberId(2), name: "b".into(), urls: vec!["b".into()], is_learner: false };
         let own = MemberReport {
-            member: 2,
+            member: MemberId(2),
             members: vec![owner.clone()],
             fault: Some(Fault::Rows(String::new())),
             ..MemberReport::default()

@@ -1,7 +1,5 @@
 //! Finds the advice for a running member that cannot serve without an operator.
 
-use api::ids::ClusterId;
-
 use super::{Flags, View};
 use crate::{
     reports::{MemberReport, Peer, Service, Stage},
@@ -32,7 +30,7 @@ pub(super) fn way_out_alone(flags: &Flags, view: &View) -> Option<Advice> {
 
 /// Returns whether the member is connected to no quorum, and has no leader.
 fn is_cut_off(view: &View) -> bool {
-    let present = view.members.voters().filter(|it| view.is_present(it.id.0)).count();
+    let present = view.members.voters().filter(|it| view.is_present(it.id)).count();
     // A learner holds no elections, so it never finds out that its leader is gone.
     present <= view.members.voters().count() / 2 && !(view.has_leader && view.is_voter())
 }
@@ -72,7 +70,7 @@ fn orphan(view: &View, others: &[Seen]) -> Option<Advice> {
     let is_orphan = view.members.member(view.member).is_none()
         && view.connected.is_empty()
         && view.service != Service::Serving
-        && others.iter().filter_map(Seen::running).all(|it| it.cluster != view.cluster.0);
+        && others.iter().filter_map(Seen::running).all(|it| it.cluster != view.cluster);
     let reason = format!(
         "the member has not finished joining cluster {}, which no listed member runs now",
         view.cluster
@@ -87,7 +85,7 @@ fn leftover(view: &View, own: &MemberReport, others: &[Seen]) -> Option<Advice> 
     let reason = format!(
         "the member has no quorum, and its data comes from a recovery that the serving cluster {} \
          has done without",
-        ClusterId(other.cluster)
+        other.cluster
     );
     (is_stuck(view) || is_cut_off(view)).then(|| Advice::new(reason, Remedy::DropLeftover))
 }

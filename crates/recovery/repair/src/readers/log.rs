@@ -2,7 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
-use api::{ids::RaftIndex, walpb};
+use api::{
+    ids::{ClusterId, MemberId, RaftIndex, Term},
+    walpb,
+};
 use vfs::Fs;
 use wal::{Keep, LogOutline, Wal};
 
@@ -13,14 +16,15 @@ pub struct Log<'a> {
     fs: &'a dyn Fs,
     dir: PathBuf,
     outline: LogOutline,
-    pub(crate) owner: walpb::Metadata,
+    pub(crate) cluster: ClusterId,
+    pub(crate) member: MemberId,
     /// The index of the newest snapshot.
-    pub first: u64,
+    pub first: RaftIndex,
     pub last: Position,
     /// The highest term that the member has seen.
-    pub term: u64,
+    pub term: Term,
     /// The commit index in the WAL, which is written lazily.
-    pub(crate) commit: u64,
+    pub(crate) commit: RaftIndex,
 }
 
 pub fn newest_snapshot(fs: &dyn Fs, dir: &Path) -> Result<Option<walpb::Snapshot>, wal::Error> {
@@ -40,21 +44,22 @@ impl<'a> Log<'a> {
             fs,
             dir: dir.to_owned(),
             outline: read.outline.clone(),
-            owner: read.metadata,
-            first: index.0 - read.outline.count(),
-            last: Position { term: term.0, index: index.0 },
-            term: term.0.max(read.hard_state.term),
-            commit: read.hard_state.commit,
+            cluster: ClusterId(read.metadata.cluster_id),
+            member: MemberId(read.metadata.node_id),
+            first: RaftIndex(index.0 - read.outline.count()),
+            last: Position { term, index },
+            term: term.max(Term(read.hard_state.term)),
+            commit: RaftIndex(read.hard_state.commit),
         }
     }
 
     /// Reads the entries after an index, a few at a time.
-    pub fn entries(&self, after: u64) -> wal::Entries<'_> {
-        self.outline.entries(self.fs, &self.dir, RaftIndex(after))
+    pub fn entries(&self, after: RaftIndex) -> wal::Entries<'_> {
+        self.outline.entries(self.fs, &self.dir, after)
     }
 
     /// Returns the position of an entry or of the newest snapshot, or `None` for any other index.
-    pub fn position(&self, index: u64) -> Option<Position> {
-        self.outline.term(RaftIndex(index)).map(|term| Position { term: term.0, index })
+    pub fn position(&self, index: RaftIndex) -> Option<Position> {
+        self.outline.term(index).map(|term| Position { term, index })
     }
 }

@@ -4,7 +4,7 @@ use std::{path::Path, sync::Arc};
 
 use api::{
     etcdserverpb::AlarmType,
-    ids::{ClusterId, MemberId},
+    ids::{ClusterId, MemberId, RaftIndex},
     range::KeyRange,
 };
 use apply::{OpenError, Shared, StateMachine};
@@ -35,8 +35,8 @@ impl MemberReport {
     ) -> Result<(MemberReport, Option<Log<'a>>), wal::Error> {
         let owner = Wal::owner(fs, dir)?;
         let own = MemberReport {
-            cluster: owner.cluster_id,
-            member: owner.node_id,
+            cluster: ClusterId(owner.cluster_id),
+            member: MemberId(owner.node_id),
             ..MemberReport::default()
         };
         match Log::read(fs, dir) {
@@ -58,7 +58,7 @@ impl MemberReport {
         backend: Arc<dyn Backend>,
         log: Option<&Log>,
     ) -> Result<(), OpenError> {
-        let config = apply::Config::new(MemberId(self.member), ClusterId(self.cluster));
+        let config = apply::Config::new(self.member, self.cluster);
         let mut machine = match StateMachine::open(backend.clone(), config) {
             Ok((machine, _)) => machine,
             Err(OpenError::Storage(error)) if !error.is_corruption() => return Err(error.into()),
@@ -69,7 +69,7 @@ impl MemberReport {
             }
         };
 
-        let applied = machine.applied().0;
+        let applied = machine.applied();
         self.compare_with_log(applied, log);
         let rows = count_corrupt_rows(&*backend)?;
         if rows > 0 {
@@ -94,7 +94,7 @@ impl MemberReport {
     }
 
     /// Notes a fault unless the backend's last entry is within the WAL.
-    fn compare_with_log(&mut self, applied: u64, log: Option<&Log>) {
+    fn compare_with_log(&mut self, applied: RaftIndex, log: Option<&Log>) {
         if log.is_some_and(|log| applied < log.first) {
             self.note(Fault::Files(format!(
                 "its backend is at index {applied}, which is before the start of its WAL"
@@ -131,7 +131,7 @@ impl MemberReport {
     }
 
     /// Adds the replicated state, which has the entries up to `applied`.
-    pub fn read_state(&mut self, shared: &Shared, applied: u64) {
+    pub fn read_state(&mut self, shared: &Shared, applied: RaftIndex) {
         self.applied = applied;
         self.commit = self.commit.max(applied);
         self.revision = shared.store.revision();
@@ -144,10 +144,9 @@ impl MemberReport {
 
     fn read_members(&mut self, members: &Membership) {
         let started = members.members().filter(|member| !member.client_urls.is_empty());
-        self.client_urls =
-            started.map(|member| (member.id.0, member.client_urls.clone())).collect();
+        self.client_urls = started.map(|member| (member.id, member.client_urls.clone())).collect();
         self.members = members.members().map(Peer::from).collect();
-        self.removed = members.removed().map(|id| id.0).collect();
+        self.removed = members.removed().collect();
     }
 }
 
@@ -166,8 +165,8 @@ fn count_corrupt_rows(backend: &dyn Backend) -> Result<u64, backend::Error> {
     Ok(rows)
 }
 
-fn has_corrupt_alarm(shared: &Shared, member: u64) -> bool {
-    shared.alarms().list(AlarmType::Corrupt as i32).any(|alarm| alarm.member_id == member)
+fn has_corrupt_alarm(shared: &Shared, member: MemberId) -> bool {
+    shared.alarms().list(AlarmType::Corrupt as i32).any(|alarm| alarm.member_id == member.0)
 }
 
 fn has_kubernetes_keys(shared: &Shared) -> bool {

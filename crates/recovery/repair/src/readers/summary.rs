@@ -39,7 +39,7 @@ impl Summary {
             let entry = entry?;
             summary.has_entries = true;
             if is_write(&entry) {
-                summary.writes.push(Position { term: entry.term, index: entry.index });
+                summary.writes.push(Position::of(&entry));
                 continue;
             }
             let is_about_members = match Payload::decode(&entry) {

@@ -4,11 +4,11 @@
 //! Every command that reads a stopped member's data goes through this module, so that none of them
 //! works on stale data.
 
-use std::{ops::RangeInclusive, sync::Arc};
+use std::sync::Arc;
 
 use api::{
     etcdserverpb::InternalRaftRequest,
-    ids::{ClusterId, MemberId, RaftIndex, Term},
+    ids::{MemberId, RaftIndex, Term},
     raftpb::{ConfChange, ConfChangeType, Entry, EntryType},
     release::Capability,
 };
@@ -18,7 +18,10 @@ use member_core::store::Parts;
 use membership::{Invalid, Membership};
 use prost::Message;
 
-use crate::readers::{log::Log, summary::is_write};
+use crate::{
+    readers::{log::Log, summary::is_write, unused::FIRST_TERM},
+    reports::Position,
+};
 
 /// Changes are committed when this many bytes are pending, which bounds the memory use.
 const BATCH_BYTES: usize = 4 << 20;
@@ -27,14 +30,14 @@ const BATCH_BYTES: usize = 4 << 20;
 pub enum Error {
     /// The backend lacks a snapshot from the leader, or is older than the WAL.
     #[error("the backend has only applied entry {0} and is behind the start of the WAL")]
-    BackendBehind(u64),
+    BackendBehind(RaftIndex),
     /// The WAL has lost its end, or belongs to another member.
     #[error("the backend has applied entry {0}, which is not in the WAL")]
-    WalBehind(u64),
+    WalBehind(RaftIndex),
     #[error("the WAL and the backend come from different histories: {0}")]
-    OtherHistory(String),
+    OtherHistory(TermConflict),
     #[error("entry {0} cannot be applied: {1}")]
-    Entry(u64, String),
+    Entry(RaftIndex, String),
     #[error("failed to read the WAL: {0}")]
     Wal(#[from] wal::Error),
     #[error(transparent)]
@@ -46,7 +49,7 @@ pub enum Error {
 /// The part of a tail that was not applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Tail {
-    pub applied: u64,
+    pub applied: RaftIndex,
     /// The number of writes after it.
     pub uncertain: u64,
     /// Whether the entry after it is known to be committed. It never is after [`Until::Committed`].
@@ -74,45 +77,68 @@ pub enum Until {
     /// Like `Committed`, but only up to the first entry whose result depends on the member's flags.
     FlagsMatter,
     /// Up to this index, whether or not it is committed.
-    Index(u64),
+    Index(RaftIndex),
+}
+
+impl Until {
+    /// `members` are as of the entry before this one.
+    fn includes(self, entry: &Entry, log: &Log, members: &Membership) -> bool {
+        let index = RaftIndex(entry.index);
+        let is_committed = is_committed(index, log.commit, members, log.member);
+        match self {
+            Until::Committed => is_committed,
+            Until::FlagsMatter => is_committed && !depends_on_flags(entry, members),
+            Until::Index(end) => index <= end,
+        }
+    }
 }
 
 /// Returns whether an entry in the WAL of `own` is known to be committed. `members` are as of the
 /// entry before it. The commit index is written lazily, but a sole voter's WAL is a quorum by
 /// itself.
-pub fn is_committed(index: u64, commit: u64, members: &Membership, own: MemberId) -> bool {
+pub fn is_committed(
+    index: RaftIndex,
+    commit: RaftIndex,
+    members: &Membership,
+    own: MemberId,
+) -> bool {
     index <= commit || members.voters().map(|voter| voter.id).eq([own])
 }
 
-/// Describes the evidence if the backend's last entry has the term `logged` in the WAL, and that
-/// shows that the two come from different histories. Only entries in `compared` count.
-pub fn term_conflict(
-    (RaftIndex(applied), Term(term)): (RaftIndex, Term),
-    logged: u64,
-    compared: RangeInclusive<u64>,
-) -> Option<String> {
-    // etcd 3.4 records no term, and term 1 may be left over from a restore by it.
-    (compared.contains(&applied) && term > 1 && logged > 1 && logged != term).then(|| {
-        format!("entry {applied} has term {logged} in the WAL, but term {term} in the backend")
-    })
+/// The backend's last entry has another term in the WAL, so the two come from different histories.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+#[error("entry {} has term {logged} in the WAL, but term {} in the backend", .applied.index, .applied.term)]
+pub struct TermConflict {
+    applied: Position,
+    logged: Term,
+}
+
+/// Compares the backend's last entry with the term that the WAL has `logged` at its index.
+pub fn term_conflict(applied: Position, logged: Term) -> Option<TermConflict> {
+    // etcd 3.4 records no term, and the first term may be left over from a restore by it.
+    let are_known = applied.term > FIRST_TERM && logged > FIRST_TERM;
+    (are_known && logged != applied.term).then_some(TermConflict { applied, logged })
 }
 
 /// Fails unless the WAL continues the backend. Returns the last entry that the backend has applied.
-pub fn check(backend: &dyn Backend, log: &Log) -> Result<u64, Error> {
-    let position = schema::read_consistent(&*backend.read()?)?.unwrap_or_default();
-    let RaftIndex(applied) = position.0;
-    check_overlap(applied, log)?;
-    // Uncommitted entries are compared too, because those after them may be applied without a
-    // leader.
-    let compared = log.first + 1..=log.last.index;
-    let conflict = log.position(applied).and_then(|it| term_conflict(position, it.term, compared));
-    conflict.map_or(Ok(applied), |evidence| Err(Error::OtherHistory(evidence)))
+pub fn check(backend: &dyn Backend, log: &Log) -> Result<RaftIndex, Error> {
+    let (index, term) = schema::read_consistent(&*backend.read()?)?.unwrap_or_default();
+    check_overlap(index, log)?;
+
+    // An uncommitted entry is compared too, because those after it may be applied without a leader.
+    if index > log.first
+        && let Some(logged) = log.position(index)
+        && let Some(conflict) = term_conflict(Position { index, term }, logged.term)
+    {
+        return Err(Error::OtherHistory(conflict));
+    }
+    Ok(index)
 }
 
 /// Describes the tail without applying any of it.
 pub fn inspect(backend: &dyn Backend, log: &Log) -> Result<Tail, Error> {
     let applied = check(backend, log)?;
-    let members = Membership::load(&*backend.read()?, ClusterId(log.owner.cluster_id), usize::MAX);
+    let members = Membership::load(&*backend.read()?, log.cluster, usize::MAX);
     describe(applied, log, &members.map_err(OpenError::from)?)
 }
 
@@ -133,7 +159,7 @@ pub fn load(backend: Arc<dyn Backend>, log: &Log) -> Result<(Shared, Tail), Erro
     let mut machine = open(backend, log)?;
     apply(&mut machine, log, Until::Committed, None)?;
     let shared = machine.shared();
-    let tail = describe(machine.applied().0, log, &shared.membership())?;
+    let tail = describe(machine.applied(), log, &shared.membership())?;
     Ok((shared, tail))
 }
 
@@ -142,20 +168,14 @@ pub fn load(backend: Arc<dyn Backend>, log: &Log) -> Result<(Shared, Tail), Erro
 ///
 /// It stops before the member's own removal, so that a cluster can still be recovered from its
 /// data. A learner that `--max-learners` may have refused counts as a member.
-pub(crate) fn membership(stored: &Membership, applied: u64, log: &Log) -> Membership {
-    let own = MemberId(log.owner.node_id);
+pub(crate) fn membership(stored: &Membership, applied: RaftIndex, log: &Log) -> Membership {
     let mut members = stored.clone();
     if check_overlap(applied, log).is_err() {
         return members;
     }
-    let removes_own = |entry: &Entry| {
-        entry.r#type() == EntryType::EntryConfChange
-            && ConfChange::decode(entry.data.clone()).is_ok_and(|change| {
-                change.r#type() == ConfChangeType::ConfChangeRemoveNode && change.node_id == own.0
-            })
-    };
+
     for entry in log.entries(applied).map_while(Result::ok) {
-        if !is_committed(entry.index, log.commit, &members, own) || removes_own(&entry) {
+        if !Until::Committed.includes(&entry, log, &members) || removes(&entry, log.member) {
             break;
         }
         members.replay(&entry, |_| true);
@@ -163,8 +183,15 @@ pub(crate) fn membership(stored: &Membership, applied: u64, log: &Log) -> Member
     members
 }
 
+fn removes(entry: &Entry, id: MemberId) -> bool {
+    entry.r#type() == EntryType::EntryConfChange
+        && ConfChange::decode(entry.data.clone()).is_ok_and(|change| {
+            change.r#type() == ConfChangeType::ConfChangeRemoveNode && change.node_id == id.0
+        })
+}
+
 pub(crate) fn open(backend: Arc<dyn Backend>, log: &Log) -> Result<StateMachine, OpenError> {
-    let config = apply::Config::new(MemberId(log.owner.node_id), ClusterId(log.owner.cluster_id));
+    let config = apply::Config::new(log.member, log.cluster);
     Ok(StateMachine::open(backend, config)?.0)
 }
 
@@ -176,36 +203,33 @@ pub(crate) fn apply(
     until: Until,
     backend: Option<&dyn Backend>,
 ) -> Result<(), Error> {
-    check_overlap(machine.applied().0, log)?;
+    check_overlap(machine.applied(), log)?;
     let shared = machine.shared();
     let window = Window::new();
-    let own = MemberId(log.owner.node_id);
     let parts = backend.map(|backend| Parts { store: &shared.store, window: &window, backend });
-    for entry in log.entries(machine.applied().0) {
+
+    for entry in log.entries(machine.applied()) {
         let entry = entry?;
-        let is_included = match until {
-            Until::Committed => is_committed(entry.index, log.commit, &shared.membership(), own),
-            Until::FlagsMatter => {
-                let members = shared.membership();
-                is_committed(entry.index, log.commit, &members, own)
-                    && !depends_on_flags(&entry, &members)
-            }
-            Until::Index(end) => entry.index <= end,
-        };
-        if !is_included {
+        if !until.includes(&entry, log, &shared.membership()) {
             break;
         }
-        machine.check(&entry).map_err(|what| Error::Entry(entry.index, what))?;
+
+        let Position { index, term } = Position::of(&entry);
+        machine.check(&entry).map_err(|what| Error::Entry(index, what))?;
         // No stored data depends on the clock, and the next leader resets the TTLs of all leases.
         let context = Context { now_ms: 0, has_waiter: false, size_in_use: 0, unix_ns: 0 };
         let ops = machine.apply(&entry, context).ops;
+
         let Some(parts) = parts else { continue };
-        window.append(ops, (RaftIndex(entry.index), Term(entry.term)), shared.store.revision());
+        window.append(ops, (index, term), shared.store.revision());
         if window.pending_bytes() >= BATCH_BYTES {
             parts.flush(|_in_wal| ())?;
         }
     }
-    parts.map(|parts| parts.flush(|_in_wal| ())).transpose()?;
+
+    if let Some(parts) = parts {
+        parts.flush(|_in_wal| ())?;
+    }
     Ok(())
 }
 
@@ -224,7 +248,7 @@ fn depends_on_flags(entry: &Entry, members: &Membership) -> bool {
     })
 }
 
-fn check_overlap(applied: u64, log: &Log) -> Result<(), Error> {
+fn check_overlap(applied: RaftIndex, log: &Log) -> Result<(), Error> {
     if applied < log.first {
         return Err(Error::BackendBehind(applied));
     }
@@ -234,12 +258,12 @@ fn check_overlap(applied: u64, log: &Log) -> Result<(), Error> {
     Ok(())
 }
 
-fn describe(applied: u64, log: &Log, members: &Membership) -> Result<Tail, Error> {
+fn describe(applied: RaftIndex, log: &Log, members: &Membership) -> Result<Tail, Error> {
     let mut uncertain = 0;
     for entry in log.entries(applied) {
         uncertain += u64::from(is_write(&entry?));
     }
-    let has_committed = applied < log.last.index
-        && is_committed(applied + 1, log.commit, members, MemberId(log.owner.node_id));
+    let has_committed =
+        applied < log.last.index && is_committed(applied.next(), log.commit, members, log.member);
     Ok(Tail { applied, uncertain, has_committed })
 }

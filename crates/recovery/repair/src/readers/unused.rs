@@ -3,14 +3,14 @@
 
 use std::path::Path;
 
-use api::walpb;
+use api::{ids::Term, walpb};
 use mutants::{Mutant, is_on};
 use vfs::Fs;
 use wal::{Keep, Wal};
 
 /// The term of the first entries of a cluster. Every write follows an election, and has a later
 /// one.
-pub const FIRST_TERM: u64 = 1;
+pub const FIRST_TERM: Term = Term(1);
 
 /// Returns whether there is certainly no write in a WAL directory: it has no WAL, or one that can
 /// be read from its beginning and has seen no election.
@@ -19,7 +19,7 @@ pub fn has_no_writes(fs: &dyn Fs, wal_dir: &Path) -> bool {
         return true;
     }
     match Wal::read_keeping(fs, wal_dir, &walpb::Snapshot::default(), Keep::NONE) {
-        Ok(log) => log.hard_state.term.max(log.outline.last().1.0) <= FIRST_TERM,
+        Ok(log) => Term(log.hard_state.term).max(log.outline.last().1) <= FIRST_TERM,
         // This includes the WAL of a member that began with a snapshot, or has released segments.
         Err(_) => is_on(Mutant::UnreadableWalUnused),
     }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use api::ids::{ClusterId, MemberId, RaftIndex};
 use serde::{Deserialize, Serialize, Serializer, ser::SerializeMap};
 
 use super::{Activity, Peer, Position, Recovery, Service, Stage, condition::ActivityFields};
@@ -50,25 +51,25 @@ pub struct Confirmation {
 /// The report of one member. The cluster and member IDs of a member without data are 0.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 pub struct MemberReport {
-    pub cluster: u64,
-    pub member: u64,
+    pub cluster: ClusterId,
+    pub member: MemberId,
     /// The end of its Raft log; `None` if the WAL cannot be read.
     pub last: Option<Position>,
     /// The last entry that it knows to be committed.
-    pub commit: u64,
+    pub commit: RaftIndex,
     /// The last entry in its backend. The revision, the membership and the alarm of a stopped
     /// member also reflect the later committed entries in its WAL, as far as they can be applied.
-    pub applied: u64,
+    pub applied: RaftIndex,
     /// Its revision; 0 if the backend cannot be read.
     pub revision: i64,
     pub members: Vec<Peer>,
     /// The IDs of removed members, and of the clusters that this one was recovered from.
-    pub removed: Vec<u64>,
+    pub removed: Vec<MemberId>,
     /// The first fault that was found.
     pub fault: Option<Fault>,
     /// The client URLs of the members that have started in this cluster's history.
     #[serde(default)]
-    pub client_urls: BTreeMap<u64, Vec<String>>,
+    pub client_urls: BTreeMap<MemberId, Vec<String>>,
     /// The recoveries that led to its cluster, oldest first.
     #[serde(default)]
     pub recoveries: Vec<Recovery>,
@@ -116,6 +117,10 @@ fn true_if_absent() -> bool {
 }
 
 impl MemberReport {
+    pub fn has_data(&self) -> bool {
+        self.cluster != ClusterId(0)
+    }
+
     /// Returns whether it takes part in Raft.
     pub fn is_running(&self) -> bool {
         matches!(self.activity, Activity::Running | Activity::InQuorum)
@@ -146,8 +151,8 @@ impl MemberReport {
     }
 
     /// Returns whether its cluster has replaced `cluster`, by one recovery or several.
-    pub fn supersedes(&self, cluster: u64) -> bool {
-        self.cluster != cluster && self.removed.contains(&cluster)
+    pub fn supersedes(&self, cluster: ClusterId) -> bool {
+        self.cluster != cluster && self.removed.contains(&MemberId(cluster.0))
     }
 }
 

@@ -4,7 +4,7 @@
 //! changes, so every member of the cluster receives it with its first snapshot and reports the same
 //! facts.
 
-use api::ids::MemberId;
+use api::ids::{ClusterId, MemberId, RaftIndex};
 use membership::Membership;
 use serde::{Deserialize, Serialize};
 
@@ -14,11 +14,11 @@ use super::{Peer, Position};
 #[serde(default)]
 pub struct Recovery {
     /// The cluster that lost quorum.
-    pub from: u64,
+    pub from: ClusterId,
     /// The cluster that replaced it.
-    pub to: u64,
+    pub to: ClusterId,
     /// The survivor's ID in the old cluster.
-    pub survivor: u64,
+    pub survivor: MemberId,
     /// Whether the survivor had published its client URLs in the old cluster.
     pub had_published: bool,
     /// When the recovery was planned, in Unix milliseconds.
@@ -26,7 +26,7 @@ pub struct Recovery {
     /// The recovery point: the last entry of the old cluster that the new one has.
     pub point: Position,
     /// The last entry that the survivor knew to be committed.
-    pub committed: u64,
+    pub committed: RaftIndex,
     /// The last entry of each term among the entries after `committed`.
     pub term_ends: Vec<Position>,
     /// The revision at the recovery point, before any bump.
@@ -39,7 +39,7 @@ pub struct Recovery {
     pub removed: usize,
     /// The clusters that it has overruled. They stay overruled if it is overruled in turn.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub overruled: Vec<u64>,
+    pub overruled: Vec<ClusterId>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,7 +48,7 @@ pub struct Expected {
     pub peer: Peer,
     /// The ID of its replacement member, under which it rejoins.
     #[serde(rename = "successor")]
-    pub replacement: u64,
+    pub replacement: MemberId,
 }
 
 impl Recovery {
@@ -65,11 +65,11 @@ impl Recovery {
     /// giving its address to another member, by restoring the cluster's size, or by removing a
     /// member.
     pub fn pending<'a>(&'a self, members: &'a Membership) -> impl Iterator<Item = &'a Expected> {
-        let is_removed = |one: &Expected| members.is_removed(MemberId(one.replacement));
+        let is_removed = |one: &Expected| members.is_removed(one.replacement);
         let abandoned = self.expected.iter().filter(|one| is_removed(one)).count();
         let is_open = members.removed().count() <= self.removed + abandoned
             && members.members().count() <= self.expected.len();
-        self.expected.iter().filter(move |one| match members.member(MemberId(one.replacement)) {
+        self.expected.iter().filter(move |one| match members.member(one.replacement) {
             Some(new) => new.is_learner && !(one.peer.is_learner && new.is_started()),
             None => {
                 let is_taken = members.members().any(|member| one.peer.is_at(&member.peer_urls));

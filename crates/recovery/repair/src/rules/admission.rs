@@ -53,7 +53,7 @@ pub fn decide(view: &View, route: Route, request: &Request) -> Step {
         Route::Rejoin => rejoin::next(view, &request.urls),
         Route::Join => join(view, request, false),
         Route::Return => join(view, request, true),
-        Route::Promote => promote(view, MemberId(request.member)),
+        Route::Promote => promote(view, request.member),
     };
     let step = next.and_then(|next| guard(view, next));
     step.unwrap_or_else(|why| Step::Respond(Decision::Wait(why.to_string())))
@@ -74,7 +74,7 @@ fn guard(view: &View, next: Next) -> Result<Step, Obstacle> {
         Next::Move(moved) => Step::Propose(update(&moved)),
         Next::Start(id) => {
             let members = view.members.members().map(Peer::from).collect();
-            Step::Respond(Decision::Join { new_id: id.0, members })
+            Step::Respond(Decision::Join { new_id: id, members })
         }
         Next::Promote(id) => {
             check_promotion(view, id)?;
@@ -119,7 +119,7 @@ fn check_promotion(view: &View, id: MemberId) -> Result<(), Obstacle> {
 
 fn join(view: &View, request: &Request, was_removed: bool) -> Result<Next, Obstacle> {
     let members = &view.members;
-    let id = MemberId(request.member);
+    let id = request.member;
 
     // A stored list may be outdated, so it does not decide about a removed process.
     let has_list = view.wanted.is_some() && !(was_removed && view.is_wanted_stored);
@@ -133,7 +133,7 @@ fn join(view: &View, request: &Request, was_removed: bool) -> Result<Next, Obsta
     if let Some(own) = holder.filter(|own| is_new(own) || is_on(Mutant::EmptyKeepsId)) {
         return Ok(Next::Start(own.id));
     }
-    if id.0 == 0 || members.is_removed(id) || members.member(id).is_some() {
+    if id == MemberId(0) || members.is_removed(id) || members.member(id).is_some() {
         return Ok(Next::Gone);
     }
 
@@ -157,10 +157,10 @@ fn check_applicant(view: &View, request: &Request) -> Result<(), Obstacle> {
     let Some(found) = &view.applicant else {
         return Err(Obstacle::Unreachable(urls));
     };
-    if found.is_running() || view.members.member(MemberId(found.member)).is_some() {
-        return Err(Obstacle::OtherMember { id: MemberId(found.member), urls });
+    if found.is_running() || view.members.member(found.member).is_some() {
+        return Err(Obstacle::OtherMember { id: found.member, urls });
     }
-    if found.empty.as_ref().is_some_and(|empty| empty.nonce != request.member) {
+    if found.empty.as_ref().is_some_and(|empty| MemberId(empty.nonce) != request.member) {
         return Err(Obstacle::OtherProcess(urls));
     }
     Ok(())

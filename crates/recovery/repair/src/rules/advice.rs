@@ -6,7 +6,7 @@
 //! No remedy begins by deleting data, which may be the only copy. To *empty* a data dir is to move
 //! its contents aside.
 
-use api::ids::MemberId;
+use api::ids::{ClusterId, MemberId};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Advice {
@@ -62,9 +62,9 @@ pub enum Remedy {
     /// Run `etcdutl rebuild --replace` with these endpoints.
     Rejoin(Vec<String>),
     /// Rejoin the cluster `by` without the member's newer writes, or overrule that cluster.
-    ChooseWrites { by: u64, endpoints: Vec<String> },
+    ChooseWrites { by: ClusterId, endpoints: Vec<String> },
     /// Overrule this cluster, which has fenced the member, if it is gone for good.
-    Overrule(u64),
+    Overrule(ClusterId),
 }
 
 impl Advice {

@@ -10,6 +10,7 @@
 
 use std::collections::BTreeSet;
 
+use api::ids::{ClusterId, MemberId};
 use mutants::{Mutant, is_on};
 use serde::{Deserialize, Serialize};
 
@@ -22,7 +23,7 @@ use crate::{
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fence {
     /// The ID of that cluster.
-    pub by: u64,
+    pub by: ClusterId,
     /// The recoveries that led to it. Empty for etcd, and for a report without `recoveries`.
     #[serde(default)]
     pub recoveries: Vec<Recovery>,
@@ -69,17 +70,17 @@ pub fn are_twins(one: &MemberReport, other: &MemberReport) -> bool {
 
 /// Returns whether `one` has overruled the cluster of `other`, or one that it was recovered from.
 fn overrules_origin(one: &MemberReport, other: &MemberReport) -> bool {
-    let is_foreign = |id: u64| one.recoveries.iter().all(|ours| ours.to != id);
+    let is_foreign = |id: ClusterId| one.recoveries.iter().all(|ours| ours.to != id);
     other.recoveries.iter().any(|theirs| is_foreign(theirs.to) && one.supersedes(theirs.to))
 }
 
 /// Returns [`Order::skipped`]. `rivals` are the recoveries that led to the `overruled` cluster.
 pub fn skipped(
     survivor: &MemberReport,
-    overruled: Option<u64>,
+    overruled: Option<ClusterId>,
     rivals: &[&Recovery],
-) -> BTreeSet<u64> {
-    let is_skipped = |cluster: &u64| {
+) -> BTreeSet<ClusterId> {
+    let is_skipped = |cluster: &ClusterId| {
         Some(*cluster) != overruled
             && *cluster != survivor.cluster
             && !survivor.supersedes(*cluster)
@@ -139,7 +140,7 @@ pub(crate) fn outranks(one: &MemberReport, other: &MemberReport) -> bool {
 pub fn absent(
     own: &MemberReport,
     roster: &[Peer],
-    is_connected: impl Fn(u64) -> bool,
+    is_connected: impl Fn(MemberId) -> bool,
 ) -> Vec<String> {
     let known = if own.members.is_empty() { roster } else { &own.members };
     let (present, away): (Vec<&Peer>, Vec<&Peer>) =
@@ -175,7 +176,7 @@ pub enum Claim {
     /// caller retries.
     Undecided,
     /// This member recovers the cluster, or has recovered it.
-    LostTo(u64),
+    LostTo(MemberId),
 }
 
 /// Decides a claim. The survivor must report [`Activity::Claiming`] before it collects `others`, so

@@ -10,7 +10,7 @@
 //! A list may be outdated, and then leaves out members with data. Those keep calling the address of
 //! each of their members, so a founder also listens, and waits if it has a [`Caller`].
 
-use api::ids::ClusterId;
+use api::ids::{ClusterId, RaftIndex};
 use mutants::{Mutant, is_on};
 
 use crate::{
@@ -92,7 +92,7 @@ enum Unconfirmed {
 
 fn confirmed_nonce(own: &Confirmation, seen: &Seen) -> Result<u64, Unconfirmed> {
     match (seen.confirmation(), seen.with_data()) {
-        (_, Some(other)) => Err(Unconfirmed::HasData(ClusterId(other.cluster), other.activity)),
+        (_, Some(other)) => Err(Unconfirmed::HasData(other.cluster, other.activity)),
         (Some(other), _) if other.list == own.list => Ok(other.nonce),
         (Some(_), _) => Err(Unconfirmed::OtherList),
         _ if seen.report.is_some() => Err(Unconfirmed::Undecided),
@@ -107,7 +107,7 @@ pub fn called_by(own: &Confirmation, callers: &[Caller]) -> Option<Advice> {
         let reason = format!(
             "cluster {} has a member at this address, and calls it from {}, which \
              --initial-cluster lacks",
-            ClusterId(caller.cluster),
+            caller.cluster,
             caller.urls.join(",")
         );
         Advice::new(reason, Remedy::ListCallers)
@@ -124,7 +124,7 @@ pub fn start_removed<'a>(own: &MemberReport, urls: &[String], others: &'a [Seen]
         None => Start::Wait(
             format!(
                 "this member was removed from cluster {}, which no listed member runs now",
-                ClusterId(own.cluster)
+                own.cluster
             )
             .into(),
         ),
@@ -147,8 +147,8 @@ fn join<'a>(urls: &[String], others: &'a [Seen]) -> Option<Start<'a>> {
     if let Some(rival) = running().find(is_rival) {
         let reason = format!(
             "the listed members belong to two unrelated clusters, {} and {}",
-            ClusterId(best.cluster.min(rival.cluster)),
-            ClusterId(best.cluster.max(rival.cluster))
+            best.cluster.min(rival.cluster),
+            best.cluster.max(rival.cluster)
         );
         return Some(Start::Wait(Advice::new(reason, Remedy::ChooseCluster(None))));
     }
@@ -169,14 +169,13 @@ fn invites(other: &MemberReport, urls: &[String]) -> bool {
 /// address may be a stranger at a reused one, so no other listed member may have a better claim.
 fn uninvited(other: &MemberReport, urls: &[String], others: &[Seen]) -> Option<Advice> {
     let may_be_home = |seen: &&Seen| match &seen.report {
-        Some(it) => it.cluster != 0 && it.stage != Stage::Forming && !are_related(it, other),
+        Some(it) => it.has_data() && it.stage != Stage::Forming && !are_related(it, other),
         None => !other.members.iter().any(|peer| peer.is_at(&seen.peer.urls)),
     };
     let home = others.iter().find(may_be_home).filter(|_| !invites(other, urls))?;
     let reason = format!(
         "cluster {} does not list this member, and {} may belong to another cluster",
-        ClusterId(other.cluster),
-        home.peer.name
+        other.cluster, home.peer.name
     );
     Some(Advice::new(reason, Remedy::StartOrResize(home.peer.name.clone())))
 }
@@ -277,7 +276,7 @@ fn is_stranded(own: &MemberReport, name: &str, roster: &[Peer], others: &[Seen])
     let lost = voters().filter(is_lost).count();
     let lacks_quorum = lost > 0 && 2 * lost >= voters().count();
     if own.stage != Stage::Forming {
-        return lacks_quorum && own.last.is_some_and(|last| last.index == 0);
+        return lacks_quorum && own.last.is_some_and(|last| last.index == RaftIndex(0));
     }
 
     let founder = others.iter().map(|seen| seen.peer.name.as_str()).fold(name, Ord::min);

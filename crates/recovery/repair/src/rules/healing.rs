@@ -15,7 +15,7 @@
 //! "heir", and members of all builds must agree on them.
 
 use api::{
-    ids::MemberId,
+    ids::{ClusterId, MemberId},
     raftpb::{ConfChange, ConfChangeType},
 };
 use membership::{Member, Membership};
@@ -37,9 +37,9 @@ const PLACEHOLDER: &str = "unix://heir-of-";
 /// The request of a corrupt, fenced or empty member, which repeats it until it has rejoined.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Request {
-    pub cluster: u64,
+    pub cluster: ClusterId,
     /// The member's previous ID, or 0 for an empty member. One that joins gives its new ID.
-    pub member: u64,
+    pub member: MemberId,
     pub urls: Vec<String>,
     /// Only checks whether the next step is possible.
     pub dry_run: bool,
@@ -57,7 +57,7 @@ pub enum Decision {
     Join {
         /// The member's new ID.
         #[serde(rename = "heir")]
-        new_id: u64,
+        new_id: MemberId,
         members: Vec<Peer>,
     },
     /// The member cannot rejoin: it was already replaced, or removed without a replacement.
@@ -101,7 +101,7 @@ pub(crate) fn is_placeholder(member: &Member) -> bool {
 }
 
 pub(crate) fn next(view: &View, request: &Request) -> Result<Next, Obstacle> {
-    let old = MemberId(request.member);
+    let old = request.member;
     Ok(match (view.members.member(old), replacement(&view.members, old)) {
         // A member that heals has stopped, so this request comes from a corrupt copy of its data.
         (Some(_), _) if view.health(old).is_some() && !request.dry_run => {

@@ -1,6 +1,6 @@
 //! What a leader knows when it decides on a change of the membership, and whom it counts on.
 
-use api::ids::MemberId;
+use api::ids::{MemberId, RaftIndex};
 use member_core::autopilot::Policy;
 use membership::{InitialCluster, Member, Membership};
 use mutants::{Mutant, is_on};
@@ -26,7 +26,7 @@ pub struct Health {
 impl Health {
     /// Reads a report, if its sender takes part in Raft as the member `id`.
     pub fn of(id: MemberId, report: &MemberReport) -> Option<Health> {
-        (report.member == id.0 && report.is_running())
+        (report.member == id && report.is_running())
             .then_some(Health { is_corrupt: report.fault.is_some(), stage: report.stage })
     }
 
@@ -41,7 +41,7 @@ impl Health {
 pub struct Contact {
     pub id: MemberId,
     /// The last entry on its disk.
-    pub matched: u64,
+    pub matched: RaftIndex,
     /// The time since its last Raft message.
     pub silent_ms: u64,
     /// `None` if it is not connected, or has not responded.
@@ -56,7 +56,7 @@ pub struct Contact {
 pub struct View {
     pub leader: MemberId,
     pub members: Membership,
-    pub commit: u64,
+    pub commit: RaftIndex,
     pub contacts: Vec<Contact>,
     /// Whether the leader runs with `--auto-membership`.
     pub auto: bool,
@@ -87,7 +87,8 @@ impl View {
 
     /// Returns whether a member is intact and has caught up.
     pub(crate) fn is_healthy(&self, id: MemberId) -> bool {
-        let is_caught_up = |it: &Contact| it.matched > 0 && it.matched + LAG_MAX >= self.commit;
+        let is_caught_up =
+            |it: &Contact| it.matched.0 > 0 && it.matched.0 + LAG_MAX >= self.commit.0;
         self.is_intact(id) && self.contact(id).is_some_and(is_caught_up)
     }
 

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use api::ids::{ClusterId, MemberId};
+use api::ids::{MemberId, RaftIndex};
 use membership::{Member, Membership};
 
 use crate::{
@@ -60,7 +60,7 @@ enum Shared<'a> {
     /// None of the entries in the member's Raft log, which has an origin of its own.
     Nothing {
         /// The index after which that Raft log began.
-        start: u64,
+        start: RaftIndex,
         /// The number of revisions before `start` that are lost too, unless nothing before it is
         /// lost.
         inherited: Option<u64>,
@@ -76,7 +76,7 @@ impl<'a> Shared<'a> {
         }
         if let Some(recovery) = winner.iter().find(|recovery| recovery.from == own.cluster) {
             return match recovery.had_published && never_saw_start(own, log, recovery.survivor) {
-                true => Shared::Nothing { start: 0, inherited: None },
+                true => Shared::Nothing { start: RaftIndex(0), inherited: None },
                 false => Shared::Kept(recovery),
             };
         }
@@ -85,7 +85,7 @@ impl<'a> Shared<'a> {
                 let is_covered = ours == last && theirs.keeps(ours.point);
                 let ahead = ours.revision.saturating_sub(theirs.revision).max(0).unsigned_abs();
                 Shared::Nothing {
-                    start: last.point.index + 1,
+                    start: last.point.index.next(),
                     inherited: (!is_covered).then_some(ahead),
                 }
             }
@@ -93,7 +93,7 @@ impl<'a> Shared<'a> {
         }
     }
 
-    fn lost(&self, log: &Summary) -> Vec<u64> {
+    fn lost(&self, log: &Summary) -> Vec<RaftIndex> {
         let is_lost = |write: &&Position| match self {
             Shared::Kept(recovery) => !recovery.keeps(**write),
             Shared::Nothing { .. } => true,
@@ -106,18 +106,16 @@ impl<'a> Shared<'a> {
 /// Returns whether `survivor` is a member that has never started in the history of `own`. Members
 /// that lost their data and were started with their original flags form such a history under the
 /// old cluster ID.
-fn never_saw_start(own: &MemberReport, log: Option<&Summary>, survivor: u64) -> bool {
+fn never_saw_start(own: &MemberReport, log: Option<&Summary>, survivor: MemberId) -> bool {
     log.is_some()
         && !own.client_urls.contains_key(&survivor)
-        && last_members(own, log)
-            .member(MemberId(survivor))
-            .is_some_and(|it| it.client_urls.is_empty())
+        && last_members(own, log).member(survivor).is_some_and(|it| it.client_urls.is_empty())
 }
 
 /// Returns the membership at the end of the member's Raft log.
 fn last_members(own: &MemberReport, log: Option<&Summary>) -> Membership {
     let known = own.members.iter().map(Member::from);
-    let mut members = Membership::from_members(ClusterId(own.cluster), usize::MAX, known);
+    let mut members = Membership::from_members(own.cluster, usize::MAX, known);
     log.iter().flat_map(|log| &log.about_members).for_each(|it| members.replay(it, |_| true));
     members
 }
@@ -126,15 +124,17 @@ fn last_members(own: &MemberReport, log: Option<&Summary>) -> Membership {
 /// have committed other entries than the survivor under the same indexes and terms.
 pub fn is_old_copy(own: &MemberReport, log: Option<&Summary>, winner: &[Recovery]) -> bool {
     let members = last_members(own, log);
-    let is_stranger = |id| !own.removed.contains(&id) && !outdated::knows(&members, MemberId(id));
-    outdated::is_sole_voter(&members, MemberId(own.member))
+    let is_stranger = |id| !own.removed.contains(&id) && !outdated::knows(&members, id);
+    outdated::is_sole_voter(&members, own.member)
         && winner.iter().any(|it| it.from == own.cluster && is_stranger(it.survivor))
 }
 
 /// Compares a fenced member with the cluster that the recoveries `winner` led to. `log` is `None`
 /// if the member's WAL cannot be read, in which case only its backend is considered.
 pub fn assess(own: &MemberReport, log: Option<&Summary>, winner: &[Recovery]) -> Loss {
-    if own.applied == 0 && log.is_some_and(|log| log.first.index == 0 && !log.has_entries) {
+    if own.applied == RaftIndex(0)
+        && log.is_some_and(|log| log.first.index == RaftIndex(0) && !log.has_entries)
+    {
         return Loss::default();
     }
 
@@ -167,6 +167,6 @@ pub fn assess(own: &MemberReport, log: Option<&Summary>, winner: &[Recovery]) ->
 
 /// Returns the ascending indexes of the entries that [`assess`] counts. Those up to `own.commit`
 /// are committed.
-pub fn lost_writes(own: &MemberReport, log: &Summary, winner: &[Recovery]) -> Vec<u64> {
+pub fn lost_writes(own: &MemberReport, log: &Summary, winner: &[Recovery]) -> Vec<RaftIndex> {
     Shared::of(own, Some(log), winner).lost(log)
 }

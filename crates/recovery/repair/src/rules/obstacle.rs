@@ -67,7 +67,7 @@ pub enum Obstacle {
         .member.name,
         .listed.join(","),
         .member.urls.join(","),
-        MemberId(.member.id)
+        .member.id
     )]
     OtherAddress { member: Peer, listed: Vec<String> },
 }

@@ -6,7 +6,7 @@
 //! the witness's cluster takes it for its own member, and several voters never do.
 
 use api::{
-    ids::{ClusterId, MemberId},
+    ids::{ClusterId, MemberId, RaftIndex},
     raftpb::{Entry, EntryType},
 };
 use membership::Membership;
@@ -32,7 +32,7 @@ pub struct Evidence {
 
 /// What a member knows about itself when it compares histories.
 pub struct Own<'a> {
-    pub cluster: u64,
+    pub cluster: ClusterId,
     pub id: MemberId,
     /// It has every change that the member's history had committed when the others responded.
     pub members: &'a Membership,
@@ -60,25 +60,24 @@ pub fn of_old_copy(own: &Own, others: &[MemberReport]) -> Option<Evidence> {
 
 fn testimony(own: &Own, other: &MemberReport) -> Option<Evidence> {
     // `--force-new-cluster` removes the others without telling them.
-    let counts = runs(other, own.cluster)
-        && other.member != own.id.0
-        && !own.members.is_removed(MemberId(other.member));
+    let counts =
+        runs(other, own.cluster) && other.member != own.id && !own.members.is_removed(other.member);
     let peer = other.own().filter(|_| counts)?;
     let is_listed = own.list.iter().any(|listed| listed.is_at(&peer.urls));
-    let has_removed = other.removed.contains(&own.id.0);
+    let has_removed = other.removed.contains(&own.id);
     if !(expects(other, own) || has_removed && is_listed) {
         return None;
     }
 
     let witness = peer.label();
-    let cluster = ClusterId(own.cluster);
+    let cluster = own.cluster;
     let text = if has_removed {
         format!("{witness} knows that cluster {cluster} has removed this member")
     } else {
         // A history that has never had this member is the older one.
-        other.members.iter().find(|peer| peer.id == own.id.0)?;
+        other.members.iter().find(|peer| peer.id == own.id)?;
         let has_voted = |id| id == own.id || own.members.is_removed(id);
-        let voter = other.voters().find(|voter| !has_voted(MemberId(voter.id)))?.label();
+        let voter = other.voters().find(|voter| !has_voted(voter.id))?.label();
         format!(
             "{witness} runs cluster {cluster} with the voter {voter}, which this member's data \
              lacks"
@@ -97,13 +96,13 @@ fn expects(other: &MemberReport, own: &Own) -> bool {
     here.any(|peer| other.client_urls.get(&peer.id).is_none_or(|urls| urls.iter().any(is_ours)))
 }
 
-fn runs(member: &MemberReport, cluster: u64) -> bool {
+fn runs(member: &MemberReport, cluster: ClusterId) -> bool {
     member.cluster == cluster && member.is_running()
 }
 
 /// Returns whether `other` runs another history of this cluster, given its current `members`.
-pub(crate) fn is_fork(cluster: u64, members: &Membership, other: &MemberReport) -> bool {
-    runs(other, cluster) && !knows(members, MemberId(other.member))
+pub(crate) fn is_fork(cluster: ClusterId, members: &Membership, other: &MemberReport) -> bool {
+    runs(other, cluster) && !knows(members, other.member)
 }
 
 /// Returns whether `other` takes part in Raft under the IDs of `own`, which does not yet.
@@ -139,7 +138,7 @@ pub(crate) fn of_leftover(own: &MemberReport, others: &[MemberReport]) -> Option
     let text = format!(
         "the data dir comes from a recovery that cluster {} has done without, and {witness} runs \
          that cluster",
-        ClusterId(other.cluster)
+        other.cluster
     );
     Some(Evidence { witness, text, has_quorum: other.has_quorum() })
 }
@@ -178,10 +177,10 @@ pub fn ignores(members: &Membership, own: MemberId, has_leader: bool, sender: Se
 }
 
 /// Returns the membership after all `entries` above `applied`, whether they are committed or not.
-pub fn at_end_of_log(members: &Membership, applied: u64, entries: &[Entry]) -> Membership {
+pub fn at_end_of_log(members: &Membership, applied: RaftIndex, entries: &[Entry]) -> Membership {
     let mut members = members.clone();
     for entry in entries {
-        if entry.index > applied && entry.r#type == EntryType::EntryConfChange as i32 {
+        if RaftIndex(entry.index) > applied && entry.r#type == EntryType::EntryConfChange as i32 {
             members.replay(entry, |_| true);
         }
     }

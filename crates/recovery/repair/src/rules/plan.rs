@@ -9,7 +9,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
 };
 
-use api::ids::MemberId;
+use api::ids::{ClusterId, MemberId, RaftIndex};
 use mutants::{Mutant, is_on};
 use serde::{Deserialize, Serialize};
 
@@ -22,7 +22,7 @@ pub const ORDER_VALID: std::time::Duration = std::time::Duration::from_secs(30);
 #[derive(Clone, Copy, Debug, Default)]
 pub struct PlanOptions {
     /// Overrides the choice of the survivor.
-    pub from: Option<u64>,
+    pub from: Option<MemberId>,
     /// Recovers although enough members were found to make a quorum.
     pub force: bool,
     /// Raises the revision by this amount, and marks all earlier revisions as compacted.
@@ -33,22 +33,22 @@ pub struct PlanOptions {
     /// wins.
     pub now_ms: u64,
     /// A cluster that has fenced the survivor, and that the recovered cluster is to fence instead.
-    pub overrule: Option<u64>,
+    pub overrule: Option<ClusterId>,
 }
 
 /// The instructions for recovering the cluster from the survivor's data dir.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Order {
     /// The cluster that has lost its quorum.
-    pub cluster: u64,
+    pub cluster: ClusterId,
     /// The survivor's identity in the old cluster.
     pub survivor: Peer,
     /// The end of the survivor's Raft log. If it has advanced since, the cluster has had a leader
     /// and the order is invalid.
     pub last: Position,
-    pub new_cluster: u64,
+    pub new_cluster: ClusterId,
     /// The survivor's ID in the new cluster.
-    pub new_member: u64,
+    pub new_member: MemberId,
     /// See [`PlanOptions::bump_revision`].
     pub bump_revision: u32,
     /// The revision at which the new cluster starts. It takes precedence over `bump_revision`,
@@ -63,27 +63,27 @@ pub struct Order {
     pub decided_ms: u64,
     /// See [`PlanOptions::overrule`].
     #[serde(default)]
-    pub overrule: Option<u64>,
+    pub overrule: Option<ClusterId>,
     /// The clusters of other recoveries that the survivor's data has never belonged to. They are
     /// fenced like the overruled one, because as earlier twins they would otherwise win.
     #[serde(default)]
-    pub skipped: BTreeSet<u64>,
+    pub skipped: BTreeSet<ClusterId>,
     /// See [`PlanOptions::force`].
     #[serde(default)]
     pub force: bool,
     /// Members whose WALs were not read. Writes that they acknowledged without the survivor are
     /// lost.
     #[serde(default)]
-    pub unheard: Vec<u64>,
+    pub unheard: Vec<MemberId>,
     /// Members that were started without their data and have formed another cluster under the same
     /// ID.
     #[serde(default)]
-    pub impostors: Vec<u64>,
+    pub impostors: Vec<MemberId>,
 }
 
 impl Order {
     /// Returns the clusters, apart from the survivor's own, that the recovered one fences.
-    pub(crate) fn overruled(&self) -> impl Iterator<Item = u64> {
+    pub(crate) fn overruled(&self) -> impl Iterator<Item = ClusterId> {
         self.overrule.iter().chain(&self.skipped).copied()
     }
 }
@@ -93,10 +93,10 @@ impl Order {
 pub struct Plan {
     pub order: Order,
     /// Every committed entry up to this index is kept.
-    pub certain: u64,
+    pub certain: RaftIndex,
     /// The ID and last index of each member that has entries that the survivor lacks. Those entries
     /// are lost.
-    pub ahead: Vec<(u64, u64)>,
+    pub ahead: Vec<(MemberId, RaftIndex)>,
     /// Whether the survivor has corrupt rows, which are lost.
     pub salvages: bool,
 }
@@ -147,7 +147,7 @@ pub fn members(found: &[MemberReport]) -> Vec<Peer> {
     let mut known: Vec<&Peer> = oldest_first.into_iter().flat_map(|one| &one.members).collect();
     // A promotion is never undone, and may be only in the WAL of a member with an older backend.
     known.sort_by_key(|peer| !peer.is_learner);
-    let known: BTreeMap<u64, &Peer> = known.into_iter().map(|peer| (peer.id, peer)).collect();
+    let known: BTreeMap<MemberId, &Peer> = known.into_iter().map(|peer| (peer.id, peer)).collect();
     let stays = |peer: &&Peer| !found.iter().any(|one| one.removed.contains(&peer.id));
     known.into_values().filter(stays).cloned().collect()
 }
@@ -158,15 +158,15 @@ pub fn members(found: &[MemberReport]) -> Vec<Peer> {
 /// their own. A serving member has applied everything that its cluster has committed, so if it has
 /// never seen the start of a member whose own data shows that start, the two have different
 /// histories.
-fn impostors(found: &[MemberReport]) -> Vec<u64> {
-    let missed = |one: &MemberReport, id: u64| {
+fn impostors(found: &[MemberReport]) -> Vec<MemberId> {
+    let missed = |one: &MemberReport, id: MemberId| {
         one.members.iter().any(|peer| peer.id == id) && !one.client_urls.contains_key(&id)
     };
     // A report without the field `client_urls` says nothing about who has started.
     let reporting = || found.iter().filter(|one| !one.client_urls.is_empty());
     let started =
         found.iter().filter(|one| !one.has_quorum() && one.client_urls.contains_key(&one.member));
-    let unseen: Vec<u64> = started
+    let unseen: Vec<MemberId> = started
         .map(|one| one.member)
         .filter(|id| reporting().any(|one| one.has_quorum() && missed(one, *id)))
         .collect();
@@ -183,7 +183,7 @@ pub fn plan(found: &[MemberReport], options: PlanOptions, salt: u64) -> Result<P
     let impostors = impostors(&found);
     let has_keys = |one: &&MemberReport| impostors.contains(&one.member) && one.revision > 1;
     if let Some(other) = found.iter().find(has_keys).filter(|_| !options.force) {
-        return Err(Refusal::OtherHistory(MemberId(other.member)));
+        return Err(Refusal::OtherHistory(other.member));
     }
     found.retain(|one| !impostors.contains(&one.member));
 
@@ -192,27 +192,27 @@ pub fn plan(found: &[MemberReport], options: PlanOptions, salt: u64) -> Result<P
     let (survivor, own, last) = choose_survivor(&found, options)?;
     let salvages = survivor.fault.is_some();
     if salvages && !(options.salvage || options.force) {
-        return Err(Refusal::CorruptRows(MemberId(survivor.member)));
+        return Err(Refusal::CorruptRows(survivor.member));
     }
 
     let ahead = found.iter().filter(|one| one.last > Some(last) || one.commit > last.index);
     let ahead = ahead.map(|one| (one.member, one.last.map_or(one.commit, |last| last.index)));
     // Learners count: one may have been promoted by an entry that none of these has applied.
-    let has_log = |id: &u64| found.iter().any(|one| one.member == *id && one.last.is_some());
+    let has_log = |id: &MemberId| found.iter().any(|one| one.member == *id && one.last.is_some());
     let unheard = members.iter().map(|peer| peer.id).filter(|id| !has_log(id));
 
-    let token = format!("recovered-{:x}-{salt:x}", survivor.cluster);
+    let token = format!("recovered-{}-{salt:x}", survivor.cluster);
     let new_member = membership::member_id(&own.urls, &token, None);
     let new_cluster = match is_on(Mutant::RecoveryKeepsId) {
         true => survivor.cluster,
-        false => membership::cluster_id([new_member]).0,
+        false => membership::cluster_id([new_member]),
     };
     let order = Order {
         cluster: survivor.cluster,
         survivor: own.clone(),
         last,
         new_cluster,
-        new_member: new_member.0,
+        new_member,
         bump_revision: options.bump_revision,
         start_revision: None,
         drop_corrupt_rows: options.salvage || options.force,
@@ -235,7 +235,7 @@ fn check_quorum_is_lost(
     let is_busy =
         |one: &&MemberReport| matches!(one.activity, Activity::Claiming | Activity::Recovering);
     if let Some(busy) = found.iter().find(is_busy) {
-        return Err(Refusal::InProgress(MemberId(busy.member)));
+        return Err(Refusal::InProgress(busy.member));
     }
     if found.iter().any(|one| one.has_quorum()) {
         return Err(Refusal::HasQuorum);
@@ -269,7 +269,7 @@ fn choose_survivor(
             true => (false, Reverse(*last), one.fault.is_some()),
             false => (one.fault.is_some(), Reverse(*last), false),
         })
-        .ok_or(options.from.map_or(Refusal::NoSurvivor, |id| Refusal::Unfit(MemberId(id))))
+        .ok_or(options.from.map_or(Refusal::NoSurvivor, Refusal::Unfit))
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -306,5 +306,5 @@ pub fn recheck(order: &Order, others: &[MemberReport]) -> Result<(), Outdated> {
     }
 
     let ahead = returned.find(|one| one.last > Some(order.last));
-    ahead.map_or(Ok(()), |one| Err(Outdated::Ahead(MemberId(one.member))))
+    ahead.map_or(Ok(()), |one| Err(Outdated::Ahead(one.member)))
 }

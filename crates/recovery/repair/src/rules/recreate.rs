@@ -71,9 +71,9 @@ pub fn recreate(
     let end = if is_on(Mutant::RecoveryDropsTail) { old.commit } else { old.last.index };
     tail::apply(&mut machine, old, Until::Index(end), Some(&*copy))?;
 
-    let at = (RaftIndex(old.last.index + 1), Term(old.term + 1));
+    let at = (old.last.index.next(), Term(old.term.0 + 1));
     let mut recoveries = record::load(&*copy.read()?, order.cluster)?;
-    let recovery = describe(order, old, old.commit.max(applied.0), &shared, &recoveries);
+    let recovery = describe(order, old, old.commit.max(applied), &shared, &recoveries);
     let start = recovery.start_revision.filter(|start| *start > recovery.revision);
     let mut ops = replace_members(order, &shared);
     recoveries.push(Recovery { removed: shared.membership().removed().count(), ..recovery });
@@ -85,7 +85,7 @@ pub fn recreate(
     ops.extend(schema::meta::put_consistent(at.0, at.1));
     copy.commit(&ops)?;
 
-    let metadata = walpb::Metadata { node_id: order.new_member, cluster_id: order.new_cluster };
+    let metadata = walpb::Metadata { node_id: order.new_member.0, cluster_id: order.new_cluster.0 };
     let mut log = Wal::create(new.fs.clone(), new.wal_dir, &metadata, new.options)?;
     let state = HardState { term: at.1.0, vote: 0, commit: at.0.0 };
     record(&mut log, &*new.fs, new.snap_dir, &member_core::snapshots::cut(&shared, at), &state)?;
@@ -116,12 +116,12 @@ pub fn record(
 fn describe(
     order: &Order,
     old: &Log,
-    committed: u64,
+    committed: RaftIndex,
     shared: &Shared,
     earlier: &[Recovery],
 ) -> Recovery {
     let members = shared.membership();
-    let survivor = members.member(MemberId(order.survivor.id));
+    let survivor = members.member(order.survivor.id);
     let revision = shared.store.revision();
     let bumped = revision.saturating_add(order.bump_revision.into());
 
@@ -143,10 +143,11 @@ fn describe(
 }
 
 /// Returns the last entry of each term among the entries after `committed`.
-fn term_ends(log: &Log, committed: u64) -> Vec<Position> {
-    let entries = (committed + 1..=log.last.index).filter_map(|index| log.position(index));
+fn term_ends(log: &Log, committed: RaftIndex) -> Vec<Position> {
+    let entries =
+        (committed.0 + 1..=log.last.index.0).map(RaftIndex).filter_map(|index| log.position(index));
     entries
-        .filter(|at| log.position(at.index + 1).is_none_or(|next| next.term != at.term))
+        .filter(|at| log.position(at.index.next()).is_none_or(|next| next.term != at.term))
         .collect()
 }
 
@@ -154,15 +155,14 @@ fn replace_members(order: &Order, shared: &Shared) -> Vec<Op> {
     let mut members = shared.membership_mut();
     let mut ops = Vec::new();
     let old: Vec<MemberId> = members.members().map(|member| member.id).collect();
-    let client_urls =
-        members.member(MemberId(order.survivor.id)).map(|own| own.client_urls.clone());
+    let client_urls = members.member(order.survivor.id).map(|own| own.client_urls.clone());
 
-    let clusters = [order.cluster].into_iter().chain(order.overruled()).map(MemberId);
+    let clusters = [order.cluster].into_iter().chain(order.overruled()).map(|id| MemberId(id.0));
     for id in old.into_iter().chain(clusters) {
         members.apply(&Change::Remove(id), &mut ops);
     }
 
-    let id = MemberId(order.new_member);
+    let id = order.new_member;
     let own = Member {
         id,
         is_learner: false,

@@ -5,7 +5,7 @@
 //! of a corrupt member, and [`healing`] promotes it. The membership alone shows how far a member
 //! is, so any leader can continue.
 
-use api::ids::MemberId;
+use api::ids::{ClusterId, MemberId};
 use membership::{Member, Membership};
 use mutants::{Mutant, is_on};
 
@@ -36,11 +36,10 @@ pub(crate) fn reserve(
     for peer in current.chain(expected(earlier, members)) {
         let is_listed = all.iter().any(|one| one.peer.is_at(&peer.urls));
         let is_unused = |id: &MemberId| !members.is_removed(*id) && members.member(*id).is_none();
-        if let Some(id) =
-            healing::replacement_ids(MemberId(peer.id), !peer.is_learner).find(is_unused)
+        if let Some(id) = healing::replacement_ids(peer.id, !peer.is_learner).find(is_unused)
             && !(is_listed || peer.id == survivor.id || peer.is_at(&survivor.urls))
         {
-            all.push(Expected { peer, replacement: id.0 });
+            all.push(Expected { peer, replacement: id });
         }
     }
     all
@@ -55,7 +54,7 @@ pub(crate) fn next(view: &View, urls: &[String]) -> Result<Next, Obstacle> {
         view.recoveries.last().iter().flat_map(|last| last.pending(members)).collect();
     let Some(own) = pending.iter().find(|one| one.peer.is_at(urls)) else { return Ok(Next::Gone) };
 
-    let id = MemberId(own.replacement);
+    let id = own.replacement;
     match members.member(id) {
         // It has acknowledged entries under this ID, and must not begin again with an empty WAL.
         Some(new) if new.is_started() => return Ok(Next::Gone),
@@ -63,11 +62,9 @@ pub(crate) fn next(view: &View, urls: &[String]) -> Result<Next, Obstacle> {
         None => {}
     }
 
-    if let Some(other) =
-        pending.iter().find(|one| members.member(MemberId(one.replacement)).is_some())
-    {
+    if let Some(other) = pending.iter().find(|one| members.member(one.replacement).is_some()) {
         let name = other.peer.label();
-        let id = MemberId(other.replacement);
+        let id = other.replacement;
         return Err(Obstacle::OtherRejoins { name, id });
     }
     let awaits_voter = pending.iter().any(|one| !one.peer.is_learner);
@@ -86,11 +83,11 @@ pub enum EmptyStart {
     /// its data.
     Ordinary,
     /// It asks this recovered cluster to add it.
-    Rejoin(u64),
+    Rejoin(ClusterId),
     /// It waits, because its cluster exists and has no quorum, and may be about to be recovered.
     Wait,
     /// It exits, because its flags would create a cluster that this one has replaced.
-    Refuse(u64),
+    Refuse(ClusterId),
 }
 
 /// Decides for the empty member at `urls` from the reports of its peers. `founds` is the cluster
@@ -99,7 +96,7 @@ pub enum EmptyStart {
 /// its members are unreachable.
 pub fn empty_start(
     urls: &[String],
-    founds: Option<u64>,
+    founds: Option<ClusterId>,
     has_waited: bool,
     others: &[MemberReport],
 ) -> EmptyStart {
@@ -113,7 +110,7 @@ pub fn empty_start(
     }
 
     let knows_cluster =
-        |other: &MemberReport| other.cluster != 0 || other.activity == Activity::Empty;
+        |other: &MemberReport| other.has_data() || other.activity == Activity::Empty;
     let exists = match running().next() {
         Some(_) => running().any(|other| has_run_at(other, urls)),
         None => has_waited || founds.is_some() && others.iter().any(knows_cluster),

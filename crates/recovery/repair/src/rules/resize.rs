@@ -4,7 +4,7 @@
 //! Learners go first, then failed voters, then healthy ones. In that order, the healthy voters are
 //! a quorum of every membership on the way if they are one of the first and of the last.
 
-use api::ids::MemberId;
+use api::ids::{ClusterId, MemberId};
 use membership::{InitialCluster, Member};
 use mutants::{Mutant, is_on};
 use serde::{Deserialize, Serialize};
@@ -24,7 +24,7 @@ pub const PATH: &str = "/oxetcd/resize";
 /// Gives a member the list that it admits from now on, and makes a leader take one step.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Request {
-    pub cluster: u64,
+    pub cluster: ClusterId,
     /// The list, in the format of `--initial-cluster`.
     pub list: String,
     /// Only checks whether the next step is possible.

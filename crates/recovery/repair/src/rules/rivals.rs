@@ -22,7 +22,7 @@ use crate::{
 
 /// Returns whether two members belong to one cluster, or to clusters that recoveries connect.
 pub(crate) fn are_related(one: &MemberReport, other: &MemberReport) -> bool {
-    let lineage = |of: &MemberReport| -> Vec<u64> {
+    let lineage = |of: &MemberReport| -> Vec<ClusterId> {
         of.recoveries.iter().map(|recovery| recovery.from).chain([of.cluster]).collect()
     };
     lineage(one).iter().any(|id| lineage(other).contains(id))
@@ -66,7 +66,7 @@ pub(crate) fn colleagues<'a>(
     others.iter().filter_map(Seen::running).filter(move |it| it.cluster == own.cluster)
 }
 
-fn rank(report: &MemberReport) -> (usize, u64) {
+fn rank(report: &MemberReport) -> (usize, ClusterId) {
     (report.voters().count(), report.cluster)
 }
 
@@ -113,7 +113,7 @@ pub(crate) fn judge(own: &MemberReport, others: &[Seen], callers: &[Seen]) -> Op
 pub(crate) fn rivalry(own: &MemberReport, rival: &str) -> Advice {
     let reason = format!(
         "this member has data of cluster {}, but {rival} belongs to an unrelated cluster",
-        ClusterId(own.cluster)
+        own.cluster
     );
     Advice::new(reason, Remedy::ChooseCluster(Some(rival.to_owned())))
 }

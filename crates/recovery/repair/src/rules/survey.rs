@@ -1,5 +1,7 @@
 //! What a member with `--auto-membership` sees of the others, and what it concludes while it runs.
 
+use api::ids::ClusterId;
+
 use crate::{
     reports::{Confirmation, Hold, MemberReport, Peer, Stage},
     rules::fence::Fence,
@@ -8,7 +10,7 @@ use crate::{
 /// The sender of a Raft request that the receiver does not know as a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Caller {
-    pub cluster: u64,
+    pub cluster: ClusterId,
     pub urls: Vec<String>,
 }
 
@@ -21,7 +23,7 @@ impl Caller {
     /// Returns the peer with this name, if that is the name of a caller.
     pub fn named(name: &str) -> Option<Peer> {
         let urls = name.split(',').map(str::to_owned).collect();
-        name.contains("://").then(|| Caller { cluster: 0, urls }.peer())
+        name.contains("://").then(|| Caller { cluster: ClusterId(0), urls }.peer())
     }
 
     pub fn is_in(&self, list: &[Peer]) -> bool {
@@ -38,7 +40,7 @@ pub struct Seen {
 
 impl Seen {
     pub(crate) fn with_data(&self) -> Option<&MemberReport> {
-        self.report.as_ref().filter(|report| report.cluster != 0)
+        self.report.as_ref().filter(|report| report.has_data())
     }
 
     /// An outdated DNS record can lead to a stranger, so the member must have the listed URL.

@@ -1,5 +1,7 @@
 //! Tests the founding rule, and the stages of a new cluster.
 
+use api::ids::{ClusterId, MemberId};
+
 use super::peer;
 use crate::{
     reports::{Activity, Confirmation, Hold, MemberReport, Peer, Service, Stage},
@@ -37,11 +39,18 @@ pub(super) fn silent(id: u64) -> Seen {
 pub(super) fn running(member: u64, voters: u64, stage: Stage) -> MemberReport {
     let members = (1..=voters).map(peer).collect();
     let activity = Activity::Running;
-    MemberReport { cluster: 7, member, members, activity, stage, ..MemberReport::default() }
+    MemberReport {
+        cluster: ClusterId(7),
+        member: MemberId(member),
+        members,
+        activity,
+        stage,
+        ..MemberReport::default()
+    }
 }
 
 fn stranger(id: u64, service: Service) -> Seen {
-    seen(id, MemberReport { cluster: 8, service, ..running(id, 3, Stage::Formed) })
+    seen(id, MemberReport { cluster: ClusterId(8), service, ..running(id, 3, Stage::Formed) })
 }
 
 fn start<'a>(id: u64, others: &'a [Seen], confirmed: &[u64]) -> Start<'a> {
@@ -62,7 +71,7 @@ fn any_doubt_about_a_listed_member_prevents_founding() {
     for third in [
         silent(3),
         seen(3, MemberReport::default()),
-        seen(3, MemberReport { cluster: 7, ..MemberReport::default() }),
+        seen(3, MemberReport { cluster: ClusterId(7), ..MemberReport::default() }),
         confirming(3, Confirmation { list: vec![peer(3)], ..confirmation(3, 3) }),
         // Its address leads to another process.
         confirming(3, confirmation(2, 3)),
@@ -122,16 +131,21 @@ fn a_learner_that_the_others_did_not_wait_for_seals_its_data_before_it_votes() {
 fn a_listed_member_that_serves_a_recovery_fences_the_old_cluster() {
     let own = running(1, 2, Stage::Formed);
     let third = running(3, 3, Stage::Formed);
-    let new = MemberReport { cluster: 8, removed: vec![7], service: Service::Serving, ..third };
+    let new = MemberReport {
+        cluster: ClusterId(8),
+        removed: vec![MemberId(7)],
+        service: Service::Serving,
+        ..third
+    };
     let decided = review(&own, "m1", &[], &[seen(3, new)]);
-    assert!(matches!(decided, Review::Fence(mark) if mark.by == 8));
+    assert!(matches!(decided, Review::Fence(mark) if mark.by == ClusterId(8)));
 }
 
 #[test]
 fn an_empty_voter_does_not_leave_its_leaderless_cluster_for_a_stranger() {
     let joins = |list: &[u64]| {
         let third = MemberReport {
-            cluster: 8,
+            cluster: ClusterId(8),
             members: vec![peer(3)],
             list: list.iter().copied().map(peer).collect(),
             service: Service::Serving,
@@ -148,7 +162,8 @@ fn an_empty_voter_does_not_leave_its_leaderless_cluster_for_a_stranger() {
 fn a_removed_member_joins_only_its_own_cluster() {
     let own = running(3, 3, Stage::Formed);
     let urls = peer(3).urls;
-    let ours = [seen(1, MemberReport { removed: vec![3], ..running(1, 1, Stage::Formed) })];
+    let ours =
+        [seen(1, MemberReport { removed: vec![MemberId(3)], ..running(1, 1, Stage::Formed) })];
     assert_eq!(review(&own, "m3", &[], &ours), Review::Leave(Hold::Removed));
     assert!(matches!(start_removed(&own, &urls, &ours), Start::Join(..)));
     for first in [stranger(1, Service::Serving), empty(1)] {
@@ -158,7 +173,9 @@ fn a_removed_member_joins_only_its_own_cluster() {
 
 #[test]
 fn an_unlisted_caller_prevents_founding() {
-    let called = |id| called_by(&confirmation(1, 1), &[Caller { cluster: 7, urls: peer(id).urls }]);
+    let called = |id| {
+        called_by(&confirmation(1, 1), &[Caller { cluster: ClusterId(7), urls: peer(id).urls }])
+    };
     assert!(called(4).is_some_and(|why| why.reason.contains("calls it from http://m4:1")));
     assert_eq!(called(2), None, "a listed member has since confirmed that it is empty");
 }
@@ -170,7 +187,7 @@ fn a_cluster_that_does_not_know_an_empty_member_gets_it_only_if_no_other_may() {
         matches!(start(3, &[seen(1, first.clone()), second], &[]), Start::Join(..))
     };
     assert!(joins(&first, empty(2)) && !joins(&first, silent(2)));
-    let stopped = MemberReport { cluster: 8, ..MemberReport::default() };
+    let stopped = MemberReport { cluster: ClusterId(8), ..MemberReport::default() };
     assert!(!joins(&first, seen(2, stopped)));
     assert!(joins(&MemberReport { expected: vec![peer(3)], ..first.clone() }, silent(2)));
     assert!(joins(&MemberReport { admits: peer(3).urls, ..first }, silent(2)));

@@ -17,7 +17,7 @@ use crate::{
 /// Returns the report of a serving member, whose cluster has the ID `cluster`.
 fn serving(id: u64, cluster: u64, members: &[u64], list: &[u64]) -> MemberReport {
     MemberReport {
-        cluster,
+        cluster: ClusterId(cluster),
         members: members.iter().copied().map(peer).collect(),
         list: list.iter().copied().map(peer).collect(),
         service: Service::Serving,
@@ -31,7 +31,7 @@ fn starting(report: MemberReport, service: Service) -> MemberReport {
 }
 
 fn decide(own: &MemberReport, others: &[&MemberReport]) -> Review {
-    let others: Vec<Seen> = others.iter().map(|it| seen(it.member, (*it).clone())).collect();
+    let others: Vec<Seen> = others.iter().map(|it| seen(it.member.0, (*it).clone())).collect();
     review(own, "own", &[], &others, &[])
 }
 
@@ -49,7 +49,7 @@ fn a_lone_founder_stops_for_the_cluster_that_calls_it_and_not_the_reverse() {
     assert_eq!(decide(&electing, &[&lone]), Review::Serve);
     assert_eq!(decide(&restarted, &[&lone, &electing]), Review::Serve);
 
-    let caller = Caller { cluster: 7, urls: peer(2).urls }.peer();
+    let caller = Caller { cluster: ClusterId(7), urls: peer(2).urls }.peer();
     let called = |report| [Seen { peer: caller.clone(), report: Some(report) }];
     assert_eq!(review(&lone, "m1", &[], &[], &called(real.clone())), yields_to(&caller.name));
     assert!(held_by(&lone, &caller.name, &called(real.clone())).is_some());
@@ -107,7 +107,14 @@ fn membership(ids: &[u64]) -> Membership {
 fn evidence(members: &Membership, others: &[MemberReport]) -> Option<Evidence> {
     let urls = &peer(1).urls;
     let client_urls = &["production".to_owned()];
-    let own = Own { cluster: 7, id: MemberId(1), members, urls, client_urls, list: &[peer(2)] };
+    let own = Own {
+        cluster: ClusterId(7),
+        id: MemberId(1),
+        members,
+        urls,
+        client_urls,
+        list: &[peer(2)],
+    };
     outdated::of_old_copy(&own, others)
 }
 
@@ -120,7 +127,7 @@ fn a_copy_that_has_grown_elsewhere_is_no_witness() {
     let alone = membership(&[1]);
     let grown = serving(3, 7, &[1, 3, 4], &[]);
     let publishing = |url: &str| MemberReport {
-        client_urls: [(1, vec![url.to_owned()])].into(),
+        client_urls: [(MemberId(1), vec![url.to_owned()])].into(),
         ..grown.clone()
     };
     assert!(is_outdated(&alone, publishing("production")));
@@ -129,7 +136,10 @@ fn a_copy_that_has_grown_elsewhere_is_no_witness() {
     let mut updated = grown.clone();
     updated.members[0].urls = peer(5).urls;
     assert!(!is_outdated(&alone, updated));
-    assert!(!is_outdated(&alone, MemberReport { removed: vec![1], ..serving(3, 7, &[3], &[]) }));
+    assert!(!is_outdated(
+        &alone,
+        MemberReport { removed: vec![MemberId(1)], ..serving(3, 7, &[3], &[]) }
+    ));
     assert!(!is_outdated(&membership(&[1, 2]), grown), "no report stops one of several voters");
 }
 
@@ -138,8 +148,11 @@ fn a_sole_voter_is_outdated_if_its_cluster_has_gone_on_without_it() {
     let alone = membership(&[1]);
     let grown = serving(2, 7, &[1, 2, 3], &[]);
     assert!(is_outdated(&alone, grown.clone()));
-    assert!(is_outdated(&alone, MemberReport { removed: vec![1], ..serving(2, 7, &[2], &[]) }));
-    assert!(!is_outdated(&alone, MemberReport { cluster: 8, ..grown.clone() }));
+    assert!(is_outdated(
+        &alone,
+        MemberReport { removed: vec![MemberId(1)], ..serving(2, 7, &[2], &[]) }
+    ));
+    assert!(!is_outdated(&alone, MemberReport { cluster: ClusterId(8), ..grown.clone() }));
     assert!(!is_outdated(&alone, serving(6, 7, &[1, 6], &[])), "a learner proves nothing");
     assert!(!is_outdated(&alone, serving(2, 7, &[2], &[])), "that copy is older than this member");
 
@@ -152,7 +165,7 @@ fn a_sole_voter_is_outdated_if_its_cluster_has_gone_on_without_it() {
 fn a_promotion_counts_as_soon_as_it_is_in_the_log() {
     let promotion = member_core::autopilot::Step::Promote(MemberId(6)).change();
     let entries = [api::raftpb::Entry {
-        index: 5,
+        index: RaftIndex(5).0,
         r#type: api::raftpb::EntryType::EntryConfChange as i32,
         data: prost::Message::encode_to_vec(&promotion).into(),
         ..Default::default()
@@ -161,7 +174,7 @@ fn a_promotion_counts_as_soon_as_it_is_in_the_log() {
     promoted.members[1].is_learner = false;
     let members = membership(&[1, 6]);
     assert!(is_outdated(&members, promoted.clone()));
-    assert!(!is_outdated(&outdated::at_end_of_log(&members, 4, &entries), promoted));
+    assert!(!is_outdated(&outdated::at_end_of_log(&members, RaftIndex(4), &entries), promoted));
 }
 
 #[test]
@@ -183,7 +196,7 @@ fn only_a_learner_or_a_voter_without_a_leader_takes_messages_from_a_stranger() {
 #[test]
 fn a_caller_with_a_dead_member_at_one_address_stops_no_independent_cluster() {
     let other = serving(4, 9, &[1, 4, 5, 7, 8], &[1, 4, 5, 7, 8]);
-    let caller = Caller { cluster: 9, urls: peer(4).urls }.peer();
+    let caller = Caller { cluster: ClusterId(9), urls: peer(4).urls }.peer();
     let callers = [Seen { peer: caller, report: Some(other) }];
     let own = serving(1, 7, &[1, 2, 3], &[1, 2, 3]);
     for own in [own.clone(), starting(own, Service::Imminent)] {

@@ -2,13 +2,13 @@
 
 use api::{
     etcdserverpb::{InternalRaftRequest, PutRequest},
-    ids::MemberId,
+    ids::{ClusterId, MemberId, RaftIndex, Term},
     raftpb::Entry,
 };
 use membership::{Change, Member, Membership};
 use prost::Message;
 
-use super::{at, cluster, peer, request, run, waits};
+use super::{at, cluster, ids, peer, request, run, waits};
 use crate::{
     readers::summary::Summary,
     reports::{Activity, MemberReport, Position, Recovery, expected},
@@ -27,9 +27,14 @@ use crate::{
 fn recovered(steps: &[(u64, u64)]) -> MemberReport {
     let mut one = at(1, 2, 9);
     for &(to, decided_ms) in steps {
-        one.recoveries.push(Recovery { from: one.cluster, to, decided_ms, ..Recovery::default() });
-        one.removed.push(one.cluster);
-        one.cluster = to;
+        one.recoveries.push(Recovery {
+            from: one.cluster,
+            to: ClusterId(to),
+            decided_ms,
+            ..Recovery::default()
+        });
+        one.removed.push(MemberId(one.cluster.0));
+        one.cluster = ClusterId(to);
     }
     one
 }
@@ -38,7 +43,7 @@ fn recovered(steps: &[(u64, u64)]) -> MemberReport {
 fn of_two_clusters_with_a_common_origin_exactly_one_yields() {
     let overruling = |steps, loser| {
         let mut one = recovered(steps);
-        one.removed.push(loser);
+        one.removed.push(MemberId(loser));
         one
     };
     let all = [
@@ -58,7 +63,7 @@ fn of_two_clusters_with_a_common_origin_exactly_one_yields() {
     }
     assert!(are_twins(&all[1], &all[3]) && yields_to(&all[3], &all[1]), "the earlier one wins");
     assert!(yields_to(&all[1], &all[5]) && yields_to(&all[4], &all[5]), "unless it is overruled");
-    let unrelated = MemberReport { cluster: 77, ..at(1, 2, 9) };
+    let unrelated = MemberReport { cluster: ClusterId(77), ..at(1, 2, 9) };
     assert!(all.iter().all(|one| !yields_to(one, &unrelated) && !yields_to(&unrelated, one)));
 }
 
@@ -73,11 +78,11 @@ fn a_cluster_does_not_yield_to_its_own_member_that_reports_no_recoveries() {
 fn of_two_survivors_with_an_order_only_one_proceeds() {
     let order = |id| plan(&[at(id, 2, 9)], PlanOptions::default(), 1).unwrap().order;
     let doing = |id, activity| [MemberReport { activity, ..at(id, 2, 9) }];
-    assert_eq!(claim(&order(2), &doing(1, Activity::Claiming)), Claim::LostTo(1));
+    assert_eq!(claim(&order(2), &doing(1, Activity::Claiming)), Claim::LostTo(MemberId(1)));
     assert_eq!(claim(&order(1), &doing(2, Activity::Claiming)), Claim::Undecided);
-    assert_eq!(claim(&order(1), &doing(2, Activity::Recovering)), Claim::LostTo(2));
+    assert_eq!(claim(&order(1), &doing(2, Activity::Recovering)), Claim::LostTo(MemberId(2)));
     assert_eq!(claim(&order(1), &doing(2, Activity::Stopped)), Claim::Granted);
-    assert_eq!(claim(&order(2), &[recovered(&[(20, 5)])]), Claim::LostTo(1));
+    assert_eq!(claim(&order(2), &[recovered(&[(20, 5)])]), Claim::LostTo(MemberId(1)));
 }
 
 /// Returns a Raft log that begins after `first`, with one entry for each (term, is a write).
@@ -88,24 +93,28 @@ fn log(first: u64, entries: &[(u64, bool)]) -> Summary {
         Entry { index, term, data: data.into(), ..Entry::default() }
     };
     let entries = (first + 1..).zip(entries).map(entry).map(Ok);
-    Summary::of(Position { term: 1, index: first }, entries).unwrap()
+    Summary::of(Position { term: Term(1), index: RaftIndex(first) }, entries).unwrap()
 }
 
 #[test]
 fn writes_after_or_diverging_from_the_recovery_point_are_counted() {
     // The survivor knew that entry 2 was committed, and had entries 3 and 4 of term 2.
-    let point = Position { term: 2, index: 4 };
+    let point = Position { term: Term(2), index: RaftIndex(4) };
     let recovery = Recovery {
-        from: 9,
+        from: ClusterId(9),
         point,
-        committed: 2,
+        committed: RaftIndex(2),
         term_ends: vec![point],
         revision: 5,
         ..Recovery::default()
     };
     let lost = |log: Option<Summary>, commit, winner: &[Recovery]| {
-        let own =
-            MemberReport { commit, applied: commit, revision: commit as i64 + 1, ..at(2, 0, 0) };
+        let own = MemberReport {
+            commit: RaftIndex(commit),
+            applied: RaftIndex(commit),
+            revision: commit as i64 + 1,
+            ..at(2, 0, 0)
+        };
         let Loss { writes, unconfirmed, is_partial } = assess(&own, log.as_ref(), winner);
         (writes, unconfirmed, is_partial)
     };
@@ -121,17 +130,23 @@ fn writes_after_or_diverging_from_the_recovery_point_are_counted() {
     assert_eq!(lost(None, 6, winner), (2, 0, true));
     assert_eq!(lost(longer(&[]), 4, &[]), (0, 0, true));
     // The member was started empty, and has never seen the survivor start.
-    let published = &[Recovery { survivor: 1, had_published: true, ..recovery.clone() }];
+    let published = &[Recovery { survivor: MemberId(1), had_published: true, ..recovery.clone() }];
     assert_eq!(lost(longer(&[]), 4, published), (4, 0, false));
 }
 
 #[test]
 fn an_old_copy_of_a_sole_voter_may_hold_writes_below_the_recovery_point() {
-    let point = Position { term: 2, index: 40 };
-    let winner = [Recovery { from: 9, survivor: 2, point, committed: 40, ..Recovery::default() }];
+    let point = Position { term: Term(2), index: RaftIndex(40) };
+    let winner = [Recovery {
+        from: ClusterId(9),
+        survivor: MemberId(2),
+        point,
+        committed: RaftIndex(40),
+        ..Recovery::default()
+    }];
     let is_lossless = |members: &[u64], removed: &[u64]| {
         let members = members.iter().copied().map(peer).collect();
-        let own = MemberReport { members, removed: removed.to_vec(), ..at(1, 2, 2) };
+        let own = MemberReport { members, removed: ids(removed), ..at(1, 2, 2) };
         assess(&own, Some(&log(0, &[(1, true), (2, true)])), &winner).is_none()
     };
     assert!(!is_lossless(&[1], &[]));
@@ -169,8 +184,8 @@ fn nobody_rejoins_while_the_leader_is_corrupt() {
 
 fn join(record: &[Recovery], members: &mut Membership, old: u64) -> MemberId {
     let Decision::Join { new_id, .. } = ask(record, members, old) else { panic!("m{old} waits") };
-    members.set_attributes(MemberId(new_id), "started", &[], &mut Vec::new());
-    MemberId(new_id)
+    members.set_attributes(new_id, "started", &[], &mut Vec::new());
+    new_id
 }
 
 #[test]
@@ -196,24 +211,24 @@ fn a_member_is_no_longer_expected_once_the_operator_has_taken_over() {
     let after = |changes: &[Change]| {
         let mut members = members.clone();
         changes.iter().for_each(|change| members.apply(change, &mut Vec::new()));
-        expected(&record, &members).iter().map(|peer| peer.id).collect::<Vec<_>>()
+        expected(&record, &members).iter().map(|peer| peer.id.0).collect::<Vec<_>>()
     };
     let add = |id, at| Change::Add(Member { id: MemberId(id), ..Member::from(&peer(at)) });
     let remove = |id| Change::Remove(MemberId(id));
     assert_eq!(after(&[add(50, 2)]), [3]);
     assert_eq!(after(&[add(50, 7), add(51, 8)]), [0; 0]);
     assert_eq!(after(&[add(50, 7), remove(50)]), [0; 0]);
-    let stuck = record[0].expected[0].replacement;
+    let stuck = record[0].expected[0].replacement.0;
     assert_eq!(after(&[add(stuck, 2), remove(stuck)]), [3]);
 }
 
 #[test]
 fn an_empty_member_rejoins_only_a_recovered_cluster_that_expects_it() {
     let decide = |has_waited, others: &[MemberReport]| {
-        empty_start(&peer(2).urls, Some(9), has_waited, others)
+        empty_start(&peer(2).urls, Some(ClusterId(9)), has_waited, others)
     };
     let fresh = MemberReport { activity: Activity::Running, ..at(1, 2, 9) };
-    let client_urls = [(2, vec!["http://m2:2".to_owned()])].into();
+    let client_urls = [(MemberId(2), vec!["http://m2:2".to_owned()])].into();
     let old = MemberReport { client_urls, ..fresh.clone() };
     let new = MemberReport { activity: Activity::Running, ..recovered(&[(20, 5)]) };
     assert_eq!(decide(false, &[]), EmptyStart::Ordinary);
@@ -231,7 +246,7 @@ fn an_empty_member_rejoins_only_a_recovered_cluster_that_expects_it() {
     );
     assert_eq!(
         decide(false, &[MemberReport { expected: vec![peer(2)], ..new.clone() }]),
-        EmptyStart::Rejoin(20)
+        EmptyStart::Rejoin(ClusterId(20))
     );
-    assert_eq!(decide(true, &[new]), EmptyStart::Refuse(20));
+    assert_eq!(decide(true, &[new]), EmptyStart::Refuse(ClusterId(20)));
 }

@@ -32,9 +32,15 @@ fn promote(members: &mut Membership, id: u64, intact: &[u64]) -> Decision {
 fn two_lost_members_of_five_are_replaced_in_turn_also_if_one_is_lost_again() {
     let members = &mut cluster(5, 1);
     assert!(waits(join(members, 4, 40, &[1, 2]), "not a quorum"));
-    assert!(matches!(join(members, 4, 40, &[1, 2, 3]), Decision::Join { new_id: 40, .. }));
+    assert!(matches!(
+        join(members, 4, 40, &[1, 2, 3]),
+        Decision::Join { new_id: MemberId(40), .. }
+    ));
     assert!(waits(join(members, 5, 50, &[1, 2, 3]), "must be promoted first"));
-    assert!(matches!(join(members, 4, 41, &[1, 2, 3]), Decision::Join { new_id: 41, .. }));
+    assert!(matches!(
+        join(members, 4, 41, &[1, 2, 3]),
+        Decision::Join { new_id: MemberId(41), .. }
+    ));
     assert!(waits(promote(members, 41, &[1, 2, 3]), "not caught up"));
     assert!(waits(promote(members, 41, &[1, 41]), "not a quorum"));
     promote(members, 41, &[1, 2, 3, 41]);
@@ -105,7 +111,10 @@ fn a_corrupt_learner_gives_up_its_place_once_it_has_stopped() {
     assert!(waits(heal(5, &[1, 2, 3]), "--max-learners"));
     assert!(waits(heal(6, &[1, 2]), "not a quorum"));
     assert_eq!(heal(6, &[1, 2, 3]), Decision::Gone);
-    assert!(matches!(join(members, 6, 60, &[1, 2, 3]), Decision::Join { new_id: 60, .. }));
+    assert!(matches!(
+        join(members, 6, 60, &[1, 2, 3]),
+        Decision::Join { new_id: MemberId(60), .. }
+    ));
 }
 
 #[test]
@@ -171,7 +180,7 @@ fn a_changed_address_removes_nobody() {
 #[test]
 fn without_a_quorum_a_member_is_surplus_if_any_report_has_it_and_none_has_removed_it() {
     let knows = |size: u64| MemberReport { members: (1..=size).map(peer).collect(), ..at(1, 1, 1) };
-    let mut reports = [MemberReport { removed: vec![3], ..knows(1) }, knows(3), knows(2)];
+    let mut reports = [MemberReport { removed: vec![MemberId(3)], ..knows(1) }, knows(3), knows(2)];
     assert_eq!(resize::surplus(&list(&[1]), &reports), [peer(2)]);
     reports[0].activity = Activity::InQuorum;
     assert!(resize::surplus(&list(&[1]), &reports).is_empty());

@@ -34,7 +34,7 @@ use ::backup::{
     shipper::{Doing, Event, LogState, Request, Response, Settings, Shipper, Status, Work},
 };
 use anyhow::{Context, Result};
-use api::ids::{ClusterId, RaftIndex, Term};
+use api::ids::ClusterId;
 use parking_lot::Mutex;
 
 use self::{
@@ -147,15 +147,15 @@ pub(crate) fn start(handle: &Handle, options: Options) -> Result<Backup> {
 /// ignored here, because the scrub reports it.
 fn recovery_points(handle: &Handle) -> BTreeMap<ClusterId, RecoveryPoint> {
     let read = handle.store.backend.read();
-    let recoveries = read.and_then(|read| datadir::load_recoveries(&*read, handle.cluster().0));
+    let recoveries = read.and_then(|read| datadir::load_recoveries(&*read, handle.cluster()));
     let points = recoveries.unwrap_or_default().into_iter().map(|recovery| {
         let point = RecoveryPoint {
-            index: RaftIndex(recovery.point.index),
-            term: Term(recovery.point.term),
-            committed: RaftIndex(recovery.committed),
+            index: recovery.point.index,
+            term: recovery.point.term,
+            committed: recovery.committed,
             revision: recovery.revision,
         };
-        (ClusterId(recovery.from), point)
+        (recovery.from, point)
     });
     points.collect()
 }

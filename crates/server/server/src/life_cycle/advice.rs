@@ -73,13 +73,13 @@ pub(super) fn text(advice: &Advice, local: &Local) -> String {
             format!("{reason}; to rejoin, {}", rebuild(dir, "", endpoints))
         }
         Remedy::ChooseWrites { by, endpoints } => {
-            format!("{reason}. {}", choose_writes(dir, ClusterId(*by), endpoints))
+            format!("{reason}. {}", choose_writes(dir, *by, endpoints))
         }
         Remedy::Overrule(by) => format!(
             "{reason}; if the recovered cluster {} is gone for good, run `{}` to continue with \
              this member's data",
-            ClusterId(*by),
-            overrule(dir, ClusterId(*by))
+            *by,
+            overrule(dir, *by)
         ),
     };
     if advice.errors.is_empty() { text } else { format!("{text} ({})", advice.errors.join("; ")) }

@@ -3,7 +3,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use api::ids::MemberId;
+use api::ids::{ClusterId, MemberId};
 use http::{HeaderName, Method, Request, Response, StatusCode};
 use http_stack::reply::go_error;
 use member_runtime::handle::Handle;
@@ -103,7 +103,7 @@ fn caller<B>(request: &Request<B>) -> Option<Caller> {
     let urls = header(request, headers::PEER_URLS)?;
     let is_raft = request.uri().path().starts_with("/raft");
     let urls = membership::urls::parse(urls.split(',')).ok().filter(|_| is_raft)?;
-    Some(Caller { cluster: id(request, headers::CLUSTER_ID)?, urls })
+    Some(Caller { cluster: ClusterId(id(request, headers::CLUSTER_ID)?), urls })
 }
 
 /// Notes a Raft request that a running member gets from a stranger, and refuses it if it could
@@ -114,7 +114,7 @@ pub(crate) fn screen<B>(
     sender: &Sender,
     request: &Request<B>,
 ) -> Option<Response<Body>> {
-    let is_ours = caller(request)?.cluster == handle.cluster().0;
+    let is_ours = caller(request)?.cluster == handle.cluster();
     let from = MemberId(id(request, headers::SERVER_FROM)?);
     let has_leader = handle.progress().leader() != MemberId(0);
     let members = handle.shared().membership();

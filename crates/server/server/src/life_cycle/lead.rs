@@ -47,7 +47,7 @@ pub(super) async fn admit(
         Step::Propose(_) if request.dry_run => {}
         Step::Propose(change) => {
             tracing::info!(
-                "former-member-id" = %MemberId(request.member),
+                "former-member-id" = %request.member,
                 "changed-member-id" = %MemberId(change.node_id),
                 "peer-urls" = %logging::strings(&request.urls),
                 change = change.r#type().as_str_name(),
@@ -124,13 +124,13 @@ async fn survey(handle: &Handle, local: &Local) -> Result<(View, raft_node::Stat
     let replication = handle.monitoring.findings().replication;
     let contacts = seen.peers.iter().zip(responses).map(|(peer, health)| Contact {
         id: peer.id,
-        matched: peer.matched.0,
+        matched: peer.matched,
         silent_ms: replication.iter().find(|it| it.id == peer.id.0).map_or(0, |it| it.silent_ms),
         health: if peer.id == handle.member() { Some(own) } else { health },
     });
     let view = View {
         leader: handle.member(),
-        commit: seen.status.positions.committed.0,
+        commit: seen.status.positions.committed,
         contacts: contacts.collect(),
         auto: local.auto,
         policy: Some(handle.monitoring.policy(&members)),

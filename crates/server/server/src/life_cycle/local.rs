@@ -2,6 +2,7 @@
 
 use std::{ops::Deref, sync::Arc};
 
+use api::ids::MemberId;
 use datadir::DataDir;
 use membership::InitialCluster;
 use parking_lot::Mutex;
@@ -42,9 +43,9 @@ fn flags(settings: &Settings) -> Flags {
     let initial = InitialCluster::parse(config.initial_cluster()).ok();
     let initial = initial.and_then(|it| it.members(config.initial_cluster_token()).ok());
     let founds = initial.as_ref().filter(|_| config.is_new_cluster());
-    let founds = founds.map(|members| membership::cluster_id(members.iter().map(|it| it.id)).0);
+    let founds = founds.map(|members| membership::cluster_id(members.iter().map(|it| it.id)));
     let listed = initial.iter().flatten();
-    let mut list: Vec<Peer> = listed.map(|it| Peer { id: 0, ..Peer::from(it) }).collect();
+    let mut list: Vec<Peer> = listed.map(|it| Peer { id: MemberId(0), ..Peer::from(it) }).collect();
     list.sort_by(|one, other| one.name.cmp(&other.name));
     Flags {
         name: config.name().clone(),

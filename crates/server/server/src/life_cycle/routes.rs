@@ -1,6 +1,6 @@
 //! A running member's responses on the peer port: its report, and requests to the leader.
 
-use api::{error::Error, ids::MemberId};
+use api::error::Error;
 use datadir::Fence;
 use http::{Method, Response, StatusCode};
 use http_body_util::{BodyExt, Limited};
@@ -71,11 +71,11 @@ fn json(status: StatusCode, value: &impl serde::Serialize) -> Response<Body> {
 pub(super) async fn report(handle: &Handle, local: &Local) -> Result<MemberReport, Failure> {
     let status = handle.proposer.inspect().await.ok_or(Error::Stopped)?.status;
     let mut own = MemberReport {
-        cluster: handle.cluster().0,
-        member: handle.member().0,
+        cluster: handle.cluster(),
+        member: handle.member(),
         activity: Activity::Running,
-        last: Some(Position { term: status.last_term.0, index: status.positions.last.0 }),
-        commit: status.positions.committed.0,
+        last: Some(Position { term: status.last_term, index: status.positions.last }),
+        commit: status.positions.committed,
         fault: handle.store.corrupt_rows.reason().map(Fault::Rows),
         self_heal: local.heals,
         list: local.list.clone(),
@@ -94,7 +94,7 @@ pub(super) async fn report(handle: &Handle, local: &Local) -> Result<MemberRepor
     let shared = handle.shared().clone();
     let local = local.clone();
     let read = move || {
-        own.read_state(&shared, status.positions.applied.0);
+        own.read_state(&shared, status.positions.applied);
         // A corrupt row is reported by the scrub, and leaves the record empty.
         let _ = own.read_recoveries(&*backend, &shared);
         local.add_origin(&mut own);
@@ -158,14 +158,14 @@ async fn admit(
     if !sender.may_be_at(&request.urls) && !sender.is_at(&member_urls(handle)) {
         return Ok(peer_trust::refusal());
     }
-    if request.cluster != handle.cluster().0 {
+    if request.cluster != handle.cluster() {
         return Ok(go_error(StatusCode::PRECONDITION_FAILED, "cluster ID mismatch"));
     }
     let decided = match handle.status.leads() {
         true => lead::admit(handle, local, route, &request).await,
         false => Err(Error::NotLeader.into()),
     };
-    let is_removed = handle.shared().membership().is_removed(MemberId(request.member));
+    let is_removed = handle.shared().membership().is_removed(request.member);
     match decided {
         Ok(decision) => Ok(json(StatusCode::OK, &decision)),
         // Any member can tell a removed one that it cannot return to its old ID.
@@ -193,7 +193,7 @@ async fn accept_list(
     let Some(list) = list.filter(|list| list.iter().next().is_some()) else {
         return Ok(go_error(StatusCode::BAD_REQUEST, "invalid list of members"));
     };
-    if request.cluster != handle.cluster().0 {
+    if request.cluster != handle.cluster() {
         return Ok(go_error(StatusCode::PRECONDITION_FAILED, "cluster ID mismatch"));
     }
     Ok(json(StatusCode::OK, &lead::shrink(handle, local, &list, request.dry_run).await?))

@@ -3,6 +3,7 @@
 use std::{fs, os::unix::fs::DirBuilderExt, pin::pin, time::Duration};
 
 use anyhow::{Context, Result, anyhow, ensure};
+use api::ids::{RaftIndex, Term};
 use backup::succession::Installation;
 use datadir::{DataDir, Note, Staged};
 use membership::InitialCluster;
@@ -85,7 +86,9 @@ pub(crate) fn check(settings: &Settings) -> Result<()> {
 /// Honours `--reversible-to` at the first start on a backend that a restore has written.
 pub(crate) fn prepare_reversible(settings: &Settings) -> Result<()> {
     let dir = settings.dir();
-    let is_unused = |log: Log<'_>| log.term == TERM && log.first > 0 && log.first == log.last.index;
+    let is_unused = |log: Log<'_>| {
+        log.term == Term(TERM) && log.first > RaftIndex(0) && log.first == log.last.index
+    };
     let is_due = !settings.config.reversible_to().is_empty()
         && !dir.is_reversible()
         && dir.has_current_backend()

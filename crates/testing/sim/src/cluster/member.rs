@@ -275,14 +275,14 @@ impl Live {
     pub(super) fn report(&self) -> MemberReport {
         let status = self.consensus.node().status();
         let mut own = MemberReport {
-            cluster: self.workers.env.identity.cluster.0,
-            member: status.id.0,
+            cluster: self.workers.env.identity.cluster,
+            member: status.id,
             activity: Activity::Running,
-            last: Some(Position { term: status.last_term.0, index: status.positions.last.0 }),
-            commit: status.positions.committed.0,
+            last: Some(Position { term: status.last_term, index: status.positions.last }),
+            commit: status.positions.committed,
             ..MemberReport::default()
         };
-        own.read_state(&self.shared(), self.applied().0);
+        own.read_state(&self.shared(), self.applied());
         own.read_recoveries(&*self.workers.env.backend, &self.shared())
             .expect("the backend is intact");
         own

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use api::ids::ClusterId;
 use client::endpoint::Endpoint;
 use datadir::DataDir;
 use go_flags::{
@@ -127,8 +128,9 @@ fn recover(invocation: &Invocation) -> Result<String, CommandError> {
     let dir = |(at, root)| DataDir::locate(Path::new(root), wals.get::<usize>(at).map(Path::new));
     let dirs: anyhow::Result<_> = roots.iter().enumerate().map(dir).collect();
     let bump_revision = u32::try_from(flags.uint("bump-revision")).map_err(Failure::bad_args)?;
-    let overrule =
-        flags.changed("overrule").then(|| u64::from_str_radix(flags.text("overrule"), 16));
+    let overrule = flags
+        .changed("overrule")
+        .then(|| u64::from_str_radix(flags.text("overrule"), 16).map(ClusterId));
     let overrule = overrule.transpose().map_err(|_| {
         Failure::bad_args("invalid --overrule: expected a cluster ID in hexadecimal")
     })?;

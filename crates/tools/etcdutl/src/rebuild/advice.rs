@@ -74,8 +74,8 @@ impl Etcdctl {
     }
 
     /// Returns the command line that promotes or removes a member.
-    pub(super) fn member(&self, verb: &str, id: u64) -> String {
-        self.command(&format!("member {verb} {}", MemberId(id)))
+    pub(super) fn member(&self, verb: &str, id: MemberId) -> String {
+        self.command(&format!("member {verb} {id}"))
     }
 }
 

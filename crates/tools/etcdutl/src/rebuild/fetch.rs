@@ -90,13 +90,13 @@ impl<'a> Dialer<'a> {
 
     /// Returns the client URLs from the flags, or else those that the other members report. Each
     /// has the ID of the member that must respond there, or 0 if any may.
-    fn endpoints(&self, own: MemberId, former: &[String]) -> Result<Vec<(Endpoint, u64)>> {
+    fn endpoints(&self, own: MemberId, former: &[String]) -> Result<Vec<(Endpoint, MemberId)>> {
         if !self.config.endpoints.is_empty() {
-            return Ok(self.config.endpoints.iter().map(|it| (it.clone(), 0)).collect());
+            return Ok(self.config.endpoints.iter().map(|it| (it.clone(), MemberId(0))).collect());
         }
 
         let mark = self.config.dir.read::<Fence>()?.unwrap_or_default();
-        let others = self.config.dir.roster().into_iter().filter(|peer| peer.id != own.0);
+        let others = self.config.dir.roster().into_iter().filter(|peer| peer.id != own);
         let mut queried: Vec<String> =
             others.flat_map(|peer| peer.urls).chain(mark.peer_urls).collect();
         queried.extend_from_slice(former);
@@ -104,14 +104,14 @@ impl<'a> Dialer<'a> {
         queried.dedup();
 
         let (reports, failures) = self.ask_voters(&queried);
-        let mut urls: Vec<(&String, u64)> = Vec::new();
+        let mut urls: Vec<(&String, MemberId)> = Vec::new();
         for one in &reports {
             let reported = one.client_urls.get(&one.member).into_iter().flatten();
             urls.extend(reported.map(|url| (url, one.member)));
         }
         for url in &mark.client_urls {
             if urls.iter().all(|(known, _)| *known != url) {
-                urls.push((url, 0));
+                urls.push((url, MemberId(0)));
             }
         }
 
@@ -188,7 +188,7 @@ impl<'a> Dialer<'a> {
         bail!("{}", failures.join("\n"))
     }
 
-    fn connect(&self, endpoint: &Endpoint, member: u64, own: MemberId) -> Result<Source<'_>> {
+    fn connect(&self, endpoint: &Endpoint, member: MemberId, own: MemberId) -> Result<Source<'_>> {
         let _step = Step::begin(format!("Connecting to {}", endpoint.as_str()));
         let mut config = Config::new(vec![endpoint.clone()]);
         config.dial_timeout = Some(RESPONSE_LIMIT);
@@ -203,7 +203,7 @@ impl<'a> Dialer<'a> {
         }
 
         let (client, status) = self.call(&etcdctl, async {
-            let client = Client::with_proxy(config, None).await?.pinned_to(member);
+            let client = Client::with_proxy(config, None).await?.pinned_to(member.0);
             let status = client.with_timeout(RESPONSE_LIMIT).status(StatusRequest {}).await?;
             Ok((client, status))
         })?;

@@ -39,7 +39,11 @@ use super::{
     fetch::{Dialer, RESPONSE_LIMIT, Refused, Source},
     received::Received,
 };
-use crate::{lost_writes, member_dir::MemberDir, peer_query::Reply};
+use crate::{
+    lost_writes,
+    member_dir::{Ids, MemberDir},
+    peer_query::Reply,
+};
 
 /// The time for the other members to become a healthy cluster, which is required to change the
 /// membership.
@@ -57,8 +61,8 @@ pub(crate) fn replace(config: &Rebuild) -> Result<String> {
     dir.preflight(Repair::Replace { snapshot_bytes: 0 })?;
     let replacement = Replacement { config, dialer: &dialer, member: &member, ids };
     // The cluster that has overruled a recovery runs on a member that this recovery left behind.
-    let former = member.held.former_urls(ids.cluster_id);
-    dialer.with_first(MemberId(ids.node_id), &former, |source| replacement.run(source))
+    let former = member.held.former_urls(ids.cluster);
+    dialer.with_first(ids.member, &former, |source| replacement.run(source))
 }
 
 struct Replacement<'a> {
@@ -66,12 +70,12 @@ struct Replacement<'a> {
     dialer: &'a Dialer<'a>,
     member: &'a MemberDir<'a>,
     /// The old member's IDs.
-    ids: Metadata,
+    ids: Ids,
 }
 
 /// Returns whether the data dir has a snapshot that its next start loads, and no backend yet.
 pub(crate) fn has_pending_snapshot(dir: &DataDir) -> bool {
-    let is_there = |log: Log| dir.snap().join(format!("{:016x}.snap.db", log.first)).exists();
+    let is_there = |log: Log| dir.snap().join(format!("{:016x}.snap.db", log.first.0)).exists();
     !dir.snap().join(STORE_NAME).exists() && Log::read(&OsFs, dir.wal()).is_ok_and(is_there)
 }
 
@@ -88,9 +92,9 @@ fn next_step(source: &Source, new: &Peer) -> String {
 impl Replacement<'_> {
     fn run(&self, source: &Source) -> Result<String> {
         let dir = self.member.dir;
-        let old = MemberId(self.ids.node_id);
+        let old = self.ids.member;
         let members = list_members(source)?;
-        let unstarted = members.iter().find(|peer| peer.id == old.0 && peer.name.is_empty());
+        let unstarted = members.iter().find(|peer| peer.id == old && peer.name.is_empty());
         if let Some(new) = unstarted.filter(|_| has_pending_snapshot(dir)) {
             return Ok(format!(
                 "Member {old} is already a replacement. {}",
@@ -121,9 +125,9 @@ impl Replacement<'_> {
     /// Asks the members, and reads the data dir. Fails if this data must not be replaced.
     fn collect(&self, source: &Source, members: Vec<Peer>) -> Result<Evidence> {
         let dir = self.member.dir;
-        let old = MemberId(self.ids.node_id);
+        let old = self.ids.member;
         let (running, reports) = self.survey(&members);
-        if reports.iter().any(|one| one.member == old.0 && one.is_running()) {
+        if reports.iter().any(|one| one.member == old && one.is_running()) {
             let root = dir.root().display();
             bail!(Refused(format!(
                 "member {old} is running with a data directory other than {root}"
@@ -131,7 +135,7 @@ impl Replacement<'_> {
         }
 
         let discarded = self.check_cluster(source.cluster, &reports)?;
-        let recorded = dir.roster().into_iter().find(|peer| peer.id == old.0);
+        let recorded = dir.roster().into_iter().find(|peer| peer.id == old);
         Ok(Evidence { old, members, running, recorded, discarded })
     }
 
@@ -149,7 +153,7 @@ impl Replacement<'_> {
             Plan::Resume(added) => added,
         };
 
-        let index = write_snapshot(source, &staged, MemberId(new.id))?.index;
+        let index = write_snapshot(source, &staged, new.id)?.index;
         let others = evidence.others().filter(|peer| peer.id != new.id);
         staged.write(&Roster(others.chain([&new]).cloned().collect()))?;
 
@@ -165,16 +169,16 @@ impl Replacement<'_> {
             "Member {} was replaced by member {}, built from a peer's snapshot at index {index}. {}\
              Its old data is in {aside}. {advice}\n",
             evidence.old,
-            MemberId(new.id),
+            new.id,
             next_step(source, &new),
         ))
     }
 
     /// Returns the IDs of the members that are running, and the reports of those that gave one.
-    fn survey(&self, members: &[Peer]) -> (Vec<u64>, Vec<MemberReport>) {
+    fn survey(&self, members: &[Peer]) -> (Vec<MemberId>, Vec<MemberReport>) {
         let urls =
             members.iter().flat_map(|peer| peer.urls.iter().map(|url| (peer.id, url.clone())));
-        let (ids, urls): (Vec<u64>, Vec<String>) = urls.unzip();
+        let (ids, urls): (Vec<MemberId>, Vec<String>) = urls.unzip();
         let mut running = Vec::new();
         let mut reports = Vec::new();
         for (reply, id) in self.dialer.peer_ports.ask(&urls).into_iter().zip(ids) {
@@ -194,8 +198,8 @@ impl Replacement<'_> {
     fn check_cluster(&self, cluster: ClusterId, reports: &[MemberReport]) -> Result<Option<Loss>> {
         let dir = self.member.dir;
         let mark = dir.read::<Fence>()?;
-        let expected = ClusterId(mark.as_ref().map_or(self.ids.cluster_id, |mark| mark.by));
-        if cluster.0 == self.ids.cluster_id {
+        let expected = mark.as_ref().map_or(self.ids.cluster, |mark| mark.by);
+        if cluster == self.ids.cluster {
             ensure!(
                 mark.is_none(),
                 "the peer belongs to cluster {cluster}, which cluster {expected} has replaced"
@@ -206,8 +210,8 @@ impl Replacement<'_> {
         let own = self.member.examine()?.context("the member has started: stop it first")?;
         let winner = reports
             .iter()
-            .find(|one| one.cluster == cluster.0 && lost_writes::has_replaced(one, &own));
-        let fence = winner.map(Fence::of).or(mark.filter(|mark| mark.by == cluster.0));
+            .find(|one| one.cluster == cluster && lost_writes::has_replaced(one, &own));
+        let fence = winner.map(Fence::of).or(mark.filter(|mark| mark.by == cluster));
         let fence = fence.with_context(|| {
             format!(
                 "the peer belongs to cluster {cluster}, which is not known to have replaced cluster \
@@ -236,14 +240,14 @@ impl Replacement<'_> {
                 .downcast_ref::<client::error::Error>()
                 .is_some_and(|error| error.is(Error::TooManyLearners))
         };
-        let learner = members.iter().find(|peer| peer.is_learner && peer.id != self.ids.node_id);
+        let learner = members.iter().find(|peer| peer.is_learner && peer.id != self.ids.member);
         match (added, learner) {
             (Err(error), Some(learner)) if is_limit(&error) => bail!(
                 "{error}: first start learner {}, and promote it with `{}`",
                 learner.label(),
                 source.etcdctl.member("promote", learner.id)
             ),
-            (added, _) => Ok(Peer { id: added?.member.unwrap_or_default().id, ..new }),
+            (added, _) => Ok(Peer { id: MemberId(added?.member.unwrap_or_default().id), ..new }),
         }
     }
 }
@@ -252,7 +256,7 @@ fn list_members(source: &Source) -> Result<Vec<Peer>> {
     let client = source.client.with_timeout(RESPONSE_LIMIT);
     let list = source.call(client.member_list(MemberListRequest { linearizable: true }))?;
     let peers = list.members.into_iter().map(|listed| Peer {
-        id: listed.id,
+        id: MemberId(listed.id),
         name: listed.name,
         urls: listed.peer_urls,
         is_learner: listed.is_learner,
@@ -270,7 +274,7 @@ fn check_version(source: &Source, old: MemberId) -> Result<()> {
         "the peer runs etcd {version}, whose snapshots lack the v2 API keys: try a peer that \
          runs oxetcd, or remove this member with `{}`, and add it again with an empty data \
          directory",
-        source.etcdctl.member("remove", old.0)
+        source.etcdctl.member("remove", old)
     );
     Ok(())
 }

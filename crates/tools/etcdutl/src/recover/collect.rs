@@ -14,7 +14,7 @@ use repair::{
 
 use super::Recover;
 use crate::{
-    member_dir::MemberDir,
+    member_dir::{Ids, MemberDir},
     peer_query::{PeerQuery, Reply},
 };
 
@@ -33,7 +33,7 @@ pub(super) struct Found {
     /// One for each member. Never empty.
     pub(super) states: Vec<MemberReport>,
     /// The data dirs by member.
-    pub(super) dirs: BTreeMap<u64, DataDir>,
+    pub(super) dirs: BTreeMap<MemberId, DataDir>,
     /// Data dirs of a cluster that this one has replaced.
     pub(super) superseded: Vec<(DataDir, MemberReport)>,
     /// The markers of those of `dirs` that are superseded.
@@ -41,7 +41,7 @@ pub(super) struct Found {
     /// The members that were left out because their cluster is to be overruled.
     pub(super) overruled: Vec<MemberReport>,
     /// The corrupt rows of stopped members, with what a recovery would do about each.
-    pub(super) corrupt_rows: BTreeMap<u64, Vec<String>>,
+    pub(super) corrupt_rows: BTreeMap<MemberId, Vec<String>>,
     /// URLs at which something listens that has not reported its Raft state, each with the reason.
     pub(super) unclear: Vec<(String, Unclear)>,
     /// Every member that was ever mentioned, for its name.
@@ -49,23 +49,23 @@ pub(super) struct Found {
 }
 
 impl Found {
-    pub(super) fn cluster(&self) -> u64 {
+    pub(super) fn cluster(&self) -> ClusterId {
         self.states[0].cluster
     }
 
-    pub(super) fn state_of(&self, id: u64) -> Option<&MemberReport> {
+    pub(super) fn state_of(&self, id: MemberId) -> Option<&MemberReport> {
         self.states.iter().find(|one| one.member == id)
     }
 
-    pub(super) fn label(&self, id: u64) -> String {
+    pub(super) fn label(&self, id: MemberId) -> String {
         let named = self.known.iter().find(|peer| peer.id == id && !peer.name.is_empty());
-        named.map_or_else(|| MemberId(id).to_string(), Peer::label)
+        named.map_or_else(|| id.to_string(), Peer::label)
     }
 
     /// Returns the member with this name or ID; none for an empty text.
-    pub(super) fn named(&self, text: &str) -> Result<Option<u64>> {
+    pub(super) fn named(&self, text: &str) -> Result<Option<MemberId>> {
         let mut ids = self.states.iter().map(|one| one.member);
-        let id = ids.find(|id| self.label(*id) == text || MemberId(*id).to_string() == text);
+        let id = ids.find(|id| self.label(*id) == text || id.to_string() == text);
         ensure!(id.is_some() || text.is_empty(), "--from: member {text:?} was not found");
         Ok(id)
     }
@@ -175,23 +175,22 @@ pub(super) fn collect(config: &Recover, peers: &PeerQuery) -> Result<Found> {
         let is_marked =
             local.iter().any(|(.., mark)| mark.as_ref().is_some_and(|m| m.by == overruled));
         let is_seen = found.states.iter().any(|one| one.cluster == overruled);
-        let id = ClusterId(overruled);
-        if let Some((dir, ..)) = local.iter().find(|(_, ids, ..)| ids.cluster_id == overruled) {
+        if let Some((dir, ..)) = local.iter().find(|(_, ids, ..)| ids.cluster == overruled) {
             bail!(
-                "--overrule: the WAL in {} belongs to cluster {id} itself: to undo its recovery, \
+                "--overrule: the WAL in {} belongs to cluster {overruled} itself: to undo its recovery, \
                  first put back the member directory and any separate WAL directory from before it",
                 dir.wal().display()
             );
         }
         if !is_marked && !is_seen {
             let successor = found.states.iter().find(|one| one.supersedes(overruled));
-            match successor.map(|one| ClusterId(one.cluster)) {
+            match successor.map(|one| one.cluster) {
                 Some(by) => bail!(
-                    "--overrule: cluster {id} has already been replaced by cluster {by}, and \
+                    "--overrule: cluster {overruled} has already been replaced by cluster {by}, and \
                      nothing was changed"
                 ),
                 None => bail!(
-                    "--overrule: cluster {id} is not known to have replaced this member's cluster"
+                    "--overrule: cluster {overruled} is not known to have replaced this member's cluster"
                 ),
             }
         }
@@ -200,9 +199,9 @@ pub(super) fn collect(config: &Recover, peers: &PeerQuery) -> Result<Found> {
     }
 
     let all = std::mem::take(&mut found.states);
-    let report = |ids: &api::walpb::Metadata| {
-        let cluster = ids.cluster_id;
-        let member = ids.node_id;
+    let report = |ids: &Ids| {
+        let cluster = ids.cluster;
+        let member = ids.member;
         let own = all.iter().find(|one| (one.cluster, one.member) == (cluster, member));
         own.cloned().unwrap_or(MemberReport { cluster, member, ..MemberReport::default() })
     };
@@ -216,30 +215,29 @@ pub(super) fn collect(config: &Recover, peers: &PeerQuery) -> Result<Found> {
 
     for (dir, ids, is_in_use, mark) in local {
         let path = dir.root().display();
-        let id = MemberId(ids.node_id);
+        let id = ids.member;
         let own = report(&ids);
         if found.states.iter().any(|other| yields_to(&own, other)) {
             found.superseded.push((dir.clone(), own));
             continue;
         }
 
-        let actual = ClusterId(ids.cluster_id);
-        let wanted = ClusterId(cluster);
-        ensure!(actual == wanted, "{path} belongs to cluster {actual}, not to {wanted}");
+        let actual = ids.cluster;
+        ensure!(actual == cluster, "{path} belongs to cluster {actual}, not to {cluster}");
         if let Some(mark @ Fence { by, .. }) = mark {
             ensure!(
                 config.force || config.overrule.is_some(),
                 "the cluster of {path} has already been recovered as cluster {0}, which did not \
                  respond: once it is running, join it with `{1}`; or, to continue from this \
                  member's data and stop that cluster for good, run `{2}`",
-                ClusterId(by),
+                by,
                 dir.command("rebuild --replace"),
-                config.command(dir, &format!("recover --overrule {}", ClusterId(by)))
+                config.command(dir, &format!("recover --overrule {by}"))
             );
             found.marks.push(mark);
         }
 
-        let Some(reported) = found.state_of(id.0) else {
+        let Some(reported) = found.state_of(id) else {
             bail!(
                 "a member is running on {path} but did not report its Raft state: specify the \
                  peer certificates (--cacert, --cert, --key) or its peer URL (--peer-urls), or \
@@ -249,7 +247,7 @@ pub(super) fn collect(config: &Recover, peers: &PeerQuery) -> Result<Found> {
         let is_copy = !is_in_use && reported.is_running();
         ensure!(!is_copy, "member {id} is running with a data directory other than {path}");
         ensure!(
-            found.dirs.insert(id.0, dir.clone()).is_none(),
+            found.dirs.insert(id, dir.clone()).is_none(),
             "two of the data directories belong to member {id}; specify only one"
         );
     }

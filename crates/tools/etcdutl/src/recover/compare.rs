@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use api::ids::{ClusterId, RaftIndex, Term};
+use api::ids::RaftIndex;
 use backup::{
     catalog::Catalog,
     lineage::RecoveryPoint,
@@ -69,7 +69,7 @@ impl Comparison {
         };
         let highest = revisions::highest(&catalog);
 
-        let cluster = ClusterId(plan.order.cluster);
+        let cluster = plan.order.cluster;
         let restorable = catalog.timelines.iter().filter(|(_, it)| !it.full_backups.is_empty());
         let timelines: Vec<Timeline> = restorable.map(|(timeline, _)| *timeline).collect();
         let own = Vec::from_iter(timelines.iter().copied().filter(|it| it.cluster == cluster));
@@ -154,9 +154,9 @@ fn end_beyond(
 ) -> Option<RaftIndex> {
     let revision = catalog.last_revision(timeline);
     let point = RecoveryPoint {
-        index: RaftIndex(plan.order.last.index),
-        term: Term(plan.order.last.term),
-        committed: RaftIndex(plan.certain),
+        index: plan.order.last.index,
+        term: plan.order.last.term,
+        committed: plan.certain,
         revision: survivor_revision,
     };
 

@@ -86,14 +86,14 @@ impl Proposal {
 fn explain(found: &Found, config: &Recover, why: Refusal) -> anyhow::Error {
     let unconverted = found.states.iter().find(|one| one.fault == Some(Fault::Unopened));
     let id = match &why {
-        Refusal::CorruptRows(id) => Some(id.0),
+        Refusal::CorruptRows(id) => Some(*id),
         Refusal::NoSurvivor | Refusal::Unfit(_) => unconverted.map(|one| one.member),
         _ => None,
     };
 
     match (id.and_then(|id| found.dirs.get(&id)), why) {
         (Some(dir), Refusal::CorruptRows(id)) => {
-            let name = found.label(id.0);
+            let name = found.label(id);
             let refusal = format!("{name} has corrupt rows, and no intact member was found");
             let salvage = config.command(dir, "recover --drop-corrupt-rows");
             anyhow!(dir.without_backend(refusal, Some(&salvage)))

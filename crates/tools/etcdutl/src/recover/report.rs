@@ -23,14 +23,14 @@ const HEADINGS: [&str; 9] =
 /// Shows every member, found or not, and below them what is wrong with each.
 pub(super) fn table(found: &Found) -> String {
     let members = plan::members(&found.states);
-    let row = |id: u64, rest: [String; 6]| {
+    let row = |id: MemberId, rest: [String; 6]| {
         let role = match members.iter().find(|peer| peer.id == id) {
             Some(peer) if peer.is_learner => "learner",
             Some(_) => "voter",
             None if found.states.iter().any(|one| one.removed.contains(&id)) => "removed",
             None => "",
         };
-        [&[found.label(id), MemberId(id).to_string(), role.to_owned()][..], &rest].concat()
+        [&[found.label(id), id.to_string(), role.to_owned()][..], &rest].concat()
     };
 
     let mut rows: Vec<_> = found.states.iter().map(|one| row(one.member, cells(one))).collect();
@@ -68,9 +68,9 @@ fn cells(one: &MemberReport) -> [String; 6] {
     let last = one.last.unwrap_or_default();
     [
         state.to_owned(),
-        number(last.term),
-        number(last.index),
-        number(one.commit),
+        number(last.term.0),
+        number(last.index.0),
+        number(one.commit.0),
         number(one.revision.unsigned_abs()),
         match one.fault {
             None => "intact",
@@ -100,10 +100,10 @@ pub(super) fn plan(found: &Found, proposal: &Proposal) -> String {
     let mut text = format!(
         "Plan: {name} becomes the only member of a new cluster, which rejects all other \
          members of cluster {}.\nKept: its entire Raft log, up to entry {last}.\n",
-        ClusterId(plan.order.cluster)
+        plan.order.cluster
     );
     if last > plan.certain {
-        let first = plan.certain + 1;
+        let first = plan.certain.next();
         text += &format!(
             "  Entries {first} to {last} will be applied, although their clients may not have \
              received a response.\n"
@@ -120,7 +120,7 @@ pub(super) fn plan(found: &Found, proposal: &Proposal) -> String {
 
     if !plan.order.unheard.is_empty() {
         let names: Vec<String> = plan.order.unheard.iter().map(|id| found.label(*id)).collect();
-        let which = match plan.order.overrule.map(ClusterId) {
+        let which = match plan.order.overrule {
             Some(cluster) => format!("those that have not joined cluster {cluster}"),
             None => "those members".to_owned(),
         };
@@ -155,16 +155,14 @@ fn overruled(order: &plan::Order, name: &str) -> String {
     let mut text = String::new();
     if let Some(cluster) = order.overrule {
         text += &format!(
-            "Lost: every write that cluster {} has accepted since its recovery. Its members stop \
-             as soon as they reach {name}.\n",
-            ClusterId(cluster)
+            "Lost: every write that cluster {cluster} has accepted since its recovery. Its members stop \
+             as soon as they reach {name}.\n"
         );
     }
     for cluster in &order.skipped {
         text += &format!(
-            "Lost: also every write of cluster {}, which another recovery created. Its members stop \
-             too. Check that the data of {name} is not an older copy than the one that you want.\n",
-            ClusterId(*cluster)
+            "Lost: also every write of cluster {cluster}, which another recovery created. Its members stop \
+             too. Check that the data of {name} is not an older copy than the one that you want.\n"
         );
     }
     if order.overrule.is_some() {
@@ -174,7 +172,7 @@ fn overruled(order: &plan::Order, name: &str) -> String {
 }
 
 /// Returns a line with the repair that avoids a loss which a member's corrupt backend causes.
-fn repair_first(found: &Found, id: u64) -> Option<String> {
+fn repair_first(found: &Found, id: MemberId) -> Option<String> {
     let one = found.state_of(id)?;
     if one.last.is_none() || !matches!(one.fault, Some(Fault::Rows(_) | Fault::Files(_))) {
         return None;
@@ -243,8 +241,7 @@ pub(super) fn done(
     let mut text = format!(
         "Recovered: {name} is now the only member of cluster {}, at revision {}. {state}\n\
          Its old data is in {aside}. Delete it after you have verified the cluster.\n",
-        ClusterId(new.cluster),
-        new.revision
+        new.cluster, new.revision
     );
     if !dropped.is_empty() {
         text += "Corrupt rows, which are also listed in member/oxetcd.dropped-rows:\n";
@@ -268,12 +265,12 @@ pub(super) fn done(
 
 /// Describes how members rejoin whose writes the plan has given up. It could not name those of a
 /// member that was down and never joined the overruled cluster.
-pub(super) fn after_overrule(dir: &DataDir, overruled: u64) -> String {
+pub(super) fn after_overrule(dir: &DataDir, overruled: ClusterId) -> String {
     format!(
         "However, a member with writes that this cluster lacks does not rejoin by itself. Stop each \
          one that had joined cluster {}, and run `{}` with its paths. For any other, first list \
          those writes with `{}`.\n",
-        ClusterId(overruled),
+        overruled,
         dir.command("rebuild --replace --discard-writes"),
         dir.command("lost-writes")
     )
@@ -299,6 +296,6 @@ pub(super) fn rejoining(
          without them: {}\n  To keep them, and give up the recovered cluster's writes instead: {}\n",
         dir.command("lost-writes"),
         dir.command("rebuild --replace --discard-writes"),
-        config.command(dir, &format!("recover --overrule {}", ClusterId(fence.by)))
+        config.command(dir, &format!("recover --overrule {}", fence.by))
     )
 }

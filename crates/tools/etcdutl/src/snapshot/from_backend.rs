@@ -9,6 +9,7 @@ use std::{
     sync::Arc,
 };
 
+use api::ids::RaftIndex;
 use backend::{
     Backend,
     engine::{self, DATA_NAME, LmdbBackend, LmdbOptions},
@@ -149,7 +150,7 @@ fn apply_tail(file: &Path, copy: &Arc<dyn Backend>) -> Result<Result<Tail, Gap>,
     let wal = dir.wal().display();
     let (applied, _) = schema::read_consistent(&*copy.read()?)?.unwrap_or_default();
     let (log, corruption) = read_log(&dir, applied);
-    let (first, last) = log.as_ref().map_or((0, 0), |log| (log.first, log.last.index));
+    let (first, last) = log.as_ref().map_or((0, 0), |log| (log.first.0, log.last.index.0));
     let log = log.map_err(tail::Error::from);
 
     match (log.and_then(|log| tail::commit(copy, &log, Until::Committed)), corruption) {
@@ -163,7 +164,7 @@ fn apply_tail(file: &Path, copy: &Arc<dyn Backend>) -> Result<Result<Tail, Gap>,
         })),
         (Err(error @ (tail::Error::Open(_) | tail::Error::Backend(_))), _) => Err(error.into()),
         (Err(tail::Error::BackendBehind(applied)), _) => {
-            let mut loss = format!("The gap is from Raft index {} to {last}", applied + 1);
+            let mut loss = format!("The gap is from Raft index {} to {last}", applied.next());
             let pending = dir.snap().join(format!("{first:016x}.snap.db"));
             if pending.exists() {
                 loss += &format!(
@@ -186,7 +187,7 @@ fn apply_tail(file: &Path, copy: &Arc<dyn Backend>) -> Result<Result<Tail, Gap>,
 /// returns the error in the rest.
 fn read_log(
     dir: &DataDir,
-    applied: api::ids::RaftIndex,
+    applied: RaftIndex,
 ) -> (Result<Log<'static>, wal::Error>, Option<wal::Error>) {
     match Log::read(&OsFs, dir.wal()) {
         Ok(log) => (Ok(log), None),

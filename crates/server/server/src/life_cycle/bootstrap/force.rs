@@ -85,7 +85,12 @@ fn committed_state(
 ) -> (u64, Membership) {
     let mut members = members.clone();
     for entry in entries.iter().filter(|entry| entry.index > applied.0) {
-        if !repair::readers::tail::is_committed(entry.index, commit, &members, own) {
+        if !repair::readers::tail::is_committed(
+            RaftIndex(entry.index),
+            RaftIndex(commit),
+            &members,
+            own,
+        ) {
             break;
         }
         members.replay(entry, |_| false);

@@ -12,7 +12,7 @@ use api::{
     ids::{RaftIndex, Term},
     raftpb::{Entry, EntryType},
 };
-use repair::readers::tail::term_conflict;
+use repair::{readers::tail::term_conflict, reports::Position};
 use wal::{Keep, Wal};
 
 use crate::settings::Settings;
@@ -95,18 +95,20 @@ fn has_unused_wal(settings: &Settings, applied: u64) -> bool {
 }
 
 fn conflict(pair: Pair<'_>, restore: Restore) -> Option<String> {
-    let (RaftIndex(applied), _) = pair.applied;
+    let (RaftIndex(applied), term) = pair.applied;
     let is_request =
         |entry: &Entry| entry.r#type() == EntryType::EntryNormal && !entry.data.is_empty();
     let (before, after) =
         pair.entries.split_at(pair.entries.partition_point(|it| it.index <= applied));
 
     let (index, logged) =
-        before.last().map_or((pair.start.0.0, pair.start.1.0), |it| (it.index, it.term));
+        before.last().map_or(pair.start, |it| (RaftIndex(it.index), Term(it.term)));
     // A committed entry never changes its term.
-    let evidence = term_conflict(pair.applied, logged, pair.snapshot + 1..=pair.commit);
-    if index == applied && evidence.is_some() {
-        return evidence;
+    if index.0 == applied
+        && (pair.snapshot + 1..=pair.commit).contains(&applied)
+        && let Some(conflict) = term_conflict(Position { index, term }, logged)
+    {
+        return Some(conflict.to_string());
     }
 
     // Entries are left out only if they fill megabytes, which takes requests.

@@ -111,11 +111,11 @@ impl Running for Driver<Handle> {
     async fn view(&self) -> View {
         let handle = &self.phase;
         let members = handle.shared().membership().clone();
-        let mut connected: Vec<u64> = members.members().map(|member| member.id.0).collect();
+        let mut connected: Vec<MemberId> = members.members().map(|member| member.id).collect();
         if connected.is_empty() {
             connected.extend(self.local.dir.roster().iter().map(|peer| peer.id));
         }
-        connected.retain(|id| handle.status.active_since(MemberId(*id)).is_some());
+        connected.retain(|id| handle.status.active_since(*id).is_some());
         let (stage, service) = *self.local.standing.lock();
         let mut has_lost_log = false;
         handle.monitoring.note(|findings| has_lost_log = findings.has_lost_log);

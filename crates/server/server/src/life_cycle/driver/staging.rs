@@ -38,7 +38,7 @@ pub(super) fn replace(locked: (Staged, Held), new: Replacement) -> Result<String
         staged.write(&StandingNote(Standing::at(stage)))?;
     }
     let label = make_room(&staged, new.aside)?;
-    let ids = Metadata { node_id: new.member, cluster_id: new.cluster };
+    let ids = Metadata { node_id: new.member.0, cluster_id: new.cluster.0 };
     staged.replace_with_empty(&ids, &Roster(new.roster), label)
 }
 

@@ -89,9 +89,9 @@ pub(crate) async fn before_raft(
 ) {
     let applied = parts.machine.shared().membership().clone();
     let log = &parts.recovered;
-    let members = outdated::at_end_of_log(&applied, log.applied.0, &log.entries);
-    let cluster = parts.cluster.0;
-    let member = parts.member.0;
+    let members = outdated::at_end_of_log(&applied, log.applied, &log.entries);
+    let cluster = parts.cluster;
+    let member = parts.member;
     // A corrupt row is reported by the scrub, and leaves the record empty.
     let recoveries =
         parts.backend.read().and_then(|tx| repair::readers::record::load(&*tx, cluster));
@@ -145,8 +145,8 @@ impl Starting for Driver<Stopped<'_>> {
     type Lock = Arc<Held>;
     type Recovered = Recovered;
 
-    async fn random_id(&self) -> u64 {
-        staging::random_id()
+    async fn random_id(&self) -> MemberId {
+        MemberId(staging::random_id())
     }
 
     async fn show(&self, own: &MemberReport, activity: Activity) {
@@ -198,8 +198,8 @@ impl Starting for Driver<Stopped<'_>> {
         let dir = &self.local.dir;
         let ids = Wal::owner(&*self.phase.settings.fs, dir.wal()).unwrap_or_default();
         MemberReport {
-            cluster: ids.cluster_id,
-            member: ids.node_id,
+            cluster: ClusterId(ids.cluster_id),
+            member: MemberId(ids.node_id),
             members: dir.roster(),
             fault: self.has::<OutdatedNote>().then(outdated::fault),
             stage: dir.read::<StandingNote>().ok().flatten().unwrap_or_default().0.stage,
@@ -246,7 +246,7 @@ impl Starting for Driver<Stopped<'_>> {
     }
 
     async fn replace(&self, staged: (Staged, Held), new: Replacement) -> Result<(), String> {
-        let id = MemberId(new.member);
+        let id = new.member;
         let aside = blocking(move || staging::replace(staged, new)).await?;
         if aside.is_empty() {
             tracing::info!("local-member-id" = %id, "created the data dir; joining as a new member");
@@ -295,8 +295,8 @@ impl Starting for Driver<Stopped<'_>> {
     async fn commit(&self, recovered: Recovered) -> Result<MemberReport, String> {
         let (new, aside) = blocking(move || recovered.commit()).await?;
         tracing::warn!(
-            "cluster-id" = %ClusterId(new.cluster),
-            "local-member-id" = %MemberId(new.member),
+            "cluster-id" = %new.cluster,
+            "local-member-id" = %new.member,
             revision = new.revision,
             "old-data" = aside,
             "recovered as a new cluster of one member"

@@ -44,7 +44,7 @@ pub(crate) fn export_if_due(handle: &Handle, files: &Files, seen: Option<Version
         Ok(done) => tracing::info!(
             "target-version" = %release,
             bytes = done.bytes,
-            "consistent-index" = done.tail.applied,
+            "consistent-index" = done.tail.applied.0,
             "former-store" = export::EXPORTED_NAME,
             "exported the data dir for etcd"
         ),

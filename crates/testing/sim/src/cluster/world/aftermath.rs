@@ -105,12 +105,12 @@ impl World {
                 && current.iter().any(|peer| Some(peer) == one.own())
         });
         let hosts = left.into_iter().map(|(report, disk)| {
-            let identity = self.slots[&report.member].identity.clone();
+            let identity = self.slots[&report.member.0].identity.clone();
             let name = format!("m{}", report.member);
             let peer = Peer { name, ..report.own().expect("it is a member").clone() };
             let volume = Volume {
-                cluster: report.cluster,
-                member: report.member,
+                cluster: report.cluster.0,
+                member: report.member.0,
                 founders: identity.founders.clone(),
                 disk: Some(disk),
                 roster: report.members,

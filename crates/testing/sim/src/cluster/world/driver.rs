@@ -20,6 +20,7 @@ use ::repair::{
     reports::{MemberReport, Stage},
     rules::{admission::Route, advice::Advice, healing::Request, plan::Order, survey::Caller},
 };
+use api::ids::MemberId;
 use raft_node::Input;
 
 use super::server::{Server, Volume};
@@ -190,8 +191,10 @@ pub(super) fn has_quorum(site: &dyn Site, at: usize) -> bool {
         let members = site.server(leader).members();
         let voters = || members.iter().filter(|peer| !peer.is_learner);
         let own = site.server(leader).ids().1;
-        let present = voters().filter(|it| it.id == own || site.is_connected(leader, it.id));
-        members.iter().any(|peer| peer.id == member) && present.count() > voters().count() / 2
+        let present =
+            voters().filter(|it| it.id == MemberId(own) || site.is_connected(leader, it.id.0));
+        members.iter().any(|peer| peer.id == MemberId(member))
+            && present.count() > voters().count() / 2
     };
     let leads = |it: &usize| site.server(*it).leads() && site.server(*it).ids().0 == cluster;
     site.server(at).live().is_some() && site.reachable(at).into_iter().filter(leads).any(is_quorum)

@@ -122,7 +122,7 @@ impl Site for World {
         let members = live.shared().membership().clone();
         // The server does a linearizable read first, so a leader that has not applied the member's
         // addition does not respond.
-        let old = MemberId(request.member);
+        let old = request.member;
         let is_known = members.member(old).is_some() || members.is_removed(old);
         if !is_known || !self.are_connected(leader, leader) {
             return Ok(None);

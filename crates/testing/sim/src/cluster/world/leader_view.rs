@@ -14,14 +14,14 @@ pub(super) fn leader_view(
     let status = node.status();
     let contact = |peer: PeerProgress| Contact {
         id: peer.id,
-        matched: peer.matched.0,
+        matched: peer.matched,
         silent_ms: 0,
         health: health(peer.id),
     };
     View {
         leader: status.id,
         members: members.clone(),
-        commit: status.positions.committed.0,
+        commit: status.positions.committed,
         contacts: node.peers().into_iter().map(contact).collect(),
         ..View::default()
     }

@@ -16,7 +16,6 @@ use ::repair::{
 };
 use api::{
     etcdserverpb::InternalRaftRequest,
-    ids::{ClusterId, MemberId},
     raftpb::{Entry, EntryType},
 };
 use backend::mem::MemBackend;
@@ -74,13 +73,13 @@ impl World {
                 continue;
             }
             let new = self.recover_from(&plan, disk, rng.random())?;
-            if !clusters.insert(new.cluster) {
+            if !clusters.insert(new.cluster.0) {
                 return fail(
                     Check::ClusterIds,
                     format!("two clusters accept writes under the id {}", new.cluster),
                 );
             }
-            if !new.supersedes(CLUSTER.0) || new.members.len() != 1 || new.fault.is_some() {
+            if !new.supersedes(CLUSTER) || new.members.len() != 1 || new.fault.is_some() {
                 return Err(failed(format!("it has made {new:?}")));
             }
             self.count("recoveries");
@@ -99,9 +98,9 @@ impl World {
             .map_err(|failure| failure.at(format!("{plan:?}")))?;
 
         let identity = Identity {
-            member: MemberId(plan.order.new_member),
-            cluster: ClusterId(plan.order.new_cluster),
-            ..self.slots[&plan.order.survivor.id].identity.clone()
+            member: plan.order.new_member,
+            cluster: plan.order.new_cluster,
+            ..self.slots[&plan.order.survivor.id.0].identity.clone()
         };
         let mut live = Live::start(identity, disk.after_crash(Some(seed)), seed)?;
         commit_an_entry(&mut live)?;
@@ -113,11 +112,11 @@ impl World {
     fn check_loss(&self, plan: &Plan, log: &Log, store: MemBackend) -> Result<(), Failure> {
         let entries = entries_of(log)?;
         let kept: Vec<&Entry> =
-            self.history.entries().take(log.first as usize).chain(&entries).collect();
+            self.history.entries().take(log.first.0 as usize).chain(&entries).collect();
         let common =
             self.history.entries().zip(&kept).take_while(|(one, other)| one == *other).count();
         let committed = self.history.committed();
-        let promised = if plan.loses_nothing() { committed } else { plan.certain.min(committed) };
+        let promised = if plan.loses_nothing() { committed } else { plan.certain.0.min(committed) };
         if (common as u64) < promised {
             return fail(Check::RecoveryLoss, format!("{common} of {promised} entries are kept"));
         }

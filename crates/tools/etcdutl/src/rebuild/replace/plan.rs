@@ -9,7 +9,7 @@ pub(super) struct Evidence {
     pub(super) old: MemberId,
     /// The membership, as a quorum has confirmed it.
     pub(super) members: Vec<Peer>,
-    pub(super) running: Vec<u64>,
+    pub(super) running: Vec<MemberId>,
     /// The old member, as its data dir knows it.
     pub(super) recorded: Option<Peer>,
     /// The writes that are given up, if the cluster was recovered without the old member.
@@ -19,11 +19,11 @@ pub(super) struct Evidence {
 impl Evidence {
     /// Returns the old member, unless it has been removed.
     pub(super) fn listed(&self) -> Option<&Peer> {
-        self.members.iter().find(|peer| peer.id == self.old.0)
+        self.members.iter().find(|peer| peer.id == self.old)
     }
 
     pub(super) fn others(&self) -> impl Iterator<Item = &Peer> {
-        self.members.iter().filter(|peer| peer.id != self.old.0)
+        self.members.iter().filter(|peer| peer.id != self.old)
     }
 }
 
@@ -60,7 +60,7 @@ impl Plan {
         // A member has a name once it has started.
         match evidence.others().find(|peer| peer.is_at(&urls)) {
             Some(added) if added.name.is_empty() => return Ok(Plan::Resume(added.clone())),
-            Some(started) => return Err(Refusal::Replaced { old, new: MemberId(started.id) }),
+            Some(started) => return Err(Refusal::Replaced { old, new: started.id }),
             None => {}
         }
 
@@ -83,7 +83,12 @@ mod tests {
     use super::*;
 
     fn peer(id: u64) -> Peer {
-        Peer { id, name: id.to_string(), urls: vec![id.to_string()], is_learner: false }
+        Peer {
+            id: MemberId(id),
+            name: id.to_string(),
+            urls: vec![id.to_string()],
+            is_learner: false,
+        }
     }
 
     #[test]
@@ -96,7 +101,7 @@ mod tests {
         let new = Peer { urls: peer(1).urls, is_learner: true, ..Peer::default() };
         assert_eq!(Plan::make(&evidence, &[]), Ok(Plan::Add(new.clone())));
 
-        let added = Peer { id: 9, ..new };
+        let added = Peer { id: MemberId(9), ..new };
         evidence.members.push(added.clone());
         assert_eq!(Plan::make(&evidence, &[]), Ok(Plan::Resume(added)));
 

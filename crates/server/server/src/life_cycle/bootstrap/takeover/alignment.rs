@@ -6,6 +6,7 @@
 //! short gap. The WAL can be older than the database, as after a careless restore. Or etcd has run
 //! with another WAL, and the two have different entries. This module does no I/O.
 
+use api::ids::{RaftIndex, Term};
 use repair::reports::Position;
 
 /// The most entries that a crashed etcd is assumed to have applied before they were in its WAL.
@@ -29,7 +30,7 @@ pub(super) struct Evidence {
     /// The WAL's entry at that index, or its last one if it ends earlier.
     pub(super) logged: Position,
     /// The commit index in the WAL.
-    pub(super) commit: u64,
+    pub(super) commit: RaftIndex,
     pub(super) swap: Swap,
     /// Whether the database lists no other member.
     pub(super) is_only_member: bool,
@@ -71,7 +72,7 @@ impl Evidence {
 
     /// A crash leaves a short gap. Continuing from the database also needs the term of its entry.
     fn may_be_crash(&self) -> bool {
-        self.applied.term > 0 && self.applied.index - self.logged.index <= CRASH_GAP_MAX
+        self.applied.term > Term(0) && self.applied.index.0 - self.logged.index.0 <= CRASH_GAP_MAX
     }
 }
 
@@ -84,9 +85,9 @@ mod tests {
     /// Returns the evidence of a database at [`APPLIED`], and a WAL that lacks `gap` entries.
     fn files(applied_term: u64, gap: u64, logged_term: u64, commit: u64) -> Evidence {
         Evidence {
-            applied: Position { index: APPLIED, term: applied_term },
-            logged: Position { index: APPLIED - gap, term: logged_term },
-            commit,
+            applied: Position { index: RaftIndex(APPLIED), term: Term(applied_term) },
+            logged: Position { index: RaftIndex(APPLIED - gap), term: Term(logged_term) },
+            commit: RaftIndex(commit),
             swap: Swap::No,
             is_only_member: false,
         }

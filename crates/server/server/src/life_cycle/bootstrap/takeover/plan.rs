@@ -70,13 +70,13 @@ impl Plan {
         let wal = EtcdWal::read(settings)?;
         let member = MemberId(wal.log.metadata.node_id);
         let cluster = ClusterId(wal.log.metadata.cluster_id);
-        let snapshot_index = wal.newest.index;
+        let snapshot_index = RaftIndex(wal.newest.index);
         let (stored, applied) = choose_database(snap_dir, adoption, stored, &wal.newest)?;
 
         let evidence = Evidence {
             applied,
             logged: wal.position_up_to(applied.index),
-            commit: wal.log.hard_state.commit,
+            commit: RaftIndex(wal.log.hard_state.commit),
             swap: find_swap(settings, snap_dir, applied.index),
             is_only_member: stored.members.is_only(member),
         };
@@ -87,7 +87,7 @@ impl Plan {
             stored.members.clone()
         } else {
             let entries = raft_log.outline.entries(&*settings.fs, &settings.wal_dir, RaftIndex(0));
-            members_at(&stored.members, &raft_log.snapshot, entries, applied.index)?
+            members_at(&stored.members, &raft_log.snapshot, entries, applied.index.0)?
         };
         if gap == Some(GapRepair::LowerIndex) {
             check_lowering(&members, member, &evidence)?;
@@ -101,10 +101,10 @@ impl Plan {
         let mut corrections = members.corrections(&stored.members);
         log_correction(&stored.members, &members);
         if stored.applied.is_some() {
-            corrections.extend(meta::put_consistent(RaftIndex(start.index), Term(start.term)));
+            corrections.extend(meta::put_consistent(start.index, start.term));
         }
         if evidence.swap != Swap::No {
-            corrections.extend(reversible::own_settings(settings, RaftIndex(applied.index)));
+            corrections.extend(reversible::own_settings(settings, applied.index));
         }
         let release = stored.reversible_to(settings, snap_dir);
         Ok(Plan { member, cluster, raft_log, corrections, release, gap })
@@ -143,11 +143,11 @@ impl EtcdWal {
     }
 
     /// Returns the entry at `index`, or the last one if the WAL ends earlier.
-    fn position_up_to(&self, index: u64) -> Position {
+    fn position_up_to(&self, index: RaftIndex) -> Position {
         let (last, _) = self.log.outline.last();
-        let index = last.min(RaftIndex(index));
-        let term = self.log.outline.term(index).map_or(self.newest.term, |term| term.0);
-        Position { index: index.0, term }
+        let index = last.min(index);
+        let term = self.log.outline.term(index).unwrap_or(Term(self.newest.term));
+        Position { index, term }
     }
 }
 
@@ -160,8 +160,8 @@ fn choose_database(
     db: Stored,
     newest: &walpb::Snapshot,
 ) -> Result<(Stored, Position)> {
-    let (RaftIndex(index), Term(term)) = db.applied.unwrap_or_default();
-    if index >= newest.index {
+    let (index, term) = db.applied.unwrap_or_default();
+    if index >= RaftIndex(newest.index) {
         return Ok((db, Position { index, term }));
     }
     let received = peers::received_path(snap_dir, RaftIndex(newest.index));
@@ -177,10 +177,10 @@ fn choose_database(
     DbSum::verify(&vfs::os::OsFs, &received)?;
     let stored = Stored::read(&received)?;
     adoption.replace_source(received)?;
-    Ok((stored, Position { index: newest.index, term: newest.term }))
+    Ok((stored, Position { index: RaftIndex(newest.index), term: Term(newest.term) }))
 }
 
-fn find_swap(settings: &Settings, snap_dir: &Path, applied: u64) -> Swap {
+fn find_swap(settings: &Settings, snap_dir: &Path, applied: RaftIndex) -> Swap {
     if !settings.dir().is_reversible() || !snap_dir.join(EXPORTED_NAME).is_dir() {
         return Swap::No;
     }
@@ -201,7 +201,7 @@ fn starting_point(evidence: &Evidence) -> Option<(Position, Option<GapRepair>)> 
     match evidence.alignment() {
         Alignment::Aligned => Some((logged, None)),
         Alignment::Crashed => {
-            let repair = GapRepair::RecordSnapshot(RaftIndex(applied.index), Term(applied.term));
+            let repair = GapRepair::RecordSnapshot(applied.index, applied.term);
             Some((applied, Some(repair)))
         }
         Alignment::WalOutdated => Some((logged, Some(GapRepair::LowerIndex))),
@@ -244,8 +244,8 @@ fn check_lowering(members: &Membership, member: MemberId, evidence: &Evidence) -
          and add it again"
     );
     tracing::warn!(
-        "consistent-index" = applied,
-        "wal-last-index" = evidence.logged.index,
+        "consistent-index" = applied.0,
+        "wal-last-index" = evidence.logged.index.0,
         "the consistent index is ahead of the WAL; lowering it, since this is the only member"
     );
     Ok(())
@@ -260,7 +260,7 @@ mod tests {
 
     #[test]
     fn the_member_continues_at_the_wals_entry_unless_etcd_has_crashed() {
-        let at = |index, term| Position { index, term };
+        let at = |index, term| Position { index: RaftIndex(index), term: Term(term) };
         for (applied, logged, swap, expected) in [
             // The WAL supplies a term that etcd 3.4 has not recorded.
             (at(9, 0), at(9, 3), Swap::No, Some((at(9, 3), None))),
@@ -268,7 +268,8 @@ mod tests {
             (at(9, 3), at(7, 2), Swap::Yes, Some((at(9, 3), RECORD))),
             (at(9, 3), at(9, 3), Swap::WithOtherWal, None),
         ] {
-            let evidence = Evidence { applied, logged, commit: 7, swap, is_only_member: false };
+            let evidence =
+                Evidence { applied, logged, commit: RaftIndex(7), swap, is_only_member: false };
             assert_eq!(starting_point(&evidence), expected, "{evidence:?}");
         }
     }

@@ -69,7 +69,7 @@ impl Aftermath {
     pub(super) fn boot(&mut self, at: usize) {
         let list = self.hosts.iter().map(|host| host.peer.clone()).collect();
         let Peer { name, urls, .. } = self.hosts[at].peer.clone();
-        let founds = Some(CLUSTER.0);
+        let founds = Some(CLUSTER);
         let flags = Flags { name, urls, list, founds, heals: true, ..Flags::default() };
         self.hosts[at].server.boot(flags, Program::member, self.round * ROUND_MS);
     }
@@ -80,7 +80,7 @@ impl Aftermath {
             return Ok(Vec::new());
         };
         let log = Log::read(&disk.fs, &wal_dir()).map_err(failed)?;
-        let before = self.logs[cluster].iter().take(log.first as usize).cloned();
+        let before = self.logs[cluster].iter().take(log.first.0 as usize).cloned();
         Ok(before.chain(entries_of(&log)?.into_iter().map(|entry| entry.data)).collect())
     }
 
@@ -103,8 +103,8 @@ impl Aftermath {
     fn note_recovery(&mut self, at: usize, order: &Order) -> Result<(), Failure> {
         let mut kept = self.held(at)?;
         kept.push(Bytes::new());
-        self.logs.insert(order.new_cluster, kept);
-        self.had_data.insert((order.new_cluster, order.new_member));
+        self.logs.insert(order.new_cluster.0, kept);
+        self.had_data.insert((order.new_cluster.0, order.new_member.0));
         Ok(())
     }
 }
@@ -133,7 +133,7 @@ impl Site for Aftermath {
 
     fn send(&mut self, at: usize, route: Route, request: Request) -> Result<Option<u64>, Failure> {
         let leads =
-            |to: &usize| self.server(*to).leads() && self.server(*to).ids().0 == request.cluster;
+            |to: &usize| self.server(*to).leads() && self.server(*to).ids().0 == request.cluster.0;
         let Some(leader) = self.reachable(at).into_iter().find(leads) else { return Ok(None) };
         let live = self.server(leader).live().expect("it leads");
         let status = live.consensus.node().status();

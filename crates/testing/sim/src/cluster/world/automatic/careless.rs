@@ -8,7 +8,6 @@ use ::repair::{
     reports::{MemberReport, Peer, Service},
     rules::healing,
 };
-use api::ids::MemberId;
 use rand::Rng;
 
 use super::{Installation, PODS, list::ordinal, operator::Fault, pod::Pod};
@@ -84,7 +83,7 @@ impl Installation {
             return Ok(());
         }
         self.note("pods return from an earlier recovery", 3);
-        if self.pods[0].ids().0 != second.cluster || self.pods[0].service() != Service::Serving {
+        if self.pods[0].ids().0 != second.cluster.0 || self.pods[0].service() != Service::Serving {
             return fail(Check::QuorumServes, "the leftover of a recovery stops a serving cluster");
         }
         Ok(())
@@ -156,12 +155,12 @@ impl Installation {
         let state = |pod: &Pod| pod.live().map(|live| (live.term(), live.applied()));
         let has_all = |peer: &Peer| {
             let other = &self.pods[ordinal(&peer.urls)];
-            other.ids() == (now.cluster, peer.id)
+            other.ids() == (now.cluster.0, peer.id.0)
                 && other.service() == Service::Serving
                 && state(other) == state(own)
                 && has_applied_all(&other.report())
         };
-        own.ids() == (then.cluster, then.member)
+        own.ids() == (then.cluster.0, then.member.0)
             && (&now.members, &now.removed) == (&then.members, &then.removed)
             && now.members.iter().all(has_all)
     }
@@ -199,7 +198,7 @@ impl Installation {
             let has_moved = |it: &Peer| ordinal(&it.urls) < self.size && self.is_unlisted(it);
             if let Some(moved) = pod.members().into_iter().find(has_moved) {
                 self.note("pods at a former address are removed", ordinal(&moved.urls));
-                self.change(leader, healing::removal(MemberId(moved.id)))?;
+                self.change(leader, healing::removal(moved.id))?;
             }
         }
         Ok(())

@@ -54,7 +54,7 @@ fn keys(pod: &Pod) -> Vec<KeyValue> {
 }
 
 fn voters(pod: &Pod) -> Vec<u64> {
-    pod.members().iter().filter(|peer| !peer.is_learner).map(|peer| peer.id).collect()
+    pod.members().iter().filter(|peer| !peer.is_learner).map(|peer| peer.id.0).collect()
 }
 
 impl Installation {
@@ -95,12 +95,12 @@ impl Installation {
     }
 
     pub(super) fn observe_recovery(&mut self, order: &Order) {
-        let old = &self.clusters[&order.cluster];
-        let was_removed = !old.voters.contains(&order.survivor.id);
+        let old = &self.clusters[&order.cluster.0];
+        let was_removed = !old.voters.contains(&order.survivor.id.0);
         let since = if was_removed { old.last_commit } else { self.round };
-        let recoveries = [&old.recoveries[..], &[(order.new_cluster, since)]].concat();
+        let recoveries = [&old.recoveries[..], &[(order.new_cluster.0, since)]].concat();
         let new = Cluster { root: old.root, recoveries, ..Cluster::default() };
-        self.clusters.insert(order.new_cluster, new);
+        self.clusters.insert(order.new_cluster.0, new);
     }
 
     pub(super) fn check_founding(&mut self, pod: usize, root: u64) -> Result<(), Failure> {
@@ -189,7 +189,7 @@ impl Installation {
         let rival = seen.iter().find(|it| it.peer.name == rival);
         let to = rival.and_then(|it| it.report.as_ref()).expect("the rival has responded");
         let ours = own.voters().count();
-        let theirs = self.clusters[&to.cluster].most_voters;
+        let theirs = self.clusters[&to.cluster.0].most_voters;
         if own.has_served && theirs < ours {
             let what = format!("a serving cluster of {ours} voters stops for one of {theirs}");
             return fail(Check::QuorumServes, what);

@@ -7,7 +7,10 @@ use ::repair::rules::{
     leader::{Health, View},
     resize,
 };
-use api::raftpb::ConfChange;
+use api::{
+    ids::{ClusterId, MemberId},
+    raftpb::ConfChange,
+};
 use raft_node::Input;
 
 use super::{Installation, PODS, ROUND_MS};
@@ -45,7 +48,12 @@ impl Installation {
         member: u64,
     ) -> Option<u64> {
         let to = (0..PODS).find(|to| self.leads(*to, cluster) && self.reaches(from, *to))?;
-        let request = Request { cluster, member, urls: self.peer(from).urls, dry_run: false };
+        let request = Request {
+            cluster: ClusterId(cluster),
+            member: MemberId(member),
+            urls: self.peer(from).urls,
+            dry_run: false,
+        };
         let id = self.id();
         let arrives = self.soon();
         let is_reading = false;
@@ -68,7 +76,7 @@ impl Installation {
         for _ in 0..self.calls.len() {
             let call = self.calls.remove(0);
             let Call { id, to, arrives, .. } = call;
-            if !self.leads(to, call.request.cluster) || arrives + CALL_ROUNDS < self.round {
+            if !self.leads(to, call.request.cluster.0) || arrives + CALL_ROUNDS < self.round {
                 self.respond(&call, None);
             } else if call.is_confirmed && self.pods[to].process.locked_until <= self.round {
                 let response = self.lead(&call)?;
@@ -97,7 +105,7 @@ impl Installation {
         let process = &self.pods[pod].process;
         let live = self.pods[pod].live().expect("it leads");
         let mut view = leader_view(live.consensus.node(), &live.shared().membership(), |id| {
-            let to = self.connected(pod, (request.cluster, id.0)).filter(|to| *to < PODS)?;
+            let to = self.connected(pod, (request.cluster.0, id.0)).filter(|to| *to < PODS)?;
             Health::of(id, &self.pods[to].report())
         });
         for contact in &mut view.contacts {

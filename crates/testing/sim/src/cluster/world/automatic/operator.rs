@@ -8,7 +8,7 @@ use ::repair::{
         resize::{self, Step},
     },
 };
-use api::ids::Term;
+use api::ids::{ClusterId, Term};
 use raft_node::Input;
 use rand::{Rng, rngs::StdRng};
 
@@ -143,8 +143,8 @@ impl Installation {
         let mut reports: Vec<MemberReport> = reports.filter(|it| !it.members.is_empty()).collect();
         // As the command does, it prefers a member that runs Raft to one that only has data.
         let best = reports.iter().max_by_key(|it| (it.service, it.is_running()));
-        let cluster = best.map_or(0, |best| best.cluster);
-        reports.retain(|it| it.cluster == cluster);
+        let cluster = best.map_or(0, |best| best.cluster.0);
+        reports.retain(|it| it.cluster == ClusterId(cluster));
         let dry_run = !resize::surplus(&self.list(size).parsed(), &reports).is_empty();
         self.note("pods are to be resized", size);
         self.resize = Some(Resize {

@@ -112,7 +112,7 @@ impl fmt::Display for Pod {
         }
         for peer in &own.members {
             let role = if peer.is_learner { "(learner)" } else { "" };
-            write!(f, " {}={:x}{role}", ordinal(&peer.urls), peer.id)?;
+            write!(f, " {}={}{role}", ordinal(&peer.urls), peer.id)?;
         }
         write!(f, "; {:?}", self.server.process.advice)
     }

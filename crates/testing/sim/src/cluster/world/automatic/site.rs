@@ -89,7 +89,7 @@ impl Installation {
             to.is_some_and(|to| self.pods[to].server.knows_removed(id))
         };
         let rejecting: Vec<u64> =
-            members.iter().map(|it| it.id).chain([id]).filter(rejects).collect();
+            members.iter().map(|it| it.id.0).chain([id]).filter(rejects).collect();
         let now_ms = self.now_ms();
         let live = self.pods[pod].server.process.live.as_mut().expect("it runs");
         for peer in rejecting {
@@ -132,7 +132,7 @@ impl Installation {
         let known = if members.is_empty() { &volume.roster } else { &members };
         to < PODS
             && self.reaches(from, to)
-            && known.iter().any(|peer| peer.id != volume.member && peer.is_at(&urls))
+            && known.iter().any(|peer| peer.id != MemberId(volume.member) && peer.is_at(&urls))
     }
 
     /// Every sender runs oxetcd, and has a report for as long as it calls.
@@ -208,9 +208,9 @@ impl Site for Installation {
             return fail(Check::Assertion, format!("intact pod {at} asks to {route:?}"));
         }
         if !request.dry_run {
-            return Ok(self.call(at, Route::Admit(route), request.cluster, request.member));
+            return Ok(self.call(at, Route::Admit(route), request.cluster.0, request.member.0));
         }
-        let has_leader = self.reachable(at).into_iter().any(|to| self.leads(to, request.cluster));
+        let has_leader = self.reachable(at).into_iter().any(|to| self.leads(to, request.cluster.0));
         let call = has_leader.then(|| self.id());
         if let Some(call) = call {
             self.pods[at].server.respond(call, Some(Decision::Proceed), 0);
@@ -236,7 +236,7 @@ impl Site for Installation {
             }
             Change::Joins(new) => self.observe_join(at, new)?,
             Change::Recovers(order) => {
-                self.note("pods recover", format!("{at} as {:x}", order.new_cluster));
+                self.note("pods recover", format!("{at} as {}", order.new_cluster));
                 self.observe_recovery(order);
             }
             Change::Declines => self.note("pods withdraw a recovery", at),
@@ -279,7 +279,10 @@ impl Site for Installation {
         let others = (0..PODS).filter(|from| *from != at && !is_peer(self.pods[*from].ids()));
         others
             .filter(|from| self.calls_address(*from, at))
-            .map(|from| Caller { cluster: self.pods[from].ids().0, urls: self.peer(from).urls })
+            .map(|from| Caller {
+                cluster: ClusterId(self.pods[from].ids().0),
+                urls: self.peer(from).urls,
+            })
             .collect()
     }
 

@@ -8,6 +8,7 @@ use ::repair::{
         plan::{self, PlanOptions},
     },
 };
+use api::ids::ClusterId;
 use rand::Rng;
 
 use super::{Installation, list::ordinal, pod::Pod};
@@ -112,7 +113,7 @@ impl Installation {
             | Remedy::DropFenced => {
                 self.wipe(pod, "pods with old data are wiped");
             }
-            Remedy::ChooseWrites { by, .. } if self.runs(*by) => {
+            Remedy::ChooseWrites { by, .. } if self.runs(by.0) => {
                 self.wipe(pod, "pods with writes that a recovery lost are wiped");
             }
             Remedy::RestoreQuorum
@@ -141,8 +142,8 @@ impl Installation {
                     }
                 }
             }
-            Remedy::ChooseWrites { by, .. } | Remedy::Overrule(by) if !self.runs(*by) => {
-                self.overrule(pod, *by);
+            Remedy::ChooseWrites { by, .. } | Remedy::Overrule(by) if !self.runs(by.0) => {
+                self.overrule(pod, by.0);
             }
             Remedy::StartOver { .. } => self.keep_only(None, "pods start over"),
             Remedy::ChooseCluster(_) => {
@@ -201,7 +202,7 @@ impl Installation {
         let found: Vec<_> = ours.map(Pod::report).collect();
         let options = PlanOptions {
             now_ms: self.now_ms(),
-            overrule: Some(by),
+            overrule: Some(ClusterId(by)),
             force: true,
             ..PlanOptions::default()
         };

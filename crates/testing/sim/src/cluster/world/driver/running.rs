@@ -28,11 +28,11 @@ fn view(site: &dyn Site, at: usize) -> View {
     let server = site.server(at);
     let (cluster, member) = server.ids();
     let members = server.live().expect("it runs").shared().membership().clone();
-    let mut connected: Vec<u64> = members.members().map(|member| member.id.0).collect();
+    let mut connected: Vec<MemberId> = members.members().map(|member| member.id).collect();
     if connected.is_empty() {
         connected.extend(server.volume.iter().flat_map(|it| &it.roster).map(|peer| peer.id));
     }
-    connected.retain(|id| *id != member && site.is_connected(at, *id));
+    connected.retain(|id| id.0 != member && site.is_connected(at, id.0));
     View {
         cluster: ClusterId(cluster),
         member: MemberId(member),

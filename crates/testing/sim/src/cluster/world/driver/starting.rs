@@ -8,7 +8,7 @@ use ::repair::{
     rules::{advice::Advice, fence::Fence, outdated, plan::Order},
 };
 use api::{
-    ids::{ClusterId, MemberId},
+    ids::{ClusterId, MemberId, RaftIndex},
     raftpb::Entry,
 };
 use membership::{Member, Membership};
@@ -30,8 +30,8 @@ use crate::{
 fn brief_report(server: &Server) -> MemberReport {
     let Some(volume) = &server.volume else { return MemberReport::default() };
     MemberReport {
-        cluster: volume.cluster,
-        member: volume.member,
+        cluster: ClusterId(volume.cluster),
+        member: MemberId(volume.member),
         members: volume.roster.clone(),
         fault: volume.notes.outdated.as_ref().map(|_| outdated::fault()),
         stage: volume.notes.standing.stage,
@@ -75,7 +75,7 @@ fn recover(site: &dyn Site, at: usize, order: &Order) -> Result<Option<Volume>, 
     let disk = Some(refound_copy(order, disk, &site.identity(at).tuning)?.1);
     let cluster = order.new_cluster;
     let member = order.new_member;
-    Ok(Some(Volume { cluster, member, disk, ..Volume::default() }))
+    Ok(Some(Volume { cluster: cluster.0, member: member.0, disk, ..Volume::default() }))
 }
 
 /// Opens a server's data. Returns its report, and the membership at the end of its Raft log.
@@ -93,8 +93,10 @@ fn open(site: &mut dyn Site, at: usize) -> Result<Option<(MemberReport, Membersh
     let live = Live::start(identity, volume.disk.take().expect("Raft does not run"), seed)?;
     let applied = live.applied().0;
     let log = Log::read(&live.workers.env.disk.fs, &wal_dir()).map_err(failed)?;
-    let entries: Vec<Entry> = log.entries(applied).collect::<Result<_, _>>().map_err(failed)?;
-    let members = outdated::at_end_of_log(&live.shared().membership(), applied, &entries);
+    let entries: Vec<Entry> =
+        log.entries(RaftIndex(applied)).collect::<Result<_, _>>().map_err(failed)?;
+    let members =
+        outdated::at_end_of_log(&live.shared().membership(), RaftIndex(applied), &entries);
     let own = live.report();
     server.process.opened = Some(Box::new(live));
     Ok(Some((own, members)))
@@ -126,8 +128,8 @@ impl Starting for Driver {
     type Lock = ();
     type Recovered = (Order, Volume);
 
-    async fn random_id(&self) -> u64 {
-        self.once(false, |site, _| Ok(site.id())).await
+    async fn random_id(&self) -> MemberId {
+        MemberId(self.once(false, |site, _| Ok(site.id())).await)
     }
 
     async fn show(&self, own: &MemberReport, activity: Activity) {
@@ -216,7 +218,7 @@ impl Starting for Driver {
     }
 
     async fn replace(&self, (): (), new: Replacement) -> Result<(), String> {
-        let empty = empty_volume(new.cluster, new.member, new.stage.unwrap_or_default());
+        let empty = empty_volume(new.cluster.0, new.member.0, new.stage.unwrap_or_default());
         let volume = Volume { roster: new.roster, origin: new.origin, ..empty };
         self.once(true, |site, at| {
             site.observe(at, Change::Joins(&volume))?;
