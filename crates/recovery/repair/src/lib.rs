@@ -19,6 +19,9 @@
 //! - A member that holds writes that the recovered cluster lacks never rejoins automatically.
 //! - A corrupt member is removed only while intact voters form a quorum without it, and one at a
 //!   time.
+//!
+//! Each is asserted where it is decided, as far as one decision shows it. An assertion that a
+//! report, an order or a disk could fail runs only in debug builds and in the simulator.
 
 #![forbid(unsafe_code)]
 

@@ -223,6 +223,7 @@ pub(super) async fn rejoin(
             host.log(Event::Rejoining(&format!("{cause}; this member {loss}")));
         }
 
+        assert!(loss.is_none(), "a member with writes that the winner lacks never rejoins");
         let application = apply_to_winner(host, own, &mark, new_id).await;
         match application.attempt(host).await? {
             Outcome::Replaced => return Ok(OPEN),

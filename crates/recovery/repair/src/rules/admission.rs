@@ -55,7 +55,20 @@ pub fn decide(view: &View, route: Route, request: &Request) -> Step {
         Route::Return => join(view, request, true),
         Route::Promote => promote(view, request.member),
     };
+
     let step = next.and_then(|next| guard(view, next));
+    if let Ok(Step::Propose(change)) = &step {
+        assert!(
+            keeps_quorum(view, change) || is_on(Mutant::HealingCostsQuorum),
+            "a member is removed only while intact voters form a quorum without it"
+        );
+    }
+
+    fn keeps_quorum(view: &View, change: &ConfChange) -> bool {
+        let staying = view.healthy_voters().filter(|voter| voter.id.0 != change.node_id);
+        change.r#type() != ConfChangeType::ConfChangeRemoveNode
+            || 2 * staying.count() > view.members.voters().count()
+    }
     step.unwrap_or_else(|why| Step::Respond(Decision::Wait(why.to_string())))
 }
 

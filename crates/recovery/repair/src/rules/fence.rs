@@ -97,6 +97,12 @@ pub fn yields_to(own: &MemberReport, other: &MemberReport) -> bool {
         return false;
     }
 
+    let yields = loses_to(own, other);
+    debug_assert!(!(yields && loses_to(other, own)), "of two clusters, at most one yields");
+    yields
+}
+
+fn loses_to(own: &MemberReport, other: &MemberReport) -> bool {
     let overrules = |one: &MemberReport, other: &MemberReport| {
         overrules_origin(one, other) || one.supersedes(other.cluster)
     };

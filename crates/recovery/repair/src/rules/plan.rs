@@ -106,6 +106,17 @@ impl Plan {
     pub fn loses_nothing(&self) -> bool {
         self.ahead.is_empty() && self.order.unheard.is_empty() && !self.salvages
     }
+
+    fn assert_reports_losses(&self, found: &[MemberReport]) {
+        let Order { last, impostors, .. } = &self.order;
+        for one in found.iter().filter(|one| !impostors.contains(&one.member)) {
+            let is_kept = one.last <= Some(*last) && one.commit <= last.index;
+            assert!(
+                is_kept || self.ahead.iter().any(|(id, _)| *id == one.member),
+                "a plan names every member whose entries it loses"
+            );
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -178,6 +189,16 @@ fn impostors(found: &[MemberReport]) -> Vec<MemberId> {
 /// with the lowest ID is chosen. `salt` is random, so that no two recoveries create the same
 /// cluster ID, not even from copies of one data dir.
 pub fn plan(found: &[MemberReport], options: PlanOptions, salt: u64) -> Result<Plan, Refusal> {
+    let made = decide(found, options, salt);
+    debug_assert!(
+        BTreeSet::from_iter(found.iter().map(|one| one.member)).len() < found.len()
+            || made == decide(&Vec::from_iter(found.iter().rev().cloned()), options, salt),
+        "a plan does not depend on the order of the reports"
+    );
+    made.inspect(|plan| plan.assert_reports_losses(found))
+}
+
+fn decide(found: &[MemberReport], options: PlanOptions, salt: u64) -> Result<Plan, Refusal> {
     let mut found = found.to_vec();
     found.sort_by_key(|one| one.member);
     let impostors = impostors(&found);

@@ -70,6 +70,10 @@ pub fn recreate(
     let applied = machine.applied();
     let end = if is_on(Mutant::RecoveryDropsTail) { old.commit } else { old.last.index };
     tail::apply(&mut machine, old, Until::Index(end), Some(&*copy))?;
+    debug_assert!(
+        machine.applied() == order.last.index || is_on(Mutant::RecoveryDropsTail),
+        "a recovery keeps the survivor's entire Raft log"
+    );
 
     let at = (old.last.index.next(), Term(old.term.0 + 1));
     let mut recoveries = record::load(&*copy.read()?, order.cluster)?;
@@ -84,6 +88,10 @@ pub fn recreate(
     ops.extend(start.map(schema::meta::put_scheduled_compact));
     ops.extend(schema::meta::put_consistent(at.0, at.1));
     copy.commit(&ops)?;
+    debug_assert!(
+        is_new_cluster(order, &shared, &*copy),
+        "a recovered cluster has a new ID, one member and a record"
+    );
 
     let metadata = walpb::Metadata { node_id: order.new_member.0, cluster_id: order.new_cluster.0 };
     let mut log = Wal::create(new.fs.clone(), new.wal_dir, &metadata, new.options)?;
@@ -149,6 +157,16 @@ fn term_ends(log: &Log, committed: RaftIndex) -> Vec<Position> {
     entries
         .filter(|at| log.position(at.index.next()).is_none_or(|next| next.term != at.term))
         .collect()
+}
+
+/// Checks the result of an order. A row that cannot be read is the disk's fault, and passes.
+fn is_new_cluster(order: &Order, shared: &Shared, backend: &dyn Backend) -> bool {
+    let recorded = backend.read().and_then(|tx| record::load(&*tx, order.new_cluster));
+    let members = shared.membership();
+    (order.new_cluster != order.cluster || is_on(Mutant::RecoveryKeepsId))
+        && members.is_only(order.new_member)
+        && members.is_removed(MemberId(order.cluster.0))
+        && !recorded.is_ok_and(|all| all.is_empty())
 }
 
 fn replace_members(order: &Order, shared: &Shared) -> Vec<Op> {

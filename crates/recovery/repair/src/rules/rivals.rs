@@ -102,6 +102,13 @@ pub(crate) fn judge(own: &MemberReport, others: &[Seen], callers: &[Seen]) -> Op
 
         let name = &seen.peer.name;
         if is_established || (other.service, rank(other)) > (own.service, rank(own)) {
+            let is_no_smaller = other.voters().count() >= own.voters().count();
+            assert!(
+                !has_served(own)
+                    || other.service == Service::Serving && is_no_smaller
+                    || is_on(Mutant::QuorumYields),
+                "a cluster that has served stops only for a serving rival that is no smaller"
+            );
             return Some(Review::Leave(Hold::Rival(name.clone())));
         }
         // Both are about to serve. The rival may have asked too early to see this member.
