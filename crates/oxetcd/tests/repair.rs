@@ -381,3 +381,11 @@ fn a_rebuild_of_a_reversible_member_does_not_reuse_its_database_for_etcd() {
     eventually(&member, "etcdctl get a", "kept");
     eventually(&member, "etcdctl doctor", "etcd 3.5 can start");
 }
+
+#[test]
+fn a_member_that_was_killed_before_it_wrote_its_roster_finds_its_peer_in_the_wal() {
+    let [mut member, _peer] = pair(&FAST_ELECTIONS);
+    member.kill();
+    fs::remove_file(member.path("data/member/oxetcd.members")).unwrap();
+    check(&member, "etcdutl rebuild --data-dir data", true, "was rebuilt from a peer's snapshot");
+}

@@ -11,10 +11,12 @@ use std::{
 
 use anyhow::{Context, Result};
 use repair::{
+    readers::log::named_members,
     reports::Peer,
     rules::{fence::Fence, plan::Order},
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use vfs::os::OsFs;
 
 use crate::place::{At, DataDir, rename, sync, with_suffix};
 
@@ -67,6 +69,18 @@ impl DataDir {
     /// Returns the roster. It is only a hint, so a missing or corrupt file counts as empty.
     pub fn roster(&self) -> Vec<Peer> {
         self.read::<Roster>().ok().flatten().unwrap_or_default().0
+    }
+
+    /// Returns the members that a tool can ask. The roster follows the membership with a delay, so
+    /// the WAL completes one that has no peer yet.
+    pub fn known_members(&self) -> Vec<Peer> {
+        let mut known = self.roster();
+        if known.len() <= 1 {
+            let mut named = named_members(&OsFs, self.wal(), &self.snap()).unwrap_or_default();
+            named.retain(|peer| known.iter().all(|it| it.id != peer.id));
+            known.extend(named);
+        }
+        known
     }
 
     /// Returns whether the WAL is outside `member` and no member is known to have run in the data

@@ -133,7 +133,7 @@ pub(crate) fn list(
 
 /// Asks all known members for a cluster that has replaced that of `own`.
 fn ask_for_fence(dir: &DataDir, own: &MemberReport, peers: &PeerQuery) -> Option<Fence> {
-    let known = dir.roster().into_iter().chain(own.members.clone());
+    let known = dir.known_members().into_iter().chain(own.members.clone());
     let mut urls: Vec<String> = known.flat_map(|peer| peer.urls).collect();
     urls.extend(former_urls(&own.recoveries).cloned());
     urls.sort_unstable();

@@ -6,10 +6,11 @@ use api::{
     ids::{ClusterId, MemberId, RaftIndex, Term},
     walpb,
 };
+use membership::Membership;
 use vfs::Fs;
 use wal::{Keep, LogOutline, Wal};
 
-use crate::reports::Position;
+use crate::reports::{Peer, Position};
 
 /// The Raft log that a start would read from a WAL.
 pub struct Log<'a> {
@@ -62,4 +63,26 @@ impl<'a> Log<'a> {
     pub fn position(&self, index: RaftIndex) -> Option<Position> {
         self.outline.term(index).map(|term| Position { term, index })
     }
+}
+
+/// Returns the members that the newest snapshot and the later entries name, whether those are
+/// committed or not. A corrupt WAL is read up to its first unreadable record.
+pub fn named_members(
+    fs: &dyn Fs,
+    wal_dir: &Path,
+    snap_dir: &Path,
+) -> Result<Vec<Peer>, wal::Error> {
+    let log = Log::of(fs, wal_dir, &Wal::read_prefix(fs, wal_dir, RaftIndex(u64::MAX))?);
+    let mut members = Membership::new(log.cluster, usize::MAX);
+
+    if let Some(at) = log.position(log.first)
+        && let Ok(content) = fs.read(&snap_dir.join(wal::snap::name(at.term, at.index)))
+        && let Ok(snapshot) = wal::snap::decode(&content)
+    {
+        members = members.at_snapshot(&snapshot);
+    }
+    for entry in log.entries(log.first).map_while(Result::ok) {
+        members.replay(&entry, |_| true);
+    }
+    Ok(members.members().map(Peer::from).collect())
 }

@@ -96,7 +96,7 @@ impl<'a> Dialer<'a> {
         }
 
         let mark = self.config.dir.read::<Fence>()?.unwrap_or_default();
-        let others = self.config.dir.roster().into_iter().filter(|peer| peer.id != own);
+        let others = self.config.dir.known_members().into_iter().filter(|peer| peer.id != own);
         let mut queried: Vec<String> =
             others.flat_map(|peer| peer.urls).chain(mark.peer_urls).collect();
         queried.extend_from_slice(former);

@@ -135,7 +135,7 @@ impl Replacement<'_> {
         }
 
         let discarded = self.check_cluster(source.cluster, &reports)?;
-        let recorded = dir.roster().into_iter().find(|peer| peer.id == old);
+        let recorded = dir.known_members().into_iter().find(|peer| peer.id == old);
         Ok(Evidence { old, members, running, recorded, discarded })
     }
 

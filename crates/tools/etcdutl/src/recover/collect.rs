@@ -130,7 +130,7 @@ impl Found {
             Ok(rows) if !rows.is_empty() => {
                 // Some rows keep the backend from opening until they are dropped.
                 if own.members.is_empty() {
-                    own.members = member.dir.roster();
+                    own.members = member.dir.known_members();
                     own.fault =
                         Some(Fault::Rows(format!("{} backend rows are corrupt", rows.len())));
                 }
@@ -161,7 +161,7 @@ pub(super) fn collect(config: &Recover, peers: &PeerQuery) -> Result<Found> {
             dir.root().display(),
             config.command(dir, "recover")
         );
-        found.known.extend(dir.roster());
+        found.known.extend(dir.known_members());
         urls.extend(mark.iter().flat_map(|mark| mark.peer_urls.clone()));
         local.push((dir, ids, read.is_none(), mark));
         read.into_iter().for_each(|own| found.add(own));
