@@ -27,7 +27,8 @@ pub struct Flags {
     pub is_forced: bool,
     /// `--restore-from`, redacted.
     pub restore_from: String,
-    /// Whether the process follows a [`super::Stop`], as opposed to having been started by an operator.
+    /// Whether the process follows a [`super::Stop`], as opposed to having been started by an
+    /// operator.
     pub has_restarted: bool,
 }
 
