@@ -165,7 +165,10 @@ pub struct Sender {
 /// Raft would append another history to the member's own without noticing. Nothing is lost by this:
 /// a sole voter needs nobody, and a voter whose leader has been replaced soon has none. A learner
 /// holds no elections, so it would never find that out.
-pub fn ignores(members: &Membership, own: MemberId, has_leader: bool, sender: Sender) -> bool {
+///
+/// `leader` is 0 while the member has none. It is unknown too if it was added while the member was
+/// away, and only its messages can change that.
+pub fn ignores(members: &Membership, own: MemberId, leader: MemberId, sender: Sender) -> bool {
     if knows(members, sender.id) {
         return false;
     }
@@ -173,7 +176,8 @@ pub fn ignores(members: &Membership, own: MemberId, has_leader: bool, sender: Se
         // Without a report, only a heartbeat can show that this member has lost entries.
         return sender.reports;
     }
-    has_leader && members.voters().any(|voter| voter.id == own)
+    let has_other_leader = leader != MemberId(0) && leader != sender.id;
+    has_other_leader && members.voters().any(|voter| voter.id == own)
 }
 
 /// Returns the membership after all `entries` above `applied`, whether they are committed or not.

@@ -179,18 +179,24 @@ fn a_promotion_counts_as_soon_as_it_is_in_the_log() {
 
 #[test]
 fn only_a_learner_or_a_voter_without_a_leader_takes_messages_from_a_stranger() {
-    let ignores = |ids: &[u64], own, has_leader, id, reports| {
+    let ignores = |ids: &[u64], own, leader, id, reports| {
         let sender = Sender { id: MemberId(id), reports };
-        outdated::ignores(&membership(ids), MemberId(own), has_leader, sender)
+        outdated::ignores(&membership(ids), MemberId(own), MemberId(leader), sender)
     };
     for reports in [true, false] {
-        assert!(ignores(&[1, 2], 1, true, 3, reports));
-        assert!(!ignores(&[1, 2], 1, false, 3, reports));
-        assert!(!ignores(&[1, 6], 1, true, 6, reports));
-        assert!(!ignores(&[1, 6], 6, true, 3, reports));
-        assert!(!ignores(&[], 1, true, 3, reports));
-        assert_eq!(ignores(&[1, 6], 1, false, 3, reports), reports);
+        assert!(ignores(&[1, 2], 1, 1, 3, reports));
+        assert!(!ignores(&[1, 2], 1, 0, 3, reports));
+        assert!(!ignores(&[1, 6], 1, 1, 6, reports));
+        assert!(!ignores(&[1, 6], 6, 1, 3, reports));
+        assert!(!ignores(&[], 1, 1, 3, reports));
+        assert_eq!(ignores(&[1, 6], 1, 0, 3, reports), reports);
     }
+}
+
+#[test]
+fn a_voter_hears_a_leader_that_was_added_while_it_was_away() {
+    let leader = Sender { id: MemberId(3), reports: true };
+    assert!(!outdated::ignores(&membership(&[1, 2]), MemberId(1), leader.id, leader));
 }
 
 #[test]

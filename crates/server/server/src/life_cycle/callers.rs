@@ -116,7 +116,7 @@ pub(crate) fn screen<B>(
 ) -> Option<Response<Body>> {
     let is_ours = caller(request)?.cluster == handle.cluster();
     let from = MemberId(id(request, headers::SERVER_FROM)?);
-    let has_leader = handle.progress().leader() != MemberId(0);
+    let leader = handle.progress().leader();
     let members = handle.shared().membership();
     if is_ours && outdated::knows(&members, from) {
         return None;
@@ -125,6 +125,6 @@ pub(crate) fn screen<B>(
     let from = outdated::Sender { id: from, reports: local.callers.note(sender, request) };
     // The transport opens no stream to a stranger, so its messages arrive only in this way.
     let is_message = is_ours && request.method() == Method::POST;
-    (is_message && outdated::ignores(&members, handle.member(), has_leader, from))
+    (is_message && outdated::ignores(&members, handle.member(), leader, from))
         .then(|| go_error(StatusCode::SERVICE_UNAVAILABLE, "the sender is not a known member"))
 }

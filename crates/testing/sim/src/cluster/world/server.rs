@@ -128,8 +128,12 @@ impl Server {
         self.live().is_some_and(|it| it.workers.env.shared.membership().is_removed(MemberId(id)))
     }
 
+    pub(super) fn leader(&self) -> MemberId {
+        self.live().map_or(MemberId(0), |live| live.workers.env.leader)
+    }
+
     pub(super) fn has_leader(&self) -> bool {
-        self.live().is_some_and(|live| live.workers.env.leader.0 != 0)
+        self.leader() != MemberId(0)
     }
 
     pub(super) fn service(&self) -> Service {

@@ -141,7 +141,7 @@ impl Installation {
         let shared = pod.live().expect("it runs").shared();
         let own = MemberId(pod.ids().1);
         let sender = outdated::Sender { id: MemberId(sender), reports: true };
-        outdated::ignores(&shared.membership(), own, pod.server.has_leader(), sender)
+        outdated::ignores(&shared.membership(), own, pod.server.leader(), sender)
     }
 
     fn observe_join(&mut self, pod: usize, new: &Volume) -> Result<(), Failure> {
