@@ -9,10 +9,10 @@
 //!
 //! A driver runs these parts in order:
 //!
-//! 1. [`start`] makes the data dir fit to be opened, or fails with
-//! [`crate::rules::advice::Advice`]. 2. [`check_before_raft`] holds back a member whose data is a
-//! copy. 3. Beside Raft, [`Gate::run`] lets clients in, and [`monitor`] looks for a reason to stop.
-//! [`Gate::removed`] follows the member's removal, and [`accept_fence`] a peer's notice.
+//! 1. [`start`] makes the data dir fit to be opened, or fails with advice for the operator.
+//! 2. [`check_before_raft`] holds back a member whose data is a copy.
+//! 3. Beside Raft, [`Gate::run`] lets clients in, and [`monitor`] looks for a reason to stop.
+//!    [`Gate::removed`] follows the member's removal, and [`accept_fence`] a peer's notice.
 //!
 //! Directories are replaced only in the first part. The others return a [`Stop`], after which the
 //! driver stores its note and begins again with [`start`].
