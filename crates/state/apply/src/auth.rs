@@ -38,11 +38,13 @@ pub(crate) fn auth(
     if let Some(login) = &request.authenticate {
         return Some(authenticate(shared, login, at));
     }
+
     let changed = change(shared, request, at, out);
     let header = header(shared.store.revision());
     if let Some(changed) = changed {
         return Some(changed.map(|()| Response::AuthChange(header)).map_err(Into::into));
     }
+
     let auth = shared.auth();
     let response = if request.auth_status.is_some() {
         let enabled = auth.is_enabled();
@@ -99,10 +101,12 @@ fn change(
     if !is_change(request) {
         return None;
     }
+
     // Tokens are updated under this lock, so that no request sees a token of a deleted user.
     let mut store = shared.auth_mut();
     let auth = &mut *store;
     let ops = &mut out.ops;
+
     Some(if request.auth_enable.is_some() {
         auth.enable(ops).inspect(|()| shared.tokens().enable())
     } else if request.auth_disable.is_some() {

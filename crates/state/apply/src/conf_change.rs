@@ -17,41 +17,43 @@ pub(crate) fn conf_change(
     out: &mut Effects,
 ) -> Result<Response, ApplyError> {
     let mut membership = shared.membership_mut();
-    match membership.validate(&change) {
-        Ok(valid) => {
-            let id = MemberId(change.node_id);
-            let former = membership.member(id).cloned();
-            membership.apply(&valid, &mut out.ops);
-            v2::conf_changed(shared, &valid, out);
-            out.effects.push(Effect::ConfChange(change));
-            let kind = match valid {
-                Change::Add(_) => MemberChange::Added,
-                Change::Promote(_) => MemberChange::Promoted,
-                Change::Update { .. } => MemberChange::Updated,
-                Change::Remove(_) => MemberChange::Removed,
-            };
-            let member = membership.member(id).cloned().or(former);
-            out.effects.extend(member.map(|member| Effect::Member(kind, member)));
-            if valid == Change::Remove(local) {
-                out.effects.push(Effect::RemovedSelf);
-            }
-            let members: Vec<Member> = membership.members().cloned().collect();
-            Ok(Response::Members(members))
-        }
+    let id = MemberId(change.node_id);
+    let valid = match membership.validate(&change) {
+        Ok(valid) => valid,
         Err(Invalid::Refused(error)) => {
             if error == Error::MemberExist {
                 // In a database from etcd, the `members` bucket can be ahead of the consistent
                 // index. This is not a duplicate proposal, because a new member's ID depends on the
                 // time.
-                v2::member_added(shared, MemberId(change.node_id), out);
+                v2::member_added(shared, id, out);
             }
             out.effects.push(Effect::ConfChange(ConfChange { node_id: 0, ..change }));
-            Err(error.into())
+            return Err(error.into());
         }
         Err(Invalid::Malformed(reason)) => {
             panic!("apply: entry {index} is a malformed conf change: {reason}")
         }
+    };
+
+    let former = membership.member(id).cloned();
+    membership.apply(&valid, &mut out.ops);
+    v2::conf_changed(shared, &valid, out);
+    out.effects.push(Effect::ConfChange(change));
+
+    let kind = match valid {
+        Change::Add(_) => MemberChange::Added,
+        Change::Promote(_) => MemberChange::Promoted,
+        Change::Update { .. } => MemberChange::Updated,
+        Change::Remove(_) => MemberChange::Removed,
+    };
+    let member = membership.member(id).cloned().or(former);
+    out.effects.extend(member.map(|member| Effect::Member(kind, member)));
+    if valid == Change::Remove(local) {
+        out.effects.push(Effect::RemovedSelf);
     }
+
+    let members: Vec<Member> = membership.members().cloned().collect();
+    Ok(Response::Members(members))
 }
 
 /// Fails if a conf change is malformed, so that applying it would panic.

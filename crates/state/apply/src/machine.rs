@@ -183,6 +183,7 @@ impl StateMachine {
             self.applied
         );
         self.applied = index;
+
         let request_id = payload.request_id();
         let result = match payload {
             Payload::Request(request) => self.apply_request(request, index, context, &mut out),
@@ -196,6 +197,7 @@ impl StateMachine {
                 Ok(Response::Empty)
             }
         };
+
         if !std::mem::replace(&mut self.auth_revision_saved, true) {
             self.shared.auth_mut().save_first_revision(&mut out.ops);
         }
@@ -245,6 +247,7 @@ impl StateMachine {
     ) -> Result<Response, ApplyError> {
         let shared = &self.shared;
         let reads = || Reads::new(self.reads.clone());
+
         if let Some(set) = &request.cluster_version_set {
             Ok(cluster::set_version(shared, set, out))
         } else if let Some(set) = request.cluster_member_attr_set.take() {

@@ -33,6 +33,7 @@ pub(crate) fn apply(
         && request.prev_value.is_empty();
     let value = text::from_bytes(&request.val);
     let about_cluster = if is_bare_put { V2Put::read(&path, &value) } else { None };
+
     match about_cluster {
         Some(V2Put::Attributes { id, name, client_urls }) => {
             let attributes = membershippb::Attributes { name, client_urls };
@@ -49,19 +50,26 @@ pub(crate) fn apply(
             // A request without a time has no client waiting on this member, but watchers may still
             // see its event.
             let now = if request.time != 0 { request.time } else { context.unix_ns };
-            let mut store = shared.v2_mut();
-            match run(&mut store, request, &path, &value, now) {
-                Some(result) => {
-                    store.take_ops(&mut out.ops);
-                    result.map_or(Response::Empty, Response::V2)
-                }
-                None => {
-                    out.effects.push(Effect::UnknownRequest);
-                    Response::Empty
-                }
-            }
+            apply_to_store(&mut shared.v2_mut(), request, &path, &value, now, out)
         }
     }
+}
+
+fn apply_to_store(
+    store: &mut Store,
+    request: &V2Request,
+    path: &str,
+    value: &str,
+    now: i64,
+    out: &mut Effects,
+) -> Response {
+    let Some(result) = run(store, request, path, value, now) else {
+        out.effects.push(Effect::UnknownRequest);
+        return Response::Empty;
+    };
+
+    store.take_ops(&mut out.ops);
+    result.map_or(Response::Empty, Response::V2)
 }
 
 type EventResult = Result<std::sync::Arc<Event>, Error>;
@@ -80,12 +88,14 @@ fn run(
         // The membership cannot be changed this way.
         return None;
     }
+
     let expire = (request.expiration != 0).then_some(request.expiration);
     let ttl = Ttl { expire, refresh: request.refresh == Some(true), now };
     let prev_value = text::from_bytes(&request.prev_value);
     let compare = Compare { value: &prev_value, index: request.prev_index };
     let compares = !compare.value.is_empty() || compare.index != 0;
     let dir = request.dir;
+
     let result = match request.kind()? {
         V2Method::Post => store.create(&path, dir, value, true, ttl),
         V2Method::Put => match request.prev_exist {
@@ -187,6 +197,7 @@ fn replay(store: &mut Store, entry: &Entry) {
                 ConfChangeType::ConfChangeRemoveNode => removed(store, id),
             }
         }
+
         Ok(Payload::V2(request)) => {
             let path = v2store::clean(&text::from_bytes(&request.path));
             let value = text::from_bytes(&request.val);
@@ -195,6 +206,7 @@ fn replay(store: &mut Store, entry: &Entry) {
             }
             let _counted = run(store, &request, &path, &value, request.time);
         }
+
         Ok(Payload::Request(request)) if request.cluster_version_set.is_some() => {
             store.outside(Action::Set, "/0/version");
         }
@@ -204,6 +216,7 @@ fn replay(store: &mut Store, entry: &Entry) {
                 store.outside(Action::Set, &format!("/0/members/{id}/attributes"));
             }
         }
+
         Ok(Payload::Empty) | Err(_) => {}
     }
 }

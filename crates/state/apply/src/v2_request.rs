@@ -49,16 +49,19 @@ impl V2Request {
     pub fn to_entry(&self) -> Vec<u8> {
         let mut data = Vec::with_capacity(64 + self.path.len() + self.val.len());
         let out = &mut data;
+
         encoding::uint64::encode(1, &self.id, out);
         encoding::bytes::encode(2, &self.method, out);
         encoding::bytes::encode(3, &self.path, out);
         encoding::bytes::encode(4, &self.val, out);
         encoding::bool::encode(5, &self.dir, out);
+
         encoding::bytes::encode(6, &self.prev_value, out);
         encoding::uint64::encode(7, &self.prev_index, out);
         if let Some(prev_exist) = &self.prev_exist {
             encoding::bool::encode(8, prev_exist, out);
         }
+
         encoding::int64::encode(9, &self.expiration, out);
         // The wait and stream options never apply to a replicated request.
         encoding::bool::encode(10, &false, out);

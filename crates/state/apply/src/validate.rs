@@ -37,6 +37,7 @@ pub fn check_range_stream(request: &RangeRequest) -> Result<(), ApplyError> {
         let message = format!("RangeStream does not support {what}").into();
         Err(ApplyError::new(Code::Unimplemented, message))
     };
+
     let by_key = request.sort_target() == SortTarget::Key;
     let as_stored = match request.sort_order() {
         SortOrder::None => true,
@@ -46,6 +47,7 @@ pub fn check_range_stream(request: &RangeRequest) -> Result<(), ApplyError> {
     if !as_stored {
         return unsupported("custom sort orders");
     }
+
     let bounds = [
         request.min_mod_revision,
         request.max_mod_revision,

@@ -204,6 +204,7 @@ impl AuthStore {
         if !is_valid(permission) {
             return Err(ApiError::InvalidAuthManagement.into());
         }
+
         let mut role = self.known_role(role)?.clone();
         let held = &mut role.key_permission;
         let first = held.partition_point(|held| held.key < permission.key);
@@ -216,6 +217,7 @@ impl AuthStore {
                 order::sort_by_key(held);
             }
         }
+
         self.put_role(role, ops);
         self.commit_revision(ops);
         Ok(())

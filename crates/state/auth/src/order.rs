@@ -58,10 +58,12 @@ impl<T, F: Fn(&T, &T) -> bool> Sorter<'_, T, F> {
             if bad_pivots == 0 {
                 return self.heapsort(from, to);
             }
+
             if !balanced {
                 self.break_patterns(from, to);
                 bad_pivots -= 1;
             }
+
             let (mut pivot, swaps) = self.pivot(from, to);
             if swaps == DESCENDING_SWAPS {
                 self.items[from..to].reverse();
@@ -71,6 +73,7 @@ impl<T, F: Fn(&T, &T) -> bool> Sorter<'_, T, F> {
             if balanced && untouched && rising && self.nearly_sorted(from, to) {
                 return;
             }
+
             self.items.swap(from, pivot);
             // The pivot equals the element before the range, so the elements that equal it are
             // split off at once.
@@ -78,10 +81,13 @@ impl<T, F: Fn(&T, &T) -> bool> Sorter<'_, T, F> {
                 (from, _) = self.partition(from, to, |this, at| !this.less(from, at));
                 continue;
             }
+
             let (greater, in_place) = self.partition(from, to, |this, at| this.less(at, from));
             let middle = greater - 1;
             self.items.swap(from, middle);
             untouched = in_place;
+
+            // Only the shorter side recurses, which bounds the depth of the stack.
             let left = middle - from;
             let right = to - middle;
             balanced = left.min(right) >= length / 8;

@@ -181,6 +181,7 @@ impl Lessor {
         if self.leases.contains_key(&id) {
             return Err(Error::Exists);
         }
+
         let ttl = ttl_s.max(self.options.min_ttl_s);
         let mut lease = Lease::new(ttl, 0);
         if self.is_primary() {
@@ -189,6 +190,7 @@ impl Lessor {
             self.expiries.insert(lease.due, id);
         }
         self.leases.insert(id, lease);
+
         ops.push(put(id, ttl, 0));
         self.schedule_checkpoint(id, now);
         Ok(ttl)
@@ -277,6 +279,7 @@ impl Lessor {
         }
         self.demote();
         self.primary = Some(term);
+
         let start = now.saturating_add(extend_ms);
         let mut deadlines: Vec<(u64, LeaseId)> = self
             .leases
@@ -288,6 +291,7 @@ impl Lessor {
             .collect();
         deadlines.sort_unstable();
         pace(&mut deadlines);
+
         for (at, id) in &deadlines {
             let lease = self.leases.get_mut(id).expect("the deadlines were made from the leases");
             lease.expiry = *at;

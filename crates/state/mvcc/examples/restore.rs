@@ -44,20 +44,24 @@ fn main() -> Result<(), Box<dyn Error>> {
         std::fs::remove_dir_all(&dir)?;
     }
     println!("{keys} keys of {value_bytes} bytes in {}", dir.display());
+
     let starts_only = std::env::var_os("STARTS_ONLY").is_some();
     if !starts_only {
         index_alone(keys)?;
     }
+
     fill(&dir, keys, value_bytes)?;
     let backend = report("open the engine", || LmdbBackend::open(&dir, LmdbOptions::default()))?;
     let backend: Arc<dyn Backend> = Arc::new(backend);
     let Opened { store, .. } = report("open the store", || Store::open(backend.clone()))?;
     println!("  resident: {} MiB", resident_mib());
+
     reads(&store, keys)?;
     checkpoint(&store, &backend, &dir, keys)?;
     if starts_only {
         return Ok(());
     }
+
     compaction(&store, &*backend, keys, value_bytes)?;
     println!("  size: {:?}", backend.size()?);
     Ok(())
@@ -84,8 +88,10 @@ fn index_alone(keys: u64) -> Result<(), Box<dyn Error>> {
     };
     let keys_of = |range| RangeQuery { keys_only: true, ..RangeQuery::new(range) };
     let get = |query: RangeQuery| store.range(&query).map(drop);
+
     report("index: create every key", || (0..keys).try_for_each(put))?;
     println!("  bytes a key: {}", (resident_mib() << 20) / keys);
+
     report("index: get every key", || {
         (0..keys).try_for_each(|n| get(keys_of(KeyRange::Single(key(n * 7919 % keys)))))
     })?;
@@ -93,9 +99,11 @@ fn index_alone(keys: u64) -> Result<(), Box<dyn Error>> {
     report("index: 4,000 pages of 500", || (0..4000).try_for_each(|n| get(page(n))))?;
     let past = RangeQuery { count_only: true, revision: store.revision() / 2, ..page(0) };
     report("index: 10 counts in the past", || (0..10).try_for_each(|_| get(past.clone())))?;
+
     report("index: overwrite every key", || (0..keys).try_for_each(put))?;
     println!("  bytes a key: {}", (resident_mib() << 20) / keys);
     report("index: 100,000 puts of one key", || (0..100_000).try_for_each(|_| put(7)))?;
+
     let mut ops = Vec::new();
     store.compact(store.revision(), &mut ops)?;
     backend.commit(&ops)?;
@@ -180,6 +188,7 @@ fn checkpoint(
         });
     });
     let dir = CheckpointDir::new(Arc::new(vfs::os::OsFs), dir.to_owned()).opened_on(two_threads);
+
     let mut checkpointer = Checkpointer::new(store, dir.clone(), CheckpointRules::default());
     let last = report("write a checkpoint", || {
         loop {
@@ -190,6 +199,7 @@ fn checkpoint(
         }
     })?;
     println!("  {last:?}");
+
     // Every store stays open, so that no start reuses freed memory.
     let mut all = Vec::new();
     let mut open = |what| {
@@ -201,6 +211,7 @@ fn checkpoint(
         Ok::<(), Box<dyn Error>>(())
     };
     open("open from the checkpoint")?;
+
     let window = Window::new();
     for number in 0..keys / 12 {
         // Every fourth put overwrites a key.
@@ -212,6 +223,7 @@ fn checkpoint(
     }
     flush(store, &window, &**backend)?;
     open("open with a twelfth more")?;
+
     compact(store, &window, &**backend, keys)?;
     open("open after that compaction")
 }
@@ -245,6 +257,7 @@ fn compact(
     let mut ops = Vec::new();
     store.compact(store.revision(), &mut ops)?;
     window.append(ops, (RaftIndex(index), Term(1)), store.revision());
+
     let mut longest = Duration::ZERO;
     report("compact", || -> Result<(), Box<dyn Error>> {
         loop {
@@ -259,6 +272,7 @@ fn compact(
             }
         }
     })?;
+
     println!("  longest step: {longest:?}");
     Ok(())
 }

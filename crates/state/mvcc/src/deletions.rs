@@ -133,15 +133,10 @@ impl Run {
         &self,
         mut visit: impl FnMut(Revision, &Entry<'_>, &mut Vec<u8>) -> ControlFlow<()>,
     ) -> ControlFlow<()> {
-        let Unlisted { lowest, highest, .. } = &self.keys;
-        let end = if highest.len() < BOUND_BYTES {
-            [highest, &[0][..]].concat().into()
-        } else {
-            prefix_end(highest)
-        };
-        let mut rest = Some(Bounds::from(&KeyRange::new(lowest.clone().into(), end)));
+        let mut rest = Some(self.bounds());
         let mut buffer = Vec::new();
         let mut flow = ControlFlow::Continue(());
+
         while let Some(bounds) = rest {
             let wanted = Wanted::LiveSince(self.first.main - 1);
             let piece = self.index.read().piece(&bounds, wanted, thresholds::RANGE_PIECE_KEYS);
@@ -156,6 +151,17 @@ impl Run {
             });
         }
         flow
+    }
+
+    /// Returns bounds that contain all keys of the run, even if the highest one was cut.
+    fn bounds(&self) -> Bounds {
+        let Unlisted { lowest, highest, .. } = &self.keys;
+        let end = if highest.len() < BOUND_BYTES {
+            [highest, &[0][..]].concat().into()
+        } else {
+            prefix_end(highest)
+        };
+        Bounds::from(&KeyRange::new(lowest.clone().into(), end))
     }
 
     /// Returns the operation that stores the tombstones in one of their two buckets.

@@ -132,6 +132,7 @@ impl From<&RangeRequest> for RangeQuery {
             range_request::SortTarget::Mod => SortTarget::Mod,
             range_request::SortTarget::Value => SortTarget::Value,
         };
+
         RangeQuery {
             range: KeyRange::new(request.key.clone(), request.range_end.clone()),
             revision: request.revision,

@@ -101,6 +101,7 @@ impl Event {
     fn push_nodes(&self, out: &mut String, prefix: &str) {
         push_open(out, &self.node, prefix);
         let mut open = vec![&self.node];
+
         for (depth, node) in &self.below {
             let depth = *depth as usize;
             if open.len() == depth {
@@ -110,15 +111,13 @@ impl Event {
             }
             while open.len() > depth {
                 push_close(out, open.pop().expect("longer than the depth"));
-                if open.len() > depth {
-                    out.push(']');
-                } else {
-                    out.push(',');
-                }
+                out.push(if open.len() > depth { ']' } else { ',' });
             }
+
             push_open(out, node, prefix);
             open.push(node);
         }
+
         while let Some(node) = open.pop() {
             push_close(out, node);
             if !open.is_empty() {

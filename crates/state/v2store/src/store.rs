@@ -325,6 +325,7 @@ impl Store {
         let at = if unique { path::join(at, &format!("{next:020}")) } else { path::clean(at) };
         self.check_writable(&at)?;
         let expire = ttl.expire.filter(|expire| *expire >= EXPIRE_MIN);
+
         let (above, name) = path::split(&at);
         let parent = match self.tree.make_dirs(above, next) {
             Ok(parent) => parent,
@@ -333,6 +334,7 @@ impl Store {
                 return Err(self.error(code, cause));
             }
         };
+
         let mut prev = None;
         if let Some(old) = self.tree.child(parent, name) {
             if !replace {
@@ -344,12 +346,14 @@ impl Store {
             prev = Some(self.tree.view(old, at.clone(), ttl.now));
             self.tree.remove(old);
         }
+
         let content = match dir {
             true => Content::Dir(BTreeMap::new()),
             false => Content::File(value.to_owned()),
         };
         self.index = next;
         let id = self.tree.add(parent, name, content, next, expire);
+
         let mut event = Event::new(action, self.tree.view(id, at, ttl.now), next);
         event.prev = prev;
         Ok(event)

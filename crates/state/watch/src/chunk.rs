@@ -119,15 +119,33 @@ impl<'a> Chunk<'a> {
         if let Some(built) = self.built.get(&after).and_then(|known| known.get(positions)) {
             return built.clone();
         }
+
         if self.kept_bytes / 2 > sizes.bytes_max {
             (self.replaced, self.built, self.kept_bytes) = Default::default();
         }
+        let (built, bytes) = self.build_whole_revisions(positions, after, sizes);
+
+        let built = (!built.is_empty()).then(|| Arc::from(built));
+        self.kept_bytes += bytes + size_of_val(positions);
+        self.built.entry(after).or_default().insert(positions.to_vec(), built.clone());
+        built
+    }
+
+    /// Builds events with previous values after the revision `after`. Also returns the memory of
+    /// all that it has looked at, including those of a revision that did not fit.
+    fn build_whole_revisions(
+        &mut self,
+        positions: &[u32],
+        after: i64,
+        sizes: Sizes,
+    ) -> (Vec<mvccpb::Event>, usize) {
         let most = sizes.bytes_max / size_of::<mvccpb::Event>();
         let mut built = Vec::with_capacity(positions.len().min(most));
-        // `whole` is the number of events in the revisions before the current one.
         let mut bytes = 0;
         let mut replaced_bytes = 0;
+        // The number of events in the revisions before the current one.
         let mut whole = 0;
+
         for (at, position) in positions.iter().enumerate() {
             let event = self.events[*position as usize];
             if event.revision.main != self.revision(positions[whole]) {
@@ -136,12 +154,14 @@ impl<'a> Chunk<'a> {
                 }
                 whole = at;
             }
+
             let prev_kv = event.revision.main > after;
             let Ok(prev_kv) = (if prev_kv { self.replaced(*position) } else { Ok(None) }) else {
                 built.truncate(whole);
                 break;
             };
             replaced_bytes += prev_kv.as_ref().map_or(0, |kv| kv.0.len());
+
             let event = wire_form(event, prev_kv);
             bytes += memory_of(&event);
             if bytes > sizes.bytes_max {
@@ -150,10 +170,7 @@ impl<'a> Chunk<'a> {
             }
             built.push(event);
         }
-        let built = (!built.is_empty()).then(|| Arc::from(built));
-        self.kept_bytes += bytes + size_of_val(positions);
-        self.built.entry(after).or_default().insert(positions.to_vec(), built.clone());
-        built
+        (built, bytes)
     }
 
     /// Whether the previous value of an event has been looked up.

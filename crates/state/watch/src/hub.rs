@@ -387,6 +387,7 @@ impl WatchHub {
     ) -> Result<(), i64> {
         let sizes =
             Sizes { replaced_bytes: self.budget.max_bytes, bytes_max: self.delivery_bytes_max };
+
         while let Some(first) = positions.first() {
             let Watcher { key, spec, .. } = self.watcher(slot);
             let revision = chunk.revision(*first);
@@ -395,18 +396,22 @@ impl WatchHub {
             if self.scheduler.is_blocked(stream) {
                 return Err(revision);
             }
+
             let ready = self.ready_events(slot, positions, chunk).ok_or(revision)?;
             let events = chunk.build(ready, self.watcher(slot), sizes);
             let count = match &events {
                 Some(events) => events.len(),
                 None => positions.partition_point(|at| chunk.revision(*at) == revision),
             };
+
+            // A client may resume after the header's revision, so that precedes the next event.
             let header_revision =
                 positions.get(count).map_or(through, |at| chunk.revision(*at) - 1);
             let delivery = match events {
                 Some(events) => Delivery::Events { watch_id, header_revision, events, fragment },
                 None => self.large(slot, chunk.matches(&positions[..count]), header_revision),
             };
+
             if !self.offer_events(slot, delivery, sink) {
                 return Err(revision);
             }

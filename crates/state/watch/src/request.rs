@@ -64,26 +64,10 @@ impl StreamState {
     ) -> Vec<Action> {
         match request.request_union {
             Some(RequestUnion::CreateRequest(request)) => {
-                match self.create(request, revision, permit) {
-                    Ok((watch_id, spec)) => {
-                        let created = WatchResponse { created: true, ..reply(watch_id, revision) };
-                        vec![Action::Reply(created), Action::Create { watch_id, spec }]
-                    }
-                    Err(reason) => vec![Action::Reply(WatchResponse {
-                        created: true,
-                        canceled: true,
-                        cancel_reason: reason,
-                        ..reply(NO_WATCH_ID, revision)
-                    })],
-                }
+                creation(self.create(request, revision, permit), revision)
             }
             Some(RequestUnion::CancelRequest(request)) => {
-                let watch_id = request.watch_id;
-                if !self.ids.remove(&watch_id) {
-                    return Vec::new();
-                }
-                let canceled = WatchResponse { canceled: true, ..reply(watch_id, revision) };
-                vec![Action::Cancel { watch_id }, Action::Reply(canceled)]
+                self.cancel(request.watch_id, revision, String::new())
             }
             Some(RequestUnion::ProgressRequest(_)) => vec![Action::Progress],
             None => Vec::new(),
@@ -92,10 +76,14 @@ impl StreamState {
 
     /// Cancels a watcher whose client has lost read permission for its range.
     pub fn forbid(&mut self, watch_id: i64, revision: i64, refusal: Error) -> Vec<Action> {
+        self.cancel(watch_id, revision, not_permitted(refusal))
+    }
+
+    fn cancel(&mut self, watch_id: i64, revision: i64, cancel_reason: String) -> Vec<Action> {
         if !self.ids.remove(&watch_id) {
             return Vec::new();
         }
-        let cancel_reason = not_permitted(refusal);
+
         let canceled = WatchResponse { canceled: true, cancel_reason, ..reply(watch_id, revision) };
         vec![Action::Cancel { watch_id }, Action::Reply(canceled)]
     }
@@ -107,9 +95,9 @@ impl StreamState {
         revision: i64,
         permit: impl FnOnce(&KeyRange) -> Result<(), Error>,
     ) -> Result<(i64, WatcherSpec), String> {
-        let smallest = || Bytes::from_static(&[0]);
-        let key = if request.key.is_empty() { smallest() } else { request.key };
+        let key = if request.key.is_empty() { Bytes::from_static(&[0]) } else { request.key };
         let range = KeyRange::new(key, request.range_end);
+
         if request.start_revision < 0 {
             return Err(Error::Compacted.message().to_owned());
         }
@@ -118,6 +106,7 @@ impl StreamState {
             return Err(EMPTY_RANGE.to_owned());
         }
         let watch_id = self.take_id(request.watch_id)?;
+
         let filters = |kind: FilterType| request.filters.contains(&(kind as i32));
         let start = match request.start_revision {
             0 => Start::After(revision),
@@ -150,6 +139,22 @@ impl StreamState {
             return Err(DUPLICATE_ID.to_owned());
         }
         Ok(id)
+    }
+}
+
+/// Returns the steps that follow [`StreamState::create`]. The response precedes any event.
+fn creation(outcome: Result<(i64, WatcherSpec), String>, revision: i64) -> Vec<Action> {
+    match outcome {
+        Ok((watch_id, spec)) => {
+            let created = WatchResponse { created: true, ..reply(watch_id, revision) };
+            vec![Action::Reply(created), Action::Create { watch_id, spec }]
+        }
+        Err(reason) => vec![Action::Reply(WatchResponse {
+            created: true,
+            canceled: true,
+            cancel_reason: reason,
+            ..reply(NO_WATCH_ID, revision)
+        })],
     }
 }
 

@@ -20,6 +20,7 @@ pub fn response(delivery: Delivery) -> WatchResponse {
             watch_id,
             ..WatchResponse::default()
         },
+
         // etcd leaves the revision of this header 0, and gives no reason.
         Delivery::Compacted { watch_id, compact_revision } => WatchResponse {
             header: header(0),
@@ -28,6 +29,7 @@ pub fn response(delivery: Delivery) -> WatchResponse {
             compact_revision,
             ..WatchResponse::default()
         },
+
         Delivery::Progress { watch_id, revision } => {
             WatchResponse { header: header(revision), watch_id, ..WatchResponse::default() }
         }

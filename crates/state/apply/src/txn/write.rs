@@ -30,11 +30,14 @@ pub(crate) fn write(
     out: &mut Effects,
 ) -> Result<Response, ApplyError> {
     let with_leases = has_waiter && old_release::returns_leases(shared);
+
     let mut txn = shared.store.write(&mut out.ops);
     let unchecked = is_on(Mutant::TxnCheckedWhereAwaited) && !has_waiter;
     let before = Unchanged(&txn, unchecked);
     let plan = Plan::choose(request, &before)?;
     plan.check(&before, &|put| kv::check_lease(&shared.lessor, put))?;
+
+    // Nothing can reject the transaction from here on, because writes cannot be undone.
     let mut run = Run {
         txn: &mut txn,
         lessor: &shared.lessor,
@@ -45,6 +48,7 @@ pub(crate) fn write(
     };
     let mut response = run.execute(&plan);
     let read_error = run.read_error;
+
     response.header = header(txn.revision());
     out.changes = txn.end();
     match read_error {

@@ -30,6 +30,7 @@ fn changes(ops: &[RequestOp]) -> Result<Changed<'_>, Error> {
             all.deletes.add_request(delete);
         }
     }
+
     for op in ops {
         let Some(Request::RequestTxn(txn)) = &op.request else { continue };
         let success = changes(&txn.success)?;
@@ -37,12 +38,14 @@ fn changes(ops: &[RequestOp]) -> Result<Changed<'_>, Error> {
         for &key in &success.puts {
             all.add_put(key)?;
         }
+        // Only one branch runs, so both may put the same key.
         for &key in failure.puts.difference(&success.puts) {
             all.add_put(key)?;
         }
         all.deletes.add(success.deletes);
         all.deletes.add(failure.deletes);
     }
+
     for op in ops {
         if let Some(Request::RequestPut(put)) = &op.request {
             all.add_put(&put.key)?;

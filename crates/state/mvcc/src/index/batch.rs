@@ -82,34 +82,28 @@ impl Batch {
     /// Sorts positions by key and then by revision. It sorts by the first eight bytes after the
     /// common prefix as a number, and repeats that for groups in which those are equal.
     fn sorted(&self, positions: Vec<usize>) -> Vec<(u64, usize)> {
-        let key = |at: usize| &self.keys[self.records[at].key.clone()];
         let mut order: Vec<(u64, usize)> = positions.into_iter().map(|at| (0, at)).collect();
         let mut open = vec![(0..order.len(), 0)];
+
         while let Some((range, depth)) = open.pop() {
             let mut from = range.start;
             let run = &mut order[range];
             if depth > DEPTH_MAX {
-                run.sort_unstable_by_key(|(_, at)| (key(*at), *at));
+                run.sort_unstable_by_key(|(_, at)| (self.key(*at), *at));
                 continue;
             }
-            let first = key(run[0].1).get(depth..).unwrap_or_default();
-            let common = run.iter().try_fold(first, |common, (_, at)| {
-                let rest = key(*at).get(depth..).filter(|_| !common.is_empty())?;
-                if rest.starts_with(common) {
-                    return Some(common);
-                }
-                Some(&common[..common.iter().zip(rest).take_while(|(a, b)| a == b).count()])
-            });
-            let depth = depth + common.map_or(0, <[u8]>::len);
+
+            let depth = depth + self.common_bytes(run, depth);
             // If all keys end here, they differ only in the number of trailing zeros.
-            let has_ended = run.iter().all(|(_, at)| key(*at).len() <= depth);
+            let has_ended = run.iter().all(|(_, at)| self.key(*at).len() <= depth);
             for (number, at) in &mut *run {
                 *number = match has_ended {
-                    true => key(*at).len() as u64,
-                    false => hint(key(*at).get(depth..).unwrap_or_default()),
+                    true => self.key(*at).len() as u64,
+                    false => hint(self.key(*at).get(depth..).unwrap_or_default()),
                 };
             }
             run.sort_unstable_by_key(|(number, at)| u128::from(*number) << 64 | *at as u128);
+
             for equal in run.chunk_by(|a, b| a.0 == b.0) {
                 if equal.len() > 1 && !has_ended {
                     open.push((from..from + equal.len(), depth + HINT_BYTES));
@@ -118,6 +112,23 @@ impl Batch {
             }
         }
         order
+    }
+
+    /// Returns the number of bytes from `depth` on that all keys of a run share.
+    fn common_bytes(&self, run: &[(u64, usize)], depth: usize) -> usize {
+        let first = self.key(run[0].1).get(depth..).unwrap_or_default();
+        let common = run.iter().try_fold(first, |common, (_, at)| {
+            let rest = self.key(*at).get(depth..).filter(|_| !common.is_empty())?;
+            if rest.starts_with(common) {
+                return Some(common);
+            }
+            Some(&common[..common.iter().zip(rest).take_while(|(a, b)| a == b).count()])
+        });
+        common.map_or(0, <[u8]>::len)
+    }
+
+    fn key(&self, position: usize) -> &[u8] {
+        &self.keys[self.records[position].key.clone()]
     }
 }
 

@@ -313,6 +313,7 @@ impl Chunk {
         let tails: usize = slots.clone().map(|slot| rest(slot).saturating_sub(HINT_BYTES)).sum();
         self.text.reserve_exact(tails + tails / SPARE);
         self.rows.extend(&from.rows, slots.clone());
+
         let mut key = Vec::new();
         for slot in slots {
             let entry = from.entry(slot);
@@ -322,11 +323,13 @@ impl Chunk {
                 self.hints.push(from.hints[slot]);
                 self.text.extend_from_slice(entry.tail());
             } else {
+                // Another prefix moves the border between the hint and the tail.
                 let rest = &entry.key_in(&mut key)[self.common..];
                 self.hints.push(hint(rest));
                 self.text.extend_from_slice(&rest[HINT_BYTES.min(rest.len())..]);
                 self.rows.set_one(at, LENGTH, rest.len() as u64);
             }
+
             if let Some(position) = (entry.get(OLDER) as usize).checked_sub(1) {
                 reserve_gradually(&mut self.older, 1);
                 self.older.push(mem::take(&mut from.older[position]));

@@ -23,12 +23,14 @@ impl Index {
         let mut count = Count::default();
         let mut to_walk = 0;
         let mut at = from;
+
         while at < to {
             if to_walk >= walk_max || at.chunk - from.chunk >= CHUNKS_PER_LOCK {
                 let start = self.chunks[at.chunk].entry(at.slot).key().into();
                 count.rest = Some(Bounds { start, end: bounds.end.clone() });
                 break;
             }
+
             let chunk = &self.chunks[at.chunk];
             let info = self.info[at.chunk];
             // The summary suffices, which avoids a cache miss on the chunk.

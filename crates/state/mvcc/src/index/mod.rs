@@ -131,32 +131,34 @@ impl Index {
     ) -> (Option<KeyMeta>, Version) {
         let main = revision.main;
         self.added += 1;
-        match self.find(key) {
-            Ok(Position { chunk, slot }) => {
-                let entry = self.chunks[chunk].entry(slot);
-                let info = &mut self.info[chunk];
-                let before = entry.current();
-                let version = match &before {
-                    Some(meta) => {
-                        Version::put(revision, meta.create_revision, meta.version.saturating_add(1))
-                    }
-                    None => Version::put(revision, main, 1),
-                };
-                info.stale += u32::from(!entry.is_stale());
-                if before.is_none() {
-                    self.keys += 1;
-                    info.live += 1;
-                    info.changed = main;
-                }
-                Arc::make_mut(&mut self.chunks[chunk]).push(slot, version, lease);
-                (before, version)
-            }
+        let Position { chunk, slot } = match self.find(key) {
+            Ok(position) => position,
             Err(position) => {
                 let version = Version::put(revision, main, 1);
                 self.insert(position, key, version, lease);
-                (None, version)
+                return (None, version);
             }
+        };
+
+        let entry = self.chunks[chunk].entry(slot);
+        let before = entry.current();
+        let version = match &before {
+            Some(meta) => {
+                Version::put(revision, meta.create_revision, meta.version.saturating_add(1))
+            }
+            None => Version::put(revision, main, 1),
+        };
+
+        let info = &mut self.info[chunk];
+        info.stale += u32::from(!entry.is_stale());
+        if before.is_none() {
+            self.keys += 1;
+            info.live += 1;
+            info.changed = main;
         }
+
+        Arc::make_mut(&mut self.chunks[chunk]).push(slot, version, lease);
+        (before, version)
     }
 
     /// Records a delete. Returns `None` and changes nothing if the key does not exist.
@@ -215,6 +217,7 @@ impl Index {
     fn insert(&mut self, at: Position, key: &[u8], head: Version, lease: i64) {
         self.keys += 1;
         let created = Summary { live: 1, stale: 0, changed: head.main };
+
         let Position { mut chunk, mut slot } = at;
         match self.chunks.get(chunk).map(|chunk| (chunk.is_full(), chunk.len())) {
             None => return self.insert_chunk(chunk, Chunk::of(key, head, lease), created),
@@ -232,10 +235,12 @@ impl Index {
             }
             Some(_) => {}
         }
+
         Arc::make_mut(&mut self.chunks[chunk]).insert(slot, key, head, lease);
         if slot == 0 {
             self.firsts[chunk] = FirstKey::of(&self.chunks[chunk]);
         }
+
         let info = &mut self.info[chunk];
         info.live += 1;
         info.changed = created.changed;

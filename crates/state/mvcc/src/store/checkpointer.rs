@@ -127,13 +127,17 @@ impl Checkpointer {
     fn try_step(&mut self, store: &Store, free_bytes: u64) -> StepResult {
         let generation = store.generations.now();
         if mem::replace(&mut self.generation, generation) != generation {
+            // A snapshot has replaced the backend, and its seal with it.
             self.begun_at = None;
             self.abandon(store);
         }
+
         let index = store.index.read();
         let versions = index.versions();
         let changes = index.changes();
         drop(index);
+
+        // A store that has a checkpoint reports why it loses it.
         let is_short = free_bytes < rules::FREE_BYTES_MIN;
         if is_short && store.records_removals.load(Ordering::Acquire) {
             return Err(CheckpointError::NoSpace);
@@ -142,6 +146,7 @@ impl Checkpointer {
             self.discard(store)?;
             return Ok(CheckpointStep::Unused);
         }
+
         let since = self.begun_at.map_or(i64::MAX, |begun_at| changes - begun_at);
         let is_wanted = self.sealed.is_some()
             || self.rules.wants_first(versions, self.version_bytes, free_bytes);

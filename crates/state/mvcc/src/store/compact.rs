@@ -203,11 +203,13 @@ impl Store {
             *running = self.next_job()?;
         }
         let Some(job) = &mut *running else { return Ok(CompactionStep::Idle) };
+
         loop {
             let deletes = matches!(job.phase, Phase::Delete { .. });
             let limit = if deletes { deletions } else { batch_limit };
             let progress = self.phase_step(job, limit.max(1), out)?;
             job.steps += 1;
+
             match progress {
                 Progress::Continue => return Ok(CompactionStep::Advanced),
                 Progress::Next(phase) => job.phase = phase,
@@ -218,6 +220,7 @@ impl Store {
                     return Ok(CompactionStep::Finished(revision));
                 }
             }
+
             // The next phase starts at once if this one took a single piece, so a small store is
             // compacted in one step.
             if std::mem::take(&mut job.steps) > 1 || deletes {
@@ -238,22 +241,8 @@ impl Store {
                 true => Progress::Next(Phase::Hash(kept.hasher(), Revision::default())),
                 false => Progress::Continue,
             },
-            Phase::Hash(hasher, from) => match self.hash_step(hasher, *from, batch_limit) {
-                Ok(Some(next)) => {
-                    *from = next;
-                    Progress::Continue
-                }
-                Ok(None) => {
-                    self.end_hash(Some(hasher.finish()));
-                    Progress::Next(Phase::Select(None))
-                }
-                // The compaction continues without a hash, because it may remove the corrupt row.
-                Err(error) if error.is_corruption() => {
-                    self.end_hash(None);
-                    Progress::Next(Phase::Select(None))
-                }
-                Err(error) => return Err(error),
-            },
+            Phase::Hash(hasher, from) => self.hash_phase(hasher, from, batch_limit)?,
+
             Phase::Select(selection) => {
                 let begin = || Selection::new(&self.index.read(), revision, batch_limit);
                 let selection = selection.get_or_insert_with(begin);
@@ -263,10 +252,12 @@ impl Store {
                 *self.removing.lock() = versions.into();
                 Progress::Next(Phase::Prune { from: Bytes::new(), end: selection.end })
             }
+
             Phase::Prune { from, end } => match self.prune_index(from, revision, *end) {
                 true => Progress::Next(Phase::Delete { is_last_round: *end == round::LAST }),
                 false => Progress::Continue,
             },
+
             Phase::Delete { is_last_round } => {
                 if !self.delete_rows(revision, batch_limit, out)? {
                     return Ok(Progress::Continue);
@@ -278,6 +269,27 @@ impl Store {
                 Progress::Finished
             }
         })
+    }
+
+    fn hash_phase(
+        &self,
+        hasher: &mut Hasher,
+        from: &mut Revision,
+        batch_limit: usize,
+    ) -> Result<Progress, Error> {
+        let hash = match self.hash_step(hasher, *from, batch_limit) {
+            Ok(Some(next)) => {
+                *from = next;
+                return Ok(Progress::Continue);
+            }
+            Ok(None) => Some(hasher.finish()),
+            // The compaction continues without a hash, because it may remove the corrupt row.
+            Err(error) if error.is_corruption() => None,
+            Err(error) => return Err(error),
+        };
+
+        self.end_hash(hash);
+        Ok(Progress::Next(Phase::Select(None)))
     }
 
     /// Stores the running compaction's hash, and then marks it as no longer pending. `hash_kv`

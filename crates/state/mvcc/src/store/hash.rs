@@ -8,7 +8,10 @@
 
 use std::{iter::Peekable, ops::ControlFlow, sync::atomic::Ordering};
 
-use api::{event::EventKind, ids::Revision};
+use api::{
+    event::{Event, EventKind},
+    ids::Revision,
+};
 use backend::{
     Bucket, Error, ReadTx, ValueOrDigest,
     schema::key::{self, RevisionKey},
@@ -48,6 +51,7 @@ impl Store {
             if let Some(hash) = self.hashes.lock().iter().find(|hash| hash.revision == revision) {
                 return Ok(*hash);
             }
+
             let generation = self.generations.now();
             let current = self.revision();
             let compacted = self.compact_revision();
@@ -58,6 +62,7 @@ impl Store {
                 Some(previous) => Kept::of_compaction(revision, previous),
                 None => Kept::new(self.resolve(revision, current)?, compacted),
             };
+
             // This must not wait for a replacement, which may itself wait for the read transaction.
             let is_undisturbed = || {
                 self.generations.now() == generation
@@ -117,6 +122,7 @@ impl Store {
         let at = kept.at;
         while !kept.step(&self.index) {}
         let mut hasher = kept.hasher();
+
         // This is read before the read transaction is opened, so that together they cover every
         // revision.
         let uncommitted = self.recent.read().uncommitted();
@@ -124,22 +130,13 @@ impl Store {
         if !is_undisturbed() {
             return Ok(None);
         }
+
         let newest = Store::scan(&*tx, &mut hasher, Revision::default(), &mut |_| false)?;
         drop(tx);
-        for changes in
-            uncommitted.iter().filter(|changes| (newest.main + 1..=at).contains(&changes.revision))
-        {
-            self.each_page(changes, |events| {
-                for event in events {
-                    let deleted = event.kind == EventKind::Delete;
-                    let stored = RevisionKey::new(event.revision, deleted);
-                    let value = match deleted {
-                        true => Parts { key: &event.key, ..Parts::default() }.encode(),
-                        false => event.kv.clone(),
-                    };
-                    hasher.add(event.revision, &stored, ValueOrDigest::Value(&value.0));
-                }
-            })?;
+
+        let unscanned = newest.main + 1..=at;
+        for changes in uncommitted.iter().filter(|it| unscanned.contains(&it.revision)) {
+            self.each_page(changes, |events| events.iter().for_each(|it| hasher.add_event(it)))?;
             // Unlisted events are read from the store as it is now.
             if changes.unlisted.is_some() && !is_undisturbed() {
                 return Ok(None);
@@ -286,6 +283,17 @@ impl Hasher {
         let (revision, _) = key::decode(stored).ok_or(INVALID_KEY)?;
         self.add(revision, stored, ValueOrDigest::Value(value));
         Ok(())
+    }
+
+    /// Adds the row that the backend will have for an event.
+    fn add_event(&mut self, event: &Event) {
+        let deleted = event.kind == EventKind::Delete;
+        let stored = RevisionKey::new(event.revision, deleted);
+        let value = match deleted {
+            true => Parts { key: &event.key, ..Parts::default() }.encode(),
+            false => event.kv.clone(),
+        };
+        self.add(event.revision, &stored, ValueOrDigest::Value(&value.0));
     }
 
     fn add(&mut self, revision: Revision, key: &[u8], value: ValueOrDigest<'_>) {

@@ -175,6 +175,9 @@ impl Store {
             events.push(event);
             if bytes < max_bytes { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         };
+
+        // Listed events alternate with runs of deletions. The ring is not locked while a run reads
+        // the index.
         let in_ring = |from| self.recent.read().at(from);
         while let Some((listed, run)) = in_ring(from) {
             let listed = listed[listed.partition_point(|event| event.revision < from)..].iter();
@@ -188,6 +191,8 @@ impl Store {
                 _ => return Ok(events),
             }
         }
+
+        // The ring has evicted the transaction, possibly between two of its runs.
         let mut is_valid = true;
         let tx = self.backend.read()?;
         tx.scan(Bucket::Key, &RevisionKey::new(from, false), &mut |stored, value| {
@@ -201,6 +206,7 @@ impl Store {
         if !is_valid {
             return Err(Error::Corrupt { bucket: Bucket::Key.name(), what: INVALID_ROW }.into());
         }
+
         self.find_replaced(&mut events);
         Ok(events)
     }
@@ -220,25 +226,11 @@ impl Store {
             bytes_max: max_bytes.max(1),
             is_watched,
         };
+
+        // The ring is read first, because a read transaction that is opened later has everything
+        // that the ring has evicted.
         let mut next = from.max(1);
-        loop {
-            let current = self.revision();
-            // The ring is read first, because a read transaction that is opened later has
-            // everything that the ring has evicted.
-            let ring_first = {
-                let recent = self.recent.read();
-                let first = recent.first().unwrap_or(current + 1);
-                if first <= next {
-                    for changes in recent.since(next) {
-                        batch.push(changes.clone());
-                        if batch.is_full() {
-                            break;
-                        }
-                    }
-                    break;
-                }
-                first
-            };
+        while let Some(ring_first) = self.read_ring(next, &mut batch) {
             let replayed = self.replay(next, &mut batch)?;
             next = match mutants::is_on(mutants::Mutant::EventTwice) {
                 true => ring_first,
@@ -248,9 +240,29 @@ impl Store {
                 break;
             }
         }
+
         self.recent.read().count_reads(batch.transactions.len());
         self.check_watchable(from)?;
         Ok(batch.transactions)
+    }
+
+    /// Completes a batch from the ring. If that begins after `from`, it returns the ring's first
+    /// revision instead.
+    fn read_ring(&self, from: i64, batch: &mut Batch<'_>) -> Option<i64> {
+        let current = self.revision();
+        let recent = self.recent.read();
+        let first = recent.first().unwrap_or(current + 1);
+        if first > from {
+            return Some(first);
+        }
+
+        for changes in recent.since(from) {
+            batch.push(changes.clone());
+            if batch.is_full() {
+                break;
+            }
+        }
+        None
     }
 
     /// Reads transactions from the backend. Returns the main revision at which to continue.

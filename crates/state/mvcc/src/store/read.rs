@@ -1,5 +1,6 @@
 //! Range reads. Keys are selected in the index, and only the values in the result are fetched.
 
+mod candidates;
 mod cursor;
 mod fetch;
 mod sort;
@@ -9,10 +10,11 @@ use std::ops::ControlFlow;
 use api::{event::Event, ids::Revision, kv::RawKeyValue, range::KeyRange};
 use backend::{Bucket, schema::key::RevisionKey};
 
+use self::candidates::Candidates;
 pub use self::cursor::{Cursor, ListSize, Value};
 use super::{PIECE_KEYS, Store};
 use crate::{
-    Meter, RangeQuery, RangeResult, ReadError, SELECTED_KEY_BYTES, SortOrder, SortTarget,
+    Meter, RangeQuery, RangeResult, ReadError, SELECTED_KEY_BYTES,
     index::{Bounds, Entry, Version, Wanted},
     meter::Stop,
     raw::Parts,
@@ -50,19 +52,17 @@ impl Store {
             let generation = self.generations.now();
             let held = meter.bytes;
             let view = View { store: self, current: self.revision(), own: &[] };
+
             match view.checked(query, |at| read(&view, at, meter)) {
                 // The revision that was current has been compacted meanwhile, so this retries at
                 // the new one.
                 Err(ReadError::Compacted) if query.revision <= 0 => {
                     self.generations.changed_since(generation);
                 }
-                Err(error) => {
-                    if !self.generations.changed_since(generation) {
-                        return Err(error);
-                    }
-                }
+                Err(_) if self.generations.changed_since(generation) => {}
                 result => return result,
             }
+
             meter.release(meter.bytes - held);
         }
     }
@@ -200,63 +200,28 @@ impl View<'_> {
         // One more than the limit shows whether there are more.
         let needed = limit_of(query).saturating_add(1);
         let enough = if query.is_cut_by_key() { needed } else { usize::MAX };
-        let keys_from_index = query.keys_only && query.target != SortTarget::Value;
-        let back = query.target == SortTarget::Key && query.order == SortOrder::Descend;
-        let mut chosen = Vec::new();
-        let mut exist = 0;
-        let mut buffer = Vec::new();
-        let single = match &query.range {
-            KeyRange::Single(key) => Some(key),
-            _ => None,
-        };
-        let mut rest = single.is_none().then(|| Bounds::from(&query.range));
-        loop {
-            let before = chosen.len();
-            let mut visited = 0;
-            let mut visit = |entry: &Entry| {
-                visited += 1;
-                let Some(version) = visible(entry, query, at) else {
-                    return ControlFlow::Continue(());
-                };
-                exist += 1;
-                if query.admits(version.main, version.create) {
-                    let raw = match keys_from_index {
-                        true => key_only(entry.key_in(&mut buffer), &version),
-                        false => RawKeyValue::default(),
-                    };
-                    chosen.push(Chosen { version, raw });
+        let mut candidates = Candidates::new(query, at, enough);
+
+        if let KeyRange::Single(key) = &query.range {
+            let _only_one = self.store.index.read().get(key).map(|entry| candidates.visit(&entry));
+            meter.add(candidates.visited, bytes_of(&candidates.chosen))?;
+        } else {
+            let mut rest = Some(Bounds::from(&query.range));
+            while let Some(bounds) = rest {
+                rest = candidates.walk(self.store, &bounds, meter)?;
+                if rest.is_some() && candidates.chosen.len() / 2 >= needed {
+                    self.keep_first(query, at, &mut candidates.chosen, needed, meter)?;
                 }
-                match chosen.len() < enough {
-                    true => ControlFlow::Continue(()),
-                    false => ControlFlow::Break(()),
-                }
-            };
-            if let Some(key) = single {
-                let _only_one = self.store.index.read().get(key).as_ref().map(&mut visit);
-            } else if let Some(bounds) = rest {
-                let index = self.store.index.read();
-                let piece = match back {
-                    true => index.piece_back(&bounds, wanted(query, at), PIECE_KEYS.min(enough)),
-                    false => index.piece(&bounds, wanted(query, at), PIECE_KEYS.min(enough)),
-                };
-                // No lock is held while keys are walked.
-                drop(index);
-                rest = if back { piece.walk_back(&mut visit) } else { piece.walk(&mut visit) };
-            }
-            meter.add(visited, bytes_of(&chosen[before..]))?;
-            if rest.is_none() {
-                break;
-            }
-            if chosen.len() / 2 >= needed {
-                self.keep_first(query, at, &mut chosen, needed, meter)?;
             }
         }
-        let count = match chosen.len() < enough {
-            true => exist,
+
+        // A walk that has stopped early has not seen all keys.
+        let count = match candidates.chosen.len() < enough {
+            true => candidates.existing,
             false if query.uncounted => 0,
             false => self.count(query, at, meter)?,
         };
-        Ok((chosen, count))
+        Ok((candidates.chosen, count))
     }
 
     pub(super) fn value(&self, revision: Revision) -> Result<Option<RawKeyValue>, ReadError> {

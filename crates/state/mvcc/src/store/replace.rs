@@ -133,6 +133,7 @@ impl Store {
         let _replacing = self.generations.replacing.lock();
         let mut job = self.compaction.lock_job();
         let mut removing = self.removing.lock();
+
         let mut indexing = IndexingOps {
             ops,
             store: self,
@@ -143,8 +144,9 @@ impl Store {
         };
         commit(&mut indexing)?;
         // A backend that stopped reading early would have committed only part of the state.
-        assert!(indexing.built.is_some(), "the backend takes all operations before it commits");
-        let (index, attached) = indexing.built.take().expect("checked above");
+        let (index, attached) =
+            indexing.built.take().expect("the backend takes all operations before it commits");
+
         let tx = self.backend.read()?;
         let scheduled = meta::read_scheduled_compact(&*tx)?.unwrap_or(-1);
         let finished = meta::read_finished_compact(&*tx)?.unwrap_or(-1);
@@ -152,6 +154,8 @@ impl Store {
         let compacted = scheduled.max(finished);
         let current = index.newest_loaded().max(compacted);
         let unfinished_compaction = (scheduled > finished).then_some(scheduled);
+
+        // As in a compaction, revisions become unreadable before their versions disappear.
         self.compacted.store(compacted, Ordering::Release);
         self.pins.oldest.store(compacted, Ordering::Release);
         let old = std::mem::replace(&mut *self.index.write(), index);
@@ -162,14 +166,18 @@ impl Store {
             }
         }
         self.current.store(current, Ordering::Release);
+
         self.sizes.lock().replaced(current);
         *job = None;
         *removing = Default::default();
         self.pruned.store(-1, Ordering::Release);
         self.compaction.reset(unfinished_compaction);
+
+        // Readers continue before the old index is freed, which can take long.
         self.generations.count.fetch_add(1, Ordering::AcqRel);
         drop(indexing);
         drop(old);
+
         let attachments = attached.into_iter().map(|(lease, key)| (LeaseId(lease), key)).collect();
         Ok(Replaced { attachments, unfinished_compaction })
     }

@@ -228,12 +228,14 @@ fn read_versions(
     let mut next = None;
     let mut bytes = 0;
     let mut intact = true;
+
     tx.scan(Bucket::Revision, &RevisionKey::new(from, false), &mut |stored, value| {
         let Some(((revision, deleted), record)) = key::decode(stored).zip(revision::decode(value))
         else {
             intact = false;
             return ControlFlow::Break(());
         };
+
         if revision.main > through {
             return ControlFlow::Break(());
         }
@@ -241,10 +243,12 @@ fn read_versions(
             next = Some(revision);
             return ControlFlow::Break(());
         }
+
         bytes += record.key.len();
         versions.push(Stored { key: record.key.to_vec(), revision, deleted });
         ControlFlow::Continue(())
     })?;
+
     let what = "invalid revision or revision record";
     intact
         .then_some((versions, next))

@@ -148,6 +148,7 @@ impl WriteTxn<'_> {
         self.count += 1;
         self.end_run();
         let (before, version) = self.store.index.write().put(&key, revision, lease.0);
+
         let parts = Parts {
             key: &key,
             create_revision: version.create,
@@ -157,7 +158,7 @@ impl WriteTxn<'_> {
             lease: lease.0,
         };
         let kv = parts.encode();
-        let prev = before.and_then(|before| self.replaced(&key, revision, before));
+
         let record = Record {
             key: &key,
             create_revision: version.create,
@@ -165,6 +166,8 @@ impl WriteTxn<'_> {
             lease: lease.0,
         };
         self.ops.extend(self.writer.rows(RevisionKey::new(revision, false), kv.0.clone(), &record));
+
+        let prev = before.and_then(|before| self.replaced(&key, revision, before));
         self.events.push(Event {
             kind: EventKind::Put,
             // The key shares the buffer of `kv`, so that the event does not keep the request alive.

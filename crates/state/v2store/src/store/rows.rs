@@ -87,12 +87,15 @@ impl Store {
         if self.stored.index == Some(self.index) {
             return;
         }
+
         for id in std::mem::take(&mut self.tree.changed) {
             ops.push(match self.tree.get(id) {
                 None => delete(key(NODE, id)),
                 Some(node) => put(key(NODE, id), row(node).encode_to_vec()),
             });
         }
+
+        // The history is a sliding window, so only its two ends change.
         let start = self.history.start();
         let last = self.history.last();
         let mut first_new = start;
@@ -104,6 +107,7 @@ impl Store {
             ops.push(put(key(EVENT, event.index()), event.to_stored_json()));
         }
         self.stored.events = (last != 0).then_some((start, last));
+
         // Read counters differ between members, so they are not stored.
         let stats = Stats { get_success: 0, get_fail: 0, watchers: 0, ..self.stats.clone() };
         let index = self.index;
@@ -149,6 +153,7 @@ impl Store {
             self.stored.index = Some(state.index);
             return Ok(());
         }
+
         let number =
             number.try_into().map(u64::from_be_bytes).map_err(|_| "a key is not a number")?;
         match *kind {

@@ -144,6 +144,7 @@ impl Store {
         out.push_str("{\"0\":");
         out.push_str(members);
         self.push_nodes(&mut out);
+
         out.push_str(",\"WatcherHub\":{\"EventHistory\":{\"Queue\":{\"Events\":[");
         let mut size = 0;
         for event in self.history.from(0) {
@@ -151,8 +152,10 @@ impl Store {
             out.push(',');
             size += 1;
         }
+        // etcd stores the whole ring, including its empty places.
         out.push_str(&"null,".repeat(HISTORY_MAX - size));
         out.pop();
+
         let back = size % HISTORY_MAX;
         let capacity = HISTORY_MAX;
         let start = self.history.start();
@@ -203,41 +206,52 @@ impl Store {
             store.gets.set(&stats);
             store.stats = stats;
         }
+
+        let top = read.root.children.ok_or(RecoverError::Corrupt("the root is not a directory"))?;
+        store.recover_nodes(top)?;
+
+        let history = read.hub.and_then(|hub| hub.history);
+        if let Some(HistoryJson { queue }) = history {
+            store.recover_history(queue)?;
+        }
+        Ok(store)
+    }
+
+    /// Adds the root's children and all nodes below them. It keeps its own stack, because clients
+    /// choose the depth of the tree.
+    fn recover_nodes(&mut self, mut top: BTreeMap<String, &RawValue>) -> Result<(), RecoverError> {
         let mut left: Vec<(NodeId, String, &RawValue)> = Vec::new();
         let push = |left: &mut Vec<_>, id, children: BTreeMap<String, _>| {
             left.extend(children.into_iter().rev().map(|(name, raw)| (id, name, raw)));
         };
-        let mut top =
-            read.root.children.ok_or(RecoverError::Corrupt("the root is not a directory"))?;
+
         top.remove("0");
         if let Some(keys) = top.remove("1") {
             let keys: NodeJson<'_> = serde_json::from_str(keys.get())?;
             push(&mut left, KEYS, keys.children.unwrap_or_default());
         }
         push(&mut left, ROOT, top);
+
         while let Some((parent, name, raw)) = left.pop() {
             if name.is_empty() || name.contains('/') {
                 return Err(RecoverError::Corrupt("a node has an invalid name"));
             }
             let node: NodeJson<'_> = serde_json::from_str(raw.get())?;
-            let id = store.tree.next;
             let content = match node.children.is_some() {
                 true => Content::Dir(BTreeMap::new()),
                 false => Content::File(node.value),
             };
+
             let created_index = node.created_index;
             let modified_index = node.modified_index;
             let expire = text::parse_time(&node.expire_time);
             let made = Node { parent, name, created_index, modified_index, expire, content };
-            store.tree.changed.insert(id);
-            store.tree.put(id, made);
+            let id = self.tree.next;
+            self.tree.changed.insert(id);
+            self.tree.put(id, made);
             push(&mut left, id, node.children.unwrap_or_default());
         }
-        let history = read.hub.and_then(|hub| hub.history);
-        if let Some(HistoryJson { queue }) = history {
-            store.recover_history(queue)?;
-        }
-        Ok(store)
+        Ok(())
     }
 
     fn recover_history(&mut self, queue: QueueJson) -> Result<(), RecoverError> {

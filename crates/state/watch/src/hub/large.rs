@@ -64,10 +64,12 @@ impl WatchHub {
                 }
             });
         };
+
         if changes.unlisted.is_none() {
             changes.events.iter().for_each(visit);
             return Ok(all);
         }
+
         let mut next = Revision { main, sub: 0 };
         while let events @ [.., last] = &history.events_of(next, PAGE_BYTES)?[..] {
             next.sub = last.revision.sub + 1;
@@ -105,15 +107,19 @@ impl WatchHub {
         let events_max = self.budget.max_revisions;
         let large = read.iter().find(|it| it.unlisted.is_some() || it.events.len() > events_max);
         let Some(large) = large else { return Ok(()) };
+
         let needs_it = |slot: &Slot| self.watcher(*slot).needs_locating(large.revision);
         if !needs_it(&reader) {
             return Ok(());
         }
+
+        // One pass over the revision serves all of them.
         let slots: Vec<Slot> = self.scheduler.waiting().filter(needs_it).collect();
         let mut group = Group::new();
         for slot in &slots {
             group.add(&self.watcher(*slot).spec.range, *slot);
         }
+
         let mut all = self.scan(large, &group, history)?;
         for slot in slots {
             let matches = all[slot.0 as usize].take().unwrap_or(Matches::new(large.revision));

@@ -90,6 +90,7 @@ impl WatchHub {
             current >= self.revision,
             "watch hub: notified of a revision before it can be read"
         );
+
         if !self.has_watchers() {
             self.revision = current;
         } else if current > self.revision {
@@ -105,6 +106,7 @@ impl WatchHub {
                 self.revision = unlisted.revision;
             }
         }
+
         self.behind &= self.revision < current;
         Ok(())
     }
@@ -152,7 +154,29 @@ impl WatchHub {
     fn dispatch_run(&mut self, run: &[Changes], history: &dyn History, sink: &mut dyn Sink) {
         let last = run.last().expect("a run is not empty").revision;
         let mut chunk = Chunk::new(run, history);
-        let mut hits = Vec::<(Slot, u32)>::new();
+        let (hits, has_more) = self.match_synced(&chunk);
+
+        let mut positions = Vec::new();
+        for hits in hits.chunk_by(|a, b| a.0 == b.0) {
+            let slot = hits[0].0;
+            if has_more.get(slot.0 as usize) != Some(&true) {
+                positions.clear();
+                positions.extend(hits.iter().map(|(_, position)| *position));
+                self.deliver_or_unsync(slot, &positions, last, &mut chunk, sink);
+            }
+        }
+
+        for (slot, _) in (0..).map(Slot).zip(has_more).filter(|(_, has_more)| *has_more) {
+            let positions = chunk.select(self.watcher(slot));
+            self.deliver_or_unsync(slot, &positions, last, &mut chunk, sink);
+        }
+        self.revision = last;
+    }
+
+    /// Returns the sorted pairs of a synced watcher and the position of one of its events. Also
+    /// returns, by slot, which watchers have events that did not fit into [`HITS_MAX`] pairs.
+    fn match_synced(&self, chunk: &Chunk<'_>) -> (Vec<(Slot, u32)>, Vec<bool>) {
+        let mut hits = Vec::new();
         let mut has_more = Vec::new();
         for (position, event) in chunk.events.iter().enumerate() {
             self.synced.matching(&event.key, |slot| {
@@ -161,6 +185,7 @@ impl WatchHub {
                 if !(due && watcher.spec.admits(event)) {
                     return;
                 }
+
                 if hits.len() < HITS_MAX {
                     hits.push((slot, position as u32));
                 } else {
@@ -169,26 +194,24 @@ impl WatchHub {
                 }
             });
         }
+
         hits.sort_unstable();
-        let mut offer = |hub: &mut WatchHub, slot, positions: &[u32], chunk: &mut Chunk<'_>| {
-            if let Err(first) = hub.deliver(slot, positions, last, chunk, sink) {
-                let lost = is_on(Mutant::EventsLostWhenFull);
-                hub.unsync(slot, if lost { last + 1 } else { first });
-            }
-        };
-        let mut positions = Vec::new();
-        for hits in hits.chunk_by(|a, b| a.0 == b.0) {
-            let slot = hits[0].0;
-            if has_more.get(slot.0 as usize) != Some(&true) {
-                positions.clear();
-                positions.extend(hits.iter().map(|(_, position)| *position));
-                offer(self, slot, &positions, &mut chunk);
-            }
+        (hits, has_more)
+    }
+
+    /// Offers a synced watcher its events up to the revision `last`. It reads those that its
+    /// stream does not accept from history later.
+    fn deliver_or_unsync(
+        &mut self,
+        slot: Slot,
+        positions: &[u32],
+        last: i64,
+        chunk: &mut Chunk<'_>,
+        sink: &mut dyn Sink,
+    ) {
+        if let Err(first) = self.deliver(slot, positions, last, chunk, sink) {
+            let lost = is_on(Mutant::EventsLostWhenFull);
+            self.unsync(slot, if lost { last + 1 } else { first });
         }
-        for (slot, _) in (0..).map(Slot).zip(has_more).filter(|(_, has_more)| *has_more) {
-            let positions = chunk.select(self.watcher(slot));
-            offer(self, slot, &positions, &mut chunk);
-        }
-        self.revision = last;
     }
 }

@@ -127,6 +127,7 @@ impl WatchHub {
         if !watcher.spec.prev_kv {
             return Some(positions);
         }
+
         let loaded =
             positions.partition_point(|at| Some(chunk.revision(*at)) <= watcher.values_loaded);
         let unread =
@@ -137,10 +138,13 @@ impl WatchHub {
         let Some(event) = uncached.and_then(|_| events.find(|event| event.prev == uncached)) else {
             return Some(positions);
         };
+
+        // A watcher waits only once for a revision, so that evictions cannot starve it.
         let ready = positions.partition_point(|at| chunk.revision(*at) < event.revision.main);
         if ready > 0 || loaded > 0 {
             return Some(&positions[..ready]);
         }
+
         self.wait_for(slot, Load::Values(values.take(VALUES_MAX).collect()));
         self.watcher_mut(slot).values_loaded = Some(event.revision.main);
         None

@@ -131,6 +131,7 @@ impl Cursor {
             more: false,
             revision: view.current,
         };
+
         let is_single = matches!(query.range, KeyRange::Single(_));
         if query.count_only {
             cursor.count = view.count(query, at, meter)?;

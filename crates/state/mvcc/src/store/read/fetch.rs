@@ -51,6 +51,27 @@ impl<'a> Values<'a> {
         )
     }
 
+    /// Gives a chosen key its key-value, and charges `meter` for that.
+    #[inline]
+    fn fill(&mut self, chosen: &mut Chosen, meter: &mut Meter) -> Result<(), Stop> {
+        if meter.measures() {
+            return meter.add(0, self.length(chosen.revision())?);
+        }
+
+        chosen.raw = self.get(chosen.revision())?;
+        let length = chosen.raw.0.len();
+        meter.add(0, length)?;
+
+        if self.query.keys_only {
+            chosen.raw = without_value(&chosen.raw)?;
+            // A trial also limits the work, so the value still counts there.
+            if !meter.is_trial() {
+                meter.release(length);
+            }
+        }
+        Ok(())
+    }
+
     /// Returns the length of that key-value, which is cheaper than reading it.
     pub(super) fn length(&mut self, revision: Revision) -> Result<usize, ReadError> {
         self.look_up(revision, |raw| raw.0.len(), |tx, key| tx.length(Bucket::Key, key))
@@ -112,32 +133,21 @@ impl View<'_> {
     ) -> Result<(), Stop> {
         let held = meter.bytes;
         let others = chosen.len().saturating_sub(SAMPLE_KEYS);
+
         let mut end = 0;
         while end < chosen.len() {
             let first = end;
-            end += self
-                .store
-                .prepare(chosen[first..].iter().take(PIECE_KEYS).map(Chosen::revision), meter);
+            let next = chosen[first..].iter().take(PIECE_KEYS).map(Chosen::revision);
+            end += self.store.prepare(next, meter);
+            // No value is ready if the first is on the disk and the meter does not wait.
             let piece @ [_, ..] = &mut chosen[first..end] else { return Err(Stop::Exceeded) };
+
             let mut values = Values::new(self, query, at, piece.len());
             for (chosen, position) in piece.iter_mut().zip(first..) {
                 if position == SAMPLE_KEYS && meter.is_trial() {
                     meter.expect((meter.bytes - held) / SAMPLE_KEYS * others)?;
                 }
-                if meter.measures() {
-                    meter.add(0, values.length(chosen.revision())?)?;
-                    continue;
-                }
-                chosen.raw = values.get(chosen.revision())?;
-                let length = chosen.raw.0.len();
-                meter.add(0, length)?;
-                if query.keys_only {
-                    chosen.raw = without_value(&chosen.raw)?;
-                    // A trial also limits the work, so the value still counts there.
-                    if !meter.is_trial() {
-                        meter.release(length);
-                    }
-                }
+                values.fill(chosen, meter)?;
             }
         }
         Ok(())

@@ -27,6 +27,7 @@ impl View<'_> {
         meter: &mut Meter,
     ) -> Result<bool, Stop> {
         let has_more = chosen.len() > count;
+
         let number = |chosen: &Chosen| match query.target {
             SortTarget::Version => chosen.version.version,
             SortTarget::Create => chosen.version.create,
@@ -41,6 +42,7 @@ impl View<'_> {
             (_, SortOrder::Descend) => chosen.sort_by_key(|chosen| Reverse(number(chosen))),
             _ => chosen.sort_by_key(number),
         }
+
         cut(chosen, count, meter);
         Ok(has_more)
     }
@@ -101,6 +103,7 @@ impl ByValue<'_> {
             if meter.is_trial() {
                 meter.add(0, length)?;
             }
+
             // Unlike a key from the index, this one includes its lease, as in etcd.
             if self.query.keys_only && chosen.raw.0.is_empty() {
                 chosen.raw = kv.to_raw();
@@ -108,6 +111,7 @@ impl ByValue<'_> {
             }
             run.push((value, chosen));
         }
+
         run.sort_by(|(a, _), (b, _)| self.order(a, b));
         let mut run: Vec<Chosen> = run.into_iter().map(|(_, chosen)| chosen).collect();
         cut(&mut run, self.count, meter);
