@@ -109,6 +109,7 @@ fn feed(
     buckets.sort_by_key(|bucket| bucket.name());
     let mut seen = 0;
     let wanted = |bucket: &Bucket| bucket.is_of_etcd() || with_v2 && *bucket == Bucket::V2;
+
     for bucket in buckets.into_iter().filter(wanted) {
         writer.begin(bucket.name().as_bytes())?;
         let mut result = Ok(());
@@ -117,6 +118,7 @@ fn feed(
                 .entry(key, value)
                 .map_err(Error::from)
                 .and_then(|()| observe(bucket, key, value));
+
             seen += key.len() + value.len();
             if seen >= FORGET_BYTES {
                 seen = 0;
@@ -126,6 +128,7 @@ fn feed(
         })?;
         result?;
     }
+
     tx.forget();
     Ok(())
 }

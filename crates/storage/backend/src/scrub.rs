@@ -47,6 +47,7 @@ pub fn step(backend: &dyn Backend, from: &Position, bytes_max: u64) -> Result<St
     let mut tx = backend.read()?;
     let mut at = from.clone();
     let mut step = Step { next: None, rows: 0, bytes: 0, corrupt: 0 };
+
     while let Some(&bucket) = Bucket::ALL.get(at.bucket) {
         let mut last = None;
         let scanned = tx.scan(bucket, &at.key, &mut |key, value| {
@@ -58,6 +59,7 @@ pub fn step(backend: &dyn Backend, from: &Position, bytes_max: u64) -> Result<St
             last = Some(key.to_vec());
             ControlFlow::Break(())
         });
+
         let resume_after = match scanned {
             Err(Error::CorruptRow(corruption)) => {
                 step.corrupt += 1;
@@ -71,20 +73,19 @@ pub fn step(backend: &dyn Backend, from: &Position, bytes_max: u64) -> Result<St
             Err(error) => return Err(error),
             Ok(()) => last,
         };
-        match resume_after {
-            None => at = Position { bucket: at.bucket + 1, key: Vec::new() },
-            Some(mut key) => {
-                // This is the smallest key after the last one read.
-                key.push(0);
-                at.key = key;
-                if step.bytes >= bytes_max {
-                    tx.forget();
-                    step.next = Some(at);
-                    return Ok(step);
-                }
-            }
+
+        let Some(key) = resume_after else {
+            at = Position { bucket: at.bucket + 1, key: Vec::new() };
+            continue;
+        };
+        // This is the smallest key after the last one read.
+        at.key = [&key[..], &[0]].concat();
+        if step.bytes >= bytes_max {
+            step.next = Some(at);
+            break;
         }
     }
+
     tx.forget();
     Ok(step)
 }

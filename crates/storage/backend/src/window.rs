@@ -152,6 +152,7 @@ impl Window {
         let mut in_commit = self.flush.lock();
         // A commit that panicked has lost its changes, so later ones would leave a gap.
         assert!(!*in_commit, "nothing is flushed after a commit has panicked");
+
         let (batches, entry) = {
             let mut pending = self.pending.lock();
             let entry = if mem::take(&mut pending.moved) { pending.last } else { None };
@@ -161,6 +162,7 @@ impl Window {
         if ops.is_empty() && entry.is_none() {
             return Ok(None);
         }
+
         if is_on(Mutant::IndexAhead) {
             let last = ops.split_off(ops.len() / 2);
             self.put_back(last, false);
@@ -171,6 +173,7 @@ impl Window {
         {
             ops.extend(meta::put_consistent(index, term));
         }
+
         *in_commit = true;
         if let Some(entry) = entry {
             wait(entry.index);
@@ -182,6 +185,7 @@ impl Window {
             self.put_back(ops, entry.is_some());
             return Err(error);
         }
+
         let bytes: usize = ops[..count].iter().map(Op::bytes).sum();
         self.bytes.fetch_sub(bytes, Ordering::Relaxed);
         self.ops.fetch_sub(counted(&ops[..count]), Ordering::Relaxed);

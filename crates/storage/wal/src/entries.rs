@@ -189,26 +189,31 @@ impl Entries<'_> {
             Some(position) => Reader::resume(&segments, position),
             None => Reader::new(&segments),
         };
+
         let mut bytes = 0;
         while bytes < thresholds::WAL_READ_BYTES && self.after < self.outline.last {
             let (kind, record) = reader.next()?.ok_or(Error::Changed)?;
             if kind != Kind::Entry {
                 continue;
             }
+
             let entry = Entry::decode(record.data).map_err(|source| reader.invalid(source))?;
             if entry.index <= self.after
                 || self.outline.is_overwritten(entry.index, &reader.record_end())
             {
                 continue;
             }
+
             let term = self.outline.term(RaftIndex(entry.index));
             if entry.index != self.after + 1 || term != Some(Term(entry.term)) {
                 return Err(Error::Changed);
             }
+
             self.after = entry.index;
             bytes += memory_of(&entry);
             self.batch.push_back(entry);
         }
+
         let position = reader.record_end();
         segments.retain(|segment| segment.name >= position.segment);
         self.source = Some((segments, position));

@@ -83,6 +83,7 @@ impl Follower {
         if !self.has_enough(applied, bytes_max) && !self.read_more(applied, bytes_max)? {
             return Ok(Followed::Gone);
         }
+
         let mut entries = Vec::new();
         let mut bytes = 0;
         while self.committed > 0 && bytes < bytes_max && self.next <= to {
@@ -92,6 +93,7 @@ impl Follower {
             bytes += entry.data.len();
             entries.push(entry);
         }
+
         self.committed_bytes -= bytes;
         Ok(Followed::Entries(entries))
     }

@@ -144,29 +144,30 @@ impl<'a> Reader<'a> {
         if rest < FRAME_BYTES {
             return Err(self.unexpected_eof());
         }
+
         let word = self.window.bytes(segment, self.offset, FRAME_BYTES, length)?;
         let word = u64::from_le_bytes(word.try_into().expect("a word has 8 bytes"));
-        // A word of zeros ends a segment.
-        let read = if word == 0 { Ok(None) } else { self.record(word, length).map(Some) };
-        let found = match read {
-            Ok(Some(found)) if is_canonical(word) => found,
-            Err(error @ Error::Io { .. }) => return Err(error),
-            other => match self.with_one_bit_flipped(word, length)? {
-                Some((corrected, found)) => {
-                    let segment = self.segments[0].name;
-                    let position = self.offset;
-                    self.flipped.push(FlippedBit { segment, position, word: corrected });
-                    found
-                }
-                None => match other? {
-                    Some(found) => found,
-                    None => return Ok(None),
-                },
-            },
-        };
+        let Some(found) = self.record_or_corrected(word, length)? else { return Ok(None) };
+
         self.crc = found.crc;
         self.offset = found.end;
         Ok(Some((found.kind, found.record)))
+    }
+
+    /// Reads the record that `word` announces, or else the one that it announced before one of its
+    /// bits flipped. Returns `None` at the end of the segment's records.
+    fn record_or_corrected(&mut self, word: u64, length: u64) -> Result<Option<Found>, Error> {
+        // A word of zeros ends a segment.
+        let read = if word == 0 { Ok(None) } else { self.record(word, length).map(Some) };
+        let is_valid = matches!(read, Ok(Some(_))) && is_canonical(word);
+        if is_valid || matches!(read, Err(Error::Io { .. })) {
+            return read;
+        }
+
+        let Some((word, found)) = self.with_one_bit_flipped(word, length)? else { return read };
+        let segment = self.segments[0].name;
+        self.flipped.push(FlippedBit { segment, position: self.offset, word });
+        Ok(Some(found))
     }
 
     /// Reads the next record as if its length word were `word`.
@@ -176,6 +177,7 @@ impl<'a> Reader<'a> {
         if size + padding > length - body {
             return Err(self.unexpected_eof());
         }
+
         let bytes = self.window.bytes(&self.segments[0], body, size + padding, length)?;
         // Only the end of the log can be torn.
         let torn = || self.segments.len() == 1 && is_torn(bytes, size as usize, body, self.crc);
@@ -184,6 +186,7 @@ impl<'a> Reader<'a> {
             Err(_) if torn() => return Err(self.unexpected_eof()),
             Err(source) => return Err(self.invalid(source)),
         };
+
         let crc = match Kind::new(record.r#type) {
             // A reader that starts at this segment adopts its initial checksum.
             Some(Kind::Crc) if self.crc != 0 && self.crc != record.crc => {
@@ -200,6 +203,7 @@ impl<'a> Reader<'a> {
                 self.mismatch(record.crc, crc)
             });
         }
+
         let kind = Kind::new(record.r#type).filter(|kind| kind.fits(&record.data));
         let kind = kind.ok_or(Error::UnexpectedBlockType(record.r#type))?;
         Ok(Found { kind, record, crc, end: body + size + padding })
@@ -216,11 +220,13 @@ impl<'a> Reader<'a> {
         if length - body < RECORD_BYTES_MIN {
             return Ok(None);
         }
+
         // Checks that a record starts here, so that unwritten space is not read once per candidate.
         let start = self.window.bytes(&self.segments[0], body, RECORD_BYTES_MIN, length)?;
         if !(start[0] == 1 << 3 && Kind::new(i64::from(start[1])).is_some() && start[2] == 2 << 3) {
             return Ok(None);
         }
+
         for other in (0..u64::BITS).map(|bit| word ^ 1 << bit) {
             let size = parse_length_word(other).0;
             if !is_canonical(other) || size < RECORD_BYTES_MIN || size > length - body {

@@ -107,16 +107,18 @@ impl<'a> Collector<'a> {
             Kind::Entry => {
                 self.entry(Entry::decode(record.data).map_err(invalid)?, reader.record_end())?;
             }
-            Kind::Snapshot => {
-                let snapshot = Snapshot::decode(record.data).map_err(invalid)?;
-                self.last_index = self.last_index.max(snapshot.index);
-                if snapshot.index == self.at.index {
-                    if snapshot.term != self.at.term {
-                        return Err(Error::SnapshotMismatch);
-                    }
-                    self.snapshot_seen = true;
-                }
+            Kind::Snapshot => self.snapshot(&Snapshot::decode(record.data).map_err(invalid)?)?,
+        }
+        Ok(())
+    }
+
+    fn snapshot(&mut self, snapshot: &Snapshot) -> Result<(), Error> {
+        self.last_index = self.last_index.max(snapshot.index);
+        if snapshot.index == self.at.index {
+            if snapshot.term != self.at.term {
+                return Err(Error::SnapshotMismatch);
             }
+            self.snapshot_seen = true;
         }
         Ok(())
     }
@@ -169,6 +171,7 @@ impl<'a> Collector<'a> {
             self.outline = LogOutline::new((RaftIndex(self.at.index), Term(self.at.term)));
             self.kept.truncate(0);
         }
+
         if !self.snapshot_seen {
             return Err(Error::SnapshotNotFound);
         }
@@ -178,10 +181,12 @@ impl<'a> Collector<'a> {
             position: 0,
             source,
         })?;
+
         let Collector { hard_state, kept, outline, flipped, .. } = self;
         let entries = Vec::from(kept.entries);
         let start = RaftIndex(outline.last().0.0 - entries.len() as u64);
         let start = (start, outline.term(start).expect("the kept entries follow the snapshot"));
+
         let flipped =
             flipped.iter().map(|bit| (PathBuf::from(bit.segment.to_string()), bit.position));
         let flipped = flipped.collect();

@@ -31,6 +31,7 @@ pub(crate) fn repair(fs: &dyn Fs, dir: &Path) -> Result<Option<Repaired>, Error>
     let path = dir.join(name.to_string());
     let file = segment::open_locked(fs, &path, OpenMode::Write)?;
     let segments = [Segment { name, file }];
+
     let mut reader = Reader::new(&segments);
     loop {
         match reader.next() {
@@ -42,6 +43,7 @@ pub(crate) fn repair(fs: &dyn Fs, dir: &Path) -> Result<Option<Repaired>, Error>
     }
     let length = reader.offset;
     let [Segment { file, .. }] = segments;
+
     let broken = dir.join(format!("{name}.broken"));
     let length_before = file.len().attempt("measure", &path)?;
     let broken = match copy(fs, &*file, length_before, &broken) {
@@ -52,6 +54,8 @@ pub(crate) fn repair(fs: &dyn Fs, dir: &Path) -> Result<Option<Repaired>, Error>
         }
         copied => Ok(copied.map(|()| broken)?),
     };
+
+    // The copy is durable before the original loses anything.
     fs.sync_dir(dir).attempt("sync", dir)?;
     file.truncate(length).attempt("truncate", &path)?;
     file.sync_all().attempt("sync", &path)?;

@@ -59,6 +59,7 @@ impl Scrub {
         let at = names.partition_point(|name| *name < start.segment);
         let segments = segment::open_for_read(fs, dir, slice::from_ref(&start.segment))?;
         let mut reader = Reader::resume(&segments, &start);
+
         loop {
             let read = reader.next();
             // etcd does not correct a length word.
@@ -84,6 +85,7 @@ impl Scrub {
                 }
                 _ => return Ok(Scrubbed::Corrupt(CorruptSegment(start.segment))),
             }
+
             if reader.offset - start.offset >= bytes {
                 self.next = reader.position();
                 return Ok(Scrubbed::Unfinished);
@@ -107,6 +109,7 @@ impl CorruptSegment {
                 return Ok(false);
             }
         }
+
         // An open WAL locks what it needs until a later snapshot record is durable.
         match segment::open_locked(fs, &dir.join(self.0.to_string()), OpenMode::Write) {
             Err(Error::Locked(_)) => return Ok(false),
@@ -115,11 +118,13 @@ impl CorruptSegment {
             }
             other => drop(other?),
         }
+
         let mut obsolete = up_to_snapshot(fs, dir)?;
         obsolete.pop();
         if !obsolete.contains(&self.0) {
             return Ok(false);
         }
+
         for name in obsolete.iter().filter(|name| **name <= self.0) {
             let path = dir.join(name.to_string());
             fs.remove(&path).attempt("remove", &path)?;

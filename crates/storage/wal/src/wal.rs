@@ -1,6 +1,8 @@
-//! Creates, opens, appends to and purges a WAL. `tail.rs` writes to its last segment.
+//! Opens, appends to and purges a WAL. `create.rs` creates it, and `tail.rs` writes to its last
+//! segment.
 
 mod blocks;
+mod create;
 mod tail;
 
 use std::{
@@ -11,7 +13,7 @@ use std::{
 use api::{
     ids::RaftIndex,
     raftpb::{Entry, HardState},
-    walpb::{self, Metadata},
+    walpb,
 };
 use bytes::Bytes;
 use mutants::{Mutant, is_on};
@@ -20,12 +22,12 @@ use vfs::{File, Fs, OpenMode};
 use crate::{
     Error, Keep, Recovered,
     error::Attempt,
-    prepare::{self, Preparation, Prepared},
+    prepare::{Preparation, Prepared},
     reader::Reader,
-    record::{self, Encoder},
+    record::Encoder,
     recover::Collector,
     repair,
-    segment::{self, Name, Segment},
+    segment::{self, Segment},
 };
 
 /// Records that need no sync are buffered until they reach this size.
@@ -106,67 +108,6 @@ impl Wal {
         }
     }
 
-    /// Creates a WAL with its metadata and a snapshot record of index 0. It is built in `dir` +
-    /// `.tmp` and then renamed, so a crash leaves either a complete WAL or none. If `dir` exists,
-    /// it may be a mount point, which cannot be replaced. The segment is then built in it, and only
-    /// that is renamed. The parent of `dir` is created if necessary, but the caller must make that
-    /// durable.
-    pub fn create(
-        fs: Arc<dyn Fs>,
-        dir: &Path,
-        metadata: &Metadata,
-        options: Options,
-    ) -> Result<Wal, Error> {
-        if Wal::exists(&*fs, dir)? {
-            return Err(Error::Exists);
-        }
-        // A trailing slash would put the temporary directory inside `dir`.
-        let mut temporary = dir.components().as_path().as_os_str().to_owned();
-        temporary.push(".tmp");
-        let temporary = PathBuf::from(temporary);
-        let name = Name { sequence: 0, first_index: 0 };
-        let is_in_place = fs.exists(dir).attempt("look for", dir)?;
-        if is_in_place && fs.list(dir).is_ok_and(|names| names.is_empty()) {
-            // As in etcd, a private directory replaces an empty one, whatever its owner and mode.
-            // That fails for a mount point, a link or a read-only parent, and `dir` is then used as
-            // it is.
-            let made = fs.remove_dir_all(&temporary).and_then(|()| fs.create_dir_all(&temporary));
-            if made.and_then(|()| fs.rename(&temporary, dir)).is_err() {
-                let _ = fs.remove_dir_all(&temporary);
-            }
-        }
-        let path = if is_in_place {
-            dir.join(prepare::ON_DEMAND)
-        } else {
-            fs.remove_dir_all(&temporary).attempt("remove", &temporary)?;
-            fs.create_dir_all(&temporary).attempt("create", &temporary)?;
-            temporary.join(name.to_string())
-        };
-        let file = prepare::allocate(&*fs, &path, &options)?;
-        let mut raw = Vec::new();
-        record::field(&mut raw, 1, metadata.node_id);
-        record::field(&mut raw, 2, metadata.cluster_id);
-        let segments = vec![Segment { name, file }];
-        let mut wal = Wal::new(fs, dir, options, raw.into(), segments);
-        wal.write_header();
-        wal.encoder.snapshot(&walpb::Snapshot::default());
-        wal.flush()?;
-        wal.sync_tail()?;
-        if is_in_place {
-            wal.rename_tail(&path, &dir.join(name.to_string()))?;
-            wal.fs.sync_dir(dir).attempt("sync", dir)?;
-        } else {
-            wal.fs.sync_dir(&temporary).attempt("sync", &temporary)?;
-            wal.rename_tail(&temporary, dir)?;
-        }
-        let parent = dir.parent().unwrap_or(Path::new(""));
-        if !is_on(Mutant::LogDirNotSynced) {
-            wal.fs.sync_dir(parent).attempt("sync", parent)?;
-        }
-        wal.begin_zeroing_ahead();
-        Ok(wal)
-    }
-
     /// Calls [`Wal::open_keeping`] with [`Keep::ALL`]. This is only for a WAL that is known to be
     /// small.
     pub fn open(
@@ -216,17 +157,20 @@ impl Wal {
         let mut reader = Reader::new(&segments);
         collector.read(&mut reader)?;
         let looked_back = collector.look_back(&*fs, dir)?;
+
         let crc = reader.crc;
         let offset = reader.offset;
         let last_index = collector.last_index;
         let synced = collector.synced.take().filter(|at| Some(&at.segment) == names.last());
         repair::correct_length_words(&segments, dir, &collector.flipped)?;
         let (recovered, metadata) = collector.finish()?;
+
         let mut wal = Wal::new(fs, dir, options, metadata, segments);
         wal.encoder.crc = crc;
         wal.offset = offset;
         wal.last_index = last_index;
         wal.hard_state = recovered.hard_state;
+
         // Repeating the snapshot record allows the older segments to be purged.
         let resumed = wal.resume(synced.map_or(0, |at| at.offset), looked_back.then_some(at));
         if resumed.as_ref().is_err_and(Error::is_disk_full) {
@@ -290,26 +234,14 @@ impl Wal {
         if hard_state.is_none() && entries.is_empty() {
             return self.check();
         }
+
         self.guarded(|wal| {
             let mut must_sync = !entries.is_empty() && !is_on(Mutant::AckBeforeSync);
             must_sync |= hard_state.is_some_and(|state| {
                 (state.term, state.vote) != (wal.hard_state.term, wal.hard_state.vote)
             });
-            for entry in entries {
-                assert!(
-                    entry.index <= wal.last_index.saturating_add(1),
-                    "entry {} would leave a gap in the log after {}",
-                    entry.index,
-                    wal.last_index
-                );
-                wal.encoder.entry(entry);
-                wal.last_index = entry.index;
-            }
-            wal.stats.entries += entries.len() as u64;
-            if let Some(state) = hard_state {
-                wal.encoder.state(state);
-                wal.hard_state = *state;
-            }
+            wal.buffer(hard_state, entries);
+
             let buffered = wal.encoder.buffer.len();
             if wal.offset + buffered as u64 >= wal.options.segment_bytes {
                 wal.cut()
@@ -326,6 +258,25 @@ impl Wal {
                 Ok(())
             }
         })
+    }
+
+    fn buffer(&mut self, hard_state: Option<&HardState>, entries: &[Entry]) {
+        for entry in entries {
+            assert!(
+                entry.index <= self.last_index.saturating_add(1),
+                "entry {} would leave a gap in the log after {}",
+                entry.index,
+                self.last_index
+            );
+            self.encoder.entry(entry);
+            self.last_index = entry.index;
+        }
+        self.stats.entries += entries.len() as u64;
+
+        if let Some(state) = hard_state {
+            self.encoder.state(state);
+            self.hard_state = *state;
+        }
     }
 
     /// Buffers a commit index, unless the last hard state already covers it.
@@ -395,6 +346,7 @@ impl Wal {
         mut close: impl FnMut(Box<dyn File>),
     ) -> Result<usize, Error> {
         self.check()?;
+
         let oldest_held = self.segments[0].name;
         let names = segment::list(&*self.fs, &self.dir)?;
         let mut surplus = names.len().saturating_sub(keep);
@@ -402,6 +354,7 @@ impl Wal {
             let first = names.iter().rposition(|name| name.first_index <= held.0);
             surplus = surplus.min(first.unwrap_or(0));
         }
+
         let mut purged = 0;
         for name in names.into_iter().take(surplus).filter(|name| *name < oldest_held) {
             let path = self.dir.join(name.to_string());
@@ -409,6 +362,7 @@ impl Wal {
             if !lock.try_lock().attempt("lock", &path)? {
                 break;
             }
+
             self.fs.remove(&path).attempt("remove", &path)?;
             // Each deletion is synced, so that a crash cannot leave a gap between segments.
             self.fs.sync_dir(&self.dir).attempt("sync", &self.dir)?;

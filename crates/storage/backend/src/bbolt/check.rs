@@ -73,35 +73,45 @@ impl<S: Source> Walk<'_, S> {
         if meta.freelist == NO_FREELIST {
             return Ok(());
         }
+
+        self.freed = Some(Pages::new(meta.high_water));
+
         let id = meta.freelist;
         let page_size = u64::from(meta.page_size);
         let mut bytes = [0; HEADER_BYTES + 8];
         self.db.source.read_at(id * page_size, &mut bytes)?;
         let header = Header::decode(&bytes);
-        let mut freed = Pages::new(meta.high_water);
         let pages = u64::from(header.overflow) + 1;
         if header.id != id || header.flags != FREELIST || pages > meta.high_water - id {
             (self.report)(format!("page {id}: invalid freelist page"));
-            self.freed = Some(freed);
             return Ok(());
         }
         for page in id..id + pages {
             self.reached.insert(page);
         }
+
         // A count that overflows the header is stored before the IDs.
         let is_long = header.count == u16::MAX;
         let count = if is_long { u64_at(&bytes, HEADER_BYTES) } else { u64::from(header.count) };
         let first = HEADER_BYTES as u64 + if is_long { 8 } else { 0 };
         if count > (pages * page_size - first) / 8 {
             (self.report)(format!("page {id}: freelist is longer than its pages"));
-            self.freed = Some(freed);
             return Ok(());
         }
+
+        self.freed = Some(self.free_pages(id * page_size + first, count)?);
+        Ok(())
+    }
+
+    /// Reads the `count` IDs of the freelist, which begin at `offset` in the file.
+    fn free_pages(&mut self, offset: u64, count: u64) -> Result<Pages, Error> {
+        let meta = &self.db.meta;
+        let mut freed = Pages::new(meta.high_water);
         let mut piece = [0; 4096];
         for start in (0..count).step_by(piece.len() / 8) {
             let some = (count - start).min(piece.len() as u64 / 8) as usize * 8;
-            let at = id * page_size + first + start * 8;
-            self.db.source.read_at(at, &mut piece[..some])?;
+            self.db.source.read_at(offset + start * 8, &mut piece[..some])?;
+
             for free in piece[..some].chunks_exact(8).map(|bytes| u64_at(bytes, 0)) {
                 if free < 2 || free >= meta.high_water {
                     (self.report)(format!("page {free}: free page is out of bounds"));
@@ -110,8 +120,7 @@ impl<S: Source> Walk<'_, S> {
                 }
             }
         }
-        self.freed = Some(freed);
-        Ok(())
+        Ok(freed)
     }
 
     /// Checks a bucket's tree and its nested buckets.
@@ -136,15 +145,10 @@ impl<S: Source> Walk<'_, S> {
                 return Ok(None);
             }
         };
-        for own in id..=id + u64::from(node.overflow) {
-            if !self.reached.insert(own) {
-                (self.report)(format!("page {own}: multiple references"));
-                return Ok(None);
-            }
-            if self.freed.as_ref().is_some_and(|freed| freed.contains(own)) {
-                (self.report)(format!("page {own}: reachable freed"));
-            }
+        if !self.reach(&node) {
+            return Ok(None);
         }
+
         self.keys(&node, min, max);
         if node.count == 0 && (depth > 0 || !node.is_leaf) {
             (self.report)(corrupt(id, "an empty page is not the root of its tree").to_string());
@@ -153,6 +157,7 @@ impl<S: Source> Walk<'_, S> {
             self.buckets(&node, bucket_depth)?;
             return Ok(node.count.checked_sub(1).map(|last| node.key(last).to_vec()));
         }
+
         if depth + 1 == DEPTH_MAX {
             (self.report)(corrupt(id, "the tree is too deep").to_string());
             return Ok(None);
@@ -164,6 +169,20 @@ impl<S: Source> Walk<'_, S> {
             last = self.page(node.child(index), key, next.or(max), depth + 1, bucket_depth)?;
         }
         Ok(last)
+    }
+
+    /// Marks the pages of a node as reached. Returns false if one of them already was.
+    fn reach(&mut self, node: &Node) -> bool {
+        for own in node.id..=node.id + u64::from(node.overflow) {
+            if !self.reached.insert(own) {
+                (self.report)(format!("page {own}: multiple references"));
+                return false;
+            }
+            if self.freed.as_ref().is_some_and(|freed| freed.contains(own)) {
+                (self.report)(format!("page {own}: reachable freed"));
+            }
+        }
+        true
     }
 
     /// Checks that a page's keys are sorted and in `min..max`.

@@ -87,17 +87,13 @@ impl<'d, S: Source> Cursor<'d, S> {
             self.fresh = false;
             self.push_root()?;
         }
+
         loop {
             let Some((node, at)) = self.stack.last_mut() else { return Ok(false) };
-            if node.is_leaf {
-                if *at < node.count {
+            if *at < node.count {
+                if node.is_leaf {
                     return Ok(true);
                 }
-                if node.count > 0 {
-                    self.last.clear();
-                    self.last.extend_from_slice(node.key(node.count - 1));
-                }
-            } else if *at < node.count {
                 if at.is_multiple_of(AHEAD) {
                     let mut pages = (*at..node.count).take(AHEAD).map(|index| node.child(index));
                     self.db.source.read_ahead(&mut pages, self.db.meta.page_size.into());
@@ -105,6 +101,12 @@ impl<'d, S: Source> Cursor<'d, S> {
                 let child = node.child(*at);
                 self.push(child)?;
                 continue;
+            }
+
+            // The node is exhausted, so its parent moves on.
+            if node.is_leaf && node.count > 0 {
+                self.last.clear();
+                self.last.extend_from_slice(node.key(node.count - 1));
             }
             self.spare = self.stack.pop().expect("there is a top").0;
             if let Some((_, parent_at)) = self.stack.last_mut() {

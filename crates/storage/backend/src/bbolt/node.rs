@@ -32,6 +32,7 @@ impl Node {
         if id < 2 || id >= meta.high_water {
             return Err(corrupt(id, "out of bounds"));
         }
+
         let mut bytes = spare.bytes;
         bytes.resize(page_size as usize, 0);
         db.source.read_at(id * page_size, &mut bytes)?;
@@ -42,6 +43,7 @@ impl Node {
         if u64::from(header.overflow) >= meta.high_water - id {
             return Err(corrupt(id, "overflow pages are out of bounds"));
         }
+
         if header.overflow > 0 {
             let len = (u64::from(header.overflow) + 1) * page_size;
             let is_branch = header.flags == BRANCH;

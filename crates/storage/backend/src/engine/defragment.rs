@@ -207,6 +207,7 @@ impl Defragmenter {
             self.retired = None;
             return Ok(Defragmented::Released);
         }
+
         match &mut self.phase {
             Phase::Beginning => self.begin(current),
             Phase::Copying(copy) => {
@@ -221,14 +222,17 @@ impl Defragmenter {
                 };
                 Ok(Defragmented::Copied(copied))
             }
+
             Phase::CaughtUp(_) if !self.renames_open_files => self.swap_closed(current),
             Phase::CaughtUp(copy) => {
+                // Commits wait from here on, so these changes are the last.
                 let mut write_lock = current.write_lock()?;
                 let Some((rows, _)) = current.take_changes()? else { return self.restart(current) };
                 copy.finish(&current.file()?, &rows)?;
                 let new = copy.target();
                 self.swap(current, new, &mut write_lock)
             }
+
             Phase::Ending => {
                 self.phase = Phase::Beginning;
                 Ok(Defragmented::Done)

@@ -51,6 +51,7 @@ pub fn check_pages(dir: &Path, report: &mut dyn FnMut(String)) -> Result<u64, Er
             return Ok(0);
         }
     };
+
     let mut trees = vec![pages.free_list.clone(), pages.databases.clone()];
     while let Some(tree) = trees.pop() {
         let mut walk = Walk::new(&tree);
@@ -60,6 +61,7 @@ pub fn check_pages(dir: &Path, report: &mut dyn FnMut(String)) -> Result<u64, Er
             Err(Fault::Page(what)) => report(format!("{}, page {}: {what}", tree.name, walk.at)),
         }
     }
+
     let both = pages.used.0.iter().zip(&pages.unused.0).map(|(used, free)| used & free);
     let both = Set(both.collect()).count();
     if both > 0 {
@@ -128,6 +130,26 @@ struct Pages {
 impl Pages {
     fn open(file: File) -> Result<Pages, Fault> {
         let bytes = file.metadata()?.len();
+        let (meta, page_bytes) = Pages::newest_meta(&file, bytes)?;
+        let known = u64_at(&meta, LAST_PAGE).saturating_add(1);
+        if !(2..1 << 48).contains(&known) {
+            return fault(format!("invalid page count {known} in the meta page"));
+        }
+
+        let free_list = Tree::read("the list of free pages", &meta[FREE_LIST..]);
+        let databases = Tree::read("the list of buckets", &meta[DATABASES..]);
+
+        let count = known.min(bytes / page_bytes as u64);
+        let none = || Set(vec![0; (count / 64 + 1) as usize]);
+        let mut used = none();
+        let unused = none();
+        used.add(0);
+        used.add(1);
+        Ok(Pages { file, page_bytes, count, known, used, unused, free_list, databases })
+    }
+
+    /// Validates both meta pages of a file of `bytes`. Returns the later record and the page size.
+    fn newest_meta(file: &File, bytes: u64) -> Result<(Vec<u8>, usize), Fault> {
         let mut first = [0; HEADER + META_BYTES];
         let mut newest: Option<(u64, Vec<u8>)> = None;
         let mut page_bytes = 0;
@@ -137,6 +159,7 @@ impl Pages {
                 return fault(format!("the file ends after {bytes} bytes"));
             }
             file.read_exact_at(&mut first, at)?;
+
             let meta = &first[HEADER..];
             if u16_at(&first, 10) != META || u32_at(meta, 0) != MAGIC {
                 return fault(format!("page {number} is not a valid meta page"));
@@ -146,25 +169,15 @@ impl Pages {
                 return fault(format!("page {number}: invalid page size {size}"));
             }
             page_bytes = size;
+
             let transaction = u64_at(meta, TRANSACTION);
             if newest.as_ref().is_none_or(|(known, _)| *known < transaction) {
                 newest = Some((transaction, meta.to_vec()));
             }
         }
+
         let (_, meta) = newest.expect("there are two");
-        let known = u64_at(&meta, LAST_PAGE).saturating_add(1);
-        if !(2..1 << 48).contains(&known) {
-            return fault(format!("invalid page count {known} in the meta page"));
-        }
-        let free_list = Tree::read("the list of free pages", &meta[FREE_LIST..]);
-        let databases = Tree::read("the list of buckets", &meta[DATABASES..]);
-        let count = known.min(bytes / page_bytes as u64);
-        let none = || Set(vec![0; (count / 64 + 1) as usize]);
-        let mut used = none();
-        let unused = none();
-        used.add(0);
-        used.add(1);
-        Ok(Pages { file, page_bytes, count, known, used, unused, free_list, databases })
+        Ok((meta, page_bytes))
     }
 
     /// Marks a page as used, and fails if it already is.
@@ -211,6 +224,20 @@ impl Pages {
         }
         Ok((u16_at(&bytes, 10), bytes))
     }
+}
+
+/// Returns a page from the offset of an entry on, and that entry's key. Entries begin at `upper`.
+fn entry_at(bytes: &[u8], upper: usize, number: usize, at: usize) -> Result<(&[u8], &[u8]), Fault> {
+    if at < upper || !at.is_multiple_of(2) || at + ENTRY > bytes.len() {
+        return fault(format!("entry {number} has invalid offset {at}"));
+    }
+
+    let entry = &bytes[at..];
+    let key_bytes = usize::from(u16_at(entry, 6));
+    let Some(key) = entry.get(ENTRY..ENTRY + key_bytes) else {
+        return fault(format!("entry {number} has invalid key length {key_bytes}"));
+    };
+    Ok((entry, key))
 }
 
 /// A traversal of one tree in key order.
@@ -272,27 +299,22 @@ impl Walk<'_> {
             return fault(format!("page type is {kind:#x}, expected {expected:#x}"));
         }
         self.pages[usize::from(kind == LEAF)] += 1;
+
         let lower = usize::from(u16_at(&bytes, 12));
         let upper = usize::from(u16_at(&bytes, 14));
         if lower < HEADER || lower % 2 != 0 || lower > upper || upper > bytes.len() {
             return fault(format!("invalid free space range {lower}..{upper}"));
         }
+
         for (number, place) in (HEADER..lower).step_by(2).enumerate() {
             self.at = page;
-            let at = usize::from(u16_at(&bytes, place));
-            if at < upper || at % 2 != 0 || at + ENTRY > bytes.len() {
-                return fault(format!("entry {number} has invalid offset {at}"));
-            }
-            let entry = &bytes[at..];
-            let key_bytes = usize::from(u16_at(entry, 6));
-            let Some(key) = entry.get(ENTRY..ENTRY + key_bytes) else {
-                return fault(format!("entry {number} has invalid key length {key_bytes}"));
-            };
+            let (entry, key) = entry_at(&bytes, upper, number, u16_at(&bytes, place).into())?;
             if kind == LEAF {
                 self.check_order(pages, number, from, key)?;
                 self.value(pages, number, entry, key, found)?;
                 continue;
             }
+
             let child = u64::from(u32_at(entry, 0)) | u64::from(u16_at(entry, 4)) << 32;
             // LMDB ignores the first key of a branch page.
             let from = if number == 0 { from } else { key };
@@ -349,6 +371,7 @@ impl Walk<'_> {
         let Some(value) = value.filter(|_| flags == allowed) else {
             return fault(format!("entry {number} has invalid flags {flags:#x} or length {bytes}"));
         };
+
         if lists_databases {
             if bytes != TREE {
                 return fault(format!("entry {number} has invalid value length {bytes}"));
@@ -357,20 +380,21 @@ impl Walk<'_> {
             let name = format!("bucket {}", key.escape_ascii()).replace("\\'", "'");
             found.push(Tree::read(&name, value));
         }
-        let mut long = Vec::new();
-        if flags == IS_OVERFLOW {
-            let first = u64_at(value, 0);
-            self.overflow_value(pages, number, first, bytes)?;
-            if self.is_free_list(pages) {
-                long.resize(bytes, 0);
-                let at = first * pages.page_bytes as u64 + HEADER as u64;
-                pages.file.read_exact_at(&mut long, at)?;
-            }
+
+        let is_free_list = self.is_free_list(pages);
+        if flags != IS_OVERFLOW {
+            return if is_free_list { pages.free(value) } else { Ok(()) };
         }
-        match self.is_free_list(pages) {
-            true => pages.free(if flags == IS_OVERFLOW { &long } else { value }),
-            false => Ok(()),
+
+        let first = u64_at(value, 0);
+        self.overflow_value(pages, number, first, bytes)?;
+        if is_free_list {
+            let mut list = vec![0; bytes];
+            let at = first * pages.page_bytes as u64 + HEADER as u64;
+            pages.file.read_exact_at(&mut list, at)?;
+            pages.free(&list)?;
         }
+        Ok(())
     }
 
     fn overflow_value(
@@ -386,6 +410,7 @@ impl Walk<'_> {
                 "entry {number} ({bytes} bytes from page {first}) exceeds the file"
             ));
         }
+
         pages.take(first)?;
         self.at = first;
         let (kind, header) = pages.read(first)?;
@@ -396,6 +421,7 @@ impl Walk<'_> {
                 "expected {needed} overflow pages, found {held} of type {kind:#x}"
             ));
         }
+
         (first + 1..first + held).try_for_each(|page| pages.take(page))?;
         self.pages[2] += held;
         Ok(())

@@ -24,23 +24,28 @@ pub(super) fn freed_by_last_commit(file: &File, page_bytes: usize) -> Option<Fre
     if root == NO_PAGE {
         return nothing;
     }
+
+    let page = last_leaf(file, page_bytes, root)?;
+    let node = page.last_node()?;
+    let flags = page.u16(node + 4)?;
+    let key_bytes = usize::from(page.u16(node + 6)?);
+    if page.u64(node + ENTRY)? != commit {
+        return nothing;
+    }
+
+    let mut pages = page.u64(node + ENTRY + key_bytes)?;
+    if flags & IS_OVERFLOW != 0 {
+        pages = Page::read(file, page_bytes, pages)?.u64(HEADER)?;
+    }
+    Some(Freed { commit, pages })
+}
+
+fn last_leaf(file: &File, page_bytes: usize, root: u64) -> Option<Page> {
     let mut page = Page::read(file, page_bytes, root)?;
     for _ in 0..DEPTH_MAX {
-        let node = page.last_node()?;
         match page.u16(KIND)? & (BRANCH | LEAF) {
-            BRANCH => page = Page::read(file, page_bytes, page.child(node)?)?,
-            LEAF => {
-                let flags = page.u16(node + 4)?;
-                let key_bytes = usize::from(page.u16(node + 6)?);
-                if page.u64(node + ENTRY)? != commit {
-                    return nothing;
-                }
-                let mut pages = page.u64(node + ENTRY + key_bytes)?;
-                if flags & IS_OVERFLOW != 0 {
-                    pages = Page::read(file, page_bytes, pages)?.u64(HEADER)?;
-                }
-                return Some(Freed { commit, pages });
-            }
+            BRANCH => page = Page::read(file, page_bytes, page.child(page.last_node()?)?)?,
+            LEAF => return Some(page),
             _ => return None,
         }
     }

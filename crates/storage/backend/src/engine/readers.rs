@@ -34,28 +34,41 @@ pub(super) fn with_table<T>(
     readers: u32,
     open: impl Fn(&Path, EnvFlags) -> heed::Result<T>,
 ) -> heed::Result<T> {
-    let in_memory = || -> heed::Result<T> {
-        let dir = tempfile::Builder::new()
-            .prefix("oxetcd-")
-            .permissions(Permissions::from_mode(0o700))
-            .tempdir_in("/dev/shm")?;
-        let link = dir.path().join(super::DATA_NAME);
-        symlink(std::path::absolute(data)?, &link)?;
-        allocate(&dir.path().join(TABLE_NAME), readers)?;
-        let opened = open(dir.path(), EnvFlags::empty())?;
-        // If systemd's `RemoveIPC` has just removed the link, LMDB has created a file in memory.
-        fs::read_link(&link)?;
-        Ok(opened)
-    };
-    in_memory().or_else(|_| {
-        let mut table = data.as_os_str().to_owned();
-        table.push("-lock");
-        let _usually_missing = fs::remove_file(&table);
-        let allocated = allocate(Path::new(&table), readers);
-        let opened = allocated.and_then(|()| open(data, EnvFlags::NO_SUB_DIR));
-        let _removed_next_time = fs::remove_file(&table);
-        opened.inspect(|_| IS_ON_DISK.store(true, Ordering::Relaxed))
-    })
+    with_table_in_memory(data, readers, &open).or_else(|_| with_table_on_disk(data, readers, &open))
+}
+
+fn with_table_in_memory<T>(
+    data: &Path,
+    readers: u32,
+    open: impl Fn(&Path, EnvFlags) -> heed::Result<T>,
+) -> heed::Result<T> {
+    let dir = tempfile::Builder::new()
+        .prefix("oxetcd-")
+        .permissions(Permissions::from_mode(0o700))
+        .tempdir_in("/dev/shm")?;
+    let link = dir.path().join(super::DATA_NAME);
+    symlink(std::path::absolute(data)?, &link)?;
+    allocate(&dir.path().join(TABLE_NAME), readers)?;
+
+    let opened = open(dir.path(), EnvFlags::empty())?;
+    // If systemd's `RemoveIPC` has just removed the link, LMDB has created a file in memory.
+    fs::read_link(&link)?;
+    Ok(opened)
+}
+
+fn with_table_on_disk<T>(
+    data: &Path,
+    readers: u32,
+    open: impl Fn(&Path, EnvFlags) -> heed::Result<T>,
+) -> heed::Result<T> {
+    let mut table = data.as_os_str().to_owned();
+    table.push("-lock");
+    let _usually_missing = fs::remove_file(&table);
+
+    let allocated = allocate(Path::new(&table), readers);
+    let opened = allocated.and_then(|()| open(data, EnvFlags::NO_SUB_DIR));
+    let _removed_next_time = fs::remove_file(&table);
+    opened.inspect(|_| IS_ON_DISK.store(true, Ordering::Relaxed))
 }
 
 /// Writes an empty table, so that a lack of space is an error now instead of a signal later.

@@ -107,25 +107,14 @@ impl<R: Read> Stream<R> {
         let overflow = Node::overflow_of(id, &bytes).ok_or(bbolt::Error::Layout)?;
         self.read(overflow, &mut bytes)?;
         let node = Node::decode(bytes).map_err(|_| bbolt::Error::Layout)?;
-        let mut newest = self.newest;
-        let mut rows = |index| {
-            let key = Bytes::copy_from_slice(node.key(index));
-            let value = Bytes::copy_from_slice(node.value(index));
-            let revision = revision_row(&mut newest, &key, &value).ok()?;
-            (!node.is_bucket(index))
-                .then_some([Op::Put { bucket: Bucket::Key, key, value }, revision])
+
+        let Some((rows, newest)) = revision_rows(&node, self.newest) else {
+            return self.kept.insert(id, node.into_bytes());
         };
-        let is_leaf = node.is_leaf && node.count > 0;
-        match is_leaf.then(|| (0..node.count).map(&mut rows).collect::<Option<Vec<_>>>()).flatten()
-        {
-            Some(rows) => {
-                self.ready.extend(rows.into_iter().flatten());
-                self.imported.push(id);
-                self.newest = newest;
-                Ok(())
-            }
-            None => self.kept.insert(id, node.into_bytes()),
-        }
+        self.ready.extend(rows);
+        self.imported.push(id);
+        self.newest = newest;
+        Ok(())
     }
 
     /// Checks the imported leaves against the tree, and imports everything else.
@@ -156,6 +145,22 @@ impl<R: Read> Stream<R> {
         self.has_ended = true;
         self.end()
     }
+}
+
+/// Returns the rows of a leaf and its last revision, if it has only revisions after `newest`.
+fn revision_rows(node: &Node, mut newest: Option<Revision>) -> Option<(Vec<Op>, Option<Revision>)> {
+    if !node.is_leaf || node.count == 0 || (0..node.count).any(|index| node.is_bucket(index)) {
+        return None;
+    }
+
+    let mut rows = Vec::with_capacity(2 * node.count);
+    for index in 0..node.count {
+        let key = Bytes::copy_from_slice(node.key(index));
+        let value = Bytes::copy_from_slice(node.value(index));
+        let revision = revision_row(&mut newest, &key, &value).ok()?;
+        rows.extend([Op::Put { bucket: Bucket::Key, key, value }, revision]);
+    }
+    Some((rows, newest))
 }
 
 /// Removes the leaves below page `id` from the start of `leaves`. Returns `None` if they are

@@ -279,33 +279,26 @@ impl Tree {
 /// there.
 fn apply(
     dirs: &mut BTreeMap<DirId, Directory>,
-    names: impl Fn(&mut Directory) -> &mut Names,
+    names: fn(&mut Directory) -> &mut Names,
     change: &Change,
 ) {
-    let mut of = |dir: &DirId, act: &mut dyn FnMut(&mut Names)| {
-        act(names(dirs.get_mut(dir).expect("a directory in a change is known")));
-    };
     match change {
         Change::Link { dir, name, node } => {
-            of(dir, &mut |names| drop(names.insert(name.clone(), node.clone())));
+            names(known(dirs, dir)).insert(name.clone(), node.clone());
         }
-        Change::Unlink { dir, name, node } => {
-            let mut empty = true;
-            if let Node::Dir(removed) = node {
-                of(removed, &mut |names| empty = names.is_empty());
-            }
-            if empty {
-                of(dir, &mut |names| drop(names.remove(name)));
-            }
-        }
+        Change::Unlink { node: Node::Dir(removed), .. }
+            if !names(known(dirs, removed)).is_empty() => {}
+        Change::Unlink { dir, name, .. } => drop(names(known(dirs, dir)).remove(name)),
         Change::Rename { from, to } => {
-            let mut moved = None;
-            of(&from.0, &mut |names| moved = names.remove(&from.1));
-            if let Some(moved) = moved {
-                of(&to.0, &mut |names| drop(names.insert(to.1.clone(), moved.clone())));
+            if let Some(moved) = names(known(dirs, &from.0)).remove(&from.1) {
+                names(known(dirs, &to.0)).insert(to.1.clone(), moved);
             }
         }
     }
+}
+
+fn known<'d>(dirs: &'d mut BTreeMap<DirId, Directory>, dir: &DirId) -> &'d mut Directory {
+    dirs.get_mut(dir).expect("a directory in a change is known")
 }
 
 /// Copies a directory recursively, with its files as a crash leaves them. Lost changes can leave a

@@ -94,6 +94,7 @@ impl OptionalCall {
                 return;
             }
         };
+
         for &number in numbers {
             // SAFETY: No argument is a valid address or descriptor, apart from the end of an empty
             // range.

@@ -137,6 +137,7 @@ impl Wal {
         let name = Name { sequence, first_index };
         self.at_tail(self.file().truncate(self.offset), "truncate")?;
         self.sync_tail()?;
+
         let (temporary, file) = match self.prepared.take() {
             Some(prepared) => (prepared.path, prepared.file),
             None => prepare::on_demand(&*self.fs, &self.dir, &self.options)?,
@@ -148,9 +149,11 @@ impl Wal {
         self.write_header();
         self.flush()?;
         self.sync_tail()?;
+
         let path = self.tail_path();
         self.rename_tail(&temporary, &path)?;
         self.fs.sync_dir(&self.dir).attempt("sync", &self.dir)?;
+
         self.stats.segments_cut += 1;
         self.has_tried_preparation = false;
         self.begin_zeroing_ahead();
@@ -165,6 +168,7 @@ impl Wal {
         if !self.options.sync || is_on(Mutant::FoundNotDurable) {
             return Ok(());
         }
+
         let path = self.tail_path();
         // This writes one page at a time, for the same reason as `File::zero`.
         let mut page = vec![0; 4 << 10];
@@ -179,6 +183,7 @@ impl Wal {
             at += read as u64;
         }
         self.file().sync_data().attempt("sync", &path)?;
+
         // These syncs cover the segment's name, deleted segments, and the name of the WAL
         // directory.
         self.fs.sync_dir(&self.dir).attempt("sync", &self.dir)?;

@@ -10,11 +10,14 @@ mod log;
 mod scrub;
 mod torn;
 
-use api::raftpb::ConfState;
+use api::{raftpb::ConfState, walpb::Metadata};
 use vfs::mem::MemFs;
 
 use super::*;
-use crate::record::Kind;
+use crate::{
+    record::{self, Kind},
+    segment::Name,
+};
 
 const DIR: &str = "/data/member/wal";
 

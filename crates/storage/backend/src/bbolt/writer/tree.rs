@@ -118,6 +118,7 @@ impl Tree {
         if self.levels[level].is_full_for(bytes, least) {
             self.close(level, out)?;
         }
+
         let open = &mut self.levels[level];
         if open.count == 0 {
             open.first_key.clear();
@@ -125,6 +126,7 @@ impl Tree {
         }
         open.bytes += bytes;
         open.count += 1;
+
         if self.keeps_data {
             open.elements.push(Element { key: key.len() as u32, value: value_bytes as u32, tag });
             open.data.extend_from_slice(key);

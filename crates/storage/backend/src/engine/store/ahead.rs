@@ -96,6 +96,7 @@ impl<'t> Ahead<'t> {
         // Leaves are a batch further ahead, because they say where the values are.
         let leaves = 4 * std::mem::take(&mut self.batch_leaves);
         self.request_leaves(tree, leaves.min(2 * BATCH_BYTES / file.page_bytes));
+
         let mut first = None;
         let mut values = Vec::new();
         let mut bytes = 0;
@@ -105,6 +106,7 @@ impl<'t> Ahead<'t> {
                 values.extend(tree.overflow(entry).inspect(|pages| bytes += pages.len()));
                 continue;
             }
+
             self.request_leaves(tree, 1);
             let Some(leaf) = self.leaves.pop_front().and_then(|page| tree.node(page, 1)) else {
                 break;
@@ -113,6 +115,7 @@ impl<'t> Ahead<'t> {
             self.batch_leaves += 1;
             bytes += file.page_bytes;
         }
+
         file.request(&mut values, Access::Scan);
         self.batch_bytes = BATCH_BYTES.min(2 * self.batch_bytes);
         first

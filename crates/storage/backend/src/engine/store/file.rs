@@ -141,6 +141,7 @@ impl DataFile {
         let long = create(&env, &mut txn, long::NAMES).map_err(engine)?;
         let pieces = create(&env, &mut txn, pieces::NAMES).map_err(engine)?;
         txn.commit().map_err(|error| space::write_error(path, error))?;
+
         let data = File::options().read(true).write(true).open(path).map_err(io("open", path))?;
         let page_bytes = env.stat().page_size as usize;
         let file = DataFile {
@@ -168,6 +169,7 @@ impl DataFile {
             data,
             successor: OnceLock::new(),
         };
+
         file.note_length();
         file.locate_map();
         Ok(file)

@@ -59,6 +59,7 @@ impl DataFile {
         if !sealed {
             return of_row(bucket, key.len(), row.len());
         }
+
         let stored = row.len().saturating_sub(SEAL_BYTES);
         // A longer row is a plain value of format 2 or under a key that is too long for pieces, or
         // has a corrupt length. None of them needs to be read.
@@ -67,6 +68,7 @@ impl DataFile {
                 self.data.metadata().is_ok_and(|file| stored as u64 <= file.len() + unwritten);
             return of_row(bucket, key.len(), if fits { stored } else { WHOLE_BYTES_MAX });
         }
+
         let length = match self.seals.open_encoded(bucket, key, row) {
             Some((_, Encoding::Plain)) => None,
             Some((value, Encoding::Compressed)) => lz4::length(value),

@@ -114,10 +114,12 @@ impl LmdbRead {
         let mut pieces = self.ahead(PIECES);
         let mut long = self.scan_long(bucket, from)?.into_iter().peekable();
         let failed = |error| self.file.read_error(bucket, from, error);
+
         // LMDB can seek only to a prefix of a long key, so the loop skips the rows before `from`.
         let start = &from[..from.len().min(long::SHORT_BYTES_MAX)];
         let start = if start.is_empty() { Bound::Unbounded } else { Bound::Included(start) };
         let entries = self.bucket(bucket).range(&self.txn, &(start, Bound::Unbounded));
+
         for entry in entries.map_err(failed)? {
             let (key, row) = entry.map_err(failed)?;
             self.note_scanned(key);
@@ -125,16 +127,11 @@ impl LmdbRead {
             if key < from {
                 continue;
             }
+
             ahead.reach(key);
             prefetch_next_leaf(key, row, self.file.page_bytes);
-            if row.len() == HEAD_BYTES
-                && bucket == Bucket::Key
-                && Head::open(&self.file.seals, bucket, key, row).is_some()
-            {
-                for number in [0, u32::MAX] {
-                    pieces.reach(&lmdb_key(bucket, key, number));
-                }
-            }
+            self.reach_pieces(&mut pieces, bucket, key, row);
+
             while let Some((key, value)) = long.next_if(|(long, _)| *long < key) {
                 if visit(key, value).is_break() {
                     return Ok(());
@@ -144,11 +141,25 @@ impl LmdbRead {
                 return Ok(());
             }
         }
+
         for (key, value) in long {
             if visit(key, value).is_break() {
                 break;
             }
         }
         Ok(())
+    }
+
+    /// Tells the readahead of the pieces that a scan has reached a row, if that has any.
+    #[inline]
+    fn reach_pieces(&self, pieces: &mut Ahead<'_>, bucket: Bucket, key: &[u8], row: &[u8]) {
+        if row.len() == HEAD_BYTES
+            && bucket == Bucket::Key
+            && Head::open(&self.file.seals, bucket, key, row).is_some()
+        {
+            for number in [0, u32::MAX] {
+                pieces.reach(&lmdb_key(bucket, key, number));
+            }
+        }
     }
 }

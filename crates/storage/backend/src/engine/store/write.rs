@@ -31,6 +31,21 @@ fn in_order(ops: &[Op]) -> Vec<&Op> {
     ordered
 }
 
+/// What a transaction has changed in one generation, and the buffers that its rows share.
+#[derive(Default)]
+struct Writing {
+    generation: usize,
+    plain: UnsealedUpTo,
+    /// The logical size of the new rows.
+    added: u64,
+    /// The logical size of the rows that were overwritten or deleted.
+    removed: u64,
+    /// The bytes that compression has saved.
+    shortened: usize,
+    row: Vec<u8>,
+    compressed: Vec<u8>,
+}
+
 impl DataFile {
     /// Runs `work` in a write transaction. If the map is full, grows it and retries. The caller
     /// holds `writer`.
@@ -89,68 +104,91 @@ impl DataFile {
         ops: impl IntoIterator<Item = &'o Op>,
     ) -> Result<usize, heed::Error> {
         let plain = UnsealedUpTo::read(self.state, txn, to)?;
-        let mut row = Vec::new();
-        let mut compressed = Vec::new();
         let before = self.logical_size(txn, to)?;
-        let mut added = 0;
-        let mut removed = 0;
-        let mut shortened = 0;
+        let mut writing = Writing { generation: to, plain, ..Writing::default() };
         for op in ops.into_iter().flat_map(Op::rows) {
-            let op = &*op;
-            let bucket = op.bucket();
-            let key = &op.key()[..];
-            if let Op::Put { value, .. } = op {
-                added += logical::of_row(bucket, key.len(), value.len());
-            }
-            if long::is_long(key) {
-                removed += self.apply_long(txn, to, op)?;
-                continue;
-            }
-            let database = self.generations[to][bucket as usize];
-            let sealed = !plain.has(bucket, key);
-            let Op::Put { value, .. } = op else {
-                removed += self.retire(txn, to, (bucket, key), sealed, added)?;
-                database.delete(txn, key)?;
-                continue;
-            };
-            if !sealed {
-                removed += self.retire(txn, to, (bucket, key), sealed, added)?;
-                database.put(txn, key, value)?;
-                continue;
-            }
-            let mut stored = (&value[..], Encoding::Plain);
-            if self.compress(bucket, value, &mut compressed) {
-                stored = (&compressed, Encoding::Compressed);
-                shortened += value.len() - compressed.len();
-            }
-            let in_pieces = pieces::is_large(key, stored.0);
-            if in_pieces {
-                row.clear();
-                row.extend(Head::of(&self.seals, bucket, key, stored).seal(
-                    &self.seals,
-                    bucket,
-                    key,
-                ));
-            } else {
-                self.seals.seal_encoded(bucket, key, stored, &mut row);
-            }
-            if !bucket.is_append_only() || !append(database, txn, key, &row)? {
-                removed += self.retire(txn, to, (bucket, key), sealed, added)?;
-                database.put(txn, key, &row)?;
-            }
-            if in_pieces {
-                self.put_pieces(txn, to, (bucket, key, stored.0))?;
-            }
+            self.apply_row(txn, &mut writing, &op)?;
         }
+
+        let Writing { added, removed, shortened, .. } = writing;
         if shortened > 0 {
             format::raise(self.state, txn, format::FORMAT_COMPRESSED)?;
         }
+
         // An invalid size stays invalid until the next start: a commit must not wait for a recount.
         match before.and_then(|before| before.saturating_add(added).checked_sub(removed)) {
             Some(size) => self.set_logical_size(txn, to, size)?,
             None => self.forget_logical_size(txn, to)?,
         }
         Ok(shortened)
+    }
+
+    fn apply_row(
+        &self,
+        txn: &mut RwTxn<'_>,
+        writing: &mut Writing,
+        op: &Op,
+    ) -> Result<(), heed::Error> {
+        let to = writing.generation;
+        let bucket = op.bucket();
+        let key = &op.key()[..];
+        if let Op::Put { value, .. } = op {
+            writing.added += logical::of_row(bucket, key.len(), value.len());
+        }
+
+        if long::is_long(key) {
+            writing.removed += self.apply_long(txn, to, op)?;
+            return Ok(());
+        }
+
+        let sealed = !writing.plain.has(bucket, key);
+        if sealed && let Some(value) = op.value() {
+            return self.put_sealed(txn, writing, (bucket, key, value));
+        }
+
+        // This is a deletion, or a row of format 1, which is stored as it is.
+        writing.removed += self.retire(txn, to, (bucket, key), sealed, writing.added)?;
+        let database = self.generations[to][bucket as usize];
+        match op.value() {
+            Some(value) => database.put(txn, key, value),
+            None => database.delete(txn, key).map(drop),
+        }
+    }
+
+    /// Stores a value with its checksum. It may be compressed, and then split into pieces.
+    fn put_sealed(
+        &self,
+        txn: &mut RwTxn<'_>,
+        writing: &mut Writing,
+        (bucket, key, value): (Bucket, &[u8], &[u8]),
+    ) -> Result<(), heed::Error> {
+        let mut stored = (value, Encoding::Plain);
+        if self.compress(bucket, value, &mut writing.compressed) {
+            stored = (&writing.compressed, Encoding::Compressed);
+            writing.shortened += value.len() - writing.compressed.len();
+        }
+
+        let row = &mut writing.row;
+        let in_pieces = pieces::is_large(key, stored.0);
+        if in_pieces {
+            row.clear();
+            row.extend(Head::of(&self.seals, bucket, key, stored).seal(&self.seals, bucket, key));
+        } else {
+            self.seals.seal_encoded(bucket, key, stored, row);
+        }
+
+        // A row that can be appended replaces none, which saves looking for that.
+        let to = writing.generation;
+        let database = self.generations[to][bucket as usize];
+        if !bucket.is_append_only() || !append(database, txn, key, row)? {
+            writing.removed += self.retire(txn, to, (bucket, key), true, writing.added)?;
+            database.put(txn, key, row)?;
+        }
+
+        if in_pieces {
+            self.put_pieces(txn, to, (bucket, key, stored.0))?;
+        }
+        Ok(())
     }
 
     /// Deletes the pieces of a row that is about to be overwritten or deleted. Returns the row's
