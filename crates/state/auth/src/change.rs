@@ -40,7 +40,7 @@ impl AuthStore {
         }
     }
 
-    /// Adds a user. `at` is the entry's index, which salts a password that an old release sent in
+    /// Adds a user. `at` is the entry's index, which salts a password that etcd before 3.5 sent in
     /// clear text.
     pub fn user_add(
         &mut self,

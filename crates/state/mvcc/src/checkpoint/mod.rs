@@ -11,7 +11,7 @@
 //!    index before they were written. Later removals are recorded in the transaction that deletes
 //!    their rows. So no row is missing from the result.
 //! 3. The result must have as many versions as the backend has rows. So it has no extra versions,
-//!    even if a release that records no removals has compacted the backend.
+//!    even if a build before commit 42f92ecd, which records no removals, has compacted the backend.
 
 pub(crate) mod file;
 pub(crate) mod removals;

@@ -183,7 +183,7 @@ fn a_head_cannot_be_confused_with_an_ordinary_row() {
     assert_eq!(seals.open(Bucket::Key, &key, &whole), Some(&row[..12]));
 }
 
-/// The format number rises only when earlier releases could no longer read the file.
+/// The format number rises only when a build for format 2 could no longer read the file.
 #[test]
 fn the_first_large_value_changes_the_format() {
     let dir = tempfile::tempdir().unwrap();
@@ -200,7 +200,7 @@ fn the_first_large_value_changes_the_format() {
     assert_eq!(entries(&*open(dir.path()).read().unwrap(), Bucket::Key, b"").len(), 2);
 }
 
-/// Earlier releases stored large values unsplit.
+/// Format 2 stores large values unsplit.
 #[test]
 fn unsplit_large_values_can_be_read_replaced_and_deleted() {
     let dir = tempfile::tempdir().unwrap();
