@@ -6,7 +6,8 @@
 //! - Only one process opens a directory. It holds an exclusive `flock` on `LOCK`, which the kernel
 //!   releases when the process dies. LMDB's reader table is therefore private (`readers`).
 //! - The map reserves address space but no memory. It grows when it is full, and no transaction may
-//!   be open then: transactions hold `gate` shared, and growing holds it exclusively.
+//!   be open then: transactions hold `gate` shared, and growing holds it exclusively. The map's
+//!   address is kept inside that lock.
 //! - Buckets of revisions are appended to, which keeps their pages full.
 //! - Every read verifies the row's checksum (`seal`). A mismatch fails the read and is recorded.
 //! - Keys longer than LMDB's limit of 511 bytes (`long`) and the pieces of large values (`pieces`)

@@ -3,6 +3,7 @@
 use std::{
     fs::{self, File},
     path::Path,
+    sync::Arc,
 };
 
 use api::ids::Revision;
@@ -23,8 +24,9 @@ use crate::{Access, Backend, CorruptRow, Defragmented, Error, Op, ReadTx, Size};
 pub struct LmdbBackend {
     current: Current,
     defragmenter: Mutex<Defragmenter>,
-    /// Declared last, so that the locks are released after the files are closed.
-    locks: Mutex<Vec<Lockable>>,
+    /// The locks on the reader table and on the directory, until the backend is closed. They are
+    /// declared last, so that they are released after the files are closed.
+    locks: Mutex<Option<(Option<Lockable>, DirLock)>>,
 }
 
 impl LmdbBackend {
@@ -32,13 +34,13 @@ impl LmdbBackend {
     /// is already open.
     pub fn open(dir: &Path, options: LmdbOptions) -> Result<LmdbBackend, Error> {
         fs::create_dir_all(dir).map_err(io("create directory", dir))?;
-        let lock = hold(dir)?;
+        let lock = DirLock::take(dir)?;
         let table = readers::exclude_others(dir)?.map(Lockable::new);
-        let locks = Mutex::new(table.into_iter().chain([lock]).collect());
+
         let defragmenter = Mutex::new(Defragmenter::new(dir, options)?);
-        let current = Current::new(DataFile::open(dir, options)?);
+        let current = Current::new(DataFile::open_locked(dir, &lock, options)?);
         remove_replaced(dir);
-        Ok(LmdbBackend { current, defragmenter, locks })
+        Ok(LmdbBackend { current, defragmenter, locks: Mutex::new(Some((table, lock))) })
     }
 
     /// Returns the size of the memory map, which is less than requested if address space is
@@ -62,7 +64,7 @@ impl LmdbBackend {
     }
 
     #[cfg(test)]
-    pub(super) fn file(&self) -> std::sync::Arc<DataFile> {
+    pub(super) fn file(&self) -> Arc<DataFile> {
         self.current.file().unwrap()
     }
 }
@@ -106,8 +108,20 @@ impl Backend for LmdbBackend {
 
     fn close(&self) {
         if self.defragmenter.lock().close(&self.current) {
-            self.locks.lock().clear();
+            *self.locks.lock() = None;
         }
+    }
+}
+
+/// Keeps other processes from changing a directory's files. Each mapped file holds a clone.
+#[derive(Clone)]
+pub(super) struct DirLock {
+    _file: Arc<Lockable>,
+}
+
+impl DirLock {
+    pub(super) fn take(dir: &Path) -> Result<DirLock, Error> {
+        Ok(DirLock { _file: Arc::new(hold(dir)?) })
     }
 }
 

@@ -30,6 +30,7 @@ use heed::{Database, Env, MdbError, RoTxn, WithoutTls, types::Bytes};
 use parking_lot::{ArcRwLockReadGuard, Mutex, RawRwLock, RwLock};
 
 use super::{
+    backend::DirLock,
     error::engine,
     lz4::Compressor,
     seal::{Seals, UnsealedUpTo},
@@ -63,19 +64,14 @@ pub(super) struct DataFile {
     /// The engine's own records. [`ACTIVE`] is absent for generation 0.
     pub(super) state: Database<Bytes, Bytes>,
     /// Held shared by transactions, and exclusively while the map grows.
-    gate: Arc<RwLock<()>>,
+    gate: Arc<RwLock<map::Map>>,
     /// Whether a writer is waiting for the gate in order to grow the map.
     growing: AtomicBool,
-    /// Whether a failed attempt to grow the map has left the file without one.
-    unmapped: AtomicBool,
     writer: Mutex<()>,
     /// The bytes that commits have freed since the file was opened.
     freed: AtomicU64,
     /// The last commit that `freed` includes.
     freed_until: AtomicU64,
-    /// The address of the map, or `None` if it could not be determined. It changes only during a
-    /// write, while `gate` is held exclusively.
-    map_start: Mutex<Option<usize>>,
     /// The length of the map's prefix that is locked in memory, or `None` if locking is off.
     locked_bytes: Mutex<Option<usize>>,
     seals: Seals,
@@ -88,6 +84,8 @@ pub(super) struct DataFile {
     data: File,
     /// The file that has replaced this one, and the value of its `freed` at that time.
     successor: OnceLock<(Arc<DataFile>, u64)>,
+    /// Declared last, so that it is released after the file is unmapped.
+    lock: DirLock,
 }
 
 /// A read transaction. Fields are dropped in order, so it ends before the gate is released.
@@ -100,7 +98,7 @@ pub(super) struct LmdbRead {
     freed_before: u64,
     scanned: RefCell<map::Scanned>,
     pub(super) txn: RoTxn<'static, WithoutTls>,
-    _gate: ArcRwLockReadGuard<RawRwLock, ()>,
+    map: ArcRwLockReadGuard<RawRwLock, map::Map>,
     file: Arc<DataFile>,
 }
 

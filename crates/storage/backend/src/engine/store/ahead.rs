@@ -116,7 +116,7 @@ impl<'t> Ahead<'t> {
             bytes += file.page_bytes;
         }
 
-        file.request(&mut values, Access::Scan);
+        file.request(&tree.view.map, &mut values, Access::Scan);
         self.batch_bytes = BATCH_BYTES.min(2 * self.batch_bytes);
         first
     }
@@ -130,7 +130,7 @@ impl<'t> Ahead<'t> {
             self.leaves.push_back(page);
             extents.extend(tree.extent(page));
         }
-        tree.view.file.request(&mut extents, Access::Scan);
+        tree.view.file.request(&tree.view.map, &mut extents, Access::Scan);
     }
 
     fn next_leaf(&mut self, tree: Tree<'t>) -> Option<u64> {
@@ -140,7 +140,8 @@ impl<'t> Ahead<'t> {
                 None => drop(self.path.pop()),
                 Some(page) if level == 1 => return Some(page),
                 Some(page) => {
-                    tree.view.file.request(&mut [tree.extent(page)?], Access::Lookup);
+                    let view = tree.view;
+                    view.file.request(&view.map, &mut [tree.extent(page)?], Access::Lookup);
                     self.path.push(tree.node(page, level)?);
                 }
             }

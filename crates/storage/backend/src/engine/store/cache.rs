@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use rustix::fs::Advice;
 use vfs::os::fadvise;
 
-use super::{DataFile, tree::Extent};
+use super::{DataFile, map::Map, tree::Extent};
 use crate::Access;
 
 /// The bytes that a reader requests at a time. A sync of the WAL may have to wait for twice as
@@ -91,60 +91,56 @@ impl Cache {
     }
 }
 
-/// The callers of these methods hold the gate or `writer`, so that the map cannot move.
 impl DataFile {
     /// Updates and returns [`Cache::file_bytes`].
-    pub(super) fn measure(&self) -> usize {
-        let bytes = self
-            .data
-            .metadata()
-            .map_or(0, |file| file.len() as usize)
-            .min(self.env.info().map_size);
+    pub(super) fn measure(&self, map: &Map) -> usize {
+        let bytes = self.data.metadata().map_or(0, |file| file.len() as usize).min(map.bytes());
         self.cache.file_bytes.fetch_max(bytes, Relaxed).max(bytes)
     }
 
     /// Records the length of the file after a commit.
-    pub(super) fn note_length(&self) {
+    pub(super) fn note_length(&self, map: &Map) {
         let before = self.cache.file_bytes();
-        let bytes = self.measure();
+        let bytes = self.measure(map);
         if self.cache.is_review_due() || before / REVIEW_BYTES != bytes / REVIEW_BYTES {
-            self.review_cache();
+            self.review_cache(map);
         }
     }
 
-    pub(super) fn count_miss(&self) {
+    pub(super) fn count_miss(&self, map: &Map) {
         self.cache.hits.store(0, Relaxed);
         if !self.cache.is_exceeded() || self.cache.is_review_due() {
-            self.review_cache();
+            self.review_cache(map);
         }
     }
 
     /// Compares the file with the memory, of which a quarter is left for the WAL and other files.
-    pub(super) fn review_cache(&self) {
+    pub(super) fn review_cache(&self, map: &Map) {
         let Some(_advising) = self.cache.advising.try_lock() else { return };
         let memory = self.cache.assumed_bytes.unwrap_or_else(vfs::cache_bytes);
         let is_exceeded =
             self.cache.file_bytes() as u64 > memory / 4 * 3 && !self.cache.is_locked.load(Relaxed);
         self.cache.memory_bytes.store(memory, Relaxed);
         self.cache.is_exceeded.store(is_exceeded, Relaxed);
-        self.set_readahead(!is_exceeded);
+        map.set_readahead(!is_exceeded);
     }
 
     /// Runs `work`, in which LMDB itself visits most of the file, with the kernel's readahead.
     pub(super) fn with_readahead<T>(&self, work: impl FnOnce() -> T) -> T {
+        let map = self.gate.read_recursive();
         let _advising = self.cache.advising.lock();
-        self.set_readahead(true);
+        map.set_readahead(true);
         let done = work();
-        self.set_readahead(!self.cache.is_exceeded());
+        map.set_readahead(!self.cache.is_exceeded());
         done
     }
 
     /// Starts to read the pages that are not in memory, without waiting for them.
-    pub(super) fn request(&self, extents: &mut [Extent], access: Access) {
+    pub(super) fn request(&self, map: &Map, extents: &mut [Extent], access: Access) {
         let gap = if access == Access::Scan { GAP_BYTES } else { 0 };
         extents.sort_unstable_by_key(|extent| extent.start);
         for run in extents.chunk_by(|one, next| next.start <= one.end + gap) {
-            for missing in self.missing(&(run[0].start..run[run.len() - 1].end)) {
+            for missing in map.missing(&(run[0].start..run[run.len() - 1].end)) {
                 for start in missing.clone().step_by(REQUEST_BYTES) {
                     self.advise_file(
                         start..missing.end.min(start + REQUEST_BYTES),
@@ -152,7 +148,7 @@ impl DataFile {
                     );
                 }
                 if access == Access::Scan && self.cache.is_exceeded() {
-                    self.drop_later(missing);
+                    self.drop_later(map, missing);
                 }
             }
         }
@@ -163,13 +159,15 @@ impl DataFile {
     pub(in crate::engine) fn copying<T>(&self, source: &DataFile, work: impl FnOnce() -> T) -> T {
         let before = self.cache.file_bytes();
         let done = work();
-        if source.cache.is_exceeded() && self.check_mapped().is_ok() {
-            self.drop_later(before..self.cache.file_bytes());
+        if source.cache.is_exceeded()
+            && let Ok(map) = self.map()
+        {
+            self.drop_later(&map, before..self.cache.file_bytes());
         }
         done
     }
 
-    fn drop_later(&self, extent: Extent) {
+    fn drop_later(&self, map: &Map, extent: Extent) {
         let mut scanned = self.cache.scanned.lock();
         let (extents, bytes) = &mut *scanned;
         let mut oldest = Vec::new();
@@ -182,7 +180,7 @@ impl DataFile {
         drop(scanned);
         for extent in oldest {
             // The kernel keeps pages that are mapped.
-            self.unmap(&extent);
+            map.unmap(&extent);
             self.advise_file(extent, Advice::DontNeed);
         }
     }

@@ -19,6 +19,7 @@ use super::{DataFile, LmdbRead, SUFFIXES, cache::Cache, format, long, pieces, re
 use crate::{
     Access, Backend, Bucket, CorruptRow, Error, Op, ReadTx, Size,
     engine::{
+        backend::DirLock,
         error::{engine, io},
         limits::{DATABASES_MAX, LARGE_PAGES_FROM_BYTES, MAP_BYTES, MAP_STEP_BYTES, READERS_MAX},
         lz4::Compressor,
@@ -62,14 +63,23 @@ impl Default for LmdbOptions {
 }
 
 impl DataFile {
-    /// Opens or creates the file in `dir`. The caller must hold the directory's lock.
+    #[cfg(test)]
     pub(in crate::engine) fn open(
         dir: &Path,
         options: LmdbOptions,
     ) -> Result<Arc<DataFile>, Error> {
+        DataFile::open_locked(dir, &DirLock::take(dir)?, options)
+    }
+
+    /// Opens or creates the file in `dir`.
+    pub(in crate::engine) fn open_locked(
+        dir: &Path,
+        lock: &DirLock,
+        options: LmdbOptions,
+    ) -> Result<Arc<DataFile>, Error> {
         let path = dir.join(DATA_NAME);
         let used = fs::metadata(&path).map_or(0, |file| file.len() as usize);
-        let file = DataFile::of(open_env(&path, options, used)?, &path, options)?;
+        let file = DataFile::of(&path, lock, options, used)?;
         // A killed process may have left a commit that is only in the page cache.
         file.env.force_sync().map_err(|error| space::write_error(&path, error))?;
         sync_directories(dir)?;
@@ -88,7 +98,7 @@ impl DataFile {
     ) -> Result<DataFile, Error> {
         let created = page_size::create(path, self.wanted_page_bytes(self.size()?));
         created.map_err(|error| space::write_error(path, error.into()))?;
-        let mut file = DataFile::of(open_env(path, options, 0)?, path, options)?;
+        let mut file = DataFile::of(path, &self.lock, options, 0)?;
         let own = self.data.metadata().map_err(io("stat", &self.data_file))?;
         // This fails on file systems that have one mode for all files.
         let _best_effort = file.data.set_permissions(own.permissions());
@@ -114,11 +124,12 @@ impl DataFile {
         options: LmdbOptions,
     ) -> impl FnOnce() -> Result<Arc<DataFile>, Error> + use<> {
         let path = self.data_file.clone();
+        let lock = self.lock.clone();
         let corruption = self.corruption.clone();
         let is_locked = self.locked_bytes.lock().is_some();
         move || {
             let used = fs::metadata(&path).map_err(io("stat", &path))?.len() as usize;
-            let mut file = DataFile::of(open_env(&path, options, used)?, &path, options)?;
+            let mut file = DataFile::of(&path, &lock, options, used)?;
             file.corruption = corruption;
             if is_locked {
                 file.lock_memory()?;
@@ -127,7 +138,14 @@ impl DataFile {
         }
     }
 
-    fn of(env: Env<WithoutTls>, path: &Path, options: LmdbOptions) -> Result<DataFile, Error> {
+    /// Maps a file of `used` bytes, and creates the databases that it lacks.
+    fn of(
+        path: &Path,
+        lock: &DirLock,
+        options: LmdbOptions,
+        used: usize,
+    ) -> Result<DataFile, Error> {
+        let env = open_env(path, lock, options, used)?;
         let mut txn = env.write_txn().map_err(engine)?;
         let state = env.create_database(&mut txn, Some(STATE)).map_err(engine)?;
         let main = env.create_database(&mut txn, None).map_err(engine)?;
@@ -156,11 +174,9 @@ impl DataFile {
             state,
             gate: Arc::default(),
             growing: AtomicBool::new(false),
-            unmapped: AtomicBool::new(false),
             writer: Mutex::new(()),
             freed: AtomicU64::new(0),
             freed_until: AtomicU64::new(0),
-            map_start: Mutex::new(None),
             locked_bytes: Mutex::new(None),
             seals: Seals::new(),
             compressor: options.compress.then(|| Box::new(Mutex::new(Compressor::new()))),
@@ -168,10 +184,11 @@ impl DataFile {
             data_file: path.to_owned(),
             data,
             successor: OnceLock::new(),
+            lock: lock.clone(),
         };
 
-        file.note_length();
-        file.locate_map();
+        file.locate_map(&mut file.gate.write());
+        file.note_length(&*file.map()?);
         Ok(file)
     }
 
@@ -179,8 +196,9 @@ impl DataFile {
     pub(in crate::engine) fn view(self: &Arc<Self>) -> Result<LmdbRead, Error> {
         // The lock is recursive, because a thread may open a second transaction while `grow` waits
         // for its first.
-        let gate = self.gate.read_arc_recursive();
-        self.check_mapped()?;
+        let map = self.gate.read_arc_recursive();
+        map.check_mapped()?;
+
         // This is read first, so that a concurrent commit counts as pinned.
         let freed_before = self.freed.load(Ordering::Acquire);
         let txn = loop {
@@ -196,7 +214,7 @@ impl DataFile {
             freed_before,
             scanned: Default::default(),
             txn,
-            _gate: gate,
+            map,
             file: self.clone(),
         })
     }
@@ -204,7 +222,7 @@ impl DataFile {
     /// Returns the size of the memory map, which is less than requested if address space is
     /// limited.
     pub(in crate::engine) fn map_bytes(&self) -> u64 {
-        self.check_mapped().map_or(0, |()| self.env.info().map_size as u64)
+        self.map().map_or(0, |map| map.bytes() as u64)
     }
 }
 
@@ -234,9 +252,9 @@ impl Backend for Arc<DataFile> {
     }
 
     fn size(&self) -> Result<Size, Error> {
-        let _shared = self.gate.read_recursive();
-        self.check_mapped()?;
-        let txn = self.env.read_txn().map_err(engine)?;
+        let map = self.map()?;
+        let txn = self.read_txn(&map)?;
+
         let main = self.env.stat();
         let page_bytes = u64::from(main.page_size);
         // Counts the two meta pages and the main database, and then the named databases.
@@ -253,6 +271,7 @@ impl Backend for Arc<DataFile> {
             // A bucket of one page is not counted, because bbolt would store it inline.
             pages = pages.saturating_add(if all > 1 { all } else { 0 });
         }
+
         let file = self.data.metadata().map_err(io("stat", &self.data_file))?;
         let allocated = file.len();
         let in_use = allocated.min((pages as u64).saturating_mul(page_bytes));
@@ -263,7 +282,7 @@ impl Backend for Arc<DataFile> {
             allocated,
             in_use,
             logical,
-            free: self.free_space(allocated),
+            free: self.free_space(&map, allocated),
             page_bytes: self.page_bytes,
             needs_other_pages: false,
         };
@@ -272,11 +291,16 @@ impl Backend for Arc<DataFile> {
 }
 
 /// Opens the file with a map of the requested size, or a smaller one if the system refuses that.
-fn open_env(path: &Path, options: LmdbOptions, used: usize) -> Result<Env<WithoutTls>, Error> {
+fn open_env(
+    path: &Path,
+    lock: &DirLock,
+    options: LmdbOptions,
+    used: usize,
+) -> Result<Env<WithoutTls>, Error> {
     let least = used.saturating_add(options.map_size.min(MAP_STEP_BYTES));
     let mut map_size = space::affordable(options.map_size.max(least), least);
     loop {
-        match open_with_map(path, options.max_readers, map_size) {
+        match open_with_map(path, lock, options.max_readers, map_size) {
             Err(heed::Error::Io(source)) if source.raw_os_error() == Some(libc::ENOMEM) => {
                 if map_size == least {
                     return Err(Error::AddressSpace { bytes: used });
@@ -289,12 +313,17 @@ fn open_env(path: &Path, options: LmdbOptions, used: usize) -> Result<Env<Withou
     }
 }
 
-fn open_with_map(path: &Path, max_readers: u32, map_size: usize) -> heed::Result<Env<WithoutTls>> {
+fn open_with_map(
+    path: &Path,
+    _lock: &DirLock,
+    max_readers: u32,
+    map_size: usize,
+) -> heed::Result<Env<WithoutTls>> {
     readers::with_table(path, max_readers, |path, flags| {
         let mut open = EnvOpenOptions::new().read_txn_without_tls();
         open.map_size(round_up(map_size)).max_readers(max_readers).max_dbs(DATABASES_MAX);
-        // SAFETY: Nothing else may modify the file while it is mapped. This process holds `LOCK`
-        // and writes only through LMDB, and no unsafe flag is set.
+        // SAFETY: Nothing else may modify the file while it is mapped. The `DataFile` keeps the
+        // lock for that long and writes only through LMDB, and no unsafe flag is set.
         unsafe { open.flags(flags).open(path) }
     })
 }

@@ -32,7 +32,8 @@ pub(super) fn raise(
 
 /// Gives a new backend its format number, and refuses a format that this version cannot read.
 pub(super) fn check(backend: &DataFile) -> Result<(), Error> {
-    let txn = backend.env.read_txn().map_err(engine)?;
+    let map = backend.map()?;
+    let txn = backend.read_txn(&map)?;
     match backend.state.get(&txn, FORMAT_KEY).map_err(engine)? {
         Some([FORMAT..=FORMAT_COMPRESSED]) => return Ok(()),
         Some(other) => {
@@ -44,6 +45,7 @@ pub(super) fn check(backend: &DataFile) -> Result<(), Error> {
         }
         None => {}
     }
+
     for bucket in backend.generations.iter().flatten() {
         if !bucket.is_empty(&txn).map_err(engine)? {
             let text = "the backend has format 1, which has no checksums and is no longer \
@@ -53,6 +55,8 @@ pub(super) fn check(backend: &DataFile) -> Result<(), Error> {
             return Err(Error::Engine(text.to_owned()));
         }
     }
+
     drop(txn);
+    drop(map);
     backend.write(|txn| backend.state.put(txn, FORMAT_KEY, &[FORMAT]))
 }

@@ -3,15 +3,31 @@
 
 use std::{collections::BTreeSet, io, ops::Range};
 
+use heed::{RoTxn, WithoutTls};
+use parking_lot::RwLockReadGuard;
+
 use super::{DataFile, LmdbRead, tree::Extent};
 use crate::{
     Error,
-    engine::{error::io as io_error, raw},
+    engine::{
+        error::{engine, io as io_error},
+        raw,
+    },
 };
 
 /// The range that one page table covers. A fault maps neighbouring pages too, but only in this
 /// range.
 const REGION_BYTES: usize = 2 << 20;
+
+/// Where the file is mapped. This exists only inside `DataFile::gate`, so the map cannot move
+/// while there is a shared reference to it, and no transaction is open during an exclusive one.
+#[derive(Default)]
+pub(super) struct Map {
+    /// The address, or `None` if it could not be determined or there is no map.
+    start: Option<usize>,
+    /// The size, or 0 if a failed attempt to grow the map has left the file without one.
+    bytes: usize,
+}
 
 /// The numbers of the regions that a read transaction has scanned.
 #[derive(Default)]
@@ -43,19 +59,58 @@ impl LmdbRead {
         }
         let runs = regions.chunk_by(|one, next| one + 1 == *next);
         let addresses = |run: &[usize]| run[0] * REGION_BYTES..(run[0] + run.len()) * REGION_BYTES;
-        self.file.advise(runs.map(addresses), libc::MADV_DONTNEED);
+        self.map.advise(runs.map(addresses), libc::MADV_DONTNEED);
+    }
+
+    /// Returns once the pages of an extent have been read.
+    pub(super) fn wait_for(&self, extent: &Extent) {
+        let Some(start) = self.map.start else { return };
+        let end = extent.end.min(self.readable_bytes());
+        for at in (extent.start..end).step_by(rustix::param::page_size()) {
+            // SAFETY: The byte lies within the file and the map, whose guard `self` holds.
+            unsafe { ((start + at) as *const u8).read_volatile() };
+        }
+    }
+
+    /// Returns the contents of a page of this transaction, unless it lies outside of the file.
+    pub(super) fn page(&self, extent: &Extent) -> Option<&[u8]> {
+        let is_within = !extent.is_empty() && extent.end <= self.readable_bytes();
+        let start = self.map.start.filter(|_| is_within)? + extent.start;
+        // SAFETY: The page lies within the file and the map, whose guard `self` holds. No commit
+        // changes a page of an open transaction's trees.
+        Some(unsafe { std::slice::from_raw_parts(start as *const u8, extent.len()) })
+    }
+
+    fn readable_bytes(&self) -> usize {
+        self.file.cache.file_bytes().min(self.map.bytes)
     }
 }
 
-impl DataFile {
-    /// Turns the kernel's readahead on, which is the default, or off. The caller holds the gate.
+impl Map {
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(super) fn is_located(&self) -> bool {
+        self.start.is_some()
+    }
+
+    /// Fails if [`DataFile::remap`] has lost the map.
+    pub(super) fn check_mapped(&self) -> Result<(), Error> {
+        match self.bytes {
+            0 => Err(Error::Engine("failed to remap the backend file".to_owned())),
+            _ => Ok(()),
+        }
+    }
+
+    /// Turns the kernel's readahead on, which is the default, or off.
     pub(super) fn set_readahead(&self, enabled: bool) {
         let advice = if enabled { libc::MADV_NORMAL } else { libc::MADV_RANDOM };
         self.advise(std::iter::once(0..usize::MAX), advice);
     }
 
     pub(super) fn unmap(&self, extent: &Extent) {
-        let addresses = self.map_start().map(|start| start + extent.start..start + extent.end);
+        let addresses = self.start.map(|start| start + extent.start..start + extent.end);
         self.advise(addresses.into_iter(), libc::MADV_DONTNEED);
     }
 
@@ -67,13 +122,15 @@ impl DataFile {
         if !vfs::os::OptionalCall::Mincore.is_safe() {
             return missing;
         }
-        let Some(map) = self.map_start() else { return missing };
+        let Some(map) = self.start else { return missing };
+
         let mut at = extent.start / page_bytes * page_bytes;
         let mut pages = vec![1; (extent.end - at).div_ceil(page_bytes)];
         // SAFETY: The call does not access the range, and writes one byte for each of its pages.
         unsafe {
             libc::mincore((map + at) as *mut libc::c_void, extent.end - at, pages.as_mut_ptr())
         };
+
         for run in pages.chunk_by(|one, next| one & 1 == next & 1) {
             let end = at + run.len() * page_bytes;
             missing.extend((run[0] & 1 == 0).then_some(at..end));
@@ -82,50 +139,65 @@ impl DataFile {
         missing
     }
 
-    /// Returns once the pages of an extent have been read. The caller holds the gate.
-    pub(super) fn wait_for(&self, extent: &Extent) {
-        let Some(map) = self.map_start() else { return };
-        for at in (extent.start..extent.end.min(self.cache.file_bytes()))
-            .step_by(rustix::param::page_size())
-        {
-            // SAFETY: The byte lies within the file and the map, which cannot move while the gate
-            // is held.
-            unsafe { ((map + at) as *const u8).read_volatile() };
-        }
-    }
-
-    /// Calls `madvise` on the parts of the address ranges that lie in the map. The caller holds the
-    /// gate.
+    /// Calls `madvise` on the parts of the address ranges that lie in the map.
     fn advise(&self, addresses: impl Iterator<Item = Range<usize>>, advice: libc::c_int) {
-        let Some(start) = self.map_start() else { return };
-        let end = start + self.env.info().map_size;
+        let Some(start) = self.start else { return };
+        let end = start + self.bytes;
         for part in addresses.map(|part| part.start.max(start)..part.end.min(end)) {
-            // SAFETY: The range is empty or lies within the map, which cannot move while the gate
-            // is held. The map is shared and read-only, so neither dropping its pages nor changing
+            // SAFETY: The range is empty or lies within the map, which cannot move while it is
+            // borrowed. The map is shared and read-only, so neither dropping its pages nor changing
             // readahead alters its contents. A failure changes nothing.
             unsafe { libc::madvise(part.start as *mut libc::c_void, part.len(), advice) };
         }
     }
+}
 
-    pub(in crate::engine) fn map_start(&self) -> Option<usize> {
-        *self.map_start.lock()
+impl DataFile {
+    /// Keeps the map in place. A thread may hold several guards, even while the map waits to grow.
+    pub(super) fn map(&self) -> Result<RwLockReadGuard<'_, Map>, Error> {
+        let map = self.gate.read_recursive();
+        map.check_mapped()?;
+        Ok(map)
     }
 
-    /// Computes the address of the map. No commit may run meanwhile.
+    /// Opens a transaction that cannot outlive the guard of the map.
+    pub(super) fn read_txn<'m>(&'m self, _map: &'m Map) -> Result<RoTxn<'m, WithoutTls>, Error> {
+        self.env.read_txn().map_err(engine)
+    }
+
+    #[cfg(test)]
+    pub(in crate::engine) fn map_start(&self) -> Option<usize> {
+        self.gate.read_recursive().start
+    }
+
+    /// Replaces the map with one of `bytes`.
+    pub(super) fn remap(&self, map: &mut Map, bytes: usize) -> Result<(), Error> {
+        // LMDB releases the old map first, so after a failure the file must not be accessed again.
+        *map = Map::default();
+        // SAFETY: No transaction may be open. Each shares the map, which is exclusive here.
+        if let Err(error) = unsafe { self.env.resize(bytes) } {
+            return Err(Error::Engine(format!("failed to remap the backend file: {error}")));
+        }
+
+        self.locate_map(map);
+        Ok(())
+    }
+
+    /// Computes the address of the map, which is exclusive so that no commit runs meanwhile.
     ///
     /// LMDB reports the address only with `MDB_FIXEDMAP`. But it returns keys as pointers into the
     /// map, so the address is that of a key minus the key's offset in the file.
-    fn compute_map_start(&self) -> Option<usize> {
-        let txn = self.env.read_txn().ok()?;
+    fn compute_map_start(&self, map: &mut Map) -> Option<usize> {
+        let txn = self.read_txn(map).ok()?;
         let (name, _) = self.main.first(&txn).ok()??;
         let offset = raw::first_name_offset(&self.data, self.page_bytes, txn.id())?;
         name.as_ptr().addr().checked_sub(offset)
     }
 
     /// Records the address of a new map, of which nothing is locked yet.
-    pub(super) fn locate_map(&self) {
-        *self.map_start.lock() = self.compute_map_start();
-        self.review_cache();
+    pub(super) fn locate_map(&self, map: &mut Map) {
+        *map = Map { start: self.compute_map_start(map), bytes: self.env.info().map_size };
+        self.review_cache(map);
         if let Some(locked_bytes) = &mut *self.locked_bytes.lock() {
             *locked_bytes = 0;
         }
@@ -134,25 +206,27 @@ impl DataFile {
     /// Locks the file in memory. Each commit then extends the lock to the file's new length.
     pub(in crate::engine) fn lock_memory(&self) -> Result<(), Error> {
         let _one_writer = self.writer.lock();
+        let map = self.map()?;
         self.locked_bytes.lock().get_or_insert(0);
         self.cache.is_locked.store(true, std::sync::atomic::Ordering::Relaxed);
-        self.review_cache();
-        self.extend_lock()
+        self.review_cache(&map);
+        self.extend_lock(&map)
     }
 
-    /// Locks the part of the file that is not locked yet. The caller holds `writer`.
-    pub(super) fn extend_lock(&self) -> Result<(), Error> {
+    /// Locks the part of the file that is not locked yet.
+    pub(super) fn extend_lock(&self, map: &Map) -> Result<(), Error> {
         let mut locked = self.locked_bytes.lock();
         let Some(locked) = &mut *locked else { return Ok(()) };
         let file = self.data.metadata().map_err(io_error("stat", &self.data_file))?;
         let bytes = usize::try_from(file.len()).unwrap_or(usize::MAX);
-        let bytes = bytes.min(self.env.info().map_size);
+        let bytes = bytes.min(map.bytes);
         let refused = |source| Error::MemoryLock { bytes, source };
         if bytes <= *locked {
             return Ok(());
         }
-        let start = self.map_start().ok_or_else(|| refused(io::ErrorKind::NotFound.into()))?;
-        // SAFETY: The range lies within the map, which cannot move while `writer` is held, and
+
+        let start = map.start.ok_or_else(|| refused(io::ErrorKind::NotFound.into()))?;
+        // SAFETY: The range lies within the map, which cannot move while it is borrowed, and
         // within the file, which never shrinks while it is open. Locking does not change memory.
         if unsafe { libc::mlock((start + *locked) as *const libc::c_void, bytes - *locked) } != 0 {
             return Err(refused(io::Error::last_os_error()));

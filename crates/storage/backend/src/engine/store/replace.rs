@@ -45,8 +45,8 @@ impl DataFile {
     pub(super) fn clear_unfinished(&self) -> Result<(), Error> {
         let spare = self.spare()?;
         let is_left = {
-            let _shared = self.gate.read();
-            let txn = self.env.read_txn().map_err(engine)?;
+            let map = self.map()?;
+            let txn = self.read_txn(&map)?;
             let mut left = false;
             for bucket in self.databases(spare) {
                 left |= !bucket.is_empty(&txn).map_err(engine)?;
@@ -58,9 +58,8 @@ impl DataFile {
 
     /// Returns the inactive generation.
     fn spare(&self) -> Result<usize, Error> {
-        let _shared = self.gate.read();
-        self.check_mapped()?;
-        let txn = self.env.read_txn().map_err(engine)?;
+        let map = self.map()?;
+        let txn = self.read_txn(&map)?;
         Ok(1 - self.active(&txn).map_err(engine)?)
     }
 

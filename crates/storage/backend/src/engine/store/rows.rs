@@ -28,7 +28,7 @@ impl DataFile {
         for revision in std::iter::once(first).chain(revisions) {
             probe.row(&RevisionKey::new(revision, false));
             if !probe.missing.is_empty() {
-                self.count_miss();
+                self.count_miss(&view.map);
                 return Some(revision);
             }
             hits += 1;
@@ -90,7 +90,7 @@ impl<'t> Probe<'t> {
         keys: impl Iterator<Item: Deref<Target = [u8]>> + Clone,
         access: Access,
     ) -> usize {
-        let file = &self.tree.view.file;
+        let view = self.tree.view;
         let mut rows = BATCH_ROWS;
         loop {
             let enough = self.bytes + BATCH_BYTES;
@@ -99,11 +99,12 @@ impl<'t> Probe<'t> {
             if self.missing.is_empty() {
                 return rows;
             }
-            if file.cache.is_exceeded() {
-                file.request(&mut self.missing, access);
+
+            if view.file.cache.is_exceeded() {
+                view.file.request(&view.map, &mut self.missing, access);
             }
             for extent in self.missing.drain(..) {
-                file.wait_for(&extent);
+                view.wait_for(&extent);
                 self.known.insert(extent.start, true);
             }
         }
@@ -146,7 +147,7 @@ impl<'t> Probe<'t> {
 
     fn has(&mut self, extent: Extent) -> bool {
         *self.known.entry(extent.start).or_insert_with(|| {
-            let is_cached = self.tree.view.file.missing(&extent).is_empty();
+            let is_cached = self.tree.view.map.missing(&extent).is_empty();
             if !is_cached {
                 self.bytes += extent.len();
                 self.missing.push(extent);

@@ -9,7 +9,7 @@ use std::{
     sync::atomic::Ordering,
 };
 
-use super::DataFile;
+use super::{DataFile, map::Map};
 use crate::{
     Error,
     engine::{
@@ -78,27 +78,12 @@ impl DataFile {
     /// that long read transactions end.
     pub(super) fn grow(&self) -> Result<(), Error> {
         self.growing.store(true, Ordering::Relaxed);
-        let _exclusive = self.gate.write();
+        let mut map = self.gate.write();
         self.growing.store(false, Ordering::Relaxed);
-        let size = self.env.info().map_size;
-        let step = step(&self.data, size).ok_or(Error::AddressSpace { bytes: size })?;
-        // SAFETY: No transaction may be open. Each holds the gate shared, and it is held
-        // exclusively here.
-        if let Err(error) = unsafe { self.env.resize(size + step) } {
-            // LMDB has already released the old map, so the file must not be accessed again.
-            self.unmapped.store(true, Ordering::Release);
-            return Err(Error::Engine(format!("failed to remap the backend file: {error}")));
-        }
-        self.locate_map();
-        Ok(())
-    }
 
-    /// Fails if [`DataFile::grow`] has lost the map. Callers hold `gate` or `writer`.
-    pub(super) fn check_mapped(&self) -> Result<(), Error> {
-        match self.unmapped.load(Ordering::Acquire) {
-            true => Err(Error::Engine("failed to remap the backend file".to_owned())),
-            false => Ok(()),
-        }
+        let size = map.bytes();
+        let step = step(&self.data, size).ok_or(Error::AddressSpace { bytes: size })?;
+        self.remap(&mut map, size + step)
     }
 
     /// Adds the pages that the last commit freed to `freed`. The caller must block commits.
@@ -111,11 +96,10 @@ impl DataFile {
     }
 
     /// Returns the bytes by which the file can still grow.
-    pub(super) fn free_space(&self, file_bytes: u64) -> u64 {
-        let map = self.env.info().map_size;
-        let mut free = (map as u64).saturating_sub(file_bytes);
+    pub(super) fn free_space(&self, map: &Map, file_bytes: u64) -> u64 {
+        let mut free = (map.bytes() as u64).saturating_sub(file_bytes);
         if free < MAP_STEP_BYTES as u64 {
-            free += step(&self.data, map).unwrap_or(0) as u64;
+            free += step(&self.data, map.bytes()).unwrap_or(0) as u64;
         }
         free_disk_space(&self.data_file).map_or(free, |disk| free.min(disk))
     }

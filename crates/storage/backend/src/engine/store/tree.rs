@@ -24,7 +24,6 @@ const VALUE_BYTES_MAX: usize = 2 << 20;
 #[derive(Clone, Copy)]
 pub(super) struct Tree<'t> {
     pub(super) view: &'t LmdbRead,
-    map_start: usize,
     pub(super) root: u64,
     /// The number of levels, including the leaves.
     pub(super) depth: usize,
@@ -38,9 +37,8 @@ impl LmdbRead {
         let name = [name, super::SUFFIXES[self.generation]].concat();
         let record = self.file.main.get(&self.txn, name.as_bytes()).ok()??.get(..TREE)?;
         let depth = Some(u16_at(record, DEPTH)).filter(|depth| (1..=DEPTH_MAX).contains(depth))?;
-        let map_start = self.file.map_start()?;
         let root = u64_at(record, ROOT);
-        Some(Tree { view: self, map_start, root, depth: depth.into() })
+        self.map.is_located().then_some(Tree { view: self, root, depth: depth.into() })
     }
 }
 
@@ -63,17 +61,14 @@ impl<'t> Tree<'t> {
         let start = usize::try_from(first).ok()?.checked_mul(file.page_bytes)?;
         let end = start.checked_add(bytes.next_multiple_of(file.page_bytes))?;
         // A commit is visible before it has recorded the new length.
-        (end <= file.cache.file_bytes() || end <= file.measure()).then_some(start..end)
+        (end <= file.cache.file_bytes() || end <= file.measure(&self.view.map))
+            .then_some(start..end)
     }
 
     /// Reads a page of a level, where the leaves have level 1. This waits if the page is not in
     /// memory.
     pub(super) fn node(&self, page: u64, level: usize) -> Option<Node<'t>> {
-        let extent = self.extent(page)?;
-        let start = (self.map_start + extent.start) as *const u8;
-        // SAFETY: The page lies within the file and the map. While the transaction is open, the map
-        // cannot move, and no commit changes a page of its trees.
-        let bytes = unsafe { std::slice::from_raw_parts(start, extent.len()) };
+        let bytes = self.view.page(&self.extent(page)?)?;
         let kind = if level == 1 { LEAF } else { BRANCH };
         let offsets = bytes.get(HEADER..u16_at(bytes, OFFSETS_END).into())?.as_chunks().0;
         (u16_at(bytes, KIND) & (BRANCH | LEAF) == kind).then_some(Node { bytes, offsets })

@@ -53,23 +53,22 @@ impl DataFile {
         &self,
         mut work: impl FnMut(&mut RwTxn<'_>) -> Result<(), heed::Error>,
     ) -> Result<(), Error> {
-        self.check_mapped()?;
-        let mut attempt = || {
-            let _shared = self.gate.read();
-            let mut txn = self.env.write_txn()?;
-            work(&mut txn)?;
-            txn.commit()
-        };
         loop {
-            match attempt() {
-                Err(heed::Error::Mdb(MdbError::MapFull)) => self.grow()?,
-                result => {
-                    result.map_err(|error| write_error(&self.data_file, error))?;
-                    self.count_freed();
-                    self.note_length();
-                    return self.extend_lock();
-                }
+            let map = self.map()?;
+            let committed = self.env.write_txn().and_then(|mut txn| {
+                work(&mut txn)?;
+                txn.commit()
+            });
+            if let Err(heed::Error::Mdb(MdbError::MapFull)) = committed {
+                drop(map);
+                self.grow()?;
+                continue;
             }
+
+            committed.map_err(|error| write_error(&self.data_file, error))?;
+            self.count_freed();
+            self.note_length(&map);
+            return self.extend_lock(&map);
         }
     }
 

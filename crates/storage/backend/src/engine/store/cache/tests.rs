@@ -33,7 +33,7 @@ fn scattered(value_bytes: usize) -> (Arc<DataFile>, Vec<Revision>, tempfile::Tem
         key::put(&RevisionKey::new(*revision, false).to_bytes(), value.clone())
     };
     file.commit(&Vec::from_iter(revisions.iter().map(put))).unwrap();
-    file.unmap(&(0..file.cache.file_bytes()));
+    file.map().unwrap().unmap(&(0..file.cache.file_bytes()));
     file.advise_file(0..file.cache.file_bytes(), Advice::DontNeed);
     revisions.shuffle(&mut random);
     // This loads the pages that every transaction needs.
@@ -58,7 +58,7 @@ fn cost(work: impl FnOnce()) -> (usize, usize) {
 
 fn cached_bytes(file: &DataFile) -> usize {
     let all = file.cache.file_bytes();
-    all - file.missing(&(0..all)).iter().map(Extent::len).sum::<usize>()
+    all - file.map().unwrap().missing(&(0..all)).iter().map(Extent::len).sum::<usize>()
 }
 
 /// Runs a check for each size of value. Some hosts evict pages although memory is free, so a check
