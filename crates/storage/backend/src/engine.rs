@@ -10,6 +10,7 @@
 //!   address is kept inside that lock.
 //! - Buckets of revisions are appended to, which keeps their pages full.
 //! - Every read verifies the row's checksum (`seal`). A mismatch fails the read and is recorded.
+//! - Every scan verifies that its keys ascend, and treats a row that is out of order as corrupt.
 //! - Keys longer than LMDB's limit of 511 bytes (`long`) and the pieces of large values (`pieces`)
 //!   have their own databases.
 //! - Values in the `key` bucket may be compressed (`compressed`), which is transparent to readers.

@@ -49,15 +49,14 @@ pub fn step(backend: &dyn Backend, from: &Position, bytes_max: u64) -> Result<St
     let mut step = Step { next: None, rows: 0, bytes: 0, corrupt: 0 };
 
     while let Some(&bucket) = Bucket::ALL.get(at.bucket) {
-        let mut last = None;
+        let mut last = Vec::new();
+        let mut is_full = false;
         let scanned = tx.scan(bucket, &at.key, &mut |key, value| {
             step.rows += 1;
             step.bytes += (key.len() + value.len()) as u64;
-            if step.bytes < bytes_max {
-                return ControlFlow::Continue(());
-            }
-            last = Some(key.to_vec());
-            ControlFlow::Break(())
+            key.clone_into(&mut last);
+            is_full = step.bytes >= bytes_max;
+            if is_full { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         });
 
         let resume_after = match scanned {
@@ -68,10 +67,12 @@ pub fn step(backend: &dyn Backend, from: &Position, bytes_max: u64) -> Result<St
                 tx = backend.read()?;
                 // An unreadable page is reported with the key at which the scan started. It cannot
                 // be skipped, so the scrub continues with the next bucket.
-                Some(corruption.key).filter(|key| *key > at.key)
+                let is_row = corruption.key != at.key;
+                // A corrupt key can sort before the rows that precede it.
+                Some(corruption.key.max(last)).filter(|key| is_row && *key >= at.key)
             }
             Err(error) => return Err(error),
-            Ok(()) => last,
+            Ok(()) => is_full.then_some(last),
         };
 
         let Some(key) = resume_after else {

@@ -93,6 +93,24 @@ fn a_flipped_bit_is_found_by_every_read() {
 }
 
 #[test]
+fn a_row_whose_key_has_fallen_below_the_start_of_a_scan_is_not_skipped() {
+    let dir = tempfile::tempdir().unwrap();
+    fill(&open(dir.path()), 1..30);
+    // Revision 23 becomes 19.
+    flip(dir.path(), &[&revision(23)[..], &value(23)].concat(), 7);
+
+    let backend = open(dir.path());
+    let tx = backend.read().unwrap();
+    let scanned = tx.scan(Bucket::Key, &revision(20), &mut |_, _| ControlFlow::Continue(()));
+    assert!(scanned.unwrap_err().is_corruption());
+
+    // A scrub reports the row, and reads all later ones.
+    let from = scrub::Position::from_bytes(&[&[Bucket::Key as u8], &revision(20)[..]].concat());
+    let step = scrub::step(&backend, &from, u64::MAX).unwrap();
+    assert_eq!((step.corrupt, step.rows), (1, 9 + 29));
+}
+
+#[test]
 fn an_incremental_scrub_finds_every_corrupt_row() {
     let dir = tempfile::tempdir().unwrap();
     let backend = open(dir.path());

@@ -120,12 +120,17 @@ impl LmdbRead {
         let start = if start.is_empty() { Bound::Unbounded } else { Bound::Included(start) };
         let entries = self.bucket(bucket).range(&self.txn, &(start, Bound::Unbounded));
 
+        let mut previous = None;
         for entry in entries.map_err(failed)? {
             let (key, row) = entry.map_err(failed)?;
             self.note_scanned(key);
             self.note_scanned(row);
-            if key < from {
-                continue;
+            match previous {
+                None if key < from => continue,
+                Some(previous) if key <= previous => {
+                    return Err(self.file.corruption.add(bucket, key));
+                }
+                _ => previous = Some(key),
             }
 
             ahead.reach(key);
