@@ -18,6 +18,8 @@ use api::{
 use bytes::Bytes;
 use mvcc::{RangeQuery, RangeResult, ReadError};
 
+use crate::kv::decode;
+
 /// The number of keys that a comparison holds at a time, with and without their values.
 const PAGE_VALUES: i64 = 32;
 const PAGE_KEYS: i64 = 1000;
@@ -51,12 +53,12 @@ pub(crate) fn all_in_pages(
     loop {
         let page = read(&query)?;
         for raw in &page.kvs {
-            if !test(&raw.decode().expect("the store holds encoded key-values only")) {
+            if !test(&decode(raw)?) {
                 return Ok(false);
             }
         }
         match page.kvs.last() {
-            Some(last) if page.more => query.continue_after(last),
+            Some(last) if page.more => query.continue_after(&decode(last)?.key),
             _ => return Ok(true),
         }
     }
@@ -263,6 +265,16 @@ mod tests {
 
     use super::*;
     use crate::harness::{then, txn, txn_request};
+
+    #[test]
+    fn a_value_that_does_not_decode_is_an_error() {
+        let kvs = vec![api::kv::RawKeyValue(Bytes::from_static(b"\x0a\x7f"))];
+        let page = RangeResult { kvs, ..RangeResult::default() };
+        let query = RangeQuery::new(KeyRange::Single("a".into()));
+
+        let compared = all_in_pages(query, |_| Ok(page.clone()), &mut |_| true);
+        assert!(matches!(compared, Err(ReadError::Storage(error)) if error.is_corruption()));
+    }
 
     /// The keys of every range, and the number of passes over them.
     struct Keys(Vec<KeyValue>, Cell<usize>);

@@ -14,7 +14,7 @@ use api::{
         PutResponse, RangeRequest, RangeResponse,
     },
     ids::{LeaseId, Revision},
-    kv::RawKeyValue,
+    kv::{KeyValue, RawKeyValue},
     range::KeyRange,
 };
 use bytes::Bytes;
@@ -175,7 +175,13 @@ fn stored(txn: &WriteTxn<'_>, revision: Revision) -> Result<RawKeyValue, ReadErr
 /// # Panics
 /// If the value cannot be read, because this member would otherwise diverge from the others.
 fn value_at(txn: &WriteTxn<'_>, revision: Revision) -> Bytes {
-    let kv = stored(txn, revision);
-    let kv = kv.unwrap_or_else(|error| panic!("apply: a write depends on what is lost: {error}"));
-    kv.decode().expect("the store holds encoded key-values only").value
+    let kv = stored(txn, revision).and_then(|raw| decode(&raw));
+    kv.unwrap_or_else(|error| panic!("apply: a write depends on what is lost: {error}")).value
+}
+
+/// Decodes a key-value from the store. One of backend format 1 has passed no checksum.
+pub(crate) fn decode(raw: &RawKeyValue) -> Result<KeyValue, ReadError> {
+    let bucket = backend::Bucket::Key.name();
+    let what = "a key-value does not decode";
+    raw.decode().map_err(|_| backend::Error::Corrupt { bucket, what }.into())
 }

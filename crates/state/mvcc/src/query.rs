@@ -78,9 +78,8 @@ impl RangeQuery {
     }
 
     /// Narrows the range to the keys after `last`, which the previous page ended with.
-    pub fn continue_after(&mut self, last: &RawKeyValue) {
-        let last = last.decode().expect("stored key-values decode").key;
-        let start = [&last[..], &[0]].concat().into();
+    pub fn continue_after(&mut self, last: &[u8]) {
+        let start = [last, &[0]].concat().into();
         self.range = match &self.range {
             KeyRange::Span(_, end) => KeyRange::Span(start, end.clone()),
             KeyRange::From(_) | KeyRange::Single(_) => KeyRange::From(start),

@@ -10,7 +10,8 @@ use api::{
 /// The history of the key space.
 ///
 /// A revision is readable before the hub is notified of it, so `revision()` is never behind the
-/// changes that were passed to `WatchHub::notify`.
+/// changes that were passed to `WatchHub::notify`. The exception is a snapshot from a leader whose
+/// data has diverged.
 pub trait History {
     /// Returns the newest revision that can be read.
     fn revision(&self) -> i64;

@@ -176,7 +176,7 @@ impl Follower {
     /// or overwrites a committed entry.
     fn push(&mut self, entry: Entry) -> bool {
         let Some(position) = entry.index.checked_sub(self.next.0) else {
-            self.read.clear();
+            self.read.truncate(self.committed);
             return self.committed == 0;
         };
         let position = usize::try_from(position).unwrap_or(usize::MAX);

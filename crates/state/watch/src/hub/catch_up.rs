@@ -122,7 +122,10 @@ impl WatchHub {
         let Budget { max_revisions, max_bytes, .. } = self.budget;
         let from = self.watcher(slot).cursor;
         let current = history.revision();
-        assert!(from <= current, "watch hub: a waiting watcher has history to read");
+        if from > current {
+            let what = "a snapshot has lowered the revision below that of a watcher";
+            return Err(HistoryError::Failed(what.into()));
+        }
 
         // The read ends before a large revision that need not be read again.
         let located = self.watcher(slot).matches_ahead();

@@ -86,10 +86,6 @@ impl WatchHub {
         sink: &mut dyn Sink,
     ) -> Result<(), HistoryError> {
         let current = history.revision();
-        assert!(
-            current >= self.revision,
-            "watch hub: notified of a revision before it can be read"
-        );
 
         if !self.has_watchers() {
             self.revision = current;

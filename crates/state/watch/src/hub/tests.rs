@@ -537,3 +537,16 @@ fn headers_rise_when_previous_values_split_a_batch() {
     world.sync();
     assert_eq!(headers(&mut world), [4, 5, 6]);
 }
+
+#[test]
+fn a_snapshot_that_lowers_the_revision_below_a_waiting_watcher_is_an_error() {
+    let mut world = World::new(2, 100);
+    (0..5).for_each(|_| world.put("a", "1"));
+    world.watch(1, 0, spec("a", "", Start::At(5)));
+    world.hub.lagged(7);
+    world.store.changes.truncate(1);
+
+    let synced = world.hub.sync(&world.store, &mut world.sink);
+    assert!(matches!(synced, Err(HistoryError::Failed(_))));
+    assert_eq!(world.hub.unreadable(), Some(StreamId(1)));
+}

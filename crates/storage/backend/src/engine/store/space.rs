@@ -87,11 +87,13 @@ impl DataFile {
     }
 
     /// Adds the pages that the last commit freed to `freed`. The caller must block commits.
-    pub(super) fn count_freed(&self) {
+    pub(super) fn count_freed(&self, map: &Map) {
         let page_bytes = self.page_bytes;
         let Some(last) = raw::freed_by_last_commit(&self.data, page_bytes) else { return };
         if last.commit > self.freed_until.fetch_max(last.commit, Ordering::Relaxed) {
-            self.freed.fetch_add(last.pages * page_bytes as u64, Ordering::Release);
+            // The number has no checksum.
+            let bytes = last.pages.saturating_mul(page_bytes as u64).min(map.bytes() as u64);
+            self.freed.fetch_add(bytes, Ordering::Release);
         }
     }
 

@@ -66,7 +66,7 @@ impl DataFile {
             }
 
             committed.map_err(|error| write_error(&self.data_file, error))?;
-            self.count_freed();
+            self.count_freed(&map);
             self.note_length(&map);
             return self.extend_lock(&map);
         }

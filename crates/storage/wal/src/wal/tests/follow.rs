@@ -129,3 +129,14 @@ fn entries_of_segments_that_were_removed_are_gone() {
     assert_eq!(early.read(at(40, 1), RaftIndex(40), usize::MAX).unwrap(), Followed::Gone);
     assert_eq!(read(&mut follower(&fs, 30), 40, 1), entries(30..=40, 1));
 }
+
+#[test]
+fn a_follower_can_be_read_again_after_a_committed_entry_was_overwritten() {
+    let (fs, mut wal) = log(1 << 20);
+    wal.save(Some(&state(1, 4)), &entries(1..=5, 1)).unwrap();
+    wal.save(None, &entries(1..=1, 2)).unwrap();
+
+    let mut follower = follower(&fs, 3);
+    assert_eq!(follower.read(at(9, 2), RaftIndex(9), usize::MAX).unwrap(), Followed::Gone);
+    assert_eq!(read(&mut follower, 9, 2), entries(3..=4, 1));
+}
