@@ -94,6 +94,7 @@ impl Member {
     }
 
     pub(crate) fn flush(&self) {
+        self.shared.lessor.lock().check_invariants(&self.shared.store.attachments()).unwrap();
         self.window.flush(&self.backend).unwrap();
     }
 

@@ -13,7 +13,7 @@ const PACED_FROM: usize = 1000;
 
 /// Leases ordered by deadline. Each lease stores its own deadline, so a change costs one removal
 /// and one insertion.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, PartialEq)]
 pub(crate) struct Deadlines(BTreeSet<(u64, LeaseId)>);
 
 impl Deadlines {
@@ -45,6 +45,7 @@ impl Deadlines {
 /// Delays deadlines so that at most [`PACED_PER_SECOND`] fall in any second, keeping their order.
 /// `sorted` must be ascending, in milliseconds.
 pub(crate) fn pace(sorted: &mut [(u64, LeaseId)]) {
+    debug_assert!(sorted.is_sorted(), "deadlines are paced in their order");
     if sorted.len() < PACED_FROM {
         return;
     }

@@ -99,7 +99,7 @@ pub(crate) struct Lease {
     pub(crate) due: u64,
     /// Its deadline in the checkpoint queue, if it is queued.
     pub(crate) checkpoint_due: Option<u64>,
-    keys: BTreeSet<Box<[u8]>>,
+    pub(crate) keys: BTreeSet<Box<[u8]>>,
 }
 
 impl Lease {
@@ -203,6 +203,7 @@ impl Lessor {
             self.expiries.remove(lease.due, id);
         }
         if let Some(at) = lease.checkpoint_due {
+            debug_assert!(self.is_primary(), "only the primary schedules checkpoints");
             self.checkpoints.remove(at, id);
         }
         ops.push(schema::lease::delete(id));
@@ -239,6 +240,8 @@ impl Lessor {
         if lease.remaining_ttl > 0 || self.checkpointing.contains(&id) {
             return Err(RenewError::Checkpointed);
         }
+
+        debug_assert!(lease.due >= lease.expiry, "no lease is due before it expires");
         self.expiries.remove(lease.due, id);
         lease.expiry = now.saturating_add(to_ms(lease.ttl));
         lease.due = lease.expiry;

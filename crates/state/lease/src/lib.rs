@@ -14,6 +14,7 @@
 #![forbid(unsafe_code)]
 
 mod expiry;
+mod invariants;
 mod lessor;
 mod tick;
 

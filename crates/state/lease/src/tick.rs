@@ -54,6 +54,8 @@ impl Lessor {
         while expired.len() < REVOKES_PER_PASS {
             let Some(id) = self.expiries.pop_due(now) else { break };
             let lease = self.leases.get_mut(&id).expect("the expiry queue holds known leases only");
+            debug_assert!(lease.expiry <= now, "no lease is revoked before it expires");
+
             let retry = match mutants::is_on(mutants::Mutant::ExpiryForgotten) {
                 true => u64::MAX >> 1,
                 false => self.options.revoke_retry_ms.max(1),
@@ -70,6 +72,7 @@ impl Lessor {
         while due.len() < CHECKPOINTS_PER_ENTRY {
             let Some(id) = self.checkpoints.pop_due(now) else { break };
             let lease = self.leases.get_mut(&id).expect("the checkpoint queue holds known leases");
+            debug_assert!(lease.checkpoint_due.is_some_and(|at| at <= now), "a checkpoint is due");
             lease.checkpoint_due = None;
             if let Some(remaining_ttl) = worth_recording(lease, now)
                 && self.checkpointing.insert(id)

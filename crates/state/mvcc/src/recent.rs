@@ -23,6 +23,7 @@ use api::{
     ids::Revision,
     kv::RawKeyValue,
 };
+use invariant::{Checked, ensure};
 
 use crate::deletions::Run;
 
@@ -93,6 +94,8 @@ impl Recent {
         if let Some((last, ..)) = self.transactions.back() {
             assert_eq!(changes.revision, last.revision + 1, "recent revisions are consecutive");
         }
+        debug_assert!(changes.events.is_sorted_by_key(|it| it.revision), "events can be searched");
+
         let bytes = cost(&changes);
         self.bytes += bytes;
         self.transactions.push_back((changes, bytes, runs));
@@ -164,8 +167,30 @@ impl Recent {
     pub(crate) fn at(&self, from: Revision) -> Option<(Events, Option<Arc<Run>>)> {
         let at = usize::try_from(from.main.checked_sub(self.first()?)?).ok()?;
         let (changes, _, runs) = self.transactions.get(at)?;
+        debug_assert_eq!(changes.revision, from.main, "recent revisions are consecutive");
         let run = runs.get(runs.partition_point(|run| run.end() <= from.sub));
         Some((changes.events.clone(), run.cloned()))
+    }
+
+    /// Checks the ring of a store whose revision is `current`.
+    pub(crate) fn check_invariants(&self, current: i64) -> Checked {
+        let first = self.first().unwrap_or(current + 1);
+        let revisions = self.since(first).map(|changes| changes.revision);
+        ensure!(revisions.eq(first..=current), "the ring leads to the current revision", current);
+        ensure!(self.is_committed(first - 1), "only committed revisions are evicted", first);
+
+        for (changes, _, runs) in &self.transactions {
+            let listed = changes.events.iter().map(|event| event.revision.sub);
+            let unlisted = runs.iter().flat_map(|run| run.first.sub..run.end());
+            let mut subs = Vec::from_iter(listed.chain(unlisted));
+            subs.sort_unstable();
+            let is_whole = subs.into_iter().eq(0..changes.count() as i64);
+            ensure!(is_whole, "each change is an event or in a run", changes.revision);
+        }
+
+        let bytes: usize = self.since(first).map(cost).sum();
+        ensure!(self.bytes == bytes, "the ring counts its memory", self.bytes, bytes);
+        Ok(())
     }
 }
 

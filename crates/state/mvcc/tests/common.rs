@@ -94,6 +94,11 @@ impl Member {
         self.flush();
     }
 
+    pub fn check_invariants(&self) {
+        self.window.check_invariants(&*self.backend).unwrap();
+        self.store.check_invariants(&self.window).unwrap();
+    }
+
     fn append(&mut self, ops: Vec<Op>) {
         self.applied += 1;
         let at = (RaftIndex(self.applied), Term(1));

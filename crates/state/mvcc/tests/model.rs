@@ -320,6 +320,7 @@ impl Pair {
             }
             self.check_reads(12);
             self.check_history();
+            self.member.check_invariants();
             if crashes && self.random.chance(6) {
                 self.resume(Member::open_with(self.member.backend.clone(), self.recent));
                 self.check_reads(12);

@@ -4,13 +4,14 @@ use std::collections::{BTreeSet, HashMap};
 
 use api::range::KeyRange;
 use bytes::Bytes;
+use invariant::{Checked, ensure};
 
 use crate::{interval_map::IntervalMap, watcher::Slot};
 
 /// The watchers that changes are matched against.
 #[derive(Debug)]
 pub(crate) struct Group {
-    /// This is never iterated, so its order cannot affect determinism.
+    /// Only the structural check iterates over this, and its order has no effect there.
     exact: HashMap<Bytes, BTreeSet<Slot>>,
     ranges: IntervalMap<BTreeSet<Slot>>,
 }
@@ -63,6 +64,25 @@ impl Group {
         self.ranges.stab(key, &mut |slots: &BTreeSet<Slot>| {
             slots.iter().copied().for_each(&mut visit);
         });
+    }
+
+    /// Checks that the group has exactly these watchers, each under its range.
+    pub(crate) fn check_invariants(&self, watchers: &[(&KeyRange, Slot)]) -> Checked {
+        let mut sets = self.ranges.check_invariants()?;
+        sets.extend(self.exact.values());
+        ensure!(sets.iter().all(|slots| !slots.is_empty()), "a watched range has a watcher");
+
+        for (range, slot) in watchers {
+            let slots = match range {
+                KeyRange::Single(key) => self.exact.get(key),
+                _ => self.ranges.get(range),
+            };
+            ensure!(slots.is_some_and(|it| it.contains(slot)), "a watcher is in its group", slot);
+        }
+
+        let count: usize = sets.iter().map(|slots| slots.len()).sum();
+        ensure!(count == watchers.len(), "a group has no other watchers", count, watchers);
+        Ok(())
     }
 }
 

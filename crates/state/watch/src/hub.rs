@@ -20,6 +20,7 @@
 //! `sync` between batches while there is more to do.
 
 mod catch_up;
+mod invariants;
 mod lanes;
 mod large;
 mod live;
@@ -203,6 +204,7 @@ impl WatchHub {
                 Slot(u32::try_from(self.watchers.len() - 1).expect("fewer than 2^32 watchers"))
             }
         };
+        debug_assert!(self.watchers[slot.0 as usize].is_none(), "a free slot is empty");
         self.watchers[slot.0 as usize] = Some(watcher);
         let stream = self.streams.get_mut(&key.stream).expect("looked up above");
         let before = stream.watchers.insert(key.watch_id, slot);
@@ -293,6 +295,7 @@ impl WatchHub {
     }
 
     fn make_synced(&mut self, slot: Slot) {
+        debug_assert!(self.watcher(slot).cursor > self.revision, "a synced watcher has caught up");
         self.synced.add(&self.watcher(slot).spec.range.clone(), slot);
         let watcher = self.watcher_mut(slot);
         watcher.state = State::Synced;
@@ -314,6 +317,8 @@ impl WatchHub {
         let State::Waiting(ticket) = watcher.state else {
             panic!("watch hub: only a waiting watcher is moved")
         };
+        debug_assert!(cursor >= watcher.cursor, "a cursor never goes back");
+
         let stream = watcher.key.stream;
         let place = Place { cursor: watcher.cursor, ticket };
         watcher.cursor = cursor;
@@ -330,6 +335,7 @@ impl WatchHub {
 
     /// Makes a synced watcher wait. `cursor` is the first revision that it has not received.
     fn unsync(&mut self, slot: Slot, cursor: i64) {
+        debug_assert_eq!(self.watcher(slot).state, State::Synced, "a watcher is queued once");
         self.synced.remove(&self.watcher(slot).spec.range.clone(), slot);
         self.make_waiting(slot, cursor);
     }
@@ -364,6 +370,7 @@ impl WatchHub {
 
     fn offer_events(&mut self, slot: Slot, delivery: Delivery, sink: &mut dyn Sink) -> bool {
         let count = delivery.count();
+        debug_assert!(count > 0, "a delivery has an event");
         let taken = self.offer(self.watcher(slot).key.stream, delivery, sink);
         if taken {
             self.watcher_mut(slot).quiet = false;
@@ -385,6 +392,7 @@ impl WatchHub {
         chunk: &mut Chunk<'_>,
         sink: &mut dyn Sink,
     ) -> Result<(), i64> {
+        debug_assert!(positions.is_sorted_by(|a, b| a < b), "events are offered once, in order");
         let sizes =
             Sizes { replaced_bytes: self.budget.max_bytes, bytes_max: self.delivery_bytes_max };
 

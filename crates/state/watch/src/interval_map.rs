@@ -11,6 +11,7 @@ use std::cmp::Ordering;
 
 use api::range::KeyRange;
 use bytes::Bytes;
+use invariant::{Checked, ensure};
 
 /// The exclusive end of a range. `Never` sorts last.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -86,6 +87,16 @@ impl<V> IntervalMap<V> {
         find(&mut self.root, &interval).expect("the range was there or has just been put")
     }
 
+    pub(crate) fn get(&self, range: &KeyRange) -> Option<&V> {
+        let interval = Interval::new(range);
+        let mut node = self.root.as_ref()?;
+        while node.interval != interval {
+            let next = if interval < node.interval { &node.left } else { &node.right };
+            node = next.as_ref()?;
+        }
+        Some(&node.value)
+    }
+
     pub(crate) fn get_mut(&mut self, range: &KeyRange) -> Option<&mut V> {
         find(&mut self.root, &Interval::new(range))
     }
@@ -116,6 +127,32 @@ impl<V> IntervalMap<V> {
     pub(crate) fn stab(&self, key: &[u8], visit: &mut impl FnMut(&V)) {
         stab(&self.root, key, visit);
     }
+
+    /// Checks the tree, and returns its values.
+    pub(crate) fn check_invariants(&self) -> Checked<Vec<&V>> {
+        let mut nodes = Vec::new();
+        check(&self.root, &mut nodes)?;
+        ensure!(nodes.is_sorted_by(|a, b| a.interval < b.interval), "ranges ascend");
+        Ok(nodes.into_iter().map(|node| &node.value).collect())
+    }
+}
+
+/// Checks each node of a subtree against its children, and lists the nodes from left to right.
+fn check<'a, V>(link: &'a Link<V>, nodes: &mut Vec<&'a Node<V>>) -> Checked {
+    let Some(node) = link else { return Ok(()) };
+    check(&node.left, nodes)?;
+    nodes.push(node);
+    check(&node.right, nodes)?;
+
+    let left = height(&node.left);
+    let right = height(&node.right);
+    ensure!(left.abs_diff(right) <= 1, "the tree is balanced", left, right);
+    ensure!(node.height == 1 + left.max(right), "a node knows its height", node.interval);
+
+    let ends = node.left.iter().chain(&node.right).map(|child| &child.max_end);
+    let max_end = ends.fold(&node.interval.end, Ord::max);
+    ensure!(node.max_end == *max_end, "a node knows the largest end below it", node.interval);
+    Ok(())
 }
 
 fn find<'a, V>(link: &'a mut Link<V>, interval: &Interval) -> Option<&'a mut V> {
@@ -206,6 +243,8 @@ fn refresh<V>(node: &mut Node<V>) {
 fn balance<V>(mut node: Box<Node<V>>) -> Box<Node<V>> {
     let left = height(&node.left);
     let right = height(&node.right);
+    debug_assert!(left.abs_diff(right) <= 2, "one rotation can balance a node");
+
     if left > right + 1 {
         let child = node.left.take().expect("a taller side is not empty");
         let inner_is_taller = height(&child.right) > height(&child.left);
@@ -246,19 +285,30 @@ mod tests {
 
     use super::*;
 
-    /// Checks every invariant of a subtree, and returns its height and largest end.
-    fn check<V>(link: &Link<V>) -> (u8, Option<End>) {
-        let Some(node) = link else { return (0, None) };
-        let (left, left_end) = check(&node.left);
-        let (right, right_end) = check(&node.right);
-        assert!(left.abs_diff(right) <= 1, "unbalanced: {left} against {right}");
-        assert_eq!(node.height, 1 + left.max(right));
-        assert!(node.left.iter().all(|child| child.interval < node.interval));
-        assert!(node.right.iter().all(|child| child.interval > node.interval));
-        let max_end = left_end.into_iter().chain(right_end).chain([node.interval.end.clone()]);
-        let max_end = max_end.max();
-        assert_eq!(Some(&node.max_end), max_end.as_ref());
-        (node.height, max_end)
+    fn root(map: &mut IntervalMap<()>) -> &mut Node<()> {
+        map.root.as_mut().unwrap()
+    }
+
+    #[test]
+    fn a_damaged_tree_fails_the_check() {
+        let intact = || {
+            let mut map = IntervalMap::new();
+            for key in 0..7_u8 {
+                map.entry(&KeyRange::Single(vec![key].into()), || ());
+            }
+            map
+        };
+
+        invariant::assert_detects(
+            intact,
+            |it| it.check_invariants().map(drop),
+            &[
+                ("ranges ascend", |it| root(it).interval.start.clear()),
+                ("the tree is balanced", |it| root(it).left = None),
+                ("a node knows its height", |it| root(it).height += 1),
+                ("a node knows the largest end below it", |it| root(it).max_end = End::Never),
+            ],
+        );
     }
 
     fn key() -> impl Strategy<Value = Bytes> {
@@ -301,7 +351,7 @@ mod tests {
                         prop_assert_eq!(map.remove(&range), known);
                     }
                 }
-                check(&map.root);
+                map.check_invariants().unwrap();
                 prop_assert_eq!(map.is_empty(), model.is_empty());
             }
             for key in keys {
@@ -331,7 +381,7 @@ mod tests {
         for n in 0..4999 {
             assert_eq!(map.remove(&KeyRange::Span(key(n), key(n + 3))), Some(n));
         }
-        check(&map.root);
+        map.check_invariants().unwrap();
         assert_eq!(height(&map.root), 1);
     }
 }

@@ -90,6 +90,7 @@ impl Pieces {
             }
 
             let event = self.batch.next().expect("the batch was filled");
+            debug_assert_eq!(event.revision.main, self.large.first.main, "pieces share a revision");
             let prev_kv = if spec.prev_kv { replaced_by(&event, history)? } else { None };
             let event = wire_form(&event, prev_kv);
             taken += memory_of(&event);

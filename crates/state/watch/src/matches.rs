@@ -35,6 +35,7 @@ impl Matches {
 
     /// Adds an event, which must follow the others.
     pub(crate) fn add(&mut self, sub: i64) {
+        debug_assert!(self.spans.last().is_none_or(|last| last.end <= sub), "matches ascend");
         self.count += 1;
         let spans = &mut self.spans;
         match spans.last_mut() {

@@ -7,6 +7,8 @@
 
 use std::{collections::BTreeMap, ops::RangeInclusive};
 
+use invariant::{Checked, ensure};
+
 use crate::{delivery::StreamId, watcher::Slot};
 
 /// A waiting watcher's position in the order.
@@ -61,6 +63,10 @@ impl Scheduler {
 
     /// Skips the stream until [`Scheduler::unblock`].
     pub(crate) fn block(&mut self, stream: StreamId) {
+        debug_assert!(
+            !(self.is_blocked(stream) && self.ready.contains_key(&stream)),
+            "a stream has one queue"
+        );
         let queue = self.ready.remove(&stream).unwrap_or_default();
         self.blocked.entry(stream).or_insert(queue);
     }
@@ -131,6 +137,25 @@ impl Scheduler {
         let mut streams = Vec::from_iter(firsts);
         streams.sort_unstable_by(|a, b| b.cmp(a));
         Visit { streams, last: *cursors.end() }
+    }
+
+    /// Checks that the queues have exactly these watchers.
+    pub(crate) fn check_invariants(&self, watchers: &[(StreamId, Place, Slot)]) -> Checked {
+        for (stream, queue) in &self.ready {
+            let can_be_served = !queue.is_empty() && !self.is_blocked(*stream);
+            ensure!(can_be_served, "a ready stream has a watcher and is not blocked", stream);
+        }
+
+        for (stream, place, slot) in watchers {
+            let queue = self.ready.get(stream).or(self.blocked.get(stream));
+            let queued = queue.and_then(|queue| queue.get(place));
+            ensure!(queued == Some(slot), "a waiting watcher is queued at its cursor", slot, place);
+            ensure!(place.ticket <= self.last_ticket, "a ticket has been issued", place);
+        }
+
+        let counts = [self.waiting, self.waiting().count()];
+        ensure!(counts == [watchers.len(); 2], "only waiting watchers are queued", counts);
+        Ok(())
     }
 }
 

@@ -4,6 +4,7 @@ use std::{borrow::Cow, ops::ControlFlow};
 
 use api::ids::Revision;
 use bytes::Bytes;
+use invariant::Checked;
 use mutants::{Mutant, is_on};
 
 use crate::{Bucket, CorruptRow, Error, KEY_BYTES_MAX, Op, Stored, ValueOrDigest};
@@ -71,6 +72,11 @@ pub trait Backend: Send + Sync {
     /// Closes the files and releases their lock, so that any file system can rename their
     /// directory. Later calls may fail. It does nothing while a read transaction is open.
     fn close(&self) {}
+
+    /// Checks what the engine stores beside the rows against all of them.
+    fn check_invariants(&self) -> Checked {
+        Ok(())
+    }
 }
 
 /// The outcome of a step of a defragmentation.

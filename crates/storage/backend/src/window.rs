@@ -6,6 +6,8 @@
 //! - Operations count as pending until their commit has returned.
 //! - A failed flush leaves the window as it was.
 
+mod invariants;
+
 use std::{
     mem,
     sync::atomic::{AtomicU64, AtomicUsize, Ordering},
@@ -186,9 +188,7 @@ impl Window {
             return Err(error);
         }
 
-        let bytes: usize = ops[..count].iter().map(Op::bytes).sum();
-        self.bytes.fetch_sub(bytes, Ordering::Relaxed);
-        self.ops.fetch_sub(counted(&ops[..count]), Ordering::Relaxed);
+        self.uncount(&ops[..count]);
         Ok(entry)
     }
 
@@ -225,9 +225,16 @@ impl Window {
     }
 
     fn drop_pending(&self, pending: &mut Pending) {
-        let dropped = joined(self.take(pending));
-        self.bytes.fetch_sub(dropped.iter().map(Op::bytes).sum(), Ordering::Relaxed);
-        self.ops.fetch_sub(counted(&dropped), Ordering::Relaxed);
+        self.uncount(&joined(self.take(pending)));
+    }
+
+    /// Stops counting operations as pending.
+    fn uncount(&self, ops: &[Op]) {
+        let bytes = ops.iter().map(Op::bytes).sum();
+        let count = counted(ops);
+        let pending_bytes = self.bytes.fetch_sub(bytes, Ordering::Relaxed);
+        let pending_ops = self.ops.fetch_sub(count, Ordering::Relaxed);
+        debug_assert!(bytes <= pending_bytes && count <= pending_ops, "operations leave once");
     }
 
     /// Puts the operations of a failed flush back in front of those that were appended meanwhile.

@@ -72,6 +72,10 @@ impl Kept {
     }
 
     pub(crate) fn push(&mut self, entry: Entry) {
+        debug_assert!(
+            self.entries.back().is_none_or(|last| last.index + 1 == entry.index),
+            "kept entries are consecutive"
+        );
         self.earlier_bytes += self.weight(&entry);
         self.entries.push_back(entry);
         while self.earlier_bytes > self.keep.earlier_bytes {
@@ -151,6 +155,7 @@ impl LogOutline {
 
     /// Appends the entry that follows the last one.
     pub(crate) fn push(&mut self, entry: &Entry) {
+        debug_assert_eq!(entry.index, self.last + 1, "an outline has no gap");
         self.last = entry.index;
         if self.terms.last().is_none_or(|run| run.1.0 != entry.term) {
             self.terms.push((entry.index, Term(entry.term)));

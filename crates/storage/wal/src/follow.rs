@@ -88,6 +88,7 @@ impl Follower {
         let mut bytes = 0;
         while self.committed > 0 && bytes < bytes_max && self.next <= to {
             let entry = self.read.pop_front().expect("committed entries are read");
+            debug_assert_eq!(entry.index, self.next.0, "entries are returned without gaps");
             self.committed -= 1;
             self.next = self.next.next();
             bytes += entry.data.len();

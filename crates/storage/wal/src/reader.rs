@@ -149,6 +149,7 @@ impl<'a> Reader<'a> {
         let word = u64::from_le_bytes(word.try_into().expect("a word has 8 bytes"));
         let Some(found) = self.record_or_corrected(word, length)? else { return Ok(None) };
 
+        debug_assert!(self.offset < found.end && found.end <= length, "a record lies in its file");
         self.crc = found.crc;
         self.offset = found.end;
         Ok(Some((found.kind, found.record)))

@@ -167,6 +167,10 @@ impl Encoder {
         let (word, padding) = length_word(self.buffer.len() - body);
         self.buffer[start..body].copy_from_slice(&word.to_le_bytes());
         self.buffer.resize(self.buffer.len() + padding, 0);
+        debug_assert!(
+            (self.buffer.len() - start).is_multiple_of(FRAME_BYTES as usize),
+            "a frame keeps the next length word within one sector"
+        );
     }
 }
 

@@ -184,6 +184,10 @@ impl<'a> Collector<'a> {
 
         let Collector { hard_state, kept, outline, flipped, .. } = self;
         let entries = Vec::from(kept.entries);
+        debug_assert!(
+            entries.last().is_none_or(|last| last.index == outline.last().0.0),
+            "the kept entries reach the end of the WAL"
+        );
         let start = RaftIndex(outline.last().0.0 - entries.len() as u64);
         let start = (start, outline.term(start).expect("the kept entries follow the snapshot"));
 

@@ -3,6 +3,7 @@
 
 mod blocks;
 mod create;
+mod invariants;
 mod tail;
 
 use std::{

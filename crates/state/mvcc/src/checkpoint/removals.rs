@@ -25,6 +25,7 @@ const BYTES_PER_REMOVAL: u64 = 20;
 /// Returns the operations that record the sorted removals of the compaction at revision
 /// `compaction`.
 pub(crate) fn record(compaction: i64, removed: &[Revision]) -> impl Iterator<Item = Op> {
+    debug_assert!(removed.is_sorted(), "removals are recorded in revision order");
     removed.chunks(RECORD_REMOVALS_MAX).map(move |removed| {
         let mut value = Vec::new();
         let mut main = 0;

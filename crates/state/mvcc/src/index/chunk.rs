@@ -15,6 +15,7 @@ mod codec;
 use std::{cmp::Ordering, mem, ops::Range};
 
 use api::ids::Revision;
+use invariant::{Checked, ensure};
 
 pub(crate) use self::codec::Encoder;
 use super::{
@@ -275,6 +276,7 @@ impl Chunk {
 
     /// Inserts a key at the slot that [`Chunk::find`] returned.
     pub(super) fn insert(&mut self, slot: usize, key: &[u8], head: Version, lease: i64) {
+        debug_assert!(self.len() < CHUNK_KEYS_MAX, "a full chunk is split before an insert");
         if self.rest_of(key).is_none() {
             let mut wider = Chunk::between(self.prefix(), key, self.len() + 1, self.rows.widths());
             wider.take(0..self.len(), self);
@@ -291,6 +293,7 @@ impl Chunk {
         reserve_gradually(&mut self.hints, 1);
         self.hints.insert(slot, hint(rest));
         self.rows.insert(slot, &row);
+        debug_assert_eq!(self.rows.len(), self.len(), "each key has a row");
     }
 
     pub(super) fn push(&mut self, slot: usize, head: Version, lease: i64) {
@@ -421,6 +424,18 @@ impl Chunk {
         if self.len() > 0 && self.common + tails < self.text.len() / 4 * 3 {
             *self = self.extract(0..self.len());
         }
+    }
+
+    pub(super) fn check_invariants(&self) -> Checked {
+        ensure!(
+            (1..=CHUNK_KEYS_MAX).contains(&self.len()),
+            "a chunk's size is bounded",
+            self.len()
+        );
+        ensure!(self.rows.len() == self.len(), "each key has a row");
+        self.older.iter().try_for_each(Older::check_invariants)?;
+        ensure!(self.is_consistent(), "keys and versions ascend within a chunk");
+        Ok(())
     }
 }
 

@@ -35,6 +35,7 @@ impl Index {
             let info = self.info[at.chunk];
             // The summary suffices, which avoids a cache miss on the chunk.
             if at.slot == 0 && at.chunk < to.chunk && info.changed <= main {
+                debug_assert!(info.live as usize <= chunk.len(), "a summary counts its own keys");
                 count.known += info.live as usize;
             } else {
                 let end = if at.chunk == to.chunk { to.slot } else { chunk.len() };

@@ -3,7 +3,7 @@
 use super::chunk::Chunk;
 
 /// As much of a chunk's first key as fits in one cache line.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 #[repr(align(64))]
 pub(super) struct FirstKey {
     bytes: [u8; FirstKey::BYTES],

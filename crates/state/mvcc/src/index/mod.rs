@@ -19,6 +19,7 @@ mod chunk;
 mod count;
 mod entry;
 mod first;
+mod invariants;
 mod older;
 mod piece;
 mod prune;
@@ -94,7 +95,7 @@ impl Index {
     /// Returns the highest main revision in an index that was just loaded, or 1 if it is empty.
     pub(crate) fn newest_loaded(&self) -> i64 {
         if mutants::is_on(mutants::Mutant::RevisionFalls) {
-            let entries = self.chunks.iter().flat_map(|chunk| chunk.entries());
+            let entries = self.all_entries();
             return entries.filter(|it| !it.is_deleted()).map(|it| it.main()).fold(1, i64::max);
         }
         self.info.iter().map(|info| info.changed).fold(1, i64::max)
@@ -103,7 +104,7 @@ impl Index {
     /// Whether both have the same keys, versions and leases.
     pub(crate) fn has_same_contents(&self, other: &Index) -> bool {
         let [own, others] = [self, other].map(|index| {
-            let entries = index.chunks.iter().flat_map(|chunk| chunk.entries());
+            let entries = index.all_entries();
             entries.map(|entry| (entry.key(), entry.lease(), Vec::from_iter(entry.versions())))
         });
         (self.keys, self.versions()) == (other.keys, other.versions()) && own.eq(others)
@@ -252,6 +253,7 @@ impl Index {
         let changed = self.info[at].changed;
         self.info[at] = summarize(lower, changed);
         let info = summarize(&upper, changed);
+        debug_assert!(lower.len() > 0 && upper.len() > 0, "no chunk is empty");
         self.insert_chunk(at + 1, upper, info);
     }
 

@@ -15,6 +15,7 @@ mod tests;
 use std::{iter, mem, sync::Arc};
 
 use api::ids::Revision;
+use invariant::{Checked, ensure};
 
 use super::{Version, table::reserve_gradually};
 
@@ -214,5 +215,32 @@ impl Older {
             }
             _ => *self = Older::inline(&self.leaf()[..length], kept),
         }
+    }
+
+    pub(super) fn check_invariants(&self) -> Checked {
+        self.check_shape()?;
+        let revisions = self.since(Revision::default()).map(|version| version.revision());
+        ensure!(revisions.is_sorted_by(|a, b| a < b), "older versions ascend");
+        Ok(())
+    }
+
+    /// Checks a node and those below it, and returns its height.
+    fn check_shape(&self) -> Checked<u8> {
+        let Older::Branch { height, versions, children } = self else {
+            ensure!(leaf::decode(self.leaf()).count() == self.len(), "a leaf counts its versions");
+            return Ok(0);
+        };
+        ensure!((2..=CHILDREN_MAX).contains(&children.len()), "a branch's size is bounded");
+
+        for (at, Child { oldest, node }) in children.iter().enumerate() {
+            ensure!(node.check_shape()? < *height, "a child is lower than its branch");
+            let first = leaf::decode(node.last_leaf(|_| false).0).last();
+            let is_known = first.is_some_and(|first| at == 0 || first.revision() == *oldest);
+            ensure!(is_known, "a branch knows where its children begin", oldest, first);
+        }
+
+        let below: usize = children.iter().map(|child| child.node.len()).sum();
+        ensure!(*versions == below, "a branch counts its versions", versions, below);
+        Ok(*height)
     }
 }

@@ -27,7 +27,9 @@ impl Index {
                 let removed = chunk.prune(|entry| Some(entry.kept_from(main)?.min(end)));
                 if removed > 0 {
                     self.removed += removed as u64;
-                    self.info[at] = summarize(chunk, self.info[at].changed);
+                    let info = summarize(chunk, self.info[at].changed);
+                    debug_assert_eq!(info.live, self.info[at].live, "a compaction keeps live keys");
+                    self.info[at] = info;
                 }
                 examined += keys;
                 has_shrunk |= chunk.len() < keys;
@@ -63,5 +65,6 @@ impl Index {
         self.firsts.splice(begin..end, chunks.iter().map(|chunk| FirstKey::of(chunk)));
         self.chunks.splice(begin..begin, chunks);
         self.info.splice(begin..begin, info);
+        debug_assert_eq!(self.firsts.len(), self.chunks.len(), "each chunk has a first key");
     }
 }

@@ -65,7 +65,7 @@ impl Table {
         self.widths
     }
 
-    fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         (self.bytes.len() - PADDING) / self.stride
     }
 

@@ -87,13 +87,7 @@ fn counted(index: &Index, bounds: &Bounds, main: i64, walk_max: usize) -> usize 
 }
 
 fn check(index: &Index, model: &Model, random: &mut Random, oldest: i64, newest: i64) {
-    for (chunk, info) in index.chunks.iter().zip(&index.info) {
-        assert!(chunk.len() > 0 && chunk.len() <= CHUNK_KEYS_MAX);
-        assert_eq!(*info, summarize(chunk, info.changed));
-    }
-    let entries = index.chunks.iter().flat_map(|chunk| chunk.entries());
-    assert!(entries.clone().is_sorted_by(|a, b| a.key() < b.key()));
-    assert_eq!(index.keys, entries.filter(|entry| !entry.head().deleted).count());
+    index.check_invariants().unwrap();
     for _ in 0..20 {
         let start = key(random.below(5000));
         let end = key(random.below(5000));

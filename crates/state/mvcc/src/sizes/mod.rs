@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api::{ids::Revision, prefix};
 use bytes::Bytes;
+use invariant::{Checked, ensure};
 
 pub(crate) use table::Change;
 use table::Table;
@@ -175,5 +176,15 @@ impl Sizes {
         for ledger in self.complete.iter_mut().chain(self.counting.iter_mut().filter(is_counted)) {
             ledger.change(key, change);
         }
+    }
+
+    /// Checks the sizes of a store that has `rows` versions.
+    pub(crate) fn check_invariants(&self, rows: u64) -> Checked {
+        let mut tables = self.ledgers().flat_map(|it| it.wildcards.values().chain([&it.groups]));
+        tables.try_for_each(Table::check_invariants)?;
+
+        let counted = self.complete.as_ref().map_or(rows, |ledger| ledger.groups.total.versions);
+        ensure!(counted == rows, "the sizes count every row once", counted, rows);
+        Ok(())
     }
 }

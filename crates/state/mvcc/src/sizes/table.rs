@@ -6,6 +6,7 @@
 use std::{cmp::Reverse, collections::BTreeMap};
 
 use bytes::Bytes;
+use invariant::{Checked, ensure};
 
 /// The memory of a row, in addition to its prefix.
 const ROW_BYTES: usize = 80;
@@ -64,7 +65,7 @@ pub(super) struct Table {
     others: Size,
     /// Lower bounds of the largest prefixes in `others`, kept with the Misra-Gries algorithm.
     candidates: BTreeMap<Bytes, u64>,
-    total: Size,
+    pub(super) total: Size,
     memory: usize,
     memory_max: usize,
 }
@@ -160,5 +161,17 @@ impl Table {
         rows.sort_unstable_by(order);
         let rows = rows.into_iter().map(|(prefix, size)| (prefix.clone(), *size)).collect();
         Listing { rows, unlisted, others: self.others }
+    }
+
+    pub(super) fn check_invariants(&self) -> Checked {
+        let parts = || self.rows.values().chain([&self.others]);
+        let bytes = parts().map(|size| size.bytes).sum();
+        let sum = Size { bytes, versions: parts().map(|size| size.versions).sum() };
+        ensure!(self.total == sum, "the sizes of prefixes add up", self.total, sum);
+
+        let memory: usize = self.rows.keys().map(|prefix| ROW_BYTES + prefix.len()).sum();
+        let is_bounded = self.memory == memory && memory <= self.memory_max;
+        ensure!(is_bounded, "a table of sizes counts and limits its memory", self.memory, memory);
+        Ok(())
     }
 }

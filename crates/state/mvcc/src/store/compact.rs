@@ -21,6 +21,7 @@ use backend::{
     schema::{key, meta},
 };
 use bytes::Bytes;
+use invariant::{Checked, ensure};
 use parking_lot::{Mutex, RwLockWriteGuard};
 
 pub(super) use self::round::Removed;
@@ -126,6 +127,26 @@ impl State {
     /// Discards the running and waiting compactions after the store was replaced.
     pub(super) fn reset(&self, unfinished: Option<i64>) {
         *self.queue.lock() = State::resume(unfinished).queue.into_inner();
+    }
+
+    /// Checks the compactions of a store whose compact revision is `compacted`.
+    pub(super) fn check_invariants(&self, compacted: i64, removing: &VecDeque<Removed>) -> Checked {
+        let job = self.job.lock();
+        let queue = self.queue.lock();
+        let running = queue.running.map(|request| request.revision);
+        let worked_on = job.as_ref().map(|job| job.request.revision);
+        ensure!(running == worked_on, "the running compaction has a job", running, worked_on);
+
+        let all = Vec::from_iter(queue.running.iter().chain(&queue.waiting).map(|it| it.revision));
+        let leads_up =
+            all.is_sorted_by(|a, b| a < b) && all.last().is_none_or(|it| *it == compacted);
+        ensure!(leads_up, "compactions lead to the compact revision", all, compacted);
+
+        let phase = job.as_ref().map(|job| &job.phase);
+        let is_in_round = matches!(phase, Some(Phase::Prune { .. } | Phase::Delete { .. }));
+        ensure!(is_in_round || removing.is_empty(), "a round deletes all its rows");
+        ensure!(removing.iter().is_sorted_by(|a, b| a < b), "rows are deleted in revision order");
+        Ok(())
     }
 }
 
@@ -249,6 +270,7 @@ impl Store {
                 let Some(versions) = selection.step(&self.index) else {
                     return Ok(Progress::Continue);
                 };
+                debug_assert!(self.removing.lock().is_empty(), "a round deletes all its rows");
                 *self.removing.lock() = versions.into();
                 Progress::Next(Phase::Prune { from: Bytes::new(), end: selection.end })
             }
@@ -333,6 +355,7 @@ impl Store {
     /// Removes the round's versions from the index, starting at the key `from`, which it advances.
     /// Returns whether it has reached the last key.
     fn prune_index(&self, from: &mut Bytes, main: i64, end: Revision) -> bool {
+        debug_assert!(main <= self.oldest_retained(), "readers learn of a removal before it");
         self.pruned.store(main, Ordering::Release);
         for _ in 0..LOCKS_MAX {
             let mut index = self.index.write();
@@ -354,6 +377,7 @@ impl Store {
 
         let mut revisions = Vec::with_capacity(count);
         for version in removing.drain(..count) {
+            debug_assert!(version.revision().main <= main, "a compaction keeps later revisions");
             out.extend(key::delete(version.revision(), version.deleted));
             revisions.push(version.revision());
         }

@@ -4,6 +4,7 @@ mod checkpointer;
 mod compact;
 mod hash;
 mod history;
+mod invariants;
 mod loading;
 mod pins;
 mod read;

@@ -159,6 +159,7 @@ impl View<'_> {
         let (mut chosen, count) = self.choose(query, at, meter)?;
         result.count = count;
         result.more = self.keep_first(query, at, &mut chosen, limit_of(query), meter)?;
+        debug_assert!(chosen.len() <= limit_of(query), "a result obeys its limit");
         if query.needs_lookups() {
             self.fetch(query, at, &mut chosen, meter)?;
         }

@@ -162,6 +162,7 @@ impl Store {
     /// Adds the events of a transaction to the sizes and makes its revision the current one. One
     /// lock covers both, so that a new ledger counts each revision exactly once.
     pub(super) fn publish(&self, changes: &Changes, runs: &[Arc<Run>]) {
+        debug_assert_eq!(changes.revision, self.revision() + 1, "revisions are consecutive");
         let mut sizes = self.sizes.lock();
         if sizes.is_tracked() {
             let mut add = |key: &[u8], revision, row: usize| {

@@ -230,10 +230,12 @@ impl WriteTxn<'_> {
             return None;
         }
         self.end_run();
-        self.count = 0;
+        let count = std::mem::take(&mut self.count);
         let events = std::mem::take(&mut self.events).into();
         let unlisted = self.listing.unlisted.take();
         let changes = Changes { revision: self.main, events, unlisted };
+        debug_assert_eq!(changes.count() as i64, count, "each change is an event or in a run");
+
         self.store.recent.write().push(changes.clone(), self.runs.clone());
         self.store.publish(&changes, &self.runs);
         Some(changes)
@@ -257,7 +259,9 @@ impl WriteTxn<'_> {
             if self.run.as_ref().is_some_and(|run| !run.takes(key)) {
                 self.end_run();
             }
-            self.run.get_or_insert_with(|| Run::new(&self.store.index, revision)).add(key);
+            let run = self.run.get_or_insert_with(|| Run::new(&self.store.index, revision));
+            debug_assert_eq!(run.end(), revision.sub, "a run's sub revisions are consecutive");
+            run.add(key);
         }
         Some(before)
     }

@@ -165,6 +165,7 @@ fn run(seed: u64, backend: Arc<dyn Backend>) -> usize {
                     Origin::Checkpoint { added: 1.., removed: 1.., .. }
                 ));
                 if random.chance(3) {
+                    node.member.check_invariants();
                     node = next;
                 }
             }

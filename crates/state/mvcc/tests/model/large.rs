@@ -299,6 +299,7 @@ impl Case {
 fn run(number: u64, key_lengths: RangeInclusive<usize>) {
     let mut case = Case::new(seed() * 3 + number, key_lengths);
     (0..ROUNDS).for_each(|_| case.round());
+    case.pair.member.check_invariants();
     case.finish();
 }
 

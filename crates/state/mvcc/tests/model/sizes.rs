@@ -19,6 +19,8 @@ fn track(member: &Member, literal: &str, table_bytes: usize) {
 fn settle(member: &Member) -> BTreeMap<Bytes, Size> {
     member.settle();
     while member.store.count_sizes(500).unwrap() != SizeStep::Done {}
+    member.check_invariants();
+
     let mut sizes = BTreeMap::<Bytes, Size>::new();
     let mut add = |stored: &[u8], value: &[u8]| {
         let key = RawKeyValue(Bytes::copy_from_slice(value)).decode().unwrap().key;

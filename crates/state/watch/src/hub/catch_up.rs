@@ -192,6 +192,7 @@ impl WatchHub {
             && let Some(slot) = visit.next(&self.scheduler)
         {
             let watcher = self.watcher(slot);
+            debug_assert!((first..=last).contains(&watcher.cursor), "a batch covers its watchers");
             if watcher.cursor < watcher.compacted {
                 continue;
             }

@@ -8,6 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api::ids::Revision;
+use invariant::{Checked, ensure};
 
 use super::{
     WatchHub,
@@ -65,6 +66,14 @@ impl Loads {
     /// Returns the revision from which events have been loaded for a lane, once.
     pub(super) fn take_finished(&mut self, lane: Lane) -> Option<i64> {
         self.lanes[lane as usize].take_if(|load| load.is_finished).map(|load| load.from)
+    }
+
+    pub(super) fn check_invariants(&self) -> Checked {
+        let mut waiting = Vec::from_iter(self.waiting.values().flatten());
+        waiting.sort_unstable();
+        ensure!(self.streams.iter().eq(waiting), "a stream waits for one known load", self);
+        ensure!(self.owed_progress.is_subset(&self.delayed), "only a delay owes progress", self);
+        Ok(())
     }
 }
 
@@ -152,6 +161,7 @@ impl WatchHub {
 
     fn wait_for(&mut self, slot: Slot, load: Load) {
         let stream = self.watcher(slot).key.stream;
+        debug_assert!(!self.scheduler.is_blocked(stream), "a blocked stream starts no load");
         if self.watcher(slot).state == State::Synced {
             self.loads.delayed.insert(stream);
         }

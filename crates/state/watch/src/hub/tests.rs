@@ -2,6 +2,7 @@
 //! methods.
 
 mod growth;
+mod invariants;
 mod large;
 mod loads;
 mod model;

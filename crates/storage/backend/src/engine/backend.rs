@@ -7,6 +7,7 @@ use std::{
 };
 
 use api::ids::Revision;
+use invariant::Checked;
 use parking_lot::Mutex;
 use rustix::fs::FlockOperation;
 use vfs::os::Lockable;
@@ -110,6 +111,10 @@ impl Backend for LmdbBackend {
         if self.defragmenter.lock().close(&self.current) {
             *self.locks.lock() = None;
         }
+    }
+
+    fn check_invariants(&self) -> Checked {
+        self.current.file()?.check_invariants()
     }
 }
 

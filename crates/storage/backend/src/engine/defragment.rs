@@ -241,6 +241,7 @@ impl Defragmenter {
     }
 
     fn begin(&mut self, current: &Current) -> Result<Defragmented, Error> {
+        debug_assert!(self.retired.is_none(), "there are at most two files");
         self.number += 1;
         self.renames_open_files = vfs::os::renames_open_files(&self.dir);
         let source = current.file()?;

@@ -5,6 +5,7 @@ mod cache;
 mod compressed;
 pub(super) mod file;
 pub(super) mod format;
+mod invariants;
 mod logical;
 pub(super) mod long;
 mod map;

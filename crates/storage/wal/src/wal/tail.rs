@@ -42,6 +42,7 @@ impl Wal {
 
     /// Appends the buffer to the segment, without syncing it.
     pub(super) fn flush(&mut self) -> Result<(), Error> {
+        debug_assert!(self.poison.is_none(), "nothing is written after a failure");
         let bytes = self.encoder.buffer.len();
         if bytes == 0 {
             return Ok(());
@@ -67,6 +68,7 @@ impl Wal {
     }
 
     pub(super) fn sync_tail(&mut self) -> Result<(), Error> {
+        debug_assert!(self.encoder.buffer.is_empty(), "a sync covers every saved record");
         if self.options.sync {
             let synced = self.file().sync_data();
             if !is_on(Mutant::FailedSyncIgnored) {
@@ -93,6 +95,7 @@ impl Wal {
     /// Gives the last segment, which is synced, its final path by renaming it or its directory. It
     /// stays open and locked if the file system allows that, and is otherwise opened again.
     pub(super) fn rename_tail(&mut self, from: &Path, to: &Path) -> Result<(), Error> {
+        debug_assert!(!self.has_unsynced, "a segment is synced before it gets its name");
         let is_renamed = match self.fs.rename(from, to) {
             Ok(()) if self.file().len().is_ok() => return Ok(()),
             Err(error) if is_full(&error) => return Err(error).attempt("rename to", to),
@@ -142,6 +145,7 @@ impl Wal {
             Some(prepared) => (prepared.path, prepared.file),
             None => prepare::on_demand(&*self.fs, &self.dir, &self.options)?,
         };
+        debug_assert!(!self.has_unsynced, "only the last segment can be torn");
         self.segments.push(Segment { name, file });
         self.offset = 0;
         // The segment may have been prepared before the size was reduced.
@@ -220,7 +224,7 @@ impl Wal {
     }
 
     /// Returns the end of the last nonzero block after the records, or 0 if there is none.
-    fn nonzero_end(&self, length: u64) -> io::Result<u64> {
+    pub(super) fn nonzero_end(&self, length: u64) -> io::Result<u64> {
         let mut part = vec![0; length.saturating_sub(self.offset).min(256 << 10) as usize];
         let zeros = vec![0; part.len()];
         let mut at = self.offset;

@@ -6,6 +6,7 @@ mod entries;
 mod faults;
 mod follow;
 mod golden;
+mod invariants;
 mod log;
 mod scrub;
 mod torn;

@@ -76,6 +76,7 @@ impl Encoder {
 
 /// XOR with the previous version removes the high bits that they share.
 fn encode_version(version: Version, previous: Option<Version>, out: &mut Vec<u8>) {
+    debug_assert!(previous.is_none_or(|it| it.revision() < version.revision()), "versions ascend");
     for (number, previous) in pack(version).into_iter().zip(previous.map_or([0; 4], pack)) {
         encode_varint(number ^ previous, out);
     }
@@ -103,6 +104,7 @@ fn decode_older(input: &mut impl Buf) -> Option<Older> {
 impl Chunk {
     /// Encodes all but the older versions.
     fn encode_keys(&self, out: &mut Vec<u8>) {
+        debug_assert!((1..=CHUNK_KEYS_MAX).contains(&self.len()), "the chunk can be decoded");
         for number in [self.len(), self.common, self.text.len(), self.older.len()] {
             encode_varint(number as u64, out);
         }
@@ -146,7 +148,7 @@ impl Chunk {
 
     /// Returns whether keys and versions ascend, and each list of older versions belongs to one
     /// key.
-    fn is_consistent(&self) -> bool {
+    pub(super) fn is_consistent(&self) -> bool {
         let mut is_owned = [false; CHUNK_KEYS_MAX + 1];
         let mut owned = 0;
         let order = |slot| (self.entry(slot).tail(), self.entry(slot).get(LENGTH));

@@ -19,16 +19,35 @@ fn next_version(last: Version, random: &mut Random) -> Version {
     }
 }
 
-/// Checks the invariants of a node, and returns its height.
-fn check_shape(node: &Older) -> u8 {
-    let Older::Branch { height, versions, children } = node else {
-        assert_eq!(leaf::decode(node.leaf()).count(), node.len());
-        return 0;
+fn children(node: &mut Older) -> &mut Vec<Child> {
+    let Older::Branch { children, .. } = node else { panic!("the node is a leaf") };
+    Arc::make_mut(children)
+}
+
+fn tombstone(main: i64) -> Version {
+    Version::delete(Revision { main, sub: 0 })
+}
+
+#[test]
+fn a_damaged_tree_fails_the_check() {
+    let intact = || {
+        let mut older = Older::default();
+        (1..200).for_each(|main| older.push(tombstone(main)));
+        older
     };
-    assert!((2..=CHILDREN_MAX).contains(&children.len()));
-    assert!(children.iter().all(|it| it.node.len() > 0 && check_shape(&it.node) < *height));
-    assert_eq!(*versions, children.iter().map(|child| child.node.len()).sum());
-    *height
+
+    invariant::assert_detects(
+        intact,
+        Older::check_invariants,
+        &[
+            ("older versions ascend", |it| it.push(tombstone(199))),
+            ("a leaf counts its versions", |it| *it = Older::inline(&[], 1)),
+            ("a branch's size is bounded", |it| children(it).truncate(1)),
+            ("a child is lower than its branch", |it| children(it)[0].node = it.clone()),
+            ("a branch knows where its children begin", |it| children(it)[1].oldest.main += 1),
+            ("a branch counts its versions", |it| children(it).truncate(2)),
+        ],
+    );
 }
 
 fn compare(older: &Older, model: &[Version], random: &mut Random) {
@@ -58,13 +77,13 @@ fn a_tree_and_its_clones_agree_with_vectors() {
             older.push(last);
             model.push(last);
         }
-        highest = highest.max(check_shape(&older));
+        highest = highest.max(older.check_shape().unwrap());
 
         let kept = [0, 1, 7, random.below(model.len()), model.len()][random.below(5)];
         model.drain(..model.len().saturating_sub(kept));
         let after_all = Revision { main: last.main + 1, sub: 0 };
         older.remove_before(model.first().map_or(after_all, Version::revision));
-        check_shape(&older);
+        older.check_shape().unwrap();
 
         compare(&older, &model, &mut random);
         if let Some((older, model)) = clone {

@@ -85,6 +85,10 @@ impl Selection {
         }
 
         self.versions.sort_unstable();
+        debug_assert!(
+            self.versions.last().is_none_or(|last| last.revision() < self.end),
+            "a round deletes only rows that it prunes from the index"
+        );
         Some(std::mem::take(&mut self.versions))
     }
 

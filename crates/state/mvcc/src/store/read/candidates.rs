@@ -72,6 +72,7 @@ impl<'a> Candidates<'a> {
             return ControlFlow::Continue(());
         };
 
+        debug_assert!(version.main <= self.at && !version.deleted, "a read sees only earlier puts");
         self.existing += 1;
         if self.query.admits(version.main, version.create) {
             let raw = match self.is_from_index {

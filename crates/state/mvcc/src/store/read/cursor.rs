@@ -233,6 +233,7 @@ impl Cursor {
         let ready =
             if self.query.needs_lookups() { store.prepare(next, meter) } else { next.len() };
         self.batch.loaded = self.batch.next + ready;
+        debug_assert!(self.batch.loaded <= self.batch.keys.len(), "only chosen keys are ready");
     }
 
     /// Consumes ready keys until their key-values need `bytes` of memory, and returns those.

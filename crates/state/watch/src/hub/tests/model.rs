@@ -408,8 +408,9 @@ proptest! {
         let mut model = Model::new(capacity, budget);
         model.world.store.listed_max = Some(listed_max);
         model.world.store.indexed_max = indexed_max;
-        for step in &steps {
-            model.step(step);
+        for steps in steps.chunks(16) {
+            steps.iter().for_each(|step| model.step(step));
+            model.world.hub.check_invariants().unwrap();
         }
         model.finish();
     }

@@ -153,6 +153,11 @@ impl Tree {
         let id = out.next_page;
         out.next_page += pages as u64;
         if let Some(sink) = &mut out.sink {
+            debug_assert_eq!(
+                open.bytes,
+                HEADER_BYTES + open.count * ELEMENT_BYTES + open.data.len(),
+                "a page has the size that was planned"
+            );
             let flags = if level == 0 { LEAF } else { BRANCH };
             let overflow = u32::try_from(pages - 1).expect("a value has less than 2^31 bytes");
             sink(&open.table(flags, id, overflow))?;

@@ -13,6 +13,7 @@ use std::{
 
 use api::ids::Revision;
 use heed::{Database, Env, EnvOpenOptions, MdbError, RwTxn, WithoutTls, types::Bytes};
+use invariant::Checked;
 use parking_lot::Mutex;
 
 use super::{DataFile, LmdbRead, SUFFIXES, cache::Cache, format, long, pieces, replace, space};
@@ -249,6 +250,11 @@ impl Backend for Arc<DataFile> {
 
     fn take_corrupt_rows(&self) -> Vec<CorruptRow> {
         self.corruption.take()
+    }
+
+    fn check_invariants(&self) -> Checked {
+        let _one_writer = self.writer.lock();
+        self.view()?.check_invariants()
     }
 
     fn size(&self) -> Result<Size, Error> {

@@ -44,7 +44,7 @@ pub(in crate::engine) fn position(bucket: Bucket, key: &[u8]) -> (usize, Cow<'_,
 }
 
 /// Splits a stored row into the full key and the sealed value.
-fn split(row: &[u8]) -> Option<(&[u8], &[u8])> {
+pub(super) fn split(row: &[u8]) -> Option<(&[u8], &[u8])> {
     let (length, rest) = row.split_first_chunk::<LENGTH_BYTES>()?;
     rest.split_at_checked(u32::from_be_bytes(*length) as usize)
 }
@@ -64,6 +64,7 @@ impl DataFile {
     ) -> Result<u64, heed::Error> {
         let bucket = op.bucket();
         let key = op.key();
+        debug_assert!(is_long(key), "a short key is stored in its bucket");
         let lmdb_key = lmdb_key(bucket, key);
         let previous =
             self.long[to].get(txn, &lmdb_key)?.map_or(0, |row| logical_size_of(bucket, row));
@@ -80,6 +81,7 @@ impl DataFile {
 
 impl LmdbRead {
     pub(super) fn get_long(&self, bucket: Bucket, key: &[u8]) -> Result<Option<&[u8]>, Error> {
+        debug_assert!(is_long(key), "a short key is read from its bucket");
         let row = self.file.long[self.generation].get(&self.txn, &lmdb_key(bucket, key));
         let row = row.map_err(|error| self.file.read_error(bucket, key, error))?;
         row.map(|row| self.open_long(bucket, key, row).map(|(_, value)| value)).transpose()

@@ -49,9 +49,9 @@ pub(super) fn is_large(key: &[u8], value: &[u8]) -> bool {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Head {
     /// The total length of the pieces. No request can carry 4 GiB.
-    bytes: u32,
+    pub(super) bytes: u32,
     /// The uncompressed length if the value is compressed, and otherwise 0.
-    uncompressed: u32,
+    pub(super) uncompressed: u32,
     checksum: u32,
 }
 
@@ -158,6 +158,7 @@ impl DataFile {
         to: usize,
         (bucket, key, value): (Bucket, &[u8], &[u8]),
     ) -> Result<(), heed::Error> {
+        debug_assert!(is_large(key, value), "only a large value is split");
         format::raise(self.state, txn, format::FORMAT_WITH_PIECES)?;
         for (number, piece) in (0..).zip(value.chunks(PIECE_BYTES)) {
             let lmdb_key = lmdb_key(bucket, key, number);

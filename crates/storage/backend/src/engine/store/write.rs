@@ -12,7 +12,10 @@ use super::{
 use crate::{
     Bucket, Error, Op,
     backend::check_key,
-    engine::seal::{Encoding, UnsealedUpTo},
+    engine::{
+        lz4,
+        seal::{Encoding, UnsealedUpTo},
+    },
 };
 
 /// Sorts changes by their rows. Those of one row keep their order.
@@ -164,6 +167,7 @@ impl DataFile {
         let mut stored = (value, Encoding::Plain);
         if self.compress(bucket, value, &mut writing.compressed) {
             stored = (&writing.compressed, Encoding::Compressed);
+            debug_assert_eq!(lz4::length(stored.0), Some(value.len()), "readers find the length");
             writing.shortened += value.len() - writing.compressed.len();
         }
 

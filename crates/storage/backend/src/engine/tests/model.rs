@@ -177,6 +177,7 @@ impl Case {
 
     fn flush(&mut self) {
         for (backend, window) in self.sides() {
+            window.check_invariants(backend).unwrap();
             window.flush(backend).unwrap();
         }
         self.committed = self.applied.clone();
@@ -284,7 +285,13 @@ fn the_backends_match_plain_maps_and_count_no_more_than_bbolt() {
     for seed in run * CASES..(run + 1) * CASES {
         println!("case {seed}");
         let mut case = Case::new(seed);
-        (0..STEPS).for_each(|_| case.step());
+        for step in 1..=STEPS {
+            case.step();
+            if step % 20 == 0 {
+                case.lmdb.check_invariants().unwrap();
+            }
+        }
+
         case.flush();
         case.defragment_at_once();
         let [lmdb, memory] = case.sides().map(|(backend, _)| backend.read().unwrap());

@@ -346,8 +346,9 @@ proptest! {
         steps in proptest::collection::vec(step(), 1..60),
     ) {
         let mut history = History::new(segment_bytes);
-        for step in steps {
-            history.run(step);
+        for steps in steps.chunks(8) {
+            steps.iter().for_each(|step| history.run(step.clone()));
+            history.wal().check_invariants().unwrap();
         }
         history.crash(1);
     }

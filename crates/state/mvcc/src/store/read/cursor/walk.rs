@@ -98,6 +98,8 @@ impl Walker<'_> {
         let Some(version) = version.filter(|it| self.query.admits(it.main, it.create)) else {
             return ControlFlow::Continue(());
         };
+        debug_assert!(version.main <= self.at && !version.deleted, "a read sees only earlier puts");
+
         if self.chosen.len() == self.limit {
             self.stop = Some(EarlyStop::AtLimit);
             return ControlFlow::Break(());
