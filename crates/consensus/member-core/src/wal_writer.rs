@@ -212,6 +212,11 @@ impl<T> WalWriter<T> {
         self.persist()
     }
 
+    /// Lends the WAL for reading only, because every write must keep the order of the jobs.
+    pub fn wal(&self) -> &Wal {
+        &self.wal
+    }
+
     pub fn stats(&self) -> Stats {
         self.wal.stats
     }

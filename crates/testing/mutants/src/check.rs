@@ -41,6 +41,7 @@ checks! {
     Checkpoints = "crash recovery: index checkpoints match the rows";
     Rollback = "rollback: etcd can start from the disk";
     Storage = "storage: an intact disk causes no errors";
+    Structures = "storage: every structure keeps its invariants";
     Quota = "quota: at most the size of etcd's file";
     Sizes = "quota: sizes by prefix match the rows";
     CompactionDurable = "compaction: durable when reported";

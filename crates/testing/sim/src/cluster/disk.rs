@@ -290,6 +290,10 @@ impl Backend for Failing {
     fn abandon_defragmentation(&self) {
         self.inner.abandon_defragmentation();
     }
+
+    fn check_invariants(&self) -> invariant::Checked {
+        self.inner.check_invariants()
+    }
 }
 
 #[cfg(test)]

@@ -22,7 +22,7 @@ use crate::{
 /// The capacity of a stream's queue. It is small, so that queues are often full.
 const QUEUE_MAX: usize = 3;
 pub(super) struct Watching {
-    hub: WatchHub,
+    pub(super) hub: WatchHub,
     queues: Queues,
     /// The part of a large revision that each stream has read.
     sending: BTreeMap<StreamId, (Pieces, Vec<Event>)>,

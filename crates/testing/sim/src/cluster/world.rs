@@ -28,6 +28,7 @@ mod server;
 pub(super) mod single_fault;
 mod steps;
 mod stragglers;
+mod structures;
 mod watchers;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -229,6 +230,7 @@ pub(crate) struct World {
     is_mixed: bool,
     /// When the last message on each link arrives, if links keep the order of messages.
     arrivals_us: BTreeMap<(u64, u64), u64>,
+    structures: structures::Structures,
     pilots: Option<Pilots>,
     priorities: Option<Priorities>,
     /// Whether clients have stopped sending requests.

@@ -80,10 +80,11 @@ impl World {
         let (model, positions) = self.history.check()?;
         self.check_backup(&model, &positions)?;
         let events = self.check_watchers(&model.keys)?;
-        // A refusal comes last, because it is usually the symptom of another failure.
+        // A refusal comes after these, because it is usually the symptom of another failure.
         if let Some(refusal) = &self.refusal {
             return fail(Check::Messages, refusal);
         }
+        self.check_structures()?;
         Ok(self.into_report(events))
     }
 
@@ -119,6 +120,7 @@ impl World {
             single_fault: None,
             is_mixed: false,
             arrivals_us: BTreeMap::new(),
+            structures: Default::default(),
             pilots: None,
             priorities: None,
             quiet: false,
@@ -190,6 +192,7 @@ impl World {
         let end = self.swarm.duration_ms * 1000;
         while self.now_us < end {
             self.step()?;
+            self.sample_structures();
         }
         Ok(())
     }
