@@ -171,6 +171,7 @@ impl Bucket {
         let path = self.path(&attempt, name)?;
         let limit = self.limit(body.len() as u64);
         let supports_conditions = &self.inner.supports_conditions;
+
         for turn in 0..CONFLICT_ATTEMPTS {
             let mut mode = PutMode::Create;
             if supports_conditions.get() == Some(&false) {
@@ -179,6 +180,7 @@ impl Bucket {
                     return Ok(put);
                 }
             }
+
             let written = self.put_once(&path, &body, mode);
             let Some(written) = unless_stalled(limit, written).await else {
                 return Err(attempt.timed_out(limit));
@@ -187,6 +189,7 @@ impl Bucket {
                 self.probe_conditions(&path, body).await;
                 return Ok(Put::Created);
             };
+
             if refusal(&error).is_some_and(|refusal| refusal.lacks_conditions())
                 && supports_conditions.set(false).is_ok()
             {
@@ -195,11 +198,14 @@ impl Bucket {
             if !is_taken(&error) {
                 return Err(attempt.of(&error));
             }
+
+            // The conflict may have been with a write that has not completed.
             if let Some(put) = self.existing(name, &body).await? {
                 return Ok(put);
             }
             tokio::time::sleep(Duration::from_millis(100) * 2u32.pow(turn)).await;
         }
+
         let why =
             "concurrent writes to the same object kept conflicting, and none of them completed";
         Err(attempt.failed(Kind::Busy, why))

@@ -118,6 +118,7 @@ impl Attempt<'_> {
             Provider::Azure => "the account key or SAS token",
             _ => "the access key ID and secret access key",
         };
+
         match refusal.code.as_str() {
             _ if refusal.is_locked() => (Kind::Locked, format!("the object is locked ({details})")),
             _ if refusal.has_expired_sas => {
@@ -153,47 +154,54 @@ impl Attempt<'_> {
                     "the object storage is full; free some space, or raise the quota ({details})"
                 ),
             ),
-            _ => match refusal.status {
-                status if status.is_redirection() => (Kind::Settings, self.elsewhere(refusal)),
-                // A listing of an empty prefix succeeds, so the server does not know the bucket.
-                StatusCode::NOT_FOUND if self.verb == "list" => {
-                    let why = format!(
-                        "the server does not know bucket {bucket}; check its name, and that \
+            _ => self.explain_status(refusal, keys),
+        }
+    }
+
+    /// Explains a refusal whose error code is unknown. `keys` names the provider's credentials.
+    fn explain_status(&self, refusal: &Refusal, keys: &str) -> (Kind, String) {
+        let bucket = &self.place.bucket;
+        let details = refusal.to_string();
+
+        match refusal.status {
+            status if status.is_redirection() => (Kind::Settings, self.elsewhere(refusal)),
+            // A listing of an empty prefix succeeds, so the server does not know the bucket.
+            StatusCode::NOT_FOUND if self.verb == "list" => {
+                let why = format!(
+                    "the server does not know bucket {bucket}; check its name, and that \
                          endpoint= does not include it ({details})"
-                    );
-                    (Kind::NoBucket, why)
-                }
-                StatusCode::NOT_FOUND if self.verb == "write" => (
-                    Kind::Other,
-                    format!("the server does not know the bucket or upload ({details})"),
-                ),
-                StatusCode::NOT_FOUND => (Kind::NotFound, "the object does not exist".to_owned()),
-                StatusCode::UNAUTHORIZED => {
-                    (Kind::Keys, format!("the credentials are invalid; check {keys} ({details})"))
-                }
-                StatusCode::FORBIDDEN => {
-                    let why = format!(
-                        "access denied; grant the credentials permission to {} objects ({details})",
-                        self.verb
-                    );
-                    (Kind::Denied, why)
-                }
-                StatusCode::INSUFFICIENT_STORAGE => {
-                    (Kind::Full, format!("the object storage is full ({details})"))
-                }
-                StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE => (
-                    Kind::Busy,
-                    format!(
-                        "the server is throttling requests or unavailable; try again later \
+                );
+                (Kind::NoBucket, why)
+            }
+            StatusCode::NOT_FOUND if self.verb == "write" => {
+                (Kind::Other, format!("the server does not know the bucket or upload ({details})"))
+            }
+            StatusCode::NOT_FOUND => (Kind::NotFound, "the object does not exist".to_owned()),
+            StatusCode::UNAUTHORIZED => {
+                (Kind::Keys, format!("the credentials are invalid; check {keys} ({details})"))
+            }
+            StatusCode::FORBIDDEN => {
+                let why = format!(
+                    "access denied; grant the credentials permission to {} objects ({details})",
+                    self.verb
+                );
+                (Kind::Denied, why)
+            }
+            StatusCode::INSUFFICIENT_STORAGE => {
+                (Kind::Full, format!("the object storage is full ({details})"))
+            }
+            StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE => (
+                Kind::Busy,
+                format!(
+                    "the server is throttling requests or unavailable; try again later \
                          ({details})"
-                    ),
                 ),
-                status if status.is_server_error() => (
-                    Kind::Busy,
-                    format!("the server reported an internal error; try again later ({details})"),
-                ),
-                _ => (Kind::Other, format!("the server rejected the request ({details})")),
-            },
+            ),
+            status if status.is_server_error() => (
+                Kind::Busy,
+                format!("the server reported an internal error; try again later ({details})"),
+            ),
+            _ => (Kind::Other, format!("the server rejected the request ({details})")),
         }
     }
 

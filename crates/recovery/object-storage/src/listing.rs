@@ -46,6 +46,7 @@ impl Bucket {
             Provider::S3 | Provider::Google if after > prefix => Some(self.path(&attempt, after)?),
             _ => None,
         };
+
         let listing = async {
             if self.is_directory() {
                 let root = self.directory();
@@ -53,6 +54,7 @@ impl Bucket {
                 let progress = Progress::current();
                 return blocking(move || files(&root, parent, &progress)).await;
             }
+
             let listing = match &offset {
                 Some(offset) => self.objects().list_with_offset(Some(&path), offset),
                 None => self.objects().list(Some(&path)),
@@ -70,6 +72,8 @@ impl Bucket {
             listing.try_filter_map(object).try_collect().await
         };
         let mut found: Vec<Object> = within(&attempt, self.limit(0), listing).await?;
+
+        // Providers list whole directories, and only some can start at an offset.
         found.retain(|object| object.name.starts_with(prefix) && *object.name > *after);
         found.sort_unstable_by(|a, b| a.name.cmp(&b.name));
         Ok(found)

@@ -105,52 +105,41 @@ const FORMS: &str = "s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREF
 
 impl Place {
     pub(crate) fn parse(text: &str) -> Result<Place, Error> {
-        let shown = without_secrets(text);
-        let bad = |why: String| {
+        Place::read(text).map_err(|why| {
+            let shown = without_secrets(text);
             Error::new(Kind::Settings, format!("invalid backup URL \"{shown}\": {why}"))
-        };
+        })
+    }
+
+    fn read(text: &str) -> Result<Place, String> {
         let location = text.split('?').next().unwrap_or_default();
         if location.split_once('&').is_some_and(|(_, rest)| rest.contains('=')) {
             let why = "the first parameter must follow a question mark; write %26 for an & that \
                        belongs to the path";
-            return Err(bad(why.to_owned()));
+            return Err(why.to_owned());
         }
         let url = Url::parse(text).map_err(|error| match error {
-            url::ParseError::RelativeUrlWithoutBase => bad(format!("expected {FORMS}")),
-            error => bad(format!("{error}; expected {FORMS}")),
+            url::ParseError::RelativeUrlWithoutBase => format!("expected {FORMS}"),
+            error => format!("{error}; expected {FORMS}"),
         })?;
+
         let provider = match url.scheme() {
             "s3" => Provider::S3,
             "gs" => Provider::Google,
             "az" => Provider::Azure,
             "file" => Provider::Directory,
-            other => return Err(bad(format!("unknown scheme {other}://; expected {FORMS}"))),
+            other => return Err(format!("unknown scheme {other}://; expected {FORMS}")),
         };
         if !url.username().is_empty() || url.password().is_some() {
             let why = "the URL must not contain credentials; set them in environment variables (such \
                  as AWS_ACCESS_KEY_ID) or in a file";
-            return Err(bad(why.to_owned()));
+            return Err(why.to_owned());
         }
         if url.port().is_some() {
-            return Err(bad("use endpoint= to specify a server and port".to_owned()));
+            return Err("use endpoint= to specify a server and port".to_owned());
         }
-        let host = url.host_str().unwrap_or_default();
-        let path = decode(url.path()).map_err(&bad)?;
-        let (bucket, prefix) = match provider {
-            Provider::Directory if !host.is_empty() => {
-                return Err(bad("a directory URL has three slashes: file:///DIR".to_owned()));
-            }
-            Provider::Directory => (String::new(), path),
-            _ if host.is_empty() => {
-                return Err(bad(format!("the bucket name is missing; expected {FORMS}")));
-            }
-            _ => (host.to_owned(), path),
-        };
-        let prefix =
-            prefix.split('/').filter(|part| !part.is_empty()).collect::<Vec<_>>().join("/");
-        if prefix.split('/').any(|part| part == "." || part == "..") {
-            return Err(bad("the path must not contain . or .. components".to_owned()));
-        }
+        let (bucket, prefix) = Place::location(provider, &url)?;
+
         let mut place = Place {
             provider,
             bucket,
@@ -169,12 +158,36 @@ impl Place {
             account: None,
         };
         for (name, value) in url.query_pairs() {
-            place.set(&name, value).map_err(&bad)?;
+            place.set(&name, value)?;
         }
+
         if place.kms_key.is_some() && !place.sse.as_deref().is_some_and(|sse| sse.contains("kms")) {
-            return Err(bad("kms-key= requires sse=aws:kms".to_owned()));
+            return Err("kms-key= requires sse=aws:kms".to_owned());
         }
         Ok(place)
+    }
+
+    /// Returns the bucket and the prefix of a URL.
+    fn location(provider: Provider, url: &Url) -> Result<(String, String), String> {
+        let host = url.host_str().unwrap_or_default();
+        let path = decode(url.path())?;
+        let (bucket, prefix) = match provider {
+            Provider::Directory if !host.is_empty() => {
+                return Err("a directory URL has three slashes: file:///DIR".to_owned());
+            }
+            Provider::Directory => (String::new(), path),
+            _ if host.is_empty() => {
+                return Err(format!("the bucket name is missing; expected {FORMS}"));
+            }
+            _ => (host.to_owned(), path),
+        };
+
+        let prefix =
+            prefix.split('/').filter(|part| !part.is_empty()).collect::<Vec<_>>().join("/");
+        if prefix.split('/').any(|part| part == "." || part == "..") {
+            return Err("the path must not contain . or .. components".to_owned());
+        }
+        Ok((bucket, prefix))
     }
 
     fn set(&mut self, name: &str, value: Cow<'_, str>) -> Result<(), String> {
@@ -186,6 +199,7 @@ impl Place {
         if value.is_empty() {
             return Err(format!("{name}= has no value"));
         }
+
         let text = || Some(value.clone().into_owned());
         match name {
             "region" => self.region = text(),
@@ -220,6 +234,7 @@ impl Place {
                  or insecure-skip-verify=true to skip certificate verification"
                 .to_owned();
         }
+
         let supported =
             || SETTINGS.iter().filter(|(_, providers)| providers.contains(&self.provider));
         let alias = ALIASES.iter().find(|(alias, _)| *alias == lower).map(|(_, name)| *name);
@@ -228,6 +243,7 @@ impl Place {
         let near =
             supported().map(|(known, _)| *known).max_by(|a, b| likeness(a).total_cmp(&likeness(b)));
         let near = alias.or(near.filter(|near| likeness(near) > 0.5));
+
         match near {
             Some(near) => format!("unknown parameter {name}; did you mean {near}?"),
             None => {

@@ -95,6 +95,7 @@ impl Reader {
                 self.stream.insert(body(rest))
             }
         };
+
         let chunk = within(&attempt, self.bucket.limit(0), stream.try_next()).await?;
         let bytes = chunk.as_ref().map_or(0, Bytes::len) as u64;
         match self.left.checked_sub(bytes) {

@@ -80,25 +80,10 @@ fn http_allowed() -> ClientOptions {
 fn amazon(place: &Place, options: &Options, root: Path) -> Result<Store, String> {
     let region = place.region.as_deref().or(options.variable("AWS_REGION"));
     let region = region.or(options.variable("AWS_DEFAULT_REGION")).unwrap_or("us-east-1");
-    let given = place.endpoint.as_deref().or(options.variable("AWS_ENDPOINT_URL_S3"));
-    let given = given.or(options.variable("AWS_ENDPOINT_URL"));
-    // Servers other than Amazon's seldom have a host name for each bucket, and no wildcard
-    // certificate matches a bucket name with dots.
-    let path_style = place.path_style.unwrap_or(given.is_some() || place.bucket.contains('.'));
-    let tail = if region.starts_with("cn-") { ".cn" } else { "" };
-    let server = match given {
-        Some(server) => server.trim_end_matches('/').to_owned(),
-        None => format!("https://s3.{region}.amazonaws.com{tail}"),
-    };
-    let endpoint = match server.split_once("://") {
-        Some((scheme, host)) if !path_style => format!("{scheme}://{}.{host}", place.bucket),
-        Some(_) => server,
-        None => {
-            return Err("AWS_ENDPOINT_URL must be http://HOST:PORT or https://HOST:PORT".to_owned());
-        }
-    };
+    let (endpoint, path_style) = amazon_endpoint(place, options, region)?;
     let client = Client::of(place, &endpoint, options)?;
     client.guard_completion();
+
     let mut builder = AmazonS3Builder::new()
         .with_bucket_name(&place.bucket)
         .with_region(region)
@@ -118,6 +103,7 @@ fn amazon(place: &Place, options: &Options, root: Path) -> Result<Store, String>
         }
         _ => builder.with_credentials(Arc::new(AmazonKeys::find(place, region, options)?)),
     };
+
     let encryption = [("server_side_encryption", &place.sse), ("sse_kms_key_id", &place.kms_key)];
     for (name, value) in encryption {
         if let Some(value) = value {
@@ -127,10 +113,38 @@ fn amazon(place: &Place, options: &Options, root: Path) -> Result<Store, String>
             builder = builder.with_config(name, value);
         }
     }
+
     let checksummed = builder.clone().with_checksum_algorithm(Checksum::SHA256).build();
     let checksummed = Arc::new(checksummed.map_err(|error| error.to_string())?);
     let objects = builder.build().map_err(|error| error.to_string())?;
     Ok(Store { checksummed: Some(checksummed), ..Store::new(objects, Some(client), root) })
+}
+
+/// Returns the endpoint, and whether requests have the bucket in their path instead of their host.
+fn amazon_endpoint(
+    place: &Place,
+    options: &Options,
+    region: &str,
+) -> Result<(String, bool), String> {
+    let given = place.endpoint.as_deref().or(options.variable("AWS_ENDPOINT_URL_S3"));
+    let given = given.or(options.variable("AWS_ENDPOINT_URL"));
+    // Servers other than Amazon's seldom have a host name for each bucket, and no wildcard
+    // certificate matches a bucket name with dots.
+    let path_style = place.path_style.unwrap_or(given.is_some() || place.bucket.contains('.'));
+
+    let tail = if region.starts_with("cn-") { ".cn" } else { "" };
+    let server = match given {
+        Some(server) => server.trim_end_matches('/').to_owned(),
+        None => format!("https://s3.{region}.amazonaws.com{tail}"),
+    };
+    let endpoint = match server.split_once("://") {
+        Some((scheme, host)) if !path_style => format!("{scheme}://{}.{host}", place.bucket),
+        Some(_) => server,
+        None => {
+            return Err("AWS_ENDPOINT_URL must be http://HOST:PORT or https://HOST:PORT".to_owned());
+        }
+    };
+    Ok((endpoint, path_style))
 }
 
 fn google(place: &Place, options: &Options, root: Path) -> Result<Store, String> {
@@ -166,6 +180,7 @@ fn azure(place: &Place, options: &Options, root: Path) -> Result<Store, String> 
              {named}; correct one of them, or set endpoint= in the URL"
         ));
     }
+
     let account = place.account.as_deref().or(named.as_deref());
     let account = account.or(options.variable("AZURE_STORAGE_ACCOUNT"));
     let account = account.or(options.variable("AZURE_STORAGE_ACCOUNT_NAME")).ok_or(
@@ -175,6 +190,7 @@ fn azure(place: &Place, options: &Options, root: Path) -> Result<Store, String> 
         Some(endpoint) => endpoint.trim_end_matches('/').to_owned(),
         None => format!("https://{account}.blob.core.windows.net"),
     };
+
     let client = Client::of(place, &endpoint, options)?;
     let mut builder = MicrosoftAzureBuilder::new()
         .with_account(account)

@@ -116,9 +116,11 @@ impl Writer {
             let body = std::mem::take(&mut self.part).freeze();
             return self.bucket.put(&self.name, body).await;
         }
+
         self.send_part().await?;
         let Some(upload) = &mut self.upload else { return Ok(Put::Exists) };
         upload.wait_until_sending(0).await?;
+
         // Some servers do not support conditions on multipart uploads.
         if self.bucket.mark(&self.name).await?.is_some() {
             return Ok(Put::Exists);
@@ -130,6 +132,7 @@ impl Writer {
             Ok(Err(error)) => error,
             Err(_) => return Err(attempt.timed_out(limit)),
         };
+
         // An earlier attempt may have completed the object, although its response was lost.
         match self.bucket.mark(&self.name).await? {
             Some(mark) if mark == upload.mark => {
@@ -164,6 +167,7 @@ impl Writer {
             );
             return Err(attempt.failed(Kind::Other, why));
         }
+
         upload.wait_until_sending(PARTS_AT_ONCE - 1).await?;
         let limit = self.bucket.limit(part.len() as u64);
         let sending = upload.parts.send(part);
@@ -173,6 +177,7 @@ impl Writer {
         upload
             .sending
             .spawn(async move { within(&bucket.attempt("write", &name), limit, sending).await });
+
         if !upload.is_concurrent {
             upload.wait_until_sending(0).await?;
         }

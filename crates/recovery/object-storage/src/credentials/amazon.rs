@@ -148,6 +148,7 @@ impl Service {
         | Service::Container { url }
         | Service::Instance { url }) = self;
         let builder = AmazonS3Builder::new().with_bucket_name("none").with_metadata_endpoint(url);
+
         let ca = options.variable("AWS_CA_BUNDLE").map(PathBuf::from);
         let (builder, issuer) = match self {
             Service::WebIdentity { url, token_file, role, session } => {
@@ -171,6 +172,7 @@ impl Service {
             }
             Service::Instance { .. } => (builder, Issuer::local()?),
         };
+
         let store = builder
             .with_retry(super::no_retries())
             .with_http_connector(Transport { issuer, options: options.clone() })
@@ -253,6 +255,7 @@ fn source(place: &Place, options: &Options, sts: &str) -> Result<Source, String>
     let identity = web_identity(sts, names.map(|name| options.variable(name))).map(Source::Service);
     let container = container(options).map(Source::Service);
     let instance = instance(place, options).map(Source::Service);
+
     let missing = |what: &str| format!("the URL requests credentials from {what}");
     match place.credentials {
         Some(Given::Environment) if variables => Ok(Source::Variables),

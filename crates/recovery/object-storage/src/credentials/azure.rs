@@ -59,6 +59,7 @@ impl AzureKeys {
         let variable = variable.map(Source::Variable);
         let connection = options.variable(CONNECTION).map(|_| Source::Variable(CONNECTION));
         let file = place.credentials_file.clone().map(Source::File);
+
         let source = match place.credentials {
             Some(Given::Environment) => variable.or(connection),
             Some(Given::File) => file,
@@ -75,6 +76,7 @@ impl AzureKeys {
                 }
             },
         };
+
         let source = source.ok_or_else(|| {
             format!("no credentials are configured; {ADVICE}; {}", super::OF_MACHINE)
         })?;
@@ -110,44 +112,30 @@ impl AzureKeys {
                 let keys = credential(&read_file(path)?, &path.display().to_string())?;
                 Ok(Fresh::of_file(keys))
             }
-            Source::Directory(provider) => {
-                let failed = |error: object_store::Error| {
-                    let why = reason(&error);
-                    let advice = "check AZURE_CLIENT_ID, AZURE_TENANT_ID and the credentials that the \
-                         application trusts";
-                    Failure::Keys(format!(
-                        "failed to get credentials from Microsoft Entra ID: {why}; {advice}"
-                    ))
-                };
-                let keys = provider.get_credential().await.map_err(failed)?;
-                let AzureCredential::BearerToken(token) = &*keys else {
-                    return Err(Failure::Keys(
-                        "Microsoft Entra ID did not return a token".to_owned(),
-                    ));
-                };
-                let token = for_header(token, "the token")?;
-                Ok(Fresh::of_library(AzureCredential::BearerToken(token)))
-            }
-            Source::Instance { url } => {
-                let mut query =
-                    "api-version=2018-02-01&resource=https%3A%2F%2Fstorage.azure.com".to_owned();
-                // On a machine with several identities, the variable selects one. Together with a
-                // secret or a token file, it names an application instead.
-                let of_application = ["AZURE_CLIENT_SECRET", "AZURE_FEDERATED_TOKEN_FILE"]
-                    .iter()
-                    .any(|name| self.options.variable(name).is_some());
-                if let Some(id) = self.options.variable("AZURE_CLIENT_ID")
-                    && !of_application
-                {
-                    query += "&client_id=";
-                    query.extend(url::form_urlencoded::byte_serialize(id.as_bytes()));
-                }
-                let url = format!("{url}/metadata/identity/oauth2/token");
-                let request = Request::get(format!("{url}?{query}")).header("metadata", "true");
-                let (token, time) = Issuer::instance_token(request, &url, ADVICE).await?;
-                Ok(Fresh::lasting(AzureCredential::BearerToken(token), time))
-            }
+            Source::Directory(provider) => directory_token(provider).await,
+            Source::Instance { url } => self.instance_token(url).await,
         }
+    }
+
+    async fn instance_token(&self, url: &str) -> Result<Fresh<AzureCredential>, Failure> {
+        let mut query =
+            "api-version=2018-02-01&resource=https%3A%2F%2Fstorage.azure.com".to_owned();
+        // On a machine with several identities, the variable selects one. Together with a
+        // secret or a token file, it names an application instead.
+        let of_application = ["AZURE_CLIENT_SECRET", "AZURE_FEDERATED_TOKEN_FILE"]
+            .iter()
+            .any(|name| self.options.variable(name).is_some());
+        if let Some(id) = self.options.variable("AZURE_CLIENT_ID")
+            && !of_application
+        {
+            query += "&client_id=";
+            query.extend(url::form_urlencoded::byte_serialize(id.as_bytes()));
+        }
+
+        let url = format!("{url}/metadata/identity/oauth2/token");
+        let request = Request::get(format!("{url}?{query}")).header("metadata", "true");
+        let (token, time) = Issuer::instance_token(request, &url, ADVICE).await?;
+        Ok(Fresh::lasting(AzureCredential::BearerToken(token), time))
     }
 }
 
@@ -166,6 +154,7 @@ fn directory(place: &Place, options: &Options) -> Result<Option<Source>, String>
     else {
         return Ok(None);
     };
+
     let builder = MicrosoftAzureBuilder::new()
         .with_account("none")
         .with_container_name("none")
@@ -177,6 +166,7 @@ fn directory(place: &Place, options: &Options) -> Result<Option<Source>, String>
         (None, Some(secret)) => builder.with_client_secret(secret),
         (None, None) => return Ok(None),
     };
+
     let host = options.variable("AZURE_AUTHORITY_HOST");
     let client = Client::of(place, host.unwrap_or("https://"), options)?;
     let builder = builder
@@ -186,11 +176,30 @@ fn directory(place: &Place, options: &Options) -> Result<Option<Source>, String>
         Some(host) => builder.with_authority_host(host.trim_end_matches('/')),
         None => builder,
     };
+
     let store = builder.build();
     let store = store.map_err(|_| {
         "AZURE_CLIENT_ID and the related variables are not a valid configuration".to_owned()
     })?;
     Ok(Some(Source::Directory(store.credentials().clone())))
+}
+
+async fn directory_token(
+    provider: &AzureCredentialProvider,
+) -> Result<Fresh<AzureCredential>, Failure> {
+    let failed = |error: object_store::Error| {
+        let why = reason(&error);
+        let advice = "check AZURE_CLIENT_ID, AZURE_TENANT_ID and the credentials that the \
+                         application trusts";
+        Failure::Keys(format!("failed to get credentials from Microsoft Entra ID: {why}; {advice}"))
+    };
+    let keys = provider.get_credential().await.map_err(failed)?;
+
+    let AzureCredential::BearerToken(token) = &*keys else {
+        return Err(Failure::Keys("Microsoft Entra ID did not return a token".to_owned()));
+    };
+    let token = for_header(token, "the token")?;
+    Ok(Fresh::of_library(AzureCredential::BearerToken(token)))
 }
 
 fn instance(place: &Place, options: &Options) -> Option<Source> {

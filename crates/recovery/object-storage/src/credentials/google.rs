@@ -73,25 +73,7 @@ impl GoogleKeys {
 
     async fn fetch(&self) -> Result<Fresh<GcpCredential>, Failure> {
         match &self.source {
-            Source::File(path) => {
-                let text = read_file(path)?;
-                let account = json(text.as_bytes()).unwrap_or_default();
-                if account["type"] == "external_account" {
-                    let token = external_token(&account, &self.options).await;
-                    let (bearer, time) = token.map_err(|failure| {
-                        let path = path.display();
-                        Failure::Keys(format!("cannot use the external account {path}: {failure}"))
-                    })?;
-                    return Ok(Fresh::lasting(GcpCredential { bearer }, time));
-                }
-                let signer = self.signer(path, text)?;
-                let token = signer.get_credential().await;
-                let failed = |error| {
-                    Failure::Keys(format!("cannot sign requests with {}: {error}", path.display()))
-                };
-                let bearer = for_header(&token.map_err(failed)?.bearer, "the token")?;
-                Ok(Fresh::of_file(GcpCredential { bearer }))
-            }
+            Source::File(path) => self.token_from_file(path).await,
             Source::Instance { url } => {
                 let path = "computeMetadata/v1/instance/service-accounts/default/token";
                 let request =
@@ -100,6 +82,26 @@ impl GoogleKeys {
                 Ok(Fresh::lasting(GcpCredential { bearer }, time))
             }
         }
+    }
+
+    async fn token_from_file(&self, path: &Path) -> Result<Fresh<GcpCredential>, Failure> {
+        let text = read_file(path)?;
+        let account = json(text.as_bytes()).unwrap_or_default();
+        if account["type"] == "external_account" {
+            let token = external_token(&account, &self.options).await;
+            let (bearer, time) = token.map_err(|failure| {
+                let path = path.display();
+                Failure::Keys(format!("cannot use the external account {path}: {failure}"))
+            })?;
+            return Ok(Fresh::lasting(GcpCredential { bearer }, time));
+        }
+
+        let signer = self.signer(path, text)?;
+        let token = signer.get_credential().await;
+        let failed =
+            |error| Failure::Keys(format!("cannot sign requests with {}: {error}", path.display()));
+        let bearer = for_header(&token.map_err(failed)?.bearer, "the token")?;
+        Ok(Fresh::of_file(GcpCredential { bearer }))
     }
 
     /// Returns the provider for a service account key, which is reused while the file is unchanged.

@@ -144,6 +144,7 @@ impl Client {
         let uri = request.uri().clone();
         let listing = page::Listing::of(request.uri());
         let is_batch = request.uri().query().is_some_and(|query| query.contains("comp=batch"));
+
         let (response, connection) = self.inner.pool.send(&origin, request).await?;
         let (head, body) = response.into_parts();
         if let Some(clock) = ServerClock::of(&head.headers) {
@@ -153,6 +154,7 @@ impl Client {
         if !head.status.is_success() {
             return Err(Failure::Refused(Refusal::read(&uri, &head, body).await));
         }
+
         let mut body = HttpResponseBody::new(body);
         if let Some(listing) = listing {
             body = listing.check(&collect(body, page::MAX_BYTES).await?)?.into();

@@ -45,6 +45,7 @@ impl Listing {
         let mut token = None;
         let mut marker = None;
         let mut name = None;
+
         loop {
             let before = reader.buffer_position() as usize;
             let event = reader.read_event();
@@ -65,6 +66,7 @@ impl Listing {
                 }
                 Ok(_) => continue,
             };
+
             let Some((start, contents)) = open.pop() else { continue };
             let contents = &page[contents..before];
             let filled = || text(contents).filter(|text| !text.trim().is_empty());
@@ -86,8 +88,17 @@ impl Listing {
                 _ => {}
             }
         }
+
         let has_more = truncated.unwrap_or(marker.is_some());
         let next = if self.is_azure { marker } else { token };
+        self.check_continuation(has_more, next)?;
+
+        kept.extend_from_slice(&page[copied..]);
+        Ok(kept)
+    }
+
+    /// Fails if the token of the next page would not lead to the rest of the listing.
+    fn check_continuation(&self, has_more: bool, next: Option<String>) -> Result<(), Failure> {
         if has_more && next.is_none() {
             return Err(invalid(
                 "the listing is incomplete, because the server truncated it without a continuation \
@@ -97,8 +108,7 @@ impl Listing {
         if next.is_some() && next == self.token {
             return Err(invalid("the listing is incomplete, because the server repeats a page"));
         }
-        kept.extend_from_slice(&page[copied..]);
-        Ok(kept)
+        Ok(())
     }
 
     fn is_root(&self, name: &[u8]) -> bool {
