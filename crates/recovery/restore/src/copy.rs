@@ -211,6 +211,7 @@ fn feed(
 ) -> Result<(), Failure> {
     let mut names = db.map(Rows::buckets).transpose()?.unwrap_or_default();
     names.extend(edits.keys().cloned());
+
     let nothing = Edit::default();
     for name in names {
         writer.begin(&name)?;
@@ -227,26 +228,32 @@ fn feed(
             if name.as_slice() == Bucket::Key.name().as_bytes()
                 && let Some(check) = check.take()
             {
-                // The first pass uses only the lengths of values.
-                let mut zeros: Vec<u8> = Vec::new();
-                db.scan_with_digests(&mut |stored, scanned| {
-                    if let ValueOrDigest::Value(value) = scanned {
-                        check(stored, value)?;
-                        return add(stored, value);
-                    }
-                    check(stored, b"")?;
-                    zeros.resize(zeros.len().max(scanned.bytes()), 0);
-                    add(stored, &zeros[..scanned.bytes()])
-                })?;
+                scan_lengths(db, check, &mut add)?;
             } else {
                 db.scan(&name, &mut add)?;
             }
         }
+
         for (key, value) in edited {
             put(writer, key, value.as_deref())?;
         }
     }
     Ok(())
+}
+
+/// Passes each row of the key bucket to `check` and to `add`. The first pass uses only the lengths
+/// of values, so `add` gets zeros in place of a value that would have to be fetched.
+fn scan_lengths(db: &dyn Rows, check: &mut Visit<'_>, add: &mut Visit<'_>) -> Result<(), Failure> {
+    let mut zeros: Vec<u8> = Vec::new();
+    db.scan_with_digests(&mut |stored, scanned| {
+        if let ValueOrDigest::Value(value) = scanned {
+            check(stored, value)?;
+            return add(stored, value);
+        }
+        check(stored, b"")?;
+        zeros.resize(zeros.len().max(scanned.bytes()), 0);
+        add(stored, &zeros[..scanned.bytes()])
+    })
 }
 
 fn put(writer: &mut Writer<'_>, key: &[u8], value: Option<&[u8]>) -> Result<(), Failure> {

@@ -122,6 +122,7 @@ impl ReadTx for DigestedRead<'_> {
             let value = self.view.get(Bucket::Key, key)?.ok_or(MISSING)?;
             Ok(visit(key, ValueOrDigest::Value(&value)))
         };
+
         let mut result = Ok(());
         self.view.scan(Bucket::Revision, from, &mut |key, _| {
             visit_row(key).unwrap_or_else(|error| {

@@ -176,6 +176,7 @@ fn install(
     let alarms = create::alarms_of_others(&backend, files.cluster)?;
     let view = backend.read()?;
     let v2 = v2store::Store::load(&*view)?;
+
     let mut ops = Vec::new();
     for bucket in [Bucket::Members, Bucket::MembersRemoved, Bucket::Checkpoint] {
         view.scan(bucket, b"", &mut |key, _| {
@@ -184,6 +185,7 @@ fn install(
         })?;
     }
     drop(view);
+
     for op in create::changes(files.cluster, Some(start), &alarms)? {
         if let Op::Put { bucket: Bucket::Key, key, .. } = &op {
             let empty = revision::Record { key: b"", create_revision: 0, version: 0, lease: 0 };
@@ -192,6 +194,7 @@ fn install(
         ops.push(op);
     }
     backend.commit(&ops)?;
+
     backend.close();
     sync(store)?;
     rename(store, files.snap_dir, STORE_NAME)?;

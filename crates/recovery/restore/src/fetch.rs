@@ -268,9 +268,12 @@ impl Fetch {
         let opener = Opener::new(&self.keys, &mut source, SNAPSHOT_BYTES_MAX)
             .map_err(|error| Fault::of_bucket(name, &error))?;
         let mut opened = io::BufReader::with_capacity(WriteBehind::STEP_BYTES, opener);
+
         let consumed = consume(&info, name, &mut opened)?;
+        // The checksum covers the whole object, also what `consume` has left unread.
         io::copy(&mut opened, &mut io::sink()).map_err(|error| Fault::of_read(name, error))?;
         drop(opened);
+
         let sum = go_text::hex::encode(source.sum.finish().as_ref());
         match sum == info.sha256 {
             true => Ok((info, consumed)),
@@ -296,6 +299,7 @@ impl Fetch {
                 Some(_) => WriteBehind::paced(info.bytes),
                 None => WriteBehind::new(info.bytes),
             };
+
             loop {
                 self.check_cancelled()?;
                 let read = reader.read(&mut buffer).map_err(|error| Fault::of_read(name, error))?;
@@ -335,6 +339,7 @@ impl Fetch {
                 Box::new(io::Cursor::new(bytes.map_err(|error| Fault::of_bucket(object, &error))?))
             }
         };
+
         let mut parts = Parts::new(name, source);
         if self.buffers.parts_ahead == 0 {
             while let Some(part) = self.part(object, &mut parts, after)? {
@@ -345,6 +350,7 @@ impl Fetch {
             }
             return Ok(());
         }
+
         std::thread::scope(|scope| {
             // The sending thread holds one more part than the channel.
             let (sender, opened) = mpsc::sync_channel(self.buffers.parts_ahead - 1);

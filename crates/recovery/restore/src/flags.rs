@@ -64,9 +64,19 @@ pub fn open(flags: &Flags) -> Result<Fetch, Failure> {
 /// Parses whichever of [`AT`], [`REVISION`], [`INDEX`] and [`TIMELINE`] the command has.
 pub fn selection(flags: &Flags) -> Result<Selection, Failure> {
     let now_ms = time::now_ms();
+    let target = target(flags, now_ms)?;
+    let timeline = text(flags, &TIMELINE).map(|name| {
+        let invalid = || Failure::bad_args(format!("{name:?} is not a valid timeline name"));
+        Timeline::parse(name).ok_or_else(invalid)
+    });
+    Ok(Selection { timeline: timeline.transpose()?, ..Selection::new(target, now_ms) })
+}
+
+fn target(flags: &Flags, now_ms: u64) -> Result<Target, Failure> {
     let revision = given(flags, &REVISION).map(|flags| flags.int(REVISION.name));
     let index = given(flags, &INDEX).map(|flags| flags.uint(INDEX.name));
-    let target = match (text(flags, &AT), revision, index) {
+
+    Ok(match (text(flags, &AT), revision, index) {
         (None, None, None) => Target::Latest,
         (Some(at), None, None) => Target::Time(time::parse(at, now_ms).ok_or_else(|| {
             Failure::bad_args(format!(
@@ -82,10 +92,5 @@ pub fn selection(flags: &Flags) -> Result<Selection, Failure> {
         }
         (None, None, Some(index)) => Target::Index(RaftIndex(index)),
         _ => return Err(Failure::bad_args("--at, --revision and --index cannot be used together")),
-    };
-    let timeline = text(flags, &TIMELINE).map(|name| {
-        let invalid = || Failure::bad_args(format!("{name:?} is not a valid timeline name"));
-        Timeline::parse(name).ok_or_else(invalid)
-    });
-    Ok(Selection { timeline: timeline.transpose()?, ..Selection::new(target, now_ms) })
+    })
 }

@@ -121,6 +121,7 @@ impl ReadTx for LayeredRead<'_> {
         if bucket != Bucket::Key {
             return self.changes.scan(bucket, from, visit);
         }
+
         let mut cursor = self.rows.cursor();
         cursor.seek(from)?;
         let mut visit_row = |key: &[u8], value: &[u8]| {
@@ -134,6 +135,7 @@ impl ReadTx for LayeredRead<'_> {
             }
             Err(MISSING)
         };
+
         let mut result = Ok(());
         self.changes.scan(bucket, from, &mut |key, value| {
             visit_row(key, value).unwrap_or_else(|error| {

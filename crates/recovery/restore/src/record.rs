@@ -33,7 +33,7 @@ pub(crate) struct Record {
     pub(crate) state: String,
     /// Its initial cluster and token or, if a server made it, what `--restore-from` selected.
     pub(crate) cluster: String,
-    /// It is unknown in the records of earlier releases.
+    /// It is unknown in a record without `peer_addresses`.
     pub(crate) installation: Installation,
     /// The member that wrote the record.
     pub(crate) first: String,
@@ -77,28 +77,34 @@ impl Record {
     fn read(fetch: &Fetch, names: &[(String, u64)], number: u32) -> Result<Record, Failure> {
         let name = format!("{PREFIX}{number:08}");
         let json: Value = serde_json::from_slice(&fetch.get(&name)?).unwrap_or_default();
-        let text = |field: &str| json[field].as_str().map(str::to_owned);
         let joined = format!("{name}-");
-        let parse = || {
-            let revision = text("start_revision")?.parse().ok()?;
-            let first = text("member")?;
-            // Earlier releases wrote no separate object for the first member.
-            let mut members = Vec::from_iter((json["is_pending"] != true).then(|| first.clone()));
-            members.extend(names.iter().filter_map(|(name, _)| unhex(name.strip_prefix(&joined)?)));
-            let start = Earlier { revision, time_ms: json["time_ms"].as_u64()? };
-            let addresses = json["peer_addresses"].as_array().into_iter().flatten();
-            Some(Record {
-                number,
-                start,
-                state: text("state")?,
-                cluster: text("cluster")?,
-                installation: Installation::at(addresses.filter_map(Value::as_str)),
-                first,
-                bump: json["bump_revision"].as_u64().unwrap_or(0),
-                members,
-            })
-        };
-        parse().ok_or_else(|| Failure::error(format!("{name} is not a valid record")))
+        let joined = names.iter().filter_map(|(name, _)| unhex(name.strip_prefix(&joined)?));
+        Record::parse(number, &json, joined)
+            .ok_or_else(|| Failure::error(format!("{name} is not a valid record")))
+    }
+
+    /// `joined` are the members that have an object of their own.
+    fn parse(number: u32, json: &Value, joined: impl Iterator<Item = String>) -> Option<Record> {
+        let text = |field: &str| json[field].as_str().map(str::to_owned);
+
+        let revision = text("start_revision")?.parse().ok()?;
+        let first = text("member")?;
+        // A record without `is_pending` has no separate object for the first member.
+        let mut members = Vec::from_iter((json["is_pending"] != true).then(|| first.clone()));
+        members.extend(joined);
+
+        let start = Earlier { revision, time_ms: json["time_ms"].as_u64()? };
+        let addresses = json["peer_addresses"].as_array().into_iter().flatten();
+        Some(Record {
+            number,
+            start,
+            state: text("state")?,
+            cluster: text("cluster")?,
+            installation: Installation::at(addresses.filter_map(Value::as_str)),
+            first,
+            bump: json["bump_revision"].as_u64().unwrap_or(0),
+            members,
+        })
     }
 
     /// Writes the record. Returns false if a concurrent restore has taken its number.

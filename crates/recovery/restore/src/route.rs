@@ -103,6 +103,7 @@ impl<'a> Route<'a> {
                 Ok(read) => return Ok(read),
                 Err(fault) => self.list_again(fault)?,
             };
+
             match contents.full_backups.range(..self.plan.full_backup).next_back() {
                 Some((full_backup, bytes)) if self.revise(&contents, full_backup.index) => {
                     self.plan.full_backup = *full_backup;
@@ -129,6 +130,7 @@ impl<'a> Route<'a> {
         let timeline = self.plan.timeline;
         let entries = self.end.0 - self.plan.full_backup.index.0;
         let mut progress = (self.fetch.reporter.begin)("replaying entries", entries);
+
         let mut queue = Queue::new(self.fetch, &mut self.plan);
         while !replay.progress.is_reached
             && let Some((name, download)) = queue.pop()
@@ -145,6 +147,8 @@ impl<'a> Route<'a> {
                 progress(now.entries - before);
                 Ok(!now.is_reached)
             });
+
+            // The segment is gone or corrupt, but others may have the same entries.
             let Err(fault) = applied else { continue };
             drop(queue);
             self.avoided.push(name);
@@ -172,19 +176,15 @@ impl<'a> Route<'a> {
             before,
             after: later.map(|of| Point::of_full_backup(self.plan.timeline, of)),
         };
-        let message = format!("cannot restore {}: {why}", self.plan.target);
-        let advice = match self.corrupt.is_empty() {
-            true => "",
-            false => {
-                "\nIf the cluster is still running, run `etcdctl backup now` to take a new full backup."
-            }
-        };
-        let is_alone = nearest == Nearest::default();
-        let nearest = self.fetch.advise(&nearest);
-        match is_alone {
-            true => Failure::error(format!("{message}{advice}")),
-            false => Failure::error(format!("{message}. {nearest}{advice}")),
+
+        let mut message = format!("cannot restore {}: {why}", self.plan.target);
+        if nearest != Nearest::default() {
+            message += &format!(". {}", self.fetch.advise(&nearest));
         }
+        if !self.corrupt.is_empty() {
+            message += "\nIf the cluster is still running, run `etcdctl backup now` to take a new full backup.";
+        }
+        Failure::error(message)
     }
 
     /// Lists the timeline again if another object may help. Also returns a description of the

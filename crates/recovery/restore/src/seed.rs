@@ -91,15 +91,15 @@ impl Founder {
     }
 
     fn restore_snapshot(&self, path: &Path, scratch: &Path) -> Result<String, Failure> {
-        let file = snapshot::verified(snapshot::open(path)?, path, false, self.reporter);
-        let db = Db::open(file.map_err(|error| match error.message == snapshot::NO_HASH {
-            true => Failure::error(format!(
-                "{} has no hash, so it is a copy of a database or still incomplete: use a file of \
+        let missing = format!(
+            "{} has no hash, so it is a copy of a database or still incomplete: use a file of \
                  `etcdctl snapshot save`, or restore it with etcdutl snapshot restore --skip-hash-check",
-                path.display()
-            )),
-            false => error,
-        })?)?;
+            path.display()
+        );
+        let check = snapshot::HashCheck::Require { missing: &missing };
+        let db =
+            Db::open(snapshot::without_hash(snapshot::open(path)?, path, check, self.reporter)?)?;
+
         let bump = |latest: i64| {
             let start = revisions::above(latest, None, now_ms());
             warn_if_ahead(self.reporter, start, "a backup");
@@ -117,6 +117,7 @@ impl Founder {
         if selection.target != Target::Latest || selection.timeline.is_some() {
             survey.check_unspent(selection, &Record::all(&fetch)?).map_err(Failure::error)?;
         }
+
         let loaded = self.load(&fetch, &mut survey, selection, scratch)?;
         let timeline = loaded.timeline;
         let member = NewMember {
@@ -133,6 +134,7 @@ impl Founder {
                 fetch.bucket
             )));
         }
+
         let described = self.write(loaded, start.revision)?;
         if !start.name_successor(&fetch, &mut survey, timeline, self.cluster.cluster_id) {
             (self.reporter.warn)(

@@ -9,7 +9,15 @@ use go_flags::exit::Failure;
 
 use crate::{Reporter, fetch::file_error};
 
-pub(crate) const NO_HASH: &str = "snapshot missing hash but --skip-hash-check=false";
+/// What to do with the hash at the end of a snapshot.
+#[derive(Clone, Copy)]
+pub(crate) enum HashCheck<'a> {
+    Skip,
+    /// A complete database without a hash fails with the message `missing`.
+    Require {
+        missing: &'a str,
+    },
+}
 
 const BUFFER_BYTES: usize = 1 << 20;
 
@@ -50,6 +58,7 @@ pub fn open(path: &Path) -> Result<DbFile, Failure> {
     if path.is_dir() {
         return Err(file_error("read", path, &std::io::ErrorKind::IsADirectory.into()));
     }
+
     let name = path.display();
     // A pipe has no length, and does not support random access.
     if !fs::metadata(path).is_ok_and(|file| file.is_file()) {
@@ -60,6 +69,7 @@ pub fn open(path: &Path) -> Result<DbFile, Failure> {
     if file.is_empty() {
         return Err(Failure::error(format!("{name} is empty")));
     }
+
     let mut start = [0; 8];
     // A shorter file is rejected later, because of its size.
     if file.read_at(0, &mut start).is_ok()
@@ -80,6 +90,18 @@ pub fn verified(
     skip: bool,
     reporter: Reporter,
 ) -> Result<DbFile, Failure> {
+    let missing = "snapshot missing hash but --skip-hash-check=false";
+    let check = if skip { HashCheck::Skip } else { HashCheck::Require { missing } };
+    without_hash(file, path, check, reporter)
+}
+
+/// Returns the database in a snapshot file.
+pub(crate) fn without_hash(
+    file: DbFile,
+    path: &Path,
+    check: HashCheck<'_>,
+    reporter: Reporter,
+) -> Result<DbFile, Failure> {
     let len = file.len();
     if len < SHA256_OUTPUT_LEN as u64 {
         let name = path.display();
@@ -87,22 +109,22 @@ pub fn verified(
             "{name} is not a valid snapshot: it has only {len} bytes"
         )));
     }
+
     let has_hash = len % SECTOR_BYTES == SHA256_OUTPUT_LEN as u64;
     if !has_hash {
-        return match skip {
-            true => Ok(file),
-            // Suggest --skip-hash-check only if the file is a complete database.
-            false => Err(match Db::open(file) {
-                Ok(_) => Failure::error(NO_HASH),
-                Err(error) => Failure::error(format!(
-                    "{} is truncated or not a snapshot: {error}",
-                    path.display()
-                )),
-            }),
-        };
+        let HashCheck::Require { missing } = check else { return Ok(file) };
+        // Skipping the check is good advice only if the file is a complete database.
+        return Err(match Db::open(file) {
+            Ok(_) => Failure::error(missing),
+            Err(error) => Failure::error(format!(
+                "{} is truncated or not a snapshot: {error}",
+                path.display()
+            )),
+        });
     }
+
     let database = len - SHA256_OUTPUT_LEN as u64;
-    if !skip {
+    if matches!(check, HashCheck::Require { .. }) {
         let read = |error| file_error("read", path, &error);
         let mut expected = [0; SHA256_OUTPUT_LEN];
         file.read_at(database, &mut expected).map_err(read)?;

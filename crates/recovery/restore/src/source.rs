@@ -30,15 +30,9 @@ impl Source {
             return Some(Source::File(text.into()));
         }
         if let Some((scheme, rest)) = text.split_once("://") {
-            if let Some((point, scheme)) = scheme.rsplit_once('@') {
-                let Source::Backup(target, timeline) = Source::parse(point)? else { return None };
-                return Some(Source::Copy { url: format!("{scheme}://{rest}"), target, timeline });
-            }
-            let (path, query) = rest.split_at(rest.find('?').unwrap_or(rest.len()));
-            let (prefix, name) = path.rsplit_once('/').filter(|(_, name)| !name.is_empty())?;
-            let url = format!("{scheme}://{prefix}/{query}");
-            return Some(Source::Object { url, name: name.to_owned() });
+            return Source::parse_url(scheme, rest);
         }
+
         let (point, timeline) = match text.split_once('@') {
             Some((point, timeline)) => (point, Some(Timeline::parse(timeline)?)),
             None => (text, None),
@@ -54,6 +48,19 @@ impl Source {
             _ => Target::Time(time::date(&point.to_ascii_uppercase())?),
         };
         Some(Source::Backup(target, timeline))
+    }
+
+    /// Parses a value that has a URL, from the text before and after its `://`.
+    fn parse_url(scheme: &str, rest: &str) -> Option<Source> {
+        if let Some((point, scheme)) = scheme.rsplit_once('@') {
+            let Source::Backup(target, timeline) = Source::parse(point)? else { return None };
+            return Some(Source::Copy { url: format!("{scheme}://{rest}"), target, timeline });
+        }
+
+        let (path, query) = rest.split_at(rest.find('?').unwrap_or(rest.len()));
+        let (prefix, name) = path.rsplit_once('/').filter(|(_, name)| !name.is_empty())?;
+        let url = format!("{scheme}://{prefix}/{query}");
+        Some(Source::Object { url, name: name.to_owned() })
     }
 }
 

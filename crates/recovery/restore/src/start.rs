@@ -143,6 +143,8 @@ impl Start {
             let time_ms = now_ms();
             let earlier = newest.as_ref().ok().and_then(Option::as_ref);
             let next = revisions::start(catalog, earlier.map(|record| record.start), time_ms);
+
+            // The members of one restore must agree, so a later one joins the record of the first.
             let own = match earlier {
                 Some(record) if record.installation.is_apart_from(member.installation) => {
                     Record::newest_of(fetch, member.installation).ok().flatten()
@@ -156,6 +158,7 @@ impl Start {
             {
                 return join(fetch, record, next);
             }
+
             let revision = (next.checked_add_unsigned(bump))
                 .filter(|revision| *revision < i64::MAX / 2)
                 .ok_or_else(|| Failure::bad_args("--bump-revision is too large"))?;
@@ -171,16 +174,19 @@ impl Start {
             };
             let record = match newest.and_then(|_| record.create(fetch)) {
                 Ok(true) => Some(record),
+                // Another restore has taken this number.
                 Ok(false) => continue,
                 Err(error) => {
                     warn_unrecorded(fetch, &error);
                     None
                 }
             };
+
             let source = if record.is_some() { "another backup" } else { "a backup" };
             warn_if_ahead(fetch.reporter, revision, source);
             return Ok(Start { revision, joined: None, record });
         }
+
         Err(Failure::error(
             "other restores of this backup are running at the same time; restore one member first, \
              and use the commands that it prints for the others",

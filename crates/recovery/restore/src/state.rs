@@ -142,6 +142,7 @@ impl State {
                 error => Failure::error(error),
             }
         };
+
         let replay = Replay::open(backend.clone(), info.rules(), &route.plan, fetch.buffers);
         let mut replay = replay.map_err(failed)?;
         let hash = replay.hash().map_err(failed)?;
@@ -152,8 +153,10 @@ impl State {
             let message = format!("the full backup has hash {found:08x}, expected {expected:08x}");
             return Err(Failure::error(message));
         }
+
         route.apply(&mut replay, observe)?;
         let progress = replay.finish().map_err(failed)?;
+
         if let Some(before) = progress.coarse_after {
             let before = fetch.advise(&before);
             (fetch.reporter.warn)(&format!(

@@ -46,8 +46,37 @@ fn ago_ms(text: &str) -> Option<u64> {
 /// Parses an uppercase date with an optional time and zone. Zone names other than UTC are
 /// ambiguous, so they count only after a numeric offset, as Go prints them.
 pub(crate) fn date(text: &str) -> Option<u64> {
+    let (day, rest) = split_day(text)?;
+
+    let in_clock = |c: char| c.is_ascii_digit() || matches!(c, ':' | '.' | ',');
+    let (clock, zone) = rest.split_at(rest.find(|c| !in_clock(c)).unwrap_or(rest.len()));
+    let mut clock = match clock.len() {
+        0 => "00:00:00".to_owned(),
+        5 => format!("{clock}:00"),
+        _ => clock.replace(',', "."),
+    };
+
+    let mut zone: Vec<_> = zone.split_whitespace().collect();
+    if let Some(&half @ ("AM" | "PM")) = zone.first() {
+        let hour = clock.get(..2)?.parse::<u8>().ok().filter(|hour| (1..=12).contains(hour))?;
+        clock.replace_range(..2, &format!("{:02}", hour % 12 + if half == "PM" { 12 } else { 0 }));
+        zone.remove(0);
+    }
+
+    let zone = match zone[..] {
+        [] | ["Z" | "UTC" | "GMT"] => "Z".to_owned(),
+        [offset] => with_colon(offset)?,
+        [offset, name] if !matches!(name, "AM" | "PM") => with_colon(offset)?,
+        _ => return None,
+    };
+    u64::try_from(moment::parse(&format!("{day}T{clock}{zone}"))? / 1_000_000).ok()
+}
+
+/// Returns the day as `2026-01-31`, and the rest, which has the time and the zone.
+fn split_day(text: &str) -> Option<(String, String)> {
     let mut words: Vec<&str> = text.split_whitespace().collect();
-    let (day, rest) = match words.iter().position(|word| MONTHS.contains(word)) {
+
+    Some(match words.iter().position(|word| MONTHS.contains(word)) {
         // `Sat, 31 Jan 2026 14:02:11 +0000` from kubectl, or `Sat Jan 31 14:02:11 UTC 2026` from
         // date.
         Some(at) => {
@@ -73,27 +102,7 @@ pub(crate) fn date(text: &str) -> Option<u64> {
             let (day, rest) = text.split_at_checked(10)?;
             (day.to_owned(), rest.strip_prefix('T').unwrap_or(rest).trim_start().to_owned())
         }
-    };
-    let in_clock = |c: char| c.is_ascii_digit() || matches!(c, ':' | '.' | ',');
-    let (clock, zone) = rest.split_at(rest.find(|c| !in_clock(c)).unwrap_or(rest.len()));
-    let mut clock = match clock.len() {
-        0 => "00:00:00".to_owned(),
-        5 => format!("{clock}:00"),
-        _ => clock.replace(',', "."),
-    };
-    let mut zone: Vec<_> = zone.split_whitespace().collect();
-    if let Some(&half @ ("AM" | "PM")) = zone.first() {
-        let hour = clock.get(..2)?.parse::<u8>().ok().filter(|hour| (1..=12).contains(hour))?;
-        clock.replace_range(..2, &format!("{:02}", hour % 12 + if half == "PM" { 12 } else { 0 }));
-        zone.remove(0);
-    }
-    let zone = match zone[..] {
-        [] | ["Z" | "UTC" | "GMT"] => "Z".to_owned(),
-        [offset] => with_colon(offset)?,
-        [offset, name] if !matches!(name, "AM" | "PM") => with_colon(offset)?,
-        _ => return None,
-    };
-    u64::try_from(moment::parse(&format!("{day}T{clock}{zone}"))? / 1_000_000).ok()
+    })
 }
 
 /// Converts an offset of the form `+01`, `+0100` or `+01:00` to the last of these.
