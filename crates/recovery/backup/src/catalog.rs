@@ -61,6 +61,7 @@ impl Catalog {
                 }
             }
         }
+
         for (timeline, full_backup) in infos {
             let contents = catalog.timelines.entry(timeline).or_default();
             match contents.fragments.remove(&full_backup) {
@@ -87,6 +88,7 @@ impl Contents {
         // is enough.
         let mut furthest: Option<(names::Segment, u64)> = None;
         let mut enough: Option<(names::Segment, u64)> = None;
+
         loop {
             while let Some((segment, bytes)) =
                 rest.next_if(|(segment, _)| segment.first <= at.next())
@@ -99,6 +101,7 @@ impl Contents {
                     enough = Some((*segment, *bytes));
                 }
             }
+
             if let Some(enough) = enough {
                 chain.push(enough);
                 return (chain, true);

@@ -48,8 +48,8 @@ impl Catalog {
             && !is_on(Mutant::RunningClusterSuperseded)
     }
 
-    /// Returns how a timeline began. This is inferred if it has no markers, as with earlier
-    /// releases.
+    /// Returns how a timeline began. This is inferred if it has no markers, as before commit
+    /// f12dd11e.
     pub fn origins(&self, timeline: Timeline) -> Vec<Origin> {
         let stated = self.markers_of(timeline).filter_map(|marker| match marker.fact {
             Fact::Origin(Origin { kind: Kind::Restored, predecessor: Some(old) })
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn origins_of_earlier_releases_are_inferred() {
+    fn origins_without_markers_are_inferred() {
         let [a, b, c] = [1, 2, 3].map(|start_ms| timeline(start_ms, 7));
         let other = timeline(4, 8);
         let catalog = catalog(&[

@@ -78,12 +78,15 @@ impl<R: Read> Parts<R> {
             let is_complete = self.part.is_empty() && self.reached == name.last;
             return if is_complete { Ok(None) } else { corrupt("the object is truncated") };
         }
+
+        // An object that starts with an envelope is a single segment without a label.
         if self.reached < name.first && BARE.iter().any(|magic| self.part.starts_with(magic)) {
             self.take(PART_BYTES_MAX)?;
             self.part = labelled(name, std::mem::take(&mut self.part));
             self.reached = name.last;
             return Ok(Some(&self.part[LABEL_BYTES..]));
         }
+
         let Some(mut label) = self.part.strip_prefix(&MAGIC) else {
             return corrupt("a part has no label");
         };
@@ -94,6 +97,7 @@ impl<R: Read> Parts<R> {
         if bytes > PART_BYTES_MAX || !self.take(bytes)? {
             return corrupt("a part is truncated");
         }
+
         let (label, sealed) = self.part.split_at(LABEL_BYTES);
         if checksum(label, sealed) != crc {
             return corrupt("a part does not match its checksum");
@@ -101,6 +105,7 @@ impl<R: Read> Parts<R> {
         if first.0.saturating_sub(1) > self.reached.0 || last > name.last {
             return corrupt("its entries do not match the index range in its name");
         }
+
         self.reached = self.reached.max(last);
         Ok(Some(sealed))
     }

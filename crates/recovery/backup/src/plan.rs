@@ -149,35 +149,18 @@ impl Catalog {
 impl Contents {
     /// Plans from the newest full backup that is not later than the target.
     fn plan(&self, timeline: Timeline, target: Target) -> Option<Plan> {
-        let is_usable = |full_backup: &FullBackup| match target {
-            Target::Time(time_ms) => {
-                full_backup.time_ms < time_ms
-                    && (!self.is_backdated(full_backup) || self.precedes(full_backup, time_ms))
-            }
-            _ => target.is_at_or_after(&Point::of_full_backup(timeline, full_backup)),
-        };
-        // A listed time names its full backup, even if the clock was ahead and later ones are dated
-        // earlier.
-        let listed = self
+        if let Target::Time(time_ms) = target {
+            return self.plan_time(timeline, time_ms);
+        }
+
+        let full_backup = self
             .full_backups
             .keys()
-            .rfind(|full_backup| target == Target::Time(full_backup.time_ms));
-        let full_backup =
-            listed.or_else(|| self.full_backups.keys().rfind(|full_backup| is_usable(full_backup)));
-        if let Target::Time(time_ms) = target {
-            // Likewise, the listed end of a span names that span.
-            let plan_from =
-                |full_backup: &FullBackup| self.plan_from(timeline, *full_backup, target);
-            let is_end = |plan: &Plan| plan.is_reached && plan.end_ms() == time_ms;
-            return match full_backup.map(plan_from) {
-                Some(plan) if plan.is_reached => Some(plan),
-                other => self.full_backups.keys().rev().map(plan_from).find(is_end).or(other),
-            };
-        }
-        let full_backup = full_backup?;
+            .rfind(|it| target.is_at_or_after(&Point::of_full_backup(timeline, it)))?;
         if target != Target::Revision(full_backup.revision) {
             return Some(self.plan_from(timeline, *full_backup, target));
         }
+
         // Users, roles and leases change without a new revision, so a full backup that has the
         // revision may be later than its first state.
         let older = self.full_backups.keys().rfind(|of| of.revision < full_backup.revision);
@@ -185,6 +168,25 @@ impl Contents {
         let mut plans =
             older.into_iter().chain(oldest).map(|of| self.plan_from(timeline, *of, target));
         plans.find(|plan| plan.is_reached)
+    }
+
+    fn plan_time(&self, timeline: Timeline, time_ms: u64) -> Option<Plan> {
+        // A listed time names its full backup, even if the clock was ahead and later ones are dated
+        // earlier.
+        let listed = self.full_backups.keys().rfind(|it| it.time_ms == time_ms);
+        let is_usable = |full_backup: &&FullBackup| {
+            full_backup.time_ms < time_ms
+                && (!self.is_backdated(full_backup) || self.precedes(full_backup, time_ms))
+        };
+        let full_backup = listed.or_else(|| self.full_backups.keys().rfind(is_usable));
+
+        // Likewise, the listed end of a span names that span.
+        let plan_from = |it: &FullBackup| self.plan_from(timeline, *it, Target::Time(time_ms));
+        let is_end = |plan: &Plan| plan.is_reached && plan.end_ms() == time_ms;
+        match full_backup.map(plan_from) {
+            Some(plan) if plan.is_reached => Some(plan),
+            other => self.full_backups.keys().rev().map(plan_from).find(is_end).or(other),
+        }
     }
 
     /// Plans from a given full backup, as far towards the target as the segments lead.
@@ -195,7 +197,38 @@ impl Contents {
             Target::Revision(revision) => full_backup.revision == revision,
             Target::Index(index) => full_backup.index == index,
         };
-        let is_enough = |segment: &names::Segment| match target {
+        let (segments, is_reached) = if is_full_backup {
+            (Vec::new(), true)
+        } else {
+            self.chain(full_backup.index, |segment| self.reaches(segment, target))
+        };
+
+        let end = segments.last().map_or(full_backup.index, |(segment, _)| segment.last);
+        let idle_ms = self.idle_until(end);
+        let is_reached = match target {
+            Target::Latest => !self.continues_after(end),
+            Target::Time(time_ms) => {
+                is_reached || idle_ms >= time_ms || full_backup.time_ms == time_ms
+            }
+            _ => is_reached,
+        };
+
+        Plan {
+            timeline,
+            full_backup,
+            snapshot_bytes: self.full_backups.get(&full_backup).copied().unwrap_or(0),
+            is_backdated: self.is_backdated(&full_backup),
+            segments,
+            target,
+            is_reached,
+            idle_ms,
+            trusted_ms: (0, u64::MAX),
+        }
+    }
+
+    /// Returns whether the names show that a target is in a segment or before it.
+    fn reaches(&self, segment: &names::Segment, target: Target) -> bool {
+        match target {
             Target::Latest => false,
             Target::Time(time_ms) => segment.time_ms >= time_ms,
             // The name of a segment has only a lower bound for its revision.
@@ -207,31 +240,6 @@ impl Contents {
                         .any(|of| of.revision >= revision && of.index <= segment.last)
             }
             Target::Index(index) => segment.last >= index,
-        };
-        let (segments, is_reached) = if is_full_backup {
-            (Vec::new(), true)
-        } else {
-            self.chain(full_backup.index, is_enough)
-        };
-        let end = segments.last().map_or(full_backup.index, |(segment, _)| segment.last);
-        let idle_ms = self.idle_until(end);
-        let is_reached = match target {
-            Target::Latest => !self.continues_after(end),
-            Target::Time(time_ms) => {
-                is_reached || idle_ms >= time_ms || full_backup.time_ms == time_ms
-            }
-            _ => is_reached,
-        };
-        Plan {
-            timeline,
-            full_backup,
-            snapshot_bytes: self.full_backups.get(&full_backup).copied().unwrap_or(0),
-            is_backdated: self.is_backdated(&full_backup),
-            segments,
-            target,
-            is_reached,
-            idle_ms,
-            trusted_ms: (0, u64::MAX),
         }
     }
 

@@ -9,95 +9,31 @@
 //! Write access to the object storage is enough to forge a segment, so every entry is validated
 //! before it is applied.
 
+mod error;
 mod seek;
+mod state;
 
 use std::sync::Arc;
 
 use api::{
     event::Event,
-    ids::{ClusterId, MemberId, RaftIndex, Term},
+    ids::{RaftIndex, Term},
     raftpb::Entry,
 };
-use apply::{Context, Effect, OpenError, Shared, StateMachine};
-use backend::{Backend, Bucket, Window, image};
-use bytes::Bytes;
-use member_core::store::Parts;
-use mvcc::{HashKv, RecentLimits};
+use backend::{Backend, image};
+use mvcc::HashKv;
 
-use self::seek::{Found, Seek};
+pub use self::{error::ReplayError, state::Rules};
+use self::{
+    seek::{Found, Seek},
+    state::State,
+};
 use crate::{
-    buffers::{Buffers, ROW_BYTES},
+    buffers::Buffers,
     names::Timeline,
     plan::{Nearest, Plan, PlanError, Point, Reason, Target},
     segment::{Frame, Joint, Mark, Segment, TOLERANCE_MS},
 };
-
-/// The most revisions that one step of a compaction examines.
-const COMPACTION_BATCH: usize = 10_000;
-
-/// The members' settings that affect how entries are applied, from the `info.json` of a full
-/// backup.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Rules {
-    pub max_learners: usize,
-    /// Whether lease checkpoints are stored regardless of the cluster version.
-    pub store_checkpoints: bool,
-}
-
-impl Default for Rules {
-    /// Returns the settings of a member without flags.
-    fn default() -> Rules {
-        Rules { max_learners: 1, store_checkpoints: false }
-    }
-}
-
-#[derive(Debug, thiserror::Error)]
-pub enum ReplayError {
-    #[error("cannot open the snapshot of the full backup: {0}")]
-    Open(#[from] OpenError),
-    /// The segments do not determine the state that was asked for.
-    #[error(transparent)]
-    Target(#[from] PlanError),
-    #[error(transparent)]
-    Storage(#[from] backend::Error),
-    #[error(
-        "the snapshot of the full backup ends at entry {found}, but its name has entry {expected}"
-    )]
-    OtherFullBackup { found: RaftIndex, expected: RaftIndex },
-    #[error("the segment belongs to cluster {found}, expected cluster {expected}")]
-    OtherCluster { found: ClusterId, expected: ClusterId },
-    #[error("entries {from} to {to} are missing")]
-    Missing { from: RaftIndex, to: RaftIndex },
-    /// A segment does not continue from the last applied entry.
-    #[error(
-        "the segments are not contiguous: the previous one ends with {expected}, but the next \
-         one follows {found}"
-    )]
-    OtherEntry { expected: Joint, found: Joint },
-    #[error("entry {index} is corrupt: {what}")]
-    Entry { index: RaftIndex, what: String },
-    /// The restored key space differs from that of the members.
-    #[error(
-        "hash mismatch after entry {index}: the restored data has hash {:08x}, but the cluster \
-         recorded {:08x} at revision {}",
-        found.hash, expected.hash, expected.revision
-    )]
-    Hash { index: RaftIndex, found: HashKv, expected: HashKv },
-}
-
-impl ReplayError {
-    /// Returns whether the backup is corrupt, as opposed to a local failure or a release that is
-    /// too old.
-    pub fn is_corruption(&self) -> bool {
-        match self {
-            ReplayError::Storage(error) | ReplayError::Open(OpenError::Storage(error)) => {
-                error.is_corruption()
-            }
-            ReplayError::Open(OpenError::OlderThanCluster(_)) => false,
-            _ => true,
-        }
-    }
-}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Progress {
@@ -112,7 +48,7 @@ pub struct Progress {
     pub hashes: u64,
     /// Whether the target is reached, so that no further entries are applied.
     pub is_reached: bool,
-    /// Set if a target time was found with the coarse timestamps of an earlier release. The state
+    /// Set if a target time was found with timestamps that are [`Mark::sampled`]. The state
     /// may then have writes from up to [`crate::segment::SAMPLING_MS`] after the target, which this
     /// earlier point lacks.
     pub coarse_after: Option<Point>,
@@ -143,12 +79,7 @@ pub fn fill<S: backend::bbolt::Source>(
 }
 
 pub struct Replay {
-    machine: StateMachine,
-    shared: Shared,
-    window: Window,
-    /// The memory of pending changes at which they are committed.
-    batch_bytes: usize,
-    backend: Arc<dyn Backend>,
+    state: State,
     timeline: Timeline,
     target: Target,
     /// The last entry of the plan, and the latest time at which it is known to have been the last
@@ -169,26 +100,14 @@ impl Replay {
         buffers: Buffers,
     ) -> Result<Replay, ReplayError> {
         let Plan { timeline, full_backup, target, .. } = *plan;
-        let batch_bytes = buffers.replay_bytes;
-        let config = apply::Config {
-            max_learners: rules.max_learners,
-            store_checkpoints: rules.store_checkpoints,
-            recent: RecentLimits { bytes: batch_bytes, ..RecentLimits::default() },
-            ..apply::Config::new(MemberId(0), timeline.cluster)
-        };
-        let (machine, (found, _)) = StateMachine::open(backend.clone(), config)?;
-        if found != full_backup.index {
-            return Err(ReplayError::OtherFullBackup { found, expected: full_backup.index });
-        }
-        let shared = machine.shared();
-        // Hashing a compaction reads every value, and nothing here uses the result.
-        shared.store.hash_compactions(false);
+        let state = State::open(backend, rules, plan, buffers.replay_bytes)?;
+
         let index = full_backup.index;
         let term = full_backup.term;
         let progress = Progress {
             index,
             term,
-            revision: shared.store.revision(),
+            revision: state.shared.store.revision(),
             time_ms: full_backup.time_ms,
             entries: 0,
             hashes: 0,
@@ -204,24 +123,11 @@ impl Replay {
             )),
             _ => None,
         };
-        let window = Window::new();
+
         let at = Joint { index, term, crc: None };
         let end = (plan.end(), plan.idle_ms);
-        let mut replay = Replay {
-            machine,
-            shared,
-            window,
-            batch_bytes,
-            backend,
-            timeline,
-            target,
-            end,
-            seek,
-            at,
-            progress,
-        };
+        let mut replay = Replay { state, timeline, target, end, seek, at, progress };
         replay.progress.is_reached = replay.is_at_target();
-        replay.compact()?;
         Ok(replay)
     }
 
@@ -245,12 +151,15 @@ impl Replay {
         if self.progress.is_reached {
             return Ok(self.progress);
         }
+
         let mut before = segment.before;
         if before.index > self.at.index {
             let from = self.at.index.next();
             let to = before.index;
             return Err(ReplayError::Missing { from, to });
         }
+
+        // Segments may overlap, so the frames before the last applied entry are passed over.
         let mut marks = segment.frames().filter_map(|frame| frame.mark()).peekable();
         let mut previous = None;
         for frame in segment.frames() {
@@ -260,6 +169,7 @@ impl Replay {
             if self.progress.is_reached {
                 break;
             }
+
             match frame {
                 Frame::Entry(entry) => {
                     before = Joint::of(&entry);
@@ -340,7 +250,7 @@ impl Replay {
 
     fn hash_at(&self, revision: i64) -> Result<HashKv, ReplayError> {
         let index = self.at.index;
-        self.shared.store.hash_kv(revision).map_err(|error| match error {
+        self.state.shared.store.hash_kv(revision).map_err(|error| match error {
             mvcc::ReadError::Storage(error) => ReplayError::Storage(error),
             other => ReplayError::Entry { index, what: other.to_string() },
         })
@@ -361,7 +271,7 @@ impl Replay {
             let nearest = self.seek.map_or(only_here, |seek| seek.nearest(here));
             return Err(self.unreachable(Reason::TooLate, nearest));
         }
-        self.parts().flush(|_in_backup| ())?;
+        self.state.commit()?;
         Ok(self.progress)
     }
 
@@ -372,54 +282,19 @@ impl Replay {
         (time_ms, is_time_exact): (u64, bool),
         observe: &mut dyn FnMut(&Change<'_>),
     ) -> Result<(), ReplayError> {
-        // Whatever the state machine keeps of the entry would otherwise keep its whole segment.
-        let entry = &Entry { data: Bytes::copy_from_slice(&entry.data), ..entry };
-        let index = joint.index;
-        self.machine.check(entry).map_err(|what| ReplayError::Entry { index, what })?;
-        let unix_ns = time_ms.saturating_mul(1_000_000).try_into().unwrap_or(i64::MAX);
-        // No stored value depends on a clock. Leases have their full TTL after a restore.
-        let context = Context { now_ms: 0, has_waiter: false, size_in_use: 0, unix_ns };
-        let applied = self.machine.apply(entry, context);
-        if let Some(changes) = &applied.changes {
-            let revision = changes.revision;
-            let observed = self.shared.store.each_page(changes, |events| {
-                observe(&Change { index, revision, time_ms, is_time_exact, events });
-            });
-            observed.expect("the newest revision is in memory");
-        }
-        if let Some(seek) = &mut self.seek
-            && applied.ops.iter().any(|op| is_restored(op.bucket()))
-        {
+        let Joint { index, term, .. } = joint;
+        let is_visible = self.state.apply(entry, time_ms, |revision, events| {
+            observe(&Change { index, revision, time_ms, is_time_exact, events });
+        })?;
+        if let Some(seek) = self.seek.as_mut().filter(|_| is_visible) {
             seek.wrote();
         }
-        let revision = self.shared.store.revision();
-        self.window.append(applied.ops, (index, joint.term), revision);
+
         self.at = joint;
-        let Progress { entries, .. } = self.progress;
-        self.progress =
-            Progress { index, term: joint.term, revision, entries: entries + 1, ..self.progress };
+        let revision = self.state.shared.store.revision();
+        let entries = self.progress.entries + 1;
+        self.progress = Progress { index, term, revision, entries, ..self.progress };
         self.progress.is_reached = self.is_at_target();
-        if applied.effects.iter().any(|effect| matches!(effect, Effect::Compact { .. })) {
-            self.compact()?;
-        }
-
-        // Each counted operation has a second row in the `revision` bucket.
-        let overhead = 2 * ROW_BYTES * self.window.pending_ops();
-        if self.window.pending_bytes() + overhead >= self.batch_bytes {
-            self.parts().flush(|_in_backup| ())?;
-        }
-        Ok(())
-    }
-
-    /// Runs any scheduled compaction to its end.
-    fn compact(&mut self) -> Result<(), ReplayError> {
-        // The pages that deletions change stay in memory until the commit.
-        let deletions = self.batch_bytes.div_ceil(thresholds::PAGE_BYTES / 4).min(COMPACTION_BATCH);
-        while self.shared.store.compacting().is_some() {
-            // The first step waits for the mark of the compaction to be committed.
-            self.parts().flush(|_in_backup| ())?;
-            self.parts().compact(COMPACTION_BATCH, deletions)?;
-        }
         Ok(())
     }
 
@@ -427,8 +302,8 @@ impl Replay {
     /// revision, because a member continues to apply entries while it computes one.
     fn compare(&mut self, expected: HashKv) -> Result<(), ReplayError> {
         let index = self.at.index;
-        let kept =
-            self.shared.store.compact_revision().max(0).saturating_add(1)..self.progress.revision;
+        let kept = self.state.shared.store.compact_revision().max(0).saturating_add(1)
+            ..self.progress.revision;
         let found = match expected.revision {
             revision if revision == self.progress.revision => self.hash()?,
             revision if kept.contains(&revision) => self.hash_at(revision)?,
@@ -443,16 +318,6 @@ impl Replay {
         self.progress.hashes += 1;
         Ok(())
     }
-
-    fn parts(&self) -> Parts<'_> {
-        Parts { store: &self.shared.store, window: &self.window, backend: &*self.backend }
-    }
-}
-
-/// Returns whether clients of a restored cluster can see the contents of a bucket. A restore
-/// replaces the members and compacts the history.
-fn is_restored(bucket: Bucket) -> bool {
-    !matches!(bucket, Bucket::Meta | Bucket::Cluster | Bucket::Members | Bucket::MembersRemoved)
 }
 
 #[cfg(test)]

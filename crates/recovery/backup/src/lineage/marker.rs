@@ -210,7 +210,7 @@ mod tests {
     use crate::names::Object;
 
     #[test]
-    fn marker_names_are_stable_and_invisible_to_earlier_releases() {
+    fn marker_names_are_stable_and_are_no_object_names() {
         let prefix = "v1/000000000002-0000000000000007/";
         for file in [
             "origin-first",

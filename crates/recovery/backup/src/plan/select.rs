@@ -41,6 +41,7 @@ impl Catalog {
         let mut plan = self
             .plan_within(&timelines, target)
             .map_err(|error| self.ambiguous_gap(&timelines, selection).unwrap_or(error))?;
+
         let unreachable = |reason| {
             let nearest = Box::new(self.nearest(&timelines, target));
             Err(PlanError::Unreachable { target, reason, nearest })
@@ -65,6 +66,7 @@ impl Catalog {
             // Names give only a lower bound for the revision, so the replay decides.
             _ => {}
         }
+
         if selection.timeline.is_none() {
             let spans = self.spans_of(&timelines);
             self.check_rivals(&plan, &spans, now_ms)?;
@@ -170,11 +172,13 @@ impl Catalog {
                     Target::Index(index) => end.index >= index,
                 }
         };
+
         let mut timelines: BTreeSet<Timeline> =
             spans.iter().filter(is_rival).map(|span| span.plan.timeline).collect();
         if timelines.is_empty() {
             return Ok(());
         }
+
         timelines.insert(plan.timeline);
         let why = match target {
             Target::Time(_) => OVERLAP,

@@ -78,13 +78,15 @@ impl Seek {
             self.before = here;
         }
         self.exact_in = mark.exact.then_some(term);
-        // Earlier releases named a segment after its last timestamp even if that was not exact, and
-        // such a time is shown as the end of a span.
+
+        // A segment with sampled timestamps is named after the last one even if that is not exact,
+        // and such a time is shown as the end of a span.
         let may_end_span = mark.sampled && mark.time_ms == self.target_ms;
         let covers_target = mark.exact && mark.time_ms >= self.target_ms;
         if !covers_target && !may_end_span {
             return None;
         }
+
         let nearest = |after| Nearest { before: Some(self.before), after };
         Some(if self.before.time_ms < self.trusted_ms.0 || mark.time_ms > self.trusted_ms.1 {
             let after = Some(here).filter(|here| here.index > self.before.index);

@@ -5,9 +5,12 @@ use api::{
         AuthUserAddRequest, CompactionRequest, DeleteRangeRequest, InternalRaftRequest,
         LeaseGrantRequest, PutRequest, RequestHeader,
     },
+    ids::{ClusterId, MemberId},
     raftpb::EntryType,
 };
-use backend::{hash_all, mem::MemBackend};
+use apply::{Context, StateMachine};
+use backend::{Window, hash_all, mem::MemBackend};
+use member_core::store::Parts;
 use proptest::prelude::*;
 use prost::Message;
 

@@ -52,6 +52,7 @@ impl Segment {
         if found != stored {
             return Err(SegmentError::Checksum { found, stored });
         }
+
         let mut rest = bytes.slice(HEADER_BYTES..bytes.len() - CRC_BYTES);
         let whole = rest.clone();
         let mut last = before;
@@ -136,6 +137,7 @@ fn read_frame(rest: &mut Bytes) -> Result<Read, String> {
     if bytes > rest.len() {
         return Err(format!("a frame declares {bytes} bytes, but only {} remain", rest.len()));
     }
+
     let mut content = rest.split_to(bytes);
     let frame = match (kind, bytes) {
         (kind::ENTRY, _) => {

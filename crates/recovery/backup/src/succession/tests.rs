@@ -181,7 +181,7 @@ fn a_value_is_spent_only_by_an_own_restore_that_has_reached_the_backup() {
     }
     bucket.add("prod", 30, &[(Kind::Restored, prod)]);
     assert_eq!(check(&bucket, at("staging")), Ok(()));
-    // Earlier releases did not record the installation.
+    // A record without `peer_addresses` has no installation.
     for installation in [at("prod"), Installation::default()] {
         assert_eq!(check(&bucket, installation), Err(vec![latest(None)]));
     }

@@ -269,7 +269,7 @@ fn a_new_key_starts_a_timeline_with_its_own_full_backup() {
 }
 
 #[test]
-fn a_timeline_of_an_earlier_release_is_continued_in_a_new_one() {
+fn a_timeline_without_markers_is_continued_in_a_new_one() {
     let old = running();
     let mut new = old.another(Settings::default());
     new.bucket.retain(|name, _| crate::lineage::Marker::parse(name).is_none());
