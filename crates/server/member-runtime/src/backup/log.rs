@@ -34,6 +34,7 @@ impl LogOnDisk {
             self.measured = Some(Instant::now());
             self.bytes = size(&self.dir);
         }
+
         let progress = self.handle.progress();
         // Read the clock first: entries committed by this time are then covered by the reads below.
         let time_ms = unix_ms();
@@ -43,6 +44,7 @@ impl LogOnDisk {
         let applied = progress.applied();
         let committed = progress.committed();
         let is_primary = self.handle.shared().lessor.lock().primary_term() == Some(term);
+
         LogState {
             time_ms,
             term,

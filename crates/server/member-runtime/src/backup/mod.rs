@@ -90,6 +90,17 @@ impl Options {
     pub fn has_valid_url(&self) -> bool {
         object_storage::Bucket::open(&self.url, &object_storage::Options::of_process()).is_ok()
     }
+
+    fn settings(&self, place: &str) -> Settings {
+        let defaults = Settings::uploading_every(self.upload_every.as_millis() as u64);
+        Settings {
+            log_bytes_max: self.log_bytes_max,
+            keep: self.keep,
+            verify_every_ms: self.verify_every.as_millis() as u64,
+            list_ms: if place.starts_with("file:") { DIRECTORY_LIST_MS } else { defaults.list_ms },
+            ..defaults
+        }
+    }
 }
 
 /// Starts the backup thread. Invalid settings fail here; the thread reports unreachable storage
@@ -98,24 +109,17 @@ pub(crate) fn start(handle: &Handle, options: Options) -> Result<Backup> {
     let key_file = KeyFile::new(options.key_file.clone());
     let objects = Objects::open(&options.url, key_file.read()?)?;
     let place = objects.place();
-    let mut settings = Settings {
-        log_bytes_max: options.log_bytes_max,
-        keep: options.keep,
-        verify_every_ms: options.verify_every.as_millis() as u64,
-        ..Settings::uploading_every(options.upload_every.as_millis() as u64)
-    };
-    if place.starts_with("file:") {
-        settings.list_ms = DIRECTORY_LIST_MS;
-    }
+
     let timeline_file = TimelineFile::open(handle, &place);
     // A recovery records the ID of the old cluster among the removed members.
     let ancestors = handle.shared().membership().removed().map(|id| ClusterId(id.0)).collect();
-    let mut shipper = Shipper::new(settings, handle.cluster())
+    let mut shipper = Shipper::new(options.settings(&place), handle.cluster())
         .with_past(timeline_file.timeline, ancestors)
         .with_backed_up(timeline_file.backed_up)
         .with_encrypted(timeline_file.encrypted)
         .with_recovery_points(recovery_points(handle));
     shipper.handle(Event::Key(Ok(fingerprint(&objects.keys))), 0, &mut Vec::new());
+
     let (messages, inbox) = mpsc::channel();
     let status = Arc::new(Mutex::new(shipper.status()));
     let mut work = Shipping {
@@ -133,6 +137,7 @@ pub(crate) fn start(handle: &Handle, options: Options) -> Result<Backup> {
         verifier: Verifier::new(handle, options.url, options.key_file),
         handle: handle.clone(),
     };
+
     let thread = executor::spawn_thread("backup", move || {
         work.run(&inbox);
         // The process may exit before a test restore notices the shutdown.
@@ -198,6 +203,7 @@ impl Shipping {
         let mut tick = 0;
         let mut idle = IdleProbe::new();
         let mut commands = Vec::new();
+
         while !executor::must_halt() {
             let now_ms = unix_ms();
             let is_tick = std::mem::replace(&mut tick, now_ms / TICK_MS) != tick;
@@ -222,6 +228,7 @@ impl Shipping {
                     Event::Stop
                 }
             };
+
             let are_commands_due =
                 matches!(&event, Event::Log(state) if !self.is_taking_over(state));
             let mut status = self.handle_event(event);
@@ -232,15 +239,8 @@ impl Shipping {
                     status = self.handle_event(command);
                 }
             }
-            self.warnings.log(&status, Instant::now());
-            self.timeline_file.record(&status);
-            self.reload_keys(false);
-            if status.doing == Doing::Shipping
-                && self.hashes.is_due(status.revision, Instant::now())
-            {
-                let handle = self.handle.clone();
-                let _or_the_next = self.spawn_work(move || hashes::compute(&handle));
-            }
+            self.follow_up(&status);
+
             if end.is_some_and(|end| self.shipper.is_drained() || end <= Instant::now()) {
                 if !self.shipper.is_drained() {
                     tracing::warn!(
@@ -250,6 +250,18 @@ impl Shipping {
                 }
                 return;
             }
+        }
+    }
+
+    /// Logs and records a new status, and starts the periodic work that is due.
+    fn follow_up(&mut self, status: &Status) {
+        self.warnings.log(status, Instant::now());
+        self.timeline_file.record(status);
+
+        self.reload_keys(false);
+        if status.doing == Doing::Shipping && self.hashes.is_due(status.revision, Instant::now()) {
+            let handle = self.handle.clone();
+            let _or_the_next = self.spawn_work(move || hashes::compute(&handle));
         }
     }
 
@@ -289,6 +301,7 @@ impl Shipping {
         let storage_ms = storage_ms.filter(|_| matches!(event, Event::Done { .. }));
         let mut events: VecDeque<Event> =
             storage_ms.map(Event::StorageTime).into_iter().chain([event]).collect();
+
         let mut requests = Vec::new();
         while let Some(event) = events.pop_front() {
             if matches!(event, Event::Log(_)) {
@@ -306,6 +319,7 @@ impl Shipping {
                 }
             }
         }
+
         self.handle.progress().hold_log(self.shipper.hold());
         let status = self.shipper.status();
         if let Some(metrics) = &self.handle.observers().metrics.backup {
@@ -324,6 +338,7 @@ impl Shipping {
         let objects = self.objects.until(Instant::now() + time);
         let verifier = self.verifier.clone();
         let messages = self.messages.clone();
+
         let begun = self.spawn_work(move || {
             // File systems can be mounted and unmounted while the member runs, and the check may
             // stall.
@@ -333,6 +348,7 @@ impl Shipping {
                 let risk = mounts::risk(Path::new(directory), &handle.snap_dir);
                 let _ended = messages.send(Message::Event(Event::Location(risk)));
             }
+
             let result = match work {
                 Work::List { after } => objects.list(&after).map(Response::Listing),
                 Work::Put { name, bytes } => objects.put(&name, bytes).map(Response::Stored),
@@ -353,6 +369,7 @@ impl Shipping {
             let result = result.unwrap_or_else(|error| Response::Failed(format!("{error:#}")));
             Some(Event::Done { number, response: result })
         });
+
         if let Err(error) = begun {
             let result = Response::Failed(format!("failed to start a thread: {error}"));
             let _ended =

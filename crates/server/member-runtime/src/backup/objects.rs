@@ -127,6 +127,7 @@ impl Objects {
         let mut writer = into.map(|into| self.write(Object::Segment(history, into)));
         let mut nowhere = io::sink();
         let target = writer.as_mut().map_or(&mut nowhere as &mut dyn Write, |writer| writer);
+
         let mut requests = chain.iter().map(|segment| {
             let bucket = self.bucket.clone();
             let name = Object::Segment(history, *segment).to_string();
@@ -139,6 +140,7 @@ impl Objects {
             let opened = self.wait(async { Ok(next.await) }).map_err(io::Error::other)?;
             opened?.map(Blocking::new).map_err(io::Error::other)
         };
+
         if let Err(error) = pack::merge(chain, open, target) {
             return Ok(error.into());
         }

@@ -104,6 +104,7 @@ impl Verifier {
             }
             Ok(Attempt::Failed(error)) | Err(error) => ("restore", Err(error)),
         };
+
         match &verified {
             Ok(()) => tracing::info!(by = how, "verified the backup"),
             Err(error) => {
@@ -132,6 +133,7 @@ impl Verifier {
         if let Some(why) = shortage(handle, disk_bytes, |used| used + MEMORY_BYTES)? {
             return Ok(Attempt::Skipped(Some(why)));
         }
+
         let created = fs::DirBuilder::new().recursive(true).mode(0o700).create(&self.directory);
         created.with_context(|| format!("failed to create {}", self.directory.display()))?;
         let cancel = Arc::new(AtomicBool::new(false));
@@ -142,6 +144,7 @@ impl Verifier {
         let result = executor::spawn_isolated("backup-verify", work);
         let result = result.context("failed to start the test restore");
         let attempt = result.and_then(|result| supervise(handle, objects, &result));
+
         // Nothing waits for a cancelled restore, which may be in a long step.
         cancel.store(true, Ordering::Relaxed);
         self.remove_files();
@@ -158,6 +161,7 @@ impl Verifier {
             Selection { timeline: Some(timeline), ..Selection::new(Target::Latest, began_ms) };
         let catalog = fetch.catalog().map_err(failed)?;
         let plan = fetch.plan(&catalog, &latest).map_err(failed)?;
+
         let backup_failed = |why| Ok(Attempt::Failed(anyhow!("the test restore failed: {why}")));
         let state = match State::restore(&fetch, &plan, &self.directory, &mut |_| {}) {
             Err(failure) if fetch.has_found_corruption() => {
@@ -170,6 +174,7 @@ impl Verifier {
                 "part of the backup is corrupt, and the restore had to use other objects instead: {corrupt}"
             ));
         }
+
         // The backup is intact even without the marker, and uploads report storage that refuses
         // writes.
         let time_ms = catalog.date_test_restore(timeline, began_ms, true);
