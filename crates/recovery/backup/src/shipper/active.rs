@@ -15,6 +15,10 @@ use crate::{
     segment::{Joint, Writer},
 };
 
+/// How long a committed entry waits to be applied before it is uploaded. Only then is its revision
+/// known, which the name of its segment shows.
+const APPLY_MS: u64 = 1000;
+
 /// The timeline that a member writes.
 #[derive(Debug)]
 pub(super) struct ActiveTimeline {
@@ -248,7 +252,11 @@ impl Shipper {
         if !is_due || self.puts.len() >= self.settings.puts {
             return;
         }
-        let to = self.state.readable;
+        let applied = self.state.applied;
+        let awaits_revision =
+            !is_last && self.commits.after(applied).is_some_and(|at_ms| now_ms < at_ms + APPLY_MS);
+        let to =
+            if awaits_revision { self.state.readable.min(applied) } else { self.state.readable };
         let to = self.drain.map_or(to, |drain| drain.to.min(to));
         let is_reading = self.calls.any(|call| matches!(call, Call::Read));
         if is_reading || active.next() > to || !self.errors.may_try(Aspect::Wal, now_ms) {

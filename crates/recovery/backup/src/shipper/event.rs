@@ -67,7 +67,7 @@ pub struct LogState {
     /// The first entry in the WAL, or an earlier one. [`Response::Gone`] corrects it.
     pub first: RaftIndex,
     pub applied: RaftIndex,
-    /// A lower bound for the revision after `applied`.
+    /// The revision after some entry from `applied` to `committed`.
     pub revision: i64,
     /// The size of the WAL.
     pub log_bytes: u64,

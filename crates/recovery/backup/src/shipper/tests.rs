@@ -54,6 +54,8 @@ struct Bench {
     has_clock: bool,
     tick_ms: u64,
     backend_bytes: u64,
+    /// The number of committed entries that are not applied yet.
+    unapplied: u64,
 }
 
 /// The requests that object storage would bill, and the bytes of segments that they carry. Full
@@ -90,6 +92,7 @@ impl Bench {
             has_clock: true,
             tick_ms: 100,
             backend_bytes: 0,
+            unapplied: 0,
         }
     }
 
@@ -164,8 +167,8 @@ impl Bench {
             committed: last,
             readable: last,
             first: RaftIndex(self.first),
-            applied: last,
-            revision: last.0 as i64,
+            applied: RaftIndex(last.0 - self.unapplied),
+            revision: (last.0 - self.unapplied) as i64,
             log_bytes: 0,
             backend_bytes: self.backend_bytes,
         }

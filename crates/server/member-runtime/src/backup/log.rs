@@ -40,8 +40,9 @@ impl LogOnDisk {
         let time_ms = unix_ms();
         let term = progress.term();
         let leader = progress.leader();
-        let revision = self.handle.shared().store.revision();
+        // In this order, the revision is exact whenever every committed entry is applied.
         let applied = progress.applied();
+        let revision = self.handle.shared().store.revision();
         let committed = progress.committed();
         let is_primary = self.handle.shared().lessor.lock().primary_term() == Some(term);
 

@@ -344,7 +344,7 @@ fn a_follower_of_a_quiet_cluster_sees_the_last_write_arrive() {
     leader.run(1000);
     follower.bucket = leader.bucket;
     follower.run(90_000);
-    assert_eq!((follower.shipper.status().behind_ms, &follower.asked[..]), (0, "lrl"));
+    assert_eq!((follower.shipper.status().behind_ms, follower.traffic.lists), (0, 2));
 }
 
 #[test]
@@ -375,4 +375,24 @@ fn a_deposed_leader_leaves_the_entries_of_its_successor_to_the_successor() {
     bench.commit(5);
     bench.run(3000);
     assert_eq!(bench.end().0, own);
+}
+
+#[test]
+fn the_revision_of_the_last_write_is_shown_although_it_was_applied_late() {
+    let mut bench = Bench::new(quick());
+    bench.commit(5);
+    bench.run(3000);
+    bench.commit(1);
+    bench.unapplied = 1;
+    bench.run(200);
+    bench.unapplied = 0;
+    bench.run(3000);
+    let listed = bench.catalog().plan(Target::Latest, None).unwrap().end_revision();
+    assert_eq!([listed, bench.shipper.status().revision], [6, 6]);
+
+    // A stalled state machine does not stall the backup.
+    bench.commit(1);
+    bench.unapplied = 1;
+    bench.run(1500);
+    assert_eq!(bench.end().0, 7);
 }
