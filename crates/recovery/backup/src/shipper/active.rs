@@ -178,11 +178,12 @@ impl Shipper {
         contents.is_some_and(|contents| !contents.full_backups.is_empty())
     }
 
-    /// The first segment after which entries are missing that the WAL has and that retention keeps,
+    /// The first segment after which entries are missing that the WAL has and that a restore needs,
     /// or else the last segment if the WAL has its end.
     ///
     /// Retention leaves gaps of its own: a deletion can be refused, and a merge can finish after
-    /// its parts have expired.
+    /// its parts have expired. No restore uses the entries before the first full backup, so the
+    /// WAL is released without waiting for a listing to show them.
     pub(super) fn open_end(
         &self,
         timeline: Timeline,
@@ -193,8 +194,9 @@ impl Shipper {
             next.is_some_and(|next| {
                 let catalog = &self.listing.catalog;
                 let keep = &self.settings.keep;
-                next.first
-                    <= retention::expired_through(catalog, timeline, self.time_ms(), keep).next()
+                let expired = retention::expired_through(catalog, timeline, self.time_ms(), keep);
+                let oldest = contents.full_backups.keys().next().map_or(expired, |it| it.index);
+                next.first <= expired.max(oldest).next()
             })
         };
         contents.ends().into_iter().find(|end| self.state.first <= end.last && !has_expired(end))

@@ -396,3 +396,29 @@ fn the_revision_of_the_last_write_is_shown_although_it_was_applied_late() {
     bench.run(1500);
     assert_eq!(bench.end().0, 7);
 }
+
+#[test]
+fn segments_before_the_first_full_backup_may_be_listed_late_and_in_any_order() {
+    // The first full backup fails until there are several segments, which are not merged.
+    let merge = Policy { count: 100, ..Policy::default() };
+    let mut first = Bench::new(Settings { merge, ..quick() });
+    first.refuses = |work| matches!(work, Work::FullBackup { .. });
+    for _ in 0..4 {
+        first.commit(1);
+        first.run(2000);
+    }
+    first.refuses = |_| false;
+    first.run(MINUTE_MS);
+
+    let mut bench = first.another(quick());
+    let late =
+        Vec::from_iter(bench.bucket.extract_if(.., |name, _| name.contains("/log/")).take(2));
+    bench.run(2000);
+    for (name, bytes) in late {
+        assert_eq!(bench.shipper.hold(), Some(RaftIndex(4)));
+        bench.bucket.insert(name, bytes);
+        bench.run(5000);
+    }
+    let status = bench.shipper.status();
+    assert_eq!((status.segments, status.lost, bench.problems()), (0, 0, vec![]));
+}

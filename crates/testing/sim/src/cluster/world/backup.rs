@@ -303,7 +303,6 @@ impl World {
                     || backup.bucket.has_lost
                     || backup.bucket.has_corrupted
                     || is_comparison
-                    || backup.has_before_first_full_backup(from, to)
                 {
                     return Ok(Response::Gone);
                 }

@@ -122,16 +122,6 @@ impl Backup {
         reaches.max().unwrap_or_default()
     }
 
-    /// Whether an own timeline has all these entries both in segments and in its first full backup.
-    /// No restore needs those segments, so the WAL need not wait until a listing shows them.
-    pub(super) fn has_before_first_full_backup(&self, first: RaftIndex, last: RaftIndex) -> bool {
-        let before = RaftIndex(first.0.saturating_sub(1));
-        Catalog::read(self.bucket.all()).timelines.iter().any(|(timeline, contents)| {
-            let is_covered = contents.full_backups.keys().next().is_some_and(|it| it.index >= last);
-            !self.promises.rivals.contains(timeline) && is_covered && contents.reach(before) >= last
-        })
-    }
-
     /// Whether an own timeline continues after an entry, through segments that have it or from a
     /// later full backup.
     pub(super) fn continues_after(&self, index: RaftIndex) -> bool {
