@@ -66,9 +66,8 @@ impl Catalog {
 
     /// A timeline continues the previous one of its cluster if it starts where that ends, or later.
     ///
-    /// Another cluster's timeline can look the same. So if either has a key marker, which earlier
-    /// releases did not write, the storage is taken to have lost the origin, and that stays
-    /// unknown.
+    /// Another cluster's timeline can look the same. So if either has a key or peer marker, the
+    /// storage is taken to have lost the origin, and that stays unknown.
     fn infer(&self, timeline: Timeline) -> Option<Origin> {
         let (index, revision) = positions(self.timelines.get(&timeline)?).next()?;
         let older = self.timelines.range(..timeline).rev();
@@ -77,7 +76,8 @@ impl Catalog {
             return Some(Origin::FIRST);
         };
         let follows = positions(contents).all(|end| end.0 <= index && end.1 <= revision);
-        if follows && self.key(timeline).or(self.key(*predecessor)).is_some() {
+        let is_marked = |it| self.key(it).is_some() || self.peer_markers(it).next().is_some();
+        if follows && (is_marked(timeline) || is_marked(*predecessor)) {
             return None;
         }
         Some(Origin::of(if follows { Kind::Continued } else { Kind::Reset }, *predecessor))
@@ -97,6 +97,12 @@ impl Catalog {
         let mut ancestry = self.predecessors(vec![timeline], carries_data);
         ancestry.insert(timeline);
         ancestry
+    }
+
+    /// Returns the timelines that a timeline's cluster has found at other peer addresses.
+    pub fn found_elsewhere(&self, timeline: Timeline) -> BTreeSet<Timeline> {
+        let origins = self.ancestry(timeline).into_iter().flat_map(|it| self.origins(it));
+        origins.filter(|it| it.kind == Kind::Elsewhere).filter_map(|it| it.predecessor).collect()
     }
 
     /// Returns the timelines that may hold the past of a head, oldest first. An operator's

@@ -21,7 +21,8 @@
 //! - The restore point, and with it the release of the WAL, advances only over objects that a
 //!   listing has shown and that the leader has read back. The response to an upload does not count.
 //! - A member continues a timeline only if its own Raft log has the entry that the timeline ends
-//!   with. It never writes to or deletes from a timeline of another Raft log.
+//!   with, and if its cluster has one of the timeline's peer addresses. It never writes to or
+//!   deletes from any other timeline.
 //! - An object is deleted when a larger one that was read back covers it, or by
 //!   [`crate::retention`].
 //! - Each kind of operation has its own requests, deadlines, pauses and error state, so none blocks
@@ -148,6 +149,13 @@ impl Shipper {
         match event {
             Event::Log(state) => self.log(state, now_ms),
             Event::Appended(appends) => return self.notes.appended(appends),
+            Event::Addresses(addresses) => {
+                if self.identity.addresses != addresses && self.state.leads {
+                    self.list_at_ms = now_ms;
+                }
+                self.identity.addresses = addresses;
+                return;
+            }
             Event::Idle(confirmed) => self.confirmed_idle(confirmed),
             Event::Done { number, response } => {
                 if let Some(call) = self.calls.end(number) {

@@ -3,7 +3,7 @@
 //!
 //! An *installation* is a set of machines that run one cluster after another. A total loss leaves
 //! nothing of it but flags, so its peer URLs identify it. The metadata of each full backup has
-//! them.
+//! them, and the peer markers of a timeline have their fingerprints.
 //!
 //! **Invariants**
 //! - A restore names its cluster the successor only of a timeline of its own installation.
@@ -17,7 +17,8 @@ use std::{
     fmt,
 };
 
-use api::ids::ClusterId;
+use api::ids::{ClusterId, MemberId};
+use membership::Membership;
 use mutants::{Mutant, is_on};
 
 use crate::{
@@ -40,6 +41,38 @@ impl Installation {
     pub fn at(peer_urls: impl IntoIterator<Item = impl AsRef<str>>) -> Installation {
         let address = |url: &str| url.split_once("://").map_or(url, |(_, rest)| rest).to_owned();
         Installation(peer_urls.into_iter().map(|url| address(url.as_ref())).collect())
+    }
+
+    /// Returns the addresses by which a member recognizes its cluster's timelines: those that it
+    /// advertises, and those of the other voters, without which it cannot lead. Its own stored
+    /// address does not count, because a copy of its volume has that too.
+    pub fn of_member(id: MemberId, advertised: &[String], members: &Membership) -> Installation {
+        let trusts_stored = is_on(Mutant::CloneContinuesBackup);
+        let others = members.voters().filter(|voter| voter.id != id || trusts_stored);
+        Installation::at(others.flat_map(|voter| &voter.peer_urls).chain(advertised))
+    }
+
+    /// Returns the markers which record that this installation writes a timeline.
+    pub(crate) fn markers(&self, timeline: Timeline) -> impl Iterator<Item = Marker> {
+        let facts = self.0.iter().map(|address| Fact::Peer(crc32c::crc32c(address.as_bytes())));
+        facts.map(move |fact| Marker { timeline, fact })
+    }
+
+    /// Returns the peer markers of addresses that this installation has left, and at which a copy
+    /// may start one day. They stay until the timeline has markers for all current addresses.
+    pub(crate) fn former_markers(&self, timeline: Timeline, catalog: &Catalog) -> Vec<Marker> {
+        let current: BTreeSet<Marker> = self.markers(timeline).collect();
+        if current.is_empty() || !current.is_subset(&catalog.markers) {
+            return Vec::new();
+        }
+        catalog.peer_markers(timeline).filter(|marker| !current.contains(marker)).collect()
+    }
+
+    /// Returns whether a timeline has a peer marker for one of these addresses, or `None` if the
+    /// addresses of either are unknown.
+    pub fn has_marked(&self, timeline: Timeline, catalog: &Catalog) -> Option<bool> {
+        let is_known = !self.0.is_empty() && catalog.peer_markers(timeline).next().is_some();
+        is_known.then(|| self.markers(timeline).any(|marker| catalog.markers.contains(&marker)))
     }
 
     fn overlaps(&self, other: &Installation) -> bool {
@@ -138,12 +171,26 @@ impl Survey {
         self.catalog.ancestry(timeline).iter().rev().find_map(|it| self.writers.get(it))
     }
 
+    /// Returns whether the own installation wrote a timeline, if that is known.
+    fn has_written(&self, timeline: Timeline) -> Option<bool> {
+        // The full backups of a cloned volume list the members of its original.
+        if !self.catalog.found_elsewhere(timeline).is_empty()
+            && let Some(is_own) = self.own.has_marked(timeline, &self.catalog)
+        {
+            return Some(is_own);
+        }
+
+        let writer =
+            self.writer(timeline).filter(|it| !it.0.is_empty() && !self.own.0.is_empty())?;
+        Some(writer.overlaps(&self.own))
+    }
+
     fn is_own(&self, timeline: Timeline) -> bool {
-        self.writer(timeline).is_some_and(|writer| writer.overlaps(&self.own))
+        self.has_written(timeline) == Some(true)
     }
 
     fn is_foreign(&self, timeline: Timeline) -> bool {
-        self.writer(timeline).is_some_and(|writer| writer.is_apart_from(&self.own))
+        self.has_written(timeline) == Some(false)
     }
 
     /// Returns the heads of other installations that a selection ignores. A lineage that began

@@ -82,6 +82,7 @@ checks! {
     SilentFall = "restore: a revision never falls in silence";
     MemberKept = "restore: no member's data is deleted";
     Installations = "backup: one installation never changes what another restores";
+    ClonedBackup = "backup: a cloned volume leaves its original's backup alone";
     BackupLiveness = "backup: complete and healthy after faults stop";
     Availability = "single fault: no request on the quorum fails";
     Failover = "single fault: requests wait no longer than promised";

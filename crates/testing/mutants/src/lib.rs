@@ -188,6 +188,8 @@ mutants! {
         "the reported restore point advances when an upload is acknowledged, before it is read back";
     AnyTimelineSuperseded = "any-timeline-superseded", "oxetcd", "backup::shipper", LastCopy, Rare,
         "a new timeline supersedes every older one with the same cluster ID, even after an empty restart";
+    CloneContinuesBackup = "clone-continues-backup", "oxetcd", "backup::succession", ClonedBackup, Common,
+        "a cloned volume at another address continues the backup, because it has its original's stored address";
     RunningClusterSuperseded = "running-cluster-superseded", "oxetcd", "backup::lineage", LastCopy, Common,
         "a restored cluster supersedes the timeline of a cluster that has run since the restore";
     RetentionTrustsClock = "retention-trusts-clock", "oxetcd", "backup::retention", LastCopy, Rare,

@@ -171,3 +171,38 @@ fn the_commands_for_a_conflict_and_for_a_missing_backup_work_as_printed() -> Res
         Ok(())
     })
 }
+
+#[test]
+fn a_volume_at_another_address_leaves_the_backup_alone_until_it_is_accepted() -> Result<()> {
+    let bucket = tempfile::tempdir()?;
+    let url = format!("file://{}", bucket.path().display());
+    Cluster::with(options(1)?.spare(1).flag(&format!("--backup-url={url}")), async |cluster| {
+        let ctl = Ctl::at(cluster, 0)?;
+        ctl.prints("put key original", 0, &[]).await?;
+        ctl.prints("backup now", 0, &[]).await?;
+
+        let elsewhere = format!("--initial-advertise-peer-urls={}", cluster.member(1).peer_url());
+        for is_forced in [false, true] {
+            cluster.member(0).once =
+                vec![elsewhere.clone(), format!("--force-new-cluster={is_forced}")];
+            cluster.restart(0).await?;
+            ctl.prints("put key copy", 0, &[]).await?;
+            ctl.prints("backup status --check", 1, &[", shipping, ", "has moved"]).await?;
+        }
+
+        // A restore at the original's address needs no timeline, and has none of the copy's writes.
+        let mut restore = process::command(&ctl.0.path);
+        restore.args(["utl", "restore", "--from", &url, "--data-dir"]);
+        restore.arg(cluster.directory.join("restored"));
+        let original = cluster.member(0);
+        restore.args(["--name", &original.name(), "--initial-cluster", &original.initial_entry()]);
+        restore.args(["--initial-advertise-peer-urls", original.peer_url()]);
+        let output = process::run_async(restore, b"").await?;
+        let printed = process::all_output(&output);
+        ensure!(output.status.success() && printed.contains("revision 2 "), "{printed}");
+
+        ctl.remedy("backup-conflict").await?.follow("").await?;
+        ctl.prints("backup status --check", 0, &[]).await?;
+        ctl.prints(&format!("backup verify --from={url}"), 0, &["can be restored"]).await
+    })
+}

@@ -8,6 +8,7 @@
 //! v1/<timeline>/origin-<kind>-<predecessor>
 //! v1/<timeline>/successor-<time>-<cluster>
 //! v1/<timeline>/key-<fingerprint>
+//! v1/<timeline>/peer-<fingerprint>
 //! v1/<timeline>/{vanished,vanished-acknowledged,verify-failed}-<time>
 //! ```
 
@@ -39,11 +40,13 @@ pub enum Kind {
     /// The same cluster ID, but not demonstrably the same Raft log: a twin, a clone or a restored
     /// snapshot.
     Diverged,
+    /// A cluster at other peer addresses: a cloned volume, or the same cluster after a move.
+    Elsewhere,
     /// Another cluster ID: a drill, a restored snapshot, or a second cluster with the same URL.
     Unrelated,
 }
 
-pub(super) const KINDS: [(Kind, &str); 9] = [
+pub(super) const KINDS: [(Kind, &str); 10] = [
     (Kind::First, "first"),
     (Kind::Continued, "continued"),
     (Kind::Recovered, "recovered"),
@@ -52,6 +55,7 @@ pub(super) const KINDS: [(Kind, &str); 9] = [
     (Kind::Accepted, "accepted"),
     (Kind::Reset, "reset"),
     (Kind::Diverged, "diverged"),
+    (Kind::Elsewhere, "elsewhere"),
     (Kind::Unrelated, "unrelated"),
 ];
 
@@ -81,6 +85,7 @@ impl Kind {
                  snapshot"
             }
             Kind::Diverged => "a cluster with the same ID but a different Raft log started it",
+            Kind::Elsewhere => "a cluster with other peer URLs started it",
             Kind::Unrelated => "a cluster with a different ID started it",
         }
     }
@@ -106,6 +111,8 @@ impl Origin {
 pub enum Fact {
     /// The fingerprint of the keys that the timeline is encrypted for; 0 if it is not encrypted.
     Key(u64),
+    /// The fingerprint of a peer address of the cluster that writes the timeline.
+    Peer(u32),
     Origin(Origin),
     /// A restored cluster may continue the timeline. This is the earliest timeline that it can
     /// begin, which starts just after everything that its restore has seen.
@@ -133,6 +140,7 @@ impl Marker {
         let number = || u64::from_str_radix(file.rsplit_once('-')?.1, 16).ok();
         let fact = match file.split_once('-')? {
             ("key", _) => Fact::Key(number()?),
+            ("peer", _) => Fact::Peer(number()?.try_into().ok()?),
             ("vanished", rest) if rest.contains('-') => Fact::Acknowledged(number()?),
             ("vanished", _) => Fact::Vanished(number()?),
             ("verify", _) => Fact::VerifyFailed(number()?),
@@ -155,6 +163,7 @@ impl fmt::Display for Marker {
         f.write_str(&self.timeline.prefix())?;
         match self.fact {
             Fact::Key(fingerprint) => write!(f, "key-{fingerprint:016x}"),
+            Fact::Peer(fingerprint) => write!(f, "peer-{fingerprint:08x}"),
             Fact::Successor(earliest) => write!(f, "successor-{earliest}"),
             Fact::Vanished(time_ms) => write!(f, "vanished-{time_ms:012x}"),
             Fact::Acknowledged(time_ms) => write!(f, "vanished-acknowledged-{time_ms:012x}"),
@@ -179,6 +188,10 @@ impl Catalog {
             Fact::Key(fingerprint) => Some(fingerprint),
             _ => None,
         })
+    }
+
+    pub fn peer_markers(&self, timeline: Timeline) -> impl Iterator<Item = Marker> {
+        self.markers_of(timeline).filter(|marker| matches!(marker.fact, Fact::Peer(_)))
     }
 
     /// Returns the time of the last test restore of a timeline, and whether it succeeded. Checksum
@@ -218,6 +231,7 @@ mod tests {
             "origin-restored-000000000001-0000000000000006",
             "successor-000000000003-0000000000000008",
             "key-00000000000000ab",
+            "peer-000000ab",
             "vanished-0000000000ab",
             "vanished-acknowledged-0000000000ab",
             "verify-failed-0000000000ab",

@@ -100,9 +100,10 @@ impl ActiveTimeline {
         end: &names::Segment,
         catalog: &Catalog,
     ) -> ActiveTimeline {
-        // Retention deletes the markers of failed verifications.
+        // Retention deletes the markers of failed verifications and of former addresses.
         let markers = catalog.markers_of(timeline);
-        let markers = markers.filter(|marker| !matches!(marker.fact, Fact::VerifyFailed(_)));
+        let markers =
+            markers.filter(|marker| !matches!(marker.fact, Fact::VerifyFailed(_) | Fact::Peer(_)));
         let mut active = ActiveTimeline::new(timeline, end.last, markers.collect());
         active.start = joint_of(end);
         active.next = joint_of(end);
@@ -209,6 +210,12 @@ impl Shipper {
         let catalog = &self.listing.catalog;
         let mut missing: BTreeSet<Marker> =
             active.markers.difference(&catalog.markers).copied().collect();
+        missing.extend(
+            self.identity
+                .addresses
+                .markers(active.timeline)
+                .filter(|it| !catalog.markers.contains(it)),
+        );
         if missing.is_empty() {
             // Retention deletes the objects that the origin of an unmarked timeline is inferred
             // from.

@@ -215,7 +215,7 @@ impl Shipper {
         // Until a new timeline has a full backup, a restore uses the previous one.
         let lineage = self.status.timeline.map(|own| catalog.lineage(own)).unwrap_or_default();
         let is_own = |timeline: &&Timeline| {
-            self.identity.own.contains(timeline) && !self.identity.foreign.contains(timeline)
+            self.identity.own.contains(timeline) && !self.identity.is_foreign(timeline)
         };
         let listed = lineage
             .iter()

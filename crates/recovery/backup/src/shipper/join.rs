@@ -23,6 +23,7 @@ use crate::{
     lineage::{Fact, Kind, Marker, Origin, RecoveryPoint},
     names::{Segment, Timeline},
     segment::Joint,
+    succession::Installation,
 };
 
 /// The state of the Raft log is certain to be newer than a listing after this time.
@@ -37,6 +38,9 @@ pub(super) struct Identity {
     pub(super) own: BTreeSet<Timeline>,
     /// Timelines that were shown to hold entries of another Raft log.
     pub(super) foreign: BTreeSet<Timeline>,
+    pub(super) addresses: Installation,
+    /// Timelines of clusters at other addresses.
+    pub(super) elsewhere: BTreeSet<Timeline>,
     /// A timeline of this cluster that must not be continued.
     closed: Option<Timeline>,
     /// For timelines that are ahead of the Raft log: their last entry, and since when (in
@@ -52,6 +56,12 @@ pub(super) struct Identity {
     pub(super) accepts: bool,
     /// The timelines that compete with this cluster's for the latest state.
     pub(super) rivals: Vec<Timeline>,
+}
+
+impl Identity {
+    pub(super) fn is_foreign(&self, timeline: &Timeline) -> bool {
+        self.foreign.contains(timeline) || self.elsewhere.contains(timeline)
+    }
 }
 
 /// A listing that is being compared with the Raft log, one entry at a time.
@@ -93,6 +103,7 @@ impl Shipper {
         if self.calls.any(|call| matches!(call, Call::Compare { .. })) {
             return;
         }
+        self.find_elsewhere();
         let Some(is_clean) = self.review_other_writers(now_ms, out) else { return };
         let Some(is_decided) = self.review_timelines(now_ms, out) else { return };
         self.review = None;
@@ -116,6 +127,21 @@ impl Shipper {
             self.find_missing(began_ms, now_ms, out);
             self.settle(now_ms, out);
         }
+    }
+
+    fn find_elsewhere(&mut self) {
+        let catalog = &self.listing.catalog;
+        let written = self.active.as_ref().map(|active| active.timeline);
+        let mut tips = catalog.tips();
+        tips.retain(|tip| {
+            self.writes()
+                && Some(*tip) != written
+                && self.identity.addresses.has_marked(*tip, catalog) == Some(false)
+        });
+        self.identity.elsewhere = tips.into_iter().collect();
+        self.identity
+            .elsewhere
+            .extend(self.status.timeline.into_iter().flat_map(|own| catalog.found_elsewhere(own)));
     }
 
     pub(super) fn retry_review(&mut self, now_ms: u64) {
@@ -212,7 +238,7 @@ impl Shipper {
     ) -> Verdict {
         let state = self.state;
         let is_matched = |review: &Review| review.matched.contains(&(timeline, end));
-        if self.identity.foreign.contains(&timeline) {
+        if self.identity.is_foreign(&timeline) {
             return Verdict::Foreign;
         } else if self.review.as_ref().is_some_and(is_matched) {
             return Verdict::Same;
@@ -275,6 +301,7 @@ impl Shipper {
         }
         self.identity.own.insert(timeline);
         self.status.timeline = Some(timeline);
+        self.identity.elsewhere.extend(self.listing.catalog.found_elsewhere(timeline));
         // After a rollback or a clone, the timeline that this member remembers has continued
         // without it.
         for other in self.rejected() {
@@ -319,7 +346,7 @@ impl Shipper {
         let lineage = catalog.lineage(timeline);
         let current = self.status.timeline.map(|own| catalog.lineage(own)).unwrap_or_default();
         // A timeline of another Raft log can share an ancestor with this cluster's.
-        !self.identity.foreign.contains(&timeline)
+        !self.identity.is_foreign(&timeline)
             && !lineage.is_disjoint(&self.identity.own)
             && self.rejected().intersection(&lineage).all(|other| current.contains(other))
     }
@@ -330,7 +357,8 @@ impl Shipper {
         let catalog = &self.listing.catalog;
         let current = self.status.timeline.map(|own| catalog.lineage(own)).unwrap_or_default();
         let origins = current.into_iter().flat_map(|timeline| catalog.origins(timeline));
-        let origins = origins.filter(|origin| matches!(origin.kind, Kind::Reset | Kind::Diverged));
+        let origins = origins
+            .filter(|origin| matches!(origin.kind, Kind::Reset | Kind::Diverged | Kind::Elsewhere));
         origins.filter_map(|origin| origin.predecessor).collect()
     }
 
@@ -348,7 +376,7 @@ impl Shipper {
         let lineage = catalog.lineage(own);
         let is_successor = |head: &Timeline| {
             head.cluster == self.cluster
-                && !self.identity.foreign.contains(head)
+                && !self.identity.is_foreign(head)
                 && catalog.lineage(*head).contains(&own)
         };
         let mut rivals = catalog.heads();
@@ -403,14 +431,20 @@ impl Shipper {
         older.extend(last.filter(|last| !older.contains(last)));
         let kind = |timeline: Timeline| {
             let is_same_id = timeline.cluster == self.cluster;
+            let is_elsewhere = self.identity.elsewhere.contains(&timeline);
             if is_same_id && (self.is_own(timeline) || is_on(Mutant::AnyTimelineSuperseded)) {
                 Kind::Continued
-            } else if recovered.contains(&timeline) && !self.lacks_writes_of(timeline) {
+            } else if recovered.contains(&timeline)
+                && !self.lacks_writes_of(timeline)
+                && !is_elsewhere
+            {
                 Kind::Recovered
             } else if self.identity.accepts {
                 Kind::Accepted
             } else if !is_same_id && catalog.successor(timeline, self.cluster).is_some() {
                 Kind::Restored
+            } else if is_elsewhere && (is_same_id || recovered.contains(&timeline)) {
+                Kind::Elsewhere
             } else if recovered.contains(&timeline) {
                 Kind::Behind
             } else if !is_same_id {

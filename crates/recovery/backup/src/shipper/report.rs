@@ -109,6 +109,10 @@ impl Shipper {
             Some(origin) if origin.kind == Kind::Behind => {
                 "has writes that this cluster lost when it was recovered"
             }
+            Some(origin) if origin.kind == Kind::Elsewhere => {
+                "was written at other peer URLs, so one cluster is a copy of the other, or this \
+                 cluster has moved"
+            }
             _ if rival.cluster != self.cluster => "belongs to a cluster with another ID",
             Some(origin) if origin.kind == Kind::Reset => {
                 "was ahead of this cluster when it started, so this cluster has lost its data, \

@@ -211,8 +211,9 @@ impl Aspect {
                 "conflict",
                 "the backup URL also holds data that this cluster does not continue",
                 "if this cluster has lost its data, stop it and restore the other timeline; \
-                 otherwise give each cluster its own --backup-url, or run `etcdctl backup now \
-                 --accept-timeline` to let the other timeline expire",
+                 if two clusters share the URL, give each its own --backup-url; if this cluster has \
+                 moved or replaces the other, run `etcdctl backup now --accept-timeline` to let \
+                 the other timeline expire",
             ),
             Aspect::Lag => (
                 "lag",

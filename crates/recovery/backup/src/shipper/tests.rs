@@ -1,6 +1,7 @@
 //! A test harness that runs a shipper against in-memory object storage. The simulator tests whole
 //! clusters with more kinds of faults.
 
+mod addresses;
 mod cost;
 mod health;
 mod safeguards;

@@ -186,7 +186,8 @@ impl Shipper {
         let catalog = self.listing.unfiltered();
         let objects =
             retention::expired(&catalog, timeline, self.state.time_ms, &self.settings.keep);
-        let markers = retention::expired_markers(&catalog, timeline);
+        let mut markers = retention::expired_markers(&catalog, timeline);
+        markers.extend(self.identity.addresses.former_markers(timeline, &catalog));
         let names = objects.iter().map(Object::to_string);
         self.upkeep.expired = names.chain(markers.iter().map(Marker::to_string)).collect();
     }

@@ -32,6 +32,7 @@ use ::backup::{
     info::Info,
     lineage::RecoveryPoint,
     shipper::{Doing, Event, LogState, Request, Response, Settings, Shipper, Status, Work},
+    succession::Installation,
 };
 use anyhow::{Context, Result};
 use api::ids::ClusterId;
@@ -76,6 +77,8 @@ pub struct Options {
     /// `--backup-verify-interval`; zero disables verification.
     pub verify_every: Duration,
     pub wal_dir: PathBuf,
+    /// `--initial-advertise-peer-urls`.
+    pub peer_urls: Vec<String>,
     /// `--max-learners`, which a restore needs.
     pub max_learners: usize,
     /// Whether lease checkpoints are stored at any cluster version, which a restore also needs.
@@ -128,6 +131,7 @@ pub(crate) fn start(handle: &Handle, options: Options) -> Result<Backup> {
         timeline_file,
         log: LogOnDisk::new(handle, options.wal_dir.clone()),
         waits_until_ready: options.waits_until_ready,
+        peer_urls: options.peer_urls.clone(),
         objects,
         messages: messages.clone(),
         status: status.clone(),
@@ -183,6 +187,7 @@ struct Shipping {
     handle: Handle,
     shipper: Shipper,
     log: LogOnDisk,
+    peer_urls: Vec<String>,
     waits_until_ready: bool,
     objects: Objects,
     /// Delivers the results of storage requests to this thread.
@@ -265,6 +270,14 @@ impl Shipping {
         }
     }
 
+    fn addresses(&self) -> Installation {
+        Installation::of_member(
+            self.handle.member(),
+            &self.peer_urls,
+            &self.handle.shared().membership(),
+        )
+    }
+
     fn log_state(&mut self) -> LogState {
         let mut state = self.log.state();
         state.leads &= !self.waits_until_ready || self.handle.progress().is_ready();
@@ -307,6 +320,8 @@ impl Shipping {
             if matches!(event, Event::Log(_)) {
                 let appends = self.handle.progress().appends().lock().take();
                 self.shipper.handle(Event::Appended(appends), 0, &mut requests);
+                let addresses = Event::Addresses(self.addresses());
+                self.shipper.handle(addresses, self.handle.status.clock.now_ms(), &mut requests);
             }
             self.shipper.handle(event, self.handle.status.clock.now_ms(), &mut requests);
             for Request { number, deadline_ms, work } in requests.drain(..) {

@@ -4,6 +4,7 @@
 //!
 //! The backup has its own random generator, so runs without a backup do not depend on it.
 
+mod clones;
 mod faults;
 mod installations;
 mod promises;
@@ -15,8 +16,12 @@ use std::collections::BTreeMap;
 use ::backup::{
     names::{FullBackup, Object, Timeline},
     shipper::{Event as ShipperEvent, LogState, Response, Settings, Shipper, Status, Work},
+    succession::Installation,
 };
-use api::ids::RaftIndex;
+use api::{
+    ids::{MemberId, RaftIndex},
+    raftpb::Entry,
+};
 use backend::schema;
 use bytes::Bytes;
 use rand::{Rng, SeedableRng, rngs::StdRng};
@@ -24,7 +29,7 @@ use vfs::Fs;
 use wal::{Followed, Follower};
 
 use self::{promises::Promises, twin::Twin};
-use super::{Event, Task, World};
+use super::{Event, Task, World, member_of};
 use crate::{
     cluster::{
         CLUSTER,
@@ -60,6 +65,8 @@ pub(super) struct Backup {
     has_clock: bool,
     /// The timeline that each member has recorded in its data directory.
     recorded: BTreeMap<u64, Timeline>,
+    /// The last entry that any shipper has read.
+    last_entry: Entry,
     twin: Option<Twin>,
     promises: Promises,
 }
@@ -125,6 +132,7 @@ impl Backup {
             clock_jumped: false,
             wrong_clock: None,
             recorded: BTreeMap::new(),
+            last_entry: Entry::default(),
             promises,
         })
     }
@@ -152,6 +160,10 @@ impl World {
         let now_ms = self.clock(member);
         let Some(live) = &self.slots[&member].live else { return Ok(()) };
         let state = live.log_state(time_ms);
+        let advertised = member_of(member, false).peer_urls;
+        let addresses =
+            Installation::of_member(MemberId(member), &advertised, &live.shared().membership());
+
         // The hash of a corrupt backend would be wrong.
         if !self.slots[&member].is_corrupt
             && self.backup.as_mut().is_some_and(|backup| backup.rng.random_bool(0.02))
@@ -161,6 +173,7 @@ impl World {
             let index = RaftIndex(state.applied.0 + u64::from(hash.hash % 8));
             self.notify_shipper(member, ShipperEvent::Hash { index, hash })?;
         }
+        self.notify_shipper(member, ShipperEvent::Addresses(addresses))?;
         self.notify_shipper(member, ShipperEvent::Log(state))?;
         self.confirm_idle(member, &state)?;
         let Some(backup) = &mut self.backup else { return Ok(()) };
@@ -289,7 +302,12 @@ impl World {
         let is_corrupt = self.slots[&member].is_corrupt;
         let Some(backup) = &mut self.backup else { return Ok(Response::Gone) };
         match follower.read(applied, to, bytes_max) {
-            Ok(Followed::Entries(entries)) => Ok(Response::Entries(entries)),
+            Ok(Followed::Entries(entries)) => {
+                if let Some(last) = entries.last().filter(|it| it.index > backup.last_entry.index) {
+                    backup.last_entry = last.clone();
+                }
+                Ok(Response::Entries(entries))
+            }
             Ok(Followed::Gone) => {
                 let never_had = from.0 <= replaced;
                 if never_had || is_corrupt {

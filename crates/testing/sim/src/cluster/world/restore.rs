@@ -118,6 +118,10 @@ impl World {
         backup.check_revisions(&all, model.keys.revision, now_ms)?;
         backup.check_successors(timeline)?;
         backup.check_installations(now_ms)?;
+        backup.check_clones(
+            timeline,
+            &self.membership(|it| it.members().cloned().collect::<Vec<_>>()),
+        )?;
 
         let mut own = all.clone();
         let lineage = all.lineage(timeline);

@@ -3,12 +3,13 @@
 //!
 //! It is either the cluster's earlier life, so that the simulated cluster is one that has restarted
 //! empty, or a twin that starts during the run. After the run, it also stands for a restored
-//! cluster, which has another ID.
+//! cluster, which has another ID, and for a cloned volume.
 
 use ::backup::{
     catalog::Catalog,
     names::{FullBackup, Idle, Object, Timeline},
     shipper::{Event as ShipperEvent, LogState, Response, Settings, Shipper, Work},
+    succession::Installation,
 };
 use api::{
     ids::{ClusterId, RaftIndex, Term},
@@ -20,6 +21,7 @@ use rand::{Rng, rngs::StdRng};
 use super::{
     Backup, EPOCH_MS, Event, Incident, World,
     installations::{PRODUCTION, end_ms, survey},
+    member_of,
 };
 use crate::{
     cluster::{CLUSTER, bucket::Bucket},
@@ -32,7 +34,9 @@ const BEHIND_MS: u64 = 600_000;
 
 /// The only member of the other cluster.
 pub(in crate::cluster) struct Twin {
-    shipper: Shipper,
+    pub(super) shipper: Shipper,
+    /// The entry that its WAL begins with, if it shares that with the simulated cluster.
+    shared: Entry,
     pub(super) start_us: u64,
     term: Term,
     /// Its last entry, and also its revision.
@@ -43,8 +47,13 @@ pub(in crate::cluster) struct Twin {
 
 impl Twin {
     pub(super) fn draw(settings: &Settings, rng: &mut StdRng) -> Twin {
+        // It has the addresses of the first members, so that only its Raft log tells it apart.
+        let addresses = Installation::at((1..=3).flat_map(|id| member_of(id, false).peer_urls));
+        let mut shipper = Shipper::new(settings.clone(), CLUSTER);
+        shipper.handle(ShipperEvent::Addresses(addresses), 0, &mut Vec::new());
         Twin {
-            shipper: Shipper::new(settings.clone(), CLUSTER),
+            shipper,
+            shared: Entry::default(),
             start_us: rng.random_range(0..10_000_000),
             term: Term(rng.random_range(1..5)),
             last: [1, 20, 5000][rng.random_range(0..3)],
@@ -54,7 +63,13 @@ impl Twin {
 
     pub(super) fn restored(settings: Settings, cluster: ClusterId) -> Twin {
         let shipper = Shipper::new(settings, cluster);
-        Twin { shipper, start_us: 0, term: Term(2), last: 1, timelines: Vec::new() }
+        Twin::after(Entry { index: 1, term: 1, ..Entry::default() }, shipper)
+    }
+
+    /// Returns a cluster whose Raft log continues an entry, in the next term.
+    pub(super) fn after(shared: Entry, shipper: Shipper) -> Twin {
+        let term = Term(shared.term + 1);
+        Twin { shipper, start_us: 0, term, last: shared.index, shared, timelines: Vec::new() }
     }
 
     /// Runs for a few seconds, ten days before the simulated cluster starts.
@@ -79,6 +94,7 @@ impl Twin {
             last,
             committed: last,
             readable: last,
+            first: RaftIndex(self.shared.index),
             applied: last,
             revision,
             ..LogState::default()
@@ -94,8 +110,10 @@ impl Twin {
                 Work::Read { from, to, .. } => {
                     // A twin must not have the same Raft log as an earlier life.
                     let data = Bytes::from(self.start_us.to_string());
-                    let entry =
-                        |index| Entry { index, term: term.0, r#type: 0, data: data.clone() };
+                    let entry = |index| match index == self.shared.index {
+                        true => self.shared.clone(),
+                        false => Entry { index, term: term.0, r#type: 0, data: data.clone() },
+                    };
                     Response::Entries((from.0..=to.0).map(entry).collect())
                 }
                 Work::FullBackup { timeline: history, .. } => {

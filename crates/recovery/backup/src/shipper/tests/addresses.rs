@@ -1,0 +1,57 @@
+//! A cluster continues a timeline only at one of the peer addresses that the timeline records.
+
+use super::*;
+use crate::succession::Installation;
+
+fn run_at(mut bench: Bench, hosts: &[&str]) -> Bench {
+    let urls = hosts.iter().map(|host| format!("http://{host}:2380"));
+    bench.send(Event::Addresses(Installation::at(urls)));
+    bench.load(5000);
+    bench
+}
+
+/// Starts the next leader of the same Raft log.
+fn next_at(previous: &Bench, hosts: &[&str]) -> Bench {
+    run_at(previous.another(quick()), hosts)
+}
+
+#[test]
+fn a_timeline_without_peer_markers_is_continued_and_gets_them() {
+    let unmarked = run_at(Bench::new(quick()), &[]);
+    let upgraded = next_at(&unmarked, &["a"]);
+    assert_eq!((upgraded.catalog().timelines.len(), upgraded.problems()), (1, vec![]));
+    assert_eq!(next_at(&upgraded, &["copy"]).problems(), ["conflict"]);
+}
+
+#[test]
+fn a_cluster_moves_one_member_at_a_time_and_gives_up_its_former_addresses() {
+    let mut bench = run_at(Bench::new(quick()), &["a", "b", "c"]);
+    for hosts in [["x", "b", "c"], ["x", "y", "c"], ["x", "y", "z"]] {
+        bench = next_at(&bench, &hosts);
+        assert_eq!((bench.catalog().timelines.len(), bench.problems()), (1, vec![]));
+    }
+    assert_eq!(next_at(&bench, &["a"]).problems(), ["conflict"]);
+}
+
+#[test]
+fn a_single_member_that_has_moved_reports_a_conflict_until_it_is_accepted() {
+    let mut moved = next_at(&run_at(Bench::new(quick()), &["a"]), &["b"]);
+    let problems = moved.shipper.status().problems;
+    assert!(problems[0].message.ends_with("or this cluster has moved"), "{problems:?}");
+
+    moved.send(Event::TakeFullBackup { accept: true });
+    moved.load(5000);
+    for bench in [&moved, &next_at(&moved, &["b"])] {
+        assert_eq!((bench.catalog().heads().len(), bench.problems()), (1, vec![]));
+    }
+}
+
+#[test]
+fn a_recovered_copy_does_not_supersede_its_original() {
+    let original = run_at(Bench::new(quick()), &["a", "b", "c"]);
+    for (host, heads) in [("b", 1), ("copy", 2)] {
+        let shipper = Shipper::new(quick(), ClusterId(8)).with_past(None, vec![CLUSTER]);
+        let recovered = run_at(Bench { shipper, ..original.another(quick()) }, &[host]);
+        assert_eq!(recovered.catalog().heads().len(), heads);
+    }
+}
