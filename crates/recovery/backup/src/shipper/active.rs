@@ -1,18 +1,25 @@
 //! Writes a timeline: cuts segments, uploads them, and uploads them again if they go missing.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 
 use api::{ids::RaftIndex, raftpb::Entry};
 use bytes::Bytes;
-use mutants::{Mutant, is_on};
 
-use super::{Aspect, Request, Shipper, Work, calls::Call};
+use super::{
+    calls::Call,
+    confirm::{self, Confirmations},
+    context::Context,
+    event::Work,
+    health::Commits,
+    listing::Listing,
+    markers::Markers,
+    notes::Notes,
+    status::Aspect,
+};
 use crate::{
     catalog::{Catalog, Contents},
-    lineage::{Fact, Marker},
     names::{self, Object, Timeline},
-    retention,
-    segment::{Joint, Writer},
+    segment::{Joint, Mark, Writer},
 };
 
 /// How long a committed entry waits to be applied before it is uploaded. Only then is its revision
@@ -33,46 +40,44 @@ pub(super) struct ActiveTimeline {
     time_ms: u64,
     revision: i64,
     cut_ms: u64,
-    /// The markers that must exist, and when missing ones may be uploaded again.
-    pub(super) markers: BTreeSet<Marker>,
-    markers_at_ms: u64,
-    /// A listing has shown the markers. No data is uploaded before that.
-    is_open: bool,
+    pub(super) puts: Vec<Put>,
+    /// Uploaded segments, until a listing must show them.
+    stored: VecDeque<Stored>,
+    pub(super) markers: Markers,
+    pub(super) confirmations: Confirmations,
     /// The last entries of segments, as far as they are known to be in the Raft log.
     known: BTreeSet<(u64, u64, u32)>,
-    /// Earlier leaders have read the segments up to this entry back.
-    pub(super) presumed: RaftIndex,
-    /// The segments that this member has read back.
-    pub(super) read: BTreeSet<names::Segment>,
-    /// The segments that were uploaded since the last listing, as they are stored.
-    pub(super) recent: Vec<(names::Segment, Bytes)>,
-    pub(super) combined_ms: Option<u64>,
     /// The last listing showed a full backup.
     had_full_backup: bool,
 }
 
 #[derive(Clone, Debug)]
 pub(super) struct Put {
-    pub(super) name: names::Segment,
+    name: names::Segment,
     bytes: Bytes,
     /// Whether a request for it is in flight.
-    pub(super) is_sent: bool,
+    is_sent: bool,
 }
 
 /// An upload that the storage has acknowledged.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Stored {
+struct Stored {
     last: RaftIndex,
     at_ms: u64,
 }
 
+/// Why entries cannot be added to the timeline.
+pub(super) enum CutError {
+    /// They do not follow this entry. Committed entries have consecutive indexes, and their terms
+    /// never decrease.
+    NotContiguous(Joint),
+    /// The clock shows times that the timeline already has.
+    ClockWentBack,
+}
+
 impl ActiveTimeline {
     /// A new timeline, whose first segment starts after the entry `index`.
-    pub(super) fn new(
-        timeline: Timeline,
-        index: RaftIndex,
-        markers: BTreeSet<Marker>,
-    ) -> ActiveTimeline {
+    pub(super) fn new(timeline: Timeline, index: RaftIndex) -> ActiveTimeline {
         let start = Joint { index, ..Joint::default() };
         ActiveTimeline {
             timeline,
@@ -82,14 +87,11 @@ impl ActiveTimeline {
             time_ms: 0,
             revision: 0,
             cut_ms: 0,
-            markers,
-            markers_at_ms: 0,
-            is_open: false,
+            puts: Vec::new(),
+            stored: VecDeque::new(),
+            markers: Markers::new(timeline),
+            confirmations: Confirmations::new(timeline),
             known: BTreeSet::new(),
-            presumed: RaftIndex(0),
-            read: BTreeSet::new(),
-            recent: Vec::new(),
-            combined_ms: None,
             had_full_backup: false,
         }
     }
@@ -98,20 +100,17 @@ impl ActiveTimeline {
     pub(super) fn resume(
         timeline: Timeline,
         end: &names::Segment,
-        catalog: &Catalog,
+        listing: &Listing,
     ) -> ActiveTimeline {
-        // Retention deletes the markers of failed verifications and of former addresses.
-        let markers = catalog.markers_of(timeline);
-        let markers =
-            markers.filter(|marker| !matches!(marker.fact, Fact::VerifyFailed(_) | Fact::Peer(_)));
-        let mut active = ActiveTimeline::new(timeline, end.last, markers.collect());
+        let mut active = ActiveTimeline::new(timeline, end.last);
         active.start = joint_of(end);
         active.next = joint_of(end);
         active.time_ms = end.time_ms;
         active.revision = end.revision;
-        active.is_open = true;
-        let segments =
-            catalog.timelines.get(&timeline).into_iter().flat_map(|it| it.segments.keys());
+        active.markers = Markers::resume(timeline, &listing.catalog);
+        active.confirmations.presumed = confirm::presumed(listing, timeline);
+
+        let segments = listing.contents(timeline).into_iter().flat_map(|it| it.segments.keys());
         for segment in segments.filter(|segment| segment.last <= end.last) {
             active.learn(segment);
             // The last segment may have no timestamps.
@@ -140,12 +139,7 @@ impl ActiveTimeline {
             let listed: BTreeSet<u64> = contents.segments.keys().map(|it| it.last.0).collect();
             self.known.retain(|(index, ..)| *index > hold.0 || listed.contains(index));
         }
-        // A segment that was lost may be uploaded again under the same name.
-        let mut listed = contents.segments.keys().peekable();
-        self.read.retain(|read| {
-            while listed.next_if(|listed| *listed < read).is_some() {}
-            listed.peek() == Some(&read)
-        });
+        self.confirmations.forget_unlisted(contents);
     }
 
     /// Moves past the entries that the backup has. If a gap and more segments follow, returns the
@@ -165,273 +159,202 @@ impl ActiveTimeline {
         }
         None
     }
-}
 
-impl Shipper {
-    /// The entry up to which all uploads were acknowledged; `None` if this member does not write.
-    pub(super) fn shipped(&self) -> Option<RaftIndex> {
-        let first = self.puts.iter().map(|put| RaftIndex(put.name.first.0 - 1)).min();
-        self.active.as_ref().map(|active| first.unwrap_or(active.next.index).min(active.next.index))
-    }
-
-    pub(super) fn has_full_backup(&self, active: &ActiveTimeline) -> bool {
-        let contents = self.listing.catalog.timelines.get(&active.timeline);
-        contents.is_some_and(|contents| !contents.full_backups.is_empty())
-    }
-
-    /// The first segment after which entries are missing that the WAL has and that a restore needs,
-    /// or else the last segment if the WAL has its end.
-    ///
-    /// Retention leaves gaps of its own: a deletion can be refused, and a merge can finish after
-    /// its parts have expired. No restore uses the entries before the first full backup, so the
-    /// WAL is released without waiting for a listing to show them.
-    pub(super) fn open_end(
-        &self,
-        timeline: Timeline,
-        contents: &Contents,
-    ) -> Option<names::Segment> {
-        let has_expired = |end: &names::Segment| {
-            let next = contents.segments.keys().find(|next| next.first > end.last);
-            next.is_some_and(|next| {
-                let catalog = &self.listing.catalog;
-                let keep = &self.settings.keep;
-                let expired = retention::expired_through(catalog, timeline, self.time_ms(), keep);
-                let oldest = contents.full_backups.keys().next().map_or(expired, |it| it.index);
-                next.first <= expired.max(oldest).next()
-            })
-        };
-        contents.ends().into_iter().find(|end| self.state.first <= end.last && !has_expired(end))
-    }
-
-    /// Uploads the markers that the listing lacks, and returns whether it had all.
-    pub(super) fn put_markers(&mut self, now_ms: u64, out: &mut Vec<Request>) -> bool {
-        let Some(active) = &mut self.active else { return false };
-        active.markers.extend(self.safeguards.markers(active.timeline));
-        let catalog = &self.listing.catalog;
-        let mut missing: BTreeSet<Marker> =
-            active.markers.difference(&catalog.markers).copied().collect();
-        missing.extend(
-            self.identity
-                .addresses
-                .markers(active.timeline)
-                .filter(|it| !catalog.markers.contains(it)),
-        );
-        if missing.is_empty() {
-            // Retention deletes the objects that the origin of an unmarked timeline is inferred
-            // from.
-            for timeline in catalog.lineage(active.timeline) {
-                let origins = catalog.origins(timeline).into_iter();
-                let markers = origins.map(|origin| Marker { timeline, fact: Fact::Origin(origin) });
-                missing.extend(markers.filter(|marker| !catalog.markers.contains(marker)));
-            }
-            active.is_open = true;
-        }
-        if missing.is_empty() {
-            self.errors.clear(Aspect::Marker);
-            return true;
-        }
-        if active.markers_at_ms <= now_ms && !self.calls.has(Aspect::Marker) {
-            active.markers_at_ms = now_ms + self.settings.list_ms;
-            for marker in missing {
-                let work = Work::Store { name: marker.to_string(), bytes: Bytes::new() };
-                self.calls.ask(Call::Mark, work, now_ms + self.settings.request_ms, out);
-            }
-        }
-        self.list_soon();
-        false
+    /// The entry up to which all uploads were acknowledged.
+    pub(super) fn shipped(&self) -> RaftIndex {
+        self.puts.iter().map(|put| RaftIndex(put.name.first.0 - 1)).fold(self.next.index, Ord::min)
     }
 
     /// Cuts the next segment if it is due, and uploads those that wait.
-    pub(super) fn ship(&mut self, now_ms: u64, out: &mut Vec<Request>) {
-        let Some(active) = self.active.as_mut().filter(|active| active.is_open) else { return };
-        if !self.errors.may_try(Aspect::Segment, now_ms) {
+    pub(super) fn ship(&mut self, cx: &mut Context, commits: &Commits) {
+        if !self.markers.were_listed || !cx.errors.may_try(Aspect::Segment, cx.now_ms) {
             return;
         }
-        let deadline_ms = now_ms + self.settings.request_ms;
+
         for put in self.puts.iter_mut().filter(|put| !put.is_sent) {
             put.is_sent = true;
-            active.learn(&put.name);
-            let name = Object::Segment(active.timeline, put.name).to_string();
+            self.known.insert((put.name.last.0, put.name.term.0, put.name.crc));
+            let name = Object::Segment(self.timeline, put.name).to_string();
             let work = Work::Put { name, bytes: put.bytes.clone() };
-            self.calls.ask(Call::Put(put.name), work, deadline_ms, out);
+            cx.ask(Call::Put(put.name), work);
         }
-        let is_last = self.is_stopping || self.drain.is_some();
-        let is_due =
-            is_last || active.cut_ms == 0 || active.cut_ms + self.settings.cut_ms <= now_ms;
-        if !is_due || self.puts.len() >= self.settings.puts {
+
+        let is_last = cx.member.is_finishing();
+        let is_due = is_last || self.cut_ms == 0 || self.cut_ms + cx.settings.cut_ms <= cx.now_ms;
+        if !is_due || self.puts.len() >= cx.settings.puts {
             return;
         }
-        let applied = self.state.applied;
+
+        let applied = cx.member.state.applied;
         let awaits_revision =
-            !is_last && self.commits.after(applied).is_some_and(|at_ms| now_ms < at_ms + APPLY_MS);
-        let to =
-            if awaits_revision { self.state.readable.min(applied) } else { self.state.readable };
-        let to = self.drain.map_or(to, |drain| drain.to.min(to));
-        let is_reading = self.calls.any(|call| matches!(call, Call::Read));
-        if is_reading || active.next() > to || !self.errors.may_try(Aspect::Wal, now_ms) {
+            !is_last && commits.after(applied).is_some_and(|at_ms| cx.now_ms < at_ms + APPLY_MS);
+        let to = if awaits_revision {
+            cx.member.state.readable.min(applied)
+        } else {
+            cx.member.state.readable
+        };
+        let to = cx.member.drain.map_or(to, |drain| drain.to.min(to));
+        let is_reading = cx.calls.any(|call| matches!(call, Call::Read));
+        if is_reading || self.next() > to || !cx.errors.may_try(Aspect::Wal, cx.now_ms) {
             return;
         }
-        let to = active.skip_stored(&self.listing.catalog).map_or(to, |gap_end| gap_end.min(to));
-        let from = active.next();
+
+        let to = self.skip_stored(&cx.listing.catalog).map_or(to, |gap_end| gap_end.min(to));
+        let from = self.next();
         if from <= to {
-            let work = Work::Read { from, to, bytes_max: self.settings.segment_bytes };
-            self.calls.ask(Call::Read, work, deadline_ms, out);
+            let work = Work::Read { from, to, bytes_max: cx.settings.segment_bytes };
+            cx.ask(Call::Read, work);
         }
     }
 
     /// Makes a segment of entries that were read from the WAL.
-    pub(super) fn cut(&mut self, entries: &[Entry], now_ms: u64) {
-        let Some(active) = &mut self.active else { return };
-        active.cut_ms = now_ms;
-        if entries.first().is_none_or(|first| first.index != active.next.index.0 + 1) {
+    pub(super) fn cut(
+        &mut self,
+        cx: &Context,
+        notes: &mut Notes,
+        entries: &[Entry],
+    ) -> Result<(), CutError> {
+        self.cut_ms = cx.now_ms;
+        if entries.first().is_none_or(|first| first.index != self.next.index.0 + 1) {
             // A listing has changed the position since these entries were requested.
-            return;
+            return Ok(());
         }
-        let next = active.next.index.0 + 1;
-        let mut term = active.next.term.0;
+
+        let next = self.next.index.0 + 1;
+        let mut term = self.next.term.0;
         let follows = entries.iter().enumerate().all(|(at, entry)| {
             let before = std::mem::replace(&mut term, entry.term);
             entry.index == next + at as u64 && entry.term >= before
         });
         if !follows {
-            // Committed entries have consecutive indexes, and their terms never decrease.
-            let error = format!("the Raft log is not contiguous at index {}", active.next);
-            self.leave(now_ms);
-            return self.failed(Call::Read, error, now_ms);
+            return Err(CutError::NotContiguous(self.next));
         }
-        let timestamps = self.notes.timestamps(entries, active.time_ms);
+
+        let timestamps = notes.timestamps(entries, self.time_ms);
         if timestamps.clock_went_back {
-            // The clock shows times that this timeline already has. Uploads in flight still belong
-            // to it.
-            if self.puts.is_empty() {
-                self.renew(now_ms);
-            }
-            return;
+            // Uploads in flight still belong to this timeline.
+            return if self.puts.is_empty() { Err(CutError::ClockWentBack) } else { Ok(()) };
         }
+
         let entries = &entries[..timestamps.entries];
-        let last = RaftIndex(active.next.index.0 + entries.len() as u64);
-        let mut writer = Writer::new(self.cluster, active.next);
+        let last = RaftIndex(self.next.index.0 + entries.len() as u64);
+        let writer = self.write(entries, &timestamps.marks, notes);
+        self.next = writer.last();
+        self.time_ms = self.time_ms.max(timestamps.exact_ms());
+        self.revision = self.revision.max(notes.revision_at(last).unwrap_or(0));
+        // After a full segment the next one follows at once.
+        let is_full = writer.bytes() >= cx.settings.segment_bytes;
+        self.cut_ms = if is_full { 0 } else { cx.now_ms };
+
+        let name = names::Segment {
+            first: RaftIndex(last.0 + 1 - writer.entries()),
+            last,
+            term: self.next.term,
+            crc: self.next.crc.unwrap_or_default(),
+            revision: self.revision,
+            time_ms: timestamps.exact_ms(),
+        };
+        self.puts.push(Put { name, bytes: writer.finish(), is_sent: false });
+        Ok(())
+    }
+
+    /// Writes the next entries, with the timestamps and hashes between them.
+    fn write(&self, entries: &[Entry], marks: &[(RaftIndex, Mark)], notes: &mut Notes) -> Writer {
+        let mut writer = Writer::new(self.timeline.cluster, self.next);
         writer.reserve(entries);
-        let mut marks = timestamps.marks.iter().peekable();
-        let mut at = active.next.index;
+
+        let mut marks = marks.iter().peekable();
+        let mut at = self.next.index;
         let mut entries = entries.iter();
         loop {
             while let Some((_, mark)) = marks.next_if(|(index, _)| *index <= at) {
                 writer.mark(*mark);
             }
-            while let Some((_, hash)) = self.hashes.front().filter(|(index, _)| *index <= at) {
-                writer.hash(*hash);
-                self.hashes.pop_front();
+            while let Some(hash) = notes.take_hash(at) {
+                writer.hash(hash);
             }
-            let Some(entry) = entries.next() else { break };
+            let Some(entry) = entries.next() else { return writer };
             writer.entry(entry);
             at = RaftIndex(entry.index);
         }
-        active.next = writer.last();
-        active.time_ms = active.time_ms.max(timestamps.exact_ms());
-        active.revision = active.revision.max(self.notes.revision_at(last).unwrap_or(0));
-        // After a full segment the next one follows at once.
-        let is_full = writer.bytes() >= self.settings.segment_bytes;
-        active.cut_ms = if is_full { 0 } else { now_ms };
-        let name = names::Segment {
-            first: RaftIndex(last.0 + 1 - writer.entries()),
-            last,
-            term: active.next.term,
-            crc: active.next.crc.unwrap_or_default(),
-            revision: active.revision,
-            time_ms: timestamps.exact_ms(),
-        };
-        self.puts.push(Put { name, bytes: writer.finish(), is_sent: false });
     }
 
-    /// Handles a WAL that no longer has the next entry. Unless another member has uploaded it, a
-    /// new timeline starts.
-    pub(super) fn gone(&mut self, now_ms: u64) {
-        let index = self.active.as_ref().map(ActiveTimeline::next).unwrap_or_default();
-        self.purged(index);
-        self.status.last_error = format!("entry {index} is no longer in the WAL");
-        self.leave(now_ms);
-    }
-
-    pub(super) fn put_done(&mut self, segment: names::Segment, pack: Bytes, now_ms: u64) {
+    pub(super) fn put_done(&mut self, cx: &mut Context, segment: names::Segment, pack: Bytes) {
         let Some(at) = self.puts.iter().position(|put| put.name == segment) else { return };
         let put = self.puts.remove(at);
-        self.status.segments += 1;
-        self.status.bytes += put.bytes.len() as u64;
-        self.stored.push_back(Stored { last: segment.last, at_ms: now_ms });
-        self.list_soon();
-        let Some(active) = &mut self.active else { return };
-        active.recent.push((segment, pack));
-        let bytes: usize = active.recent.iter().map(|(_, pack)| pack.len()).sum();
-        if bytes > self.settings.segment_bytes {
-            active.recent.clear();
-        }
-        if !active.had_full_backup
-            && active.read.is_empty()
-            && self.errors.get(Aspect::Read).is_none()
+        cx.counters.segments += 1;
+        cx.counters.bytes += put.bytes.len() as u64;
+        self.stored.push_back(Stored { last: segment.last, at_ms: cx.now_ms });
+        self.confirmations.uploaded(segment, pack, cx.settings.segment_bytes);
+
+        cx.list_soon();
+        if !self.had_full_backup
+            && self.confirmations.read.is_empty()
+            && cx.errors.get(Aspect::Read).is_none()
         {
             // The first full backup waits for this segment to be read back.
-            self.list_at_ms = now_ms;
-        }
-        if is_on(Mutant::LogReleasedUnseen) {
-            self.hold = self.hold.max(segment.last);
-        }
-        if is_on(Mutant::RestorePointUnconfirmed) {
-            self.status.index = self.status.index.max(segment.last);
+            cx.list_now();
         }
     }
 
-    /// Compares a listing with what was uploaded. Missing entries are uploaded again or, if the WAL
-    /// no longer has them, replaced by a full backup.
-    pub(super) fn find_missing(&mut self, began_ms: u64, now_ms: u64, out: &mut Vec<Request>) {
-        self.upkeep.is_marked = self.put_markers(now_ms, out);
-        let Some(timeline) = self.active.as_ref().map(|active| active.timeline) else { return };
+    pub(super) fn put_failed(&mut self, segment: names::Segment) {
+        self.puts.iter_mut().filter(|put| put.name == segment).for_each(|put| put.is_sent = false);
+    }
+
+    /// Compares a listing with what was uploaded, and schedules missing entries to be uploaded
+    /// again. Returns whether some can be replaced only by a full backup.
+    pub(super) fn find_missing(
+        &mut self,
+        cx: &mut Context,
+        began_ms: u64,
+        hold: RaftIndex,
+    ) -> bool {
         let nothing = Contents::default();
-        let contents = self.listing.catalog.timelines.get(&timeline).unwrap_or(&nothing);
-        let end = self.open_end(timeline, contents);
-        let Some(active) = &mut self.active else { return };
-        active.forget_deleted(contents, self.hold);
-        let first = self.state.first;
-        let seen = end.as_ref().map_or(active.start, joint_of);
+        let contents = cx.listing.contents(self.timeline).unwrap_or(&nothing);
+        let end = cx.open_end(self.timeline, contents);
+        self.forget_deleted(contents, hold);
+        let seen = end.as_ref().map_or(self.start, joint_of);
         let full_backup = contents.full_backups.keys().next_back();
         let reached =
-            contents.reach(full_backup.map_or(active.start.index, |full_backup| full_backup.index));
+            contents.reach(full_backup.map_or(self.start.index, |full_backup| full_backup.index));
         let is_full_backup_lost =
-            std::mem::replace(&mut active.had_full_backup, full_backup.is_some())
+            std::mem::replace(&mut self.had_full_backup, full_backup.is_some())
                 && full_backup.is_none();
 
-        let is_due = |stored: &Stored| stored.at_ms + self.settings.late_ms <= began_ms;
+        let is_due = |stored: &Stored| stored.at_ms + cx.settings.late_ms <= began_ms;
         let due = self.stored.iter().filter(|stored| is_due(stored)).map(|it| it.last).max();
-        let due = due.unwrap_or_default().max(active.due);
+        let due = due.unwrap_or_default().max(self.due);
         let is_missing = seen.index < due;
         self.stored.retain(|stored| !is_missing && !is_due(stored) && stored.last > seen.index);
-        active.due = seen.index;
+        self.due = seen.index;
+
         // Once a gap is filled, the segments after it need not be uploaded again.
-        if is_missing || active.next.index < seen.index {
-            active.next = seen;
-            active.cut_ms = 0;
+        if is_missing || self.next.index < seen.index {
+            self.next = seen;
+            self.cut_ms = 0;
             let earlier = contents.segments.keys().filter(|segment| segment.last <= seen.index);
-            active.time_ms = earlier.map(|segment| segment.time_ms).max().unwrap_or(0);
-            active.revision = end.map_or(0, |end| end.revision);
-            active.presumed = active.presumed.min(seen.index);
-            active.recent.clear();
+            self.time_ms = earlier.map(|segment| segment.time_ms).max().unwrap_or(0);
+            self.revision = end.map_or(0, |end| end.revision);
+            self.confirmations.restart_after(seen.index);
         }
-        // Uploads resume after a segment, so they cannot fill a gap that no segment precedes.
-        let is_beyond_repair = reached < first || reached < seen.index;
-        self.wants_full_backup |=
-            reached < due && is_beyond_repair && self.full_backup_at_ms <= now_ms;
+
         let is_corrupt = |(_, corrupt): &(_, names::Segment)| corrupt.last > seen.index;
         if is_full_backup_lost {
-            self.lost("the full backups of the timeline are missing from the storage".to_owned());
-        } else if is_missing && !self.listing.corrupt.keys().any(is_corrupt) {
-            self.lost(format!(
+            cx.counters.note_loss(
+                "the full backups of the timeline are missing from the storage".to_owned(),
+            );
+        } else if is_missing && !cx.listing.corrupt.keys().any(is_corrupt) {
+            cx.counters.note_loss(format!(
                 "the segments after entry {} are missing from the storage",
                 seen.index
             ));
         }
         if !self.stored.is_empty() {
-            self.list_soon();
+            cx.list_soon();
         }
+
+        // Uploads resume after a segment, so they cannot fill a gap that no segment precedes.
+        reached < due && (reached < cx.member.state.first || reached < seen.index)
     }
 }
 

@@ -70,13 +70,15 @@ impl Call {
 pub(super) struct Calls {
     last: u64,
     open: BTreeMap<u64, (Call, u64)>,
+    /// The requests that the caller has not received yet.
+    pub(super) new: Vec<Request>,
 }
 
 impl Calls {
-    pub(super) fn ask(&mut self, call: Call, work: Work, deadline_ms: u64, out: &mut Vec<Request>) {
+    pub(super) fn ask(&mut self, call: Call, work: Work, deadline_ms: u64) {
         self.last += 1;
         self.open.insert(self.last, (call, deadline_ms));
-        out.push(Request { number: self.last, deadline_ms, work });
+        self.new.push(Request { number: self.last, deadline_ms, work });
     }
 
     /// Removes and returns the purpose of a request. Returns `None` if its response is too late.

@@ -1,13 +1,22 @@
-//! Confirms uploads by reading them back, and determines the restore point from what is confirmed.
+//! Confirms uploads by reading them back.
 //!
 //! The segments that were uploaded since the last listing are first combined into one object, from
 //! memory. One read then confirms them all, and replaces any of them that the storage has lost or
 //! corrupted.
 
-use api::ids::RaftIndex;
-use mutants::{Mutant, is_on};
+use std::collections::BTreeSet;
 
-use super::{Aspect, Request, Settings, Shipper, Work, calls::Call, listing::Layers};
+use api::ids::RaftIndex;
+use bytes::Bytes;
+
+use super::{
+    calls::Call,
+    context::Context,
+    event::Work,
+    listing::{Layers, Listing},
+    settings::Settings,
+    status::Aspect,
+};
 use crate::{
     catalog::Contents,
     merge,
@@ -22,174 +31,133 @@ const REREAD_BYTES: u64 = 64 << 20;
 /// The time allowed for each segment of a request, beyond its bytes.
 const SEGMENT_MS: u64 = 200;
 
-impl Shipper {
+/// Which segments of the written timeline are known to be intact.
+#[derive(Debug)]
+pub(super) struct Confirmations {
+    timeline: Timeline,
+    /// Earlier leaders have read the segments up to this entry back.
+    pub(super) presumed: RaftIndex,
+    /// The segments that this member has read back.
+    pub(super) read: BTreeSet<Segment>,
+    /// The segments that were uploaded since the last listing, as they are stored.
+    recent: Vec<(Segment, Bytes)>,
+    combined_ms: Option<u64>,
+}
+
+impl Confirmations {
+    pub(super) fn new(timeline: Timeline) -> Confirmations {
+        Confirmations {
+            timeline,
+            presumed: RaftIndex(0),
+            read: BTreeSet::new(),
+            recent: Vec::new(),
+            combined_ms: None,
+        }
+    }
+
+    /// Keeps an uploaded segment to be combined, unless that takes too much memory.
+    pub(super) fn uploaded(&mut self, segment: Segment, pack: Bytes, bytes_max: usize) {
+        self.recent.push((segment, pack));
+        if self.recent.iter().map(|(_, pack)| pack.len()).sum::<usize>() > bytes_max {
+            self.recent.clear();
+        }
+    }
+
+    /// Notes that the uploads continue after another entry than the last one.
+    pub(super) fn restart_after(&mut self, index: RaftIndex) {
+        self.presumed = self.presumed.min(index);
+        self.recent.clear();
+    }
+
+    /// A segment that was lost may be uploaded again under the same name.
+    pub(super) fn forget_unlisted(&mut self, contents: &Contents) {
+        let mut listed = contents.segments.keys().peekable();
+        self.read.retain(|read| {
+            while listed.next_if(|listed| *listed < read).is_some() {}
+            listed.peek() == Some(&read)
+        });
+    }
+
     /// Combines the recent segments before a listing. Returns whether the listing should wait for
     /// that.
-    pub(super) fn combine(&mut self, now_ms: u64, out: &mut Vec<Request>) -> bool {
-        let Some(active) = self.active.as_mut().filter(|_| self.state.leads) else { return false };
-        if let Some(began_ms) = active.combined_ms.filter(|at_ms| Some(*at_ms) > self.listed_ms) {
+    pub(super) fn combine(&mut self, cx: &mut Context) -> bool {
+        if let Some(began_ms) =
+            self.combined_ms.filter(|at_ms| Some(*at_ms) > cx.schedule.listed_ms)
+        {
             // A slow upload delays the listing only briefly.
-            return self.calls.has(Aspect::MergeNewest)
-                && now_ms < began_ms + self.settings.list_ms / 5;
+            return cx.calls.has(Aspect::MergeNewest)
+                && cx.now_ms < began_ms + cx.settings.list_ms / 5;
         }
-        let mut recent = std::mem::take(&mut active.recent);
+
+        let mut recent = std::mem::take(&mut self.recent);
         recent.sort_by_key(|(segment, _)| *segment);
         let parts: Vec<Segment> = recent.iter().map(|(segment, _)| *segment).collect();
         let is_chain = parts.windows(2).all(|pair| pair[0].last.next() == pair[1].first);
         let Some(into) = merge::name(&parts).filter(|_| is_chain && parts.len() > 1) else {
             return false;
         };
-        if self.is_stopping || self.calls.has(Aspect::MergeNewest) {
+        if cx.member.is_stopping || cx.calls.has(Aspect::MergeNewest) {
             return false;
         }
+
         let mut packs = recent.iter().map(|(_, pack)| &pack[..]);
         let mut bytes = Vec::new();
         if pack::merge(&parts, |_| Ok(packs.next().unwrap_or_default()), &mut bytes).is_err() {
             return false;
         }
-        let name = Object::Segment(active.timeline, into).to_string();
+        let name = Object::Segment(self.timeline, into).to_string();
         let work = Work::Store { name, bytes: bytes.into() };
-        self.calls.ask(Call::MergeNewest(parts), work, now_ms + self.settings.request_ms, out);
-        active.combined_ms = Some(now_ms);
+        cx.ask(Call::MergeNewest(parts), work);
+        self.combined_ms = Some(cx.now_ms);
         true
     }
 
-    /// Returns the entry up to which a new leader assumes that its predecessors have read the
-    /// segments back.
-    pub(super) fn presumed(&self, timeline: Timeline) -> RaftIndex {
-        let outer = self.listing.layers(timeline).outer;
-        let contents = self.listing.catalog.timelines.get(&timeline);
-        let full_backup = contents
-            .and_then(|it| it.full_backups.keys().next_back())
-            .map(|full_backup| full_backup.index);
-        let mut newer_bytes = 0;
-        let mut older = outer.iter().rev().skip_while(|(segment, bytes)| {
-            newer_bytes += bytes;
-            newer_bytes - bytes < REREAD_BYTES && full_backup < Some(segment.last)
-        });
-        older.next().map_or(RaftIndex(0), |(segment, _)| segment.last)
-    }
+    /// Reads the listed segments back. Returns whether none is left that could advance the restore
+    /// point.
+    pub(super) fn read_back(&self, cx: &mut Context, layers: &Layers) -> bool {
+        // The next listing will combine the recent ones.
+        let is_recent = |segment: &Segment| self.recent.iter().any(|(it, _)| it == segment);
+        let unread = layers.outer.iter().filter(|(it, _)| !self.is_confirmed(it) && !is_recent(it));
+        let read_to = self.read.last().map_or(RaftIndex(0), |it| it.last);
+        let (new, old): (Vec<_>, Vec<_>) = unread.partition(|(it, _)| it.last > read_to);
 
-    /// Takes as many segments as one request should read.
-    pub(super) fn batch<'a>(
-        &self,
-        segments: impl Iterator<Item = &'a (Segment, u64)>,
-    ) -> Vec<(Segment, u64)> {
-        let mut bytes = 0;
-        let fits = |(_, size): &&(Segment, u64)| {
-            bytes += size;
-            bytes - size < self.settings.merge.full_bytes
-        };
-        segments.take(READ_COUNT_MAX).take_while(fits).copied().collect()
+        // Older ones have their own requests, so that a large merge does not delay the restore
+        // point.
+        let new = batch(&cx.settings, new.into_iter());
+        let old = batch(&cx.settings, old.into_iter());
+        self.copy(cx, Call::Confirm, &new);
+        self.copy(cx, Call::ReadMerged, &old);
+
+        if !self.recent.is_empty() {
+            cx.list_soon();
+        }
+        if new.is_empty() && !cx.calls.has(Aspect::Read) {
+            cx.errors.clear(Aspect::Read);
+        }
+        new.is_empty()
     }
 
     /// Reads segments back, or merges them if `call` makes a merge.
     pub(super) fn copy(
-        &mut self,
+        &self,
+        cx: &mut Context,
         call: fn(Vec<Segment>) -> Call,
         segments: &[(Segment, u64)],
-        now_ms: u64,
-        out: &mut Vec<Request>,
     ) {
-        let Some(active) = self.active.as_ref().filter(|_| !segments.is_empty()) else { return };
         let chain: Vec<Segment> = segments.iter().map(|(segment, _)| *segment).collect();
         let call = call(chain.clone());
-        if self.calls.has(call.aspect()) || !self.errors.may_try(call.aspect(), now_ms) {
+        if segments.is_empty() || !cx.may_start(call.aspect()) {
             return;
         }
+
         let into = merge::name(&chain).filter(|_| matches!(call, Call::MergeStored(_)));
         let time_ms = segments.iter().map(|(_, bytes)| SEGMENT_MS + Settings::transfer_ms(*bytes));
-        let deadline_ms = now_ms + self.settings.request_ms + time_ms.sum::<u64>();
-        self.calls.ask(
-            call,
-            Work::Copy { timeline: active.timeline, chain, into },
-            deadline_ms,
-            out,
-        );
+        let deadline_ms = cx.now_ms + cx.settings.request_ms + time_ms.sum::<u64>();
+        cx.calls.ask(call, Work::Copy { timeline: self.timeline, chain, into }, deadline_ms);
     }
 
-    pub(super) fn read_back(
-        &mut self,
-        segments: Vec<Segment>,
-        now_ms: u64,
-        out: &mut Vec<Request>,
-    ) {
-        if let Some(active) = &mut self.active {
-            active.read.extend(segments);
-        }
-        self.settle(now_ms, out);
-    }
-
-    /// Records a corrupt segment, and schedules its entries to be uploaded again.
-    pub(super) fn found_corrupt(&mut self, segment: Segment, why: String, now_ms: u64) {
-        let Some(active) = &mut self.active else { return };
-        if !self.listing.found_corrupt(active.timeline, segment, &why) {
-            return;
-        }
-        active.due = active.due.max(segment.last);
-        self.upkeep.covered.clear();
-        self.upkeep.condemned.insert((active.timeline, segment));
-        self.upkeep.merge_at_ms = now_ms + self.settings.pause_ms.1;
-        self.list_at_ms = now_ms;
-        self.status.failures += 1;
-        self.lost(why);
-        self.determine_point(false);
-    }
-
-    /// Returns the reason if the segment that directly follows the restore point is corrupt.
-    pub(super) fn blocking_corruption(&self) -> Option<&str> {
-        let next = self.status.index.next();
-        let mut corrupt = self.listing.corrupt.iter();
-        let blocks = corrupt.find(|((timeline, segment), _)| {
-            Some(*timeline) == self.status.timeline
-                && (segment.first..=segment.last).contains(&next)
-        });
-        blocks.map(|(_, why)| &why[..])
-    }
-
-    /// Starts the work that follows from a listing, or from segments that were read back since.
-    pub(super) fn settle(&mut self, now_ms: u64, out: &mut Vec<Request>) {
-        let Some(active) = &self.active else { return };
-        let layers = self.listing.layers(active.timeline);
-        let contents = self.listing.catalog.timelines.get(&active.timeline);
-        // The next listing will combine the recent ones.
-        let is_recent = |segment: &Segment| active.recent.iter().any(|(it, _)| it == segment);
-        let unread = layers.outer.iter().filter(|(it, _)| !self.is_confirmed(it) && !is_recent(it));
-        let read_to = active.read.last().map_or(RaftIndex(0), |it| it.last);
-        let (new, old): (Vec<_>, Vec<_>) = unread.partition(|(it, _)| it.last > read_to);
-        // Older ones have their own requests, so that a large merge does not delay the restore
-        // point.
-        let new = self.batch(new.into_iter());
-        let old = self.batch(old.into_iter());
-        let has_full_backup = contents.is_some_and(|contents| !contents.full_backups.is_empty());
-        let has_recent = !active.recent.is_empty();
-
-        self.copy(Call::Confirm, &new, now_ms, out);
-        self.copy(Call::ReadMerged, &old, now_ms, out);
-        if has_recent {
-            self.list_soon();
-        }
-        // Without a confirmed segment, other members could not join the timeline, and a full backup
-        // would probably fail when it is read back.
-        if let Some(end) = self.determine_point(new.is_empty()) {
-            // The next leader must find the entry that the timeline ends with in its WAL.
-            if has_full_backup {
-                let is_eager = is_on(Mutant::LogReleasedUnseen);
-                self.hold = if is_eager { self.hold.max(end) } else { end };
-                self.notes.forget_before(end);
-            }
-            self.take_full_backup(now_ms, out);
-        }
-        if new.is_empty() && !self.calls.has(Aspect::Read) {
-            self.errors.clear(Aspect::Read);
-        }
-        self.start_upkeep(&layers, now_ms, out);
-    }
-
-    pub(super) fn is_confirmed(&self, segment: &Segment) -> bool {
-        self.active
-            .as_ref()
-            .is_none_or(|active| segment.last <= active.presumed || active.read.contains(segment))
+    fn is_confirmed(&self, segment: &Segment) -> bool {
+        segment.last <= self.presumed || self.read.contains(segment)
     }
 
     pub(super) fn confirmed_prefix<'a>(&self, layers: &'a Layers) -> &'a [(Segment, u64)] {
@@ -197,62 +165,41 @@ impl Shipper {
         &layers.outer[..count]
     }
 
-    /// Determines the restore point; `is_current` if nothing in the last listing remains to be
-    /// read. Returns the first entry in the WAL at which the confirmed segments of the written
-    /// timeline end.
-    pub(super) fn determine_point(&mut self, is_current: bool) -> Option<RaftIndex> {
-        let catalog = &self.listing.catalog;
-        let written = self.active.as_ref().and_then(|active| {
-            let listed = catalog.timelines.get(&active.timeline)?;
-            let segments = listed.segments.iter().filter(|(it, _)| self.is_confirmed(it));
-            let segments = segments.map(|(segment, bytes)| (*segment, *bytes)).collect();
-            Some(Contents {
-                full_backups: listed.full_backups.clone(),
-                segments,
-                ..Contents::default()
-            })
-        });
-        // Until a new timeline has a full backup, a restore uses the previous one.
-        let lineage = self.status.timeline.map(|own| catalog.lineage(own)).unwrap_or_default();
-        let is_own = |timeline: &&Timeline| {
-            self.identity.own.contains(timeline) && !self.identity.is_foreign(timeline)
-        };
-        let listed = lineage
-            .iter()
-            .rev()
-            .filter(is_own)
-            .filter_map(|it| Some((*it, catalog.timelines.get(it)?)));
-        // Only a leader reads segments back. Other members, including a former leader, rely on the
-        // listing.
-        let active = self.active.as_ref().filter(|_| self.state.leads);
-        let current = active.map(|active| active.timeline).zip(written.as_ref());
-        let newest = current.into_iter().chain(listed).find(|(_, it)| !it.full_backups.is_empty());
-        let timeline = newest.map(|(timeline, _)| timeline);
-        let point = newest.and_then(|(_, contents)| {
-            let full_backup = contents.full_backups.keys().next_back()?;
-            let (chain, _) = contents.chain(full_backup.index, |_| false);
-            let start =
-                (full_backup.index, full_backup.revision, full_backup.time_ms, full_backup.time_ms);
-            Some(chain.iter().fold(start, |(_, revision, time_ms, taken_ms), (next, _)| {
-                (next.last, revision.max(next.revision), time_ms.max(next.time_ms), taken_ms)
-            }))
-        });
-        let own: Vec<Timeline> = lineage.iter().filter(is_own).copied().collect();
-        let spans = catalog.spans_of(&own);
-        let status = &mut self.status;
-        (status.index, status.revision, status.time_ms, status.full_backup_time_ms) =
-            point.unwrap_or_default();
-        // Segments beyond the restore point have not been read back yet.
-        let end_ms = status.time_ms;
-        let periods =
-            spans.iter().map(|it| (it.plan.full_backup.time_ms, it.plan.end_ms().min(end_ms)));
-        status.periods = periods.filter(|(from_ms, to_ms)| from_ms <= to_ms).collect();
-        self.commits.forget_through(status.index.min(self.hold));
-        if is_current {
-            self.point_listed_ms = self.listed_ms.unwrap_or(0);
-        }
-        self.note_verifications(timeline);
-        self.note_restore_point(timeline);
-        self.open_end(self.active.as_ref()?.timeline, &written?).map(|end| end.last)
+    /// Returns the listed full backups and confirmed segments.
+    pub(super) fn contents(&self, listing: &Listing) -> Option<Contents> {
+        let listed = listing.contents(self.timeline)?;
+        let segments = listed.segments.iter().filter(|(it, _)| self.is_confirmed(it));
+        let segments = segments.map(|(segment, bytes)| (*segment, *bytes)).collect();
+        Some(Contents {
+            full_backups: listed.full_backups.clone(),
+            segments,
+            ..Contents::default()
+        })
     }
+}
+
+/// Returns the entry up to which a new leader assumes that its predecessors have read the
+/// segments back.
+pub(super) fn presumed(listing: &Listing, timeline: Timeline) -> RaftIndex {
+    let outer = listing.layers(timeline).outer;
+    let full_backup = listing.newest_full_backup(timeline).map(|it| it.index);
+    let mut newer_bytes = 0;
+    let mut older = outer.iter().rev().skip_while(|(segment, bytes)| {
+        newer_bytes += bytes;
+        newer_bytes - bytes < REREAD_BYTES && full_backup < Some(segment.last)
+    });
+    older.next().map_or(RaftIndex(0), |(segment, _)| segment.last)
+}
+
+/// Takes as many segments as one request should read.
+pub(super) fn batch<'a>(
+    settings: &Settings,
+    segments: impl Iterator<Item = &'a (Segment, u64)>,
+) -> Vec<(Segment, u64)> {
+    let mut bytes = 0;
+    let fits = |(_, size): &&(Segment, u64)| {
+        bytes += size;
+        bytes - size < settings.merge.full_bytes
+    };
+    segments.take(READ_COUNT_MAX).take_while(fits).copied().collect()
 }

@@ -2,52 +2,68 @@
 
 use api::ids::RaftIndex;
 
-use super::{Aspect, Request, Settings, Shipper, Work, calls::Call};
+use super::{calls::Call, context::Context, event::Work, settings::Settings, status::Aspect};
+use crate::{catalog::Contents, names::Timeline};
 
-impl Shipper {
+#[derive(Debug, Default)]
+pub(super) struct FullBackups {
+    /// A full backup was requested, or is needed because something is missing.
+    pub(super) is_wanted: bool,
+    /// Until this time, the last full backup may not be listed yet.
+    listed_by_ms: u64,
+}
+
+impl FullBackups {
+    /// Notes a gap that only a full backup can close, unless the last one may have done so.
+    pub(super) fn note_gap(&mut self, now_ms: u64) {
+        self.is_wanted |= self.listed_by_ms <= now_ms;
+    }
+
+    pub(super) fn note_new_timeline(&mut self) {
+        self.listed_by_ms = 0;
+    }
+
     /// Takes a full backup if one was requested, if there is none, if the last one is old or far
     /// behind, or if a corrupt segment follows it.
-    pub(super) fn take_full_backup(&mut self, now_ms: u64, out: &mut Vec<Request>) {
-        let Some(active) = &self.active else { return };
-        let Some(contents) = self.listing.catalog.timelines.get(&active.timeline) else { return };
-        let settings = &self.settings;
-        // A full backup from a clock that was ahead must not postpone all later ones.
-        let is_recent =
-            |time_ms: u64| time_ms.abs_diff(self.time_ms()) < settings.full_backup_every_ms;
-        let is_needed =
-            contents.full_backups.last_key_value().is_none_or(|(full_backup, bytes)| {
-                let (chain, _) = contents.chain(full_backup.index, |_| false);
-                let after = chain.iter().filter(|(segment, _)| full_backup.index < segment.first);
-                after.map(|(_, bytes)| bytes).sum::<u64>()
-                    > settings.full_backup_after_bytes.max(*bytes)
-                    || !contents
-                        .full_backups
-                        .keys()
-                        .any(|full_backup| is_recent(full_backup.time_ms))
-            }) || self.blocking_corruption().is_some();
-        if !(self.wants_full_backup || is_needed && self.full_backup_at_ms <= now_ms)
-            || !self.state.leads
-            || self.is_stopping
-            || self.calls.has(Aspect::FullBackup)
+    pub(super) fn take(&mut self, cx: &mut Context, timeline: Timeline, has_corruption: bool) {
+        let Some(contents) = cx.listing.contents(timeline) else { return };
+        let is_needed = has_corruption || is_due(cx, contents);
+        if !(self.is_wanted || is_needed && self.listed_by_ms <= cx.now_ms)
+            || !cx.member.state.leads
+            || cx.member.is_stopping
+            || cx.calls.has(Aspect::FullBackup)
         {
             return;
         }
-        if !self.errors.may_try(Aspect::FullBackup, now_ms) {
-            return self.list_soon();
+        if !cx.errors.may_try(Aspect::FullBackup, cx.now_ms) {
+            return cx.list_soon();
         }
-        self.wants_full_backup = false;
-        let work =
-            Work::FullBackup { timeline: active.timeline, clock_ahead_ms: self.clocks.ahead_ms() };
+
+        self.is_wanted = false;
+        let work = Work::FullBackup { timeline, clock_ahead_ms: cx.member.clocks.ahead_ms() };
         let limit_ms =
-            settings.full_backup_limit_ms + Settings::transfer_ms(self.state.backend_bytes);
-        self.calls.ask(Call::FullBackup, work, now_ms + limit_ms, out);
+            cx.settings.full_backup_limit_ms + Settings::transfer_ms(cx.member.state.backend_bytes);
+        cx.calls.ask(Call::FullBackup, work, cx.now_ms + limit_ms);
     }
 
-    pub(super) fn full_backup_done(&mut self, now_ms: u64) {
-        self.status.full_backups += 1;
-        self.wants_full_backup = false;
-        self.full_backup_at_ms = now_ms + self.settings.late_ms;
-        self.upkeep.changed = Some(RaftIndex(0));
-        self.list_at_ms = now_ms;
+    pub(super) fn done(&mut self, cx: &mut Context) {
+        cx.counters.full_backups += 1;
+        self.is_wanted = false;
+        self.listed_by_ms = cx.now_ms + cx.settings.late_ms;
+        cx.schedule.include(RaftIndex(0));
+        cx.list_now();
     }
+}
+
+fn is_due(cx: &Context, contents: &Contents) -> bool {
+    let Some((newest, bytes)) = contents.full_backups.last_key_value() else { return true };
+    let (chain, _) = contents.chain(newest.index, |_| false);
+    let after = chain.iter().filter(|(segment, _)| newest.index < segment.first);
+    let bytes_after: u64 = after.map(|(_, bytes)| bytes).sum();
+
+    // A full backup from a clock that was ahead must not postpone all later ones.
+    let mut ages_ms =
+        contents.full_backups.keys().map(|it| it.time_ms.abs_diff(cx.member.time_ms()));
+    bytes_after > cx.settings.full_backup_after_bytes.max(*bytes)
+        || ages_ms.all(|age_ms| age_ms >= cx.settings.full_backup_every_ms)
 }

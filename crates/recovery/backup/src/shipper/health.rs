@@ -1,4 +1,4 @@
-//! The error state of each kind of operation, the findings of the safeguards, and the age of
+//! The error state of each kind of operation, the counts of results, and the age of
 //! entries that cannot be restored yet.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -6,10 +6,6 @@ use std::collections::{BTreeMap, VecDeque};
 use api::ids::RaftIndex;
 
 use super::status::{Aspect, Problem};
-use crate::{
-    lineage::{Fact, Marker},
-    names::Timeline,
-};
 
 /// Single requests fail at every provider. An operation is reported after this many consecutive
 /// failures, or when it has not succeeded for `PATIENCE_MS` after the first.
@@ -88,35 +84,28 @@ impl Errors {
     }
 }
 
-/// The findings of the safeguards, and the operator's decisions about them.
+/// The fields of [`super::Status`] that count results since the process started.
 #[derive(Debug, Default)]
-pub(super) struct Safeguards {
-    /// When this member found the backup gone, until a marker records that or the backup is back.
-    pub(super) vanished_ms: Option<u64>,
-    /// The time of the last vanishing that an operator has acknowledged to this member.
-    pub(super) acknowledged_ms: Option<u64>,
-    /// When the last test restore failed, unless a later one has succeeded.
-    pub(super) failed_ms: Option<u64>,
-    /// The encrypted timeline that this member, which has no key, would have to continue.
-    pub(super) encrypted: Option<Timeline>,
-    pub(super) allows_unencrypted: bool,
-    pub(super) location_risk: Option<String>,
-    /// Whether there is a restore point, and the monotonic time since which that has been so.
-    pub(super) has_point: bool,
-    pub(super) steady_since_ms: u64,
-    /// The number of conflicts and of problems that the safeguards had found after the last event.
-    pub(super) problems: usize,
-    /// The last listing showed entries that this member could not compare, because it does not have
-    /// them yet.
-    pub(super) is_behind: bool,
+pub(super) struct Counters {
+    pub(super) segments: u64,
+    pub(super) bytes: u64,
+    pub(super) full_backups: u64,
+    pub(super) merged: u64,
+    pub(super) deleted: u64,
+    pub(super) refused: u64,
+    pub(super) timelines: u64,
+    pub(super) failures: u64,
+    pub(super) lost: u64,
+    pub(super) last_error: String,
+    pub(super) last_loss: String,
 }
 
-impl Safeguards {
-    /// The markers that the leader adds to the timeline that it writes.
-    pub(super) fn markers(&self, timeline: Timeline) -> impl Iterator<Item = Marker> {
-        let facts =
-            [self.vanished_ms.map(Fact::Vanished), self.acknowledged_ms.map(Fact::Acknowledged)];
-        facts.into_iter().flatten().map(move |fact| Marker { timeline, fact })
+impl Counters {
+    /// Counts objects that the storage had accepted and that are now missing or corrupt.
+    pub(super) fn note_loss(&mut self, what: String) {
+        self.lost += 1;
+        self.last_error.clone_from(&what);
+        self.last_loss = what;
     }
 }
 

@@ -6,7 +6,7 @@
 
 use bytes::Bytes;
 
-use super::{Request, Shipper, Work, calls::Call};
+use super::{active::ActiveTimeline, calls::Call, context::Context, event::Work};
 use crate::names::{Idle, Object};
 
 /// The first marker follows the last write after this many segment intervals.
@@ -16,21 +16,26 @@ const INTERVAL_MAX_MS: u64 = 60_000;
 /// With more markers than this, deletes are being refused, and there is only one marker per hour.
 const LISTED_MAX: usize = 100;
 
-/// The markers of the current period without writes.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Idling {
-    confirmed: Idle,
-    /// The time of the first confirmation.
-    since_ms: u64,
-    sent_ms: Option<u64>,
+#[derive(Debug, Default)]
+pub(super) struct IdleMarkers {
+    idling: Option<Idling>,
     /// The last marker that the storage has accepted.
     stored: Option<Object>,
 }
 
-impl Shipper {
+/// The markers of the current period without writes.
+#[derive(Clone, Copy, Debug)]
+struct Idling {
+    confirmed: Idle,
+    /// The time of the first confirmation.
+    since_ms: u64,
+    sent_ms: Option<u64>,
+}
+
+impl IdleMarkers {
     /// Notes that a quorum has confirmed the end of the Raft log.
-    pub(super) fn confirmed_idle(&mut self, confirmed: Idle) {
-        if self.clocks.ahead_ms() != 0 {
+    pub(super) fn confirm(&mut self, cx: &Context, confirmed: Idle) {
+        if cx.member.has_wrong_clock() {
             return;
         }
         match &mut self.idling {
@@ -42,53 +47,53 @@ impl Shipper {
             }
             other => {
                 let since_ms = confirmed.time_ms;
-                let stored = other.and_then(|of| of.stored);
-                *other = Some(Idling { confirmed, since_ms, sent_ms: None, stored });
+                *other = Some(Idling { confirmed, since_ms, sent_ms: None });
             }
         }
     }
 
     /// Uploads a marker if one is due and the backup has all entries before it.
-    pub(super) fn mark_idle(&mut self, now_ms: u64, out: &mut Vec<Request>) {
-        let shipped = self.shipped();
-        let is_busy = self.is_marking_idle();
-        let (Some(active), Some(idling)) = (&self.active, &mut self.idling) else { return };
-        let Some(contents) = self.listing.catalog.timelines.get(&active.timeline) else { return };
+    pub(super) fn upload(&mut self, cx: &mut Context, active: &ActiveTimeline) {
+        let Some(idling) = &mut self.idling else { return };
+        let Some(contents) = cx.listing.catalog.timelines.get(&active.timeline) else { return };
         let Idle { index, time_ms } = idling.confirmed;
         let covered_ms = idling.sent_ms.unwrap_or(idling.since_ms);
         let interval_ms = match contents.idle.len() {
             0..=LISTED_MAX => (covered_ms - idling.since_ms)
-                .max(FIRST_INTERVALS * self.settings.cut_ms)
-                .min(INTERVAL_MAX_MS.max(self.settings.cut_ms)),
+                .max(FIRST_INTERVALS * cx.settings.cut_ms)
+                .min(INTERVAL_MAX_MS.max(cx.settings.cut_ms)),
             _ => 60 * INTERVAL_MAX_MS,
         };
-        let is_last = (self.is_stopping || self.drain.is_some()) && idling.sent_ms != Some(time_ms);
-        if is_busy || shipped != Some(index) || !(is_last || covered_ms + interval_ms <= time_ms) {
+        let is_last = cx.member.is_finishing() && idling.sent_ms != Some(time_ms);
+        if IdleMarkers::is_uploading(cx)
+            || active.shipped() != index
+            || !(is_last || covered_ms + interval_ms <= time_ms)
+        {
             return;
         }
+
         idling.sent_ms = Some(time_ms);
         let marker = Object::Idle(active.timeline, idling.confirmed);
         let work = Work::Store { name: marker.to_string(), bytes: Bytes::new() };
-        self.calls.ask(Call::Idle(Some(marker)), work, now_ms + self.settings.request_ms, out);
+        cx.ask(Call::Idle(Some(marker)), work);
     }
 
-    pub(super) fn is_marking_idle(&self) -> bool {
-        self.calls.any(|call| matches!(call, Call::Idle(Some(_))))
+    pub(super) fn is_uploading(cx: &Context) -> bool {
+        cx.calls.any(|call| matches!(call, Call::Idle(Some(_))))
     }
 
     /// Deletes the markers that an accepted one replaces.
-    pub(super) fn marked_idle(&mut self, marker: Object, now_ms: u64, out: &mut Vec<Request>) {
+    pub(super) fn uploaded(&mut self, cx: &mut Context, marker: Object) {
         let timeline = marker.timeline();
-        let previous = self.idling.as_mut().and_then(|idling| idling.stored.replace(marker));
-        let contents = self.listing.catalog.timelines.get(&timeline);
+        let previous = self.stored.replace(marker);
+        let contents = cx.listing.catalog.timelines.get(&timeline);
         let listed = contents.into_iter().flat_map(|contents| &contents.idle).take(LISTED_MAX);
         let mut older: Vec<Object> = listed.map(|idle| Object::Idle(timeline, *idle)).collect();
         older.extend(previous.filter(|of| of.timeline() == timeline && !older.contains(of)));
         let names: Vec<String> =
             older.iter().filter(|of| **of < marker).map(Object::to_string).collect();
         if !names.is_empty() {
-            let deadline_ms = now_ms + self.settings.request_ms;
-            self.calls.ask(Call::Idle(None), Work::Delete { names }, deadline_ms, out);
+            cx.ask(Call::Idle(None), Work::Delete { names });
         }
     }
 }

@@ -6,8 +6,8 @@ use std::{
 };
 
 use crate::{
-    catalog::Catalog,
-    names::{Object, Segment, Timeline},
+    catalog::{Catalog, Contents},
+    names::{FullBackup, Object, Segment, Timeline},
 };
 
 /// The objects as last listed. A listing replaces the names after its starting point.
@@ -27,6 +27,14 @@ impl Listing {
         self.catalog = self.unfiltered();
         let Listing { catalog, corrupt, .. } = self;
         corrupt.retain(|(timeline, segment), _| take(catalog, *timeline, segment));
+    }
+
+    pub(super) fn contents(&self, timeline: Timeline) -> Option<&Contents> {
+        self.catalog.timelines.get(&timeline)
+    }
+
+    pub(super) fn newest_full_backup(&self, timeline: Timeline) -> Option<FullBackup> {
+        self.contents(timeline)?.full_backups.keys().next_back().copied()
     }
 
     /// The listed objects, including corrupt segments.

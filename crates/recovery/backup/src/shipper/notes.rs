@@ -12,8 +12,9 @@ use api::{
     ids::{RaftIndex, Term},
     raftpb::Entry,
 };
+use mvcc::HashKv;
 
-use super::LogState;
+use super::event::LogState;
 use crate::{
     appends::Append,
     segment::{CLOCK_STEP_MS, Mark, TOLERANCE_MS},
@@ -23,6 +24,8 @@ use crate::{
 /// load, stamps are merged, and remain within the tolerance for half an hour.
 const STAMPS_MAX: usize = 250_000;
 const SAMPLES_MAX: usize = 36_000;
+/// The most hashes that wait for their entry to be shipped.
+const HASHES_MAX: usize = 16;
 /// The error that an exact timestamp may have.
 const ERROR_MS: u64 = TOLERANCE_MS / 2;
 
@@ -42,6 +45,8 @@ pub(super) struct Notes {
     was_clock_wrong: bool,
     /// The revision after an entry, oldest first.
     revisions: VecDeque<(RaftIndex, i64)>,
+    /// Hashes of the key space, each with the entry that it follows in a segment.
+    hashes: VecDeque<(RaftIndex, HashKv)>,
 }
 
 /// Consecutive entries of one term that were appended at or after `since_ms`, and before
@@ -86,6 +91,18 @@ impl Notes {
         self.unchecked.extend(appends);
     }
 
+    pub(super) fn hashed(&mut self, index: RaftIndex, hash: HashKv) {
+        self.hashes.push_back((index, hash));
+        if self.hashes.len() > HASHES_MAX {
+            self.hashes.pop_front();
+        }
+    }
+
+    /// Removes the oldest hash if it may follow the entry `at`.
+    pub(super) fn take_hash(&mut self, at: RaftIndex) -> Option<HashKv> {
+        self.hashes.pop_front_if(|(index, _)| *index <= at).map(|(_, hash)| hash)
+    }
+
     /// Sets whether the wall clock is known to be wrong. Entries get no timestamps while it is.
     pub(super) fn distrust_clock(&mut self, is_wrong: bool) {
         self.is_clock_wrong = is_wrong;
@@ -101,6 +118,7 @@ impl Notes {
         if state.leads {
             self.led.insert(state.term);
         }
+
         // A time far outside the two samples around it comes from a brief clock jump between them.
         let previous_ms = self.time_ms.replace(state.time_ms).unwrap_or(0);
         let plausible = previous_ms.min(state.time_ms).saturating_sub(CLOCK_STEP_MS)
@@ -113,6 +131,11 @@ impl Notes {
                 self.add(Stamp { first, last, term, since_ms: time_ms, until_ms: time_ms + 1 }, 1);
             }
         }
+        self.coarsen();
+    }
+
+    /// Merges neighbouring stamps if there are too many.
+    fn coarsen(&mut self) {
         let mut width_ms = 1;
         if self.stamps.len() > STAMPS_MAX {
             while self.stamps.len() > STAMPS_MAX * 3 / 4 && width_ms < u64::from(u32::MAX) {
@@ -163,6 +186,7 @@ impl Notes {
                 result.entries += 1;
                 continue;
             };
+
             let is_own = self.led.contains(&stamp.term);
             if stamp.until_ms + CLOCK_STEP_MS < floor_ms {
                 if is_own && stamp.term == self.term {
@@ -173,11 +197,13 @@ impl Notes {
                 result.entries += 1;
                 continue;
             }
+
             if is_own {
                 let exact = floor_ms <= stamp.since_ms + ERROR_MS;
                 floor_ms = floor_ms.max(stamp.since_ms);
                 result.add(RaftIndex(entry.index.saturating_sub(1)), floor_ms, exact);
             }
+
             let remaining = (entries.len() - result.entries) as u64;
             let count = remaining.min(stamp.last.0 - entry.index + 1);
             let last = RaftIndex(entry.index + count - 1);

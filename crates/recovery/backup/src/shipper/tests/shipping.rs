@@ -318,7 +318,10 @@ fn an_outage_of_an_hour_leaves_no_gap() {
     }
     let status = bench.shipper.status();
     assert_eq!((bench.first, status.entries_behind, status.behind_ms / 1000), (5, 3600, 3599));
-    assert!(bench.shipper.puts.len() <= 2, "segments wait in the log, not in memory");
+    assert!(
+        bench.shipper.active.as_ref().unwrap().puts.len() <= 2,
+        "segments wait in the log, not in memory"
+    );
     bench.refuses = |_| false;
     bench.run(60_000);
     let status = bench.shipper.status();

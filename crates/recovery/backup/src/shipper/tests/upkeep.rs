@@ -21,7 +21,7 @@ fn a_large_merge_does_not_delay_the_restore_point() {
     let mut bench = Bench::new(eager());
     bench.stalls = |work| matches!(work, Work::Copy { into: Some(_), .. });
     bench.load(2 * MINUTE_MS);
-    assert!(bench.shipper.calls.has(Aspect::MergeStored));
+    assert!(bench.shipper.cx.calls.has(Aspect::MergeStored));
     assert!(bench.shipper.status().index.0 >= 220);
 }
 
@@ -31,7 +31,8 @@ fn listings_stay_short_while_deletions_are_denied() {
     bench.refuses = |work| matches!(work, Work::Delete { .. });
     bench.load(5 * MINUTE_MS);
     let timeline = bench.shipper.status().timeline.unwrap();
-    let listed = bench.bucket.range(bench.shipper.list_from(timeline)..).count();
+    let Context { schedule, listing, settings, .. } = &mut bench.shipper.cx;
+    let listed = bench.bucket.range(schedule.list_from(timeline, listing, settings)..).count();
     assert!(bench.bucket.len() > 600 && listed < 170, "{listed} of {}", bench.bucket.len());
     assert_eq!(bench.problems(), ["delete"]);
     assert!(bench.shipper.status().index.0 >= 580);
@@ -130,10 +131,10 @@ fn a_corrupt_merge_that_cannot_be_deleted_does_not_block_later_ones() {
     bench.refuses = |work| matches!(work, Work::Delete { .. });
     bench.lies = |work| matches!(work, Work::Copy { .. });
     bench.load(90_000);
-    assert_eq!(bench.shipper.listing.corrupt.len(), 1);
+    assert_eq!(bench.shipper.cx.listing.corrupt.len(), 1);
     bench.lies = |_| false;
     bench.load(5 * MINUTE_MS);
-    let outer = bench.shipper.listing.layers(bench.shipper.status().timeline.unwrap()).outer;
+    let outer = bench.shipper.cx.listing.layers(bench.shipper.status().timeline.unwrap()).outer;
     let merged = outer.iter().filter(|(it, _)| it.last.0 - it.first.0 >= 100);
     assert!(merged.count() >= 3, "{outer:?}");
 }
@@ -144,7 +145,7 @@ fn a_late_deletion_of_a_corrupt_merge_loses_nothing_after_the_merge_was_repeated
     bench.lies = |work| matches!(work, Work::Copy { .. });
     bench.stalls = |work| matches!(work, Work::Delete { .. });
     bench.load(90_000);
-    let (timeline, corrupt) = *bench.shipper.listing.corrupt.keys().next().unwrap();
+    let (timeline, corrupt) = *bench.shipper.cx.listing.corrupt.keys().next().unwrap();
     let name = Object::Segment(timeline, corrupt).to_string();
     let corrupt_bytes = bench.bucket[&name].clone();
     bench.lies = |_| false;
@@ -163,7 +164,7 @@ fn a_corrupt_merge_of_an_earlier_leader_is_deleted() {
     old.send(Event::TakeFullBackup { accept: false });
     old.load(15_000);
     let timeline = old.shipper.status().timeline.unwrap();
-    let outer = old.shipper.listing.layers(timeline).outer;
+    let outer = old.shipper.cx.listing.layers(timeline).outer;
     let merged = crate::merge::name(&[outer[1].0, outer[2].0]).unwrap();
     let name = Object::Segment(timeline, merged).to_string();
     let mut new = old.another(Settings::default());

@@ -1,0 +1,125 @@
+//! Compares the last entry of a listed segment with the member's Raft log.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use api::{ids::RaftIndex, raftpb::Entry};
+use mutants::{Mutant, is_on};
+
+use super::{active::joint_of, calls::Call, context::Context, event::Work, identity::Identity};
+use crate::{
+    names::{Segment, Timeline},
+    segment::Joint,
+};
+
+/// The state of the Raft log is certain to be newer than a listing after this time.
+const STALE_MS: u64 = 300;
+
+#[derive(Debug, Default)]
+pub(super) struct Comparisons {
+    /// The listing that is being compared, one entry at a time.
+    pub(super) review: Option<Review>,
+    /// The segments of that listing whose last entries have matched.
+    matched: BTreeSet<(Timeline, Segment)>,
+    /// For timelines that are ahead of the Raft log: their last entry, and since when (in
+    /// `led_ms`).
+    pub(super) doubts: BTreeMap<Timeline, (RaftIndex, u64)>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Review {
+    pub(super) began_ms: u64,
+    pub(super) is_complete: bool,
+}
+
+/// How the last entry of a segment compares with the Raft log.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Verdict {
+    Same,
+    Foreign,
+    /// The WAL no longer has the entry.
+    Purged,
+    /// The Raft log does not have the entry yet.
+    Later,
+    Reading,
+}
+
+impl Comparisons {
+    pub(super) fn begin(&mut self, review: Review) {
+        self.review = Some(review);
+        self.matched.clear();
+    }
+
+    /// `has_joined` is whether this member has matched any timeline since it started.
+    pub(super) fn compare(
+        &mut self,
+        cx: &mut Context,
+        identity: &mut Identity,
+        timeline: Timeline,
+        end: Segment,
+        has_joined: bool,
+    ) -> Verdict {
+        let state = cx.member.state;
+        if identity.is_foreign(&timeline) {
+            return Verdict::Foreign;
+        }
+
+        if self.matched.contains(&(timeline, end)) {
+            return Verdict::Same;
+        }
+
+        if end.last < state.first {
+            // A follower of an idle cluster may have received everything as a snapshot.
+            let is_current = !cx.member.writes()
+                && (end.last, end.term) == (state.committed, state.term)
+                && end.revision <= state.revision
+                && cx.listing.catalog.tips() == [timeline];
+            return if is_current { Verdict::Same } else { Verdict::Purged };
+        }
+
+        if end.last <= state.readable {
+            // Finding an entry means scanning a WAL file. A follower writes nothing, so it relies
+            // on its leader for a timeline that it has compared before.
+            let is_known = has_joined && identity.timeline == Some(timeline);
+            if !cx.member.writes() && is_known && end.term == state.term {
+                return Verdict::Same;
+            }
+            let work = Work::Read { from: end.last, to: end.last, bytes_max: 1 };
+            cx.ask(Call::Compare { timeline, end }, work);
+            return Verdict::Reading;
+        }
+
+        if end.last <= state.committed || !state.leads {
+            return Verdict::Later;
+        }
+
+        // A leader has every committed entry of its own and earlier terms. Others can only come
+        // from a newer leader, and then this one is about to step down.
+        let is_impossible =
+            end.term < state.term || end.term == state.term && end.last > state.last;
+        let doubt = self.doubts.entry(timeline).or_default();
+        if doubt.0 <= state.committed {
+            *doubt = (end.last, cx.member.led_ms);
+        }
+        if cx.member.led_ms - doubt.1 < if is_impossible { STALE_MS } else { cx.settings.doubt_ms }
+        {
+            return Verdict::Later;
+        }
+        identity.foreign.insert(timeline);
+        Verdict::Foreign
+    }
+
+    /// Compares the end of a segment with the Raft log's entry at that index.
+    pub(super) fn compared(
+        &mut self,
+        identity: &mut Identity,
+        timeline: Timeline,
+        end: Segment,
+        entry: &Entry,
+    ) {
+        if !Joint::of(entry).fits(&joint_of(&end)) && !is_on(Mutant::HistoryJoinedUnproven) {
+            identity.foreign.insert(timeline);
+        } else {
+            self.matched.insert((timeline, end));
+        }
+    }
+}

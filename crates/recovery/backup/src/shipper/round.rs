@@ -1,0 +1,155 @@
+//! A round of the shipper: it lists the backup, and passes the listing from one job to the next.
+
+use api::ids::RaftIndex;
+use mutants::{Mutant, is_on};
+
+use super::{Aspect, Shipper, Work, calls::Call, compare::Review};
+
+impl Shipper {
+    /// Requests a listing if one is due.
+    pub(super) fn list(&mut self) {
+        let is_audit = self.cx.schedule.audit_at_ms <= self.cx.now_ms;
+        let has_news = self.cx.member.writes()
+            || self.cx.member.state.committed > self.point.index.min(self.hold)
+            || self.cx.errors.get(Aspect::List).is_some()
+            || self.is_suspect();
+        if self.cx.schedule.list_at_ms > self.cx.now_ms
+            || !(has_news || is_audit)
+            || !self.cx.errors.may_try(Aspect::List, self.cx.now_ms)
+            || self.comparisons.review.is_some()
+            || self.cx.calls.any(|call| matches!(call, Call::List { .. } | Call::Begin { .. }))
+        {
+            return;
+        }
+        if let Some(active) = &mut self.active
+            && self.cx.member.state.leads
+            && active.confirmations.combine(&mut self.cx)
+        {
+            return;
+        }
+
+        let is_placed = self.active.as_ref().map_or(!self.cx.member.writes(), |active| {
+            self.cx.listing.newest_full_backup(active.timeline).is_some()
+        });
+        // Newer timelines have later names, so a listing that starts at this cluster's shows them
+        // too.
+        let own = self.identity.timeline.filter(|_| is_placed && !is_audit);
+        if own.is_some() && self.safeguards.failed_ms.is_some() {
+            // The marker of a successful verification is stored with its full backup.
+            self.cx.schedule.include(RaftIndex(0));
+        }
+        let after =
+            own.map(|own| self.cx.schedule.list_from(own, &self.cx.listing, &self.cx.settings));
+        let after = after.unwrap_or_default();
+
+        let limit_ms = if own.is_some() {
+            self.cx.settings.request_ms
+        } else {
+            self.cx.settings.full_backup_limit_ms
+        };
+        let work = Work::List { after: after.clone() };
+        self.cx.calls.ask(
+            Call::List { began_ms: self.cx.now_ms, after },
+            work,
+            self.cx.now_ms + limit_ms,
+        );
+        self.cx.schedule.list_at_ms = self.cx.now_ms + self.point.steadiness.follow_ms(&self.cx);
+    }
+
+    pub(super) fn listed(&mut self, after: &str, objects: Vec<(String, u64)>, began_ms: u64) {
+        let gaps = |shipper: &Shipper| {
+            let own = shipper.identity.timeline.filter(|own| after > own.prefix().as_str())?;
+            Some(shipper.cx.listing.contents(own)?.ends().len())
+        };
+        let before = gaps(self);
+        self.cx.listing.update(after, objects);
+        if gaps(self) > before {
+            // The missing entries may have been merged into an object before the listed part.
+            self.cx.schedule.audit_at_ms = self.cx.now_ms;
+            self.cx.list_now();
+            return;
+        }
+
+        if after.is_empty() {
+            self.cx.schedule.audit_at_ms = self.cx.now_ms + self.cx.settings.audit_ms;
+            self.upkeep.is_audited = true;
+        }
+        self.safeguards.find_vanished(&mut self.cx, self.active.is_some());
+        self.cx.schedule.listed_ms = Some(began_ms);
+        self.comparisons.begin(Review { began_ms, is_complete: after.is_empty() });
+    }
+
+    /// Uploads the markers that the listing lacks, and returns whether it had all.
+    pub(super) fn put_markers(&mut self) -> bool {
+        let Some(active) = &mut self.active else { return false };
+        active.markers.add(self.safeguards.facts());
+        active.markers.upload(&mut self.cx, &self.identity.addresses)
+    }
+
+    /// Replaces the markers and entries that a listing should have shown.
+    pub(super) fn find_missing(&mut self, began_ms: u64) {
+        self.upkeep.is_marked = self.put_markers();
+        let Some(active) = &mut self.active else { return };
+        if active.find_missing(&mut self.cx, began_ms, self.hold) {
+            self.full_backups.note_gap(self.cx.now_ms);
+        }
+    }
+
+    /// Starts the work that follows from a listing, or from segments that were read back since.
+    pub(super) fn settle(&mut self) {
+        let Some(active) = &self.active else { return };
+        let timeline = active.timeline;
+        let layers = self.cx.listing.layers(timeline);
+        let is_current = active.confirmations.read_back(&mut self.cx, &layers);
+
+        // Without a confirmed segment, other members could not join the timeline, and a full backup
+        // would probably fail when it is read back.
+        if let Some(end) = self.determine_point(is_current) {
+            // The next leader must find the entry that the timeline ends with in its WAL.
+            if self.cx.listing.newest_full_backup(timeline).is_some() {
+                let is_eager = is_on(Mutant::LogReleasedUnseen);
+                self.hold = if is_eager { self.hold.max(end) } else { end };
+                self.notes.forget_before(end);
+            }
+            let has_corruption = self.point.blocking_corruption(&self.cx, Some(timeline)).is_some();
+            self.full_backups.take(&mut self.cx, timeline, has_corruption);
+        }
+
+        let hold = self.hold();
+        if let Some(active) = &self.active {
+            self.upkeep.start(&mut self.cx, active, &layers, &self.identity.addresses, hold);
+        }
+    }
+
+    /// Determines the restore point; `is_current` if nothing in the last listing remains to be
+    /// read. Returns the first entry in the WAL at which the confirmed segments of the written
+    /// timeline end.
+    pub(super) fn determine_point(&mut self, is_current: bool) -> Option<RaftIndex> {
+        let Shipper { cx, point, safeguards, .. } = self;
+        let active = self.active.as_ref();
+        let contents = active.and_then(|active| active.confirmations.contents(&cx.listing));
+        let confirmed = active.map(|active| active.timeline).zip(contents.as_ref());
+
+        // Only a leader reads segments back. Other members, including a former leader, rely on the
+        // listing.
+        let leads = cx.member.state.leads;
+        let own = self.identity.own_lineage(&cx.listing.catalog);
+        point.determine(cx, &own, confirmed.filter(|_| leads));
+        point.commits.forget_through(point.index.min(self.hold));
+        if is_current {
+            point.current_ms = cx.schedule.listed_ms.unwrap_or(0);
+        }
+
+        // After a failed test restore, the leader takes a full backup, which depends on no stored
+        // object.
+        let failed_ms = safeguards.find_failed_restore(cx, point.timeline);
+        self.full_backups.is_wanted |= leads && failed_ms > Some(point.full_backup_time_ms);
+        if let Some(timeline) = point.timeline {
+            let is_marked = active.is_none_or(|active| active.markers.are_in(&cx.listing.catalog));
+            safeguards.note_backed_up(timeline, is_marked);
+        }
+
+        let (timeline, contents) = confirmed?;
+        cx.open_end(timeline, contents).map(|end| end.last)
+    }
+}
