@@ -56,9 +56,18 @@ impl Identity {
         written: Option<Timeline>,
     ) {
         self.elsewhere = self.timeline.map(|own| catalog.found_elsewhere(own)).unwrap_or_default();
-        let others = catalog.tips().into_iter().filter(|tip| writes && Some(*tip) != written);
+        if !writes {
+            return;
+        }
+
+        // The original may have begun another timeline since the one that its copy remembers.
+        let others = catalog.tips().into_iter().chain(self.timeline);
+        let apart = others.filter(|it| {
+            Some(*it) != written && self.addresses.has_marked(*it, catalog) == Some(false)
+        });
+        let with_past = apart.flat_map(|it| catalog.ancestry(it));
         self.elsewhere
-            .extend(others.filter(|tip| self.addresses.has_marked(*tip, catalog) == Some(false)));
+            .extend(with_past.filter(|it| self.addresses.has_marked(*it, catalog) != Some(true)));
     }
 
     /// Makes a timeline that matches the Raft log the current one.

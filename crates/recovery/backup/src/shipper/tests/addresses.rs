@@ -55,3 +55,16 @@ fn a_recovered_copy_does_not_supersede_its_original() {
         assert_eq!(recovered.catalog().heads().len(), heads);
     }
 }
+
+#[test]
+fn a_copy_does_not_supersede_an_earlier_timeline_of_its_original() {
+    let mut original = run_at(Bench::new(quick()), &["a"]);
+    let remembered = original.shipper.status().timeline;
+    original.send(Event::TakeFullBackup { accept: true });
+    original.load(5000);
+
+    let shipper = Shipper::new(quick(), CLUSTER).with_past(remembered, Vec::new());
+    let copy = run_at(Bench { shipper, ..original.another(quick()) }, &["copy"]);
+    let own = copy.shipper.status().timeline.unwrap();
+    assert_eq!((copy.catalog().lineage(own), copy.problems()), ([own].into(), vec!["conflict"]));
+}
