@@ -3,7 +3,8 @@
 use api::ids::RaftIndex;
 use mutants::{Mutant, is_on};
 
-use super::{Aspect, Shipper, Work, calls::Call, compare::Review};
+use super::{Aspect, Shipper, Work, calls::Call, compare::Review, confirm};
+use crate::{catalog::Catalog, names::FullBackup};
 
 impl Shipper {
     /// Requests a listing if one is due.
@@ -62,7 +63,15 @@ impl Shipper {
             Some(shipper.cx.listing.contents(own)?.ends().len())
         };
         let before = gaps(self);
+        let full_backup = self.written_full_backup();
         self.cx.listing.update(after, objects);
+        if self.written_full_backup() < full_backup
+            && let Some(active) = &mut self.active
+        {
+            // A restore now needs earlier segments, which no leader may have read back.
+            let presumed = &mut active.confirmations.presumed;
+            *presumed = confirm::presumed(&self.cx.listing, active.timeline).min(*presumed);
+        }
         if gaps(self) > before {
             // The missing entries may have been merged into an object before the listed part.
             self.cx.schedule.audit_at_ms = self.cx.now_ms;
@@ -77,6 +86,25 @@ impl Shipper {
         self.safeguards.find_vanished(&mut self.cx, self.active.is_some());
         self.cx.schedule.listed_ms = Some(began_ms);
         self.comparisons.begin(Review { began_ms, is_complete: after.is_empty() });
+
+        // A review can be inconclusive or interrupted, so a loss does not wait for it.
+        if !self.has_point_in(&self.cx.listing.catalog) || self.written_full_backup() < full_backup
+        {
+            self.determine_point(false);
+        }
+    }
+
+    fn written_full_backup(&self) -> Option<FullBackup> {
+        self.cx.listing.newest_full_backup(self.active.as_ref()?.timeline)
+    }
+
+    /// Whether the objects in a catalog lead to the restore point.
+    fn has_point_in(&self, catalog: &Catalog) -> bool {
+        let reach = self.identity.own_lineage(catalog).iter().rev().find_map(|timeline| {
+            let contents = catalog.timelines.get(timeline)?;
+            Some(contents.reach(contents.full_backups.keys().next_back()?.index))
+        });
+        self.point.index <= reach.unwrap_or_default()
     }
 
     /// Uploads the markers that the listing lacks, and returns whether it had all.

@@ -155,3 +155,33 @@ fn a_leader_that_is_deposed_before_it_has_read_the_segments_reports_the_listed_p
     next.run(100);
     assert_eq!(next.shipper.status().index.0, listed);
 }
+
+#[test]
+fn a_leader_withdraws_a_lost_restore_point_although_it_cannot_compare_the_listing() {
+    let mut bench = Bench::new(quick());
+    bench.load(5000);
+    // A successor, of which this leader does not know yet, has uploaded later entries.
+    let mut successor = bench.another(quick());
+    successor.load(1000);
+    bench.bucket = successor.bucket;
+    bench.bucket.retain(|name, _| !name.contains("/base/"));
+    bench.run(2000);
+    assert_eq!(bench.problems(), ["unrestorable"]);
+}
+
+#[test]
+fn the_segments_before_a_lost_full_backup_are_read_back() {
+    let mut first = Bench::new(quick());
+    first.load(5000);
+    first.run(5000);
+    let older = first.bucket.clone();
+    first.send(Event::TakeFullBackup { accept: false });
+    first.run(5000);
+
+    let mut bench = first.another(quick());
+    bench.run(5000);
+    let read = bench.traffic.downloaded;
+    bench.bucket.retain(|name, _| !name.contains("/base/") || older.contains_key(name));
+    bench.run(5000);
+    assert!(bench.traffic.downloaded > read);
+}
