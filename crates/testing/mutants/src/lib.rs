@@ -186,6 +186,8 @@ mutants! {
         "the parts of a merged segment are deleted before it is listed and read back";
     RestorePointUnconfirmed = "restore-point-unconfirmed", "oxetcd", "backup::shipper", Restorable, Common,
         "the reported restore point advances when an upload is acknowledged, before it is read back";
+    LostPointReported = "lost-point-reported", "oxetcd", "backup::shipper", Restorable, Rare,
+        "a member keeps its restore point, and stays healthy, after an object that leads there was lost";
     AnyTimelineSuperseded = "any-timeline-superseded", "oxetcd", "backup::shipper", LastCopy, Rare,
         "a new timeline supersedes every older one with the same cluster ID, even after an empty restart";
     CloneContinuesBackup = "clone-continues-backup", "oxetcd", "backup::succession", ClonedBackup, Common,

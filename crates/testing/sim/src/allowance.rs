@@ -99,4 +99,61 @@ allowances! {
     // Life cycle: healing, recovery and automatic membership.
 
     // Backup and restore.
+    UnlistedLoss: Restorable =
+        "A restore point may need a lost object until the member receives a listing that would \
+         have had it.";
+    UnreadCorruption: Restorable =
+        "A restore point may need a corrupt segment, unless the member reports that it is \
+         shipping, and so reads segments back.";
+    RereadSegments: Restorable =
+        "For one lag limit after it begins to ship, a healthy leader may report an old restore \
+         point if a restore reaches a recent one.";
+    LagAfterLoss: Restorable =
+        "For one lag limit after a restore point falls back, it may be old if only lost or \
+         corrupt objects separate it from a recent one.";
+    EntryInSnapshot: WalRetained =
+        "A WAL may lack the entries that its member received as a snapshot.";
+    EntryBeyondWalLimit: WalRetained =
+        "A WAL may lack the entries that it had while it was larger than its limit.";
+    EntryOfLostSegment: WalRetained =
+        "A WAL may lack entries that were stored in an object that was then lost or corrupted, \
+         and the expired ones before them.";
+    ComparedEntry: WalRetained =
+        "A WAL may lack an entry that is only compared, if another cluster has uploaded that \
+         index or the backup continues after it.";
+    CorruptWalUnread: WalRetained =
+        "A read for the backup may fail at a member whose disk was corrupted.";
+    VanishedTimeline: BackupLiveness =
+        "The report of a vanished backup may remain if the key marker of an own timeline was \
+         lost, because only an operator clears it.";
+    UnprovableTimeline: BackupLiveness =
+        "A conflict with an own timeline may remain if the leader's WAL lacks its last entry, or \
+         if the voters changed and it has none of their addresses.";
+    BeforeFirstFullBackup: Restore =
+        "A target may be refused as too early if it precedes every full backup.";
+    ExpiredGap: Restore =
+        "A target may be in a gap before a full backup that is older than the retention period.";
+    LostRange: Restore =
+        "A target may be refused if an object between the nearest restore points was lost or \
+         corrupted.";
+    UnshippedRange: Restore =
+        "A target may be in a gap whose first entries a leader had received as a snapshot, or had \
+         purged at its WAL limit.";
+    BetweenTimelines: Restore =
+        "A target may be in the gap between the end of one timeline and the first full backup of \
+         the next.";
+    AfterLastWrite: Restore =
+        "A time may be refused as too late if the offered point has every committed entry.";
+    InheritedEntries: Restore =
+        "A time may lack timestamps if an entry between the nearest restore points was uploaded \
+         by another leader than its own.";
+    WrongClock: Restore =
+        "A time may be refused if a clock was wrong between the nearest restore points, or if it \
+         is not preceded by a full backup from after the last misdated object.";
+    ConcurrentTimelines: Restore =
+        "A time may be refused as ambiguous if two timelines had begun by then, or as unreliable \
+         if two overlap.";
+    BackdatedStart: Restore =
+        "A restored time may have another state if the clock was a year behind at the first full \
+         backup, which nothing contradicts.";
 }

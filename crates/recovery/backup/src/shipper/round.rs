@@ -153,6 +153,8 @@ impl Shipper {
     /// read. Returns the first entry in the WAL at which the confirmed segments of the written
     /// timeline end.
     pub(super) fn determine_point(&mut self, is_current: bool) -> Option<RaftIndex> {
+        let keeps_point =
+            is_on(Mutant::LostPointReported) && !self.has_point_in(&self.cx.listing.unfiltered());
         let Shipper { cx, point, safeguards, .. } = self;
         let active = self.active.as_ref();
         let contents = active.and_then(|active| active.confirmations.contents(&cx.listing));
@@ -162,7 +164,9 @@ impl Shipper {
         // listing.
         let leads = cx.member.state.leads;
         let own = self.identity.own_lineage(&cx.listing.catalog);
-        point.determine(cx, &own, confirmed.filter(|_| leads));
+        if !keeps_point {
+            point.determine(cx, &own, confirmed.filter(|_| leads));
+        }
         point.commits.forget_through(point.index.min(self.hold));
         if is_current {
             point.current_ms = cx.schedule.listed_ms.unwrap_or(0);

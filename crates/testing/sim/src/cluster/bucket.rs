@@ -6,8 +6,8 @@ use std::{
     io,
 };
 
+use api::ids::RaftIndex;
 use backup::{
-    lineage::{Fact, Marker},
     names::{self, Segment, Timeline, Verification},
     pack::{self, PackError},
     shipper::{Response, Work},
@@ -80,15 +80,38 @@ struct Object {
     listed_us: u64,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Harm {
+    Lost,
+    Corrupted,
+    /// A member deleted it, and a lost or corrupted object had the same entries.
+    Replaced,
+}
+
+/// An object that a restore can no longer use because of a fault.
+#[derive(Debug)]
+pub(super) struct Damage {
+    pub(super) name: String,
+    pub(super) harm: Harm,
+}
+
+/// Returns the timeline of a segment or a full backup, and the first and last entry that it holds.
+pub(super) fn entries_of(name: &str) -> Option<(Timeline, RaftIndex, RaftIndex)> {
+    match names::Object::parse(name)? {
+        names::Object::Segment(timeline, it) => Some((timeline, it.first, it.last)),
+        names::Object::Snapshot(timeline, it) | names::Object::Info(timeline, it) => {
+            Some((timeline, RaftIndex(0), it.index))
+        }
+        names::Object::Verification(..) | names::Object::Idle(..) => None,
+    }
+}
+
 #[derive(Default)]
 pub(super) struct Bucket {
     objects: BTreeMap<String, Object>,
-    /// Whether any stored object has been lost.
-    pub(super) has_lost: bool,
-    /// The timelines whose key marker it has lost.
-    lost_keys: BTreeSet<Timeline>,
-    /// Whether any segment has been corrupted. `corrupt` has those that still exist.
-    pub(super) has_corrupted: bool,
+    /// Everything that faults have done to stored objects, in order.
+    pub(super) damage: Vec<Damage>,
+    /// The corrupt segments that still exist.
     corrupt: BTreeSet<String>,
     pub(super) denied: Option<Denied>,
 }
@@ -116,7 +139,6 @@ impl Bucket {
         for name in std::mem::take(&mut self.corrupt) {
             self.objects.remove(&name);
         }
-        self.has_lost |= self.has_corrupted;
     }
 
     /// Loses a random object. Returns `false` if there is none.
@@ -125,17 +147,23 @@ impl Bucket {
         let Some(name) = self.objects.keys().nth(at).cloned() else { return false };
         self.objects.remove(&name);
         self.corrupt.remove(&name);
-        self.has_lost = true;
-        if let Some(Marker { timeline, fact: Fact::Key(_) }) = Marker::parse(&name) {
-            self.lost_keys.insert(timeline);
-        }
+        self.damage.push(Damage { name, harm: Harm::Lost });
         true
     }
 
-    /// Whether two timelines have lost their key markers. Nothing distinguishes such timelines from
-    /// those of a release without markers, whose relation is inferred from their revisions.
-    pub(super) fn resembles_earlier_release(&self) -> bool {
-        self.lost_keys.len() > 1
+    /// The names of the objects that were lost or corrupted.
+    pub(super) fn damaged(&self) -> impl Iterator<Item = &str> {
+        self.damage.iter().filter(|it| it.harm != Harm::Replaced).map(|it| &it.name[..])
+    }
+
+    fn delete(&mut self, name: String) {
+        self.corrupt.remove(&name);
+        let deleted = self.objects.remove(&name).and_then(|_| entries_of(&name));
+        let Some((timeline, first, last)) = deleted else { return };
+        let covers = |(of, from, to)| timeline <= of && from <= first && last <= to;
+        if self.damaged().filter_map(entries_of).any(covers) {
+            self.damage.push(Damage { name, harm: Harm::Replaced });
+        }
     }
 
     fn merged(&self, history: Timeline, chain: &[Segment]) -> Result<Bytes, PackError> {
@@ -189,7 +217,7 @@ impl Bucket {
                 if FaultRates::occurs(rng, fault_rates.corrupts, faulty) && name.contains("/log/") {
                     bytes.truncate(bytes.len() - 1);
                     bucket.corrupt.insert(name.clone());
-                    bucket.has_corrupted = true;
+                    bucket.damage.push(Damage { name: name.clone(), harm: Harm::Corrupted });
                 }
                 bucket.objects.insert(name, Object { bytes, listed_us });
             })
@@ -243,10 +271,7 @@ impl Bucket {
                 return Response::Stored(pack);
             }
             Work::Delete { names } => {
-                for name in names {
-                    self.objects.remove(&name);
-                    self.corrupt.remove(&name);
-                }
+                names.into_iter().for_each(|name| self.delete(name));
                 return Response::Deleted { refused: 0 };
             }
             Work::Read { .. } | Work::FullBackup { .. } => {

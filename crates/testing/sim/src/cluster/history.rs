@@ -209,15 +209,6 @@ impl History {
         Ok(())
     }
 
-    /// Whether the leader changed between two entries.
-    pub(super) fn changes_leader(&self, from: u64, to: u64) -> bool {
-        let term = |index: u64| {
-            let at = (index as usize).clamp(1, self.log.len().max(1)) - 1;
-            self.log.get(at).map(|committed| committed.entry.term)
-        };
-        term(from) != term(to)
-    }
-
     /// Returns the bounds for the index of a state at `at_us`: the last write that was acknowledged
     /// by then, and the last entry before any write that was requested later.
     pub(super) fn moment(&self, positions: &BTreeMap<usize, u64>, at_us: u64) -> (u64, u64) {

@@ -1,34 +1,33 @@
 //! Continuous backup in a simulated cluster: every member runs a shipper, and all share a bucket
-//! that fails. `backup/promises.rs` checks the shippers throughout the run, and `restore.rs` checks
-//! at the end what can be restored.
+//! that fails. `backup/claims.rs`, `backup/reads.rs` and `backup/promises.rs` check the shippers
+//! throughout the run, and `restore.rs` checks at the end what can be restored.
 //!
 //! The backup has its own random generator, so runs without a backup do not depend on it.
 
+mod claims;
 mod clones;
 mod faults;
 mod installations;
 mod promises;
+mod reads;
+mod refusals;
 mod series;
 mod twin;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ::backup::{
     names::{FullBackup, Object, Timeline},
     shipper::{Event as ShipperEvent, LogState, Response, Settings, Shipper, Status, Work},
     succession::Installation,
 };
-use api::{
-    ids::{MemberId, RaftIndex},
-    raftpb::Entry,
-};
+use api::ids::{MemberId, RaftIndex};
 use backend::schema;
 use bytes::Bytes;
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use vfs::Fs;
-use wal::{Followed, Follower};
 
-use self::{promises::Promises, twin::Twin};
+use self::{claims::Claims, promises::Promises, reads::Reads, twin::Twin};
 use super::{Event, Task, World, member_of};
 use crate::{
     cluster::{
@@ -37,7 +36,7 @@ use crate::{
         disk::image_with_v2,
         member::{Live, view, wal_dir},
     },
-    verdict::{Check, Failure, fail},
+    verdict::Failure,
 };
 
 pub(in crate::cluster) use self::faults::Incident;
@@ -55,18 +54,16 @@ pub(super) struct Backup {
     pub(super) bucket: Bucket,
     pub(super) settings: Settings,
     pub(super) shippers: BTreeMap<u64, Shipper>,
-    /// Whether a gap is excused because no leader still had the entries.
-    pub(super) may_have_gap: bool,
-    /// Whether any member's clock has jumped. `wrong_clock` is the member whose clock is currently
-    /// wrong, with its offset.
-    pub(super) clock_jumped: bool,
+    claims: BTreeMap<u64, Claims>,
+    reads: Reads,
+    /// The entries that were in flight at a member while its clock was wrong.
+    misdated: BTreeSet<u64>,
+    /// The member whose clock is currently wrong, with its offset.
     wrong_clock: Option<(u64, i64)>,
     /// Whether the bucket reports its time, which a directory does not.
     has_clock: bool,
     /// The timeline that each member has recorded in its data directory.
     recorded: BTreeMap<u64, Timeline>,
-    /// The last entry that any shipper has read.
-    last_entry: Entry,
     twin: Option<Twin>,
     promises: Promises,
 }
@@ -118,7 +115,7 @@ impl Backup {
         if rng.random_bool(0.4) {
             let mut earlier_life = Twin::draw(&settings, &mut rng);
             earlier_life.run_earlier_life(&mut bucket, &mut rng);
-            promises.rivals.extend(earlier_life.timelines);
+            promises.note_rival(&earlier_life);
         }
         Some(Backup {
             twin: rng.random_bool(0.25).then(|| Twin::draw(&settings, &mut rng)),
@@ -128,11 +125,11 @@ impl Backup {
             bucket,
             settings,
             shippers: BTreeMap::new(),
-            may_have_gap: false,
-            clock_jumped: false,
+            claims: BTreeMap::new(),
+            reads: Reads::default(),
+            misdated: BTreeSet::new(),
             wrong_clock: None,
             recorded: BTreeMap::new(),
-            last_entry: Entry::default(),
             promises,
         })
     }
@@ -140,11 +137,12 @@ impl Backup {
 
 impl World {
     pub(super) fn begin_shipping(&mut self, member: u64) {
+        let life = self.slots[&member].life;
         let Some(backup) = &mut self.backup else { return };
         let recorded = backup.recorded.get(&member).copied();
         let shipper =
             Shipper::new(backup.settings.clone(), CLUSTER).with_past(recorded, Vec::new());
-        backup.promises.members.remove(&member);
+        backup.claims.insert(member, Claims::new(life));
         let hold = shipper.hold();
         backup.shippers.insert(member, shipper);
         if let Some(live) = &mut self.slot(member).live {
@@ -163,6 +161,17 @@ impl World {
         let advertised = member_of(member, false).peer_urls;
         let addresses =
             Installation::of_member(MemberId(member), &advertised, &live.shared().membership());
+
+        if let Some(backup) = &mut self.backup {
+            let is_over_limit = state.log_bytes > backup.settings.log_bytes_max;
+            backup.reads.note_tick(member, &state, is_over_limit, live.workers.env.disk.replaced);
+            if state.leads {
+                backup.promises.note_voters(&addresses, &backup.bucket);
+            }
+            if time_ms != EPOCH_MS + self.now_us / 1000 {
+                backup.misdated.extend(state.applied.0..=state.last.0 + 1);
+            }
+        }
 
         // The hash of a corrupt backend would be wrong.
         if !self.slots[&member].is_corrupt
@@ -192,6 +201,11 @@ impl World {
         let life = self.slots[&member].life;
         let Some(backup) = &mut self.backup else { return Ok(()) };
         let Some(shipper) = backup.shippers.get_mut(&member) else { return Ok(()) };
+        let claims = backup.claims.entry(member).or_default();
+        if let ShipperEvent::Done { number, response: Response::Listing(_) } = &event {
+            claims.listing_received(*number, now_ms, &backup.bucket);
+        }
+
         let mut requests = Vec::new();
         if backup.has_clock && matches!(event, ShipperEvent::Done { .. }) {
             shipper.handle(
@@ -202,9 +216,8 @@ impl World {
         }
         shipper.handle(event, now_ms, &mut requests);
         let hold = shipper.hold();
-        if hold.is_none() {
-            backup.may_have_gap = true;
-        }
+        requests.iter().for_each(|request| claims.note_request(request));
+
         let Some(live) = &mut self.slot(member).live else { return Ok(()) };
         live.workers.wal.hold_from(hold);
         for request in requests {
@@ -256,7 +269,11 @@ impl World {
     pub(super) fn bucket(&mut self, member: u64, life: u64, number: u64, request: BucketRequest) {
         let now_us = self.now_us;
         let faulty = self.faulty;
-        let Some(Backup { rng, fault_rates, bucket, .. }) = &mut self.backup else { return };
+        let Some(Backup { rng, fault_rates, bucket, claims, .. }) = &mut self.backup else {
+            return;
+        };
+        claims.entry(member).or_default().note_served(life, number, bucket);
+
         let may_read = !faulty || bucket.denied != Some(Denied::Reads);
         let mut ask = |work| bucket.respond(work, fault_rates, now_us, faulty, rng);
         let response = match request {
@@ -283,59 +300,6 @@ impl World {
         if let Some(response) = response {
             let task = Task::Shipped { number, response: Box::new(response) };
             self.after(delay, Event::Task { member, life, task });
-        }
-    }
-
-    /// Reads committed entries from a member's WAL. An entry may be missing only if it is in the
-    /// backup.
-    fn read_log(
-        &mut self,
-        member: u64,
-        (from, to): (RaftIndex, RaftIndex),
-        bytes_max: usize,
-    ) -> Result<Response, Failure> {
-        let Some(live) = &self.slots[&member].live else { return Ok(Response::Gone) };
-        let applied = live.workers.apply.at().min(live.workers.env.durable);
-        let replaced = live.workers.env.disk.replaced;
-        let fs = std::sync::Arc::new(live.workers.env.disk.fs.clone());
-        let mut follower = Follower::new(fs, &wal_dir(), from);
-        let is_corrupt = self.slots[&member].is_corrupt;
-        let Some(backup) = &mut self.backup else { return Ok(Response::Gone) };
-        match follower.read(applied, to, bytes_max) {
-            Ok(Followed::Entries(entries)) => {
-                if let Some(last) = entries.last().filter(|it| it.index > backup.last_entry.index) {
-                    backup.last_entry = last.clone();
-                }
-                Ok(Response::Entries(entries))
-            }
-            Ok(Followed::Gone) => {
-                let never_had = from.0 <= replaced;
-                if never_had || is_corrupt {
-                    backup.may_have_gap = true;
-                }
-                // A comparison may ask for a purged entry if it ends another cluster's timeline, or
-                // a segment that arrived late and that others cover.
-                let is_comparison = from == to
-                    && (!backup.promises.rivals.is_empty() || backup.continues_after(from));
-                if backup.may_have_gap
-                    || backup.bucket.has_lost
-                    || backup.bucket.has_corrupted
-                    || is_comparison
-                {
-                    return Ok(Response::Gone);
-                }
-                fail(
-                    Check::WalRetained,
-                    format!(
-                        "the log of member {member} let go of entry {from}, which no backup has"
-                    ),
-                )
-            }
-            Err(error) if is_corrupt => Ok(Response::Failed(error.to_string())),
-            Err(error) => fail(
-                Check::Storage,
-                format!("the log of member {member} cannot be followed: {error}"),
-            ),
         }
     }
 

@@ -14,7 +14,7 @@ use ::backup::{
     catalog::Catalog,
     names::{Idle, Object, Timeline},
     pack::Parts,
-    plan::{Nearest, Plan, PlanError, Reason, Selection, Target},
+    plan::{Plan, PlanError, Selection, Target},
     replay::{self, Progress, Replay, ReplayError, Rules},
     segment::{Segment, TOLERANCE_MS},
     shipper::{Doing, Event as ShipperEvent, LogState},
@@ -35,10 +35,12 @@ use super::{
     backup::{Backup, EPOCH_MS},
 };
 use crate::{
+    allowance::Allowance,
     cluster::{
         CLUSTER,
         member::{view, wal_dir},
     },
+    tally::{excuse, ran},
     verdict::{Check, Failure, fail},
 };
 
@@ -88,6 +90,7 @@ impl World {
                 .as_ref()
                 .is_some_and(|status| matches!(status.doing, Doing::Shipping | Doing::Overflowing));
             if ships && end.is_some_and(|end| end.0 == self.history.committed()) {
+                ran(Check::BackupLiveness);
                 return Ok(());
             }
             if self.now_us > deadline {
@@ -142,9 +145,15 @@ impl World {
                     }
                 };
                 let checked = match target {
-                    // Nothing contradicts a clock that was behind from the first full backup on.
-                    Target::Time(_) if own.spans()[0].first().time_ms < EPOCH_MS => Ok(()),
-                    Target::Time(_) => self.check_time(&backup, &own, positions, at_ms, &progress),
+                    Target::Time(_) => {
+                        match self.check_time(&backup, &own, positions, at_ms, &progress) {
+                            Err(_) if own.spans()[0].first().time_ms < EPOCH_MS => {
+                                excuse(Allowance::BackdatedStart);
+                                Ok(())
+                            }
+                            checked => checked,
+                        }
+                    }
                     _ if progress.revision != revision => Err(failed("it is another revision")),
                     _ => Ok(()),
                 };
@@ -165,7 +174,11 @@ impl World {
             let (last, _) = env.durable;
             // The first entries only list the members.
             let has_run = last.0 > self.swarm.members;
-            if has_run && repair::readers::unused::has_no_writes(&env.disk.fs, &wal_dir()) {
+            if !has_run {
+                continue;
+            }
+            ran(Check::MemberKept);
+            if repair::readers::unused::has_no_writes(&env.disk.fs, &wal_dir()) {
                 let what = format!("a restore would remove the WAL of member {id}");
                 return fail(Check::MemberKept, format!("{what}, which ends at {last}"));
             }
@@ -183,7 +196,8 @@ impl World {
         timeline: Timeline,
     ) -> Result<(), Failure> {
         let restored = match backup.restore(catalog, &selection)? {
-            Err(PlanError::Ambiguous { .. }) => {
+            // `check_backup_health` has accounted for every other head.
+            Err(PlanError::Ambiguous { .. }) if catalog.heads().len() > 1 => {
                 self.count("restores that ask for a timeline");
                 backup.restore(catalog, &Selection { timeline: Some(timeline), ..selection })?
             }
@@ -243,34 +257,14 @@ impl World {
         error: &PlanError,
     ) -> Result<(), Failure> {
         self.count("restores that are refused");
-        let keep_ms = backup.settings.keep.moments_ms;
-        let has_expired = match selection.target {
-            Target::Time(time_ms) => time_ms + keep_ms < selection.now_ms,
-            _ => EPOCH_MS + keep_ms < selection.now_ms,
-        };
-        let has_loss = backup.may_have_gap || backup.bucket.has_lost;
-        let has_several = catalog.timelines.len() > 1;
-        let (reason, nearest) = match error {
-            PlanError::Unreachable { reason, nearest, .. } => (*reason, **nearest),
-            PlanError::Ambiguous { .. } if has_several => return Ok(()),
-            _ => return Err(failed(error)),
-        };
-        let Nearest { before, after } = nearest;
-        let end = self.history.committed();
-        let first = before.map_or(0, |point| point.index.0) + 1;
-        let is_justified = match reason {
-            _ if backup.clock_jumped && matches!(selection.target, Target::Time(_)) => true,
-            Reason::TooEarly => true,
-            Reason::Gap => has_loss || has_expired || has_several,
-            Reason::TooLate => matches!(selection.target, Target::Time(_)),
-            Reason::NoTimestamps => has_loss || self.history.changes_leader(first, end),
-            Reason::ClockJumped => has_several,
-            Reason::Future => false,
-        };
-        if !is_justified {
+        let end = RaftIndex(self.history.committed());
+        let Some(allowance) = backup.explain_refusal(catalog, error, end, self.now_us) else {
             return fail(Check::Restore, format!("a restore was refused without cause: {error}"));
-        }
-        for point in before.into_iter().chain(after) {
+        };
+        excuse(allowance);
+
+        let PlanError::Unreachable { nearest, .. } = error else { return Ok(()) };
+        for point in nearest.before.into_iter().chain(nearest.after) {
             let target = Target::Index(point.index);
             let timeline = Some(point.timeline);
             let restored =
@@ -307,6 +301,7 @@ impl Backup {
         catalog: &Catalog,
         selection: &Selection,
     ) -> Result<Result<Restored, PlanError>, Failure> {
+        ran(Check::Restore);
         let plan = match catalog.select(selection) {
             Ok(plan) => plan,
             Err(error) => return Ok(Err(error)),

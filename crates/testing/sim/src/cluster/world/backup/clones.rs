@@ -102,7 +102,7 @@ impl Backup {
         let added = member_of(ADDED, false);
 
         // One voter of several may move, and a sole voter's stored address may be any.
-        let mut trial = Trial::new(self, original, self.last_entry.clone());
+        let mut trial = Trial::new(self, original, self.reads.last_entry.clone());
         let has_conflict = match voters.len() {
             1 => trial.lead(source, std::slice::from_ref(&moved), Some(original)),
             _ => trial.lead(&moved, members, Some(original)),
@@ -113,8 +113,9 @@ impl Backup {
         }
 
         // The copy's WAL may no longer have the entry that the timeline ends with.
-        let index = self.last_entry.index + u64::from(rng.random_bool(0.3));
-        let mut trial = Trial::new(self, original, Entry { index, ..self.last_entry.clone() });
+        let index = self.reads.last_entry.index + u64::from(rng.random_bool(0.3));
+        let mut trial =
+            Trial::new(self, original, Entry { index, ..self.reads.last_entry.clone() });
         let before = names_of(&trial.bucket, original);
         let steps = [
             ("started", &moved, [vec![source.clone()], learners].concat()),

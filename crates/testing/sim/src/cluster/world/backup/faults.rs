@@ -66,7 +66,6 @@ impl World {
                     (2, Some(member)) => {
                         let by_ms = if rng.random_bool(0.7) { YEAR_MS } else { -YEAR_MS };
                         backup.wrong_clock = Some((member, by_ms));
-                        backup.clock_jumped = true;
                         self.count("clocks that jump by a year");
                     }
                     _ => {

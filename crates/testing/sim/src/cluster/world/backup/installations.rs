@@ -22,6 +22,7 @@ use super::{
 };
 use crate::{
     cluster::bucket::Bucket,
+    tally::ran,
     verdict::{Check, Failure, fail},
 };
 
@@ -92,6 +93,7 @@ impl Shared {
     /// Checks that a value which production has just restored is refused, with advice that works.
     fn check_advice(&self, selection: &Selection) -> Result<(), Failure> {
         let survey = survey(&self.bucket, PRODUCTION);
+        ran(Check::Installations);
         let Err(spent) = survey.check_unspent(selection, &self.records) else {
             return fail(Check::Installations, format!("{} is not spent", request(selection)));
         };
@@ -132,6 +134,7 @@ impl Backup {
             shared.found(STAGING, &rehearsed);
             for (value, before) in values.iter().zip(&before) {
                 let after = shared.outcome(value);
+                ran(Check::Installations);
                 if after != *before {
                     let what = format!("{} led to {before}, and now to {after}", request(value));
                     return fail(

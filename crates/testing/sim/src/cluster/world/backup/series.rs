@@ -15,6 +15,7 @@ use rand::{Rng, rngs::StdRng};
 use super::Backup;
 use crate::{
     cluster::CLUSTER,
+    tally::ran,
     verdict::{Check, Failure, fail},
 };
 
@@ -62,6 +63,7 @@ impl Series<'_> {
         let time_ms = self.now_ms - behind_ms;
         let bump = if knows_last { 0 } else { self.advised };
         let start = revisions::start(&source, record, time_ms) + bump;
+        ran(Check::Revisions);
         if start <= self.served || start >= revisions::ROUNDED {
             let served = self.served;
             let what = format!("a restore starts at revision {start} after {served} was served");
@@ -87,6 +89,7 @@ impl Series<'_> {
         };
         let warning = Warning::about(start, choice, self.now_ms);
         let is_announced = matches!(warning, Some(Warning::Behind { .. } | Warning::Shared));
+        ran(Check::SilentFall);
         if start < self.served && !is_announced {
             let what = format!("the revision falls from {} to {start}", self.served);
             return fail(Check::SilentFall, format!("{what}, by {choice:?} and with {warning:?}"));

@@ -25,6 +25,7 @@ use super::{
 };
 use crate::{
     cluster::{CLUSTER, bucket::Bucket},
+    tally::ran,
     verdict::{Check, Failure, fail},
 };
 
@@ -41,6 +42,8 @@ pub(in crate::cluster) struct Twin {
     term: Term,
     /// Its last entry, and also its revision.
     pub(super) last: u64,
+    /// The number of entries that it has committed while it ran.
+    pub(super) turns: u64,
     /// The timelines that it has started.
     pub(super) timelines: Vec<Timeline>,
 }
@@ -57,6 +60,7 @@ impl Twin {
             start_us: rng.random_range(0..10_000_000),
             term: Term(rng.random_range(1..5)),
             last: [1, 20, 5000][rng.random_range(0..3)],
+            turns: 0,
             timelines: Vec::new(),
         }
     }
@@ -69,7 +73,15 @@ impl Twin {
     /// Returns a cluster whose Raft log continues an entry, in the next term.
     pub(super) fn after(shared: Entry, shipper: Shipper) -> Twin {
         let term = Term(shared.term + 1);
-        Twin { shipper, start_us: 0, term, last: shared.index, shared, timelines: Vec::new() }
+        Twin {
+            shipper,
+            start_us: 0,
+            term,
+            last: shared.index,
+            shared,
+            turns: 0,
+            timelines: Vec::new(),
+        }
     }
 
     /// Runs for a few seconds, ten days before the simulated cluster starts.
@@ -84,6 +96,7 @@ impl Twin {
     /// objects.
     pub(super) fn act(&mut self, bucket: &mut Bucket, time_ms: u64, now_ms: u64) -> Vec<String> {
         self.last += 1;
+        self.turns += 1;
         let term = self.term;
         let last = RaftIndex(self.last);
         let revision = self.last as i64;
@@ -177,6 +190,7 @@ impl Backup {
                     return fail(Check::LastCopy, format!("a restore ({case:?}) deletes {object}"));
                 }
             }
+            ran(Check::LastCopy);
             let heads = Catalog::read(bucket.all()).heads();
             if heads.contains(&own) == (case == AfterStop) {
                 let check = if case == AfterStop { Check::BackupLiveness } else { Check::LastCopy };
@@ -197,11 +211,10 @@ impl World {
         let Some(twin) = &mut backup.twin else { return Ok(()) };
         let is_first_turn = self.now_us < twin.start_us + TURN_US;
         let deleted = twin.act(&mut backup.bucket, EPOCH_MS - BEHIND_MS + now_ms, now_ms);
-        backup.promises.rivals.extend(&twin.timelines);
+        backup.promises.note_rival(twin);
+        deleted.iter().for_each(|_| ran(Check::LastCopy));
         let is_own = |name: &String| twin.timelines.iter().any(|it| name.starts_with(&it.prefix()));
-        if let Some(name) =
-            deleted.iter().find(|name| !is_own(name) && !backup.bucket.resembles_earlier_release())
-        {
+        if let Some(name) = deleted.iter().find(|name| !is_own(name)) {
             return fail(Check::LastCopy, format!("a twin cluster deletes {name}"));
         }
         if is_first_turn {
