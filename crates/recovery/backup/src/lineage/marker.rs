@@ -232,6 +232,7 @@ mod tests {
             "successor-000000000003-0000000000000008",
             "key-00000000000000ab",
             "peer-000000ab",
+            "origin-elsewhere-000000000001-0000000000000007",
             "vanished-0000000000ab",
             "vanished-acknowledged-0000000000ab",
             "verify-failed-0000000000ab",

@@ -1,5 +1,7 @@
 //! A cluster continues a timeline only at one of the peer addresses that the timeline records.
 
+use std::collections::BTreeSet;
+
 use super::*;
 use crate::succession::Installation;
 
@@ -67,4 +69,14 @@ fn a_copy_does_not_supersede_an_earlier_timeline_of_its_original() {
     let copy = run_at(Bench { shipper, ..original.another(quick()) }, &["copy"]);
     let own = copy.shipper.status().timeline.unwrap();
     assert_eq!((copy.catalog().lineage(own), copy.problems()), ([own].into(), vec!["conflict"]));
+}
+
+#[test]
+fn the_stored_markers_of_an_original_and_its_copy_keep_their_meaning() {
+    let names = include_str!("../../../testdata/peer-markers-v1");
+    let catalog = Catalog::read(names.lines().map(|name| (name, 0)));
+    let [original, copy] = [1, 2].map(|start_ms| Timeline { start_ms, cluster: CLUSTER });
+    let own = Installation::at(["https://10.0.0.1:2380"]);
+    assert_eq!([original, copy].map(|it| own.has_marked(it, &catalog)), [Some(true), Some(false)]);
+    assert_eq!(catalog.found_elsewhere(copy), BTreeSet::from([original]));
 }
