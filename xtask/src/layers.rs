@@ -62,8 +62,9 @@ impl Layers {
     }
 
     fn used_by(&self, module: &Path) -> BTreeSet<&Path> {
-        let homes = self.modules[module].iter().filter_map(|path| self.home(path));
-        homes.filter(|home| *home != module).collect()
+        // A path that begins with an imported name is already counted by that import.
+        let foreign = self.modules[module].iter().filter(|it| self.innermost(it) != Some(module));
+        foreign.filter_map(|path| self.home(path)).filter(|home| *home != module).collect()
     }
 
     /// Returns the innermost module on a path.
@@ -157,7 +158,7 @@ mod tests {
         let mut layers = Layers::default();
         for (file, text) in [
             ("reports.rs", "pub use self::{member::Report, peer::Peer};"),
-            ("reports/member.rs", "use super::Peer;"),
+            ("reports/member.rs", "use super::Peer; fn f() { Peer::new() }"),
             ("reports/peer.rs", ""),
             ("rules/plan.rs", "use crate::{reports::Report, rules::fence::{self, Fence}};"),
             ("rules/fence.rs", ""),
