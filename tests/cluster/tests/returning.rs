@@ -117,7 +117,7 @@ fn a_plain_member_on_such_a_copy_waits_only_while_the_others_have_a_quorum() -> 
         put_back(cluster, 0, &copy)?;
         for listed in [3, 1] {
             cluster.put_patiently(1, "key", &format!("listed {listed}")).await?;
-            waits(&start(cluster, 0, listed)?, "has a quorum. If this member has the data").await?;
+            waits(&start(cluster, 0, listed)?, "has a quorum, so this member waits").await?;
         }
 
         cluster.member(0).kill();

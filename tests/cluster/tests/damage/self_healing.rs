@@ -162,6 +162,7 @@ fn the_lone_survivor_of_an_earlier_recovery_stops_no_larger_cluster() -> Result<
         wait_for_voters(cluster, 1, 2).await?;
         cluster.member(0).start()?;
         cluster.wait_logged(0, "has done without").await?;
+        cluster.wait_logged(0, "waits until it is restarted").await?;
         cluster.put_patiently(1, "after", "the return").await?;
         has(cluster, 2, "after", "the return").await
     })

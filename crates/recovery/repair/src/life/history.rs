@@ -99,6 +99,10 @@ async fn wait_while_outdated(
         mark_if_proven(flags, &evidence)?;
         pause(host, &explain(&evidence)).await?;
 
+        // A short partition must not release an abandoned recovery on the cluster that serves.
+        if is_final(&evidence) {
+            continue;
+        }
         if let Some(found) = find_evidence(host, own, members).await {
             evidence = found;
             found_ms = host.now_ms().await;
@@ -143,10 +147,15 @@ fn mark_if_proven(flags: &Flags, evidence: &Evidence) -> Result<(), Stop> {
     Ok(())
 }
 
+fn is_final(evidence: &Evidence) -> bool {
+    evidence.would_fence && evidence.has_quorum
+}
+
 fn explain(evidence: &Evidence) -> Advice {
-    let Evidence { witness, text, has_quorum } = evidence;
+    let Evidence { witness, text, has_quorum, .. } = evidence;
     let quorum = if *has_quorum { "a quorum" } else { "no quorum" };
-    let reason = format!("{text}, and {witness} has {quorum}");
+    let end = if is_final(evidence) { "it is restarted" } else { "that is over" };
+    let reason = format!("{text}, and {witness} has {quorum}, so this member waits until {end}");
     Advice::new(reason, Remedy::JudgeWitness(witness.clone()))
 }
 

@@ -28,6 +28,8 @@ pub struct Evidence {
     pub text: String,
     /// Without a quorum, the witness may itself be left over from an earlier cluster.
     pub has_quorum: bool,
+    /// Whether the sole voter would fence the witness's cluster if it started.
+    pub would_fence: bool,
 }
 
 /// What a member knows about itself when it compares histories.
@@ -83,7 +85,7 @@ fn testimony(own: &Own, other: &MemberReport) -> Option<Evidence> {
              lacks"
         )
     };
-    Some(Evidence { witness, text, has_quorum: other.has_quorum() })
+    Some(Evidence { witness, text, has_quorum: other.has_quorum(), would_fence: false })
 }
 
 /// Returns whether the cluster of `other` has a member at the addresses of `own`. A copy that runs
@@ -93,7 +95,7 @@ fn expects(other: &MemberReport, own: &Own) -> bool {
     let is_ours = |url| own.client_urls.contains(url) || stored.client_urls.contains(url);
     let mut here =
         other.members.iter().filter(|it| it.is_at(own.urls) || it.is_at(&stored.peer_urls));
-    here.any(|peer| other.client_urls.get(&peer.id).is_none_or(|urls| urls.iter().any(is_ours)))
+    here.any(|peer| other.client_urls.get(&peer.id).is_none_or(|urls| urls.iter().all(is_ours)))
 }
 
 fn runs(member: &MemberReport, cluster: ClusterId) -> bool {
@@ -140,7 +142,7 @@ pub(crate) fn of_leftover(own: &MemberReport, others: &[MemberReport]) -> Option
          that cluster",
         other.cluster
     );
-    Some(Evidence { witness, text, has_quorum: other.has_quorum() })
+    Some(Evidence { witness, text, has_quorum: other.has_quorum(), would_fence: true })
 }
 
 pub fn is_sole_voter(members: &Membership, own: MemberId) -> bool {

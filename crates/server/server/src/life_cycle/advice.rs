@@ -148,7 +148,7 @@ fn keep_outdated(dir: &DataDir, is_sole_voter: bool) -> String {
 fn judge_witness(local: &Local, witness: &str) -> String {
     format!(
         "If this member has the data that you want, as after a restore, stop that member and the \
-         others of its cluster, and this one starts by itself. Otherwise this member's data is an \
+         others of its cluster. Otherwise this member's data is an \
          old copy: stop it, make sure that {witness} serves (`etcdutl recover` restores a lost \
          quorum), and list this member's writes with `{}`. To rejoin, {}",
         local.dir.command("lost-writes"),
