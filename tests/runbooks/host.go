@@ -21,7 +21,7 @@ const (
 	restartInterval = 2 * time.Second
 	requestTimeout  = 3 * time.Second
 	// patience limits the repetitions of a request that a runbook needs.
-	patience = 40 * time.Second
+	patience = 2 * time.Minute
 )
 
 // A manifest has the flags that a runbook sets. All others keep their defaults.

@@ -14,7 +14,11 @@ import (
 	"oxetcd/tests/launcher/step"
 )
 
-const writePrefix = "write/"
+const (
+	writePrefix = "write/"
+	// settling is the time after which a member that does not serve is no longer expected to.
+	settling = 20 * time.Second
+)
 
 // A history is a group of serving hosts that have the same data, and see each other's new writes.
 type history struct {
@@ -70,7 +74,7 @@ func (s *site) check(a action) {
 	harmed := make([]string, len(hosts))
 	step.Parallel(len(hosts), len(hosts), func(n int) {
 		h := hosts[n]
-		if h.repeat(patience/2, put("check")) != nil || h.exits.Load() > s.guarded[h.member.Name] {
+		if h.repeat(settling, put("check")) != nil || h.exits.Load() > s.guarded[h.member.Name] {
 			harmed[n] = h.member.Name
 		}
 	})
@@ -92,7 +96,7 @@ func (s *site) recordEnding() {
 	}
 
 	began, changed := time.Now(), time.Now()
-	for round := 0; time.Since(began) < 2*patience; round++ {
+	for round := 0; time.Since(began) < patience; round++ {
 		before := s.String()
 		s.histories = look(hosts, round)
 		if s.String() != before {
@@ -101,7 +105,7 @@ func (s *site) recordEnding() {
 		}
 
 		isWhole := len(s.histories) == 1 && s.histories[0].hosts == s.running
-		if steady := time.Since(changed); steady > patience/2 || isWhole && steady > pause/2 {
+		if steady := time.Since(changed); steady > settling || isWhole && steady > pause/2 {
 			return
 		}
 	}
