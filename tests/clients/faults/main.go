@@ -76,15 +76,16 @@ func main() {
 
 	var rows []row
 	var problems []string
+	var excuses []excuse
 	for _, s := range scenarios {
-		var latest []row
-		problems = append(problems, judge(func(attempt int) []row {
-			latest = compare(s, servers, work, attempt)
-			return latest
-		})...)
-		rows = append(rows, latest...)
+		measured, v := judge(func(attempt int) []row { return compare(s, servers, work, attempt) })
+		rows = append(rows, measured...)
+		problems = append(problems, v.problems...)
+		excuses = append(excuses, v.excuses...)
 	}
+
 	printTable(servers, rows)
+	printExcuses(excuses)
 	if len(problems) > 0 {
 		log.Fatalf("\n%s\nFAIL: %d problems in %d rows", strings.Join(problems, "\n"), len(problems), len(rows))
 	}
@@ -123,10 +124,11 @@ func compare(s scenario, servers []server, work string, attempt int) (rows []row
 	}
 	running.Wait()
 	for _, l := range s.libraries {
-		r := row{l, s.credentials, s.fault, map[string]cell{}}
+		cells := map[string]cell{}
+		r := row{l, s.credentials, s.fault, []map[string]cell{cells}}
 		for n, server := range servers {
-			r.cells[server.name] = results[n][l.name]
-			log.Printf("%s on %s: %v", r, server.name, r.cells[server.name])
+			cells[server.name] = results[n][l.name]
+			log.Printf("%s on %s: %v", r, server.name, cells[server.name])
 		}
 		rows = append(rows, r)
 	}

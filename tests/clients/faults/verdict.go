@@ -1,8 +1,9 @@
 // What it means that oxetcd does worse than etcd.
 //
-// Wherever a server can prevent a kind of harm, oxetcd must show none, whatever etcd shows.
-// Where a library causes it on any server, by chance, oxetcd's count must not clearly exceed etcd's
-// in each of three rounds.
+// Wherever a server can prevent a kind of harm, oxetcd must show none, whatever etcd shows. Where a
+// library causes it on any server, by chance, the totals of all rounds are compared. One blow often
+// harms many clients at once, so a clear excess is measured again. It fails once oxetcd has done
+// worse in four rounds, and passes once it has not in two.
 
 package main
 
@@ -10,96 +11,133 @@ import (
 	"fmt"
 	"log"
 	"math"
-	"slices"
 )
 
-const attempts = 3
+const (
+	worseRoundsToFail  = 4
+	otherRoundsToPass  = 2
+	brokenRoundsToFail = 3
+)
 
 type row struct {
 	library     library
 	credentials credentials
 	fault       fault
-	// cells has the result on each server, by its name.
-	cells map[string]cell
+	// rounds has the result of each round on each server, by the server's name.
+	rounds []map[string]cell
 }
 
 func (r row) String() string { return r.library.name + "-" + r.credentials.name + "-" + r.fault.name }
 
-// libraryCauses reports whether the library can cause the harm on a server that does all it can.
-func (r row) libraryCauses(h harm) bool {
-	// A killed member forgets the tokens that it knew.
-	losesTokens := r.credentials.logsIn && r.fault.kills
-	switch name := r.library.name; h {
-	case duplicateWrites:
-		// It repeats a write whose connection broke or that timed out.
-		return name == "node"
-	case watchesWithGaps:
-		// They resume from the header of the response that created the watch, which precedes its backlog.
-		return name == "node" || name == "jetcd"
-	case endedWatches:
-		if name == "jetcd" {
-			// It gives up a watch if a login fails, or if the socket closes while it writes.
-			return r.credentials.logsIn || r.fault.kills
+// total sums a value over the rounds that were measured on a server.
+func (r row) total(server string, value func(cell) int) (sum int) {
+	for _, cells := range r.rounds {
+		if c, ran := cells[server]; ran && c.broken == "" {
+			sum += value(c)
 		}
-		// They give up a watch whose token is refused.
-		return losesTokens && (name == "go" || name == "node")
-	case lostLeases:
-		// It may never complete another call once its token is refused.
-		return losesTokens && name == "node"
 	}
-	return false
+	return sum
 }
 
-// clearlyExceeds reports whether the difference is above two standard deviations of that between two
-// Poisson counts. One blow often harms many clients at once, so a single round proves nothing.
-func clearlyExceeds(ours, theirs int) bool {
-	return float64(ours-theirs) > 2*math.Sqrt(float64(ours+theirs))
+// An excuse is a use of an allowance.
+type excuse struct {
+	allowance, subject string
+	count              int
 }
 
-// A suspicion is a problem if every round raises it.
-type suspicion struct{ subject, detail string }
+type verdict struct {
+	problems []string
+	// suspicions need another round.
+	suspicions []string
+	excuses    []excuse
+}
 
-func (r row) inspect() (problems []string, suspicions []suspicion) {
-	ours, hasOurs := r.cells["oxetcd"]
-	theirs, hasTheirs := r.cells["etcd"]
-	if ours.broken != "" {
-		return []string{fmt.Sprintf("%s: oxetcd was not measured: %s", r, ours.broken)}, nil
+// judge measures a scenario, and does so again while a suspicion stands. It returns all rounds.
+func judge(measure func(attempt int) []row) ([]row, verdict) {
+	rows := measure(1)
+	for attempt := 2; ; attempt++ {
+		var v verdict
+		for _, r := range rows {
+			v.inspect(r)
+		}
+		if len(v.suspicions) == 0 || len(v.problems) > 0 {
+			return rows, v
+		}
+
+		log.Printf("round %d is needed for %s", attempt, v.suspicions[0])
+		for n, r := range measure(attempt) {
+			rows[n].rounds = append(rows[n].rounds, r.rounds...)
+		}
 	}
+}
+
+func (v *verdict) inspect(r row) {
+	v.inspectMeasurements(r)
 	for h := range harms {
-		subject := fmt.Sprintf("%s: %v", r, h)
-		switch {
-		case !r.libraryCauses(h) && ours.harm[h] > 0:
-			problems = append(problems, fmt.Sprintf("%s: %d on oxetcd, expected none", subject, ours.harm[h]))
-		case theirs.broken != "":
-			// Such a round clears oxetcd of nothing.
-			suspicions = append(suspicions, suspicion{subject, "etcd was not measured: " + theirs.broken})
-		case hasOurs && hasTheirs && r.libraryCauses(h) && clearlyExceeds(ours.harm[h], theirs.harm[h]):
-			suspicions = append(suspicions, suspicion{subject, fmt.Sprintf("%d on oxetcd and %d on etcd", ours.harm[h], theirs.harm[h])})
+		ours := r.total("oxetcd", func(c cell) int { return c.harm[h] })
+		if ours == 0 {
+			continue
+		}
+		if allowance := r.allowance(h); allowance != "" {
+			v.excuses = append(v.excuses, excuse{allowance, r.String(), ours})
+			v.compareHarm(r, h)
+		} else {
+			v.problems = append(v.problems, fmt.Sprintf("%s: %v: %d on oxetcd, expected none", r, h, ours))
 		}
 	}
-	return problems, suspicions
 }
 
-// judge measures a scenario, and does so again while a suspicion stands.
-func judge(measure func(attempt int) []row) (problems []string) {
-	var standing []suspicion
-	for attempt := 1; attempt <= attempts; attempt++ {
-		var raised []suspicion
-		for _, r := range measure(attempt) {
-			rowProblems, suspicions := r.inspect()
-			problems = append(problems, rowProblems...)
-			raised = append(raised, suspicions...)
+func (v *verdict) inspectMeasurements(r row) {
+	var broken []string
+	for _, cells := range r.rounds {
+		if why := cells["oxetcd"].broken; why != "" {
+			v.problems = append(v.problems, fmt.Sprintf("%s: oxetcd was not measured: %s", r, why))
 		}
-		standing = slices.DeleteFunc(raised, func(s suspicion) bool {
-			return attempt > 1 && !slices.ContainsFunc(standing, func(earlier suspicion) bool { return earlier.subject == s.subject })
-		})
-		if len(standing) == 0 || len(problems) > 0 {
-			return problems
+		if why := cells["etcd"].broken; why != "" {
+			broken = append(broken, fmt.Sprintf("%s: etcd was not measured: %s", r, why))
 		}
-		log.Printf("round %d of %d leaves a suspicion: %s: %s", attempt, attempts, standing[0].subject, standing[0].detail)
 	}
-	for _, s := range standing {
-		problems = append(problems, fmt.Sprintf("%s: in doubt for %d rounds, and in the last, %s", s.subject, attempts, s.detail))
+
+	switch {
+	case len(broken) >= brokenRoundsToFail:
+		v.problems = append(v.problems, broken...)
+	case len(broken) == len(r.rounds):
+		v.suspicions = append(v.suspicions, broken...)
+	case len(broken) > 0:
+		v.excuses = append(v.excuses, excuse{etcdNotMeasured, r.String(), len(broken)})
 	}
-	return problems
+}
+
+// compareHarm judges the rounds that were measured on both servers.
+func (v *verdict) compareHarm(r row, h harm) {
+	var ours, theirs, rounds, worse int
+	for _, cells := range r.rounds {
+		if etcd, ran := cells["etcd"]; ran && etcd.broken == "" {
+			ours += cells["oxetcd"].harm[h]
+			theirs += etcd.harm[h]
+			rounds++
+			if cells["oxetcd"].harm[h] > etcd.harm[h] {
+				worse++
+			}
+		}
+	}
+
+	subject := fmt.Sprintf("%s: %d %v on oxetcd and %d on etcd, with more in %d of %d rounds", r, ours, h, theirs, worse, rounds)
+	switch {
+	case ours <= theirs:
+	case !clearlyExceeds(ours, theirs):
+		v.excuses = append(v.excuses, excuse{smallExcess, subject, ours - theirs})
+	case worse >= worseRoundsToFail:
+		v.problems = append(v.problems, subject)
+	case rounds-worse >= otherRoundsToPass:
+		v.excuses = append(v.excuses, excuse{singleBlow, subject, ours - theirs})
+	default:
+		v.suspicions = append(v.suspicions, subject)
+	}
+}
+
+// clearlyExceeds reports whether the difference reaches two standard deviations of that between two
+// Poisson counts.
+func clearlyExceeds(ours, theirs int) bool {
+	return float64(ours-theirs) >= 2*math.Sqrt(float64(ours+theirs))
 }

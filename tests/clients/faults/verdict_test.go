@@ -4,6 +4,7 @@ package main
 
 import (
 	"os"
+	"slices"
 	"testing"
 	"time"
 
@@ -13,7 +14,6 @@ import (
 )
 
 func TestOnlyAvoidableOrRepeatedlyGreaterHarmFails(t *testing.T) {
-	duplicates := func(count int) cell { return cell{harm: [harms]int{duplicateWrites: count}} }
 	none, broken := cell{}, cell{broken: "no fault struck"}
 	for _, test := range []struct {
 		name, library string
@@ -25,22 +25,39 @@ func TestOnlyAvoidableOrRepeatedlyGreaterHarmFails(t *testing.T) {
 		{"harm on etcd", "go", [][2]cell{{none, duplicates(9)}}, true},
 		{"avoidable harm, though less than on etcd", "go", [][2]cell{{duplicates(1), duplicates(9)}}, false},
 		{"the library's harm on both", "node", [][2]cell{{duplicates(24), duplicates(16)}}, true},
-		{"more of it by chance", "node", [][2]cell{{duplicates(9), none}, {duplicates(9), none}, {none, none}}, true},
-		{"more of it every time", "node", [][2]cell{{duplicates(5), none}, {duplicates(5), none}, {duplicates(5), none}}, false},
+		{"more of it by chance", "node", [][2]cell{{duplicates(9), none}, {none, duplicates(7)}}, true},
+		{"four against none every time", "node", slices.Repeat([][2]cell{{duplicates(4), none}}, 4), false},
+		{"more of it in all rounds but one", "node", [][2]cell{{duplicates(9), none}, {none, none}, {duplicates(2), none}, {duplicates(3), none}, {duplicates(1), none}}, false},
 		{"oxetcd not measured", "node", [][2]cell{{broken, none}}, false},
 		{"etcd not measured once", "go", [][2]cell{{none, broken}, {none, none}}, true},
 		{"etcd never measured", "go", [][2]cell{{none, broken}, {none, broken}, {none, broken}}, false},
 	} {
-		measured := 0
-		problems := judge(func(attempt int) []row {
-			measured++
-			cells := test.rounds[attempt-1]
-			return []row{{library: library{name: test.library}, cells: map[string]cell{"oxetcd": cells[0], "etcd": cells[1]}}}
-		})
-		if (len(problems) == 0) != test.passes || measured != len(test.rounds) {
-			t.Errorf("%s: got %q after %d rounds", test.name, problems, measured)
+		r, v := judgeRounds(test.library, test.rounds)
+		if (len(v.problems) == 0) != test.passes || len(r.rounds) != len(test.rounds) {
+			t.Errorf("%s: got %q after %d rounds", test.name, v.problems, len(r.rounds))
 		}
 	}
+}
+
+func TestHarmOfAnEarlierRoundIsCountedAndItsExcuseIsNamed(t *testing.T) {
+	r, v := judgeRounds("node", [][2]cell{{duplicates(4), {}}, {}, {}})
+	if total := r.total("oxetcd", func(c cell) int { return c.harm[duplicateWrites] }); total != 4 {
+		t.Errorf("the table has %d duplicates", total)
+	}
+	matches := func(e excuse, name string) bool { return e.allowance == name && e.count == 4 }
+	if !slices.EqualFunc(v.excuses, []string{"node-repeats-write", singleBlow}, matches) {
+		t.Errorf("got %v", v.excuses)
+	}
+}
+
+func duplicates(count int) cell { return cell{harm: [harms]int{duplicateWrites: count}} }
+
+func judgeRounds(name string, rounds [][2]cell) (row, verdict) {
+	rows, v := judge(func(attempt int) []row {
+		cells := map[string]cell{"oxetcd": rounds[attempt-1][0], "etcd": rounds[attempt-1][1]}
+		return []row{{library: library{name: name}, rounds: []map[string]cell{cells}}}
+	})
+	return rows[0], v
 }
 
 func TestReportsAreCountedAsTheApplicationSeesThem(t *testing.T) {
