@@ -54,8 +54,8 @@ pub async fn run(member: &Member) -> Result<Matrix> {
     let mut matrix = Matrix::new();
     for row in rows() {
         let mut results = Vec::new();
-        for token in &tokens {
-            results.push(call(&client, &row, token.as_deref()).await);
+        for (caller, token) in CALLERS.iter().zip(&tokens) {
+            results.push(call(&client, &row, caller, token.as_deref()).await);
         }
         let method = row.path.trim_start_matches('/').replace("etcdserverpb.", "");
         matrix.insert(format!("{method} {}", row.name), results);
@@ -105,11 +105,13 @@ async fn set_up(client: &mut Client) -> Result<()> {
     Ok(())
 }
 
-async fn call(client: &Client, row: &Row, token: Option<&str>) -> String {
+async fn call(client: &Client, row: &Row, caller: &str, token: Option<&str>) -> String {
     let channel = client.channel.clone();
     match wire::call(channel, &row.path, row.body.clone(), row.streams, token).await {
-        // etcd hides the error of this call, so only the refusal itself can be compared.
-        Err(_) if row.path.ends_with("/Observe") => "end of stream".to_owned(),
+        // etcd ends this stream without an error, whereas oxetcd says why it refuses the caller.
+        Err(status) if row.path.ends_with("/Observe") && status.message() == refusal_of(caller) => {
+            "end of stream".to_owned()
+        }
         Err(status) => format!("{:?}: {}", status.code(), status.message()),
         Ok(None) => "end of stream".to_owned(),
         Ok(Some(body)) if row.path.ends_with("/Watch") => {
@@ -121,6 +123,15 @@ async fn call(client: &Client, row: &Row, token: Option<&str>) -> String {
             }
         }
         Ok(Some(_)) => "ok".to_owned(),
+    }
+}
+
+/// Returns the error with which the other calls of an election refuse a caller.
+fn refusal_of(caller: &str) -> &'static str {
+    match caller {
+        "nobody" => "etcdserver: user name is empty",
+        "stranger" => "etcdserver: invalid auth token",
+        _ => "etcdserver: permission denied",
     }
 }
 
