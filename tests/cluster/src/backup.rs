@@ -31,9 +31,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 const PAGE: i64 = 5000;
 /// The TTL in seconds of the lease that must survive the restore.
 const TTL: i64 = 900;
-/// A write that began this long after the restore point must be absent. The thread that timestamps
-/// the backup can be slightly late.
-const SLACK_MS: u64 = 50;
+/// The precision that a point-in-time restore promises.
+const PRECISION_MS: u64 = 10;
 
 #[derive(Clone, Debug)]
 pub struct Plan {
@@ -264,7 +263,7 @@ fn compare(writes: &Writes, found: &[String], moment_ms: u64, summary: &mut Summ
         summary.acknowledged += usize::from(write.acknowledged_ms.is_some());
         summary.before += usize::from(is_before);
         summary.missing += usize::from(is_before && !is_there);
-        summary.extra += usize::from(is_there && write.began_ms > moment_ms + SLACK_MS);
+        summary.extra += usize::from(is_there && write.began_ms > moment_ms + PRECISION_MS);
     }
 }
 

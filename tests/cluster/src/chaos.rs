@@ -93,6 +93,8 @@ async fn run_on(cluster: &mut Cluster, plan: &Plan) -> Result<(Summary, Evidence
     summary.members = plan.binaries.iter().map(Binary::describe).collect();
     summary.voters = plan.members;
     summary.crashes.extend(cluster.crashes());
+    summary.crashes.extend(cluster.ledger.ensure_clean().err().map(|it| format!("{it:#}")));
+    summary.excuses = cluster.ledger.counts().excuses;
     if let Ok(wire) = cluster.network.wire() {
         summary.packets = Some(wire.counts());
     }

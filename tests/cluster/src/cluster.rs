@@ -2,6 +2,7 @@
 //!
 //! Each member occupies a numbered *slot*, which determines its addresses and its log file.
 
+mod conduct;
 mod member;
 mod membership;
 mod patient;
@@ -24,13 +25,13 @@ use crate::{
     connection::{Connection, Server, with_token},
     disk::Disk,
     kept,
+    ledger::Ledger,
     network::{CLIENT, Network},
     process::{command, stdout_of},
     requests::put_request,
     volatile::Volatile,
 };
 
-pub(crate) use self::member::NO_PEER_REACHABLE;
 pub use self::{member::Member, patient::patiently, tool::Output};
 
 /// How long a cluster or a member may take to become ready. Debug builds on a busy machine are
@@ -123,6 +124,7 @@ impl Options {
 pub struct Cluster {
     members: Vec<Member>,
     pub network: Arc<Network>,
+    pub ledger: Ledger,
     certificates: Option<Certificates>,
     /// The TLS connector of the test's own clients.
     connector: Option<tls::Connector>,
@@ -134,7 +136,8 @@ pub struct Cluster {
 
 impl Cluster {
     /// Starts a cluster, waits until it serves, and runs `test` inside the cluster's network. If
-    /// the test fails, the end of each member's log is printed to standard error.
+    /// the test fails, the end of each member's log is printed to standard error. Every test fails
+    /// if oxetcd panics, or is ended by a signal that the test has not sent.
     pub fn with<T: Send>(
         options: Options,
         test: impl AsyncFnOnce(&mut Cluster) -> Result<T> + Send,
@@ -161,7 +164,8 @@ impl Cluster {
             prepare(&mut cluster);
             let result = async {
                 cluster.start_all().await?;
-                test(&mut cluster).await
+                let value = test(&mut cluster).await?;
+                cluster.ensure_no_defect().map(|()| value)
             };
             let result = result.await;
             if result.is_err() {
@@ -196,10 +200,19 @@ impl Cluster {
         let connector = certificates.as_ref().map(|all| all.connector(Some("user")));
         let scheme = if options.tls { "https" } else { "http" };
         let token = format!("cluster-{:x}", options.seed);
+        let ledger = Ledger::default();
         let mut members: Vec<Member> = (0..options.members + options.spare)
             .map(|slot| {
                 let binary = options.binaries[slot % options.binaries.len()].clone();
-                Member::new(slot, binary, (&network, scheme), &directory, &token, &flags)
+                Member::new(
+                    slot,
+                    binary,
+                    (&network, scheme),
+                    &directory,
+                    &token,
+                    &flags,
+                    ledger.clone(),
+                )
             })
             .collect();
         let all: Vec<String> =
@@ -234,7 +247,15 @@ impl Cluster {
             }
         }
         let connector = connector.transpose()?;
-        Ok(Cluster { members, network, certificates, connector, directory, _temporary: temporary })
+        Ok(Cluster {
+            members,
+            network,
+            ledger,
+            certificates,
+            connector,
+            directory,
+            _temporary: temporary,
+        })
     }
 
     async fn start_all(&mut self) -> Result<()> {
@@ -450,12 +471,14 @@ impl Cluster {
 
     /// Returns the panics and unexpected exits of all members since the last call.
     pub fn crashes(&mut self) -> Vec<String> {
-        self.members.iter_mut().filter_map(Member::crash).collect()
+        self.members.iter_mut().flat_map(Member::crashes).map(|crash| crash.text).collect()
     }
 
-    /// Returns how many processes have exited because their disk was full or failing.
-    pub fn exits_for_disk(&self) -> usize {
-        self.members.iter().map(|member| member.exits_for_disk).sum()
+    fn ensure_no_defect(&mut self) -> Result<()> {
+        let crashes = self.members.iter_mut().flat_map(Member::crashes);
+        let defects: Vec<_> = crashes.filter(|it| it.is_defect).map(|it| it.text).collect();
+        ensure!(defects.is_empty(), "a member crashed: {}", defects.join("\n"));
+        Ok(())
     }
 
     /// Prints the end of each member's log to standard error.

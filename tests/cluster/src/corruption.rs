@@ -8,10 +8,11 @@ use std::{
 
 use anyhow::{Context, Result};
 
-use crate::cluster::Member;
+use crate::{cluster::Member, ledger::Cause};
 
 /// Flips a bit in each copy of `marker` in the WAL or in the backend, and returns their number.
 pub(crate) fn flip_marker(member: &Member, marker: &str, in_wal: bool) -> Result<usize> {
+    member.begin(Cause::Corruption);
     let root = member.data_dir();
     let files = match in_wal {
         true => segments(&member.wal_dir().unwrap_or(root.join("member/wal")))?,

@@ -11,6 +11,7 @@ use anyhow::{Context, Result};
 
 use crate::{
     cluster::{Cluster, READY_LIMIT, until},
+    ledger::{Allowance, Ledger},
     load::{self, Load},
 };
 
@@ -26,6 +27,7 @@ pub struct Evidence {
     hash: Result<(i64, u32, usize), String>,
     pub(crate) history: History,
     options: Options,
+    ledger: Ledger,
 }
 
 /// The record of a load, with the results of the checks.
@@ -53,8 +55,15 @@ impl Evidence {
         tokio::time::sleep(Duration::from_secs(2)).await;
         let mut history = load.stop_writers().await;
         let running = cluster.running();
-        // The checkers report a lease that outlives this wait.
-        let _ = until(async || load.is_drained(&running).await, LEASE_TTL + LEASE_SLACK).await;
+        let ledger = cluster.ledger.clone();
+
+        let drained = async || load.is_drained(&running).await;
+        if until(drained, LEASE_TTL).await.is_err() {
+            ledger.excuse(Allowance::LateLease);
+            // The checkers report a lease that outlives this wait.
+            let _ = until(drained, LEASE_SLACK).await;
+        }
+
         let mut equal = cluster.wait_equal(READY_LIMIT).await;
         let read = async || load.read_everything(&running, &mut history).await;
         if let Err(error) = until(read, READY_LIMIT).await {
@@ -65,16 +74,25 @@ impl Evidence {
         let requests = load.counts();
         let revision = load.newest().max(equal.as_ref().map_or(0, |(revision, _)| *revision));
         load::join(&mut history, load.stop_watchers(revision, &running).await);
+        load.report_to(&ledger);
+
         let hash = equal.map(|(revision, hash)| (revision, hash, running.len()));
-        Evidence { requests, hash: hash.map_err(|error| format!("{error:#}")), history, options }
+        Evidence {
+            requests,
+            hash: hash.map_err(|error| format!("{error:#}")),
+            history,
+            options,
+            ledger,
+        }
     }
 
     /// Runs the checkers. After a violation, the history is written to `directory`.
     pub fn judge(self, directory: Option<&Path>) -> Result<Judgement> {
-        let Evidence { requests, hash, mut history, options } = self;
+        let Evidence { requests, hash, mut history, options, ledger } = self;
         let began = Instant::now();
         let report = crate::history::check(&mut history, options);
         let checked_in = began.elapsed();
+        ledger.excuse_many(Allowance::CompactedPrevKv, report.watch.compacted_prevs);
         if let (false, Some(directory)) = (report.is_ok(), directory) {
             keep(&history, &report, directory)?;
         }

@@ -17,6 +17,7 @@
 //! | [`load`] | Clients that record their requests and responses |
 //! | [`history`] | Checkers for linearizability, watches and leases |
 //! | [`judgement`] | Collects the record of a load, and runs the checkers on it |
+//! | [`ledger`] | What a test has injected, and the errors that this excuses |
 //! | [`measure`] | Fills a backend with incompressible values |
 //! | [`chaos`] | Random faults under load |
 //! | [`torture`] | Seeded schedules of faults, repairs and restores, checked against a model |
@@ -46,6 +47,7 @@ pub mod history;
 pub mod http;
 pub mod judgement;
 pub mod kept;
+pub mod ledger;
 pub mod load;
 pub mod measure;
 pub mod network;

@@ -2,6 +2,7 @@
 
 pub(crate) mod bulk;
 mod convert;
+mod failures;
 mod keys;
 mod leases;
 mod objects;
@@ -20,14 +21,16 @@ use crate::{
         Compaction, Consistency, History, Kv, Operation, Outcome, Request, Response, Step,
         StepResult,
     },
+    ledger::errors::{Failed, Needs},
     requests::range_request,
 };
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use api::etcdserverpb as pb;
 use bytes::Bytes;
 use tokio::task::JoinSet;
 use tonic::Status;
 
+use self::failures::{needs, refused_for_certain};
 pub(crate) use self::keys::call;
 use crate::connection::{Connection, Server};
 
@@ -115,6 +118,9 @@ struct Shared {
     watched: AtomicI64,
     /// The compactions that were requested, apart from those that were definitely refused.
     compactions: Mutex<Vec<Compaction>>,
+    /// The number of compactions that have succeeded.
+    compacted: AtomicU64,
+    failures: Mutex<Vec<Failed>>,
     completed: AtomicU64,
     pending: AtomicU64,
     /// Whether some values are large.
@@ -150,6 +156,8 @@ impl Load {
             newest: AtomicI64::new(plan.origin),
             watched: AtomicI64::new(plan.origin),
             compactions: Mutex::default(),
+            compacted: AtomicU64::new(0),
+            failures: Mutex::default(),
             completed: AtomicU64::new(0),
             pending: AtomicU64::new(0),
             large: AtomicBool::new(false),
@@ -195,7 +203,7 @@ impl Load {
         let request = Request::put(key.to_owned(), format!("{value}{client}"));
         let invoked = shared.clock.now();
         let result = call(&connection, &request, false).await;
-        shared.record(&mut self.probes, client, invoked, request, result.clone());
+        shared.record(&mut self.probes, slot, client, invoked, request, result.clone());
         Ok(result?.revision)
     }
 
@@ -215,16 +223,21 @@ impl Load {
             ];
             let consistency = Consistency::At(revision);
             let request = Request { success, consistency, ..Request::default() };
-            let result = call(&connection, &request, false).await;
-            ensure!(result.is_err(), "a transaction has read revision {revision}: {result:?}");
+            let invoked = self.shared.clock.now();
+            match call(&connection, &request, false).await {
+                Ok(response) => bail!("a transaction has read revision {revision}: {response:?}"),
+                Err(status) => self.shared.failed(slot, Needs::Revision, invoked, &status),
+            }
         }
         Ok(())
     }
 
-    /// Compacts as much history as possible through one member.
+    /// Compacts as much history as possible through one member. An error response is judged with
+    /// those of the clients.
     pub async fn compact(&self, slot: usize, physical: bool) -> Result<()> {
         let connection = Connection::to(&self.shared.servers[slot], SLOW_CALL_LIMIT)?;
-        Ok(self.shared.compact(connection, self.newest(), physical).await?)
+        let _recorded = self.shared.compact(slot, connection, self.newest(), physical).await;
+        Ok(())
     }
 
     /// Succeeds if each of these members commits a new entry, and then has no key with a lease of
@@ -291,9 +304,12 @@ impl Load {
             let connection = Connection::to(&servers[slot], SLOW_CALL_LIMIT)?;
             let invoked = clock.now();
             let response = call(&connection, &read, false).await;
+            if let Err(status) = &response {
+                self.shared.failed(slot, Needs::Revision, invoked, status);
+            }
             let response = response.with_context(|| format!("read everything at {slot}"))?;
             let client = self.shared.next_client.fetch_add(1, Ordering::Relaxed) as u32;
-            self.shared.record(history, client, invoked, read.clone(), Ok(response));
+            self.shared.record(history, slot, client, invoked, read.clone(), Ok(response));
         }
         Ok(())
     }
@@ -301,7 +317,7 @@ impl Load {
     /// Waits until the watchers of all keys on the members in `slots` have reached `revision`, and
     /// returns the records of these watchers. One that does not get there within a minute is
     /// recorded as incomplete.
-    pub async fn stop_watchers(mut self, revision: i64, slots: &[usize]) -> History {
+    pub async fn stop_watchers(&mut self, revision: i64, slots: &[usize]) -> History {
         let mask = slots.iter().fold(0, |mask, slot| mask | 1 << slot);
         self.shared.expected.store(mask, Ordering::Relaxed);
         self.shared.target.store(revision, Ordering::Relaxed);
@@ -319,8 +335,8 @@ fn everything(consistency: Consistency) -> Request {
 }
 
 /// Reads all keys of a member at a revision, outside any history.
-pub async fn state_at(server: &Server, revision: i64) -> Result<Vec<Kv>> {
-    let connection = Connection::to(server, SLOW_CALL_LIMIT)?;
+pub async fn state_at(server: &Server, revision: i64) -> Result<Vec<Kv>, Status> {
+    let connection = Connection::to(server, SLOW_CALL_LIMIT).expect("members have addresses");
     let response = call(&connection, &everything(Consistency::At(revision)), false).await?;
     match response.results.into_iter().next() {
         Some(StepResult::Range(kvs)) => Ok(kvs),
@@ -350,6 +366,7 @@ impl Shared {
     /// all.
     async fn compact(
         &self,
+        slot: usize,
         mut to: Connection,
         revision: i64,
         physical: bool,
@@ -361,6 +378,13 @@ impl Shared {
         let result = to.kv.compact(pb::CompactionRequest { revision, physical }).await;
         if result.as_ref().is_err_and(refused_for_certain) {
             self.compactions().retain(|other| *other != compaction);
+        }
+
+        match &result {
+            Ok(_) => {
+                self.compacted.fetch_add(1, Ordering::Relaxed);
+            }
+            Err(status) => self.failed(slot, Needs::Revision, compaction.invoked, status),
         }
         result.map(drop)
     }
@@ -378,12 +402,17 @@ impl Shared {
     fn record(
         &self,
         history: &mut History,
+        slot: usize,
         client: u32,
         invoked: u64,
         request: Request,
         result: Result<Response, Status>,
     ) {
         let returned = self.clock.now();
+        if let Err(status) = &result {
+            self.failed(slot, needs(&request), invoked, status);
+        }
+
         let outcome = match result {
             Ok(response) => {
                 self.observe_revision(response.revision);
@@ -405,34 +434,6 @@ impl Shared {
     }
 }
 
-/// Returns whether an error proves that the request has not taken effect, and never will.
-fn refused_for_certain(status: &Status) -> bool {
-    const BEFORE_PROPOSAL: &[&str] = &[
-        "etcdserver: too many requests",
-        "etcdserver: no leader",
-        "etcdserver: not capable",
-        "etcdserver: rpc not supported for learner",
-        "etcdserver: request is too large",
-        // These were rejected when they were applied.
-        "etcdserver: requested lease not found",
-        "etcdserver: mvcc: required revision has been compacted",
-        "etcdserver: mvcc: required revision is a future revision",
-    ];
-    BEFORE_PROPOSAL.contains(&status.message()) || never_sent(status)
-}
-
-/// Returns whether the request failed because no connection could be opened.
-fn never_sent(status: &Status) -> bool {
-    let mut cause = std::error::Error::source(status);
-    while let Some(error) = cause {
-        if error.is::<tonic::ConnectError>() {
-            return true;
-        }
-        cause = error.source();
-    }
-    false
-}
-
 #[cfg(test)]
 mod tests {
     use std::net::{SocketAddr, TcpListener};
@@ -444,7 +445,10 @@ mod tests {
         let plan = Plan { clients: 0, leases: 0, watchers: 0, keep: 0, ..Plan::default() };
         let mut load = Load::start(Vec::new(), plan, Clock::start());
         let server = Server { address: address.to_string(), tls: None };
-        load.shared.compact(Connection::to(&server, limit).unwrap(), 1, false).await.unwrap_err();
+        load.shared
+            .compact(0, Connection::to(&server, limit).unwrap(), 1, false)
+            .await
+            .unwrap_err();
         load.stop_writers().await.compactions.len()
     }
 

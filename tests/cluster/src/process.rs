@@ -210,6 +210,13 @@ pub fn read_log(path: &Path) -> String {
     String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).into_owned()
 }
 
+/// Returns the last lines of a log.
+pub(crate) fn log_tail(path: &Path, lines: usize) -> String {
+    let log = read_log(path);
+    let all: Vec<&str> = log.lines().collect();
+    all[all.len().saturating_sub(lines)..].join("\n")
+}
+
 /// Returns the private memory of a process in bytes, which excludes mapped files and the page
 /// cache.
 pub fn anonymous_memory(pid: u32) -> Result<u64> {

@@ -8,6 +8,8 @@
 //! | `scenario`, `run` | Executes one schedule |
 //! | `model` | Tracks the expected key space across recoveries and restores |
 //! | `doctor`, `backups` | Checks what the product reports about itself |
+//! | `coverage` | Decides whether a restore may be refused |
+//! | `retries` | Repeats requests and commands after temporary errors |
 //! | `repairs`, `recoveries` | Runs an operator's procedures |
 //! | `members`, `concurrency` | Changes the membership, sequentially and concurrently |
 //! | `durability` | Crashes members right after an acknowledgement |
@@ -16,18 +18,22 @@
 //! | `copies` | Starts etcd on a copy of a member that claims that this works |
 //! | [`shortcuts`] | Forces the scheduling shortcuts on and off |
 //! | [`shrink`] | Searches for a shorter schedule that fails in the same way |
-//! | [`tally`] | Counts the steps and the checked claims |
+//! | [`tally`] | Counts the steps, the checked claims and the excuses |
+//! | [`floor`] | Makes a long run check every claim |
 
 mod backups;
 mod concurrency;
 mod conversions;
 mod copies;
+mod coverage;
 mod doctor;
 mod durability;
+pub mod floor;
 mod members;
 mod model;
 mod recoveries;
 mod repairs;
+mod retries;
 mod run;
 mod scenario;
 pub mod schedule;

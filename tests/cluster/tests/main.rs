@@ -17,6 +17,7 @@ mod mixed;
 mod network;
 mod old_restores;
 mod operations;
+mod planted;
 mod returning;
 mod same_limit;
 mod seed;

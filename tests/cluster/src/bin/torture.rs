@@ -16,13 +16,15 @@ use clap::Parser;
 use cluster::{
     binary::{Binary, Kind, reference_path},
     cgroup::Cgroup,
+    ledger::Claim,
     network::Network,
     torture::{
         Failure, Scenario,
-        schedule::{self, Facilities, Step},
+        floor::Floor,
+        schedule::{self, Config, Facilities, Step},
         shortcuts::{self, Switch},
         shrink::shrink,
-        tally::{Claim, Tally},
+        tally::Tally,
     },
     volatile::Volatile,
 };
@@ -58,7 +60,9 @@ struct Arguments {
     /// A real etcd, from 3.5 to 3.7. The default is `OXETCD_REFERENCE_ETCD`.
     #[arg(long)]
     etcd: Option<PathBuf>,
-    /// Fails if the machine lacks network namespaces, FUSE, memory cgroups or etcd.
+    /// Fails if the machine lacks network namespaces, FUSE, memory cgroups or etcd. A run of
+    /// ordinary seeds with `--minutes` must also check every claim, and ends with the drills of
+    /// those that it has hardly checked.
     #[arg(long)]
     strict: bool,
     /// Fails unless each of these claims was checked.
@@ -90,79 +94,148 @@ fn main() -> Result<ExitCode> {
     let arguments = Arguments::parse();
     let oxetcd = Binary::named(&arguments.binary)?;
     ensure!(oxetcd.kind == Kind::Oxetcd, "{} is not oxetcd", arguments.binary);
-    let etcd = arguments.etcd.clone().map_or_else(reference_path, Ok);
-    let mut untested = Vec::new();
-    let mut has = |what: &str, obstacle: Option<String>| {
-        untested.extend(obstacle.iter().map(|why| format!("NOT TESTED: {what}: {why}\n")));
-        obstacle.is_none()
-    };
-    let facilities = Facilities {
-        namespaces: has("network faults, and etcd on copies", Network::wired_is_impossible()),
-        fuse: has("power loss and disk faults", Volatile::is_impossible()),
-        cgroups: has(
-            "memory limits",
-            Cgroup::with_memory(1 << 30).err().map(|error| format!("{error:#}")),
-        ),
-        etcd: has("exports and swaps", etcd.as_ref().err().map(|error| format!("{error:#}"))),
-    };
-    let untested = untested.concat();
-    let etcd = etcd.ok().as_deref().map(Binary::reference_at).transpose()?;
-    ensure!(untested.is_empty() || !arguments.strict, "--strict was given, but:\n{untested}");
-    ensure!(etcd.is_some() || arguments.swaps.is_none(), "--swaps needs etcd, but:\n{untested}");
-    print!("{untested}");
-    if let Some(etcd) = &etcd {
-        println!("reference: {} at {}", etcd.describe(), etcd.path.display());
+    let machine = Machine::examine(&arguments)?;
+    let mut runner = Runner { arguments: &arguments, oxetcd, machine, tally: Tally::default() };
+    if arguments.dry_run {
+        runner.draw(arguments.seed, &arguments.steps);
+        return Ok(ExitCode::SUCCESS);
     }
 
-    fs::create_dir_all(&arguments.out)
-        .with_context(|| format!("create {}", arguments.out.display()))?;
-    let out = arguments.out.canonicalize()?;
-    let deadline = arguments.minutes.map(|minutes| Instant::now() + minutes);
-    let mut tally = Tally::default();
-    for seed in arguments.seed..=u64::MAX {
-        let draw = match arguments.swaps {
-            Some(_) => schedule::draw_swaps,
-            None if arguments.conversions => schedule::draw_conversions,
-            None => schedule::draw,
-        };
-        let (mut config, drawn) = draw(seed, facilities);
-        config.old_versions = arguments.old_versions.unwrap_or(config.old_versions);
-        let steps = if arguments.steps.is_empty() { drawn } else { arguments.steps.clone() };
-        println!("seed {seed}: {config:?}\nsteps: {}", schedule::text(&steps));
-        if arguments.dry_run {
-            return Ok(ExitCode::SUCCESS);
-        }
-        let oxetcd = oxetcd.clone();
-        let etcd = etcd.clone();
-        let directory = directory(&out, seed)?;
-        let rate = arguments.rate;
-        let shortcuts = arguments.shortcuts.clone();
-        let has_namespaces = facilities.namespaces;
-        let scenario =
-            Scenario { seed, config, oxetcd, etcd, has_namespaces, rate, shortcuts, directory };
-        if let Err(failure) = scenario.run(&steps, deadline, &mut tally) {
-            print!("{tally}{untested}");
-            report(&arguments, &scenario, &steps[..failure.steps], &failure);
-            return Ok(ExitCode::FAILURE);
-        }
-        fs::remove_dir_all(&scenario.directory)?;
-        let is_late = deadline.map(|deadline| Instant::now() > deadline);
-        let has_enough = arguments.swaps.map(|goal| tally.checks(Claim::Swap) >= goal);
-        if !arguments.steps.is_empty()
-            || is_late == Some(true)
-            || has_enough.unwrap_or(is_late.is_none())
-        {
-            break;
-        }
+    let is_ordinary = arguments.swaps.is_none() && !arguments.conversions;
+    let mut floor = arguments.minutes.filter(|_| arguments.strict && is_ordinary).map(Floor::of);
+    if !runner.run_all(floor.as_mut())? {
+        return Ok(ExitCode::FAILURE);
     }
-    print!("{tally}{untested}");
+
+    let Runner { tally, machine, .. } = runner;
+    print!("{tally}{}", machine.untested);
     let mut missing = tally.missing(&arguments.require);
+    missing.extend(floor.iter().flat_map(|floor| floor.shortfalls(&tally)));
     let unused =
         arguments.shortcuts.iter().filter(|it| it.is_on() && tally.shortcuts[it.name] == 0);
     missing.extend(unused.map(|it| format!("the shortcut {} was never used", it.name)));
     ensure!(missing.is_empty(), "result: FAILED, because {}", missing.join(", and "));
     println!("result: PASSED");
     Ok(ExitCode::SUCCESS)
+}
+
+/// What this machine can test.
+struct Machine {
+    facilities: Facilities,
+    etcd: Option<Binary>,
+    /// A line for each facility that it lacks.
+    untested: String,
+}
+
+impl Machine {
+    fn examine(arguments: &Arguments) -> Result<Machine> {
+        let etcd = arguments.etcd.clone().map_or_else(reference_path, Ok);
+        let mut untested = Vec::new();
+        let mut has = |what: &str, obstacle: Option<String>| {
+            untested.extend(obstacle.iter().map(|why| format!("NOT TESTED: {what}: {why}\n")));
+            obstacle.is_none()
+        };
+        let facilities = Facilities {
+            namespaces: has("network faults, and etcd on copies", Network::wired_is_impossible()),
+            fuse: has("power loss and disk faults", Volatile::is_impossible()),
+            cgroups: has(
+                "memory limits",
+                Cgroup::with_memory(1 << 30).err().map(|error| format!("{error:#}")),
+            ),
+            etcd: has("exports and swaps", etcd.as_ref().err().map(|error| format!("{error:#}"))),
+        };
+
+        let untested = untested.concat();
+        let etcd = etcd.ok().as_deref().map(Binary::reference_at).transpose()?;
+        ensure!(untested.is_empty() || !arguments.strict, "--strict was given, but:\n{untested}");
+        ensure!(
+            etcd.is_some() || arguments.swaps.is_none(),
+            "--swaps needs etcd, but:\n{untested}"
+        );
+        print!("{untested}");
+        if let Some(etcd) = &etcd {
+            println!("reference: {} at {}", etcd.describe(), etcd.path.display());
+        }
+
+        Ok(Machine { facilities, etcd, untested })
+    }
+}
+
+struct Runner<'a> {
+    arguments: &'a Arguments,
+    oxetcd: Binary,
+    machine: Machine,
+    tally: Tally,
+}
+
+impl Runner<'_> {
+    /// Runs the requested seeds, and then what the floor needs. Returns whether all have passed.
+    fn run_all(&mut self, floor: Option<&mut Floor>) -> Result<bool> {
+        let Arguments { minutes, steps, swaps, .. } = self.arguments;
+        let deadline = minutes.map(|minutes| Instant::now() + minutes);
+        let mut seed = self.arguments.seed;
+        loop {
+            if !self.run(seed, steps, deadline)? {
+                return Ok(false);
+            }
+            let is_late = deadline.map(|deadline| Instant::now() > deadline);
+            let has_enough = swaps.map(|goal| self.tally.checks(Claim::Swap) >= goal);
+            if !steps.is_empty() || is_late == Some(true) || has_enough.unwrap_or(is_late.is_none())
+            {
+                break;
+            }
+            seed = seed.wrapping_add(1);
+        }
+
+        let Some(floor) = floor else { return Ok(true) };
+        while let Some((next, steps)) = floor.next_schedule(&self.tally, seed) {
+            println!("continuing, because {}", floor.shortfalls(&self.tally).join(", and "));
+            seed = next;
+            if !self.run(seed, &steps, None)? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Returns and prints the cluster of a seed, and its steps unless some are `given`.
+    fn draw(&self, seed: u64, given: &[Step]) -> (Config, Vec<Step>) {
+        let draw = match self.arguments.swaps {
+            Some(_) => schedule::draw_swaps,
+            None if self.arguments.conversions => schedule::draw_conversions,
+            None => schedule::draw,
+        };
+        let (mut config, drawn) = draw(seed, self.machine.facilities);
+        config.old_versions = self.arguments.old_versions.unwrap_or(config.old_versions);
+        let steps = if given.is_empty() { drawn } else { given.to_vec() };
+        println!("seed {seed}: {config:?}\nsteps: {}", schedule::text(&steps));
+        (config, steps)
+    }
+
+    /// Runs one seed, and returns whether it has passed.
+    fn run(&mut self, seed: u64, given: &[Step], deadline: Option<Instant>) -> Result<bool> {
+        let (config, steps) = self.draw(seed, given);
+        let out = &self.arguments.out;
+        fs::create_dir_all(out).with_context(|| format!("create {}", out.display()))?;
+        let scenario = Scenario {
+            seed,
+            config,
+            oxetcd: self.oxetcd.clone(),
+            etcd: self.machine.etcd.clone(),
+            has_namespaces: self.machine.facilities.namespaces,
+            rate: self.arguments.rate,
+            shortcuts: self.arguments.shortcuts.clone(),
+            directory: directory(&out.canonicalize()?, seed)?,
+        };
+
+        if let Err(failure) = scenario.run(&steps, deadline, &mut self.tally) {
+            print!("{}{}", self.tally, self.machine.untested);
+            report(self.arguments, &scenario, &steps[..failure.steps], &failure);
+            return Ok(false);
+        }
+        fs::remove_dir_all(&scenario.directory)?;
+        Ok(true)
+    }
 }
 
 /// Creates a directory that no other run uses.

@@ -6,13 +6,17 @@ use anyhow::{Result, ensure};
 use rand::{Rng, seq::IndexedRandom};
 
 use super::nemesis::Nemesis;
-use crate::cluster::Cluster;
+use crate::{
+    binary::Kind,
+    cluster::{Cluster, READY_LIMIT},
+    ledger::{Allowance, Claim},
+};
 
 /// How long a change is retried before the run fails.
 const CHANGE_LIMIT: Duration = Duration::from_secs(300);
 /// The number of failed attempts after which the faults are healed.
 const TRIES_UNDER_FAULTS: usize = 4;
-/// How long a removed member may take to exit.
+/// How long the test waits for the exit of a member that may never learn of its removal.
 const REMOVED_LIMIT: Duration = Duration::from_secs(10);
 
 impl Nemesis<'_> {
@@ -55,14 +59,16 @@ impl Nemesis<'_> {
     /// Waits for a removed member to exit, and kills it if it does not.
     pub(super) async fn await_removed_exit(&mut self, cluster: &mut Cluster, slot: usize) {
         let member = cluster.member(slot);
-        if member.is_running() {
-            match member.wait_exit(REMOVED_LIMIT).await {
-                Ok(_) => self.summary.removed_exited += 1,
-                // A partitioned member cannot learn of its removal.
-                Err(_) => self.summary.removed_killed += 1,
-            }
-        }
+        let may_stay = self.has_network_fault() || member.binary.kind == Kind::Etcd;
+        let limit = if may_stay { REMOVED_LIMIT } else { READY_LIMIT };
+        let stays = member.is_running() && member.wait_exit(limit).await.is_err();
         member.kill();
+
+        if stays && may_stay {
+            cluster.ledger.excuse(Allowance::RemovalUnnoticed);
+        } else if stays {
+            cluster.ledger.violate(Claim::Exits, format!("slot {slot} runs after its removal"));
+        }
     }
 
     /// Retries a change until it succeeds, and fails after [`CHANGE_LIMIT`].
@@ -75,6 +81,9 @@ impl Nemesis<'_> {
         let mut attempt = 0;
         loop {
             if attempt == TRIES_UNDER_FAULTS {
+                if self.has_network_fault() {
+                    cluster.ledger.excuse(Allowance::HealedForChange);
+                }
                 self.heal_network(cluster)?;
                 self.start_all_but(cluster, change)?;
             }
@@ -82,11 +91,13 @@ impl Nemesis<'_> {
             let error = match tried {
                 Ok(Ok(())) => return Ok(()),
                 Ok(Err(error)) => format!("{error:#}"),
-                Err(_) => "no response".to_owned(),
+                Err(_) => {
+                    cluster.ledger.excuse(Allowance::Unavailable);
+                    "no response".to_owned()
+                }
             };
             ensure!(Instant::now() < deadline, "{change:?} fails for {CHANGE_LIMIT:?}: {error}");
             attempt += 1;
-            self.summary.failed_changes += 1;
             self.log(&format!("{change:?}: {error}"));
             let crashes = cluster.crashes();
             if !crashes.is_empty() {

@@ -19,6 +19,7 @@ use super::{
 use crate::{
     binary::Kind,
     cluster::Cluster,
+    ledger::{Allowance, Claim, errors::Needs},
     load::{Clock, Load},
     network::{CLIENT, Rule},
 };
@@ -148,9 +149,12 @@ impl<'a> Nemesis<'a> {
         while in_flight.try_join_next().is_some() {}
         let Some(&slot) = cluster.running().choose(rng) else { return };
         let mut maintenance = cluster.connection(slot).maintenance;
+        let ledger = cluster.ledger.clone();
         in_flight.spawn(async move {
-            // A fault can make the request fail.
-            let _ = maintenance.defragment(pb::DefragmentRequest {}).await;
+            let request = maintenance.defragment(pb::DefragmentRequest {});
+            if ledger.request(slot, Needs::Nothing, request).await.is_ok() {
+                ledger.checked(Claim::Defragmentation, 1);
+            }
         });
         self.count(Fault::Defragment, &format!("[{slot}]"));
     }
@@ -158,7 +162,6 @@ impl<'a> Nemesis<'a> {
     /// Records the members that have crashed, and schedules their restart.
     pub(crate) fn collect_crashes(&mut self, cluster: &mut Cluster) {
         let crashes = cluster.crashes();
-        self.summary.exits_for_disk = cluster.exits_for_disk();
         for crash in &crashes {
             self.log(&format!("CRASH {crash}"));
         }
@@ -210,17 +213,17 @@ impl<'a> Nemesis<'a> {
     ) -> Result<()> {
         let victims = self.victims(cluster, fault).await;
         self.count(fault, &format!("{victims:?}"));
+
+        let is_pause = matches!(fault, Fault::Pause | Fault::PauseLeader | Fault::PauseMajority);
         for slot in victims {
             let member = cluster.member(slot);
             let is_spared = self.spares_etcd && member.binary.kind == Kind::Etcd;
             match fault {
-                _ if is_spared && fault::VOLATILE.contains(&fault) => member.kill(),
-                // When an etcd 3.5 leader resumes, it revokes leases that its successor has
-                // renewed.
-                Fault::Pause | Fault::PauseLeader | Fault::PauseMajority if is_spared => {
+                _ if is_spared && (is_pause || fault::VOLATILE.contains(&fault)) => {
                     member.kill();
+                    cluster.ledger.excuse(Allowance::EtcdSpared);
                 }
-                Fault::Pause | Fault::PauseLeader | Fault::PauseMajority => member.pause()?,
+                _ if is_pause => member.pause()?,
                 Fault::Freeze | Fault::FreezeLeader => member.freeze_disk()?,
                 Fault::Terminate => {
                     if let Err(error) = member.terminate().await {
@@ -378,6 +381,10 @@ impl<'a> Nemesis<'a> {
         Ok(())
     }
 
+    pub(super) fn has_network_fault(&self) -> bool {
+        self.network.active
+    }
+
     pub(crate) fn heal_network(&mut self, cluster: &mut Cluster) -> Result<()> {
         if self.network.active {
             cluster.network.wire()?.heal();
@@ -415,9 +422,9 @@ impl<'a> Nemesis<'a> {
         all.shuffle(&mut self.rng);
         let Some(&to) = all.first() else { return Ok(()) };
         let moved = tokio::time::timeout(Duration::from_secs(10), cluster.move_leader(to));
-        // This can fail during a network fault.
-        if !matches!(moved.await, Ok(Ok(()))) {
-            self.summary.failed_changes += 1;
+        // The ledger has the errors of its requests.
+        if moved.await.is_err() {
+            cluster.ledger.excuse(Allowance::Unavailable);
         }
         Ok(())
     }

@@ -3,7 +3,10 @@
 use std::{collections::BTreeMap, fmt, time::Duration};
 
 use super::fault::Fault;
-use crate::judgement::Judgement;
+use crate::{
+    judgement::Judgement,
+    ledger::{Allowance, name},
+};
 
 #[derive(Debug, Default)]
 pub struct Summary {
@@ -14,21 +17,15 @@ pub struct Summary {
     /// How long faults were injected.
     pub duration: Duration,
     pub faults: BTreeMap<Fault, usize>,
-    /// Membership changes and leadership transfers that were refused or timed out.
-    pub failed_changes: usize,
-    /// Removed members that exited on their own.
-    pub removed_exited: usize,
-    /// Removed members that had to be killed after ten seconds.
-    pub removed_killed: usize,
+    /// The deviations that were let pass.
+    pub excuses: BTreeMap<Allowance, usize>,
     /// File system changes that were unsynced at a power loss.
     pub unsynced: usize,
     /// How many of those were lost, entirely or in part.
     pub lost: usize,
-    /// Processes that exited, as expected, because their disk was full or failing.
-    pub exits_for_disk: usize,
     /// The numbers of delivered and dropped packets.
     pub packets: Option<(u64, u64)>,
-    /// Panics and unexpected exits.
+    /// Panics, and exits and errors that nothing excuses.
     pub crashes: Vec<String>,
     pub judgement: Judgement,
 }
@@ -49,19 +46,14 @@ impl fmt::Display for Summary {
         for (fault, count) in &self.faults {
             writeln!(f, "  {fault:<24} {count}")?;
         }
-        writeln!(f, "changes refused or unanswered, then tried again: {}", self.failed_changes)?;
-        let Summary { removed_exited, removed_killed, .. } = self;
-        writeln!(
-            f,
-            "removed members: {removed_exited} ended by themselves, {removed_killed} had to be killed"
-        )?;
-        if self.unsynced + self.exits_for_disk > 0 {
-            let Summary { unsynced, lost, exits_for_disk, .. } = self;
-            writeln!(
-                f,
-                "disks: of {unsynced} changes without a sync {lost} lost with the power; \
-                 {exits_for_disk} processes ended for a full or failing disk"
-            )?;
+        writeln!(f, "excused:")?;
+        for (allowance, count) in &self.excuses {
+            writeln!(f, "  {:<24} {count}", name(allowance))?;
+        }
+
+        if self.unsynced > 0 {
+            let Summary { unsynced, lost, .. } = self;
+            writeln!(f, "disks: of {unsynced} changes without a sync {lost} lost with the power")?;
         }
         if let Some((carried, dropped)) = self.packets {
             writeln!(f, "packets: {carried} carried, {dropped} dropped")?;

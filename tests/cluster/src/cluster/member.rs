@@ -10,21 +10,16 @@ use std::{
 
 use anyhow::{Context, Result, bail, ensure};
 
+use super::conduct::{Conduct, Crash};
 use crate::{
     binary::{Binary, Kind},
     cgroup::Cgroup,
     disk::Disk,
+    ledger::{Cause, Ledger},
     network::{Namespace, Network},
     process::{self, Process, Signal, stopped_gracefully},
     volatile::{Lost, Volatile},
 };
-
-/// The error with which a joining member exits, as in etcd, if none of its peers is running. It
-/// must then be started again.
-pub(crate) const NO_PEER_REACHABLE: &str = "cannot fetch cluster info from peer urls";
-
-/// The message with which a member exits after its removal.
-const REMOVED: &str = "the member has been permanently removed from the cluster";
 
 /// The default of `--initial-cluster-token`.
 const DEFAULT_TOKEN: &str = "etcd-cluster";
@@ -71,18 +66,8 @@ pub struct Member {
     /// The in-memory alternative to `disk`. Also dropped after the process.
     pub(super) volatile: Option<Volatile>,
     pub frozen: bool,
-    /// Whether the disk is currently full or failing.
-    has_disk_fault: bool,
-    /// Whether the disk was full or failing while the current process ran, which excuses its exit.
-    had_disk_fault: bool,
-    /// The number of exits that were excused in this way.
-    pub exits_for_disk: usize,
-    /// The length of the log that has been searched for crashes.
-    scanned: usize,
-    /// Whether its removal has been requested, with or without a response.
-    pub(super) leaving: bool,
-    /// Whether it has logged its removal. It exits seconds later, possibly after the next check.
-    is_removed: bool,
+    ledger: Ledger,
+    conduct: Conduct,
 }
 
 impl Member {
@@ -93,6 +78,7 @@ impl Member {
         directory: &Path,
         token: &str,
         flags: &[String],
+        ledger: Ledger,
     ) -> Member {
         Member {
             slot,
@@ -120,12 +106,8 @@ impl Member {
             disk: None,
             volatile: None,
             frozen: false,
-            has_disk_fault: false,
-            had_disk_fault: false,
-            exits_for_disk: 0,
-            scanned: 0,
-            leaving: false,
-            is_removed: false,
+            conduct: Conduct::new(slot, log_path(directory, slot), ledger.clone()),
+            ledger,
         }
     }
 
@@ -140,8 +122,15 @@ impl Member {
     ) -> Result<Member> {
         let network = Network::loopback(1)?;
         let flags: Vec<String> = flags.iter().map(ToString::to_string).collect();
-        let mut member =
-            Member::new(0, binary.clone(), (&network, "http"), directory, DEFAULT_TOKEN, &flags);
+        let mut member = Member::new(
+            0,
+            binary.clone(),
+            (&network, "http"),
+            directory,
+            DEFAULT_TOKEN,
+            &flags,
+            Ledger::default(),
+        );
         member.name = Some(name.to_owned());
         member.client = format!("{scheme}://{}", network.client_endpoint(0));
         member.join_as(&member.initial_entry(), "new");
@@ -208,16 +197,16 @@ impl Member {
     /// Fills the disk if `full` is set, and otherwise makes every sync fail. The process may then
     /// exit.
     pub fn break_disk(&mut self, full: bool) -> Result<()> {
+        self.begin(if full { Cause::FullDisk } else { Cause::FailingDisk });
         let disk = self.volatile()?;
         disk.fill(full);
         disk.fail(!full);
-        self.has_disk_fault = true;
-        self.had_disk_fault = true;
         Ok(())
     }
 
     /// Delays every sync by `each`.
     pub fn slow_disk(&mut self, each: Duration) -> Result<()> {
+        self.begin(Cause::SlowDisk);
         self.volatile()?.slow(each);
         Ok(())
     }
@@ -229,11 +218,20 @@ impl Member {
             disk.fail(false);
             disk.slow(Duration::ZERO);
         }
-        self.has_disk_fault = false;
+        self.end(&[Cause::FullDisk, Cause::FailingDisk, Cause::SlowDisk]);
+    }
+
+    /// Records that the test begins to do something to this member that can excuse errors.
+    pub(crate) fn begin(&self, cause: Cause) {
+        self.ledger.begin(cause, self.slot);
+    }
+
+    pub(crate) fn end(&self, causes: &[Cause]) {
+        self.ledger.end(causes, self.slot);
     }
 
     pub fn log_path(&self) -> PathBuf {
-        self.directory.join(format!("m{}.log", self.slot + 1))
+        log_path(&self.directory, self.slot)
     }
 
     /// Returns its entry in `--initial-cluster`.
@@ -257,8 +255,7 @@ impl Member {
         }
         self.generation += 1;
         self.joined = None;
-        self.leaving = false;
-        self.is_removed = false;
+        self.end(&[Cause::Removal]);
         Ok(())
     }
 
@@ -310,8 +307,10 @@ impl Member {
             self.memory_limit.filter(|_| self.limits_etcd || self.binary.kind == Kind::Oxetcd);
         self.cgroup = limit.map(Cgroup::with_memory).transpose()?.map(Into::into);
         process::confine(&mut command, self.cgroup.clone(), self.namespace.clone());
+
+        let is_joining = self.joined.as_ref().is_some_and(|(_, state)| state == "existing");
+        self.conduct.begin(self.binary.kind, is_joining);
         self.process = Some(Process::start(command, &self.log_path())?);
-        self.had_disk_fault = self.has_disk_fault;
         self.paused = false;
         Ok(())
     }
@@ -319,11 +318,13 @@ impl Member {
     /// Stalls its disk, so that every write and sync blocks.
     pub fn freeze_disk(&mut self) -> Result<()> {
         self.disk.as_ref().context("the member has no disk of its own")?.freeze()?;
+        self.begin(Cause::SlowDisk);
         self.frozen = true;
         Ok(())
     }
 
     pub fn thaw_disk(&mut self) -> Result<()> {
+        self.end(&[Cause::SlowDisk]);
         self.frozen = false;
         self.disk.as_ref().context("the member has no disk of its own")?.thaw()
     }
@@ -333,14 +334,40 @@ impl Member {
             // A process that is blocked on a frozen disk cannot be killed.
             let _ = self.thaw_disk();
         }
-        // Dropping the process kills it.
+
+        // The kill must not hide that the process has ended by itself.
+        self.reap();
+        if let Some(process) = &mut self.process {
+            process.kill();
+            let status = process.wait_blocking().expect("a child can be waited for");
+            self.ended(status, Some(Signal::KILL));
+        }
+    }
+
+    /// Clears the process if it has exited, so that the member can be started again.
+    fn reap(&mut self) -> Option<ExitStatus> {
+        let status = self.process.as_mut()?.status().expect("a child can be waited for")?;
+        self.ended(status, None);
+        Some(status)
+    }
+
+    /// Judges and clears a process that has exited, after the test has `sent` it a signal or none.
+    fn ended(&mut self, status: ExitStatus, sent: Option<Signal>) {
         self.process = None;
         self.paused = false;
+        // An OOM kill is reported as such, and some tests expect it.
+        let oom_kill = self.ensure_within_memory().is_err().then_some(Signal::KILL);
+        self.conduct.judge_exit(status, oom_kill.or(sent));
     }
 
     /// Sends SIGTERM, and returns the exit status.
     pub async fn stop(&mut self) -> Result<ExitStatus> {
-        self.process.take().context("the member is not running")?.terminate().await
+        if let Some(status) = self.reap() {
+            return Ok(status);
+        }
+        let status = self.process.take().context("the member is not running")?.terminate().await?;
+        self.ended(status, Some(Signal::TERM));
+        Ok(status)
     }
 
     /// Sends SIGTERM, and fails unless the process shuts down gracefully.
@@ -356,7 +383,7 @@ impl Member {
     pub async fn wait_exit(&mut self, limit: Duration) -> Result<Option<i32>> {
         let process = self.process.as_mut().context("the member is not running")?;
         let status = process.wait(limit).await?;
-        self.process = None;
+        self.ended(status, None);
         Ok(status.code())
     }
 
@@ -396,65 +423,29 @@ impl Member {
         Ok(())
     }
 
-    /// Returns a panic in the log or an unexpected exit since the last call. A process that has
-    /// exited is cleared, so that the member can be started again.
-    pub(super) fn crash(&mut self) -> Option<String> {
-        let ended = self.ensure_alive().err().map(|error| format!("{error:#}"));
-        if ended.is_some() {
-            self.process = None;
-            // It may have exited just as it was paused.
-            self.paused = false;
-        }
+    /// Returns the panics and unexpected exits since the last call. A process that has exited is
+    /// cleared, so that the member can be started again.
+    pub(super) fn crashes(&mut self) -> Vec<Crash> {
+        self.reap();
+        self.conduct.read_log();
+
+        let mut crashes = std::mem::take(&mut self.conduct.crashes);
         if let Err(error) = self.ensure_within_memory() {
-            return Some(format!("{error:#}"));
+            crashes.push(Crash { text: format!("{error:#}"), is_defect: false });
         }
-        let log = self.log();
-        let fresh = log.get(self.scanned..).unwrap_or_default();
-        let found_no_peer = fresh.contains(NO_PEER_REACHABLE);
-        if found_no_peer && ended.is_none() {
-            // It is about to exit. The next call sees both the message and the exit.
-            return None;
-        }
-        self.scanned = log.len();
-        let marks: &[&str] = match self.binary.kind {
-            Kind::Oxetcd => &["panicked at", "\"level\":\"panic\"", "\"level\":\"fatal\""],
-            Kind::Etcd => &["\npanic: ", "\"level\":\"panic\"", "\"level\":\"fatal\""],
-        };
-        let mark = marks.iter().find_map(|mark| fresh.find(mark));
-        self.is_removed |= fresh.contains(REMOVED);
-        if found_no_peer {
-            return None;
-        }
-        if ended.is_some() && self.leaving && self.is_removed && mark.is_none() {
-            return None;
-        }
-        if self.had_disk_fault
-            && (ended.is_some() || mark.is_some())
-            && !fresh.contains("panicked at")
-        {
-            // A member that cannot write is expected to log that and exit.
-            self.exits_for_disk += usize::from(ended.is_some());
-            return None;
-        }
-        let panic = mark.map(|at| {
-            let from = fresh[..at].rfind('\n').map_or(0, |line| line + 1);
-            let text: String = fresh[from..].lines().take(6).collect::<Vec<_>>().join("\n");
-            format!("{}: {text}", self.name())
-        });
-        panic.or(ended)
+        crashes
     }
 
     /// Returns the end of the log if the process has exited, for callers that expect an exit. Fails
-    /// only if the process panicked or was killed by a signal.
+    /// only if oxetcd has panicked or was killed by a signal.
     pub fn expected_exit(&mut self) -> Result<Option<String>> {
-        let Some(process) = &mut self.process else { return Ok(None) };
-        let Some(status) = process.status()? else { return Ok(None) };
-        self.process = None;
-        let log = self.log();
-        let fresh = log.get(self.scanned..).unwrap_or_default();
-        let is_orderly = status.code().is_some() && !fresh.contains("panicked at");
-        ensure!(is_orderly, "{} crashed: {status}\n{}", self.name(), self.log_tail(20));
-        self.scanned = log.len();
+        if self.reap().is_none() {
+            return Ok(None);
+        }
+        self.ensure_within_memory()?;
+        if let Some(crash) = self.conduct.crashes.iter().find(|crash| crash.is_defect) {
+            bail!("a member crashed: {}", crash.text);
+        }
         Ok(Some(self.log_tail(3)))
     }
 
@@ -463,10 +454,12 @@ impl Member {
     }
 
     pub fn log_tail(&self, lines: usize) -> String {
-        let log = self.log();
-        let all: Vec<&str> = log.lines().collect();
-        all[all.len().saturating_sub(lines)..].join("\n")
+        process::log_tail(&self.log_path(), lines)
     }
+}
+
+fn log_path(directory: &Path, slot: usize) -> PathBuf {
+    directory.join(format!("m{}.log", slot + 1))
 }
 
 impl Drop for Member {

@@ -8,7 +8,10 @@ use api::etcdserverpb as pb;
 use tonic::Status;
 
 use super::{Cluster, until};
-use crate::connection::Connection;
+use crate::{
+    connection::Connection,
+    ledger::{Cause, errors::Needs},
+};
 
 impl Cluster {
     /// Returns the linearizable member list from the first member that responds.
@@ -80,10 +83,10 @@ impl Cluster {
         let request = match self.find(&members, slot) {
             Some(member) => pb::MemberRemoveRequest { id: member.id },
             // An earlier call has removed it, and failed to confirm that.
-            None if self.members[slot].leaving => return Ok(()),
+            None if self.ledger.is_active(Cause::Removal, slot) => return Ok(()),
             None => bail!("slot {slot} is not in the member list"),
         };
-        self.members[slot].leaving = true;
+        self.ledger.begin(Cause::Removal, slot);
         let removed = self
             .try_members_except(Some(slot), async |connection| {
                 connection.cluster.clone().member_remove(request).await
@@ -107,7 +110,9 @@ impl Cluster {
             let leader = if self.certificates.is_some() { self.leader().await } else { None };
             let ask = async |mut to: Connection| to.cluster.member_promote(request).await;
             let promoted = match leader {
-                Some(leader) => ask(self.connection(leader)).await.map_err(Into::into),
+                Some(leader) => {
+                    self.judged(leader, ask(self.connection(leader))).await.map_err(Into::into)
+                }
                 None => self.try_members_except(Some(slot), ask).await,
             };
             // The list fails during an election, and is then read again.
@@ -128,7 +133,7 @@ impl Cluster {
         let target_id = self.id_of(to).await?;
         let leader = self.leader().await.context("no leader to move away from")?;
         let mut maintenance = self.connection(leader).maintenance;
-        maintenance.move_leader(pb::MoveLeaderRequest { target_id }).await?;
+        self.judged(leader, maintenance.move_leader(pb::MoveLeaderRequest { target_id })).await?;
         Ok(())
     }
 
@@ -142,6 +147,15 @@ impl Cluster {
             Ok(())
         };
         until(lead, limit).await
+    }
+
+    /// Makes a request about the membership, and judges its error.
+    pub(crate) async fn judged<T>(
+        &self,
+        slot: usize,
+        request: impl Future<Output = Result<T, Status>>,
+    ) -> Result<T, Status> {
+        self.ledger.request(slot, Needs::Membership, request).await
     }
 
     /// Tries the running members in turn, and returns the first response or the last error.
@@ -159,7 +173,7 @@ impl Cluster {
     ) -> Result<T> {
         let mut last = None;
         for slot in self.running().into_iter().filter(|&slot| Some(slot) != except) {
-            match ask(self.connection(slot)).await {
+            match self.judged(slot, ask(self.connection(slot))).await {
                 Ok(response) => return Ok(response),
                 Err(status) => last = Some(status),
             }

@@ -5,7 +5,7 @@ use std::{fs::OpenOptions, io::Write, os::unix::process::CommandExt};
 use anyhow::{Context, Result, ensure};
 
 use super::Cluster;
-use crate::{binary::Binary, process};
+use crate::{binary::Binary, ledger::Claim, process};
 
 #[derive(Clone, Debug)]
 pub struct Output {
@@ -51,6 +51,8 @@ impl Cluster {
         let log =
             OpenOptions::new().create(true).append(true).open(self.directory.join("tools.log"));
         log?.write_all(output.transcript.as_bytes())?;
+
+        self.ledger.checked(Claim::Commands, 1);
         let crashed = raw.status.code().is_none() || output.transcript.contains("panicked at");
         ensure!(!crashed, "a command crashed:\n{}", output.transcript);
         Ok(output)

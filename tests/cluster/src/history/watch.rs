@@ -28,6 +28,8 @@ pub struct Summary {
     /// The number of events that could not be checked, because they are past the end of the
     /// log of changes.
     pub beyond: usize,
+    /// The number of events whose previous key-value a compaction has removed.
+    pub compacted_prevs: usize,
     pub violations: Violations,
 }
 
@@ -176,9 +178,14 @@ impl Stream<'_> {
 
     fn prev(&mut self, watched: &Watched, at: u64) {
         let expected = self.prevs.before(&watched.event);
+        if watched.prev.as_ref() == expected {
+            return;
+        }
+
         let removes = |it: &Compaction| it.invoked <= at && it.revision >= watched.event.revision();
-        let gone = || watched.prev.is_none() && self.compactions.iter().any(removes);
-        if watched.prev.as_ref() != expected && !gone() {
+        if watched.prev.is_none() && self.compactions.iter().any(removes) {
+            self.summary.compacted_prevs += 1;
+        } else {
             let message = format!("{:?} came as before {:?}", watched.prev, watched.event);
             self.fail("true to the store", at, message);
         }

@@ -7,18 +7,19 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use api::etcdserverpb as pb;
 use bytes::Bytes;
 use rand::{Rng, seq::IndexedRandom};
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;
 
-use super::{Shared, convert, join, keys::Client};
+use super::{Shared, convert, failures::status_of, join, keys::Client};
 use crate::{
     connection::Connection,
     dataset,
     history::operations::{History, Kv, Request, Response, Step, StepResult, watch::Record},
+    ledger::errors::Needs,
     measure::noise,
     requests::{delete_request, range_request},
     throttle::{Pace, Throttle},
@@ -109,7 +110,8 @@ async fn fill(shared: &Shared, client: &mut Client) -> bool {
 
 /// Deletes the keys under a reader and a watcher, through the member that took the last put.
 async fn read_and_delete(shared: &Shared, client: &mut Client) {
-    let server = &shared.servers[client.endpoint];
+    let slot = client.endpoint;
+    let server = &shared.servers[slot];
     let rng = &mut client.rng;
     let paces = [Pace::Prompt, Pace::BytesPerSecond(500_000), Pace::Paused];
     let throttles = [(); 3].map(|()| Throttle::new(*paces.choose(rng).expect("there are paces")));
@@ -132,14 +134,23 @@ async fn read_and_delete(shared: &Shared, client: &mut Client) {
         while !throttles[0].has_begun() && Instant::now() < deadline {
             sleep(POLL).await;
         }
-        send(shared, deleter, Call::Delete).await
+        send(shared, slot, deleter, Call::Delete).await
     };
     let release = async {
         idle(shared, rng.random_range(SLOW_MS)).await;
         throttles.iter().for_each(Throttle::release);
     };
-    let (read, deleted, _may_meet_a_fault, ()) =
-        tokio::join!(send(shared, reader, read), delete, watch, release);
+
+    let invoked = shared.clock.now();
+    let (read, deleted, watched, ()) =
+        tokio::join!(send(shared, slot, reader, read), delete, watch, release);
+    // A watcher that a compaction has canceled has no status.
+    if let Ok(Err(error)) = watched
+        && let Some(status) = error.downcast_ref()
+    {
+        shared.failed(slot, Needs::Revision, invoked, status);
+    }
+
     join(&mut client.history, read);
     join(&mut client.history, deleted);
     client.history.watches.push(record);
@@ -147,7 +158,7 @@ async fn read_and_delete(shared: &Shared, client: &mut Client) {
 
 /// Makes and records one call. A deletion with previous values is recorded as the equivalent
 /// transaction, which reads the keys and then deletes them.
-async fn send(shared: &Shared, connection: Connection, call: Call) -> History {
+async fn send(shared: &Shared, slot: usize, connection: Connection, call: Call) -> History {
     let mut request = Request::of(Step::Range { key: START.into(), end: END.into() });
     if let Call::Delete = call {
         request.success.push(Step::Delete { key: START.into(), end: END.into() });
@@ -155,11 +166,11 @@ async fn send(shared: &Shared, connection: Connection, call: Call) -> History {
     let client = shared.next_client.fetch_add(1, Ordering::Relaxed) as u32;
     let invoked = shared.clock.now();
     let mut history = History::default();
-    let result = timeout(CALL_LIMIT, response(connection, call)).await.context("no response");
-    let result = result.flatten().map_err(|error| {
-        error.downcast::<Status>().unwrap_or_else(|error| Status::unknown(error.to_string()))
-    });
-    shared.record(&mut history, client, invoked, request, result);
+    let result = match timeout(CALL_LIMIT, response(connection, call)).await {
+        Ok(result) => result.map_err(status_of),
+        Err(_) => Err(Status::deadline_exceeded("no response")),
+    };
+    shared.record(&mut history, slot, client, invoked, request, result);
     history
 }
 
@@ -198,7 +209,7 @@ async fn follow(
     let mut stream = dataset::watch(&connection, create, 1).await?;
     loop {
         let response = dataset::next_response(&mut stream).await?;
-        let message = convert::watch_message(shared.clock.now(), &response)?;
+        let message = convert::watch_message(shared.clock.now(), &response).map_err(status_of)?;
         let is_last = !response.fragment && message.events.iter().any(|it| it.event.deleted);
         record.messages.push(message);
         if is_last {

@@ -12,6 +12,7 @@ use tonic::Status;
 use super::{
     Shared,
     convert::{self, Message},
+    failures::status_of,
 };
 use crate::connection::Connection;
 
@@ -91,7 +92,7 @@ impl Client {
         let result = call(&connection, &request, prev).await;
         let response = result.as_ref().ok().cloned();
         let shared = self.shared.clone();
-        shared.record(&mut self.history, self.number, invoked, request, result);
+        shared.record(&mut self.history, self.endpoint, self.number, invoked, request, result);
         response
     }
 
@@ -238,8 +239,7 @@ impl Client {
     }
 }
 
-/// Sends one request. A malformed response is returned as an error, so the outcome counts as
-/// unknown.
+/// Sends one request. A malformed response is returned as an error.
 pub(crate) async fn call(
     connection: &Connection,
     request: &Request,
@@ -254,7 +254,7 @@ pub(crate) async fn call(
         }
         Message::Txn(txn) => convert::txn_response(kv.txn(txn).await?.into_inner(), prev),
     };
-    response.map_err(|error| Status::internal(format!("the answer cannot be read: {error:#}")))
+    response.map_err(status_of)
 }
 
 /// Runs one client until the load stops.
@@ -273,7 +273,11 @@ pub(super) async fn compact(shared: Arc<Shared>) -> History {
         if revision < compacted.unwrap_or(0).max(shared.plan.origin) + shared.plan.keep / 2 {
             continue;
         }
-        if shared.compact(client.connection(), revision, client.rng.random()).await.is_err() {
+        if shared
+            .compact(client.endpoint, client.connection(), revision, client.rng.random())
+            .await
+            .is_err()
+        {
             client.move_on().await;
         }
     }

@@ -12,8 +12,10 @@ use crate::history::operations::{
 };
 use api::etcdserverpb as pb;
 use rand::Rng;
+use tonic::Status;
 
 use super::{Shared, keys::Client};
+use crate::ledger::errors::Needs;
 
 /// The range of TTLs in seconds. Servers grant at least two.
 const TTL: std::ops::Range<i64> = 2..5;
@@ -118,7 +120,7 @@ impl Life<'_> {
         let request = pb::LeaseGrantRequest { ttl, id: self.record.id };
         let kind = match lease.lease_grant(request).await {
             Ok(response) => lives(response.into_inner().ttl),
-            Err(_) => Kind::MayLive { ttl: ttl as u64 * SECOND },
+            Err(status) => self.unanswered(invoked, ttl, &status),
         };
         self.add(invoked, kind);
         let granted = matches!(kind, Kind::Lives { .. });
@@ -137,7 +139,11 @@ impl Life<'_> {
         let kind = match response {
             Ok(Ok(ttl)) if ttl > 0 => lives(ttl),
             Ok(Ok(_)) => Kind::Gone,
-            Ok(Err(_)) | Err(_) => Kind::MayLive { ttl: ttl as u64 * SECOND },
+            Ok(Err(error)) => {
+                let ended = |_| Status::unavailable("the stream has ended");
+                self.unanswered(invoked, ttl, &error.downcast().unwrap_or_else(ended))
+            }
+            Err(_) => self.unanswered(invoked, ttl, &Status::deadline_exceeded("no response")),
         };
         self.add(invoked, kind);
         if matches!(kind, Kind::MayLive { .. }) {
@@ -152,9 +158,16 @@ impl Life<'_> {
         let response = lease.lease_revoke(pb::LeaseRevokeRequest { id: self.record.id }).await;
         // The revocation may have taken effect even without a response.
         self.add(invoked, Kind::Revoked);
-        if response.is_err() {
+        if let Err(status) = response {
+            self.shared.failed(self.client.endpoint, Needs::Lease, invoked, &status);
             self.client.move_on().await;
         }
+    }
+
+    /// Records the error of a grant or a renewal, which may have taken effect all the same.
+    fn unanswered(&self, invoked: u64, ttl: i64, status: &Status) -> Kind {
+        self.shared.failed(self.client.endpoint, Needs::Lease, invoked, status);
+        Kind::MayLive { ttl: ttl as u64 * SECOND }
     }
 
     fn add(&mut self, invoked: u64, kind: Kind) {

@@ -8,6 +8,7 @@ use crate::{
         History,
         watch::{Kind, Record},
     },
+    ledger::errors::Needs,
     requests::watch_request,
 };
 use api::etcdserverpb::{self as pb, watch_request::RequestUnion};
@@ -15,8 +16,9 @@ use bytes::Bytes;
 use rand::{Rng, SeedableRng, rngs::SmallRng};
 use tokio::{sync::mpsc, time::Instant};
 use tokio_stream::wrappers::UnboundedReceiverStream;
+use tonic::Status;
 
-use super::{Shared, convert};
+use super::{Shared, convert, failures::status_of};
 use crate::connection::Connection;
 
 /// How often a watcher checks whether it should stop.
@@ -164,10 +166,17 @@ async fn follow(
     let _ = requests.send(create(record, fragment));
     let mut watch = connection.watch.clone();
     let call = watch.watch(UnboundedReceiverStream::new(receiver));
-    let Ok(Ok(opened)) = tokio::time::timeout(shared.plan.timeout, call).await else {
-        return End::Left;
+    let invoked = shared.clock.now();
+    let fail = |status: Status| {
+        shared.failed(slot, Needs::Nothing, invoked, &status);
+        End::Left
     };
-    let mut stream = opened.into_inner();
+    let mut stream = match tokio::time::timeout(shared.plan.timeout, call).await {
+        Ok(Ok(opened)) => opened.into_inner(),
+        Ok(Err(status)) => return fail(status),
+        Err(_) => return fail(Status::deadline_exceeded("no response")),
+    };
+
     let mut last_heard = Instant::now();
     let mut last_revision = record.start_revision - 1;
     let mut final_deadline = None;
@@ -181,9 +190,13 @@ async fn follow(
         // Progress notifications alone must not keep a stream open that lacks the last events.
         let is_overdue = target > 0
             && Instant::now() > *final_deadline.get_or_insert_with(|| Instant::now() + FINAL_WAIT);
-        if over || is_overdue || last_heard.elapsed() > SILENCE {
+        if over || is_overdue {
             return End::Left;
         }
+        if last_heard.elapsed() > SILENCE {
+            return fail(Status::deadline_exceeded("no progress notification"));
+        }
+
         let response = match tokio::time::timeout(POLL, stream.message()).await {
             Err(_) => {
                 // A progress request tests the progress guarantee, and detects a dead stream.
@@ -192,12 +205,15 @@ async fn follow(
                 continue;
             }
             Ok(Ok(Some(response))) => response,
-            Ok(Ok(None) | Err(_)) => return End::Left,
+            Ok(Ok(None)) => return fail(Status::unavailable("the stream has ended")),
+            Ok(Err(status)) => return fail(status),
         };
         last_heard = Instant::now();
-        let Ok(message) = convert::watch_message(shared.clock.now(), &response) else {
-            return End::Left;
+        let message = match convert::watch_message(shared.clock.now(), &response) {
+            Ok(message) => message,
+            Err(error) => return fail(status_of(error)),
         };
+
         for watched in &message.events {
             last_revision = last_revision.max(watched.event.revision());
             shared.observe_revision(last_revision);

@@ -1,5 +1,5 @@
-//! Checks two claims of the backup: after a healthy status, a restore succeeds and reaches the
-//! reported revision, and a successful restore has the state of the model.
+//! Checks the claims of the backup: after a healthy status, a restore succeeds and reaches the
+//! reported revision, and a restore to any target has the state of the model.
 
 use std::time::{Duration, Instant};
 
@@ -9,30 +9,18 @@ use rand::Rng;
 use serde_json::Value;
 
 use super::{
+    coverage::{self, Point, Target},
     model::Observed,
     run::{PATIENCE, PAUSE, Run},
-    tally::Claim,
 };
-use crate::{binary::Kind, cluster::Output};
-
-/// The restore point that a healthy status reports.
-pub(super) struct Point {
-    revision: i64,
-    timeline: String,
-    transcript: String,
-}
-
-/// The state to restore.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Target {
-    Latest,
-    Revision(i64),
-    /// A moment on the clock of the history.
-    At(u64),
-}
+use crate::{
+    binary::Kind,
+    cluster::{Output, until},
+    ledger::{Allowance, Cause, Claim},
+};
 
 /// A data directory that `etcdutl restore` has created.
-struct Restored {
+pub(super) struct Restored {
     target: Target,
     revision: i64,
     start: i64,
@@ -41,16 +29,38 @@ struct Restored {
 
 impl Run<'_> {
     /// Returns one member's status, which is `null` if it does not respond.
-    async fn status(&self, slot: usize) -> Result<(Value, Option<Point>)> {
+    async fn status(&mut self, slot: usize) -> Result<(Value, Option<Point>)> {
         let flags = self.cluster.client_flags(&[slot]);
         let output = self.tool("etcdctl backup status -w json", &flags).await?;
-        let status = serde_json::from_str::<Value>(&output.stdout).unwrap_or_default()[0].clone();
-        let point = (status["health"] == "healthy").then(|| Point {
-            revision: status["revision"].as_i64().unwrap_or(0),
-            timeline: status["history"].as_str().unwrap_or_default().to_owned(),
+        let status = match serde_json::from_str::<Value>(&output.stdout) {
+            Err(_) if !output.succeeded => Value::Null,
+            all => all.with_context(|| output.transcript.clone())?[0].clone(),
+        };
+        if status["health"] != "healthy" {
+            return Ok((status, None));
+        }
+
+        let point = Point {
+            revision: status["revision"].as_i64().context("the status has no revision")?,
+            moment: status["time"].as_str().and_then(|it| self.moment_of(it)).unwrap_or(0),
+            timeline: status["history"].as_str().context("the status has no timeline")?.to_owned(),
+            term: self.term_of_leader(slot).await.filter(|_| status["doing"] == "shipping"),
+            seen: self.clock.now(),
             transcript: output.transcript,
-        });
-        Ok((status, point))
+        };
+        self.points.push(point.clone());
+        Ok((status, Some(point)))
+    }
+
+    /// Notes the leader's status, which commits the backup to the targets that it covers.
+    pub(super) async fn sample_backup(&mut self) -> Result<()> {
+        if self.scenario.config.backup
+            && let Some(leader) = self.cluster.leader().await
+            && self.members_of(Kind::Oxetcd).contains(&leader)
+        {
+            self.status(leader).await?;
+        }
+        Ok(())
     }
 
     /// Asks any member for the status, whatever faults are active, and checks a healthy one.
@@ -60,8 +70,10 @@ impl Run<'_> {
         if !slots.is_empty() {
             let slot = self.pick(&slots);
             if let (_, Some(point)) = self.status(slot).await? {
-                let is_targeted = self.chance(0.6);
-                return self.test_restore(&point, is_targeted).await;
+                let target =
+                    if self.chance(0.6) { self.draw_target(&point) } else { Target::Latest };
+                self.sample_backup().await?;
+                return self.test_restore(&point, target).await;
             }
         }
         self.tally.note("the backup was not reported as healthy");
@@ -71,6 +83,10 @@ impl Run<'_> {
     /// Waits until the backup of a cluster without faults is healthy and includes a write of the
     /// current epoch.
     pub(super) async fn await_backup(&mut self) -> Result<Point> {
+        self.await_target(Target::Revision(self.plan.origin + 1)).await
+    }
+
+    async fn await_target(&mut self, target: Target) -> Result<Point> {
         if self.members_of(Kind::Oxetcd).is_empty() {
             self.take_over(0).await?;
         }
@@ -82,13 +98,13 @@ impl Run<'_> {
                 Some(leader) if ours.contains(&leader) => {
                     let point;
                     (status, point) = self.status(leader).await?;
-                    if let Some(point) = point.filter(|point| point.revision > self.plan.origin) {
+                    if let Some(point) = point.filter(|point| target.is_reached_by(point)) {
                         return Ok(point);
                     }
                     if self.may_conflict && status["problems"] == "conflict" {
                         let flags = self.cluster.client_flags(&[leader]);
                         self.tool("etcdctl backup now --accept-timeline", &flags).await?;
-                        self.tally.note("a timeline had to be accepted");
+                        self.excuse(Allowance::TimelineConflict);
                     }
                 }
                 // Nothing is uploaded while etcd leads. A failed transfer is repeated.
@@ -100,17 +116,45 @@ impl Run<'_> {
         Err(anyhow!("the backup does not become healthy: {status}"))
     }
 
+    /// Restores the revision and the time of a write between two healthy statuses, and tries again
+    /// if an election has excused a refusal.
+    pub(super) async fn restore_points(&mut self) -> Result<()> {
+        let deadline = Instant::now() + PATIENCE;
+        while !self.restore_new_write().await? {
+            ensure!(
+                Instant::now() < deadline,
+                "restores to a revision or a time keep being refused"
+            );
+        }
+        Ok(())
+    }
+
+    /// Returns whether neither target was refused.
+    async fn restore_new_write(&mut self) -> Result<bool> {
+        self.await_backup().await?;
+        let slot = self.pick(&self.cluster.configured());
+        let revision = until(async || self.load().put(slot, "probe", "").await, PATIENCE).await?;
+
+        for target in [Target::Revision(revision), Target::At(self.clock.now())] {
+            let point = self.await_target(target).await?;
+            self.test_restore(&point, target).await?;
+            if self.restored.last().is_some_and(|(_, restored)| restored.target != target) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
     /// Restores on the spare machine while the cluster continues, and keeps the state for the
     /// comparison.
-    pub(super) async fn test_restore(&mut self, point: &Point, is_targeted: bool) -> Result<()> {
+    pub(super) async fn test_restore(&mut self, point: &Point, target: Target) -> Result<()> {
         let slot = self.scenario.scratch();
-        let target = if is_targeted { self.draw_target(point) } else { Target::Latest };
         let restored = self.restore_first(&[slot], point, target, false).await?;
         let member = self.cluster.member(slot);
         member.join_as(&member.initial_entry(), "new");
         member.start()?;
         let observed = self.observe_restored(slot, &restored).await?;
-        self.restored.push((observed, restored.output));
+        self.restored.push((observed, restored));
         self.retire(slot)
     }
 
@@ -124,9 +168,8 @@ impl Run<'_> {
         Target::At(now.saturating_sub(ago.as_nanos() as u64).max(self.opened))
     }
 
-    /// Restores the first of `slots`. A refused target is replaced by the latest state, which must
-    /// not be refused. It may need the timeline of `point` if that has a rival, or if the cluster
-    /// has returned to earlier peer URLs.
+    /// Restores the first of `slots`. A target whose refusal is excused is replaced by the latest
+    /// state, which must not be refused.
     async fn restore_first(
         &mut self,
         slots: &[usize],
@@ -134,38 +177,40 @@ impl Run<'_> {
         mut target: Target,
         has_rival: bool,
     ) -> Result<Restored> {
-        let mut selection = Vec::new();
+        let mut timeline = None;
         let output = loop {
-            let mut flags = selection.clone();
+            let mut flags = Vec::from_iter(timeline.map(|name| format!("--timeline={name}")));
             match target {
                 Target::Latest => {}
                 Target::Revision(revision) => flags.push(format!("--revision={revision}")),
                 Target::At(moment) => flags.push(format!("--at={}", self.wall_time(moment))),
             }
             let output = self.restore(slots[0], slots, flags).await?;
-            let has_moved = output.transcript.contains("with other peer URLs was restored");
             if output.succeeded {
                 break output;
-            } else if selection.is_empty() && (has_rival || has_moved) {
-                self.tally.note("a restore was refused without --timeline");
-                selection.push(format!("--timeline={}", point.timeline));
-            } else if target != Target::Latest {
-                if !output.transcript.contains("cannot restore ") {
-                    return Err(anyhow!(output.transcript).context(Claim::Restore));
-                }
-                self.tally.note("a restore to a revision or a time was refused");
+            }
+
+            let refusal = &output.transcript;
+            if timeline.is_none() && self.may_be_ambiguous(target, has_rival, refusal) {
+                self.excuse(Allowance::AmbiguousRestore);
+                timeline = Some(point.timeline.as_str());
+            } else if let Some(allowance) =
+                coverage::excuse(&self.points, timeline, target, refusal)
+            {
+                self.nemesis.log(&format!("the restore of {target:?} was refused"));
+                self.excuse(allowance);
                 target = Target::Latest;
             } else {
-                let error = anyhow!("{}{}", point.transcript, output.transcript);
-                return Err(error.context(Claim::BackupStatus));
+                return Err(anyhow!("{}{refusal}", point.transcript).context(target.claim()));
             }
         };
+
         let revision: i64 = output.word_after("restored revision ")?.parse()?;
         let start = output.word_after("new revisions start after ")?.parse()?;
         self.nemesis.log(&format!("restored {target:?} as revision {revision}"));
         let refuted = match target {
             Target::Latest => (revision < point.revision).then_some(Claim::BackupStatus),
-            Target::Revision(wanted) => (revision != wanted).then_some(Claim::Restore),
+            Target::Revision(wanted) => (revision != wanted).then_some(target.claim()),
             Target::At(_) => None,
         };
         if let Some(claim) = refuted {
@@ -178,6 +223,18 @@ impl Run<'_> {
             self.tally.held(Claim::BackupStatus);
         }
         Ok(Restored { target, revision, start, output })
+    }
+
+    /// Returns whether a refusal asks for a timeline, and the test has given it a reason to.
+    fn may_be_ambiguous(&self, target: Target, has_rival: bool, refusal: &str) -> bool {
+        let has_moved = self.may_have_moved() && refusal.contains("with other peer URLs");
+        let has_fork = self.may_conflict && target != Target::Latest;
+        refusal.contains("it is ambiguous") && (has_rival || has_moved || has_fork)
+    }
+
+    /// Returns whether the test has ever taken a peer URL out of the cluster.
+    fn may_have_moved(&self) -> bool {
+        [Cause::Removal, Cause::Recovery].into_iter().any(|it| self.cluster.ledger.has_happened(it))
     }
 
     /// Runs `etcdutl restore` for one member of a new cluster of `slots`.
@@ -205,19 +262,20 @@ impl Run<'_> {
     async fn observe_restored(&mut self, slot: usize, restored: &Restored) -> Result<Observed> {
         let observed = self.observe(slot, restored.revision, restored.start).await;
         let moment = if let Target::At(moment) = restored.target { Some(moment) } else { None };
-        Ok(Observed { moment, ..observed.context(Claim::Restore)? })
+        Ok(Observed { moment, ..observed.context(restored.target.claim())? })
     }
 
     /// Compares a restored state with the model and the completed history of its epoch.
     pub(super) fn compare_restore(
         &mut self,
         observed: &Observed,
-        output: &Output,
+        restored: &Restored,
         history: &History,
     ) -> Result<()> {
         let compared = self.model.check(observed).and(self.model.check_moment(observed, history));
-        compared.with_context(|| output.transcript.clone()).context(Claim::Restore)?;
-        self.tally.held(Claim::Restore);
+        let claim = restored.target.claim();
+        compared.with_context(|| restored.output.transcript.clone()).context(claim)?;
+        self.tally.held(claim);
         Ok(())
     }
 
@@ -227,6 +285,7 @@ impl Run<'_> {
         self.take_over(0).await?;
         let point = self.await_backup().await?;
         let (history, last) = self.close_epoch().await?;
+        self.sample_backup().await?;
         let slots = self.cluster.configured();
         self.wipe_all(&slots)?;
         if starts_empty {
@@ -250,17 +309,18 @@ impl Run<'_> {
         if self.chance(0.3) {
             self.bucket = self.scenario.bucket(self.plan.epoch);
             self.scenario.configure(self.cluster, &self.bucket);
+            self.may_conflict = false;
         } else {
             // The timeline of the empty cluster is still there.
             self.may_conflict |= starts_empty;
             // The restored state may be from before the cluster moved to its peer URLs.
-            self.may_conflict |=
-                restored.output.transcript.contains("does not continue the backup");
+            self.may_conflict |= self.may_have_moved()
+                && restored.output.transcript.contains("does not continue the backup");
         }
         slots.iter().try_for_each(|&slot| self.cluster.member(slot).start())?;
         for &slot in &slots {
             let observed = self.observe_restored(slot, &restored).await?;
-            self.compare_restore(&observed, &restored.output, &history)?;
+            self.compare_restore(&observed, &restored, &history)?;
         }
         let Restored { revision, start, .. } = restored;
         if start <= last {

@@ -11,9 +11,11 @@ use tonic::Status;
 use super::{
     members::Change,
     run::{PATIENCE, Run},
-    tally::Claim,
 };
-use crate::connection::Connection;
+use crate::{
+    connection::Connection,
+    ledger::{Cause, Claim, errors::Needs},
+};
 
 /// The time limit of the requests. It outlasts that of a member, so no member is still working on
 /// one afterwards.
@@ -49,6 +51,13 @@ impl Run<'_> {
         }
         voters.shuffle(&mut self.nemesis.rng);
         let requests = self.draw_requests(&voters, learner, leader)?;
+
+        for slot in self.cluster.configured() {
+            let removal = self.cluster.find(&before, slot).map(|it| Change::Remove(it.id));
+            if requests.iter().any(|(change, _)| Some(change) == removal.as_ref()) {
+                self.cluster.member(slot).begin(Cause::Removal);
+            }
+        }
         let outcomes = self.race(requests, leader, voters[0].1).await?;
         for (change, result) in &outcomes {
             let response = result.as_ref().map_or_else(Status::message, |()| "accepted");
@@ -60,6 +69,12 @@ impl Run<'_> {
         }
         let after = self.agreed_members().await?;
         check(&before, &outcomes, &after).context(Claim::Membership)?;
+
+        for slot in self.cluster.configured() {
+            if self.cluster.find(&after, slot).is_some() {
+                self.cluster.member(slot).end(&[Cause::Removal]);
+            }
+        }
         self.restore_size().await?;
         self.tally.held(Claim::Membership);
         Ok(())
@@ -122,32 +137,36 @@ impl Run<'_> {
             let connection = Connection::to(&self.cluster.server(through), CALL_LIMIT)?;
             // This connects in advance. If it fails, the request tries again.
             let _ = connection.status().await;
-            connected.push((change, connection));
+            connected.push((change, through, connection));
         }
         let mut maintenance = self.cluster.connection(leader).maintenance;
         let moves_leader = self.chance(0.4);
         let delay = Duration::from_millis(self.nemesis.rng.random_range(0..30));
+        let ledger = self.cluster.ledger.clone();
         let transfer = async move {
             tokio::time::sleep(delay).await;
             if moves_leader {
                 // The leader or the transferee may have been removed by now.
                 let request = pb::MoveLeaderRequest { target_id: transferee };
-                let _ = maintenance.move_leader(request).await;
+                let request = maintenance.move_leader(request);
+                let _judged = ledger.request(leader, Needs::Membership, request).await;
             }
         };
         let slot = self.pick(&self.cluster.configured());
         let physical = self.chance(0.5);
         self.nemesis.defragment(self.cluster);
         let mut calls = JoinSet::new();
-        for (change, connection) in connected {
+        for (change, through, connection) in connected {
+            let ledger = self.cluster.ledger.clone();
             calls.spawn(async move {
-                let result = change.send(&connection).await;
+                let result =
+                    ledger.request(through, Needs::Membership, change.send(&connection)).await;
                 (change, result)
             });
         }
         let compaction = self.load().compact(slot, physical);
-        let (outcomes, (), _) = tokio::join!(calls.join_all(), transfer, compaction);
-        Ok(outcomes)
+        let (outcomes, (), compacted) = tokio::join!(calls.join_all(), transfer, compaction);
+        compacted.map(|()| outcomes)
     }
 }
 

@@ -11,11 +11,8 @@ use anyhow::{Context, Result, ensure};
 use api::etcdserverpb as pb;
 use rand::Rng;
 
-use super::{
-    run::{PATIENCE, Run},
-    tally::Claim,
-};
-use crate::{binary::Kind, cluster::until, connection::Connection, measure::noise};
+use super::run::{PATIENCE, Run};
+use crate::{binary::Kind, cluster::until, connection::Connection, ledger::Claim, measure::noise};
 
 /// The ballast exceeds the logical size of 64 MiB from which a backend gets large pages.
 const BALLAST_KEYS: usize = 140;
@@ -95,8 +92,8 @@ impl Run<'_> {
         let mut interruptions = 0;
         while has_large_pages(&file)? != large {
             ensure!(Instant::now() < deadline, "slot {slot} does not get {size} pages");
-            if !large && self.load().compact(slot, true).await.is_err() {
-                self.tally.note("a compaction was refused or got no response");
+            if !large {
+                self.load().compact(slot, true).await?;
             }
             let moment = moments.next().unwrap_or(Moment::Response);
             self.defragment_until(slot, moment).await?;
@@ -161,7 +158,7 @@ impl Run<'_> {
         if self.scenario.config.volatile {
             // A kill waits for the sync in progress, which must not make the rename durable.
             member.pause()?;
-            member.volatile()?.fail(true);
+            member.break_disk(false)?;
         }
         member.kill();
         member.heal_disk();

@@ -13,13 +13,13 @@ use tokio::time::sleep;
 use super::{
     run::{PATIENCE, Run},
     swaps::{FAST_POLL, pad},
-    tally::Claim,
 };
 use crate::{
     binary::{Binary, Kind},
     cluster::{READY_LIMIT, until},
     connection::Connection,
     http,
+    ledger::{Allowance, Claim},
     network::Network,
     process::{self, Process},
 };
@@ -59,6 +59,8 @@ impl Run<'_> {
         let Some(release) = release.filter(|it| is_other(it) && !self.is_reversible) else {
             return Ok(reference);
         };
+
+        self.excuse(Allowance::NewerEtcd);
         let peers = reference.path.ancestors().nth(3).unwrap_or(Path::new("target/peers"));
         let path = peers.join(&release).join("bin/etcd");
         Binary::reference_at(&path)
@@ -140,6 +142,9 @@ impl Run<'_> {
         let claims = self.claims(slot).await?;
         pad(&other, 0).await?;
         ensure!(state_of_cluster(&other, revision).await? == expected, "the state keeps changing");
+        if !claims {
+            self.tally.note("a member withdrew its report that etcd can start");
+        }
         Ok(claims.then_some((revision, expected)))
     }
 }

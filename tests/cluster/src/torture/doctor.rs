@@ -6,31 +6,33 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 
-use super::{
-    run::{PATIENCE, PAUSE, Run},
-    tally::Claim,
-};
+use super::run::{PATIENCE, PAUSE, Run};
+use crate::ledger::{Allowance, Cause, Claim, errors::Needs};
 
 /// How long the doctor may insist that a cluster is healthy while an endpoint fails.
 const DISAGREEMENT_LIMIT: Duration = Duration::from_secs(60);
-/// Warnings that do not deny that the cluster serves. A busy machine causes the first three, a past
-/// recovery the fourth, and the last ones are compared with real restores instead.
+/// Warnings that do not deny that the cluster serves, so a verdict is checked in spite of them.
 const UNRELATED: &[&str] = &["disk-slow", "disk-low", "clocks-differ", "twin-cluster", "backup-"];
 
-/// Returns the codes of the findings that deny the cluster's health.
+/// Returns the codes of the findings that are warnings or worse.
 fn complaints(json: &str) -> Result<Vec<String>> {
     let findings: Vec<Value> = serde_json::from_str(json)?;
     ensure!(!findings.is_empty(), "there is no finding");
     let grave = findings.iter().filter(|it| it["level"] != "healthy" && it["level"] != "note");
     let codes = grave.map(|finding| finding["code"].as_str().unwrap_or("?").to_owned());
-    Ok(codes.filter(|code| !UNRELATED.iter().any(|start| code.starts_with(start))).collect())
+    Ok(codes.collect())
+}
+
+fn denies_service(codes: &[String]) -> bool {
+    codes.iter().any(|code| !UNRELATED.iter().any(|start| code.starts_with(start)))
 }
 
 impl Run<'_> {
     /// Runs the doctor once, whatever faults are active, and checks a healthy verdict.
     pub(super) async fn check_doctor(&mut self) -> Result<()> {
-        if let Some(complaints) = self.examine("3s").await? {
-            self.nemesis.log(&format!("the doctor reports {complaints}"));
+        let complaints = self.examine("3s").await?;
+        if denies_service(&complaints) {
+            self.nemesis.log(&format!("the doctor reports {}", complaints.join(", ")));
             self.tally.note("the doctor reported a problem");
         }
         Ok(())
@@ -39,18 +41,37 @@ impl Run<'_> {
     /// Waits until the doctor reports a cluster without faults as healthy, and checks that verdict.
     pub(super) async fn await_doctor(&mut self) -> Result<()> {
         let deadline = Instant::now() + PATIENCE;
-        while let Some(complaints) = self.examine("20s").await? {
-            ensure!(Instant::now() < deadline, "the doctor keeps reporting {complaints}");
+        loop {
+            let complaints = self.examine("20s").await?;
+            let excuses: Option<Vec<_>> =
+                complaints.iter().map(|it| self.allowance_for(it)).collect();
+            if let Some(excuses) = excuses {
+                excuses.into_iter().for_each(|allowance| self.excuse(allowance));
+                return Ok(());
+            }
+
+            self.nemesis.log(&format!("the doctor still reports {}", complaints.join(", ")));
+            ensure!(Instant::now() < deadline, "the doctor keeps reporting {complaints:?}");
             self.settle().await?;
             tokio::time::sleep(PAUSE).await;
         }
-        Ok(())
     }
 
-    /// Returns the doctor's complaints, or `None` if it has none and is right. The cluster can
-    /// change after a verdict, so a failing endpoint refutes it only while the doctor keeps
-    /// repeating it.
-    async fn examine(&mut self, timeout: &str) -> Result<Option<String>> {
+    /// Returns what excuses a finding about a cluster without faults.
+    fn allowance_for(&self, code: &str) -> Option<Allowance> {
+        let has_twin = self.cluster.ledger.has_happened(Cause::DoubleRecovery);
+        match code {
+            "disk-slow" | "disk-low" | "clocks-differ" => Some(Allowance::BusyMachineFinding),
+            "twin-cluster" if has_twin => Some(Allowance::TwinFinding),
+            "backup-conflict" if self.may_conflict => Some(Allowance::ForkFinding),
+            _ => None,
+        }
+    }
+
+    /// Returns the doctor's complaints, and checks that the cluster serves unless they deny it. The
+    /// cluster can change after a verdict, so a failing endpoint refutes it only while the doctor
+    /// keeps repeating it.
+    async fn examine(&mut self, timeout: &str) -> Result<Vec<String>> {
         let words = format!("etcdctl doctor -w json --command-timeout={timeout}");
         let flags = self.cluster.client_flags(&self.cluster.configured());
         let mut deadline = None;
@@ -58,16 +79,17 @@ impl Run<'_> {
             let output = self.tool(&words, &flags).await?;
             let complaints = complaints(&output.stdout);
             let complaints = complaints.with_context(|| output.transcript.clone())?;
-            if !complaints.is_empty() {
-                return Ok(Some(complaints.join(", ")));
+            if denies_service(&complaints) {
+                return Ok(complaints);
             }
             let Some(obstacle) = self.use_every_endpoint().await.context(Claim::Doctor)? else {
                 self.tally.held(Claim::Doctor);
-                return Ok(None);
+                return Ok(complaints);
             };
             if Instant::now() > *deadline.get_or_insert(Instant::now() + DISAGREEMENT_LIMIT) {
                 return Err(obstacle.context(output.transcript).context(Claim::Doctor));
             }
+            self.excuse(Allowance::OutdatedVerdict);
             tokio::time::sleep(PAUSE).await;
         }
     }
@@ -92,7 +114,7 @@ impl Run<'_> {
             let hash = async {
                 connection.get("probe", false).await.and(connection.hash_kv(revision).await)
             };
-            match hash.await {
+            match self.cluster.ledger.request(slot, Needs::Revision, hash).await {
                 Ok(response) => hashes.push((response.compact_revision, response.hash)),
                 Err(status) => {
                     return Ok(Some(anyhow::anyhow!("slot {slot} has no hash: {status}")));
@@ -121,10 +143,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_findings_about_serving_count_as_complaints() {
+    fn only_findings_about_serving_prevent_the_check() {
         let json = r#"[{"level":"warning","code":"down"},{"level":"warning","code":"disk-slow"},
             {"level":"note","code":"unchecked"},{"level":"healthy","code":"healthy"}]"#;
-        assert_eq!(complaints(json).unwrap(), ["down"]);
+        let codes = complaints(json).unwrap();
+        assert_eq!(codes, ["down", "disk-slow"]);
+        assert!(denies_service(&codes) && !denies_service(&codes[1..]));
         assert!(complaints("[]").is_err() && complaints("").is_err());
     }
 

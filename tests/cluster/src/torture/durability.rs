@@ -6,9 +6,12 @@ use anyhow::{Context, Result, ensure};
 use super::{
     members::Change,
     run::{PATIENCE, Run},
-    tally::Claim,
 };
-use crate::{binary::Kind, cluster::until};
+use crate::{
+    binary::Kind,
+    cluster::until,
+    ledger::{Cause, Claim},
+};
 
 impl Run<'_> {
     /// Crashes members right after a put, and then reads the key from every member.
@@ -20,8 +23,7 @@ impl Run<'_> {
         self.crash_from(through)?;
         self.settle().await.context(Claim::Durability)?;
         for slot in slots {
-            let connection = self.cluster.connection(slot);
-            let value = until(async || Ok(connection.get(&key, false).await?), PATIENCE).await?;
+            let value = self.ask(slot, async |to| to.get(&key, false).await).await?;
             value.with_context(|| format!("slot {slot} lacks {key}")).context(Claim::Durability)?;
         }
         self.tally.held(Claim::Durability);
@@ -44,6 +46,7 @@ impl Run<'_> {
         voters.retain(|&slot| slot != leaving);
         let members = self.agreed_members().await?;
         let id = self.cluster.find(&members, leaving).context("a voter is not listed")?.id;
+        self.cluster.member(leaving).begin(Cause::Removal);
         self.change_and_crash(&Change::Remove(id), &voters, Some(leaving)).await
     }
 

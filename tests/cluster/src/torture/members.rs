@@ -4,11 +4,12 @@ use anyhow::{Context, Result, ensure};
 use api::etcdserverpb as pb;
 use tonic::Status;
 
-use super::{
-    run::{PATIENCE, Run},
-    tally::Claim,
+use super::run::{PATIENCE, Run};
+use crate::{
+    cluster::until,
+    connection::Connection,
+    ledger::{Cause, Claim},
 };
-use crate::{cluster::until, connection::Connection};
 
 /// A request to change the membership.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,7 +61,8 @@ impl Run<'_> {
     pub(super) async fn change(&self, change: &Change, through: usize) -> Result<()> {
         let attempt = async || {
             let connection = self.cluster.connection(through);
-            let Err(status) = change.send(&connection).await else { return Ok(()) };
+            let sent = self.cluster.judged(through, change.send(&connection)).await;
+            let Err(status) = sent else { return Ok(()) };
             ensure!(change.shows_in(&connection.members().await?), "{status}");
             Ok(())
         };
@@ -84,7 +86,8 @@ impl Run<'_> {
                 let id = member.id;
                 let peer_urls = member.peer_urls.clone();
                 let update = pb::MemberUpdateRequest { id, peer_urls };
-                let updated = connection.cluster.member_update(update).await;
+                let updated =
+                    self.cluster.judged(slot, connection.cluster.member_update(update)).await;
                 updated.with_context(|| format!("slot {slot} commits no change"))?;
                 let own = connection.members().await?;
                 let own = outline(&own);
@@ -149,10 +152,11 @@ impl Run<'_> {
                 self.change(&addition, through).await?;
                 self.start_learner(slot).await?;
             } else if voters.len() > size {
-                let (_, id) = voters
+                let (leaving, id) = voters
                     .iter()
                     .find(|(slot, _)| *slot != through)
                     .expect("two voters are running");
+                self.cluster.member(*leaving).begin(Cause::Removal);
                 self.change(&Change::Remove(*id), through).await?;
             } else {
                 return Ok(());

@@ -6,11 +6,11 @@ use anyhow::{Context, Result, anyhow, ensure};
 use api::etcdserverpb as pb;
 use rand::seq::SliceRandom;
 
-use super::{
-    run::{PATIENCE, PAUSE, Run},
-    tally::Claim,
+use super::run::{PATIENCE, PAUSE, Run};
+use crate::{
+    cluster::{Output, until},
+    ledger::{Allowance, Cause, Claim},
 };
-use crate::cluster::{Output, until};
 
 /// The revision bump that Kubernetes documents.
 const BUMP: i64 = 1_000_000_000;
@@ -58,7 +58,7 @@ impl Run<'_> {
         let (_, last) = self.close_epoch().await?;
         if term.is_none() || term != self.term_of_leader(leader).await {
             // After an election, the survivor may have entries that the model does not know.
-            self.tally.note("a survivor had to catch up because the leader changed");
+            self.excuse(Allowance::SurvivorCaughtUp);
             self.settle().await?;
             self.cluster.wait_equal(PATIENCE).await?;
         }
@@ -76,18 +76,18 @@ impl Run<'_> {
         let bump = if self.chance(0.5) { BUMP } else { 0 };
         let words = format!("etcdutl recover --yes --bump-revision={bump}");
         let flags = [self.cluster.data_dir_flag(survivor)];
-        let mut start = None;
         let deadline = Instant::now() + PATIENCE;
-        while start.is_none() {
+        let start = loop {
             let output = self.tool(&words, &flags).await?;
-            start = recovered_at(&output)?;
-            // The backup keeps the writes that the survivor lacks.
-            self.may_conflict = true;
-            // A member that is still starting does not report its Raft state.
-            let may_retry = is_running && !output.succeeded && Instant::now() < deadline;
-            ensure!(start.is_some() || may_retry, "{}", output.transcript);
-        }
-        let start = start.expect("the loop has ended");
+            if let Some(start) = recovered_at(&output)? {
+                break start;
+            }
+            ensure!(is_running && !output.succeeded, "{}", output.transcript);
+            self.await_survivor(&output.transcript, deadline).await?;
+        };
+        // The backup keeps the writes that the survivor lacks.
+        self.may_conflict = true;
+
         if !is_running {
             self.crash(survivor)?;
             self.cluster.member(survivor).start()?;
@@ -103,6 +103,8 @@ impl Run<'_> {
     pub(super) async fn recover_twice(&mut self) -> Result<()> {
         let (slots, ids) = self.prepare_recovery().await?;
         let (_, last) = self.close_epoch().await?;
+        slots.iter().for_each(|&slot| self.cluster.member(slot).begin(Cause::DoubleRecovery));
+
         // Two running members of three are a quorum.
         let are_running = slots.len() > 3 && self.chance(0.8);
         let pair = [slots[0], slots[1]];
@@ -120,12 +122,8 @@ impl Run<'_> {
             if count > 0 {
                 break (count, transcript);
             }
-            // A running survivor needs an election timeout to notice the loss of quorum.
-            ensure!(
-                are_running && Instant::now() < deadline,
-                "no survivor recovers:\n{transcript}"
-            );
-            tokio::time::sleep(PAUSE).await;
+            ensure!(are_running, "no survivor recovers:\n{transcript}");
+            self.await_survivor(&transcript, deadline).await?;
         };
         if !are_running {
             pair.iter().try_for_each(|&slot| self.cluster.member(slot).start())?;
@@ -182,19 +180,19 @@ impl Run<'_> {
         slots.shuffle(&mut self.nemesis.rng);
         for &slot in &slots {
             ids.push(until(async || self.cluster.id_of(slot).await, PATIENCE).await?);
+            self.cluster.member(slot).begin(Cause::Recovery);
         }
         Ok((slots, ids))
     }
 
     /// Returns the term of a member if it reports that it leads.
-    async fn term_of_leader(&self, slot: usize) -> Option<u64> {
+    pub(super) async fn term_of_leader(&self, slot: usize) -> Option<u64> {
         let status = self.cluster.connection(slot).status().await.ok()?;
         (status.leader == status.header?.member_id).then_some(status.raft_term)
     }
 
     async fn revision(&self, slot: usize) -> Result<i64> {
-        let status =
-            until(async || Ok(self.cluster.connection(slot).status().await?), PATIENCE).await?;
+        let status = self.ask(slot, async |to| to.status().await).await?;
         Ok(status.header.unwrap_or_default().revision)
     }
 
@@ -243,7 +241,10 @@ impl Run<'_> {
                 continue;
             };
             let words = match log.contains("--discard-writes") {
-                true => "etcdutl rebuild --replace --discard-writes",
+                true => {
+                    self.excuse(Allowance::DiscardedWrites);
+                    "etcdutl rebuild --replace --discard-writes"
+                }
                 false => "etcdutl rebuild --replace",
             };
             let is_expected = log.contains("rebuild --replace")
@@ -251,6 +252,10 @@ impl Run<'_> {
             ensure!(is_expected, "slot {slot} exited instead of rejoining:\n{log}");
             self.rebuild(slot, words).await?;
             self.tally.note(&format!("a member rejoined with {words}"));
+        }
+
+        for &slot in slots {
+            self.cluster.member(slot).end(&[Cause::Recovery, Cause::DoubleRecovery]);
         }
         Ok(())
     }

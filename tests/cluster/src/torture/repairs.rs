@@ -6,14 +6,12 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, anyhow, ensure};
 use rand::seq::SliceRandom;
 
-use super::{
-    run::{PATIENCE, PAUSE, Run},
-    tally::Claim,
-};
+use super::run::{PATIENCE, PAUSE, Run};
 use crate::{
     binary::Kind,
-    cluster::{NO_PEER_REACHABLE, until},
+    cluster::until,
     corruption,
+    ledger::{Allowance, Cause, Claim, errors::NO_PEER_REACHABLE},
 };
 
 impl Run<'_> {
@@ -30,6 +28,7 @@ impl Run<'_> {
             self.repair(slot, old, in_wal).await.context(Claim::Repair)?;
             self.tally.held(Claim::Repair);
         }
+        self.cluster.member(slot).end(&[Cause::Corruption]);
         Ok(())
     }
 
@@ -44,9 +43,9 @@ impl Run<'_> {
         let member = self.cluster.member(slot);
         member.terminate().await?;
         if corruption::flip_marker(member, &marker, in_wal)? == 0 {
-            // The member has received the write in a snapshot.
-            ensure!(in_wal, "the backend of slot {slot} lacks {marker} after an orderly stop");
-            self.tally.note("a WAL did not have the value to corrupt");
+            let may_lack = in_wal && self.scenario.config.short_log;
+            ensure!(may_lack, "the files of slot {slot} lack {marker} after an orderly stop");
+            self.excuse(Allowance::ValueNotInWal);
             return Ok(false);
         }
         self.nemesis.log(&format!("corrupted slot {slot}"));
@@ -55,7 +54,8 @@ impl Run<'_> {
 
     async fn repair(&mut self, slot: usize, old: u64, in_wal: bool) -> Result<()> {
         let check = self.tool("etcdutl check", &[self.cluster.data_dir_flag(slot)]).await?;
-        ensure!(!check.succeeded, "the corruption was not found:\n{}", check.transcript);
+        let is_found = !check.succeeded && check.transcript.contains("FAULT: ");
+        ensure!(is_found, "the corruption was not found:\n{}", check.transcript);
         if self.scenario.config.self_heal && self.members_of(Kind::Etcd).is_empty() {
             self.cluster.member(slot).start()?;
             if self.chance(0.5) {
@@ -81,9 +81,7 @@ impl Run<'_> {
     pub(super) async fn rebuild(&mut self, slot: usize, words: &str) -> Result<()> {
         let mut flags = self.cluster.client_flags(&self.cluster.running());
         flags.push(self.cluster.data_dir_flag(slot));
-        // An election interrupts the command, and the manual says to run it again.
-        let attempt = async || self.tool(words, &flags).await?.success().map(drop);
-        until(attempt, PATIENCE).await?;
+        self.run_patiently(words, &flags).await?;
         self.crash(slot)?;
         self.cluster.member(slot).start()?;
         self.cluster.wait_member(slot, Instant::now() + PATIENCE).await?;
@@ -93,7 +91,7 @@ impl Run<'_> {
     /// Waits until a member serves as a voter with another ID than `old`. Returns the end of its
     /// log if it exits first.
     pub(super) async fn await_voter(&mut self, slot: usize, old: u64) -> Result<Option<String>> {
-        let deadline = Instant::now() + PATIENCE;
+        let began = Instant::now();
         let url = self.cluster.member(slot).peer_url().to_owned();
         loop {
             match self.cluster.member(slot).expected_exit()? {
@@ -103,9 +101,10 @@ impl Run<'_> {
                 Some(log) => return Ok(Some(log)),
                 None => {}
             }
-            // A member that waits to be replaced does not respond.
+            // A member that waits to be replaced does not respond, but a busy one needs time.
+            let limit = Duration::from_secs(3) + began.elapsed() / 20;
             let connection = self.cluster.connection(slot);
-            let members = tokio::time::timeout(Duration::from_secs(3), connection.members()).await;
+            let members = tokio::time::timeout(limit, connection.members()).await;
             if let Ok(Ok(members)) = &members
                 && members
                     .iter()
@@ -113,7 +112,7 @@ impl Run<'_> {
             {
                 return Ok(None);
             }
-            ensure!(Instant::now() < deadline, "slot {slot} does not become a voter: {members:?}");
+            ensure!(began.elapsed() < PATIENCE, "slot {slot} does not become a voter: {members:?}");
             tokio::time::sleep(PAUSE).await;
         }
     }
@@ -157,7 +156,7 @@ impl Run<'_> {
             let flags = [self.cluster.data_dir_flag(slot)];
             let mut output = self.tool(&words, &flags).await?;
             if is_abrupt && !output.succeeded && output.transcript.contains("stop it gracefully") {
-                self.tally.note("an export after a crash asked for an orderly stop");
+                self.excuse(Allowance::ExportAfterCrash);
                 self.settle().await?;
                 self.cluster.member(slot).terminate().await?;
                 output = self.tool(&words, &flags).await?;

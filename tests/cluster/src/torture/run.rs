@@ -8,10 +8,12 @@ use api::etcdserverpb as pb;
 use rand::{Rng, SeedableRng, rngs::SmallRng, seq::IndexedRandom};
 
 use super::{
+    backups::Restored,
+    coverage::{Point, Target},
     model::{Model, Observed},
     scenario::Scenario,
     schedule::{Action, Config, Drill, Origin, SWAPS, Step},
-    tally::{Claim, Tally},
+    tally::Tally,
 };
 use crate::{
     age::Age,
@@ -21,8 +23,9 @@ use crate::{
         fault::{self, Fault},
         nemesis::Nemesis,
     },
-    cluster::{Cluster, Output, until},
+    cluster::{Cluster, Output},
     judgement::Evidence,
+    ledger::{Allowance, Claim},
     load::{self, Clock, Load},
 };
 
@@ -47,12 +50,13 @@ pub(super) struct Run<'a> {
     pub(super) opened: u64,
     pub(super) model: Model,
     /// Test restores of this epoch, which are compared with the model when it closes.
-    pub(super) restored: Vec<(Observed, Output)>,
+    pub(super) restored: Vec<(Observed, Restored)>,
+    /// The healthy statuses of the backup in this epoch.
+    pub(super) points: Vec<Point>,
     /// The backup URL.
     pub(super) bucket: String,
-    /// Whether the backup may report a conflict: a gap that formed while etcd was leading looks
-    /// like another cluster's data, and two clusters that were recovered separately have both
-    /// written a timeline.
+    /// Whether the test has forked the backup at this URL: by a gap while etcd may have led, by a
+    /// recovery that drops writes or forms two clusters, or by a restore beside another cluster.
     pub(super) may_conflict: bool,
     /// Whether etcd must be able to start on the data directory of every member.
     pub(super) is_reversible: bool,
@@ -78,6 +82,7 @@ impl<'a> Run<'a> {
             opened: 0,
             model: Model::default(),
             restored: Vec::new(),
+            points: Vec::new(),
             bucket: scenario.bucket(0),
             may_conflict: scenario.config.origin == Origin::Mixed,
             is_reversible: matches!(scenario.config.origin, Origin::Etcd | Origin::Reversible),
@@ -113,10 +118,19 @@ impl<'a> Run<'a> {
         go_text::moment::format((now - (self.clock.now() - moment)) as i64)
     }
 
+    /// Returns the moment of a date and time, or 0 for one before the history.
+    pub(super) fn moment_of(&self, wall_time: &str) -> Option<u64> {
+        let now = self.clock.now();
+        let unix = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_nanos() as u64;
+        Some((go_text::moment::parse(wall_time)? as u64).saturating_sub(unix - now))
+    }
+
     /// Carries out a step, and then heals all faults.
     pub(super) async fn step(&mut self, step: &Step) -> Result<()> {
         self.nemesis.rng = SmallRng::seed_from_u64(step.seed.into());
         self.idle(500..2500).await;
+        self.sample_backup().await?;
+
         let mut is_disturbed = false;
         for &action in &step.actions {
             if !self.applies(action) {
@@ -148,9 +162,12 @@ impl<'a> Run<'a> {
             Action::Fault(it) if fault::NETWORK.contains(&it) => wired,
             Action::Fault(it) if fault::VOLATILE.contains(&it) => volatile,
             Action::Fault(_) | Action::Drill(Drill::Compact | Drill::Doctor) => true,
-            Action::Drill(Drill::TestRestore | Drill::Restore | Drill::RestoreAfterEmptyStart) => {
-                backup
-            }
+            Action::Drill(
+                Drill::TestRestore
+                | Drill::RestorePoints
+                | Drill::Restore
+                | Drill::RestoreAfterEmptyStart,
+            ) => backup,
             Action::Drill(
                 Drill::Export
                 | Drill::Swap
@@ -201,13 +218,11 @@ impl<'a> Run<'a> {
             Drill::Compact => {
                 let slot = self.pick(&self.cluster.configured());
                 let physical = self.chance(0.5);
-                if self.load().compact(slot, physical).await.is_err() {
-                    self.tally.note("a compaction was refused or got no response");
-                }
-                Ok(())
+                self.load().compact(slot, physical).await
             }
             Drill::Doctor => self.check_doctor().await,
             Drill::TestRestore => self.check_backup().await,
+            Drill::RestorePoints => self.restore_points().await,
             Drill::CorruptBackend | Drill::CorruptWal => {
                 self.corrupt(drill == Drill::CorruptWal).await
             }
@@ -240,22 +255,15 @@ impl<'a> Run<'a> {
         self.nemesis.log("final checks");
         if self.scenario.config.backup {
             let point = self.await_backup().await?;
-            self.test_restore(&point, false).await?;
+            self.test_restore(&point, Target::Latest).await?;
         }
         self.await_doctor().await?;
         self.close_epoch().await?;
         for slot in self.cluster.configured() {
-            let look = async || {
-                let mut auth = self.cluster.connection(slot).auth;
-                let status = auth.auth_status(pb::AuthStatusRequest {}).await?;
-                let is_enabled = status.into_inner().enabled;
-                ensure!(
-                    is_enabled == self.scenario.config.auth,
-                    "slot {slot} has another authentication status"
-                );
-                Ok(())
-            };
-            until(look, PATIENCE).await?;
+            let status =
+                self.ask(slot, async |mut to| to.auth.auth_status(pb::AuthStatusRequest {}).await);
+            let is_same = status.await?.into_inner().enabled == self.scenario.config.auth;
+            ensure!(is_same, "slot {slot} has another authentication status");
         }
         self.ensure_no_crash()
     }
@@ -277,16 +285,24 @@ impl<'a> Run<'a> {
         }
     }
 
+    /// Fails if a member has crashed, or has logged or returned an error that nothing excuses.
     pub(super) fn ensure_no_crash(&mut self) -> Result<()> {
         self.nemesis.collect_crashes(self.cluster);
         let crashes = &self.nemesis.summary.crashes;
-        ensure!(crashes.is_empty(), "a member crashed: {}", crashes.join("\n"));
-        Ok(())
+        if !crashes.is_empty() {
+            return Err(anyhow!("a member crashed: {}", crashes.join("\n")).context(Claim::Exits));
+        }
+        self.cluster.ledger.ensure_clean()
+    }
+
+    pub(super) fn excuse(&self, allowance: Allowance) {
+        self.cluster.ledger.excuse(allowance);
     }
 
     /// Starts the load on a cluster that was at this revision when it began to serve.
     pub(super) fn open_epoch(&mut self, origin: i64) {
         self.plan.origin = origin;
+        self.points.clear();
         self.opened = self.clock.now();
         self.plan.seed = self.plan.seed.wrapping_add(self.plan.epoch.into());
         let servers = self.cluster.servers()[..self.scenario.scratch()].to_vec();
@@ -316,8 +332,8 @@ impl<'a> Run<'a> {
             judgement.requests.0
         ));
         self.model.learn(&judgement.history, &report.serial.change_log);
-        for (observed, output) in std::mem::take(&mut self.restored) {
-            self.compare_restore(&observed, &output, &judgement.history)?;
+        for (observed, restored) in std::mem::take(&mut self.restored) {
+            self.compare_restore(&observed, &restored, &judgement.history)?;
         }
         Ok((judgement.history, *revision))
     }
@@ -369,8 +385,8 @@ impl<'a> Run<'a> {
     ) -> Result<Observed> {
         self.cluster.wait_member(slot, Instant::now() + PATIENCE).await?;
         let server = self.cluster.server(slot);
-        let read = async || load::state_at(&server, start).await;
-        let keys = until(read, PATIENCE).await.with_context(|| format!("read revision {start}"))?;
+        let read = self.ask(slot, async |_| load::state_at(&server, start).await);
+        let keys = read.await.with_context(|| format!("read revision {start}"))?;
         Ok(Observed { revision, keys, moment: None })
     }
 }

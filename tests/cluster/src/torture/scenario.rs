@@ -12,12 +12,13 @@ use super::{
     run::Run,
     schedule::{Config, Origin, Step},
     shortcuts::{self, Switch},
-    tally::{Claim, Tally},
+    tally::Tally,
 };
 use crate::{
     binary::{Binary, Kind},
     chaos,
     cluster::{Cluster, Options},
+    ledger::{Claim, Ledger},
     load,
     recovery::enable_auth,
 };
@@ -56,7 +57,7 @@ pub struct Failure {
 }
 
 impl Failure {
-    /// Returns the refuted claim; `None` for a crash, a stall or a failed command.
+    /// Returns the refuted claim; `None` for a stall or a failed command.
     pub fn claim(&self) -> Option<Claim> {
         self.error.downcast_ref().copied()
     }
@@ -77,7 +78,9 @@ impl Scenario {
         let memory_limit = self.config.memory_mib.map(|mib| mib << 20);
         let options = Options { wal_dirs, memory_limit, ..plan.options().spare(2) };
         let bucket = self.bucket(0);
+        let mut ledger = Ledger::default();
         let prepare = |cluster: &mut Cluster| {
+            ledger = cluster.ledger.clone();
             for slot in 0..=self.scratch() {
                 cluster.member(slot).successor = Some(self.oxetcd.clone());
                 let switches = shortcuts::text(&shortcuts::draw(self.seed, slot, &self.shortcuts));
@@ -114,6 +117,8 @@ impl Scenario {
             timeout(STEP_LIMIT, run.finish()).await.context("the final checks have stalled")??;
             self.check_shortcuts(run.cluster, &plan, run.tally)
         });
+
+        tally.add(ledger.counts());
         tally.seeds += usize::from(result.is_ok());
         result.map_err(|error| Failure { steps: begun, error })
     }

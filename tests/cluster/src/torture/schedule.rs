@@ -9,10 +9,10 @@ use anyhow::{Context, Result};
 use clap::ValueEnum;
 use rand::{Rng, SeedableRng, rngs::SmallRng, seq::IndexedRandom};
 
-use super::tally::name;
 use crate::{
     age,
     chaos::fault::{self, Fault},
+    ledger::name,
 };
 
 /// The number of steps of one seed.
@@ -29,6 +29,11 @@ pub struct Facilities {
     pub etcd: bool,
     /// Memory cgroups, for memory limits.
     pub cgroups: bool,
+}
+
+impl Facilities {
+    pub const ALL: Facilities =
+        Facilities { namespaces: true, fuse: true, etcd: true, cgroups: true };
 }
 
 /// What the founding members of a cluster run.
@@ -87,6 +92,8 @@ pub enum Drill {
     Doctor,
     /// If the backup is reported as healthy, restores it on a spare machine.
     TestRestore,
+    /// Restores a revision and a time at which no fault was active on the spare machine.
+    RestorePoints,
     /// Flips a bit in a member's backend, and repairs the member.
     CorruptBackend,
     /// Flips a bit in a member's WAL, and repairs the member.
@@ -190,7 +197,12 @@ pub fn draw(seed: u64, has: Facilities) -> (Config, Vec<Step>) {
     // Slow readers are to meet compactions. A random choice here would change every schedule.
     let config = Config { paging: config.keep > 0 && seed.is_multiple_of(2), ..config };
     let config = Config { distant: config.wired && matches!(seed % 8, 1 | 2), ..config };
-    (config, (0..STEPS).map(|_| step(&config, has, rng)).collect())
+
+    let mut steps: Vec<Step> = (0..STEPS).map(|_| step(&config, has, rng)).collect();
+    if config.backup {
+        steps[rng.random_range(0..STEPS)].actions.push(Action::Drill(Drill::RestorePoints));
+    }
+    (config, steps)
 }
 
 /// Draws a small reversible cluster, and a schedule that consists mostly of swaps.
@@ -318,7 +330,7 @@ impl FromStr for Step {
 mod tests {
     use super::*;
 
-    const ALL: Facilities = Facilities { namespaces: true, fuse: true, etcd: true, cgroups: true };
+    const ALL: Facilities = Facilities::ALL;
 
     fn drawn(has: Facilities) -> Vec<Action> {
         (0..300).flat_map(|seed| draw(seed, has).1).flat_map(|step| step.actions).collect()

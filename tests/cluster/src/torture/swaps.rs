@@ -10,17 +10,18 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use api::etcdserverpb as pb;
 use tokio::time::{Instant, sleep, timeout};
+use tonic::Status;
 
 use super::{
     members::Change,
     run::{PATIENCE, PAUSE, Run},
-    tally::Claim,
 };
 use crate::{
     binary::Kind,
     chaos::fault::Fault,
     cluster::until,
     connection::Connection,
+    ledger::{Allowance, Cause, Claim, errors::Needs},
     requests::{put_op, put_request},
 };
 
@@ -36,10 +37,10 @@ const MARKER: &str = "oxetcd.reversible";
 
 /// Appends an entry of this size to the Raft log that changes nothing, and so needs no place in the
 /// history.
-pub(super) async fn pad(connection: &Connection, bytes: usize) -> Result<()> {
+pub(super) async fn pad(connection: &Connection, bytes: usize) -> Result<(), Status> {
     let never = put_op(put_request("padding", vec![b'.'; bytes]));
     let request = pb::TxnRequest { failure: vec![never], ..Default::default() };
-    Ok(connection.kv.clone().txn(request).await.map(drop)?)
+    connection.kv.clone().txn(request).await.map(drop)
 }
 
 impl Run<'_> {
@@ -80,9 +81,11 @@ impl Run<'_> {
             let connection = self.cluster.connection(slot);
             let file = self.snap_file(slot, RENEWAL);
             let bytes = self.padding_bytes(slot);
+            let ledger = self.cluster.ledger.clone();
             let write = async {
                 loop {
-                    if pad(&connection, bytes).await.is_err() {
+                    if ledger.request(slot, Needs::Nothing, pad(&connection, bytes)).await.is_err()
+                    {
                         sleep(PAUSE).await;
                     }
                 }
@@ -115,13 +118,14 @@ impl Run<'_> {
         if let Some(etcd) = self.scenario.etcd.as_ref().filter(|_| self.chance(0.3)) {
             self.cluster.member(slot).install(etcd);
         }
-        let leader = self.cluster.connection(self.cluster.wait_leader(PATIENCE).await?);
+        let leader = self.cluster.wait_leader(PATIENCE).await?;
+        let connection = self.cluster.connection(leader);
         for _ in 0..3 {
             for _ in 0..thresholds::LOG_TRIM_ENTRIES / 2 {
-                until(async || pad(&leader, 0).await, PATIENCE).await?;
+                self.ask(leader, async |_| pad(&connection, 0).await).await?;
             }
-            // A hash commits the backend, after which the Raft log is trimmed.
-            let _ = leader.maintenance.clone().hash(pb::HashRequest {}).await;
+            // The Raft log is trimmed after a commit.
+            self.commit_backend(leader).await?;
         }
         let connection = self.cluster.connection(slot);
         let member = self.cluster.member(slot);
@@ -173,12 +177,8 @@ impl Run<'_> {
         self.change(&addition, through).await?;
         let id = until(async || self.cluster.id_of(wrong).await, PATIENCE).await?;
         let peer_urls = vec![self.cluster.member(slot).peer_url().to_owned()];
-        let update = async || {
-            let request = pb::MemberUpdateRequest { id, peer_urls: peer_urls.clone() };
-            let mut cluster = self.cluster.connection(through).cluster;
-            Ok(cluster.member_update(request).await.map(drop)?)
-        };
-        until(update, PATIENCE).await?;
+        let update = pb::MemberUpdateRequest { id, peer_urls };
+        self.ask(through, async |mut to| to.cluster.member_update(update.clone()).await).await?;
         self.await_claims().await?;
         self.check_copy(through, through).await?;
         self.start_learner(slot).await?;
@@ -206,18 +206,22 @@ impl Run<'_> {
         let bytes = self.padding_bytes(slot);
         for _ in 0..50 {
             let write = || pad(&connection, bytes);
-            let five = async || tokio::try_join!(write(), write(), write(), write(), write());
-            until(five, PATIENCE).await?;
+            let five = async |_| tokio::try_join!(write(), write(), write(), write(), write());
+            self.ask(intact, five).await?;
         }
         self.idle(1000..2000).await;
         ensure!(!self.has_placeholder(slot)?, "slot {slot} has given up its intact db");
         self.check_copy(slot, intact).await?;
         self.swap(&[slot], Some("of a member with a corrupt row")).await?;
-        // oxetcd keeps its backend unless etcd's database has overtaken it. A hash commits that.
-        let connection = self.cluster.connection(slot);
-        let commit = async || Ok(connection.maintenance.clone().hash(pb::HashRequest {}).await?);
-        until(commit, PATIENCE).await?;
+        // oxetcd keeps its backend unless etcd's database has overtaken it.
+        self.commit_backend(slot).await?;
+        self.cluster.member(slot).end(&[Cause::Corruption]);
         self.swap(&[slot], None).await
+    }
+
+    /// Requests a hash, for which both programs commit their backend.
+    async fn commit_backend(&self, slot: usize) -> Result<()> {
+        self.ask(slot, async |mut to| to.maintenance.hash(pb::HashRequest {}).await.map(drop)).await
     }
 
     /// Fills the disk of a member, which must then withdraw its claim or exit, and swaps it once it
@@ -249,9 +253,7 @@ impl Run<'_> {
         self.take_over(0).await?;
         let slots = self.cluster.configured();
         let flags = self.cluster.client_flags(&slots);
-        let run =
-            async || self.tool("etcdctl finalize-migration", &flags).await?.success().map(drop);
-        until(run, PATIENCE).await?;
+        self.run_patiently("etcdctl finalize-migration", &flags).await?;
         slots.iter().try_for_each(|&slot| self.crash(slot))?;
         self.settle().await?;
         for slot in slots {
@@ -346,8 +348,6 @@ impl Run<'_> {
             swapped.extend(changes.then(|| format!("{direction} after {stop}")));
         }
         was_renewing |= renewal.exists();
-        // A panic must be found before the program changes, because each program logs it
-        // differently.
         self.ensure_no_crash()?;
         for &slot in slots {
             self.cluster.member(slot).heal_disk();
@@ -373,8 +373,9 @@ impl Run<'_> {
             for directory in snap.ancestors().take(4).chain([wal.as_path()]) {
                 File::open(directory)?.sync_all()?;
             }
+            self.excuse(Allowance::EtcdDirectoriesSynced);
         }
-        member.lose_power().map(drop)
+        self.cluster.member(slot).lose_power().map(drop)
     }
 
     /// Returns the size of an entry of which a hundred are twice as large as a member's `db`.

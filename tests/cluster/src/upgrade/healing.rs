@@ -12,6 +12,7 @@ use crate::{
     binary::Binary,
     cluster::{READY_LIMIT, until},
     corruption,
+    ledger::Cause,
 };
 
 /// The flag that makes members heal.
@@ -90,10 +91,12 @@ impl Run<'_> {
             let doomed = self.killed_before(call, file, slot, from)?;
             let member = self.cluster.member(slot);
             member.install(&doomed);
+            member.begin(Cause::Tracer);
             member.start()?;
             let code = member.wait_exit(READY_LIMIT).await;
             let code = code.with_context(|| format!("member {slot} made no {call} of {file}"))?;
             ensure!(code.is_none(), "member {slot} exited: {}", member.log_tail(5));
+            member.end(&[Cause::Tracer]);
             member.install(to);
             self.start_replacement(slot, former).await?;
             println!("  {slot}: the other release continued to heal before the {call} of {file}");

@@ -1,0 +1,88 @@
+//! Collects the errors that the clients of a load receive, so that the ledger can judge them.
+
+use std::{
+    sync::{MutexGuard, atomic::Ordering},
+    time::{Duration, SystemTime},
+};
+
+use tonic::Status;
+
+use super::{Load, Shared};
+use crate::{
+    history::operations::{Request, Step},
+    ledger::{
+        Allowance, Claim, Ledger,
+        errors::{Failed, Needs},
+    },
+};
+
+impl Load {
+    /// Enters the requests of a load that has stopped into the ledger of its cluster.
+    pub(crate) fn report_to(self, ledger: &Ledger) {
+        let (completed, pending) = self.counts();
+        ledger.checked(Claim::Requests, completed as usize);
+        ledger.checked(Claim::Compaction, self.shared.compacted.load(Ordering::Relaxed) as usize);
+        ledger.excuse_many(Allowance::UnansweredWrite, pending as usize);
+        self.shared.failures().iter().for_each(|failed| ledger.judge(failed));
+    }
+}
+
+impl Shared {
+    /// Records the error of a request, unless it has reached no member. Clients also try the slots
+    /// that have none.
+    pub(super) fn failed(&self, slot: usize, needs: Needs, invoked: u64, status: &Status) {
+        if !never_sent(status) {
+            let now = SystemTime::now();
+            let time = now - Duration::from_nanos(self.clock.now() - invoked)..now;
+            self.failures().push(Failed { slot, needs, time, status: status.clone() });
+        }
+    }
+
+    fn failures(&self) -> MutexGuard<'_, Vec<Failed>> {
+        self.failures.lock().expect("a client of the load does not panic")
+    }
+}
+
+pub(super) fn needs(request: &Request) -> Needs {
+    let of_step = |step: &Step| match step {
+        Step::Range { .. } => Some(Needs::Revision),
+        Step::Put { lease, .. } => (*lease != 0).then_some(Needs::Lease),
+        Step::Delete { .. } => None,
+    };
+    request.success.iter().chain(&request.failure).find_map(of_step).unwrap_or(Needs::Nothing)
+}
+
+/// Returns the status of a failed call. Any other error means that its response was malformed,
+/// which nothing excuses.
+pub(super) fn status_of(error: anyhow::Error) -> Status {
+    let malformed = |error| Status::internal(format!("the response cannot be read: {error:#}"));
+    error.downcast::<Status>().unwrap_or_else(malformed)
+}
+
+/// Returns whether an error proves that the request has not taken effect, and never will.
+pub(super) fn refused_for_certain(status: &Status) -> bool {
+    const BEFORE_PROPOSAL: &[&str] = &[
+        "etcdserver: too many requests",
+        "etcdserver: no leader",
+        "etcdserver: not capable",
+        "etcdserver: rpc not supported for learner",
+        "etcdserver: request is too large",
+        // These were rejected when they were applied.
+        "etcdserver: requested lease not found",
+        "etcdserver: mvcc: required revision has been compacted",
+        "etcdserver: mvcc: required revision is a future revision",
+    ];
+    BEFORE_PROPOSAL.contains(&status.message()) || never_sent(status)
+}
+
+/// Returns whether the request failed because no connection could be opened.
+fn never_sent(status: &Status) -> bool {
+    let mut cause = std::error::Error::source(status);
+    while let Some(error) = cause {
+        if error.is::<tonic::ConnectError>() {
+            return true;
+        }
+        cause = error.source();
+    }
+    false
+}
