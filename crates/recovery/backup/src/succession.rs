@@ -8,7 +8,7 @@
 //! **Invariants**
 //! - A restore names its cluster the successor only of a timeline of its own installation.
 //! - If an installation has a head of its own, those that others began later are chosen only by
-//!   name.
+//!   name. If one of them may be the survivor of its own cluster, the operator has to choose.
 //! - Only an installation's own restores spend a value of `--restore-from`.
 //! - A refusal advises only values that are accepted.
 
@@ -43,19 +43,9 @@ impl Installation {
         Installation(peer_urls.into_iter().map(|url| address(url.as_ref())).collect())
     }
 
-    /// Returns the addresses by which a member recognizes its cluster's timelines: those that it
-    /// advertises, and those of the other voters, without which it cannot lead. Its own stored
-    /// address does not count, because a copy of its volume has that too.
-    pub fn of_member(id: MemberId, advertised: &[String], members: &Membership) -> Installation {
-        let trusts_stored = is_on(Mutant::CloneContinuesBackup);
-        let others = members.voters().filter(|voter| voter.id != id || trusts_stored);
-        Installation::at(others.flat_map(|voter| &voter.peer_urls).chain(advertised))
-    }
-
     /// Returns the markers which record that this installation writes a timeline.
     pub(crate) fn markers(&self, timeline: Timeline) -> impl Iterator<Item = Marker> {
-        let facts = self.0.iter().map(|address| Fact::Peer(crc32c::crc32c(address.as_bytes())));
-        facts.map(move |fact| Marker { timeline, fact })
+        self.0.iter().map(move |address| peer_marker(timeline, address))
     }
 
     /// Returns the peer markers of addresses that this installation has left, and at which a copy
@@ -83,6 +73,52 @@ impl Installation {
     pub fn is_apart_from(&self, other: &Installation) -> bool {
         !self.0.is_empty() && !other.0.is_empty() && !self.overlaps(other)
     }
+}
+
+/// The peer addresses that a member knows of its cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Addresses {
+    advertised: Installation,
+    /// Those by which it recognizes its cluster's timelines: the advertised ones, and those of the
+    /// other voters, without which it cannot lead. Its own stored address does not count, because a
+    /// copy of its volume has that too.
+    pub voters: Installation,
+    /// Those by which the other members will recognize them, if there are any.
+    stored: Installation,
+}
+
+impl Addresses {
+    pub fn of_member(id: MemberId, advertised: &[String], members: &Membership) -> Addresses {
+        let trusts_stored = is_on(Mutant::CloneContinuesBackup);
+        let others = members.voters().filter(|voter| voter.id != id || trusts_stored);
+        let has_peers = members.members().any(|member| member.id != id);
+        let stored = members.members().filter(|_| has_peers);
+        Addresses {
+            advertised: Installation::at(advertised),
+            voters: Installation::at(others.flat_map(|voter| &voter.peer_urls).chain(advertised)),
+            stored: Installation::at(stored.flat_map(|member| &member.peer_urls)),
+        }
+    }
+
+    /// Returns the addresses for a leader's peer markers. A copy has inherited stored addresses
+    /// from its original, so it leaves out those that the timelines of `others` have marked.
+    pub(crate) fn to_mark(&self, others: &BTreeSet<Timeline>, catalog: &Catalog) -> Installation {
+        let is_free = |address: &&String| {
+            others.iter().all(|other| !catalog.markers.contains(&peer_marker(*other, address)))
+        };
+        Installation::at(self.stored.0.iter().filter(is_free).chain(&self.advertised.0))
+    }
+}
+
+/// A sole member that advertises all addresses of an installation.
+impl From<Installation> for Addresses {
+    fn from(advertised: Installation) -> Addresses {
+        Addresses { voters: advertised.clone(), advertised, stored: Installation::default() }
+    }
+}
+
+fn peer_marker(timeline: Timeline, address: &str) -> Marker {
+    Marker { timeline, fact: Fact::Peer(crc32c::crc32c(address.as_bytes())) }
 }
 
 /// An earlier restore of which the backup has a record.
@@ -177,12 +213,26 @@ impl Survey {
         if !self.catalog.found_elsewhere(timeline).is_empty()
             && let Some(is_own) = self.own.has_marked(timeline, &self.catalog)
         {
-            return Some(is_own);
+            return (is_own || !self.may_be_survivor(timeline)).then_some(is_own);
         }
 
         let writer =
             self.writer(timeline).filter(|it| !it.0.is_empty() && !self.own.0.is_empty())?;
         Some(writer.overlaps(&self.own))
+    }
+
+    /// Returns whether a timeline began after the end of a head that has several addresses. A
+    /// leader cannot mark what its followers advertise, so one that was recovered in place may look
+    /// like a copy, and yet have the latest state.
+    fn may_be_survivor(&self, timeline: Timeline) -> bool {
+        let catalog = &self.catalog;
+        let first = catalog.ancestry(timeline).first().copied().unwrap_or(timeline);
+        let originals = catalog.found_elsewhere(timeline);
+        catalog.heads().into_iter().any(|head| {
+            originals.contains(&head)
+                && catalog.peer_markers(head).count() > 1
+                && catalog.timelines.get(&head).is_some_and(|it| it.last_ms() < first.start_ms)
+        })
     }
 
     fn is_own(&self, timeline: Timeline) -> bool {

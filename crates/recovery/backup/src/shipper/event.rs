@@ -11,7 +11,7 @@ use crate::{
     names::{FullBackup, Segment, Timeline},
     pack::PackError,
     plan::Plan,
-    succession::Installation,
+    succession::Addresses,
 };
 
 #[derive(Clone, Debug)]
@@ -22,9 +22,9 @@ pub enum Event {
     /// The times at which entries were appended. They must be taken after the state of the next
     /// [`Event::Log`] was read, and sent before it.
     Appended(Vec<crate::appends::Append>),
-    /// The result of [`Installation::of_member`]. Like [`Event::Appended`], it must be determined
+    /// The result of [`Addresses::of_member`]. Like [`Event::Appended`], it must be determined
     /// after the state of the next [`Event::Log`] was read, and sent before it.
-    Addresses(Installation),
+    Addresses(Addresses),
     /// A quorum has confirmed that the Raft log still ended at this entry at this time.
     Idle(crate::names::Idle),
     /// The [`Request`] with this number has finished.

@@ -10,7 +10,7 @@ use crate::{
     catalog::Catalog,
     lineage::{Kind, Origin, RecoveryPoint},
     names::Timeline,
-    succession::Installation,
+    succession::{Addresses, Installation},
 };
 
 #[derive(Debug, Default)]
@@ -22,7 +22,7 @@ pub(super) struct Identity {
     pub(super) own: BTreeSet<Timeline>,
     /// Timelines that were shown to hold entries of another Raft log.
     pub(super) foreign: BTreeSet<Timeline>,
-    pub(super) addresses: Installation,
+    pub(super) addresses: Addresses,
     /// Timelines of clusters at other addresses.
     elsewhere: BTreeSet<Timeline>,
     /// A timeline of this cluster that must not be continued.
@@ -61,13 +61,19 @@ impl Identity {
         }
 
         // The original may have begun another timeline since the one that its copy remembers.
+        let voters = &self.addresses.voters;
         let others = catalog.tips().into_iter().chain(self.timeline);
-        let apart = others.filter(|it| {
-            Some(*it) != written && self.addresses.has_marked(*it, catalog) == Some(false)
-        });
+        let apart = others
+            .filter(|it| Some(*it) != written && voters.has_marked(*it, catalog) == Some(false));
         let with_past = apart.flat_map(|it| catalog.ancestry(it));
-        self.elsewhere
-            .extend(with_past.filter(|it| self.addresses.has_marked(*it, catalog) != Some(true)));
+        self.elsewhere.extend(with_past.filter(|it| voters.has_marked(*it, catalog) != Some(true)));
+    }
+
+    /// Returns the addresses that the current timeline must have peer markers for. Those of a
+    /// timeline that the operator has overruled are free again.
+    pub(super) fn addresses_to_mark(&self, catalog: &Catalog) -> Installation {
+        let lineage = self.timeline.map(|own| catalog.lineage(own)).unwrap_or_default();
+        self.addresses.to_mark(&(&self.elsewhere - &lineage), catalog)
     }
 
     /// Makes a timeline that matches the Raft log the current one.

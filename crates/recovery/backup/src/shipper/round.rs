@@ -111,7 +111,8 @@ impl Shipper {
     pub(super) fn put_markers(&mut self) -> bool {
         let Some(active) = &mut self.active else { return false };
         active.markers.add(self.safeguards.facts());
-        active.markers.upload(&mut self.cx, &self.identity.addresses)
+        let addresses = self.identity.addresses_to_mark(&self.cx.listing.catalog);
+        active.markers.upload(&mut self.cx, &addresses)
     }
 
     /// Replaces the markers and entries that a listing should have shown.
@@ -145,7 +146,8 @@ impl Shipper {
 
         let hold = self.hold();
         if let Some(active) = &self.active {
-            self.upkeep.start(&mut self.cx, active, &layers, &self.identity.addresses, hold);
+            let addresses = self.identity.addresses_to_mark(&self.cx.listing.catalog);
+            self.upkeep.start(&mut self.cx, active, &layers, &addresses, hold);
         }
     }
 

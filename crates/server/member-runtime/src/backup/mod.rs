@@ -32,7 +32,7 @@ use ::backup::{
     info::Info,
     lineage::RecoveryPoint,
     shipper::{Doing, Event, LogState, Request, Response, Settings, Shipper, Status, Work},
-    succession::Installation,
+    succession::Addresses,
 };
 use anyhow::{Context, Result};
 use api::ids::ClusterId;
@@ -270,8 +270,8 @@ impl Shipping {
         }
     }
 
-    fn addresses(&self) -> Installation {
-        Installation::of_member(
+    fn addresses(&self) -> Addresses {
+        Addresses::of_member(
             self.handle.member(),
             &self.peer_urls,
             &self.handle.shared().membership(),

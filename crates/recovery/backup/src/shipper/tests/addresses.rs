@@ -2,12 +2,18 @@
 
 use std::collections::BTreeSet;
 
+use api::ids::MemberId;
+use membership::{Member, Membership};
+
 use super::*;
-use crate::succession::Installation;
+use crate::{
+    plan::{PlanError, Selection},
+    succession::{Addresses, Installation, Survey},
+};
 
 fn run_at(mut bench: Bench, hosts: &[&str]) -> Bench {
     let urls = hosts.iter().map(|host| format!("http://{host}:2380"));
-    bench.send(Event::Addresses(Installation::at(urls)));
+    bench.send(Event::Addresses(Installation::at(urls).into()));
     bench.load(5000);
     bench
 }
@@ -15,6 +21,75 @@ fn run_at(mut bench: Bench, hosts: &[&str]) -> Bench {
 /// Starts the next leader of the same Raft log.
 fn next_at(previous: &Bench, hosts: &[&str]) -> Bench {
     run_at(previous.another(quick()), hosts)
+}
+
+/// Runs the first of the `stored` members as the leader. The one at `learner` does not vote.
+fn lead(mut bench: Bench, advertised: &str, stored: &[&str]) -> Bench {
+    let urls = |host: &str| vec![format!("http://{host}:2380")];
+    let members = stored.iter().zip(1..).map(|(host, id)| Member {
+        id: MemberId(id),
+        peer_urls: urls(host),
+        is_learner: *host == "learner",
+        ..Member::default()
+    });
+    let members = Membership::from_members(CLUSTER, 1, members.collect::<Vec<_>>());
+    bench.send(Event::Addresses(Addresses::of_member(MemberId(1), &urls(advertised), &members)));
+    bench.load(5000);
+    bench
+}
+
+/// Returns the timeline that a restore at `a` reads, if all full backups list that address.
+fn restored(bench: &Bench) -> Result<Timeline, PlanError> {
+    let own = Installation::at(["a:2380"]);
+    let survey = Survey::read(bench.catalog(), own.clone(), |_, _| Ok::<_, ()>(own.clone()));
+    survey.unwrap().select(&Selection::new(Target::Latest, bench.wall_ms())).map(|it| it.timeline)
+}
+
+#[test]
+fn two_voters_share_a_timeline_whatever_they_advertise() {
+    for [a, b] in [["x", "y"], ["localhost", "localhost"]] {
+        let first = lead(Bench::new(quick()), a, &["a", "b"]);
+        let second = lead(first.another(quick()), b, &["b", "a"]);
+        let third = lead(second.another(quick()), a, &["a", "b"]);
+        assert_eq!((third.catalog().timelines.len(), third.problems()), (1, vec![]));
+        assert_eq!(lead(third.another(quick()), "copy", &["a"]).problems(), ["conflict"]);
+    }
+}
+
+#[test]
+fn a_recovered_learner_continues_the_backup_but_a_copy_that_lists_it_does_not() {
+    let original = lead(Bench::new(quick()), "a", &["a", "learner"]);
+    let shipper = Shipper::new(quick(), ClusterId(8)).with_past(None, vec![CLUSTER]);
+    let recovered = run_at(Bench { shipper, ..original.another(quick()) }, &["learner"]);
+    assert_eq!((recovered.catalog().heads().len(), recovered.problems()), (1, vec![]));
+    assert_eq!(lead(original.another(quick()), "copy", &["a", "learner"]).problems(), ["conflict"]);
+}
+
+#[test]
+fn a_restore_asks_about_a_forced_follower_unless_its_cluster_has_outlasted_it() {
+    let mut original = lead(Bench::new(quick()), "a", &["a", "b", "c"]);
+    let forced = lead(original.another(quick()), "unknown", &["b"]);
+    assert_eq!(forced.problems(), ["conflict"]);
+    assert!(matches!(restored(&forced), Err(PlanError::Ambiguous { .. })));
+
+    original.bucket = forced.bucket;
+    original.load(10_000);
+    assert_eq!(restored(&original).ok(), original.shipper.status().timeline);
+}
+
+#[test]
+fn a_grown_copy_marks_the_address_of_its_original_only_once_it_is_accepted() {
+    let original = lead(Bench::new(quick()), "a", &["a"]);
+    let copy = lead(original.another(quick()), "copy", &["a", "added"]);
+    let mut added = lead(copy.another(quick()), "added", &["added", "a"]);
+    for bench in [&copy, &added] {
+        assert_eq!((bench.catalog().timelines.len(), bench.problems()), (2, vec!["conflict"]));
+        assert_eq!(restored(bench).ok(), original.shipper.status().timeline);
+    }
+
+    added.send(Event::TakeFullBackup { accept: true });
+    added.load(5000);
+    assert!(next_at(&added, &["a"]).problems().is_empty());
 }
 
 #[test]

@@ -19,7 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ::backup::{
     names::{FullBackup, Object, Timeline},
     shipper::{Event as ShipperEvent, LogState, Response, Settings, Shipper, Status, Work},
-    succession::Installation,
+    succession::Addresses,
 };
 use api::ids::{MemberId, RaftIndex};
 use backend::schema;
@@ -160,13 +160,13 @@ impl World {
         let state = live.log_state(time_ms);
         let advertised = member_of(member, false).peer_urls;
         let addresses =
-            Installation::of_member(MemberId(member), &advertised, &live.shared().membership());
+            Addresses::of_member(MemberId(member), &advertised, &live.shared().membership());
 
         if let Some(backup) = &mut self.backup {
             let is_over_limit = state.log_bytes > backup.settings.log_bytes_max;
             backup.reads.note_tick(member, &state, is_over_limit, live.workers.env.disk.replaced);
             if state.leads {
-                backup.promises.note_voters(&addresses, &backup.bucket);
+                backup.promises.note_voters(&addresses.voters, &backup.bucket);
             }
             if time_ms != EPOCH_MS + self.now_us / 1000 {
                 backup.misdated.extend(state.applied.0..=state.last.0 + 1);

@@ -6,13 +6,13 @@ use std::convert::Infallible;
 
 use ::backup::{
     catalog::Catalog,
-    names::Timeline,
+    names::{Idle, Timeline},
     plan::{Selection, Target},
     retention::Keep,
     shipper::{Aspect, Event, Settings, Shipper},
-    succession::{Installation, Survey},
+    succession::{Addresses, Installation, Survey},
 };
-use api::raftpb::Entry;
+use api::{ids::RaftIndex, raftpb::Entry};
 use membership::{Member, Membership};
 use rand::Rng;
 
@@ -60,7 +60,7 @@ impl Trial {
     /// whether it reports a conflict.
     fn lead(&mut self, leader: &Member, stored: &[Member], recorded: Option<Timeline>) -> bool {
         let members = Membership::from_members(CLUSTER, 1, stored.to_vec());
-        let addresses = Installation::of_member(leader.id, &leader.peer_urls, &members);
+        let addresses = Addresses::of_member(leader.id, &leader.peer_urls, &members);
         self.cluster.shipper =
             Shipper::new(self.settings.clone(), CLUSTER).with_past(recorded, Vec::new());
         self.cluster.shipper.handle(Event::Addresses(addresses), 0, &mut Vec::new());
@@ -73,10 +73,13 @@ impl Trial {
     }
 
     /// Returns the timeline that a restore at a member's address reads, if all full backups list
-    /// it.
-    fn restored_at(&self, member: &Member) -> Option<Timeline> {
+    /// it, and the original was still running when its copy began.
+    fn restored_at(&self, member: &Member, original: Timeline) -> Option<Timeline> {
         let own = Installation::at(&member.peer_urls);
-        let catalog = Catalog::read(self.bucket.all());
+        let mut catalog = Catalog::read(self.bucket.all());
+        let time_ms = catalog.timelines.keys().next_back()?.start_ms;
+        catalog.timelines.get_mut(&original)?.idle.insert(Idle { index: RaftIndex(1), time_ms });
+
         let Ok(survey) =
             Survey::read(catalog, own.clone(), |_, _| Ok::<_, Infallible>(own.clone()));
         survey.select(&Selection::new(Target::Latest, self.time_ms)).ok().map(|plan| plan.timeline)
@@ -127,15 +130,13 @@ impl Backup {
         for (step, leader, stored) in steps {
             let recorded = trial.cluster.timelines.last().copied().unwrap_or(original);
             let has_conflict = trial.lead(leader, &stored, (*leader == moved).then_some(recorded));
-            // If a cluster counts the original's address among its voters, a restore has to ask.
-            let shares_address = *leader == added && stored.contains(source);
 
             ran(Check::ClonedBackup);
             let harm = if names_of(&trial.bucket, original) != before {
                 "changes its original's timeline"
             } else if !has_conflict {
                 "reports no conflict"
-            } else if trial.restored_at(source) != (!shares_address).then_some(original) {
+            } else if trial.restored_at(source, original) != Some(original) {
                 "changes what its original restores"
             } else {
                 continue;

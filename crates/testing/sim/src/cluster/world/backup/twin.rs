@@ -53,7 +53,7 @@ impl Twin {
         // It has the addresses of the first members, so that only its Raft log tells it apart.
         let addresses = Installation::at((1..=3).flat_map(|id| member_of(id, false).peer_urls));
         let mut shipper = Shipper::new(settings.clone(), CLUSTER);
-        shipper.handle(ShipperEvent::Addresses(addresses), 0, &mut Vec::new());
+        shipper.handle(ShipperEvent::Addresses(addresses.into()), 0, &mut Vec::new());
         Twin {
             shipper,
             shared: Entry::default(),
