@@ -2,6 +2,7 @@
 //!
 //! - **After a loss of quorum**, [`plan`] chooses the survivor, [`recreate`] makes it a cluster,
 //!   [`fence`] stops the old one, and [`loss`] counts the writes that only old members have.
+//!   [`force`] is etcd's way to continue.
 //! - **A member** decides whether it may serve by [`founding`], [`rivals`] and [`outdated`], from a
 //!   [`survey`] of the others. If it may not, it gives [`advice`].
 //! - **A [`leader`]** changes the membership by [`admission`], which includes [`healing`] and
@@ -10,6 +11,7 @@
 pub mod admission;
 pub mod advice;
 pub mod fence;
+pub mod force;
 pub mod founding;
 pub mod healing;
 pub mod leader;
