@@ -74,6 +74,11 @@ checks! {
     Scaling = "auto-membership: scaling preserves quorum";
     Converges = "auto-membership: all listed members come to serve";
     Advice = "auto-membership: following the advice ends in a serving cluster";
+    QuorumKept = "procedures: a copy stops neither a quorum nor its original";
+    NoVerdict = "procedures: a sole voter waits only while its cluster has a quorum";
+    CopyWaits = "procedures: a copy does not take a running member's place";
+    ForksApart = "procedures: forks stay apart, and are reported";
+    ProcedureEnds = "procedures: each ends in a serving cluster";
     WalRetained = "backup: WAL retained until uploaded";
     Restorable = "backup: healthy means restorable";
     LastCopy = "backup: the last good copy is kept";

@@ -290,6 +290,20 @@ mutants! {
         "a member that is left over from an earlier recovery fences a serving cluster";
     AdviceCircles = "advice-circles", "oxetcd", "repair::life", Advice, Rare,
         "an outdated member advises a recovery, which is refused because its cluster has a quorum";
+    ForkStopsQuorum = "fork-stops-quorum", "oxetcd", "repair::life", QuorumKept, Common,
+        "one of several voters gives way to another history of its cluster, as a sole voter does";
+    CloneStopsOriginal = "clone-stops-original", "oxetcd", "repair::rules::outdated", QuorumKept, Rare,
+        "a sole voter gives way to its own clone, which has grown at other addresses";
+    StrangersHeard = "strangers-heard", "oxetcd", "repair::rules::outdated", ForksApart, Common,
+        "one of several voters accepts the Raft messages of another history";
+    NewLeaderIgnored = "new-leader-ignored", "oxetcd", "repair::rules::outdated", ProcedureEnds, Rare,
+        "a voter drops the messages of its own leader, which was added while the voter was down";
+    VerdictStored = "verdict-stored", "oxetcd", "repair::life", NoVerdict, Common,
+        "a restored member with default flags is marked as outdated while the old members run";
+    MinorityHolds = "minority-holds", "oxetcd", "repair::life", NoVerdict, Rare,
+        "a restored member with default flags waits for an old member that has no quorum";
+    DuplicateStarts = "duplicate-starts", "oxetcd", "repair::rules::outdated", CopyWaits, Rare,
+        "a clone at another address takes part in Raft under the IDs of its running original";
     EarlierRoundConfirms = "earlier-round-confirms", "oxetcd", "member_core::reads", RealTime, Rare,
         "the response for one ReadIndex round also confirms later rounds";
     PairConfirmsQueue = "pair-confirms-queue", "oxetcd", "raft_node::Node::read", RealTime, Rare,

@@ -97,6 +97,45 @@ allowances! {
          awaits its replacement. The decision is still checked.";
 
     // Life cycle: healing, recovery and automatic membership.
+    FailedAction: Advice =
+        "A process may exit with the error that the simulator gave one of its actions.";
+    LearnerBlocksHealing: Liveness =
+        "The operator removes a corrupt member that still waits after the faults, while a learner \
+         that the operator added takes the place of its replacement.";
+    UnreadableSurvivor: Recovery =
+        "A recovery may be unable to read a disk that the simulator has corrupted.";
+    CorruptSurvivor: Recovery =
+        "A recovery from a disk that the simulator has corrupted is planned, but not carried out.";
+    MinorityInContact: Twins =
+        "Two clusters may both write while the one that must stop reaches only members of the \
+         other that have no quorum.";
+    LeftoverStopped: Recovery =
+        "The operator stops a recovered member that has no quorum 12 s after the faults, while a \
+         cluster that it should replace has one.";
+    LearnerBlocksRejoining: Recovery =
+        "Former members may wait for a learner whose host is gone or has refused to rejoin.";
+    UnseenCluster: OneCluster =
+        "A cluster may serve beside an older one whose data was on no listed or calling member at \
+         its founding, until they have been rivals within reach for 3 s.";
+    CopyDiverges: OneHistory =
+        "A sole voter's old copy may commit its own entries, until it has been in contact with its \
+         cluster's leader for 3 s.";
+    UnnoticedCopy: Converges =
+        "After the faults, the operator takes back a sole voter's old copy that no leader of its \
+         cluster has exposed.";
+    CopyForgetsEntries: DurableEntries =
+        "A member on an old copy of its volume may lack entries that it had acknowledged.";
+    CopyWithheld: WritesKept =
+        "The old copy of one of several voters is put back only if the membership is unchanged and \
+         all members have the same log.";
+    LonePodKept: OneCluster =
+        "A pod that lists no other is never deleted by force, because its duplicate has nobody to \
+         ask.";
+    ResizeMissed: Scaling =
+        "A leader may have an unlisted voter if the resize was completed in another term.";
+    ForcedRemoval: QuorumKept =
+        "As in etcd, members stop as removed when one of them is started with \
+         `--force-new-cluster` at its own address.";
 
     // Backup and restore.
     UnlistedLoss: Restorable =

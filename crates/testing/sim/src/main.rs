@@ -1,7 +1,7 @@
 //! `sim [--seeds N] [--from SEED] [--every N] [--threads N]` runs seeds and prints a summary.
-//! Running a failed seed alone reproduces its failure. `--only cluster` and
-//! `--only auto-membership` run one part of each seed. A long run also fails if a check has hardly
-//! run (`coverage.rs`).
+//! Running a failed seed alone reproduces its failure. `--only` with `cluster`, `auto-membership`
+//! or `procedures` runs one part of each seed. A long run also fails if a check has hardly run
+//! (`coverage.rs`).
 //!
 //! With the feature `switch`, `--mutant NAME,..` or `--mutant common` runs the seeds with those
 //! mutants, and `--table FILE` finds the first seed that catches each mutant and writes the table.
@@ -47,7 +47,10 @@ fn options() -> Result<Options, String> {
             "--threads" => options.threads = usize::try_from(number()?).unwrap_or(1).max(1),
             "--only" if value == "cluster" => options.parts = &[Part::Cluster],
             "--only" if value == "auto-membership" => options.parts = &[Part::AutoMembership],
-            "--only" => return Err("--only requires cluster or auto-membership".to_owned()),
+            "--only" if value == "procedures" => options.parts = &[Part::Procedures],
+            "--only" => {
+                return Err("--only requires cluster, auto-membership or procedures".to_owned());
+            }
             "--mutant" => options.mutant = Some(value),
             "--table" => options.table = Some(value),
             _ => return Err(format!("unknown option {name}")),

@@ -14,7 +14,7 @@ use std::{
 use rand::{SeedableRng, rngs::StdRng};
 
 use crate::{
-    cluster::{Report, Swarm, run, run_automatic},
+    cluster::{Report, Swarm, run, run_automatic, run_procedure},
     coverage::{Coverage, FLOOR_SEEDS, SEEDS_MIN},
     tally,
     verdict::{Check, Failure, fail},
@@ -33,10 +33,11 @@ pub struct Seeds {
 pub enum Part {
     Cluster,
     AutoMembership,
+    Procedures,
 }
 
 impl Part {
-    pub const ALL: &[Part] = &[Part::Cluster, Part::AutoMembership];
+    pub const ALL: &[Part] = &[Part::Cluster, Part::AutoMembership, Part::Procedures];
 
     /// Returns the part that is meant to catch the mutants of this check.
     pub fn of(check: Check) -> Part {
@@ -49,6 +50,11 @@ impl Part {
             | Check::Scaling
             | Check::Advice
             | Check::Converges => Part::AutoMembership,
+            Check::QuorumKept
+            | Check::NoVerdict
+            | Check::CopyWaits
+            | Check::ForksApart
+            | Check::ProcedureEnds => Part::Procedures,
             _ => Part::Cluster,
         }
     }
@@ -162,6 +168,7 @@ pub fn run_one(part: Part, seed: u64) -> Result<Report, Failure> {
     let run = match part {
         Part::Cluster => run,
         Part::AutoMembership => run_automatic,
+        Part::Procedures => run_procedure,
     };
     catch_unwind(|| run(seed)).unwrap_or_else(|_| {
         let what = LAST_PANIC.with_borrow(Clone::clone);
@@ -171,10 +178,13 @@ pub fn run_one(part: Part, seed: u64) -> Result<Report, Failure> {
 
 /// Describes the failure of a seed, followed by the parameters of its run.
 pub fn describe(part: Part, seed: u64, failure: &Failure) -> String {
-    if let Part::AutoMembership = part {
-        return format!("seed {seed} (--only auto-membership): {failure}");
+    match part {
+        Part::AutoMembership => format!("seed {seed} (--only auto-membership): {failure}"),
+        Part::Procedures => format!("seed {seed} (--only procedures): {failure}"),
+        Part::Cluster => {
+            format!("seed {seed}: {failure}\n{:?}", Swarm::draw(&mut StdRng::seed_from_u64(seed)))
+        }
     }
-    format!("seed {seed}: {failure}\n{:?}", Swarm::draw(&mut StdRng::seed_from_u64(seed)))
 }
 
 /// Runs the seeds on `threads` threads, and calls `failed` for each failure as it occurs.

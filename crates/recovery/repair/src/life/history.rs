@@ -3,6 +3,7 @@
 
 use api::ids::{ClusterId, MemberId};
 use membership::Membership;
+use mutants::{Mutant, is_on};
 
 use super::{
     Flags, Host, INTERVAL_MS, Outdated, Query, Reply, Running, Starting, Stop, View, reports,
@@ -134,13 +135,14 @@ async fn find_evidence(
     // A learner would run on without it, and nothing could fence that learner.
     let is_alone = members.members().count() == 1;
     let leftover = outdated::of_leftover(own, &others).filter(|_| is_alone);
-    leftover.or(outdated::of_old_copy(&copy, &others).filter(|it| it.has_quorum || flags.auto))
+    let counts = |it: &Evidence| it.has_quorum || flags.auto || is_on(Mutant::MinorityHolds);
+    leftover.or(outdated::of_old_copy(&copy, &others).filter(counts))
 }
 
 /// Stores the verdict of a quorum, but only with `--auto-membership`. Its clusters have random IDs,
 /// whereas otherwise a restore can give new data the ID of the cluster that it is to replace.
 fn mark_if_proven(flags: &Flags, evidence: &Evidence) -> Result<(), Stop> {
-    if flags.auto && evidence.has_quorum {
+    if (flags.auto || is_on(Mutant::VerdictStored)) && evidence.has_quorum {
         let evidence = evidence.text.clone();
         return Err(Stop::Outdated(Outdated { evidence, is_sole_voter: true }));
     }
@@ -185,7 +187,7 @@ pub(super) async fn check(host: &impl Running) -> Result<(), Stop> {
         let evidence = "it has acknowledged entries that its Raft log no longer has".to_owned();
         return Err(Stop::Outdated(Outdated { evidence, is_sole_voter }));
     }
-    if !is_sole_voter {
+    if !is_sole_voter && !is_on(Mutant::ForkStopsQuorum) {
         return Ok(());
     }
 

@@ -54,7 +54,8 @@ pub fn fault() -> Fault {
 
 /// Returns the best evidence in `others` that a sole voter runs on an old copy of its data.
 pub fn of_old_copy(own: &Own, others: &[MemberReport]) -> Option<Evidence> {
-    if !is_sole_voter(own.members, own.id) || is_on(Mutant::OldCopyServes) {
+    let gives_way = is_sole_voter(own.members, own.id) || is_on(Mutant::ForkStopsQuorum);
+    if !gives_way || is_on(Mutant::OldCopyServes) {
         return None;
     }
     others.iter().filter_map(|other| testimony(own, other)).min_by_key(|it| !it.has_quorum)
@@ -67,7 +68,7 @@ fn testimony(own: &Own, other: &MemberReport) -> Option<Evidence> {
     let peer = other.own().filter(|_| counts)?;
     let is_listed = own.list.iter().any(|listed| listed.is_at(&peer.urls));
     let has_removed = other.removed.contains(&own.id);
-    if !(expects(other, own) || has_removed && is_listed) {
+    if !(expects(other, own) || has_removed && is_listed || is_on(Mutant::CloneStopsOriginal)) {
         return None;
     }
 
@@ -109,7 +110,7 @@ pub(crate) fn is_fork(cluster: ClusterId, members: &Membership, other: &MemberRe
 
 /// Returns whether `other` takes part in Raft under the IDs of `own`, which does not yet.
 pub(crate) fn is_original(other: &MemberReport, own: &MemberReport) -> bool {
-    runs(other, own.cluster) && other.member == own.member
+    runs(other, own.cluster) && other.member == own.member && !is_on(Mutant::DuplicateStarts)
 }
 
 /// Returns whether a copy has taken the place of its original: that has stopped, and the cluster
@@ -178,8 +179,11 @@ pub fn ignores(members: &Membership, own: MemberId, leader: MemberId, sender: Se
         // Without a report, only a heartbeat can show that this member has lost entries.
         return sender.reports;
     }
-    let has_other_leader = leader != MemberId(0) && leader != sender.id;
-    has_other_leader && members.voters().any(|voter| voter.id == own)
+    let is_leader = leader == sender.id && !is_on(Mutant::NewLeaderIgnored);
+    let has_other_leader = leader != MemberId(0) && !is_leader;
+    has_other_leader
+        && members.voters().any(|voter| voter.id == own)
+        && !is_on(Mutant::StrangersHeard)
 }
 
 /// Returns the membership after all `entries` above `applied`, whether they are committed or not.

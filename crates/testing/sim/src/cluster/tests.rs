@@ -3,7 +3,7 @@
 
 use rand::{SeedableRng, rngs::StdRng};
 
-use super::{Report, Swarm, kill_then_lose_power, run, run_automatic};
+use super::{Report, Swarm, kill_then_lose_power, run, run_automatic, run_procedure};
 use crate::runner::{Part, Seeds, run_many};
 
 /// The most seeds that a test runs to see all of its events.
@@ -111,6 +111,26 @@ fn automatic_members_found_join_leave_and_return() {
     }
     assert!(unseen.is_empty(), "{unseen:?}");
     assert_eq!(run_automatic(0).unwrap().digest, run_automatic(0).unwrap().digest);
+}
+
+#[test]
+fn operators_clone_restore_and_force_members() {
+    let mut unseen = vec![
+        "volumes are cloned",
+        "hosts force a new cluster",
+        "sole voters return on old data",
+        "hosts find corrupt rows",
+        "probes of etcd",
+    ];
+    for seed in 0..400 {
+        let report = run_procedure(seed).unwrap_or_else(|what| panic!("seed {seed}: {what}"));
+        unseen.retain(|event| !report.faults.contains_key(event));
+        if unseen.is_empty() {
+            break;
+        }
+    }
+    assert!(unseen.is_empty(), "{unseen:?}");
+    assert_eq!(run_procedure(0).unwrap().digest, run_procedure(0).unwrap().digest);
 }
 
 #[test]

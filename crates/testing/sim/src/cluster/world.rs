@@ -16,6 +16,7 @@ mod minority;
 mod network;
 mod operator;
 mod priority;
+pub(super) mod procedures;
 mod reads;
 mod reconfiguration;
 mod recovery;

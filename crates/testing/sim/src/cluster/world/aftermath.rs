@@ -14,6 +14,7 @@
 //! - After the faults, one cluster remains, and every host is its member, has refused to rejoin, or
 //!   was stopped, as a waiting member advised or as a leftover without a quorum.
 
+mod checks;
 mod site;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,8 +23,7 @@ use ::repair::{
     reports::{MemberReport, Peer},
     rules::{
         advice::Remedy,
-        fence,
-        plan::{self, PlanOptions},
+        plan::{self, Order, PlanOptions},
     },
 };
 use api::{
@@ -36,18 +36,20 @@ use prost::Message;
 use raft_node::Input;
 use rand::{Rng, rngs::StdRng};
 
-use self::site::Host;
+use self::{checks::Contact, site::Host};
 use super::{
     World,
     driver::{self, Site},
     server::{Server, Volume},
 };
 use crate::{
+    allowance::Allowance,
     cluster::{
         CLUSTER,
         disk::Disk,
         member::{Output, Packet},
     },
+    tally,
     verdict::{Check, Failure, fail},
 };
 
@@ -58,11 +60,6 @@ const FAULTY_ROUNDS: u64 = 80;
 const PATIENCE_ROUNDS: u64 = 200;
 /// The round by which everything must have settled.
 const ROUNDS_MAX: u64 = 500;
-/// The rounds between two checks of a host's monitor.
-const MONITOR_ROUNDS: u64 = 10;
-/// The rounds for which members of two clusters may be in contact. The winner may need one
-/// check to find the loser, and the loser another to find its marker.
-const CONTACT_ROUNDS_MAX: u64 = 3 * MONITOR_ROUNDS;
 /// The number of times that messages are exchanged in one round.
 const HOPS: usize = 3;
 
@@ -80,8 +77,13 @@ struct Aftermath {
     last_commit: BTreeMap<u64, u64>,
     /// The members, with their clusters, that have had data.
     had_data: BTreeSet<(u64, u64)>,
-    /// The round since which two hosts of different clusters have been in contact.
-    contacts: BTreeMap<(usize, usize), u64>,
+    /// The pairs of running hosts of different clusters that reach each other.
+    contacts: BTreeMap<(usize, usize), Contact>,
+    /// The order that has led to each recovered cluster.
+    orders: BTreeMap<u64, Order>,
+    /// The chance that an action fails while there are faults.
+    failure_chance: f64,
+    has_certificates: bool,
     requests: u64,
     counts: Vec<&'static str>,
 }
@@ -130,6 +132,9 @@ impl World {
         let committed: Vec<Bytes> =
             self.history.entries().map(|entry| entry.data.clone()).collect();
         let mut aftermath = Aftermath {
+            failure_chance: if rng.random() { 0.02 } else { 0.0 },
+            has_certificates: rng.random(),
+            orders: BTreeMap::new(),
             rng,
             round: 0,
             hosts,
@@ -152,6 +157,7 @@ impl World {
 
 impl Aftermath {
     fn run(&mut self) -> Result<(), Failure> {
+        tally::ran(Check::Recovery);
         for round in 0..ROUNDS_MAX {
             self.round = round;
             if round < FAULTY_ROUNDS {
@@ -229,7 +235,6 @@ impl Aftermath {
         }
     }
 
-    /// Lets one round pass for a host.
     /// Follows the advice of a survivor that waits for a member of another cluster.
     fn stop_witnesses(&mut self) {
         for waiting in 0..self.hosts.len() {
@@ -239,9 +244,11 @@ impl Aftermath {
             };
             let is_named = |at: &usize| self.report(*at).own().is_some_and(|it| it.label() == name);
             let mut running = (0..self.hosts.len()).filter(|at| self.server(*at).live().is_some());
-            if let Some(at) = running.find(is_named).filter(|at| !driver::has_quorum(self, *at)) {
+            if let Some(at) = running.find(is_named).filter(|at| !self.has_quorum(*at)) {
                 self.hosts[at].server.stop(None);
                 self.hosts[at].down_until = u64::MAX;
+                // A survivor that has seen that cluster serve waits until it is restarted.
+                self.hosts[waiting].server.stop(None);
                 self.counts.push("members without a quorum are stopped for a survivor");
             }
         }
@@ -250,21 +257,16 @@ impl Aftermath {
     /// Stops the members of a leftover that has no quorum. They neither fence nor are fenced.
     fn stop_leftovers(&mut self) {
         for at in 0..self.hosts.len() {
-            let runs = |host: usize| self.server(host).live().is_some();
-            let has_continued = |other: usize| {
-                runs(other)
-                    && driver::has_quorum(self, other)
-                    && fence::may_be_leftover(&self.report(at), &self.report(other))
-            };
-            if runs(at) && !driver::has_quorum(self, at) && (0..self.hosts.len()).any(has_continued)
-            {
+            let has_continued = |other| self.has_quorum(other) && self.is_idle_leftover(at, other);
+            if (0..self.hosts.len()).any(has_continued) {
                 self.hosts[at].server.stop(None);
                 self.hosts[at].down_until = u64::MAX;
-                self.counts.push("leftovers without a quorum are stopped");
+                tally::excuse(Allowance::LeftoverStopped);
             }
         }
     }
 
+    /// Lets one round pass for a host.
     fn act(&mut self, host: usize) -> Result<(), Failure> {
         if !self.server(host).is_up() && self.hosts[host].starts <= self.round {
             self.boot(host);
@@ -306,6 +308,7 @@ impl Aftermath {
     }
 
     fn applied(&mut self, cluster: u64, entry: Entry) -> Result<(), Failure> {
+        tally::ran(Check::LogsMatch);
         let log = self.logs.entry(cluster).or_default();
         match log.get(entry.index as usize - 1) {
             Some(known) if *known == entry.data => {}
@@ -346,98 +349,5 @@ impl Aftermath {
             }
         }
         Ok(())
-    }
-
-    fn check_contacts(&mut self) -> Result<(), Failure> {
-        for one in 0..self.hosts.len() {
-            for other in 0..one {
-                let [a, b] = [one, other]
-                    .map(|host| self.server(host).live().map(|_| self.server(host).ids().0));
-                let (Some(a), Some(b), true) = (a, b, a != b && self.reaches(one, other)) else {
-                    self.contacts.remove(&(one, other));
-                    continue;
-                };
-                let ours = self.report(one);
-                let theirs = self.report(other);
-                let is_idle = |at, winner, loser| {
-                    fence::may_be_leftover(winner, loser) && !driver::has_quorum(self, at)
-                };
-                if is_idle(one, &ours, &theirs) || is_idle(other, &theirs, &ours) {
-                    self.contacts.remove(&(one, other));
-                    continue;
-                }
-                if fence::are_twins(&ours, &theirs) && !self.contacts.contains_key(&(one, other)) {
-                    self.counts.push("twins meet");
-                }
-                let limit =
-                    *self.contacts.entry((one, other)).or_insert(self.round) + CONTACT_ROUNDS_MAX;
-                if [a, b]
-                    .iter()
-                    .all(|cluster| self.last_commit.get(cluster).is_some_and(|at| *at > limit))
-                {
-                    return fail(
-                        Check::Twins,
-                        format!(
-                            "clusters {a:x} and {b:x} reach each other and both keep accepting writes"
-                        ),
-                    );
-                }
-            }
-        }
-        Ok(())
-    }
-
-    fn check_voters(&self) -> Result<(), Failure> {
-        for host in self.hosts.iter().filter(|host| host.server.ids().0 != CLUSTER.0) {
-            let Some(live) = host.server.live() else { continue };
-            let voters = live.shared().membership().conf_state().voters;
-            if let Some(voter) =
-                voters.iter().find(|id| !self.had_data.contains(&(host.server.ids().0, **id)))
-            {
-                return fail(
-                    Check::RejoinQuorum,
-                    format!(
-                        "the quorum of a recovered cluster depends on member {voter:x}, which has no data"
-                    ),
-                );
-            }
-        }
-        Ok(())
-    }
-
-    /// Returns the reason why the hosts have not settled yet, if there is one.
-    fn unsettled(&self) -> Option<String> {
-        let hosts = || self.hosts.iter().filter(|host| host.down_until != u64::MAX);
-        if hosts().any(|host| host.down_until > self.round || host.is_busy()) {
-            return Some("a host is still starting or recovering".to_owned());
-        }
-        let running: BTreeSet<u64> = hosts()
-            .filter(|host| host.server.live().is_some())
-            .map(|host| host.server.ids().0)
-            .collect();
-        let cluster = match running.into_iter().collect::<Vec<_>>()[..] {
-            [] | [_] if self.logs.len() == 1 => return None,
-            [cluster] if cluster != CLUSTER.0 || hosts().any(Host::is_outdated) => cluster,
-            ref running => {
-                return Some(format!("these clusters run after a recovery: {running:x?}"));
-            }
-        };
-        if self.last_commit.get(&cluster).is_none_or(|at| *at < FAULTY_ROUNDS) {
-            return Some(format!("cluster {cluster:x} accepts no writes"));
-        }
-        let leader = hosts().find(|host| host.server.live().is_some_and(|live| live.leads()));
-        let Some(leader) = leader.map(|host| host.server.report()) else {
-            return Some("there is no leader".to_owned());
-        };
-        let refuses = |urls: &[String]| {
-            hosts().all(|host| host.peer.urls != urls || host.server.refusal.is_some())
-        };
-        // The others wait for a learner whose host has refused, until the operator removes it.
-        let is_blocked = leader.members.iter().any(|peer| peer.is_learner && refuses(&peer.urls));
-        let waiting = leader
-            .expected
-            .iter()
-            .find(|peer| !is_blocked && !refuses(&peer.urls) && !peer.is_learner);
-        waiting.map(|peer| format!("{} has not rejoined {leader:?}", peer.label()))
     }
 }

@@ -9,12 +9,13 @@ mod careless;
 mod checks;
 mod leader;
 mod list;
+mod meetings;
 mod operator;
 mod pod;
 mod site;
 mod visits;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use api::{
     etcdserverpb::{InternalRaftRequest, RequestHeader},
@@ -30,10 +31,12 @@ use self::{
 };
 use super::{Report, server::Copied};
 use crate::{
+    allowance::Allowance,
     cluster::{
         Tuning,
         member::{Live, Output, Packet},
     },
+    tally,
     verdict::{Check, Failure},
 };
 
@@ -55,6 +58,9 @@ struct Installation {
     faulty_rounds: u64,
     /// The chance that a message or a step is late.
     lateness: f64,
+    /// The chance that an action fails.
+    failure_chance: f64,
+    has_certificates: bool,
     /// The number of replicas, and of the members in the list that a new process gets.
     size: usize,
     /// How often each pod has moved to a new address.
@@ -69,8 +75,10 @@ struct Installation {
     /// Whether a resize has failed since the last visit.
     has_resize_failed: bool,
     clusters: BTreeMap<u64, Cluster>,
-    /// The rounds since the last fault for which two clusters that know of each other have served.
-    rival_rounds: u64,
+    /// The rounds for which each pair of pods has served unrelated clusters since they have met.
+    rival_rounds: BTreeMap<(usize, usize), u64>,
+    /// The pairs of unrelated clusters that have served at the same time.
+    rivals: BTreeSet<(u64, u64)>,
     last_id: u64,
     /// The events so far, for the message of a failure.
     journal: Vec<String>,
@@ -89,6 +97,8 @@ pub fn run(seed: u64) -> Result<Report, Failure> {
         faulty_rounds: rng.random_range(30..700),
         lateness: [0.0, 0.1, 0.4][rng.random_range(0..3_usize)],
         size: operator::draw_size(&mut rng),
+        failure_chance: [0.0, 0.01, 0.04][rng.random_range(0..3_usize)],
+        has_certificates: rng.random(),
         moves: [0; PODS],
         pods: Default::default(),
         copies: Default::default(),
@@ -97,7 +107,8 @@ pub fn run(seed: u64) -> Result<Report, Failure> {
         resize: None,
         has_resize_failed: false,
         clusters: BTreeMap::new(),
-        rival_rounds: 0,
+        rival_rounds: BTreeMap::new(),
+        rivals: BTreeSet::new(),
         last_id: 0,
         journal: Vec::new(),
         report: Report::default(),
@@ -127,7 +138,9 @@ impl Installation {
             }
             self.step()?;
         }
+
         self.end_faults();
+        tally::ran(Check::Converges);
         for round in 1..SETTLE_ROUNDS {
             self.step()?;
             if self.is_settled() {
@@ -245,6 +258,7 @@ impl Installation {
         let outputs = action(live, now_ms).and_then(|()| live.work(now_ms));
         let has_forgotten = server.volume().copied == Some(Copied::Member);
         if has_forgotten && outputs.as_ref().is_err_and(|it| it.check == Check::DurableEntries) {
+            tally::excuse(Allowance::CopyForgetsEntries);
             server.process.has_lost_log = true;
             return Ok(());
         }

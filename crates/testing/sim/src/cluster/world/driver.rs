@@ -2,9 +2,11 @@
 //!
 //! Each action of the machine is queued, and the machine is suspended until [`act`] has carried it
 //! out. A [`Site`] decides when that is, so it can run other servers or crash this one between any
-//! two actions.
+//! two actions. It also decides which actions fail.
 
+mod errors;
 mod host;
+mod opening;
 mod running;
 mod starting;
 
@@ -16,13 +18,19 @@ use std::{
 };
 
 use ::repair::{
-    life::{self, Flags, Gate, Stop, race},
-    reports::{MemberReport, Stage},
-    rules::{admission::Route, advice::Advice, healing::Request, plan::Order, survey::Caller},
+    life::{self, Flags, Gate, Running, Stop, race},
+    reports::{MemberReport, Service, Stage},
+    rules::{
+        admission::Route,
+        advice::{Advice, Remedy},
+        healing::Request,
+        plan::Order,
+        survey::Caller,
+    },
 };
-use api::ids::MemberId;
 use raft_node::Input;
 
+use self::errors::errors;
 use super::server::{Server, Volume};
 use crate::{
     cluster::member::Identity,
@@ -43,11 +51,34 @@ pub(super) trait Site {
     /// Returns the settings of a server's Raft member. Its volume supplies the IDs.
     fn identity(&self, at: usize) -> Identity;
     /// Returns the ID of the call if a leader is within reach, which then responds to the server.
-    fn send(&mut self, at: usize, route: Route, request: Request) -> Result<Option<u64>, Failure>;
+    fn send(
+        &mut self,
+        at: usize,
+        urls: &[String],
+        route: Route,
+        request: Request,
+    ) -> Result<Option<u64>, Failure>;
     /// Gives a running member an input, and lets it do all the work that follows.
     fn feed(&mut self, at: usize, input: Input) -> Result<(), Failure>;
     /// Checks a change that is about to take place.
     fn observe(&mut self, at: usize, change: Change) -> Result<(), Failure>;
+    fn count(&mut self, event: &'static str);
+    /// Draws whether an action that can fail does so.
+    fn draw_failure(&mut self) -> bool;
+
+    /// Draws a failure, and counts it as `event`.
+    fn injects(&mut self, event: &'static str) -> bool {
+        let fails = self.draw_failure();
+        if fails {
+            self.count(event);
+        }
+        fails
+    }
+
+    /// Returns whether the servers have peer certificates, which prove their addresses.
+    fn has_certificates(&self) -> bool {
+        false
+    }
 
     /// Returns the time at which a server's next action takes place.
     fn due_ms(&mut self, _at: usize, _is_remote: bool) -> u64 {
@@ -62,6 +93,36 @@ pub(super) trait Site {
     /// Returns whether a running server has a Raft connection to this member of its cluster.
     fn is_connected(&self, _at: usize, _member: u64) -> bool {
         false
+    }
+
+    /// Returns whether a server runs Raft, and a leader that knows it is connected to a quorum.
+    fn has_quorum(&self, at: usize) -> bool {
+        let (cluster, member) = self.server(at).ids();
+        let leads = |it: usize| {
+            let leader = self.server(it);
+            leader.ids().0 == cluster
+                && self.leads_quorum(it)
+                && leader.members().iter().any(|peer| peer.id.0 == member)
+        };
+        self.server(at).live().is_some() && self.reachable(at).into_iter().any(leads)
+    }
+
+    fn leads_quorum(&self, at: usize) -> bool {
+        let server = self.server(at);
+        if !server.leads() {
+            return false;
+        }
+
+        let voters = server.voters();
+        let is_present = |id: &&u64| **id == server.ids().1 || self.is_connected(at, **id);
+        voters.iter().filter(is_present).count() > voters.len() / 2
+    }
+
+    /// Returns whether a server reaches a member of its cluster that has applied this removal.
+    fn reaches_remover(&self, at: usize, member: u64) -> bool {
+        let cluster = self.server(at).ids().0;
+        let mut others = self.reachable(at).into_iter().filter(|to| *to != at);
+        others.any(|to| self.server(to).ids().0 == cluster && self.server(to).knows_removed(member))
     }
 
     fn callers(&self, _at: usize) -> Vec<Caller> {
@@ -82,11 +143,15 @@ pub(super) enum Change<'a> {
     Recovers(&'a Order),
     /// It gives up a recovery order.
     Declines,
+    /// It begins to wait with this remedy, before it starts Raft.
+    Waits(&'a Remedy),
     StartsRaft,
     Advances(Stage),
     Stops(&'a Stop),
     /// Its process exits, perhaps with this refusal.
     Exits(Option<&'a Advice>),
+    /// Its process exits with an injected error.
+    Fails,
 }
 
 /// Continues an action of a server, and returns whether it has ended.
@@ -125,6 +190,13 @@ impl Program {
         Program { machine: Box::pin(machine), actions }
     }
 
+    /// Stands for etcd, which takes part in Raft and knows nothing of the life cycle.
+    pub(super) fn etcd(flags: Rc<Flags>) -> Program {
+        let actions = Rc::default();
+        let driver = Driver { flags, actions: Rc::clone(&actions) };
+        Program { machine: Box::pin(async move { driver.live_as_etcd().await }), actions }
+    }
+
     /// Ends the first action that can end now, and returns whether there was one.
     fn step(&self, site: &mut dyn Site, at: usize) -> Result<bool, Failure> {
         let mut actions = self.actions.borrow_mut();
@@ -144,6 +216,9 @@ pub(super) fn act(site: &mut dyn Site, at: usize) -> Result<(), Failure> {
     for _ in 0..ACTIONS_MAX {
         let polled = program.machine.as_mut().poll(&mut Context::from_waker(Waker::noop()));
         match polled {
+            Poll::Ready(End::Restart(Stop::Fatal { what, why })) => {
+                return exit(site, at, Some(format!("{what}: {why}").into()));
+            }
             Poll::Ready(End::Restart(stop)) => return restart(site, at, stop),
             Poll::Ready(End::Exit(refusal)) => return exit(site, at, refusal),
             Poll::Pending if program.step(site, at)? => {}
@@ -158,24 +233,40 @@ pub(super) fn act(site: &mut dyn Site, at: usize) -> Result<(), Failure> {
 
 fn restart(site: &mut dyn Site, at: usize, stop: Stop) -> Result<(), Failure> {
     site.observe(at, Change::Stops(&stop))?;
-    let volume = site.server_mut(at).volume();
-    match stop {
-        Stop::Leave(standing) => volume.notes.standing = standing,
-        Stop::Fenced { mark, .. } => volume.fence = Some(mark),
-        Stop::Outdated(note) => volume.notes.outdated = Some(note),
-        Stop::Marked | Stop::Reconsider(_) | Stop::Ordered | Stop::Corrupt => {}
-        Stop::Fatal { what, why } => return fail(Check::Assertion, format!("{what}: {why}")),
+
+    if matches!(stop, Stop::Leave(_) | Stop::Fenced { .. } | Stop::Outdated(_)) {
+        let stored = errors!("storing a stop", or_after).around(site, at, |site, at| {
+            store_note(site.server_mut(at).volume(), stop);
+            Ok(())
+        })?;
+        if let Err(error) = stored {
+            return exit(site, at, Some(error.into()));
+        }
     }
+
     let now_ms = site.now_ms();
     site.server_mut(at).restart(now_ms);
     Ok(())
 }
 
+fn store_note(volume: &mut Volume, stop: Stop) {
+    match stop {
+        Stop::Leave(standing) => volume.notes.standing = standing,
+        Stop::Fenced { mark, .. } => volume.fence = Some(mark),
+        Stop::Outdated(note) => volume.notes.outdated = Some(note),
+        Stop::Marked | Stop::Reconsider(_) | Stop::Ordered | Stop::Corrupt | Stop::Fatal { .. } => {
+        }
+    }
+}
+
 fn exit(site: &mut dyn Site, at: usize, refusal: Option<Advice>) -> Result<(), Failure> {
-    site.observe(at, Change::Exits(refusal.as_ref()))?;
-    let server = site.server_mut(at);
-    server.stop(None);
-    server.refusal = refusal;
+    if refusal.as_ref().is_some_and(errors::excuses) {
+        site.observe(at, Change::Fails)?;
+    } else {
+        site.observe(at, Change::Exits(refusal.as_ref()))?;
+        site.server_mut(at).refusal = refusal;
+    }
+    site.server_mut(at).stop(None);
     Ok(())
 }
 
@@ -184,42 +275,45 @@ fn locate(site: &dyn Site, from: usize, url: &str) -> Option<usize> {
     site.reachable(from).into_iter().find(|to| site.server(*to).responds_at(url))
 }
 
-/// Returns whether a server runs Raft, and a leader that knows it is connected to a quorum.
-pub(super) fn has_quorum(site: &dyn Site, at: usize) -> bool {
-    let (cluster, member) = site.server(at).ids();
-    let is_quorum = |leader: usize| {
-        let members = site.server(leader).members();
-        let voters = || members.iter().filter(|peer| !peer.is_learner);
-        let own = site.server(leader).ids().1;
-        let present =
-            voters().filter(|it| it.id == MemberId(own) || site.is_connected(leader, it.id.0));
-        members.iter().any(|peer| peer.id == MemberId(member))
-            && present.count() > voters().count() / 2
-    };
-    let leads = |it: &usize| site.server(*it).leads() && site.server(*it).ids().0 == cluster;
-    site.server(at).live().is_some() && site.reachable(at).into_iter().filter(leads).any(is_quorum)
-}
-
 impl Driver {
     /// Runs the parts of the machine in the order that `repair::life` prescribes.
     async fn live(&self) -> End {
         if let Err(refusal) = life::start(self).await {
             return End::Exit(Some(refusal));
         }
-        // The flags alone would create a member of a cluster that has run, which is refused.
-        let Some((own, members)) = self.open().await else { return End::Exit(None) };
+        let (own, members) = match self.open().await {
+            Ok(opened) => opened,
+            Err(refusal) => return End::Exit(refusal),
+        };
         if let Err(stop) = life::check_before_raft(self, own, &members).await {
             return End::Restart(stop);
         }
+
         self.start_raft().await;
         let gate = Gate::default();
         let removed = async {
-            self.until(|site, at| Ok(site.server(at).process.is_removed.then_some(()))).await;
+            self.removal().await;
             gate.removed(self).await
         };
-        let monitor = async { Some(life::monitor(self).await) };
+        let monitor = async { Some(race(life::monitor(self), self.accept_fences()).await) };
         let stop = race(removed, race(gate.run(self, self.publish()), monitor)).await;
         stop.map_or(End::Exit(None), End::Restart)
+    }
+
+    async fn live_as_etcd(&self) -> End {
+        if let Err(refusal) = self.open().await {
+            return End::Exit(refusal);
+        }
+
+        self.start_raft().await;
+        self.publish().await;
+        self.show_service(Service::Serving).await;
+        self.removal().await;
+        End::Exit(None)
+    }
+
+    async fn removal(&self) {
+        self.until(|site, at| Ok(site.server(at).process.is_removed.then_some(()))).await;
     }
 
     /// Queues an action, which is repeated until it has a result, or until the machine drops it.

@@ -26,7 +26,9 @@ use super::{
     server::{Server, Volume},
 };
 use crate::{
+    allowance::Allowance,
     cluster::{CLUSTER, member::Identity},
+    tally,
     verdict::{Check, Failure, fail},
 };
 
@@ -35,16 +37,19 @@ const ASK_US: u64 = 400_000;
 /// The chance that a voter crashes just before a step. Healing is short, so other faults rarely
 /// coincide with it.
 const CRASH_CHANCE: f64 = 0.15;
+/// The chance that an action fails while there are faults.
+const FAILURE_CHANCE: f64 = 0.03;
 
 impl World {
-    /// Takes the next step for a corrupt member. Returns false where an operator has to remove it:
-    /// in the runs without healing, and when it still cannot heal after the faults have ended.
+    /// Takes the next step for a corrupt member. Returns false once it has been removed, and where
+    /// an operator has to remove it.
     pub(super) fn heal(&mut self, member: u64) -> Result<bool, Failure> {
         // This is derived from another parameter, so that it does not change the random draws of a
         // seed.
         if self.swarm.duration_ms.is_multiple_of(3) {
             return Ok(false);
         }
+
         let voters = self.voters();
         if self.faulty && !voters.is_empty() && self.rng.random_bool(CRASH_CHANCE) {
             self.count("crashes during a healing");
@@ -55,9 +60,16 @@ impl World {
             self.start_corrupt(member);
         }
         driver::act(self, member as usize)?;
-        let server = &self.corrupt[&member];
-        let is_refused = server.process.advice.iter().any(|it| it.remedy == Remedy::AsLeaderSays);
-        if server.refusal.is_some() || is_refused && !self.faulty && !self.has_replacement(member) {
+
+        if let Some(refusal) = &self.corrupt[&member].refusal {
+            tally::ran(Check::Healing);
+            if !self.reaches_remover(member as usize, member) {
+                return fail(Check::Healing, format!("member {member} gives up: {refusal:?}"));
+            }
+            return Ok(false);
+        }
+        if self.is_blocked_by_learner(member) {
+            tally::excuse(Allowance::LearnerBlocksHealing);
             return Ok(false);
         }
         self.after(ASK_US, Event::Replace { member });
@@ -77,14 +89,16 @@ impl World {
         self.corrupt.insert(member, server);
     }
 
-    fn has_replacement(&self, member: u64) -> bool {
-        let mut running = self.slots.values().filter_map(|slot| slot.live.as_ref());
-        running.any(|live| {
-            healing::replacement(&live.shared().membership(), MemberId(member)).is_some()
-        })
+    /// Returns whether a member still waits after the faults, while a learner that the operator
+    /// has added takes the place that its replacement needs.
+    fn is_blocked_by_learner(&self, member: u64) -> bool {
+        let is_refused = self.corrupt[&member].remedy() == Some(&Remedy::AsLeaderSays);
+        let has_learner = self.membership(|it| it.learners().any(|it| it.id.0 < self.next_member));
+        !self.faulty && is_refused && has_learner
     }
 
     fn check_healing(&self, member: u64, voters: &[u64]) -> Result<(), Failure> {
+        tally::ran(Check::Healing);
         let running = voters.iter().filter(|id| self.live(**id).is_some()).count();
         if voters.contains(&member) && running <= voters.len() / 2 {
             let what = format!("member {member} heals at the cost of the quorum of {voters:?}");
@@ -116,7 +130,13 @@ impl Site for World {
         self.slots[&(at as u64)].identity.clone()
     }
 
-    fn send(&mut self, at: usize, route: Route, request: Request) -> Result<Option<u64>, Failure> {
+    fn send(
+        &mut self,
+        at: usize,
+        _: &[String],
+        route: Route,
+        request: Request,
+    ) -> Result<Option<u64>, Failure> {
         let Some(leader) = self.leader() else { return Ok(None) };
         let live = self.live(leader).expect("it leads");
         let members = live.shared().membership().clone();
@@ -146,6 +166,18 @@ impl Site for World {
         let arrives_ms = Site::now_ms(self) + takes_ms;
         self.server_mut(at).respond(0, Some(decision), arrives_ms);
         Ok(Some(0))
+    }
+
+    fn count(&mut self, event: &'static str) {
+        World::count(self, event);
+    }
+
+    fn draw_failure(&mut self) -> bool {
+        self.faulty && self.rng.random_bool(FAILURE_CHANCE)
+    }
+
+    fn reaches_remover(&self, _: usize, member: u64) -> bool {
+        self.slots.keys().any(|id| self.is_removed(*id, member))
     }
 
     fn feed(&mut self, _: usize, _: Input) -> Result<(), Failure> {

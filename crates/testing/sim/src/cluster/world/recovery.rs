@@ -26,6 +26,7 @@ use vfs::Fs;
 
 use super::{Slot, World, restore::same_keys};
 use crate::{
+    allowance::Allowance,
     cluster::{
         CLUSTER,
         disk::{Disk, Store, image_with_v2},
@@ -33,6 +34,7 @@ use crate::{
         tuning::Tuning,
     },
     model::Model,
+    tally,
     verdict::{Check, Failure, fail},
 };
 
@@ -69,16 +71,18 @@ impl World {
             if survivor.fault.is_some() {
                 // The copy of a backend is made from a snapshot, which a corrupt one cannot
                 // produce.
-                self.count("recoveries of a corrupt survivor that are not carried out");
+                tally::excuse(Allowance::CorruptSurvivor);
                 continue;
             }
             let new = self.recover_from(&plan, disk, rng.random())?;
+            tally::ran(Check::ClusterIds);
             if !clusters.insert(new.cluster.0) {
                 return fail(
                     Check::ClusterIds,
                     format!("two clusters accept writes under the id {}", new.cluster),
                 );
             }
+            tally::ran(Check::Recovery);
             if !new.supersedes(CLUSTER) || new.members.len() != 1 || new.fault.is_some() {
                 return Err(failed(format!("it has made {new:?}")));
             }
@@ -117,6 +121,7 @@ impl World {
             self.history.entries().zip(&kept).take_while(|(one, other)| one == *other).count();
         let committed = self.history.committed();
         let promised = if plan.loses_nothing() { committed } else { plan.certain.0.min(committed) };
+        tally::ran(Check::RecoveryLoss);
         if (common as u64) < promised {
             return fail(Check::RecoveryLoss, format!("{common} of {promised} entries are kept"));
         }
@@ -172,7 +177,12 @@ fn remains(slot: &Slot, seed: u64) -> Result<Option<(MemberReport, Disk)>, Failu
         Ok(MemberReport { fault: Some(fault), member, .. }) if !slot.is_corrupt => {
             Err(failed(format!("intact member {member} is reported as corrupt: {fault}")))
         }
-        Err(_) if slot.is_corrupt || slot.life == 0 => Ok(None),
+        // It has never started, and so has no WAL.
+        Err(_) if slot.life == 0 => Ok(None),
+        Err(_) if slot.is_corrupt => {
+            tally::excuse(Allowance::UnreadableSurvivor);
+            Ok(None)
+        }
         report => Ok(Some((report?, disk))),
     }
 }

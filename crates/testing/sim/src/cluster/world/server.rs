@@ -3,9 +3,15 @@
 use std::{collections::BTreeMap, rc::Rc};
 
 use ::repair::{
-    life::{self, Flags, Notes},
+    life::{self, Files, Flags, Notes},
     reports::{Fault, Hold, MemberReport, Peer, Recovery, Service, Stage},
-    rules::{advice::Advice, fence::Fence, healing::Decision, plan::Order, survey::Seen},
+    rules::{
+        advice::{Advice, Remedy},
+        fence::Fence,
+        healing::Decision,
+        plan::Order,
+        survey::Seen,
+    },
 };
 use api::{
     etcdserverpb::InternalRaftRequest,
@@ -26,6 +32,7 @@ pub(super) struct Server {
     pub(super) process: Process,
     /// The error with which a process has exited, unless the member has got further since.
     pub(super) refusal: Option<Advice>,
+    pub(super) runs_etcd: bool,
 }
 
 /// A data directory, and the notes that the server keeps in it.
@@ -43,10 +50,18 @@ pub(super) struct Volume {
     pub(super) notes: Notes,
     pub(super) fence: Option<Fence>,
     pub(super) order: Option<Order>,
+    /// Whether the swap that puts it in place is unfinished.
+    pub(super) is_swapping: bool,
     pub(super) roster: Vec<Peer>,
     pub(super) origin: Vec<Recovery>,
     /// Set if the operator has put an old copy in place, which the member cannot know.
     pub(super) copied: Option<Copied>,
+}
+
+impl Volume {
+    pub(super) fn is_in_repair(&self) -> bool {
+        self.is_swapping || self.order.is_some()
+    }
 }
 
 /// What a member was when its volume was copied.
@@ -63,6 +78,10 @@ pub(super) struct Process {
     /// `None` while the server is down.
     pub(super) flags: Option<Rc<Flags>>,
     pub(super) program: Option<Program>,
+    /// The files that it has found on its volume. They stay the same until it ends.
+    pub(super) files: Option<Files>,
+    /// Whether its peer port is silent, because it is opening its data.
+    pub(super) is_opening: bool,
     /// The member once it has opened its data, and until it starts Raft.
     pub(super) opened: Option<Box<Live>>,
     pub(super) live: Option<Box<Live>>,
@@ -78,12 +97,23 @@ pub(super) struct Process {
     pub(super) has_changed: bool,
     pub(super) has_lost_log: bool,
     pub(super) is_removed: bool,
+    /// The report of each server that has asked it to stop, until it has decided on that.
+    pub(super) notices: BTreeMap<usize, MemberReport>,
+    /// The peer URLs at which it reports another history of its cluster.
+    pub(super) forks: Vec<String>,
     /// The leader's response to each call, with the time of its arrival.
     pub(super) responses: BTreeMap<u64, (Option<Decision>, u64)>,
     /// Its reads and proposals, each with the index that completes it once that is known.
     pub(super) awaited: BTreeMap<u64, Option<RaftIndex>>,
     /// Its own report at the beginning of its last survey as a running member, and the replies.
     pub(super) survey: Option<(MemberReport, Vec<Seen>)>,
+}
+
+impl Process {
+    /// Returns whether the simulator hides a part of its volume.
+    pub(super) fn lacks_files(&self) -> bool {
+        matches!(self.files, Some(Files::BackendOnly | Files::Other))
+    }
 }
 
 impl Server {
@@ -94,7 +124,7 @@ impl Server {
     /// Returns whether its peer port responds at this URL.
     pub(super) fn responds_at(&self, url: &str) -> bool {
         let is_there = |flags: &Rc<Flags>| flags.urls.iter().any(|own| own == url);
-        self.process.opened.is_none() && self.process.flags.as_ref().is_some_and(is_there)
+        !self.process.is_opening && self.process.flags.as_ref().is_some_and(is_there)
     }
 
     pub(super) fn live(&self) -> Option<&Live> {
@@ -124,6 +154,38 @@ impl Server {
         live.workers.env.shared.membership().members().map(Peer::from).collect()
     }
 
+    pub(super) fn voters(&self) -> Vec<u64> {
+        let Some(live) = self.live() else { return Vec::new() };
+        live.workers.env.shared.membership().voters().map(|voter| voter.id.0).collect()
+    }
+
+    pub(super) fn fault(&self) -> Option<&Fault> {
+        self.volume.as_ref()?.fault.as_ref()
+    }
+
+    /// Returns the remedy with which it waits.
+    pub(super) fn remedy(&self) -> Option<&Remedy> {
+        self.process.advice.as_ref().map(|advice| &advice.remedy)
+    }
+
+    pub(super) fn waits_for_witness(&self) -> bool {
+        matches!(self.remedy(), Some(Remedy::JudgeWitness(_)))
+    }
+
+    /// Copies the volume of a running member without its notes, as a power loss would leave it.
+    pub(super) fn copy_volume(&self, seed: u64) -> Volume {
+        let volume = self.data().expect("it runs");
+        Volume {
+            cluster: volume.cluster,
+            member: volume.member,
+            founders: volume.founders.clone(),
+            disk: Some(self.live().expect("it runs").workers.env.disk.fork(seed)),
+            roster: volume.roster.clone(),
+            origin: volume.origin.clone(),
+            ..Volume::default()
+        }
+    }
+
     pub(super) fn knows_removed(&self, id: u64) -> bool {
         self.live().is_some_and(|it| it.workers.env.shared.membership().is_removed(MemberId(id)))
     }
@@ -148,12 +210,14 @@ impl Server {
         let (Some(live), Some(flags)) = (self.live(), &self.process.flags) else {
             return self.process.standby.clone();
         };
+        let own = live.report();
         self.with_origin(MemberReport {
             list: flags.list.clone(),
             has_served: flags.auto && self.process.service == Service::Serving,
             stage: self.process.stage,
             service: self.service(),
-            ..live.report()
+            fault: self.fault().cloned().or(own.fault.clone()),
+            ..own
         })
     }
 
@@ -187,7 +251,7 @@ impl Server {
 
     pub(super) fn boot(&mut self, flags: Flags, program: fn(Rc<Flags>) -> Program, now_ms: u64) {
         self.process.began_ms = now_ms;
-        let flags = Rc::new(flags);
+        let flags = Rc::new(Flags { client_urls: flags.urls.clone(), ..flags });
         self.process.program = Some(program(flags.clone()));
         self.process.flags = Some(flags);
     }

@@ -20,7 +20,7 @@ use prost::Message;
 use raft_node::Input;
 use rand::Rng;
 
-use super::{Aftermath, ROUND_MS};
+use super::{Aftermath, FAULTY_ROUNDS, ROUND_MS};
 use crate::{
     cluster::{
         CLUSTER,
@@ -32,6 +32,7 @@ use crate::{
             server::{Server, Volume},
         },
     },
+    tally,
     verdict::{Check, Failure, fail},
 };
 
@@ -52,9 +53,12 @@ pub(super) struct Host {
 
 impl Host {
     pub(super) fn is_outdated(&self) -> bool {
-        let advice = self.server.process.advice.as_ref();
-        advice
-            .is_some_and(|it| matches!(it.remedy, ::repair::rules::advice::Remedy::JudgeWitness(_)))
+        self.server.waits_for_witness()
+    }
+
+    /// Returns whether it tells the operator how to continue, instead of rejoining by itself.
+    pub(super) fn refuses(&self) -> bool {
+        self.is_outdated() || self.server.refusal.iter().any(|it| it.remedy != Remedy::None)
     }
 
     /// Returns whether it has data that nothing keeps it from serving, and is not running Raft.
@@ -92,6 +96,7 @@ impl Aftermath {
         let kept: BTreeSet<&Bytes> = self.logs[&cluster].iter().collect();
         let is_lost =
             |it: &Bytes| !kept.contains(it) && self.acknowledged.contains(it) && is_put(it);
+        tally::ran(Check::RecoveryLoss);
         if self.held(at)?.iter().any(is_lost) {
             let own = self.hosts[at].server.report();
             let what = format!("{own:?} discards an acknowledged write to join {cluster:x}");
@@ -104,6 +109,7 @@ impl Aftermath {
         let mut kept = self.held(at)?;
         kept.push(Bytes::new());
         self.logs.insert(order.new_cluster.0, kept);
+        self.orders.insert(order.new_cluster.0, order.clone());
         self.had_data.insert((order.new_cluster.0, order.new_member.0));
         Ok(())
     }
@@ -131,7 +137,13 @@ impl Site for Aftermath {
         self.hosts[at].identity.clone()
     }
 
-    fn send(&mut self, at: usize, route: Route, request: Request) -> Result<Option<u64>, Failure> {
+    fn send(
+        &mut self,
+        at: usize,
+        _: &[String],
+        route: Route,
+        request: Request,
+    ) -> Result<Option<u64>, Failure> {
         let leads =
             |to: &usize| self.server(*to).leads() && self.server(*to).ids().0 == request.cluster.0;
         let Some(leader) = self.reachable(at).into_iter().find(leads) else { return Ok(None) };
@@ -179,10 +191,13 @@ impl Site for Aftermath {
             }
             Change::Recovers(order) => self.note_recovery(at, order)?,
             Change::Declines => self.counts.push("recoveries withdrawn"),
-            Change::Stops(Stop::Outdated(note)) if self.server(at).ids().0 == CLUSTER.0 => {
-                return fail(Check::Recovery, format!("an old member stops: {}", note.evidence));
+            Change::Stops(Stop::Outdated(note)) => {
+                return fail(Check::NoVerdict, format!("a host stores that {}", note.evidence));
             }
-            Change::Stops(Stop::Outdated(_)) => self.counts.push("leftovers of a recovery stop"),
+            Change::Waits(Remedy::JudgeWitness(name)) if self.server(at).ids().0 == CLUSTER.0 => {
+                return fail(Check::Recovery, format!("an old member waits for {name}"));
+            }
+            Change::Waits(Remedy::JudgeWitness(_)) => self.count("leftovers of a recovery wait"),
             Change::Exits(refusal) => {
                 let is_new = self.server(at).refusal.is_none();
                 if is_new
@@ -195,6 +210,18 @@ impl Site for Aftermath {
             _ => {}
         }
         Ok(())
+    }
+
+    fn count(&mut self, event: &'static str) {
+        self.counts.push(event);
+    }
+
+    fn draw_failure(&mut self) -> bool {
+        self.round < FAULTY_ROUNDS && self.rng.random_bool(self.failure_chance)
+    }
+
+    fn has_certificates(&self) -> bool {
+        self.has_certificates
     }
 
     fn due_ms(&mut self, _: usize, is_remote: bool) -> u64 {

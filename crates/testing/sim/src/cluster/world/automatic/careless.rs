@@ -12,7 +12,9 @@ use rand::Rng;
 
 use super::{Installation, PODS, list::ordinal, operator::Fault, pod::Pod};
 use crate::{
+    allowance::Allowance,
     cluster::world::server::{Copied, Volume},
+    tally,
     verdict::{Check, Failure, fail},
 };
 
@@ -58,9 +60,11 @@ impl Installation {
     /// That member is either alone in its cluster, or lacks the other voter.
     pub(super) fn leave_recovery_behind(&mut self) -> Result<(), Failure> {
         let lateness = std::mem::replace(&mut self.lateness, 0.0);
+        let failure_chance = std::mem::replace(&mut self.failure_chance, 0.0);
         self.size = PODS;
         self.faulty_rounds = self.faulty_rounds / 2 + 6 * GROWTH_ROUNDS;
         self.wait(2 * GROWTH_ROUNDS)?;
+
         let sides = [0, 0, 2, 3, self.rng.random_range(3..=4)];
         self.pods.iter_mut().zip(sides).for_each(|(pod, side)| pod.side = side);
         self.wait(GROWTH_ROUNDS)?;
@@ -68,6 +72,7 @@ impl Installation {
         self.wait(1)?;
         self.recover(0);
         self.wait(GROWTH_ROUNDS)?;
+
         let first = self.pods[3].report();
         let second = self.pods[0].report();
         let is_leftover = !first.recoveries.is_empty()
@@ -79,10 +84,13 @@ impl Installation {
         self.pods[3].starts = 0;
         self.wait(2 * GROWTH_ROUNDS)?;
         self.lateness = lateness;
+        self.failure_chance = failure_chance;
+
         if !is_leftover {
             return Ok(());
         }
         self.note("pods return from an earlier recovery", 3);
+        tally::ran(Check::QuorumServes);
         if self.pods[0].ids().0 != second.cluster.0 || self.pods[0].service() != Service::Serving {
             return fail(Check::QuorumServes, "the leftover of a recovery stops a serving cluster");
         }
@@ -108,7 +116,7 @@ impl Installation {
         }
         for at in 0..PODS {
             let pod = &self.pods[at];
-            let (Some(volume), Some(live)) = (pod.server.data(), pod.live()) else { continue };
+            let Some(volume) = pod.server.data() else { continue };
             let is_wanted = self.copies[at].is_none() && volume.copied.is_none();
             if !is_wanted || pod.service() != Service::Serving {
                 continue;
@@ -120,16 +128,8 @@ impl Installation {
                 (_, 1) => continue,
                 _ => Copied::Member,
             };
-            let volume = Volume {
-                cluster: volume.cluster,
-                member: volume.member,
-                founders: volume.founders.clone(),
-                disk: Some(live.workers.env.disk.fork(self.rng.random())),
-                roster: volume.roster.clone(),
-                origin: volume.origin.clone(),
-                copied: Some(copied),
-                ..Volume::default()
-            };
+            let volume =
+                Volume { copied: Some(copied), ..pod.server.copy_volume(self.rng.random()) };
             self.copies[at] = Some(OldCopy { volume, report });
         }
     }
@@ -141,7 +141,7 @@ impl Installation {
         let event = match copy.volume.copied {
             Some(Copied::Alone) => "pods return on a copy from when they were alone",
             _ if self.may_forget(pod, &copy.report) => "pods return on a copy of a shorter log",
-            _ => return,
+            _ => return tally::excuse(Allowance::CopyWithheld),
         };
         self.wipe(pod, event);
         self.pods[pod].server.volume = Some(copy.volume);

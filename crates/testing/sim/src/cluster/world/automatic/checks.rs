@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ::repair::{
-    reports::{Peer, Service, Stage},
+    reports::Stage,
     rules::{founding::LISTEN_MS, plan::Order},
 };
 use api::{
+    ids::Term,
     kv::KeyValue,
     raftpb::{ConfChange, ConfChangeType, Entry},
     range::KeyRange,
@@ -16,28 +17,27 @@ use mvcc::RangeQuery;
 
 use super::{Installation, PODS, ZOMBIE, pod::Pod};
 use crate::{
+    allowance::Allowance,
     cluster::{member::Live, world::server::Volume},
+    tally,
     verdict::{Check, Failure, fail},
 };
-
-/// The rounds within which one of two histories stops serving once they reach each other.
-const PARTING_ROUNDS: u64 = 50;
 
 /// Everything that has happened under one cluster ID.
 #[derive(Default)]
 pub(super) struct Cluster {
     /// The founded cluster from which recoveries have led to this one.
-    root: u64,
+    pub(super) root: u64,
     /// The roots of the volumes that its founder neither listed nor was called from.
-    unseen: BTreeSet<u64>,
+    pub(super) unseen: BTreeSet<u64>,
     /// The recoveries that have led to it, each with the ID of its cluster and the round since
     /// which the old one has done without the survivor.
-    recoveries: Vec<(u64, u64)>,
+    pub(super) recoveries: Vec<(u64, u64)>,
     /// The round in which it last committed an entry.
-    last_commit: u64,
+    pub(super) last_commit: u64,
     log: BTreeMap<u64, Entry>,
-    voters: Vec<u64>,
-    most_voters: usize,
+    pub(super) voters: Vec<u64>,
+    pub(super) most_voters: usize,
     /// The shortest list that one of its members has had, or 0 after a recovery.
     shortest_list: usize,
     /// The members that have started on an empty WAL.
@@ -53,10 +53,6 @@ fn keys(pod: &Pod) -> Vec<KeyValue> {
     found.kvs.iter().map(|kv| kv.decode().expect("the row is intact")).collect()
 }
 
-fn voters(pod: &Pod) -> Vec<u64> {
-    pod.members().iter().filter(|peer| !peer.is_learner).map(|peer| peer.id.0).collect()
-}
-
 impl Installation {
     fn cluster(&mut self, pod: usize) -> &mut Cluster {
         self.clusters.get_mut(&self.pods[pod].ids().0).expect("it was founded or recovered")
@@ -64,10 +60,6 @@ impl Installation {
 
     pub(super) fn root(&self, pod: &Pod) -> Option<u64> {
         self.clusters.get(&pod.ids().0).map(|cluster| cluster.root)
-    }
-
-    fn serving(&self) -> impl Iterator<Item = &Pod> {
-        self.pods.iter().filter(|pod| pod.service() == Service::Serving)
     }
 
     pub(super) fn observe_emptiness(&mut self) {
@@ -105,6 +97,7 @@ impl Installation {
 
     pub(super) fn check_founding(&mut self, pod: usize, root: u64) -> Result<(), Failure> {
         let process = &self.pods[pod].process;
+        tally::ran(Check::Founding);
         if !process.were_all_empty {
             return fail(Check::Founding, "a cluster is founded although a listed member has data");
         }
@@ -124,129 +117,17 @@ impl Installation {
         Ok(())
     }
 
-    /// Returns each pair of serving pods of different clusters, in both orders.
-    fn serving_pairs(&self) -> impl Iterator<Item = (&Pod, &Pod)> {
-        let pairs = self.serving().flat_map(|one| self.serving().map(move |other| (one, other)));
-        pairs.filter(|(one, other)| one.ids().0 != other.ids().0)
-    }
-
-    /// A founder starts no second cluster beside one that it lists or that calls it.
-    pub(super) fn check_one_serves(&self) -> Result<(), Failure> {
-        for (one, other) in self.serving_pairs() {
-            let [one, other] = [one, other].map(|pod| self.root(pod).expect("it has data"));
-            let missed = |root, unseen| self.clusters[&root].unseen.contains(&unseen);
-            if one != other && !missed(one, other) && !missed(other, one) {
-                let what = format!("the unrelated clusters {one:x} and {other:x} serve");
-                return fail(Check::OneCluster, what);
-            }
-        }
-        Ok(())
-    }
-
-    /// Two clusters do not both keep serving if they list each other, or if the larger one has a
-    /// member at the address of the other, and is listed by it or has the addresses of all its
-    /// voters.
-    pub(super) fn check_rivals_part(&mut self) -> Result<(), Failure> {
-        let are_rivals = |(one, other): (&Pod, &Pod)| {
-            let are_unrelated = self.root(one) != self.root(other);
-            let one = one.report();
-            let other = other.report();
-            let (Some(ours), Some(theirs)) = (one.own(), other.own()) else { return false };
-            let is_listed = other.list.iter().any(|it| it.is_at(&ours.urls));
-            let list_each_other = is_listed && one.list.iter().any(|it| it.is_at(&theirs.urls));
-            let has = |at: &Peer| one.voters().any(|it| it.is_at(&at.urls) && !it.name.is_empty());
-            let has_address = has(theirs) && (is_listed || other.voters().all(has));
-            let is_larger = one.voters().count() > other.voters().count();
-            are_unrelated && (list_each_other || has_address && is_larger)
-        };
-        let have_met = !self.is_faulty() && self.serving_pairs().any(are_rivals);
-        self.rival_rounds = if have_met { self.rival_rounds + 1 } else { 0 };
-        if self.rival_rounds > PARTING_ROUNDS {
-            return fail(
-                Check::OneCluster,
-                "two unrelated clusters keep serving after they have met",
-            );
-        }
-        Ok(())
-    }
-
-    /// Of the clusters that recoveries have made from one, at most one serves once they have met.
-    pub(super) fn check_one_remains(&self) -> Result<(), Failure> {
-        let are_related = |(one, other): &(&Pod, &Pod)| {
-            self.root(one) == self.root(other) && !one.is_fork() && !other.is_fork()
-        };
-        if let Some((one, other)) = self.serving_pairs().find(are_related) {
-            let what =
-                format!("the clusters {:x} and {:x} keep serving", one.ids().0, other.ids().0);
-            return fail(Check::OneCluster, what);
-        }
-        Ok(())
-    }
-
-    /// A member that has served stops only for a cluster that has had as many voters as its own.
-    pub(super) fn check_yield(&self, pod: usize, rival: &str) -> Result<(), Failure> {
-        let (own, seen) = self.pods[pod].server.process.survey.as_ref().expect("it has asked");
-        let rival = seen.iter().find(|it| it.peer.name == rival);
-        let to = rival.and_then(|it| it.report.as_ref()).expect("the rival has responded");
-        let ours = own.voters().count();
-        let theirs = self.clusters[&to.cluster.0].most_voters;
-        if own.has_served && theirs < ours {
-            let what = format!("a serving cluster of {ours} voters stops for one of {theirs}");
-            return fail(Check::QuorumServes, what);
-        }
-        Ok(())
-    }
-
-    /// Only an old copy stops as outdated, or a lone survivor that has not started Raft and whose
-    /// relatives have continued without it.
-    pub(super) fn check_outdated(&self, pod: usize) -> Result<(), Failure> {
-        let server = &self.pods[pod].server;
-        let id = self.pods[pod].ids().0;
-        let own = &self.clusters[&id];
-        let has_continued = |(other_id, other): (&u64, &Cluster)| {
-            let mut dropped = own.recoveries.iter().filter(|it| !other.recoveries.contains(it));
-            let is_later = dropped.any(|(_, round)| *round <= other.last_commit);
-            *other_id != id && other.root == own.root && other.most_voters > 1 && is_later
-        };
-        let is_leftover = server.live().is_none()
-            && own.voters.len() <= 1
-            && self.clusters.iter().any(has_continued);
-        if !is_leftover && server.data().is_some_and(|it| it.copied.is_none()) {
-            return fail(Check::QuorumServes, format!("pod {pod} stops, but its data is current"));
-        }
-        Ok(())
-    }
-
-    /// An old copy does not keep serving beside a leader of its cluster that it lists or is called
-    /// by.
-    pub(super) fn check_forks_stop(&mut self) -> Result<(), Failure> {
-        for at in 0..PODS {
-            let fork = &self.pods[at];
-            let meets = |leader: usize| {
-                let is_listed = fork.process.list.has(&self.peer(leader).urls);
-                self.leads(leader, fork.ids().0)
-                    && self.pods[leader].service() == Service::Serving
-                    && (is_listed && self.reaches(at, leader) || self.calls_address(leader, at))
-            };
-            let has_met =
-                fork.is_fork() && fork.service() == Service::Serving && (0..PODS).any(meets);
-            let is_prompt = fork.process.late_until < self.round;
-            let rounds = &mut self.pods[at].process.forked_rounds;
-            *rounds = if has_met { *rounds + u64::from(is_prompt) } else { 0 };
-            if *rounds > PARTING_ROUNDS {
-                let what = format!("pod {at} keeps serving an old copy beside its cluster");
-                return fail(Check::OneHistory, what);
-            }
-        }
-        Ok(())
-    }
-
     pub(super) fn check_entry(&mut self, pod: usize, entry: &Entry) -> Result<(), Failure> {
+        tally::ran(Check::OneHistory);
         if self.pods[pod].is_fork() {
+            if self.cluster(pod).log.get(&entry.index) != Some(entry) {
+                tally::excuse(Allowance::CopyDiverges);
+            }
             return Ok(());
         }
+
         let round = self.round;
-        let voters = voters(&self.pods[pod]);
+        let voters = self.pods[pod].server.voters();
         let cluster = self.cluster(pod);
         match cluster.log.insert(entry.index, entry.clone()) {
             Some(known) if known.term != entry.term || known.data != entry.data => {
@@ -265,8 +146,11 @@ impl Installation {
 
     pub(super) fn acknowledge(&mut self, pod: usize, key: Bytes) -> Result<(), Failure> {
         if self.pods[pod].is_fork() {
+            self.pods[pod].has_forked_writes = true;
             return Ok(());
         }
+
+        tally::ran(Check::WritesKept);
         let cluster = self.cluster(pod);
         cluster.acknowledged.insert(key);
         if cluster.most_voters < cluster.shortest_list {
@@ -284,6 +168,11 @@ impl Installation {
             let what = format!("member {:x} has forgotten its votes and entries", new.member);
             return fail(Check::OneHistory, what);
         }
+
+        tally::ran(Check::WritesKept);
+        if self.pods[pod].has_forked_writes {
+            return fail(Check::WritesKept, format!("pod {pod} discards the writes on its copy"));
+        }
         self.pods[pod].process.has_joined = true;
         let root = cluster.root;
         let (id, member) = self.pods[pod].ids();
@@ -297,6 +186,7 @@ impl Installation {
     }
 
     pub(super) fn check_abandoned(&mut self, pod: usize) -> Result<(), Failure> {
+        tally::ran(Check::WritesKept);
         let held = keys(&self.pods[pod]);
         let member = self.pods[pod].ids().1;
         let cluster = self.cluster(pod);
@@ -311,7 +201,7 @@ impl Installation {
     /// The voters that a leader reaches remain a quorum after the change that it proposes.
     pub(super) fn check_change(&self, pod: usize, change: &ConfChange) -> Result<(), Failure> {
         let cluster = self.pods[pod].ids().0;
-        let before = voters(&self.pods[pod]);
+        let before = self.pods[pod].server.voters();
         let mut after = before.clone();
         after.retain(|id| *id != change.node_id);
         if change.r#type() == ConfChangeType::ConfChangeAddNode {
@@ -321,6 +211,7 @@ impl Installation {
             let running = voters.iter().filter_map(|id| self.connected(pod, (cluster, *id)));
             running.filter(|pod| *pod != ZOMBIE).count() > voters.len() / 2
         };
+        tally::ran(Check::Scaling);
         if has_quorum(&before) && !has_quorum(&after) {
             let what = format!("the change from {before:x?} to {after:x?} costs the quorum");
             return fail(Check::Scaling, what);
@@ -328,9 +219,22 @@ impl Installation {
         Ok(())
     }
 
-    pub(super) fn check_no_surplus(&self, leader: usize) -> Result<(), Failure> {
-        if self.pods[leader].members().iter().any(|it| !it.is_learner && self.is_unlisted(it)) {
-            return fail(Check::Scaling, "the pod of a voter is deleted after a resize has passed");
+    /// No unlisted voter is left after the leader `done_by` has reported that in its term.
+    pub(super) fn check_no_surplus(
+        &self,
+        cluster: u64,
+        done_by: (usize, Term),
+    ) -> Result<(), Failure> {
+        for leader in (0..PODS).filter(|at| self.leads(*at, cluster)) {
+            tally::ran(Check::Scaling);
+            let pod = &self.pods[leader];
+            if pod.members().iter().all(|it| it.is_learner || !self.is_unlisted(it)) {
+                continue;
+            }
+            if pod.live().is_some_and(|live| (leader, live.term()) == done_by) {
+                return fail(Check::Scaling, "a voter's pod is deleted after a resize has passed");
+            }
+            tally::excuse(Allowance::ResizeMissed);
         }
         Ok(())
     }
@@ -344,7 +248,7 @@ impl Installation {
                     && !pod.is_fork()
                     && place(pod) == place(&self.pods[0])
                     && pod.members().len() == self.size
-                    && voters(pod).contains(&pod.ids().1)
+                    && pod.server.voters().contains(&pod.ids().1)
             })
     }
 
@@ -353,6 +257,7 @@ impl Installation {
         if let Some(pod) = self.pods[..self.size].iter().position(|pod| keys(pod) != first) {
             return fail(Check::OneHistory, format!("pods 0 and {pod} have different keys"));
         }
+        tally::ran(Check::WritesKept);
         let held: BTreeSet<Bytes> = first.into_iter().map(|kv| kv.key).collect();
         match self.cluster(0).acknowledged.difference(&held).next() {
             Some(key) => fail(Check::WritesKept, format!("the write of {key:?} is lost")),

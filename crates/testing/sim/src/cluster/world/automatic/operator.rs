@@ -18,7 +18,7 @@ use super::{
     list::ordinal,
     pod::{Pod, Process},
 };
-use crate::{cluster::member::Live, verdict::Failure};
+use crate::{allowance::Allowance, tally, verdict::Failure};
 
 /// The rounds after which `etcdutl resize` fails.
 const RESIZE_ROUNDS: u64 = 70;
@@ -104,7 +104,7 @@ impl Installation {
                 self.note("pods are deleted by force", 0);
                 self.pods[ZOMBIE] = std::mem::take(&mut self.pods[0]);
             }
-            Fault::Zombie => {}
+            Fault::Zombie => tally::excuse(Allowance::LonePodKept),
             Fault::OldList => self.forget_new_lists(pod),
             Fault::OldCopy => self.put_copy_back(pod),
             Fault::NewAddress => self.move_away(pod),
@@ -133,6 +133,7 @@ impl Installation {
         self.note(event, pod);
         self.stop(pod);
         self.pods[pod].server.volume = None;
+        self.pods[pod].has_forked_writes = false;
     }
 
     pub(super) fn begin_resize(&mut self, beside: usize, size: usize) {
@@ -209,12 +210,8 @@ impl Installation {
         let shrinks = resize.size < self.size;
         self.size = resize.size;
         self.note(if shrinks { "pods are scaled down" } else { "pods are scaled up" }, self.size);
-        // The list is kept only in memory, so another leader may not know it.
-        if let Some((leader, term)) = resize.done_by
-            && self.leads(leader, resize.cluster)
-            && self.pods[leader].live().map(Live::term) == Some(term)
-        {
-            self.check_no_surplus(leader)?;
+        if let Some(done_by) = resize.done_by {
+            self.check_no_surplus(resize.cluster, done_by)?;
         }
         (self.size..PODS).for_each(|pod| self.stop(pod));
         Ok(())

@@ -22,6 +22,8 @@ pub(super) struct Pod {
     pub(super) first_list: Option<List>,
     /// Whether it starts with that list instead of the current one.
     pub(super) keeps_first_list: bool,
+    /// Whether it has acknowledged a write on an old copy, which no other volume has.
+    pub(super) has_forked_writes: bool,
 }
 
 #[derive(Default)]
@@ -53,7 +55,7 @@ pub(super) struct Process {
 }
 
 impl Pod {
-    /// Returns whether it has an old copy of a cluster of one, whose writes no check protects.
+    /// Returns whether it has an old copy of a cluster of one, which begins a second history.
     pub(super) fn is_fork(&self) -> bool {
         self.server.data().is_some_and(|it| it.copied == Some(Copied::Alone))
     }

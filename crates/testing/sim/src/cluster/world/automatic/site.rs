@@ -6,6 +6,7 @@ use ::repair::{
     reports::{Hold, MemberReport, Peer, Service},
     rules::{
         admission,
+        advice::Remedy,
         healing::{Decision, Request},
         outdated,
         survey::Caller,
@@ -23,6 +24,7 @@ use super::{
     Installation, PODS, ROUND_MS,
     leader::Route,
     list::{self, ordinal},
+    pod::Process,
 };
 use crate::{
     cluster::{
@@ -161,7 +163,7 @@ impl Installation {
             (_, Some(Hold::Removed)) => ("pods are removed", Ok(())),
             (_, Some(Hold::Rival(name))) => ("pods yield to a rival", self.check_yield(pod, name)),
             (Stop::Outdated(_), _) => ("pods find their data outdated", self.check_outdated(pod)),
-            (Stop::Reconsider(_), _) => ("pods wait for a witness", self.check_outdated(pod)),
+            (Stop::Reconsider(_), _) => ("pods check their data again", self.check_outdated(pod)),
             _ => ("pods are fenced", Ok(())),
         };
         self.note(event, pod);
@@ -201,6 +203,7 @@ impl Site for Installation {
     fn send(
         &mut self,
         at: usize,
+        _: &[String],
         route: admission::Route,
         request: Request,
     ) -> Result<Option<u64>, Failure> {
@@ -240,12 +243,33 @@ impl Site for Installation {
                 self.observe_recovery(order);
             }
             Change::Declines => self.note("pods withdraw a recovery", at),
+            Change::Waits(Remedy::JudgeWitness(_)) => {
+                self.note("pods wait for a witness", at);
+                self.check_outdated(at)?;
+            }
+            Change::Waits(_) => {}
+            Change::Fails => {
+                self.pods[at].process = Process::default();
+                self.pods[at].starts = self.soon();
+            }
             Change::StartsRaft => self.observe_start(at),
             Change::Advances(stage) => self.note("pods advance", format!("{at} to {stage:?}")),
             Change::Stops(stop) => self.observe_stop(at, stop)?,
             Change::Exits(why) => return fail(Check::Advice, format!("pod {at} exits: {why:?}")),
         }
         Ok(())
+    }
+
+    fn count(&mut self, event: &'static str) {
+        self.note(event, "");
+    }
+
+    fn draw_failure(&mut self) -> bool {
+        self.is_faulty() && self.rng.random_bool(self.failure_chance)
+    }
+
+    fn has_certificates(&self) -> bool {
+        self.has_certificates
     }
 
     fn due_ms(&mut self, at: usize, is_remote: bool) -> u64 {

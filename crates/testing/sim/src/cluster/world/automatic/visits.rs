@@ -12,7 +12,11 @@ use api::ids::ClusterId;
 use rand::Rng;
 
 use super::{Installation, list::ordinal, pod::Pod};
-use crate::verdict::{Check, Failure, fail};
+use crate::{
+    allowance::Allowance,
+    tally,
+    verdict::{Check, Failure, fail},
+};
 
 fn advice(pod: &Pod) -> Option<&Advice> {
     pod.server.process.advice.as_ref().filter(|it| it.remedy != Remedy::None)
@@ -51,8 +55,8 @@ impl Installation {
         for pod in 0..self.size {
             let own = &self.pods[pod];
             let is_marked = own.server.data().is_some_and(|it| it.notes.outdated.is_some());
-            let doubts = advice(own).is_some_and(|it| matches!(it.remedy, Remedy::JudgeWitness(_)));
-            if own.is_fork() && !is_marked && !doubts {
+            if own.is_fork() && !is_marked && !own.server.waits_for_witness() {
+                tally::excuse(Allowance::UnnoticedCopy);
                 self.wipe(pod, "pods with an unnoticed old copy are wiped");
             }
         }
@@ -97,6 +101,7 @@ impl Installation {
     }
 
     fn follow(&mut self, pod: usize, advice: &Advice) -> Result<(), Failure> {
+        tally::ran(Check::Advice);
         let says = |words| advice.reason.contains(words);
         match &advice.remedy {
             Remedy::AsLeaderSays if says("restart it") && self.rng.random_bool(0.5) => {
@@ -107,6 +112,9 @@ impl Installation {
             Remedy::AsLeaderSays if says("`etcdutl resize`") => self.begin_resize(pod, self.size),
             Remedy::StartOrResize(_) => self.begin_resize(pod, self.size),
             Remedy::ListCallers => self.restart_as_advised(pod),
+            Remedy::FindWal if self.pods[pod].server.process.lacks_files() => {
+                self.restart_as_advised(pod);
+            }
             Remedy::DropOutdated { .. }
             | Remedy::JudgeWitness(_)
             | Remedy::DropLeftover
@@ -118,6 +126,7 @@ impl Installation {
             }
             Remedy::RestoreQuorum
             | Remedy::ReturnData(_)
+            | Remedy::SeparateCopy(_)
             | Remedy::FindWal
             | Remedy::Restore { .. }
             | Remedy::UnsetRestore

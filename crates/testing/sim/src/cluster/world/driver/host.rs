@@ -2,42 +2,64 @@
 
 use ::repair::{
     life::{Event, Flags, Host, LeaderResponse, Query, Reply, Standing},
-    reports::{Activity, MemberReport, Peer},
+    reports::{Activity, Peer},
     rules::{
         admission::Route,
         founding::LISTEN_MS,
-        healing::Request,
+        healing::{Decision, Request},
         survey::{Caller, Seen},
     },
 };
 use api::ids::ClusterId;
 
-use super::{Driver, Site, has_quorum, locate};
+use super::{Driver, Site, errors::errors, locate};
 
 /// The time for which either side waits for a request to a leader.
 const CALL_MS: u64 = 3_000;
 
-fn ask(site: &dyn Site, from: usize, url: &str, query: Query) -> Option<MemberReport> {
-    let to = locate(site, from, url)?;
-    let report = site.report(to);
-    match query == Query::Quorum && has_quorum(site, to) {
-        true => Some(MemberReport { activity: Activity::InQuorum, ..report }),
-        false => Some(report),
+fn ask(site: &dyn Site, from: usize, url: &str, query: Query) -> Reply {
+    let Some(to) = locate(site, from, url) else { return Reply::Silent };
+    if site.server(to).runs_etcd {
+        return Reply::Unsupported;
     }
+
+    let mut report = site.report(to);
+    if query == Query::Quorum && site.has_quorum(to) {
+        report.activity = Activity::InQuorum;
+    }
+    Reply::Report(Box::new(report))
 }
 
 impl Driver {
     /// Asks at these URLs, each of which responds at its own time.
-    async fn collect(&self, urls: Vec<String>, query: Query) -> Vec<Option<MemberReport>> {
-        let mut reports = vec![None; urls.len()];
+    async fn collect(&self, urls: Vec<String>, query: Query) -> Vec<Reply> {
+        let mut replies: Vec<Reply> = urls.iter().map(|_| Reply::Silent).collect();
         let mut pending: Option<Vec<(usize, u64)>> = None;
         self.until(move |site, at| {
             let draw = || (0..urls.len()).map(|index| (index, site.due_ms(at, true))).collect();
             let pending = pending.get_or_insert_with(draw);
             for (index, _) in pending.extract_if(.., |(_, due_ms)| *due_ms <= site.now_ms()) {
-                reports[index] = ask(site, at, &urls[index], query);
+                replies[index] = ask(site, at, &urls[index], query);
             }
-            Ok(pending.is_empty().then(|| std::mem::take(&mut reports)))
+            Ok(pending.is_empty().then(|| std::mem::take(&mut replies)))
+        })
+        .await
+    }
+
+    async fn call_leader(
+        &self,
+        urls: Vec<String>,
+        route: Route,
+        request: Request,
+    ) -> Option<Decision> {
+        let call = self.once(false, move |site, at| site.send(at, &urls, route, request)).await?;
+
+        let limit_ms = self.now_ms().await + CALL_MS;
+        self.until(move |site, at| {
+            let now_ms = site.now_ms();
+            let responses = &mut site.server_mut(at).process.responses;
+            let is_over = responses.get(&call).map_or(limit_ms, |it| it.1) <= now_ms;
+            Ok(is_over.then(|| responses.remove(&call).and_then(|it| it.0)))
         })
         .await
     }
@@ -60,17 +82,13 @@ impl Host for Driver {
     }
 
     async fn ask(&self, urls: &[String], query: Query) -> Vec<Reply> {
-        let reports = self.collect(urls.to_vec(), query).await;
-        reports
-            .into_iter()
-            .map(|it| it.map(Box::new).map_or(Reply::Silent, Reply::Report))
-            .collect()
+        self.collect(urls.to_vec(), query).await
     }
 
     async fn survey(&self, peers: Vec<Peer>) -> (Vec<Seen>, Vec<String>) {
         let own = self.until(|site, at| Ok(Some(site.report(at)))).await;
         let urls = peers.iter().map(|peer| peer.urls[0].clone()).collect();
-        let reports = self.collect(urls, Query::Plain).await;
+        let reports = self.collect(urls, Query::Plain).await.into_iter().map(Reply::into_report);
         let seen: Vec<Seen> =
             peers.into_iter().zip(reports).map(|(peer, report)| Seen { peer, report }).collect();
         let silent = seen.iter().filter(|it| it.report.is_none());
@@ -80,24 +98,31 @@ impl Host for Driver {
         (seen, errors)
     }
 
-    /// Every simulated member sends a report.
-    async fn probe_etcd(&self, _: &str, _: ClusterId) -> Option<ClusterId> {
-        None
+    /// etcd shows its cluster's ID, and whether an ID is among its removed members.
+    async fn probe_etcd(&self, url: &str, own: ClusterId) -> Option<ClusterId> {
+        let url = url.to_owned();
+        self.once(true, move |site, at| {
+            site.count("probes of etcd");
+            let found = locate(site, at, &url).map(|to| site.server(to));
+            Ok(found.filter(|it| it.knows_removed(own.0)).map(|it| ClusterId(it.ids().0)))
+        })
+        .await
     }
 
-    async fn request(&self, _: &[String], route: Route, request: &Request) -> LeaderResponse {
-        let no_leader = LeaderResponse::NoLeader { is_removed: false };
-        let request = request.clone();
-        let sent = self.once(false, move |site, at| site.send(at, route, request)).await;
-        let Some(call) = sent else { return no_leader };
-        let limit_ms = self.now_ms().await + CALL_MS;
-        let response = self.until(move |site, at| {
-            let now_ms = site.now_ms();
-            let responses = &mut site.server_mut(at).process.responses;
-            let is_over = responses.get(&call).map_or(limit_ms, |it| it.1) <= now_ms;
-            Ok(is_over.then(|| responses.remove(&call).and_then(|it| it.0)))
-        });
-        response.await.map_or(no_leader, LeaderResponse::Leader)
+    async fn request(&self, urls: &[String], route: Route, request: &Request) -> LeaderResponse {
+        if let Some(decision) = self.call_leader(urls.to_vec(), route, request.clone()).await {
+            return LeaderResponse::Leader(decision);
+        }
+
+        let member = request.member.0;
+        self.until(move |site, at| {
+            let is_removed = route == Route::Heal && site.reaches_remover(at, member);
+            if is_removed {
+                site.count("removals that a follower reports");
+            }
+            Ok(Some(LeaderResponse::NoLeader { is_removed }))
+        })
+        .await
     }
 
     async fn listen(&self) {
@@ -117,11 +142,10 @@ impl Host for Driver {
 
     async fn store(&self, standing: &Standing) -> Result<(), String> {
         let standing = standing.clone();
-        self.local(|server| {
+        self.try_local(errors!("store", or_after), |server| {
             server.volume().notes.standing = standing;
             server.process.has_changed = true;
         })
-        .await;
-        Ok(())
+        .await
     }
 }

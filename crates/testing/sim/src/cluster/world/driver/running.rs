@@ -1,12 +1,9 @@
-//! The actions of a member that takes part in Raft. It has no corrupt rows.
+//! The actions of a member that takes part in Raft.
 
 use ::repair::{
-    life::{Host, INTERVAL_MS, Reply, Running, Stop, View},
+    life::{self, Host, INTERVAL_MS, Reply, Running, Stop, View},
     reports::{MemberReport, Peer, Service, Stage},
-    rules::{
-        advice::Advice,
-        fence::{self, Fence},
-    },
+    rules::advice::Advice,
 };
 use api::{
     etcdserverpb::{InternalRaftRequest, RequestHeader},
@@ -17,7 +14,7 @@ use member_core::autopilot::Policy;
 use prost::Message;
 use raft_node::Input;
 
-use super::{Change, Driver, Site, locate};
+use super::{Change, Driver, Site, errors::errors, locate};
 
 /// The time for a quorum to confirm a read.
 const QUORUM_MS: u64 = 3_000;
@@ -48,7 +45,7 @@ fn view(site: &dyn Site, at: usize) -> View {
         has_leader: server.has_leader(),
         stage: server.process.stage,
         service: server.process.service,
-        is_corrupt: false,
+        is_corrupt: server.fault().is_some(),
         has_lost_log: server.process.has_lost_log,
     }
 }
@@ -79,6 +76,29 @@ impl Driver {
             Ok((is_complete || is_late).then_some(is_complete))
         })
         .await
+    }
+
+    /// Handles the notices that other members send with [`Running::fence`]. It never returns.
+    pub(super) async fn accept_fences(&self) -> Stop {
+        loop {
+            let next = self.until(|site, at| {
+                let notice = site.server_mut(at).process.notices.pop_first();
+                Ok(notice.map(|(_, other)| (other, site.has_certificates())))
+            });
+            let (other, is_proven) = next.await;
+            let Some(mark) = life::accept_fence(self, &other, is_proven).await else { continue };
+
+            let store = self.try_once(errors!("storing a fence"), false, move |site, at| {
+                site.count(match is_proven {
+                    true => "fences accepted with a certificate",
+                    false => "fences accepted without a certificate",
+                });
+                site.server_mut(at).volume().fence = Some(mark);
+                Ok(())
+            });
+            // After an error, the sender repeats its notice.
+            let _ = store.await;
+        }
     }
 
     pub(super) async fn publish(&self) -> bool {
@@ -118,7 +138,13 @@ impl Running for Driver {
     }
 
     async fn hand_over_leadership(&self) {
-        unreachable!("only a member with corrupt rows hands over")
+        self.once(false, |site, at| {
+            let own = site.server(at).ids().1;
+            let mut voters = site.server(at).voters().into_iter();
+            let to = voters.find(|id| *id != own && site.is_connected(at, *id));
+            to.map_or(Ok(()), |to| site.feed(at, Input::TransferLeader(MemberId(to))))
+        })
+        .await;
     }
 
     async fn show_stage(&self, stage: Stage) {
@@ -147,7 +173,10 @@ impl Running for Driver {
 
     async fn show_recovery(&self, _: Vec<String>, _: Vec<String>) {}
 
-    async fn show_forks(&self, _: &[String]) {}
+    async fn show_forks(&self, urls: &[String]) {
+        let urls = urls.to_vec();
+        self.local(|server| server.process.forks = urls).await;
+    }
 
     /// A simulated member finds its callers only at a tick.
     async fn new_caller(&self) {
@@ -156,14 +185,13 @@ impl Running for Driver {
 
     async fn note_replies(&self, _: &[String], _: &[Reply]) {}
 
-    /// Simulated members trust each other, like members with peer certificates.
     async fn fence(&self, url: &str, own: &MemberReport) {
         let url = url.to_owned();
         let own = own.clone();
         self.once(true, move |site, at| {
             let to = locate(site, at, &url).filter(|to| site.server(*to).live().is_some());
-            if let Some(to) = to.filter(|to| fence::yields_to(&site.report(*to), &own)) {
-                site.server_mut(to).volume().fence = Some(Fence::of(&own));
+            if let Some(to) = to {
+                site.server_mut(to).process.notices.insert(at, own);
             }
             Ok(())
         })
@@ -176,8 +204,8 @@ impl Running for Driver {
     }
 
     async fn store_roster(&self, members: Vec<Peer>) -> bool {
-        self.local(|server| server.volume().roster = members).await;
-        true
+        let errors = errors!("store_roster", or_after);
+        self.try_local(errors, |server| server.volume().roster = members).await.is_ok()
     }
 
     async fn mail(&self) -> Option<Stop> {
@@ -185,6 +213,6 @@ impl Running for Driver {
     }
 
     async fn rehearse(&self) -> Result<(), String> {
-        unreachable!("only a member with corrupt rows rehearses")
+        self.try_local(errors!("rehearse"), |_| ()).await
     }
 }

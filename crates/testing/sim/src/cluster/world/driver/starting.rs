@@ -1,5 +1,4 @@
-//! The actions of a member that has not started Raft. A volume is replaced in one step, and nothing
-//! is restored.
+//! The actions of a member that has not started Raft. Nothing is restored.
 
 use ::repair::{
     life::{Files, Marker, Notes, Replacement, Standing, Starting, Verified},
@@ -7,18 +6,17 @@ use ::repair::{
     reports::{Activity, MemberReport, Stage},
     rules::{advice::Advice, fence::Fence, outdated, plan::Order},
 };
-use api::{
-    ids::{ClusterId, MemberId, RaftIndex},
-    raftpb::Entry,
-};
-use membership::{Member, Membership};
-use raft_node::Input;
+use api::ids::{ClusterId, MemberId};
+use membership::Member;
 
-use super::{Change, Driver, Site};
+use super::{
+    Change, Driver, Site,
+    errors::{INJECTED, errors},
+};
 use crate::{
     cluster::{
         disk::Disk,
-        member::{Identity, Live, wal_dir},
+        member::wal_dir,
         world::{
             recovery::{failed, read_report, refound_copy},
             server::{Server, Volume},
@@ -29,9 +27,11 @@ use crate::{
 
 fn brief_report(server: &Server) -> MemberReport {
     let Some(volume) = &server.volume else { return MemberReport::default() };
+    // The IDs are read from the WAL.
+    let has_wal = !server.process.lacks_files();
     MemberReport {
-        cluster: ClusterId(volume.cluster),
-        member: MemberId(volume.member),
+        cluster: ClusterId(if has_wal { volume.cluster } else { 0 }),
+        member: MemberId(if has_wal { volume.member } else { 0 }),
         members: volume.roster.clone(),
         fault: volume.notes.outdated.as_ref().map(|_| outdated::fault()),
         stage: volume.notes.standing.stage,
@@ -58,10 +58,14 @@ fn empty_volume(cluster: u64, member: u64, stage: Stage) -> Volume {
     Volume { cluster, member, notes, disk: Some(Disk::in_memory()), ..Volume::default() }
 }
 
-fn put_in_place(site: &mut dyn Site, at: usize, volume: Volume) {
+/// Swaps the directories. A swap that fails halfway is completed by the next lock.
+fn put_in_place(site: &mut dyn Site, at: usize, volume: Volume) -> Result<(), String> {
+    let is_swapping = site.injects("failed actions: a swap, halfway");
     let server = site.server_mut(at);
-    server.volume = Some(volume);
+    server.volume = Some(Volume { is_swapping, ..volume });
     server.refusal = None;
+    server.process.files = None;
+    if is_swapping { Err(INJECTED.to_owned()) } else { Ok(()) }
 }
 
 /// Returns the recovered volume, unless the old one no longer is as the order expects.
@@ -78,49 +82,22 @@ fn recover(site: &dyn Site, at: usize, order: &Order) -> Result<Option<Volume>, 
     Ok(Some(Volume { cluster: cluster.0, member: member.0, disk, ..Volume::default() }))
 }
 
-/// Opens a server's data. Returns its report, and the membership at the end of its Raft log.
-fn open(site: &mut dyn Site, at: usize) -> Result<Option<(MemberReport, Membership)>, Failure> {
-    let settings = site.identity(at);
-    let seed = site.id();
-    let server = site.server_mut(at);
-    let Some(volume) = &mut server.volume else { return Ok(None) };
-    let identity = Identity {
-        member: MemberId(volume.member),
-        cluster: ClusterId(volume.cluster),
-        founders: volume.founders.clone(),
-        ..settings
-    };
-    let live = Live::start(identity, volume.disk.take().expect("Raft does not run"), seed)?;
-    let applied = live.applied().0;
-    let log = Log::read(&live.workers.env.disk.fs, &wal_dir()).map_err(failed)?;
-    let entries: Vec<Entry> =
-        log.entries(RaftIndex(applied)).collect::<Result<_, _>>().map_err(failed)?;
-    let members =
-        outdated::at_end_of_log(&live.shared().membership(), RaftIndex(applied), &entries);
-    let own = live.report();
-    server.process.opened = Some(Box::new(live));
-    Ok(Some((own, members)))
-}
-
-impl Driver {
-    pub(super) async fn open(&self) -> Option<(MemberReport, Membership)> {
-        self.once(false, open).await
+/// Decides which files a process finds. A volume may not be mounted, or may be unreadable.
+fn files(site: &mut dyn Site, at: usize) -> Files {
+    if site.server(at).volume.is_none() {
+        return Files::None;
+    }
+    if let Some(files) = site.server(at).process.files {
+        return files;
     }
 
-    pub(super) async fn start_raft(&self) {
-        self.once(false, |site, at| {
-            site.observe(at, Change::StartsRaft)?;
-            let now_ms = site.now_ms();
-            let server = site.server_mut(at);
-            server.refusal = None;
-            server.process.stage = server.volume().notes.standing.stage;
-            server.process.began_ms = now_ms;
-            server.process.advice = None;
-            server.process.live = server.process.opened.take();
-            site.feed(at, Input::Tick)
-        })
-        .await;
-    }
+    let unusual = [
+        (Files::ForeignWal, "starts with a separate WAL of unknown origin"),
+        (Files::Other, "starts with an unreadable data dir"),
+        (Files::BackendOnly, "starts without the WAL's volume"),
+    ];
+    let drawn = unusual.into_iter().find(|(_, event)| site.injects(event));
+    *site.server_mut(at).process.files.insert(drawn.map_or(Files::Wal, |(files, _)| files))
 }
 
 impl Starting for Driver {
@@ -140,6 +117,7 @@ impl Starting for Driver {
             }
             let process = &mut site.server_mut(at).process;
             process.standby = own;
+            process.is_opening = false;
             process.advice = None;
             Ok(())
         })
@@ -148,17 +126,24 @@ impl Starting for Driver {
 
     async fn wait_for(&self, advice: &Advice) {
         let advice = advice.clone();
-        self.local(|server| server.process.advice = Some(advice)).await;
+        self.once(false, |site, at| {
+            if site.server(at).remedy() != Some(&advice.remedy) {
+                site.observe(at, Change::Waits(&advice.remedy))?;
+            }
+            site.server_mut(at).process.advice = Some(advice);
+            Ok(())
+        })
+        .await;
     }
 
     async fn is_marked(&self) -> bool {
         let is_marked =
-            |it: &Volume| it.notes.outdated.is_some() || it.order.is_some() || it.fence.is_some();
+            |it: &Volume| it.notes.outdated.is_some() || it.is_in_repair() || it.fence.is_some();
         self.local(move |server| server.volume.iter().any(is_marked)).await
     }
 
     async fn is_in_repair(&self) -> bool {
-        self.local(|server| server.volume.iter().any(|it| it.order.is_some())).await
+        self.local(|server| server.volume.iter().any(Volume::is_in_repair)).await
     }
 
     async fn watch_dir(&self) {
@@ -171,11 +156,12 @@ impl Starting for Driver {
 
     async fn notes(&self) -> Result<Notes, String> {
         let read = |it: &Volume| Notes { is_fenced: it.fence.is_some(), ..it.notes.clone() };
-        Ok(self.local(move |server| server.volume.as_ref().map(read)).await.unwrap_or_default())
+        let notes = self.try_local(errors!("notes"), move |it| it.volume.as_ref().map(read));
+        Ok(notes.await?.unwrap_or_default())
     }
 
     async fn erase(&self, marker: Marker) -> Result<(), String> {
-        self.local(move |server| {
+        self.try_local(errors!("erase", or_after), move |server| {
             let Some(volume) = &mut server.volume else { return };
             match marker {
                 Marker::Standing => volume.notes.standing = Standing::default(),
@@ -183,18 +169,16 @@ impl Starting for Driver {
                 Marker::Order => volume.order = None,
             }
         })
-        .await;
-        Ok(())
+        .await
     }
 
     async fn mark_fenced(&self, mark: &Fence) -> Result<(), String> {
         let mark = mark.clone();
-        self.local(|server| {
+        self.try_local(errors!("mark_fenced", or_after), |server| {
             server.volume().fence = Some(mark);
             server.process.has_changed = true;
         })
-        .await;
-        Ok(())
+        .await
     }
 
     async fn brief_report(&self) -> MemberReport {
@@ -202,79 +186,80 @@ impl Starting for Driver {
     }
 
     async fn check_restore(&self) -> Result<(), String> {
-        Ok(())
+        self.try_local(errors!("check_restore"), |_| ()).await
     }
 
     async fn files(&self) -> Files {
-        self.local(|server| if server.volume.is_some() { Files::Wal } else { Files::None }).await
+        self.once(false, |site, at| Ok(files(site, at))).await
     }
 
     async fn verify(&self) -> Result<Verified, String> {
-        Ok(self.once(false, |site, at| verify(site.server(at))).await)
+        if self.local(|server| server.process.lacks_files()).await {
+            return Err(INJECTED.to_owned());
+        }
+        self.try_once(errors!("verify"), false, |site, at| verify(site.server(at))).await
     }
 
     async fn stage(&self, _: bool) -> Result<Option<()>, String> {
-        Ok((!self.has_changed().await).then_some(()))
+        self.try_local(errors!("stage"), |server| (!server.process.has_changed).then_some(())).await
     }
 
     async fn replace(&self, (): (), new: Replacement) -> Result<(), String> {
         let empty = empty_volume(new.cluster.0, new.member.0, new.stage.unwrap_or_default());
         let volume = Volume { roster: new.roster, origin: new.origin, ..empty };
-        self.once(true, |site, at| {
+        self.try_once(errors!("replace", or_after), true, |site, at| {
             site.observe(at, Change::Joins(&volume))?;
-            put_in_place(site, at, volume);
-            Ok(())
+            Ok(put_in_place(site, at, volume))
         })
-        .await;
-        Ok(())
+        .await?
     }
 
     async fn seed(&self, (): &()) -> Result<bool, String> {
-        Ok(false)
+        self.try_local(errors!("seed"), |_| false).await
     }
 
     async fn found(&self, (): (), _: bool) -> Result<(), String> {
         let name = self.flags.name.clone();
         let peer_urls = self.flags.urls.clone();
-        self.once(true, |site, at| {
+        self.try_once(errors!("found", or_after), true, |site, at| {
             let founder = Member { id: MemberId(site.id()), name, peer_urls, ..Member::default() };
             let founders = vec![(founder.id, membership::member_to_json(&founder).into())];
             let volume =
                 Volume { founders, ..empty_volume(site.id(), founder.id.0, Stage::Forming) };
             site.observe(at, Change::Founds(&volume))?;
-            put_in_place(site, at, volume);
-            Ok(())
+            Ok(put_in_place(site, at, volume))
         })
-        .await;
-        Ok(())
+        .await?
     }
 
     async fn record_source(&self, _: &str) -> Result<(), String> {
-        Ok(())
+        self.try_local(errors!("record_source"), |_| ()).await
     }
 
     async fn lock(&self) -> Result<(), String> {
-        Ok(())
+        self.try_local(errors!("lock", or_after), |it| it.volume().is_swapping = false).await
     }
 
     async fn order(&self) -> Option<Result<Order, String>> {
-        self.local(|server| server.volume().order.clone().map(Ok)).await
+        let order = self.local(|server| server.volume().order.clone()).await?;
+        Some(self.try_local(errors!("order"), |_| order).await)
     }
 
     async fn recover(&self, (): &(), order: &Order) -> Result<(Order, Volume), String> {
         let planned = order.clone();
-        let volume = self.once(true, move |site, at| recover(site, at, &planned)).await;
+        let volume = self
+            .try_once(errors!("recover"), true, move |site, at| recover(site, at, &planned))
+            .await?;
         Ok((order.clone(), volume.ok_or("the volume has changed")?))
     }
 
     async fn commit(&self, (order, volume): (Order, Volume)) -> Result<MemberReport, String> {
-        let commit = self.once(true, move |site, at| {
+        let commit = self.try_once(errors!("commit", or_after), true, move |site, at| {
             let report = read_report(volume.disk.as_ref().expect("it was just written"))?;
             site.observe(at, Change::Recovers(&order))?;
-            put_in_place(site, at, volume);
-            Ok(report)
+            Ok(put_in_place(site, at, volume).map(|()| report))
         });
-        Ok(commit.await)
+        commit.await?
     }
 
     async fn decline(&self, _: String) {
