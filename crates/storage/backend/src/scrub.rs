@@ -1,8 +1,8 @@
-//! Verifies the checksums of all rows incrementally.
+//! Verifies the checksums of all rows incrementally, and scans past corrupt rows.
 
 use std::ops::ControlFlow;
 
-use crate::{Backend, Bucket, Error};
+use crate::{Backend, Bucket, CorruptRow, Error, ReadTx};
 
 /// The progress of a scrub, which starts at [`Position::default`]. It can be saved, and stays valid
 /// when the backend changes.
@@ -65,11 +65,7 @@ pub fn step(backend: &dyn Backend, from: &Position, bytes_max: u64) -> Result<St
                 tx.forget();
                 // After an unreadable page, LMDB fails every further read of the transaction.
                 tx = backend.read()?;
-                // An unreadable page is reported with the key at which the scan started. It cannot
-                // be skipped, so the scrub continues with the next bucket.
-                let is_row = corruption.key != at.key;
-                // A corrupt key can sort before the rows that precede it.
-                Some(corruption.key.max(last)).filter(|key| is_row && *key >= at.key)
+                skip(&corruption, &at.key, &last).map(<[u8]>::to_vec)
             }
             Err(error) => return Err(error),
             Ok(()) => is_full.then_some(last),
@@ -79,8 +75,7 @@ pub fn step(backend: &dyn Backend, from: &Position, bytes_max: u64) -> Result<St
             at = Position { bucket: at.bucket + 1, key: Vec::new() };
             continue;
         };
-        // This is the smallest key after the last one read.
-        at.key = [&key[..], &[0]].concat();
+        at.key = successor(&key);
         if step.bytes >= bytes_max {
             step.next = Some(at);
             break;
@@ -89,4 +84,49 @@ pub fn step(backend: &dyn Backend, from: &Position, bytes_max: u64) -> Result<St
 
     tx.forget();
     Ok(step)
+}
+
+/// A row that [`scan`] has read.
+pub enum Row<'a> {
+    Intact { key: &'a [u8], value: &'a [u8] },
+    Corrupt(CorruptRow),
+}
+
+/// Visits the rows of a bucket, and continues after corrupt ones. It fails with
+/// [`Error::CorruptRow`] at corruption that cannot be skipped.
+pub fn scan(tx: &dyn ReadTx, bucket: Bucket, visit: &mut dyn FnMut(Row<'_>)) -> Result<(), Error> {
+    let mut from = Vec::new();
+    let mut last = Vec::new();
+    loop {
+        let scanned = tx.scan(bucket, &from, &mut |key, value| {
+            key.clone_into(&mut last);
+            visit(Row::Intact { key, value });
+            ControlFlow::Continue(())
+        });
+
+        let row = match scanned {
+            Err(Error::CorruptRow(row)) => row,
+            ended => return ended,
+        };
+        match skip(&row, &from, &last).map(successor) {
+            Some(next) => from = next,
+            None => return Err(Error::CorruptRow(row)),
+        }
+        visit(Row::Corrupt(row));
+    }
+}
+
+/// Returns the key after which to resume a scan that began at `from`, visited `last` and then
+/// failed at `row`. Returns `None` if the rest of the bucket cannot be reached.
+fn skip<'k>(row: &'k CorruptRow, from: &[u8], last: &'k [u8]) -> Option<&'k [u8]> {
+    // An unreadable page is reported with the key at which the scan began.
+    let is_row = row.key != from;
+    // A corrupt key can sort before the rows that precede it.
+    let key = std::cmp::max(row.key.as_slice(), last);
+    (is_row && key >= from).then_some(key)
+}
+
+/// Returns the smallest key after `key`.
+fn successor(key: &[u8]) -> Vec<u8> {
+    [key, &[0]].concat()
 }

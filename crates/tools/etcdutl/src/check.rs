@@ -11,7 +11,7 @@
 //! Nothing is repaired. A torn write at the end of the WAL is not a fault, because the next start
 //! truncates it.
 
-use std::{fmt::Write as _, ops::ControlFlow, path::Path};
+use std::{fmt::Write as _, path::Path};
 
 use anyhow::{Context, bail, ensure};
 use api::{ids::RaftIndex, raftpb::HardState};
@@ -20,6 +20,7 @@ use backend::{
     engine::{self, DB_NAME, DbFile, LmdbBackend, LmdbOptions, STORE_NAME, Share},
     image::key_value,
     schema::{self, revision},
+    scrub::{self, Row},
 };
 use datadir::DataDir;
 use go_flags::exit::Failure;
@@ -295,31 +296,26 @@ fn check_bucket(
     findings: &mut Findings,
 ) -> Result<u64, Failure> {
     let mut rows = 0;
-    let mut from = Vec::new();
-    loop {
-        let scanned = view.scan(bucket, &from, &mut |key, value| {
+    let scanned = scrub::scan(view, bucket, &mut |row| match row {
+        Row::Intact { key, value } => {
             rows += 1;
             if let Err(what) = check_row(view, bucket, key, value) {
                 let key = backend::CorruptRow { bucket, key: key.to_vec() };
                 findings.fault(&format!("backend: {key}: {what}"));
             }
-            ControlFlow::Continue(())
-        });
-
-        match scanned {
-            Ok(()) => return Ok(rows),
-            Err(backend::Error::CorruptRow(row)) if row.key > from => {
-                findings.fault(&format!("backend: {row}: the checksum does not match"));
-                from = row.key;
-                from.push(0);
-            }
-            Err(error) if error.is_corruption() => {
-                findings.fault(&format!("backend: {error}"));
-                return Ok(rows);
-            }
-            Err(error) => return Err(Failure::error(error)),
         }
+        Row::Corrupt(row) => {
+            findings.fault(&format!("backend: {row}: the checksum does not match"));
+        }
+    });
+
+    if let Err(error) = scanned {
+        if !error.is_corruption() {
+            return Err(Failure::error(error));
+        }
+        findings.fault(&format!("backend: {error}"));
     }
+    Ok(rows)
 }
 
 /// Checks that the two rows of a revision, in the key and revision buckets, agree.

@@ -4,16 +4,14 @@
 //! usually identifies or rebuilds the other. A key whose current value is corrupt is deleted,
 //! because dropping only the row would bring back its previous value.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    ops::ControlFlow,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use api::kv::KeyValue;
 use backend::{
     Backend, Bucket, CorruptRow, Op,
     image::key_value,
     schema::{key, meta, revision},
+    scrub::{self, Row},
 };
 use bytes::Bytes;
 use prost::Message;
@@ -188,31 +186,31 @@ fn newest_rows<'a>(
     Ok(newest)
 }
 
-/// Visits the intact rows of a bucket, and returns the corrupt ones.
+/// Visits the intact rows of a bucket, and returns the corrupt ones if all can be dropped.
 fn scan(
     backend: &dyn Backend,
     bucket: Bucket,
     visit: &mut dyn FnMut(&[u8], &[u8]),
 ) -> Result<Vec<CorruptRow>, Error> {
     let mut corrupt = Vec::new();
-    let mut from = Vec::new();
-    loop {
-        let scanned = backend.read()?.scan(bucket, &from, &mut |key, value| {
+    let mut misplaced = None;
+    let mut last: Vec<u8> = Vec::new();
+    let tx = backend.read()?;
+    let scanned = scrub::scan(&*tx, bucket, &mut |row| match row {
+        Row::Intact { key, value } => {
+            key.clone_into(&mut last);
             visit(key, value);
-            ControlFlow::Continue(())
-        });
-
-        match scanned {
-            Ok(()) => return Ok(corrupt),
-            // An unreadable page is reported at the start of the scan, and hides the rows after it.
-            Err(backend::Error::CorruptRow(row)) if row.key <= from => {
-                return Err(Error::Essential(row));
-            }
-            Err(backend::Error::CorruptRow(row)) => {
-                from = [&row.key[..], &[0]].concat();
-                corrupt.push(row);
-            }
-            Err(error) => return Err(error.into()),
         }
+        // Deleting the key of a row that is out of order would miss it, or hit an intact row.
+        Row::Corrupt(row) if row.key <= last => misplaced = Some(row),
+        Row::Corrupt(row) => corrupt.push(row),
+    });
+
+    match (scanned, misplaced) {
+        (Ok(()), None) => Ok(corrupt),
+        (Ok(()), Some(row)) | (Err(backend::Error::CorruptRow(row)), _) => {
+            Err(Error::Essential(row))
+        }
+        (Err(error), _) => Err(error.into()),
     }
 }

@@ -7,7 +7,10 @@
 use std::ops::ControlFlow;
 
 use api::ids::Revision;
-use backend::{Bucket, Error, Op, ReadTx};
+use backend::{
+    Bucket, Error, Op, ReadTx,
+    scrub::{self, Row},
+};
 use bytes::Bytes;
 use prost::encoding::{decode_varint, encode_varint};
 
@@ -44,23 +47,17 @@ pub(crate) fn record(compaction: i64, removed: &[Revision]) -> impl Iterator<Ite
 pub(crate) fn forget(tx: &dyn ReadTx, up_to: i64) -> Result<Vec<Op>, Error> {
     let delete =
         |key: &[u8]| Op::Delete { bucket: Bucket::Checkpoint, key: Bytes::copy_from_slice(key) };
+    let is_covered = |key: &[u8]| {
+        key.first_chunk().is_none_or(|compaction| i64::from_be_bytes(*compaction) <= up_to)
+    };
+
     let mut ops = Vec::new();
-    let mut from = Vec::new();
-    loop {
-        let scanned = tx.scan(Bucket::Checkpoint, &from, &mut |key, _| {
-            if key.first_chunk().is_none_or(|compaction| i64::from_be_bytes(*compaction) <= up_to) {
-                ops.push(delete(key));
-            }
-            ControlFlow::Continue(())
-        });
-        match scanned {
-            Err(Error::CorruptRow(corruption)) if corruption.key > from => {
-                ops.push(delete(&corruption.key));
-                from = [&corruption.key[..], &[0]].concat();
-            }
-            scanned => return scanned.map(|()| ops),
-        }
-    }
+    scrub::scan(tx, Bucket::Checkpoint, &mut |row| match row {
+        Row::Intact { key, .. } if is_covered(key) => ops.push(delete(key)),
+        Row::Intact { .. } => {}
+        Row::Corrupt(row) => ops.push(delete(&row.key)),
+    })?;
+    Ok(ops)
 }
 
 /// All recorded removals, as a set that is queried for every key of the index.

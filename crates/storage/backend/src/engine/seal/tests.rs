@@ -111,6 +111,30 @@ fn a_row_whose_key_has_fallen_below_the_start_of_a_scan_is_not_skipped() {
 }
 
 #[test]
+fn a_scan_past_a_row_that_is_out_of_order_visits_every_other_row_once() {
+    let dir = tempfile::tempdir().unwrap();
+    fill(&open(dir.path()), 1..30);
+    // Revision 13 becomes 9, and 23 becomes 19.
+    for number in [13, 23] {
+        flip(dir.path(), &[&revision(number)[..], &value(number)].concat(), 7);
+    }
+
+    let backend = open(dir.path());
+    let tx = backend.read().unwrap();
+    let mut intact = Vec::new();
+    let mut corrupt = Vec::new();
+    let scanned = scrub::scan(&*tx, Bucket::Key, &mut |row| match row {
+        scrub::Row::Intact { value, .. } => intact.push(value.to_vec()),
+        scrub::Row::Corrupt(row) => corrupt.push(row.key),
+    });
+
+    scanned.unwrap();
+    let others = (1..30).filter(|number| ![13, 23].contains(number));
+    assert_eq!(intact, others.map(value).collect::<Vec<_>>());
+    assert_eq!(corrupt, [revision(9), revision(19)]);
+}
+
+#[test]
 fn an_incremental_scrub_finds_every_corrupt_row() {
     let dir = tempfile::tempdir().unwrap();
     let backend = open(dir.path());
