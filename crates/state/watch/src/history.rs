@@ -57,6 +57,9 @@ pub enum HistoryError {
         /// The oldest revision that can be replayed.
         compact_revision: i64,
     },
+    /// The member has installed a snapshot from a leader whose data has diverged.
+    #[error("a snapshot has lowered the revision below that of a watcher")]
+    Diverged,
     /// The backend could not be read. Watchers keep their positions.
     #[error("failed to read the event history")]
     Failed(#[source] Box<dyn std::error::Error + Send + Sync>),

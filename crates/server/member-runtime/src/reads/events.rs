@@ -73,6 +73,7 @@ impl Source for Pieces {
 fn failure(error: HistoryError) -> Failure {
     match error {
         HistoryError::Compacted { .. } => Error::Compacted.into(),
+        HistoryError::Diverged => Error::Corrupt.into(),
         HistoryError::Failed(error) => {
             error.downcast::<ReadError>().map_or(Error::Corrupt.into(), |it| (*it).into())
         }

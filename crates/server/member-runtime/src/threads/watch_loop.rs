@@ -104,20 +104,25 @@ impl WatchLoop<'_> {
     fn sync(&mut self, history: &StoreHistory<'_>) -> bool {
         match self.hub.sync(history, self.outlets) {
             Ok(state) => state.more,
-            Err(HistoryError::Failed(error)) if is_corruption(&*error) => {
-                let Some(stream) = self.hub.unreadable() else {
-                    fatal("failed to read history for watchers", &error)
-                };
-                // Only this stream fails. Its client can resume at another member.
-                let is_notified = self.outlets.open.get(&stream).is_none_or(|outlet| outlet.fail());
-                if is_notified {
-                    self.execute(WatchCommand::Close(stream));
-                }
-                // If the stream's queue is full, this is retried at the next wake-up.
-                is_notified && self.hub.needs_sync()
-            }
+            Err(HistoryError::Failed(error)) if is_corruption(&*error) => self.fail_stream(&error),
+            Err(error @ HistoryError::Diverged) => self.fail_stream(&error),
             Err(error) => fatal("failed to read history for watchers", &error),
         }
+    }
+
+    /// Ends only the stream whose history could not be read, so that its client can resume at
+    /// another member. Returns whether more work is ready.
+    fn fail_stream(&mut self, error: &dyn std::fmt::Display) -> bool {
+        let Some(stream) = self.hub.unreadable() else {
+            fatal("failed to read history for watchers", error)
+        };
+
+        let is_notified = self.outlets.open.get(&stream).is_none_or(|outlet| outlet.fail());
+        if is_notified {
+            self.execute(WatchCommand::Close(stream));
+        }
+        // If the stream's queue is full, this is retried at the next wake-up.
+        is_notified && self.hub.needs_sync()
     }
 
     fn start_loads(&mut self) {

@@ -123,8 +123,7 @@ impl WatchHub {
         let from = self.watcher(slot).cursor;
         let current = history.revision();
         if from > current {
-            let what = "a snapshot has lowered the revision below that of a watcher";
-            return Err(HistoryError::Failed(what.into()));
+            return Err(HistoryError::Diverged);
         }
 
         // The read ends before a large revision that need not be read again.

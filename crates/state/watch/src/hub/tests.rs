@@ -548,6 +548,6 @@ fn a_snapshot_that_lowers_the_revision_below_a_waiting_watcher_is_an_error() {
     world.store.changes.truncate(1);
 
     let synced = world.hub.sync(&world.store, &mut world.sink);
-    assert!(matches!(synced, Err(HistoryError::Failed(_))));
+    assert!(matches!(synced, Err(HistoryError::Diverged)));
     assert_eq!(world.hub.unreadable(), Some(StreamId(1)));
 }
