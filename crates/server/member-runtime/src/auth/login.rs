@@ -23,7 +23,7 @@ use tokio::{
 };
 
 use crate::{
-    common::Failure,
+    common::{BadInput, Failure},
     limits::{PASSWORDS_KEPT_MAX, PASSWORDS_WAITING_MAX, PASSWORDS_WAITING_OF_USER_MAX},
 };
 
@@ -157,8 +157,8 @@ impl Passwords {
     /// Hashes a new password, and encodes the hash for a Raft request.
     pub(super) async fn hash(&self, password: String) -> Result<String, Failure> {
         if password.len() > password::BYTES_MAX {
-            let message = super::PASSWORD_TOO_LONG.into();
-            return Err(Failure::new(Code::Unknown, message));
+            let message = "bcrypt: password length exceeds 72 bytes".into();
+            return Err(Failure::new(Code::Unknown, message).for_input(BadInput::LongPassword));
         }
         let slot = self.inner.queue_slots.try_acquire();
         let _place = slot.map_err(|_| Failure::from(Error::TooManyRequests))?;
@@ -287,6 +287,7 @@ mod tests {
         assert_ne!(one, passwords.hash("secret".into()).await.unwrap(), "salted");
         let long = passwords.hash("p".repeat(73)).await.unwrap_err();
         assert_eq!(long.message(), "bcrypt: password length exceeds 72 bytes");
+        assert_eq!(BadInput::of(&tonic::Status::from(long)), Some(BadInput::LongPassword));
     }
 
     #[tokio::test]

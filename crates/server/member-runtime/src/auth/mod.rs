@@ -42,9 +42,6 @@ use crate::{
 
 pub use caller::{Caller, CommonName};
 
-/// etcd's error for a new password that bcrypt would cut short.
-pub const PASSWORD_TOO_LONG: &str = "bcrypt: password length exceeds 72 bytes";
-
 /// The interval at which expired tokens are removed.
 const SWEEP: Duration = Duration::from_secs(1);
 /// The number of letters before the index in a simple token.

@@ -16,6 +16,23 @@ pub struct Failure {
     /// The row of etcd's error table, if this failure is one.
     known: Option<Error>,
     refusal: Option<Refusal>,
+    bad_input: Option<BadInput>,
+}
+
+/// A fault of a request that is not in etcd's error table, and that the dispatcher acts on. A gRPC
+/// status carries it as its source, which is not sent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum BadInput {
+    #[error("the new password is too long for bcrypt")]
+    LongPassword,
+    #[error("the request has an unknown compression")]
+    UnknownEncoding,
+}
+
+impl BadInput {
+    pub fn of(status: &tonic::Status) -> Option<BadInput> {
+        std::error::Error::source(status)?.downcast_ref::<BadInput>().copied()
+    }
 }
 
 impl Failure {
@@ -26,6 +43,7 @@ impl Failure {
         message: Cow::Borrowed("context deadline exceeded"),
         known: None,
         refusal: None,
+        bad_input: None,
     };
 
     /// Returns whether this is the given error of etcd's table.
@@ -40,7 +58,7 @@ impl Failure {
 
     /// Creates a failure that is not in etcd's error table. [`Failure::is`] never matches it.
     pub const fn new(code: Code, message: Cow<'static, str>) -> Failure {
-        Failure { code, message, known: None, refusal: None }
+        Failure { code, message, known: None, refusal: None, bad_input: None }
     }
 
     /// Names the limit that has caused this failure, so that a call which ends with it is reported.
@@ -52,6 +70,11 @@ impl Failure {
     /// Like [`Failure::caused_by`], for a refusal that must not be reported again.
     pub(crate) fn reported(self, limit: Limit) -> Failure {
         Failure { refusal: Some(Refusal { limit, is_reported: true }), ..self }
+    }
+
+    /// Names the fault of the request, for [`BadInput::of`].
+    pub fn for_input(self, bad_input: BadInput) -> Failure {
+        Failure { bad_input: Some(bad_input), ..self }
     }
 
     /// Replaces the code. The result is no longer a row of etcd's error table.
@@ -95,6 +118,7 @@ impl From<Error> for Failure {
             message: error.message().into(),
             known: Some(error),
             refusal: None,
+            bad_input: None,
         }
     }
 }
@@ -126,6 +150,7 @@ impl From<ApplyError> for Failure {
             known: error.known,
             message: error.into_message(),
             refusal: None,
+            bad_input: None,
         }
     }
 }
@@ -137,6 +162,7 @@ impl From<::auth::Error> for Failure {
             message: error.message.into(),
             known: error.known,
             refusal: None,
+            bad_input: None,
         }
     }
 }
@@ -147,6 +173,8 @@ impl From<Failure> for tonic::Status {
             tonic::Status::new(tonic::Code::from(failure.code as i32), failure.message);
         if let Some(refusal) = failure.refusal {
             status.set_source(Arc::new(refusal));
+        } else if let Some(bad_input) = failure.bad_input {
+            status.set_source(Arc::new(bad_input));
         }
         status
     }

@@ -14,7 +14,7 @@ pub(crate) mod resources;
 pub(crate) mod series;
 
 pub use self::{
-    failure::Failure,
+    failure::{BadInput, Failure},
     fatal::{fatal, restart_if_embedded},
     inbox::Inbox,
     limit::Limit,

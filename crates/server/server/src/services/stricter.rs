@@ -16,9 +16,9 @@ use api::{
 use apply::old_release;
 use auth::Identity;
 use member_runtime::{
-    auth::{Caller, PASSWORD_TOO_LONG},
+    auth::Caller,
     calls::{self, CallKind, Connection, Ends, Limit, Record},
-    common::Failure,
+    common::{BadInput, Failure},
     handle::Handle,
 };
 
@@ -56,7 +56,7 @@ fn limit_of(error: &str) -> Option<Limit> {
         Some(Error::InvalidAuthToken | Error::AuthOldRevision) => Some(StricterToken),
         Some(Error::PermissionDenied) => Some(StricterPermission),
         Some(Error::InvalidSortOption | Error::InvalidAuthManagement) => Some(StricterInput),
-        _ => (error == PASSWORD_TOO_LONG).then_some(StricterInput),
+        _ => None,
     }
 }
 
@@ -66,9 +66,14 @@ fn report(record: &Record, limit: Limit, error: &str) {
 }
 
 /// Reports a call that has ended, if its method and its error suffice to tell.
-pub(crate) fn check_call(member: &Handle, record: &Record) {
+pub(crate) fn check_call(member: &Handle, record: &Record, bad_input: Option<BadInput>) {
     let Some(error) = record.error() else { return };
-    let Some(limit) = limit_of(error) else { return };
+    let limit = match bad_input {
+        Some(BadInput::LongPassword) => Some(StricterInput),
+        _ => limit_of(error),
+    };
+    let Some(limit) = limit else { return };
+
     let CallKind::Grpc(method) = record.kind else { return };
     let Some((_, leniency, limits)) = METHODS.iter().find(|row| row.0 == method) else {
         return;

@@ -24,7 +24,7 @@ use http_stack::grpc::{deadline, set_message, split_path, unknown_method, unknow
 use member_runtime::{
     auth::Caller,
     calls::{self, CallKind, Connection, Need, Record},
-    common::Failure,
+    common::{BadInput, Failure},
     handle::Handle,
     telemetry::{metrics, slow, trace},
 };
@@ -115,7 +115,7 @@ impl Accounts {
 /// Ends the record of a call, and logs a unary call that was slow.
 fn end_record(mut record: Record, status: Option<&Status>, member: &Handle) {
     record.end(status);
-    stricter::check_call(member, &record);
+    stricter::check_call(member, &record, status.and_then(BadInput::of));
     if !record.is_stream {
         slow::log_call(&record, member.limits().slow_request);
     }
@@ -153,8 +153,7 @@ impl Grpc {
                 if status.code() == tonic::Code::Unimplemented {
                     set_message(response.headers_mut(), status.message());
                 }
-                let refusal = requests::check_encoding(call.headers()).err();
-                if refusal.is_some_and(|refusal| refusal.message() == status.message()) {
+                if BadInput::of(&status) == Some(BadInput::UnknownEncoding) {
                     let accepted = HeaderValue::from_static("gzip,identity");
                     response.headers_mut().insert("grpc-accept-encoding", accepted);
                 }

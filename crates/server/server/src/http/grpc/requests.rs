@@ -21,7 +21,7 @@ use http_stack::{
 use hyper::body::Body as _;
 use member_runtime::{
     calls::{Connection, Limit, Need, Reservation},
-    common::Failure,
+    common::{BadInput, Failure},
     telemetry::metrics::{self, Traffic},
 };
 use parking_lot::Mutex;
@@ -83,10 +83,11 @@ impl Input {
 }
 
 /// Rejects a request that is compressed with anything but gzip.
-pub(super) fn check_encoding(headers: &HeaderMap) -> Result<(), Failure> {
+fn check_encoding(headers: &HeaderMap) -> Result<(), Failure> {
     match headers.get(ENCODING) {
         Some(encoding) if encoding != "gzip" && encoding != "identity" => {
-            Err(failure(Code::Unimplemented, unknown_encoding(encoding.as_bytes())))
+            let text = unknown_encoding(encoding.as_bytes());
+            Err(failure(Code::Unimplemented, text).for_input(BadInput::UnknownEncoding))
         }
         _ => Ok(()),
     }
