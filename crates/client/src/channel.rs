@@ -15,7 +15,8 @@ use tower_service::Service;
 
 use crate::{balancer::Balancer, connect::cause};
 
-/// The status message for a request that the server has certainly not processed.
+/// The status message for a request that the server has certainly not processed. It is matched as
+/// text, because the gRPC proxy passes it on to its own clients.
 pub(crate) const NOT_SENT: &str = "there is no connection available";
 
 /// Serves gRPC requests without a connection, for

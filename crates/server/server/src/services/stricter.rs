@@ -92,8 +92,8 @@ pub(crate) fn check_grpc_at_peer_url(member: &Handle, remote: Option<SocketAddr>
     }
 }
 
-/// The part of a transaction whose permissions older releases check. They overlook nested
-/// transactions, and the leases and previous values of puts.
+/// The part of a transaction whose permissions a release with [`Capability::UncheckedTxnParts`]
+/// checks. It overlooks nested transactions, and the leases and previous values of puts.
 pub(super) struct CheckedPart(TxnRequest);
 
 impl CheckedPart {
