@@ -4,7 +4,7 @@
 //! close it. So the endpoint is probed in each of these protocols. The probes send no password or
 //! token, and nothing at all over TLS that they have not verified as the client would.
 
-use std::time::Duration;
+use std::{io::ErrorKind::ConnectionRefused, time::Duration};
 
 use api::error::Error as Etcd;
 use tokio::{
@@ -76,7 +76,9 @@ pub async fn diagnose(config: &Config, endpoint: &Endpoint) -> Obstacle {
 
     match timeout(STEP, connector.dial(&endpoint.with_security(Security::Plain))).await {
         Ok(Ok(_)) => {}
-        Ok(Err(why)) if why.to_string().ends_with("connection refused") => {
+        Ok(Err(ConnectError::Socket(tls::Error::Dial {
+            kind: Some(ConnectionRefused), ..
+        }))) => {
             return Obstacle::Refused;
         }
         Ok(Err(why)) => return Obstacle::Unreachable(after(&why.to_string(), "while dialing: ")),
@@ -165,28 +167,37 @@ async fn speaks_http1(connector: &Connector, endpoint: &Endpoint) -> Result<bool
 
 /// Interprets a TLS error.
 fn of_handshake(error: &ConnectError) -> Option<Obstacle> {
-    let distrust = match error {
-        ConnectError::Socket(error) => error.distrust(),
-        ConnectError::Other(_) => None,
+    let error = match error {
+        ConnectError::Socket(error) => error,
+        ConnectError::Other(text) => return late_alert(text).map(of_alert),
     };
-    match distrust {
+    match error.distrust() {
         Some(tls::Distrust::UnknownCa) => Some(Obstacle::UnknownCa),
         Some(tls::Distrust::Expired) => Some(Obstacle::ServerCertificateExpired),
         Some(tls::Distrust::Invalid(reason)) => Some(Obstacle::ServerCertificateInvalid(reason)),
-        None => of_alert(&error.to_string()),
+        None => error.alert().map(of_alert),
     }
 }
 
-/// Finds the server's alert in an error. It has Go's name during the handshake, and that of rustls
-/// after it, which is when TLS 1.3 rejects a client's certificate.
-fn of_alert(why: &str) -> Option<Obstacle> {
-    let (_, alert) = why.split_once("remote error: tls: ").or(why.split_once("fatal alert: "))?;
-    Some(match alert {
-        "certificate required" | "CertificateRequired" => Obstacle::ClientCertificateMissing,
-        "expired certificate" | "CertificateExpired" => Obstacle::ClientCertificateExpired,
-        "unknown certificate authority" | "UnknownCA" => Obstacle::ClientCertificateForeign,
-        "no application protocol" => Obstacle::NotGrpc,
-        other => Obstacle::Alert(other.to_owned()),
+fn of_alert(alert: tls::Alert) -> Obstacle {
+    match alert {
+        tls::Alert::CertificateRequired => Obstacle::ClientCertificateMissing,
+        tls::Alert::CertificateExpired => Obstacle::ClientCertificateExpired,
+        tls::Alert::UnknownCa => Obstacle::ClientCertificateForeign,
+        tls::Alert::NoApplicationProtocol => Obstacle::NotGrpc,
+        tls::Alert::Other(name) => Obstacle::Alert(name),
+    }
+}
+
+/// Finds an alert that has arrived after the handshake, which is when TLS 1.3 rejects a client's
+/// certificate. `h2` keeps only the text of such an error.
+fn late_alert(text: &str) -> Option<tls::Alert> {
+    let (_, name) = text.split_once("fatal alert: ")?;
+    Some(match name {
+        "CertificateRequired" => tls::Alert::CertificateRequired,
+        "CertificateExpired" => tls::Alert::CertificateExpired,
+        "UnknownCA" => tls::Alert::UnknownCa,
+        other => tls::Alert::Other(other.to_owned()),
     })
 }
 

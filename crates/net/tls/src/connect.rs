@@ -168,11 +168,12 @@ impl Connector {
         };
         let limit = self.inner.dial_timeout + self.inner.handshake_timeout;
         let tunnel = tokio::time::timeout(limit, proxy.tunnel(self, host, port)).await;
-        let tunnel =
-            tunnel.unwrap_or_else(|_| Err("the proxy (HTTPS_PROXY) did not respond".to_owned()));
-        let socket = tunnel.map_err(|reason| Error::Dial {
+        let tunnel = tunnel
+            .unwrap_or_else(|_| Err("the proxy (HTTPS_PROXY) did not respond".to_owned().into()));
+        let socket = tunnel.map_err(|error| Error::Dial {
             address: format!("{host}:{port}"),
-            reason,
+            reason: error.reason,
+            kind: error.kind,
             is_refused: false,
             is_lookup: false,
         })?;
@@ -190,6 +191,7 @@ impl Connector {
         let failed = |error: std::io::Error| Error::Dial {
             address: path.display().to_string(),
             reason: io_text(&error),
+            kind: Some(error.kind()),
             is_refused: error.kind() == ErrorKind::ConnectionRefused,
             is_lookup: false,
         };
@@ -222,6 +224,7 @@ impl Inner {
         let failed = |reason: String| Error::Dial {
             address: address(),
             reason,
+            kind: None,
             is_refused: false,
             is_lookup: true,
         };
@@ -244,7 +247,13 @@ impl Inner {
                 Ok(Err(error)) => {
                     is_refused |= error.kind() == ErrorKind::ConnectionRefused;
                     let reason = format!("connect: {}", io_text(&error));
-                    last = Error::Dial { address: address(), reason, is_refused, is_lookup: false };
+                    last = Error::Dial {
+                        address: address(),
+                        reason,
+                        kind: Some(error.kind()),
+                        is_refused,
+                        is_lookup: false,
+                    };
                 }
                 Err(_) => last = timed_out(),
             }

@@ -38,7 +38,15 @@ pub enum Error {
     #[error("dial tcp {0}: i/o timeout")]
     DialTimeout(String),
     #[error("dial tcp {address}: {reason}")]
-    Dial { address: String, reason: String, is_refused: bool, is_lookup: bool },
+    Dial {
+        address: String,
+        reason: String,
+        /// The system's error of the last attempt, which may have been to the proxy.
+        kind: Option<io::ErrorKind>,
+        /// Whether any address of the host itself has refused the connection.
+        is_refused: bool,
+        is_lookup: bool,
+    },
     /// A client spoke TLS to a listener that does not.
     #[error("received a TLS handshake on a listener without TLS; use an http:// URL")]
     TlsWithoutConfig,
@@ -73,6 +81,18 @@ impl Error {
                 None => Distrust::Invalid(other.0.to_string()),
             },
             error => Distrust::Invalid(x509_text(error)),
+        })
+    }
+
+    /// Returns the alert with which the peer has ended the handshake, if that is the error.
+    pub fn alert(&self) -> Option<Alert> {
+        let Error::Handshake(rustls::Error::AlertReceived(alert)) = self else { return None };
+        Some(match *alert {
+            AlertDescription::CertificateRequired => Alert::CertificateRequired,
+            AlertDescription::CertificateExpired => Alert::CertificateExpired,
+            AlertDescription::UnknownCA => Alert::UnknownCa,
+            AlertDescription::NoApplicationProtocol => Alert::NoApplicationProtocol,
+            other => Alert::Other(alert_text(other)),
         })
     }
 
@@ -116,6 +136,17 @@ pub enum Distrust {
     Expired,
     /// Any other reason, in Go's words.
     Invalid(String),
+}
+
+/// Why the peer has ended a connection.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Alert {
+    CertificateRequired,
+    CertificateExpired,
+    UnknownCa,
+    NoApplicationProtocol,
+    /// The name of any other alert.
+    Other(String),
 }
 
 /// A connection that a listener rejected, with details about the client for the log.

@@ -48,7 +48,7 @@ mod x509;
 
 pub use accept::{Acceptor, ServerOptions};
 pub use connect::{ClientOptions, Connector, Scheme};
-pub use error::{Distrust, Error, Rejected};
+pub use error::{Alert, Distrust, Error, Rejected};
 pub use identity::{PeerIdentity, VerifiedCertificate};
 pub use key_limits::unsupported_key;
 pub use listen::{ListenOptions, listen};

@@ -1,16 +1,28 @@
 //! Tunnels through the HTTP proxy that `HTTPS_PROXY` names, except to the hosts in `NO_PROXY`.
 
-use std::net::IpAddr;
+use std::{io::ErrorKind, net::IpAddr};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use go_text::escape::{Part, unescape};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use url::Url;
 
-use crate::{Connector, Scheme, Socket, Stream};
+use crate::{Connector, Error, Scheme, Socket, Stream};
 
 /// The longest response to `CONNECT` that is read.
 const RESPONSE_MAX_BYTES: usize = 16 << 10;
+
+pub(crate) struct TunnelError {
+    pub(crate) reason: String,
+    /// The system's error, if the proxy could not be dialed.
+    pub(crate) kind: Option<ErrorKind>,
+}
+
+impl From<String> for TunnelError {
+    fn from(reason: String) -> TunnelError {
+        TunnelError { reason, kind: None }
+    }
+}
 
 /// A proxy, and the hosts that are reached without it. Not `Debug`: it may hold a password.
 #[derive(Clone)]
@@ -94,13 +106,17 @@ impl Proxy {
         connector: &Connector,
         host: &str,
         port: u16,
-    ) -> Result<Socket, String> {
+    ) -> Result<Socket, TunnelError> {
         let server = self.server()?;
         let failed = |why: &dyn std::fmt::Display| {
-            format!("proxy {}:{} (HTTPS_PROXY): {why}", server.host, server.port)
+            TunnelError::from(format!("proxy {}:{} (HTTPS_PROXY): {why}", server.host, server.port))
         };
         let stream = connector.connect(Scheme::Plain, &server.host, server.port).await;
-        let Stream::Plain(mut socket) = stream.map_err(|error| failed(&error))? else {
+        let stream = stream.map_err(|error| match &error {
+            Error::Dial { kind, .. } => TunnelError { kind: *kind, ..failed(&error) },
+            _ => failed(&error),
+        })?;
+        let Stream::Plain(mut socket) = stream else {
             unreachable!("a plain connection has no TLS");
         };
         let target = match host.trim_matches(['[', ']']) {

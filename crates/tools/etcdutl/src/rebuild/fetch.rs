@@ -298,6 +298,7 @@ async fn dial(
             let split =
                 address.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse().ok()?)));
             let missing = || tls::Error::Dial {
+                kind: None,
                 is_refused: false,
                 is_lookup: false,
                 address: address.clone(),
