@@ -24,11 +24,13 @@ pub struct Failure {
     pub code: u8,
     /// The text that follows `Error: `. It is empty for a silent failure.
     pub message: String,
+    /// Where the advice in `message` begins.
+    advice_at: Option<usize>,
 }
 
 impl Failure {
     pub fn new(code: Code, message: impl ToString) -> Failure {
-        Failure { code: code as u8, message: message.to_string() }
+        Failure { code: code as u8, message: message.to_string(), advice_at: None }
     }
 
     pub fn error(message: impl ToString) -> Failure {
@@ -37,7 +39,7 @@ impl Failure {
 
     /// Creates a failure without a message, for an error that has already been reported.
     pub fn silent(code: u8) -> Failure {
-        Failure { code, message: String::new() }
+        Failure { code, message: String::new(), advice_at: None }
     }
 
     pub fn bad_args(message: impl ToString) -> Failure {
@@ -54,6 +56,17 @@ impl Failure {
             eprintln!("Error: {self}");
         }
         ExitCode::from(self.code)
+    }
+
+    /// Appends advice as a further sentence.
+    pub fn with_advice(self, advice: &str) -> Failure {
+        let message = format!("{}. {advice}", self.message);
+        Failure { code: self.code, message, advice_at: Some(self.message.len()) }
+    }
+
+    /// Returns the message up to its advice, for a command to which that does not apply.
+    pub fn without_advice(&self) -> &str {
+        self.advice_at.and_then(|at| self.message.get(..at)).unwrap_or(&self.message)
     }
 
     pub fn with_code(self, code: u8) -> Failure {

@@ -196,8 +196,17 @@ impl Fetch {
                 Some(timeline) => format!("{}, timeline {timeline}: {error}", self.bucket),
             }),
             PlanError::Ambiguous { .. } => Failure::bad_args(self.advise(error)),
-            PlanError::Unreachable { .. } => Failure::error(self.advise(error)),
+            PlanError::Unreachable { .. } => self.missed_target(error),
         }
+    }
+
+    /// Returns the failure for a target that cannot be reached, with the nearest points as advice.
+    pub(crate) fn missed_target(&self, error: &PlanError) -> Failure {
+        let PlanError::Unreachable { target, reason, nearest } = error else {
+            return Failure::error(self.advise(error));
+        };
+        let failure = Failure::error(format!("cannot restore {target}: {reason}"));
+        failure.with_advice(&self.advise(nearest))
     }
 
     /// Records in the backup that a test restore, which began at the given time, has succeeded.

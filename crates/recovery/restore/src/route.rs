@@ -141,7 +141,7 @@ impl<'a> Route<'a> {
                 let now = replay.apply(part, observe);
                 self.fetch.note_corruption(now.as_ref().is_err_and(ReplayError::is_corruption));
                 let now = now.map_err(|error| match error {
-                    ReplayError::Target(error) => Failure::error(self.fetch.advise(&error)),
+                    ReplayError::Target(error) => self.fetch.missed_target(&error),
                     error => Failure::error(format!("segment {name}: {error}")),
                 })?;
                 progress(now.entries - before);
@@ -177,14 +177,15 @@ impl<'a> Route<'a> {
             after: later.map(|of| Point::of_full_backup(self.plan.timeline, of)),
         };
 
-        let mut message = format!("cannot restore {}: {why}", self.plan.target);
+        let mut failure = Failure::error(format!("cannot restore {}: {why}", self.plan.target));
         if nearest != Nearest::default() {
-            message += &format!(". {}", self.fetch.advise(&nearest));
+            failure = failure.with_advice(&self.fetch.advise(&nearest));
         }
         if !self.corrupt.is_empty() {
-            message += "\nIf the cluster is still running, run `etcdctl backup now` to take a new full backup.";
+            failure.message += "\nIf the cluster is still running, run `etcdctl backup now` to \
+                                take a new full backup.";
         }
-        Failure::error(message)
+        failure
     }
 
     /// Lists the timeline again if another object may help. Also returns a description of the

@@ -138,7 +138,7 @@ impl State {
         let failed = |error: ReplayError| {
             fetch.note_corruption(error.is_corruption());
             match error {
-                ReplayError::Target(error) => Failure::error(fetch.advise(&error)),
+                ReplayError::Target(error) => fetch.missed_target(&error),
                 error => Failure::error(error),
             }
         };

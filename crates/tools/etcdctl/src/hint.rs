@@ -34,11 +34,6 @@ pub(crate) fn for_error(message: &str) -> Option<&'static str> {
              which is usually 2379",
         ),
         (
-            "bad member ID arg",
-            "this command takes a member's ID, not its name; use the first column of `etcdctl \
-             member list`",
-        ),
-        (
             Etcd::RootUserNotExist.message(),
             "authentication needs a user named root; run `etcdctl user add root` first",
         ),

@@ -138,8 +138,13 @@ fn promote(invocation: &Invocation) -> Outcome {
 /// Parses the only argument as a member ID in hexadecimal.
 fn id(invocation: &Invocation) -> Result<u64, Failure> {
     let id = only(invocation, "member ID is not provided")?;
-    arguments::member(&id)
-        .map_err(|why| Failure::bad_args(format!("bad member ID arg ({why}), expecting ID in Hex")))
+    arguments::member(&id).map_err(|why| {
+        crate::hint::print(
+            "this command takes a member's ID, not its name; use the first column of `etcdctl \
+             member list`",
+        );
+        Failure::bad_args(format!("bad member ID arg ({why}), expecting ID in Hex"))
+    })
 }
 
 /// Parses `--peer-urls`. Each URL must be `http(s)://host:port` without a path, or a Unix

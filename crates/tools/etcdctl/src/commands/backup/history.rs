@@ -10,7 +10,7 @@ use api::{event::EventKind, ids::RaftIndex, kv::KeyValue};
 use backup::{
     catalog::Catalog,
     lineage,
-    plan::{Moment, Nearest, PlanError, Selection, Target},
+    plan::{Moment, PlanError, Selection, Target},
     replay::Change,
 };
 use bytes::Bytes;
@@ -281,9 +281,7 @@ pub(super) fn missing_end(catalog: &Catalog, selection: &Selection) -> Option<St
 /// Rewords the failure of a replay for this command, which has no flags that select a restore
 /// point.
 fn explain(failure: &Failure) -> String {
-    let message = failure.message.as_str();
-    let advice = format!(". {}", Nearest::default());
-    let why = message.split_once(advice.as_str()).map_or(message, |(why, _)| why);
+    let why = failure.without_advice();
     format!("{why}. To leave that part of the backup out, use --since or --timeline")
 }
 
