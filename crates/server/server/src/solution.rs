@@ -56,3 +56,19 @@ fn of_listener(error: &tls::Error, has_context: bool) -> Option<&'static str> {
         _ => return None,
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn errors_that_are_passed_on_as_text_keep_their_solutions() {
+        let texts = [
+            backend::Error::Locked("data".into()).to_string(),
+            membership::BootstrapError::NoLocalName("m1".into()).to_string(),
+        ];
+        for (text, (_, solution)) in texts.into_iter().zip(BY_TEXT) {
+            assert_eq!(of(&anyhow::Error::msg(text)), Some(solution));
+        }
+    }
+}
