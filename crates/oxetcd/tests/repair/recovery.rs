@@ -208,7 +208,8 @@ fn an_undo_from_too_old_a_copy_names_the_cluster_in_between() {
     let dir = datadir::DataDir::new(&second.path("data"), Some(&second.path("wal")));
     let recovered = dir.hold().unwrap().examine().unwrap().unwrap();
     for cluster in &clusters {
-        assert!(recovered.supersedes(u64::from_str_radix(cluster, 16).unwrap()), "{cluster}");
+        let id = api::ids::ClusterId(u64::from_str_radix(cluster, 16).unwrap());
+        assert!(recovered.supersedes(id), "{cluster}");
     }
 
     put_back("before-recovery.1");
