@@ -56,7 +56,7 @@ fn serves_beside_a_growing_copy(members: usize) -> Result<()> {
 
         put_back(cluster, copy, &data)?;
         if members > 1 {
-            waits(&start(cluster, copy, members)?, "this member's data is a copy").await?;
+            waits(&start(cluster, copy, members)?, "this member is a copy").await?;
         }
         cluster.member(copy).once.push("--force-new-cluster".to_owned());
         start(cluster, copy, members)?;
@@ -97,6 +97,24 @@ fn a_quorum_serves_beside_its_growing_copy_and_reports_it() -> Result<()> {
 #[test]
 fn a_single_member_serves_beside_its_growing_copy_and_reports_it() -> Result<()> {
     serves_beside_a_growing_copy(1)
+}
+
+#[test]
+fn a_copy_waits_while_its_original_is_down_until_the_cluster_has_its_address() -> Result<()> {
+    Cluster::with(Options::under_test(3)?.steady().spare(1), async |cluster| {
+        cluster.make_leader(0, READY_LIMIT).await?;
+        let id = cluster.id_of(2).await?;
+        cluster.member(2).terminate().await?;
+        cluster.put_patiently(0, "key", "kept").await?;
+
+        let data = cluster.member(2).data_dir();
+        put_back(cluster, 3, &data)?;
+        waits(&start(cluster, 3, 3)?, "this member is a copy or has moved").await?;
+
+        let update = format!("member update {id:x} --peer-urls={}", cluster.member(3).peer_url());
+        ctl(cluster, 0, &update, "updated").await?;
+        has(cluster, 3, "kept").await
+    })
 }
 
 /// Recovers the first member alone, and lets it lose its quorum to a voter that never starts.

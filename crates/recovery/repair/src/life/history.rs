@@ -41,8 +41,8 @@ pub async fn check_before_raft(
     Ok(())
 }
 
-/// Holds a copy at another address while its original runs. Its peers would take its votes and
-/// acknowledgements for the original's.
+/// Holds a member whose cluster expects it at another address. If it is a copy, its peers would
+/// take its votes and acknowledgements for the original's.
 async fn wait_while_duplicate(
     host: &impl Starting,
     own: &MemberReport,
@@ -55,25 +55,38 @@ async fn wait_while_duplicate(
         return Ok(());
     }
 
-    // The stored address may lead to this very process, which then reports that it is stopped.
-    host.show(&host.brief_report().await, Activity::Stopped).await;
+    // The stored address often leads to this very process, under another name.
+    let client_urls = [(own.member, host.flags().client_urls.clone())].into();
+    let shown = MemberReport { client_urls, ..host.brief_report().await };
+    host.show(&shown, Activity::Stopped).await;
     let found = reports(host, &stored.urls, Query::Plain).await;
-    if !found.iter().any(|other| outdated::is_original(other, own)) {
+    if found.iter().any(|it| !it.is_running() && it.client_urls == shown.client_urls) {
+        return Ok(());
+    }
+
+    // The original may be slow or restarting, so its peers are asked too.
+    let urls = sorted(members.members().flat_map(|it| it.peer_urls.clone()).collect());
+    let others = reports(host, &urls, Query::Quorum).await;
+    if !found.iter().chain(&others).any(|it| outdated::is_elsewhere(own, advertised, it)) {
         return Ok(());
     }
 
     let reason = format!(
-        "this member's data is a copy: member {} was running at {} when this one started",
+        "this member is a copy or has moved: its cluster has member {} at {}, which is not this \
+         process",
         own.member,
         stored.urls.join(",")
     );
     let advice = Advice::new(reason, Remedy::SeparateCopy(own.member));
-    let urls = sorted(members.members().flat_map(|it| it.peer_urls.clone()).collect());
+    host.listen().await;
     begin_waiting(host).await;
-    while !outdated::has_moved(own, advertised, &reports(host, &urls, Query::Plain).await) {
+    loop {
+        let is_called = !caller_urls(host, own.cluster).await.is_empty();
+        if outdated::is_released(own, is_called, &reports(host, &urls, Query::Plain).await) {
+            return Ok(());
+        }
         pause(host, &advice).await?;
     }
-    Ok(())
 }
 
 /// Holds a sole voter while its cluster runs without it.

@@ -109,16 +109,23 @@ pub(crate) fn is_fork(cluster: ClusterId, members: &Membership, other: &MemberRe
 }
 
 /// Returns whether `other` takes part in Raft under the IDs of `own`, which does not yet.
-pub(crate) fn is_original(other: &MemberReport, own: &MemberReport) -> bool {
-    runs(other, own.cluster) && other.member == own.member && !is_on(Mutant::DuplicateStarts)
+fn is_original(other: &MemberReport, own: &MemberReport) -> bool {
+    runs(other, own.cluster) && other.member == own.member
 }
 
-/// Returns whether a copy has taken the place of its original: that has stopped, and the cluster
-/// has the copy's `urls`. An original that has only stopped may be restarting.
-pub(crate) fn has_moved(own: &MemberReport, urls: &[String], others: &[MemberReport]) -> bool {
-    let mut members = others.iter().filter(|it| runs(it, own.cluster)).flat_map(|it| &it.members);
-    members.any(|peer| peer.id == own.member && peer.is_at(urls))
-        && !others.iter().any(|other| is_original(other, own))
+/// Returns whether `other` shows that the member `own` belongs at another address than `urls`. A
+/// peer counts only with a quorum, because otherwise it may need this member for `member update`.
+pub(crate) fn is_elsewhere(own: &MemberReport, urls: &[String], other: &MemberReport) -> bool {
+    let has_other_address = other.members.iter().any(|it| it.id == own.member && !it.is_at(urls));
+    let objects = other.cluster == own.cluster && other.has_quorum() && has_other_address;
+    (objects || is_original(other, own)) && !is_on(Mutant::DuplicateStarts)
+}
+
+/// Returns whether such a member may start after all. Peers call only the address that they have
+/// for a member, and they reject one that was removed.
+pub(crate) fn is_released(own: &MemberReport, is_called: bool, others: &[MemberReport]) -> bool {
+    let is_removed = others.iter().any(|it| it.removed.contains(&own.member));
+    (is_called || is_removed) && !others.iter().any(|other| is_original(other, own))
 }
 
 /// Returns whether a cluster of several voters has done without the recovery of the sole voter

@@ -123,8 +123,8 @@ fn how_to_rejoin(local: &Local) -> String {
         true => format!("empty {dirs}, and it joins by itself if --initial-cluster is current"),
         false => format!(
             "remove it from the cluster if it is listed there (etcdctl member remove), add it again \
-             (etcdctl member add --learner), empty {dirs}, and start it with the flags that this \
-             prints"
+             (etcdctl member add --learner), empty {dirs}, start it with the flags that this \
+             prints, and promote it (etcdctl member promote)"
         ),
     };
     format!("keep a copy of its data, which may have writes that no other member has, then {steps}")
@@ -160,8 +160,9 @@ fn separate_copy(local: &Local, id: MemberId) -> String {
     let urls = shell_word(&local.urls.join(","));
     format!(
         "To make it a cluster of its own, start it once with --force-new-cluster, and run \
-         `etcdctl member update {id} --peer-urls={urls}` against this copy. To move the member \
-         here, stop the original, copy its data again, and run that command against its cluster"
+         `etcdctl member update {id} --peer-urls={urls}` against this copy. If the member has \
+         moved here with its latest data, and the original has stopped for good, run that command \
+         against the other members"
     )
 }
 

@@ -28,7 +28,7 @@ struct Call {
     caller: Caller,
     /// The time of its last request.
     at: Instant,
-    /// Whether it was asked for its report and has sent none, as a member that runs etcd does.
+    /// Whether it has responded that it has no report, as etcd does. A silent one may just be slow.
     is_mute: bool,
 }
 
@@ -65,12 +65,12 @@ impl Callers {
         has_room
     }
 
-    /// Remembers which callers have sent a report. `replies` are in the order of `urls`.
+    /// Remembers which callers have no report. `replies` are in the order of `urls`.
     pub(super) fn note_replies(&self, urls: &[String], replies: &[Reply]) {
         for call in self.calls.lock().iter_mut() {
             let own = || urls.iter().zip(replies).filter(|(url, _)| call.caller.urls.contains(url));
             if own().next().is_some() {
-                call.is_mute = !own().any(|(_, reply)| matches!(reply, Reply::Report(_)));
+                call.is_mute = own().any(|(_, reply)| matches!(reply, Reply::Unsupported));
             }
         }
     }

@@ -46,7 +46,7 @@ const SECTIONS: &[(&str, &[&str])] = &[
     ("Client isolation", &["oxetcd_client_", "oxetcd_prefix_", "oxetcd_audit_"]),
     ("Certificates", &["oxetcd_certificate_"]),
     ("Reversible migration", &["oxetcd_reversible"]),
-    ("Network", &["etcd_network_"]),
+    ("Network", &["etcd_network_", "oxetcd_forked_"]),
     ("gRPC", &["grpc_", "etcd_grpc_"]),
     ("Debugging", &["etcd_debugging_"]),
     ("Process", &["process_", "os_", "go_", "promhttp_", "oxetcd_log_"]),
