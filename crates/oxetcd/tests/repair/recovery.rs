@@ -165,7 +165,7 @@ fn a_corrupt_alarm_that_only_the_wal_has_makes_a_member_unusable() {
     let dir = datadir::DataDir::new(&member.path("data"), Some(&member.path("wal")));
     let id = dir.hold().unwrap().examine().unwrap().unwrap().member;
     member.restart();
-    let alarm = json!({"action": "ACTIVATE", "alarm": "CORRUPT", "memberID": id.to_string()});
+    let alarm = json!({"action": "ACTIVATE", "alarm": "CORRUPT", "memberID": id.0.to_string()});
     let address = member.address();
     let body = alarm.to_string();
     let request = cluster::http::ask(&address, "POST /v3/maintenance/alarm", &[], &body);
