@@ -26,18 +26,18 @@ use crate::{
     verdict::{Check, Failure, fail},
 };
 
-pub(super) const PRODUCTION: &str = "http://production:2380";
+const PRODUCTION: &str = "http://production:2380";
 const STAGING: &str = "http://staging:2380";
 /// The clusters of staging have IDs from here on, and the restored ones of production follow them.
 const STAGING_IDS: std::ops::Range<u64> = 1 << 62..(1 << 62) + 100;
 
-/// Returns the bucket as the installation at a peer URL sees it.
-pub(super) fn survey(bucket: &Bucket, own: &str) -> Survey {
+/// Returns the bucket as an installation sees it.
+pub(super) fn survey(bucket: &Bucket, own: &Installation) -> Survey {
     let members_of = |timeline: Timeline, _| {
         let url = if STAGING_IDS.contains(&timeline.cluster.0) { STAGING } else { PRODUCTION };
         Ok::<_, Infallible>(Installation::at([url]))
     };
-    let Ok(survey) = Survey::read(Catalog::read(bucket.all()), Installation::at([own]), members_of);
+    let Ok(survey) = Survey::read(Catalog::read(bucket.all()), own.clone(), members_of);
     survey
 }
 
@@ -52,12 +52,13 @@ struct Shared {
     bucket: Bucket,
     records: Vec<Recorded>,
     settings: Settings,
+    production: Installation,
 }
 
 impl Shared {
     /// Returns what a founder of production would do with a value, in a form that can be compared.
     fn outcome(&self, selection: &Selection) -> String {
-        let survey = survey(&self.bucket, PRODUCTION);
+        let survey = survey(&self.bucket, &self.production);
         let plan = survey.select(selection);
         let timeline = plan.as_ref().ok().map(|plan| plan.timeline);
         let successor = timeline.and_then(|it| survey.name_successor(it, ClusterId(0)));
@@ -67,7 +68,8 @@ impl Shared {
     /// Founds a cluster as `--restore-from` does, and runs it until it has a full backup. Returns
     /// false if the value is refused.
     fn found(&mut self, url: &str, selection: &Selection) -> bool {
-        let survey = survey(&self.bucket, url);
+        let own = if url == STAGING { &Installation::at([url]) } else { &self.production };
+        let survey = survey(&self.bucket, own);
         let is_unspent = survey.check_unspent(selection, &self.records).is_ok();
         let Some(plan) = survey.select(selection).ok().filter(|_| is_unspent) else { return false };
         let first_id = if url == STAGING { STAGING_IDS.start } else { STAGING_IDS.end };
@@ -92,7 +94,7 @@ impl Shared {
 
     /// Checks that a value which production has just restored is refused, with advice that works.
     fn check_advice(&self, selection: &Selection) -> Result<(), Failure> {
-        let survey = survey(&self.bucket, PRODUCTION);
+        let survey = survey(&self.bucket, &self.production);
         ran(Check::Installations);
         let Err(spent) = survey.check_unspent(selection, &self.records) else {
             return fail(Check::Installations, format!("{} is not spent", request(selection)));
@@ -108,6 +110,11 @@ impl Shared {
 }
 
 impl Backup {
+    /// Returns production's address in the full backups, and those in the peer markers.
+    pub(super) fn production(&self) -> Installation {
+        Installation::at(self.promises.voters.0.iter().map(String::as_str).chain([PRODUCTION]))
+    }
+
     pub(in crate::cluster) fn check_installations(&self, now_ms: u64) -> Result<(), Failure> {
         let mut rng = self.rng.clone();
         let mut bucket = Bucket::default();
@@ -127,7 +134,12 @@ impl Backup {
             |timeline| targets.map(|it| Selection { timeline, ..Selection::new(it, now_ms) });
         let values = [named(None), named(Some(point.timeline))].concat();
 
-        let mut shared = Shared { bucket, records: Vec::new(), settings: self.settings.clone() };
+        let mut shared = Shared {
+            bucket,
+            records: Vec::new(),
+            settings: self.settings.clone(),
+            production: self.production(),
+        };
         let before = Vec::from_iter(values.iter().map(|it| shared.outcome(it)));
         for _ in 0..3 {
             let rehearsed = values[rng.random_range(0..values.len())];

@@ -39,7 +39,7 @@ pub(in crate::cluster) struct Promises {
     /// The indexes that other clusters have uploaded.
     pub(super) rival_entries: BTreeSet<u64>,
     /// The addresses of the last leader's voters, and the timelines that existed when they changed.
-    voters: Installation,
+    pub(super) voters: Installation,
     regrouped: BTreeSet<Timeline>,
 }
 

@@ -20,7 +20,7 @@ use rand::{Rng, rngs::StdRng};
 
 use super::{
     Backup, EPOCH_MS, Event, Incident, World,
-    installations::{PRODUCTION, end_ms, survey},
+    installations::{end_ms, survey},
     member_of,
 };
 use crate::{
@@ -163,7 +163,7 @@ impl Backup {
     pub(in crate::cluster) fn check_successors(&self, own: Timeline) -> Result<(), Failure> {
         use Restore::{AfterStop, Drill, WhileRunning};
         let cluster = ClusterId(!CLUSTER.0);
-        let survey = survey(&self.bucket, PRODUCTION);
+        let survey = survey(&self.bucket, &self.production());
         let before = &survey.catalog;
         let marker = survey.name_successor(own, cluster).filter(|_| before.heads().contains(&own));
         // A deposed leader may have begun a later timeline.
