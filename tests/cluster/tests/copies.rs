@@ -100,7 +100,8 @@ fn a_single_member_serves_beside_its_growing_copy_and_reports_it() -> Result<()>
 }
 
 #[test]
-fn a_copy_waits_while_its_original_is_down_until_the_cluster_has_its_address() -> Result<()> {
+fn a_copy_waits_while_its_original_is_down_until_the_cluster_has_its_address_or_needs_it()
+-> Result<()> {
     Cluster::with(Options::under_test(3)?.steady().spare(1), async |cluster| {
         cluster.make_leader(0, READY_LIMIT).await?;
         let id = cluster.id_of(2).await?;
@@ -113,7 +114,14 @@ fn a_copy_waits_while_its_original_is_down_until_the_cluster_has_its_address() -
 
         let update = format!("member update {id:x} --peer-urls={}", cluster.member(3).peer_url());
         ctl(cluster, 0, &update, "updated").await?;
-        has(cluster, 3, "kept").await
+        has(cluster, 3, "kept").await?;
+
+        cluster.member(3).terminate().await?;
+        let data = cluster.member(3).data_dir();
+        put_back(cluster, 2, &data)?;
+        waits(&start(cluster, 2, 3)?, "this member is a copy or has moved").await?;
+        cluster.member(1).kill();
+        has(cluster, 2, "kept").await
     })
 }
 

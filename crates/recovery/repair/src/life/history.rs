@@ -80,9 +80,16 @@ async fn wait_while_duplicate(
     let advice = Advice::new(reason, Remedy::SeparateCopy(own.member));
     host.listen().await;
     begin_waiting(host).await;
+
+    // At the address of another member, the calls are meant for that one.
+    let is_misplaced = members.members().any(|it| Peer::from(it).is_at(advertised));
+    let mut is_copy = found.iter().chain(&others).any(|it| outdated::is_original(it, own));
     loop {
-        let is_called = !caller_urls(host, own.cluster).await.is_empty();
-        if outdated::is_released(own, is_called, &reports(host, &urls, Query::Plain).await) {
+        let others = reports(host, &urls, Query::Quorum).await;
+        is_copy |= others.iter().any(|it| outdated::is_original(it, own));
+        let is_called = !is_misplaced && !caller_urls(host, own.cluster).await.is_empty();
+        let is_needed = !is_copy && outdated::lacks_quorum(own.cluster, &others);
+        if is_needed || outdated::is_released(own, advertised, is_called, &others) {
             return Ok(());
         }
         pause(host, &advice).await?;

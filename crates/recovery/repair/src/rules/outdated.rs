@@ -109,7 +109,7 @@ pub(crate) fn is_fork(cluster: ClusterId, members: &Membership, other: &MemberRe
 }
 
 /// Returns whether `other` takes part in Raft under the IDs of `own`, which does not yet.
-fn is_original(other: &MemberReport, own: &MemberReport) -> bool {
+pub(crate) fn is_original(other: &MemberReport, own: &MemberReport) -> bool {
     runs(other, own.cluster) && other.member == own.member
 }
 
@@ -121,11 +121,24 @@ pub(crate) fn is_elsewhere(own: &MemberReport, urls: &[String], other: &MemberRe
     (objects || is_original(other, own)) && !is_on(Mutant::DuplicateStarts)
 }
 
+/// Returns whether members of a cluster have responded to a quorum query, and none has a quorum.
+pub(crate) fn lacks_quorum(cluster: ClusterId, others: &[MemberReport]) -> bool {
+    let running = || others.iter().filter(|it| runs(it, cluster));
+    running().next().is_some() && !running().any(MemberReport::has_quorum)
+}
+
 /// Returns whether such a member may start after all. Peers call only the address that they have
 /// for a member, and they reject one that was removed.
-pub(crate) fn is_released(own: &MemberReport, is_called: bool, others: &[MemberReport]) -> bool {
+pub(crate) fn is_released(
+    own: &MemberReport,
+    urls: &[String],
+    is_called: bool,
+    others: &[MemberReport],
+) -> bool {
     let is_removed = others.iter().any(|it| it.removed.contains(&own.member));
-    (is_called || is_removed) && !others.iter().any(|other| is_original(other, own))
+    let mut members = others.iter().filter(|it| runs(it, own.cluster)).flat_map(|it| &it.members);
+    let is_updated = members.any(|it| it.id == own.member && it.is_at(urls));
+    (is_called || is_updated || is_removed) && !others.iter().any(|other| is_original(other, own))
 }
 
 /// Returns whether a cluster of several voters has done without the recovery of the sole voter
