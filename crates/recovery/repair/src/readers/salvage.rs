@@ -37,8 +37,20 @@ pub enum Error {
 /// Reads every row, and plans how to drop or rebuild the corrupt ones. It changes nothing.
 pub fn survey(backend: &dyn Backend) -> Result<Salvage, Error> {
     let mut corrupt = BTreeSet::new();
+    let mut counts = BTreeMap::new();
     for bucket in Bucket::ALL {
-        corrupt.extend(scan(backend, bucket, &mut |_, _| {})?);
+        let mut intact = 0;
+        let found = scan(backend, bucket, &mut |_, _| intact += 1)?;
+        counts.insert(bucket, intact + found.len());
+        corrupt.extend(found);
+    }
+
+    // A key that corruption has raised hides the rows up to it, and may name an intact revision.
+    if counts[&Bucket::Key] != counts[&Bucket::Revision]
+        && let Some(row) =
+            corrupt.iter().find(|it| matches!(it.bucket, Bucket::Key | Bucket::Revision))
+    {
+        return Err(Error::Essential(row.clone()));
     }
 
     let mut salvage = Salvage::default();

@@ -103,6 +103,17 @@ fn any_one_or_two_corrupt_rows_cost_only_the_values_in_them() {
 }
 
 #[test]
+fn a_row_with_the_key_of_a_later_revision_is_not_dropped_in_its_place() {
+    for bucket in [Bucket::Key, Bucket::Revision] {
+        // This is what a scan sees if the key of the first row has become that of the second.
+        let (backend, keys) = written();
+        backend.commit(&[Op::Delete { bucket, key: keys[0].clone().into() }]).unwrap();
+        assert!(backend.corrupt_row(bucket, &keys[1]));
+        assert!(matches!(survey(&backend), Err(Error::Essential(_))), "{bucket:?}");
+    }
+}
+
+#[test]
 fn rows_that_the_cluster_depends_on_are_never_dropped() {
     for (bucket, key, is_essential) in [
         (Bucket::AuthUsers, "root", true),
