@@ -93,6 +93,7 @@ impl Evidence {
         let report = crate::history::check(&mut history, options);
         let checked_in = began.elapsed();
         ledger.excuse_many(Allowance::CompactedPrevKv, report.watch.compacted_prevs);
+        ledger.excuse_many(Allowance::CompactedWatcher, report.watch.compacted_watchers);
         if let (false, Some(directory)) = (report.is_ok(), directory) {
             keep(&history, &report, directory)?;
         }

@@ -8,7 +8,8 @@
 //! - **bookmarkable**: a progress notification at revision R follows all events up to R.
 //!
 //! An event has its previous key-value if the watcher asked for it, unless a compaction at or above
-//! the event's revision was requested before the event arrived.
+//! the event's revision was requested before the event arrived. Likewise, only a requested
+//! compaction excuses the cancellation of a watcher.
 
 use std::collections::BTreeMap;
 
@@ -30,6 +31,8 @@ pub struct Summary {
     pub beyond: usize,
     /// The number of events whose previous key-value a compaction has removed.
     pub compacted_prevs: usize,
+    /// The number of watchers that a compaction has canceled.
+    pub compacted_watchers: usize,
     pub violations: Violations,
 }
 
@@ -102,11 +105,13 @@ struct Stream<'a> {
 impl Stream<'_> {
     fn run(&mut self) {
         let record = self.record;
+        let mut start = record.start_revision;
         for message in &record.messages {
             match message.kind {
                 Kind::Created => {
                     if self.next == 0 {
                         self.next = message.revision + 1;
+                        start = self.next;
                     }
                 }
                 Kind::Events { more } => self.events(message, more),
@@ -114,12 +119,30 @@ impl Stream<'_> {
                     self.nothing_missing(message.revision + 1, "bookmarkable", message.at);
                     self.next = self.next.max(message.revision + 1);
                 }
-                Kind::Canceled { .. } => return,
+                Kind::Canceled { compacted } => return self.canceled(start, compacted, message.at),
             }
         }
         if record.complete_to > 0 && self.next > 0 {
             let at = record.messages.last().map_or(0, |message| message.at);
             self.nothing_missing(record.complete_to + 1, "reliable", at);
+        }
+    }
+
+    /// Checks that a compaction explains the cancellation of a watcher that began at `start`.
+    fn canceled(&mut self, start: i64, claimed: i64, at: u64) {
+        // Progress notifications do not count, because they do not advance a watcher in etcd.
+        let next = start.max(self.last_sent + 1);
+        // If a compaction overtakes a large revision, oxetcd names the revision after that one.
+        let needed = next.max(claimed - 1);
+
+        let explains = |it: &Compaction| it.invoked <= at && it.revision >= needed;
+        if claimed > 0 && self.compactions.iter().any(explains) {
+            self.summary.compacted_watchers += 1;
+        } else {
+            let message = format!(
+                "no compaction explains a cancellation at {next} with compact_revision {claimed}"
+            );
+            self.fail("resumable", at, message);
         }
     }
 

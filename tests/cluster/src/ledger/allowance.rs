@@ -33,6 +33,10 @@ allowances! {
     CompactedPrevKv, History:
         "An event may lack its `prev_kv` if the test had requested a compaction at or above its \
          revision before it arrived. A revision bump counts as a compaction.";
+    CompactedWatcher, History:
+        "A watcher may be canceled as compacted if the test had requested a compaction or a \
+         revision bump at or above its start, above its last event, and at most one revision \
+         below the `compact_revision` of the response.";
     LateLease, History:
         "After the clients have stopped, the last lease may outlive its TTL by a minute, because \
          each election restarts the TTL.";

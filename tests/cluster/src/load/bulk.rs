@@ -144,7 +144,6 @@ async fn read_and_delete(shared: &Shared, client: &mut Client) {
     let invoked = shared.clock.now();
     let (read, deleted, watched, ()) =
         tokio::join!(send(shared, slot, reader, read), delete, watch, release);
-    // A watcher that a compaction has canceled has no status.
     if let Ok(Err(error)) = watched
         && let Some(status) = error.downcast_ref()
     {
@@ -191,7 +190,7 @@ async fn response(mut connection: Connection, call: Call) -> Result<Response> {
     }
 }
 
-/// Records a watcher until it has received a deletion.
+/// Records a watcher until it has received a deletion or is canceled.
 async fn follow(
     shared: &Shared,
     connection: Connection,
@@ -207,13 +206,13 @@ async fn follow(
         ..Default::default()
     };
     let mut stream = dataset::watch(&connection, create, 1).await?;
-    loop {
-        let response = dataset::next_response(&mut stream).await?;
+    while let Some(response) = stream.message().await? {
         let message = convert::watch_message(shared.clock.now(), &response).map_err(status_of)?;
         let is_last = !response.fragment && message.events.iter().any(|it| it.event.deleted);
         record.messages.push(message);
-        if is_last {
-            return Ok(());
+        if is_last || response.canceled {
+            break;
         }
     }
+    Ok(())
 }

@@ -102,10 +102,21 @@ impl Model {
     }
 
     fn renumber_watch(&self, record: &mut watch::Record) {
-        record.start_revision = self.renumbered(record.start_revision - 1) + 1;
+        // A start inside a jump moves behind it, unless the jump's compaction has refused it.
+        let first = record.messages.iter().find(|it| it.kind != watch::Kind::Created);
+        let is_refused = first.is_some_and(|it| matches!(it.kind, watch::Kind::Canceled { .. }));
+        record.start_revision = if is_refused {
+            self.renumbered(record.start_revision)
+        } else {
+            self.renumbered(record.start_revision - 1) + 1
+        };
+
         record.complete_to = self.renumbered(record.complete_to);
         for message in &mut record.messages {
             message.revision = self.renumbered(message.revision);
+            if let watch::Kind::Canceled { compacted } = &mut message.kind {
+                *compacted = self.renumbered(*compacted);
+            }
             for watched in &mut message.events {
                 self.renumber(&mut watched.event.kv);
                 watched.prev.iter_mut().for_each(|kv| self.renumber(kv));
@@ -311,6 +322,20 @@ mod tests {
         assert_eq!(inherited(2, (4, 4)), 2);
         assert_eq!(inherited(4, (3, 3)), 3);
         assert_eq!(inherited(2, (3, 1000)), 3);
+    }
+
+    #[test]
+    fn a_jump_excuses_the_cancellation_of_only_the_watchers_that_start_before_its_end() {
+        for (start_revision, excused) in [(2, 1), (500, 1), (1001, 0)] {
+            let kind = watch::Kind::Canceled { compacted: 1000 };
+            let messages = vec![watch::Message { at: MS, revision: 0, kind, events: Vec::new() }];
+            let record = watch::Record { start_revision, messages, ..watch::Record::default() };
+            let mut history = History { watches: vec![record], ..History::default() };
+            restored().complete(&mut history);
+
+            let report = crate::history::check(&mut history, Options::default());
+            assert_eq!(report.watch.compacted_watchers, excused, "from {start_revision}");
+        }
     }
 
     #[test]

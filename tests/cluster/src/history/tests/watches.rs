@@ -143,6 +143,22 @@ fn only_an_earlier_compaction_of_its_revision_excuses_an_event_without_prev_kv()
 }
 
 #[test]
+fn only_an_earlier_compaction_of_what_a_watcher_needs_excuses_its_cancellation() {
+    let violations = |compacted: i64, ms: u64, revision: i64| {
+        let canceled = message(9, 0, Kind::Canceled { compacted }, &[]);
+        let messages = vec![sent(2, &events()[..1]), canceled];
+        let record = Record { start_revision: 2, messages, ..everything() };
+        judge_compacted(record, vec![Compaction { invoked: ms * MS, revision }]).count
+    };
+    assert_eq!(violations(4, 8, 4), 0);
+    assert_eq!(violations(4, 8, 3), 0);
+    assert_eq!(violations(4, 10, 4), 1, "it was requested later");
+    assert_eq!(violations(5, 8, 3), 1, "the response claims a higher revision");
+    assert_eq!(violations(2, 8, 2), 1, "the watcher has passed it");
+    assert_eq!(violations(0, 8, 4), 1, "the response claims no compaction");
+}
+
+#[test]
 fn watchers_that_receive_different_events_fail() {
     let mut builder = after_first_put();
     builder = builder.watched(3, &[Event::put(kv("a", "1", 2, 2, 1))]);
