@@ -305,7 +305,8 @@ impl Load {
             let invoked = clock.now();
             let response = call(&connection, &read, false).await;
             if let Err(status) = &response {
-                self.shared.failed(slot, Needs::Revision, invoked, status);
+                let elapsed = Duration::from_nanos(clock.now() - invoked);
+                self.shared.failed(slot, needs(&read, elapsed), invoked, status);
             }
             let response = response.with_context(|| format!("read everything at {slot}"))?;
             let client = self.shared.next_client.fetch_add(1, Ordering::Relaxed) as u32;
@@ -410,7 +411,8 @@ impl Shared {
     ) {
         let returned = self.clock.now();
         if let Err(status) = &result {
-            self.failed(slot, needs(&request), invoked, status);
+            let elapsed = Duration::from_nanos(returned - invoked);
+            self.failed(slot, needs(&request, elapsed), invoked, status);
         }
 
         let outcome = match result {

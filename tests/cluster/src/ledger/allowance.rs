@@ -84,7 +84,10 @@ allowances! {
     LearnerRefusal, Requests:
         "A learner may refuse a request as unsupported.";
     MissingRevision, Requests:
-        "A range or a compaction may find that its revision is compacted or in the future.";
+        "A request that names a revision may find that it is compacted or in the future.";
+    CompactedList, Requests:
+        "A list that names no revision may fail as compacted if it has taken a second or more, or \
+         reads the megabytes of the bulk client.";
     MissingLease, Requests:
         "A request that names a lease may find that it is gone. The lease checker decides whether \
          it has ended early.";

@@ -80,7 +80,10 @@ const PROMOTION_NOT_FORWARDED: &str = "the leader did not complete the promotion
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Needs {
     Nothing,
+    /// The revision that the request names.
     Revision,
+    /// The revision at which a slow list began, until it has been read.
+    Retention,
     Lease,
     Membership,
 }
@@ -178,6 +181,7 @@ fn refusal(needs: Needs, message: &str) -> Option<Allowance> {
         Needs::Revision if is_any(&[Error::Compacted, Error::FutureRev]) => {
             Some(Allowance::MissingRevision)
         }
+        Needs::Retention if is_any(&[Error::Compacted]) => Some(Allowance::CompactedList),
         Needs::Lease if is_any(&[Error::LeaseNotFound]) => Some(Allowance::MissingLease),
         Needs::Membership
             if is_any(CHANGE_REFUSALS) || message.contains(PROMOTION_NOT_FORWARDED) =>
@@ -216,6 +220,8 @@ mod tests {
         assert!(!passes(0, Needs::Nothing, later, Error::NoSpace));
         assert!(!passes(0, Needs::Nothing, during, Error::Corrupt));
         assert!(passes(0, Needs::Revision, later, Error::Compacted));
+        assert!(passes(0, Needs::Retention, later, Error::Compacted));
+        assert!(!passes(0, Needs::Retention, later, Error::FutureRev));
         assert!(!passes(0, Needs::Lease, later, Error::Compacted));
     }
 }

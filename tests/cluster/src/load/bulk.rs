@@ -25,7 +25,7 @@ use crate::{
     throttle::{Pace, Throttle},
 };
 
-const START: &str = "bulk/";
+pub(super) const START: &str = "bulk/";
 const END: &str = "bulk0";
 const KEYS: usize = 400;
 const KEYS_PER_TXN: usize = 20;
@@ -147,7 +147,7 @@ async fn read_and_delete(shared: &Shared, client: &mut Client) {
     if let Ok(Err(error)) = watched
         && let Some(status) = error.downcast_ref()
     {
-        shared.failed(slot, Needs::Revision, invoked, status);
+        shared.failed(slot, Needs::Nothing, invoked, status);
     }
 
     join(&mut client.history, read);

@@ -7,14 +7,17 @@ use std::{
 
 use tonic::Status;
 
-use super::{Load, Shared};
+use super::{Load, Shared, bulk};
 use crate::{
-    history::operations::{Request, Step},
+    history::operations::{Consistency, Request, Step},
     ledger::{
         Allowance, Claim, Ledger,
         errors::{Failed, Needs},
     },
 };
+
+/// A list that takes this long is slow. Those of the bulk client always are.
+const SLOW_LIST: Duration = Duration::from_secs(1);
 
 impl Load {
     /// Enters the requests of a load that has stopped into the ledger of its cluster.
@@ -43,9 +46,15 @@ impl Shared {
     }
 }
 
-pub(super) fn needs(request: &Request) -> Needs {
+/// Returns what a request that has failed after `elapsed` may have lacked.
+pub(super) fn needs(request: &Request, elapsed: Duration) -> Needs {
+    let names_revision = matches!(request.consistency, Consistency::At(_));
     let of_step = |step: &Step| match step {
-        Step::Range { .. } => Some(Needs::Revision),
+        Step::Range { .. } if names_revision => Some(Needs::Revision),
+        Step::Range { key, end } => {
+            let is_slow = elapsed >= SLOW_LIST || key.starts_with(bulk::START.as_bytes());
+            (is_slow && !end.is_empty()).then_some(Needs::Retention)
+        }
         Step::Put { lease, .. } => (*lease != 0).then_some(Needs::Lease),
         Step::Delete { .. } => None,
     };
