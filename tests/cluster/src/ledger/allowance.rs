@@ -115,11 +115,12 @@ allowances! {
     TwinFinding, Doctor:
         "The final verdict may have `twin-cluster` if two members were recovered at once.";
     ForkFinding, Doctor:
-        "The final verdict may have `backup-conflict` from a follower if the test has forked the \
-         backup.";
+        "The final verdict may have `backup-conflict` if the test has forked the backup. The \
+         leader's status must then become healthy, so only a follower may keep the conflict.";
     TimelineConflict, BackupStatus:
         "The status may report a conflict if the test has forked the backup. The test then \
-         accepts the timeline.";
+         accepts the timeline. Another conflict needs another fork, a restore, or a cluster in \
+         which etcd can lead.";
     AmbiguousRestore, BackupStatus:
         "A restore may ask once for `--timeline`: after an empty start or a change of the peer \
          URLs, and for an earlier state also if the test has forked the backup.";

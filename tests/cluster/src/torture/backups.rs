@@ -12,6 +12,7 @@ use super::{
     coverage::{self, Point, Target},
     model::Observed,
     run::{PATIENCE, PAUSE, Run},
+    schedule::Origin,
 };
 use crate::{
     binary::Kind,
@@ -93,18 +94,23 @@ impl Run<'_> {
         let ours = self.members_of(Kind::Oxetcd);
         let deadline = Instant::now() + PATIENCE;
         let mut status = Value::Null;
+        let mut has_accepted = false;
         while Instant::now() < deadline {
             match self.cluster.leader().await {
                 Some(leader) if ours.contains(&leader) => {
                     let point;
                     (status, point) = self.status(leader).await?;
                     if let Some(point) = point.filter(|point| target.is_reached_by(point)) {
+                        if has_accepted {
+                            self.note_resolved_fork();
+                        }
                         return Ok(point);
                     }
                     if self.may_conflict && status["problems"] == "conflict" {
                         let flags = self.cluster.client_flags(&[leader]);
                         self.tool("etcdctl backup now --accept-timeline", &flags).await?;
                         self.excuse(Allowance::TimelineConflict);
+                        has_accepted = true;
                     }
                 }
                 // Nothing is uploaded while etcd leads. A failed transfer is repeated.
@@ -114,6 +120,18 @@ impl Run<'_> {
             tokio::time::sleep(PAUSE).await;
         }
         Err(anyhow!("the backup does not become healthy: {status}"))
+    }
+
+    /// Stops excusing conflicts, unless etcd can still lead and so fork the backup again.
+    fn note_resolved_fork(&mut self) {
+        self.has_resolved_fork = true;
+        self.may_conflict =
+            self.scenario.config.origin == Origin::Mixed || !self.members_of(Kind::Etcd).is_empty();
+    }
+
+    /// Returns whether the test has ever forked the backup at the current URL.
+    pub(super) fn has_forked(&self) -> bool {
+        self.may_conflict || self.has_resolved_fork
     }
 
     /// Restores the revision and the time of a write between two healthy statuses, and tries again
@@ -228,7 +246,7 @@ impl Run<'_> {
     /// Returns whether a refusal asks for a timeline, and the test has given it a reason to.
     fn may_be_ambiguous(&self, target: Target, has_rival: bool, refusal: &str) -> bool {
         let has_moved = self.may_have_moved() && refusal.contains("with other peer URLs");
-        let has_fork = self.may_conflict && target != Target::Latest;
+        let has_fork = self.has_forked() && target != Target::Latest;
         refusal.contains("it is ambiguous") && (has_rival || has_moved || has_fork)
     }
 
@@ -310,9 +328,10 @@ impl Run<'_> {
             self.bucket = self.scenario.bucket(self.plan.epoch);
             self.scenario.configure(self.cluster, &self.bucket);
             self.may_conflict = false;
+            self.has_resolved_fork = false;
         } else {
-            // The timeline of the empty cluster is still there.
-            self.may_conflict |= starts_empty;
+            // The timeline of the empty cluster, or of an earlier fork, is still there.
+            self.may_conflict |= starts_empty || self.has_resolved_fork;
             // The restored state may be from before the cluster moved to its peer URLs.
             self.may_conflict |= self.may_have_moved()
                 && restored.output.transcript.contains("does not continue the backup");

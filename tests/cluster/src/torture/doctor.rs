@@ -46,6 +46,10 @@ impl Run<'_> {
             let excuses: Option<Vec<_>> =
                 complaints.iter().map(|it| self.allowance_for(it)).collect();
             if let Some(excuses) = excuses {
+                if complaints.iter().any(|code| code == "backup-conflict") {
+                    // Only followers may keep reporting the conflict.
+                    self.await_backup().await?;
+                }
                 excuses.into_iter().for_each(|allowance| self.excuse(allowance));
                 return Ok(());
             }
@@ -63,7 +67,7 @@ impl Run<'_> {
         match code {
             "disk-slow" | "disk-low" | "clocks-differ" => Some(Allowance::BusyMachineFinding),
             "twin-cluster" if has_twin => Some(Allowance::TwinFinding),
-            "backup-conflict" if self.may_conflict => Some(Allowance::ForkFinding),
+            "backup-conflict" if self.has_forked() => Some(Allowance::ForkFinding),
             _ => None,
         }
     }

@@ -57,7 +57,10 @@ pub(super) struct Run<'a> {
     pub(super) bucket: String,
     /// Whether the test has forked the backup at this URL: by a gap while etcd may have led, by a
     /// recovery that drops writes or forms two clusters, or by a restore beside another cluster.
+    /// It is cleared once the fork is resolved.
     pub(super) may_conflict: bool,
+    /// Whether the test has accepted a timeline at this URL. The other timeline remains there.
+    pub(super) has_resolved_fork: bool,
     /// Whether etcd must be able to start on the data directory of every member.
     pub(super) is_reversible: bool,
 }
@@ -85,6 +88,7 @@ impl<'a> Run<'a> {
             points: Vec::new(),
             bucket: scenario.bucket(0),
             may_conflict: scenario.config.origin == Origin::Mixed,
+            has_resolved_fork: false,
             is_reversible: matches!(scenario.config.origin, Origin::Etcd | Origin::Reversible),
         };
         run.nemesis.spares_etcd = true;
