@@ -59,6 +59,11 @@ allowances! {
          the WAL.";
     CorruptOldSegment: Rollback =
         "A member with a flipped bit in its WAL may report that etcd cannot read the WAL.";
+    CorruptWalStructure: Structures =
+        "A WAL with a flipped bit may fail its own structural check.";
+    CorruptBackendUnchecked: Structures =
+        "A backend with a flipped bit is not checked, nor are the window and the key space, which \
+         read it.";
     NoSpaceForRollback: Rollback =
         "A member may give up etcd's database in a second in which the simulator reports its disk \
          as full.";
@@ -112,8 +117,32 @@ allowances! {
     LeftoverStopped: Recovery =
         "The operator stops a recovered member that has no quorum 12 s after the faults, while a \
          cluster that it should replace has one.";
+    LeftoverWaits: Recovery =
+        "A survivor may wait beside a cluster of several voters that is its later twin, or that \
+         has removed it.";
+    WitnessStopped: Recovery =
+        "The operator stops a member that has no quorum 12 s after the faults, if a survivor \
+         waits for it with the cause of `LeftoverWaits`.";
+    FencedByLeftover: Recovery =
+        "A host may stay fenced by a cluster that no longer runs, if the orders put that cluster \
+         before the remaining one.";
+    NewerWrites: Recovery =
+        "A fenced host may refuse to rejoin if it has a write that the remaining cluster's log \
+         lacks.";
+    UncomparableEntries: Recovery =
+        "A fenced host may refuse to rejoin if its snapshot covers an entry that the remaining \
+         cluster's log lacks.";
+    MissedFirstStart: Recovery =
+        "A fenced host may refuse to rejoin if it lacks the entry in which the survivor first \
+         published its client URLs, as a cluster that was founded again would.";
+    RemovedHost: Recovery =
+        "A host may be turned away if the remaining cluster's log has its removal.";
     LearnerBlocksRejoining: Recovery =
-        "Former members may wait for a learner whose host is gone or has refused to rejoin.";
+        "Former members may wait for a learner whose host is gone, or has an allowance to stay \
+         away.";
+    FormerLearnerWaits: Recovery =
+        "The leader may tell a host to wait that not all hosts knew as a voter, because voters \
+         rejoin first.";
     UnseenCluster: OneCluster =
         "A cluster may serve beside an older one whose data was on no listed or calling member at \
          its founding, until they have been rivals within reach for 3 s.";
@@ -161,13 +190,19 @@ allowances! {
         "A WAL may lack an entry that is only compared, if another cluster has uploaded that \
          index or the backup continues after it.";
     CorruptWalUnread: WalRetained =
-        "A read for the backup may fail at a member whose disk was corrupted.";
+        "A read for the backup may fail at a member with a flipped bit in its WAL.";
     VanishedTimeline: BackupLiveness =
         "The report of a vanished backup may remain if the key marker of an own timeline was \
          lost, because only an operator clears it.";
     UnprovableTimeline: BackupLiveness =
-        "A conflict with an own timeline may remain if the leader's WAL lacks its last entry, or \
-         if the voters changed and it has none of their addresses.";
+        "A conflict with an own timeline may remain if the leader's WAL no longer has its last \
+         entry.";
+    TimelineWithoutSegments: BackupLiveness =
+        "A conflict with an own timeline may remain if the bucket has no segment of it to \
+         compare.";
+    RegroupedTimeline: BackupLiveness =
+        "A conflict with an own timeline may remain if the voters changed and it has none of \
+         their addresses.";
     BeforeFirstFullBackup: Restore =
         "A target may be refused as too early if it precedes every full backup.";
     ExpiredGap: Restore =

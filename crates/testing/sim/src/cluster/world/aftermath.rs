@@ -11,9 +11,9 @@
 //!   minority of a possible leftover is within reach.
 //! - A host discards its data only if the cluster that it joins has all of its acknowledged writes.
 //! - A recovered cluster has no voter that has never had its data.
-//! - After the faults, one cluster remains, and every host is its member, has refused to rejoin, or
-//!   was stopped, as a waiting member advised or as a leftover without a quorum.
+//! - After the faults, one cluster remains, and every host is its member or has an allowance.
 
+mod absences;
 mod checks;
 mod site;
 
@@ -88,6 +88,16 @@ struct Aftermath {
     counts: Vec<&'static str>,
 }
 
+/// Returns what identifies an entry in [`Aftermath::logs`]. Empty entries differ by their terms.
+fn payload(entry: &Entry) -> Bytes {
+    if entry.data.is_empty() { marker(entry.term) } else { entry.data.clone() }
+}
+
+/// Returns a payload that is no request.
+fn marker(number: u64) -> Bytes {
+    format!("\0{number}").into()
+}
+
 impl World {
     /// Runs the aftermath on copies of the members' disks, without affecting the main run.
     pub(super) fn run_aftermath(
@@ -106,10 +116,13 @@ impl World {
                 && knows_all(one)
                 && current.iter().any(|peer| Some(peer) == one.own())
         });
+        let rosters: Vec<Vec<Peer>> = left.iter().map(|(one, _)| one.members.clone()).collect();
         let hosts = left.into_iter().map(|(report, disk)| {
             let identity = self.slots[&report.member.0].identity.clone();
             let name = format!("m{}", report.member);
             let peer = Peer { name, ..report.own().expect("it is a member").clone() };
+            let votes = |known: &Peer| known.id == peer.id && !known.is_learner;
+            let was_voter = rosters.iter().all(|roster| roster.iter().any(votes));
             let volume = Volume {
                 cluster: report.cluster.0,
                 member: report.member.0,
@@ -119,7 +132,8 @@ impl World {
                 ..Volume::default()
             };
             let server = Server { volume: Some(volume), ..Server::default() };
-            let mut host = Host { peer, identity, server, side: 0, down_until: 0, starts: 0 };
+            let mut host =
+                Host { peer, was_voter, identity, server, side: 0, down_until: 0, starts: 0 };
             if rng.random_bool(0.5) {
                 host.down_until = rng.random_range(20..FAULTY_ROUNDS);
                 if rng.random_bool(0.3) {
@@ -129,8 +143,7 @@ impl World {
             host
         });
         let hosts = hosts.collect();
-        let committed: Vec<Bytes> =
-            self.history.entries().map(|entry| entry.data.clone()).collect();
+        let committed: Vec<Bytes> = self.history.entries().map(payload).collect();
         let mut aftermath = Aftermath {
             failure_chance: if rng.random() { 0.02 } else { 0.0 },
             has_certificates: rng.random(),
@@ -179,11 +192,11 @@ impl Aftermath {
             }
             self.check_contacts()?;
             self.check_voters()?;
-            if round >= FAULTY_ROUNDS && self.unsettled().is_none() {
+            if round >= FAULTY_ROUNDS && self.settle().is_ok() {
                 return Ok(());
             }
         }
-        self.unsettled().map_or(Ok(()), |what| fail(Check::Recovery, what))
+        self.settle().or_else(|what| fail(Check::Recovery, what))
     }
 
     fn inject_faults(&mut self) -> Result<(), Failure> {
@@ -244,12 +257,15 @@ impl Aftermath {
             };
             let is_named = |at: &usize| self.report(*at).own().is_some_and(|it| it.label() == name);
             let mut running = (0..self.hosts.len()).filter(|at| self.server(*at).live().is_some());
-            if let Some(at) = running.find(is_named).filter(|at| !self.has_quorum(*at)) {
+            if let Some(at) = running.find(is_named)
+                && self.is_witness(at, waiting)
+                && !self.has_quorum(at)
+            {
                 self.hosts[at].server.stop(None);
                 self.hosts[at].down_until = u64::MAX;
                 // A survivor that has seen that cluster serve waits until it is restarted.
                 self.hosts[waiting].server.stop(None);
-                self.counts.push("members without a quorum are stopped for a survivor");
+                tally::excuse(Allowance::WitnessStopped);
             }
         }
     }
@@ -311,9 +327,9 @@ impl Aftermath {
         tally::ran(Check::LogsMatch);
         let log = self.logs.entry(cluster).or_default();
         match log.get(entry.index as usize - 1) {
-            Some(known) if *known == entry.data => {}
+            Some(known) if *known == payload(&entry) => {}
             None if log.len() as u64 + 1 == entry.index => {
-                log.push(entry.data.clone());
+                log.push(payload(&entry));
                 self.acknowledged.insert(entry.data);
                 self.last_commit.insert(cluster, self.round);
             }

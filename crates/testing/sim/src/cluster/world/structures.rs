@@ -6,8 +6,9 @@
 use backend::Backend;
 use invariant::Checked;
 
-use super::World;
+use super::{World, damage::Damage};
 use crate::{
+    allowance::Allowance,
     cluster::member::Live,
     tally,
     verdict::{Check, Failure},
@@ -47,12 +48,7 @@ impl World {
         let Some(live) = &slot.live else { return Ok(()) };
 
         tally::ran(Check::Structures);
-        let mut checked = check_memory(live);
-        // The invariants of the files assume that the simulator has flipped no bit in them.
-        if !slot.is_corrupt {
-            checked = checked.and_then(|()| check_disk(live));
-        }
-
+        let checked = check_memory(live).and_then(|()| check_disk(live, slot.damage));
         checked.map_err(|violation| {
             let place = format!("member {member} at {} us", self.now_us);
             Failure::new(Check::Structures, violation).at(place)
@@ -66,9 +62,18 @@ fn check_memory(live: &Live) -> Checked {
     env.shared.lessor.lock().check_invariants(&env.shared.store.attachments())
 }
 
-fn check_disk(live: &Live) -> Checked {
+fn check_disk(live: &Live, damage: Option<Damage>) -> Checked {
+    match live.workers.wal.wal().check_invariants() {
+        Err(_) if damage == Some(Damage::Wal) => tally::excuse(Allowance::CorruptWalStructure),
+        checked => checked?,
+    }
+    // Reading a corrupt row would tell the member about it, and so change the run.
+    if damage == Some(Damage::Backend) {
+        tally::excuse(Allowance::CorruptBackendUnchecked);
+        return Ok(());
+    }
+
     let env = &live.workers.env;
-    live.workers.wal.wal().check_invariants()?;
     env.backend.check_invariants()?;
     env.window.check_invariants(&*env.backend)?;
     env.shared.store.check_invariants(&env.window)

@@ -26,30 +26,44 @@ pub(super) struct Contact {
 }
 
 impl Aftermath {
-    /// Returns the orders that have led to a host's cluster, the latest first.
-    fn lineage(&self, at: usize) -> impl Iterator<Item = &Order> {
-        let latest = self.orders.get(&self.server(at).ids().0);
+    /// Returns the orders that have led to a cluster, the latest first.
+    pub(super) fn lineage(&self, cluster: u64) -> impl Iterator<Item = &Order> {
+        let latest = self.orders.get(&cluster);
         let all = std::iter::successors(latest, |order| self.orders.get(&order.cluster.0));
         // A recovery that wrongly keeps its cluster's ID would make this endless.
         all.take(self.orders.len())
     }
 
-    /// Returns whether two hosts stem from different recoveries of one cluster, of which that of
-    /// `at` was ordered first.
-    fn is_earlier_twin(&self, at: usize, other: usize) -> bool {
+    /// Returns whether two clusters stem from different recoveries of one cluster, of which that of
+    /// `one` was ordered first.
+    fn is_earlier_twin(&self, one: u64, other: u64) -> bool {
         let rank = |order: &Order| (order.decided_ms, order.new_cluster);
-        self.lineage(at).any(|ours| {
+        self.lineage(one).any(|ours| {
             self.lineage(other).any(|it| it.cluster == ours.cluster && rank(ours) < rank(it))
         })
+    }
+
+    /// Returns whether the cluster `one` stops `other` if it has a quorum.
+    pub(super) fn prevails(&self, one: u64, other: u64) -> bool {
+        self.lineage(one).any(|order| order.cluster.0 == other) || self.is_earlier_twin(one, other)
     }
 
     /// Returns whether a host runs without a quorum, in a recovered cluster that would otherwise
     /// stop the cluster of `other`.
     pub(super) fn is_idle_leftover(&self, at: usize, other: usize) -> bool {
-        let replaces = self.lineage(at).any(|order| order.cluster.0 == self.server(other).ids().0);
         self.server(at).live().is_some()
-            && (replaces || self.is_earlier_twin(at, other))
+            && self.prevails(self.server(at).ids().0, self.server(other).ids().0)
             && !self.has_quorum(at)
+    }
+
+    /// Returns whether a host runs a cluster of several voters that has done without the recovery
+    /// of `survivor`: it is a later twin, or has removed the member that was recovered.
+    pub(super) fn is_witness(&self, at: usize, survivor: usize) -> bool {
+        let [cluster, recovered] = [at, survivor].map(|it| self.server(it).ids().0);
+        let is_dropped =
+            |it: &Order| it.cluster.0 == cluster && self.has_removal(cluster, it.survivor.id.0);
+        self.server(at).voters().len() > 1
+            && (self.is_earlier_twin(recovered, cluster) || self.lineage(recovered).any(is_dropped))
     }
 
     pub(super) fn check_contacts(&mut self) -> Result<(), Failure> {
@@ -65,7 +79,7 @@ impl Aftermath {
         let (Some(a), Some(b), true) = (a, b, a != b && self.reaches(one, other)) else {
             return Ok(());
         };
-        let are_twins = self.is_earlier_twin(one, other) || self.is_earlier_twin(other, one);
+        let are_twins = self.is_earlier_twin(a, b) || self.is_earlier_twin(b, a);
         if known.is_none() && are_twins {
             self.counts.push("twins meet");
         }
@@ -107,11 +121,11 @@ impl Aftermath {
         Ok(())
     }
 
-    /// Returns the reason why the hosts have not settled yet, if there is one.
-    pub(super) fn unsettled(&self) -> Option<String> {
+    /// Counts the allowances with which the hosts have settled, or returns why they have not.
+    pub(super) fn settle(&self) -> Result<(), String> {
         let hosts = || self.hosts.iter().filter(|host| host.down_until != u64::MAX);
         if hosts().any(|host| host.down_until > self.round || host.is_busy()) {
-            return Some("a host is still starting or recovering".to_owned());
+            return Err("a host is still starting or recovering".to_owned());
         }
 
         let running: BTreeSet<u64> = hosts()
@@ -119,28 +133,19 @@ impl Aftermath {
             .map(|host| host.server.ids().0)
             .collect();
         let cluster = match running.into_iter().collect::<Vec<_>>()[..] {
-            [] | [_] if self.logs.len() == 1 => return None,
+            [] | [_] if self.logs.len() == 1 => return Ok(()),
             [cluster] if cluster != CLUSTER.0 || hosts().any(Host::is_outdated) => cluster,
             ref running => {
-                return Some(format!("these clusters run after a recovery: {running:x?}"));
+                return Err(format!("these clusters run after a recovery: {running:x?}"));
             }
         };
         if self.last_commit.get(&cluster).is_none_or(|at| *at < FAULTY_ROUNDS) {
-            return Some(format!("cluster {cluster:x} accepts no writes"));
+            return Err(format!("cluster {cluster:x} accepts no writes"));
         }
 
-        let leader = hosts().find(|host| host.server.live().is_some_and(|live| live.leads()));
-        let Some(leader) = leader.map(|host| host.server.report()) else {
-            return Some("there is no leader".to_owned());
-        };
-        let refuses =
-            |urls: &[String]| hosts().all(|host| host.peer.urls != urls || host.refuses());
-        let mut awaited = leader.expected.iter().filter(|peer| !peer.is_learner);
-        let waiting = awaited.find(|peer| !refuses(&peer.urls))?;
-        if leader.members.iter().any(|peer| peer.is_learner && refuses(&peer.urls)) {
-            tally::excuse(Allowance::LearnerBlocksRejoining);
-            return None;
-        }
-        Some(format!("{} has not rejoined {leader:?}", waiting.label()))
+        let leader = self.hosts.iter().position(|host| host.server.leads());
+        let allowances = self.explain_absences(leader.ok_or("there is no leader")?)?;
+        allowances.into_iter().for_each(tally::excuse);
+        Ok(())
     }
 }

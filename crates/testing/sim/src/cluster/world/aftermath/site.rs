@@ -20,7 +20,7 @@ use prost::Message;
 use raft_node::Input;
 use rand::Rng;
 
-use super::{Aftermath, FAULTY_ROUNDS, ROUND_MS};
+use super::{Aftermath, FAULTY_ROUNDS, ROUND_MS, marker, payload};
 use crate::{
     cluster::{
         CLUSTER,
@@ -42,6 +42,8 @@ const RESTART_ROUNDS: u64 = 10;
 /// A machine with one peer address.
 pub(super) struct Host {
     pub(super) peer: Peer,
+    /// Whether all hosts knew it as a voter when the quorum was lost.
+    pub(super) was_voter: bool,
     pub(super) identity: Identity,
     pub(super) server: Server,
     /// Hosts reach each other if they are on the same side.
@@ -54,11 +56,6 @@ pub(super) struct Host {
 impl Host {
     pub(super) fn is_outdated(&self) -> bool {
         self.server.waits_for_witness()
-    }
-
-    /// Returns whether it tells the operator how to continue, instead of rejoining by itself.
-    pub(super) fn refuses(&self) -> bool {
-        self.is_outdated() || self.server.refusal.iter().any(|it| it.remedy != Remedy::None)
     }
 
     /// Returns whether it has data that nothing keeps it from serving, and is not running Raft.
@@ -79,13 +76,13 @@ impl Aftermath {
     }
 
     /// Returns the payloads of all entries that a stopped host's state and Raft log contain.
-    fn held(&self, at: usize) -> Result<Vec<Bytes>, Failure> {
+    pub(super) fn held(&self, at: usize) -> Result<Vec<Bytes>, Failure> {
         let Some(Volume { cluster, disk: Some(disk), .. }) = &self.hosts[at].server.volume else {
             return Ok(Vec::new());
         };
         let log = Log::read(&disk.fs, &wal_dir()).map_err(failed)?;
         let before = self.logs[cluster].iter().take(log.first.0 as usize).cloned();
-        Ok(before.chain(entries_of(&log)?.into_iter().map(|entry| entry.data)).collect())
+        Ok(before.chain(entries_of(&log)?.iter().map(payload)).collect())
     }
 
     fn check_rejoin(&self, at: usize, cluster: u64) -> Result<(), Failure> {
@@ -107,7 +104,7 @@ impl Aftermath {
 
     fn note_recovery(&mut self, at: usize, order: &Order) -> Result<(), Failure> {
         let mut kept = self.held(at)?;
-        kept.push(Bytes::new());
+        kept.push(marker(order.new_cluster.0));
         self.logs.insert(order.new_cluster.0, kept);
         self.orders.insert(order.new_cluster.0, order.clone());
         self.had_data.insert((order.new_cluster.0, order.new_member.0));
@@ -198,15 +195,7 @@ impl Site for Aftermath {
                 return fail(Check::Recovery, format!("an old member waits for {name}"));
             }
             Change::Waits(Remedy::JudgeWitness(_)) => self.count("leftovers of a recovery wait"),
-            Change::Exits(refusal) => {
-                let is_new = self.server(at).refusal.is_none();
-                if is_new
-                    && refusal.is_some_and(|it| matches!(it.remedy, Remedy::ChooseWrites { .. }))
-                {
-                    self.counts.push("fenced members keep their newer data");
-                }
-                self.hosts[at].starts = self.round + RESTART_ROUNDS;
-            }
+            Change::Exits(_) => self.hosts[at].starts = self.round + RESTART_ROUNDS,
             _ => {}
         }
         Ok(())

@@ -146,10 +146,8 @@ impl World {
             tips.retain(|tip| {
                 Some(*tip) != status.timeline && catalog.lineage(*tip).contains(head)
             });
-            if !tips.iter().any(|tip| self.is_unprovable(backup, catalog, *tip, status)) {
-                return None;
-            }
-            allowances.push(Allowance::UnprovableTimeline);
+            let explain = |tip| self.explain_conflict(backup, catalog, tip, status);
+            allowances.push(tips.into_iter().find_map(explain)?);
         }
 
         let conflict = (!others.is_empty()).then_some(Aspect::Conflict);
@@ -158,21 +156,27 @@ impl World {
         aspects.into_iter().eq(conflict.into_iter().chain(limit)).then_some(allowances)
     }
 
-    /// Whether the leader cannot tell an own timeline from that of a twin or a clone.
-    fn is_unprovable(
+    /// Returns why the leader cannot tell an own timeline from that of a twin or a clone.
+    fn explain_conflict(
         &self,
         backup: &Backup,
         catalog: &Catalog,
         timeline: Timeline,
         status: &Status,
-    ) -> bool {
+    ) -> Option<Allowance> {
         let Promises { voters, regrouped, .. } = &backup.promises;
         let is_apart = voters.has_marked(timeline, catalog) == Some(false)
             || status.timeline.is_some_and(|own| catalog.found_elsewhere(own).contains(&timeline));
-        let leader = self.leader().and_then(|id| self.live(id));
-        let end = catalog.timelines[&timeline].ends().pop();
-        let read = leader.zip(end).map(|(live, end)| live.read_committed((end.last, end.last), 1));
-        is_apart && regrouped.contains(&timeline) || !matches!(read, Some(Ok(Followed::Entries(_))))
+        if is_apart && regrouped.contains(&timeline) {
+            return Some(Allowance::RegroupedTimeline);
+        }
+
+        let Some(last) = catalog.timelines[&timeline].segments.keys().map(|it| it.last).max()
+        else {
+            return Some(Allowance::TimelineWithoutSegments);
+        };
+        let read = self.live(self.leader()?)?.read_committed((last, last), 1);
+        matches!(read, Ok(Followed::Gone)).then_some(Allowance::UnprovableTimeline)
     }
 
     /// Runs until the leader reports exactly the problems that remain without faults.

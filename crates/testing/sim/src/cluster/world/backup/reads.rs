@@ -15,7 +15,7 @@ use wal::{Followed, Follower};
 use super::{Backup, Live, World, wal_dir};
 use crate::{
     allowance::Allowance,
-    cluster::bucket::entries_of,
+    cluster::{bucket::entries_of, world::damage::Damage},
     tally::{excuse, ran},
     verdict::{Check, Failure, fail},
 };
@@ -104,7 +104,7 @@ impl World {
                         && backup.has_damage(from, RaftIndex(u64::MAX))
                 {
                     Allowance::EntryOfLostSegment
-                } else if slot.is_corrupt {
+                } else if slot.damage == Some(Damage::Wal) {
                     Allowance::CorruptWalUnread
                 } else {
                     let what = format!("the log of member {member} let go of entry {from}");
@@ -112,7 +112,7 @@ impl World {
                 });
                 Ok(Response::Gone)
             }
-            Err(error) if slot.is_corrupt => {
+            Err(error) if slot.damage == Some(Damage::Wal) => {
                 excuse(Allowance::CorruptWalUnread);
                 Ok(Response::Failed(error.to_string()))
             }
