@@ -214,8 +214,8 @@ allowances! {
         "A target may be in a gap whose first entries a leader had received as a snapshot, or had \
          purged at its WAL limit.";
     BetweenTimelines: Restore =
-        "A target may be in the gap between the end of one timeline and the first full backup of \
-         the next.";
+        "A target may be in a gap between the last segment of one timeline and the first full \
+         backup of the next.";
     AfterLastWrite: Restore =
         "A time may be refused as too late if the offered point has every committed entry.";
     InheritedEntries: Restore =

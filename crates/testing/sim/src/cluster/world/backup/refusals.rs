@@ -40,7 +40,9 @@ impl Backup {
             _ => (from, to),
         };
 
-        let spans_timelines = before.zip(after).is_some_and(|(a, b)| a.timeline < b.timeline);
+        let spans_timelines = before.zip(after).is_some_and(|(before, after)| {
+            before.timeline < after.timeline || self.is_last_shipped(catalog, before)
+        });
         let is_time = matches!(target, Target::Time(_));
         let lacks_timestamps =
             is_time && before.is_some() && matches!(reason, Reason::NoTimestamps | Reason::TooLate);
@@ -93,6 +95,13 @@ impl Backup {
             .any(|((timeline, _), it)| *timeline == before.timeline && precedes(it, target))
             && later.first().map(|(at, _)| *at) == after.map(place)
             && later.first().is_none_or(|(_, it)| !precedes(it, target))
+    }
+
+    /// Whether a timeline has a successor, and no segment after a point. It may still have a later
+    /// full backup, because those do not wait for the segments before them.
+    fn is_last_shipped(&self, catalog: &Catalog, point: Point) -> bool {
+        catalog.timelines.keys().any(|it| *it > point.timeline)
+            && self.intact_segments(point.timeline).all(|it| it.last <= point.index)
     }
 
     /// Cuts a range of entries down to the intact segments that are dated around a time.
