@@ -15,6 +15,10 @@ use crate::expiry::{Deadlines, pace};
 
 const MAX_TTL_S: i64 = 9_000_000_000;
 
+/// How much of a promotion's extension outlasts a renewal. It exceeds the time for which a deposed
+/// leader may still renew the lease, yet the remaining whole seconds never exceed the TTL.
+const KEPT_EXTENSION_MS: u64 = 999;
+
 #[derive(Clone, Debug)]
 pub struct Options {
     /// The shortest TTL in seconds. Smaller requests are raised to it.
@@ -243,7 +247,8 @@ impl Lessor {
 
         debug_assert!(lease.due >= lease.expiry, "no lease is due before it expires");
         self.expiries.remove(lease.due, id);
-        lease.expiry = now.saturating_add(to_ms(lease.ttl));
+        let renewed = now.saturating_add(to_ms(lease.ttl));
+        lease.expiry = lease.expiry.clamp(renewed, renewed.saturating_add(KEPT_EXTENSION_MS));
         lease.due = lease.expiry;
         self.expiries.insert(lease.due, id);
         let ttl = lease.ttl;

@@ -124,6 +124,20 @@ fn followers_never_expire_or_renew() {
 }
 
 #[test]
+fn a_renewal_keeps_the_time_in_which_the_deposed_leader_may_renew() {
+    for (extend_ms, expiry) in [(550, 5550), (S, 6 * S), (5 * S, 6099)] {
+        let mut lessor = primary();
+        grant(&mut lessor, 1, 5, 0);
+        lessor.promote(Term(2), extend_ms, 0);
+
+        assert_eq!(lessor.renew(LeaseId(1), 100), Ok(5));
+        assert_eq!(lessor.time_to_live(LeaseId(1), 100).unwrap().remaining_ttl, Some(5));
+        assert_eq!(revoked(&mut lessor, expiry - 1), []);
+        assert_eq!(revoked(&mut lessor, expiry), [1]);
+    }
+}
+
+#[test]
 fn an_expired_lease_stays_expired_within_a_term() {
     let mut lessor = primary();
     grant(&mut lessor, 1, 5, 0);
