@@ -84,7 +84,7 @@ mutants! {
         "watchers restart at an earlier revision after the leader's snapshot is installed";
     EventTwice = "event-twice", "etcd 17247", "mvcc::Store::events", WatchEvents, Rare,
         "a transaction at the boundary between two buffers is replayed from both";
-    EventsLostWhenFull = "events-lost-when-full", "etcd 17529", "watch::WatchHub::notify", WatchEvents, Common,
+    EventsLostWhenFull = "events-lost-when-full", "etcd 17529", "watch::WatchHub::notify", WatchEvents, Rare,
         "events that do not fit in a full queue are never sent";
     RevisionFalls = "revision-falls", "etcd 17780", "mvcc index", EqualEffects, Common,
         "the current revision of an opened backend is derived from the keys that exist, without the deletes";
@@ -116,7 +116,7 @@ mutants! {
         "the parent of a new WAL directory is not synced";
     FoundNotDurable = "found-not-durable", "oxetcd", "wal::Wal::open", DurableEntries, Common,
         "unsynced writes of a killed process are treated as durable after a restart";
-    ExpiryForwarded = "expiry-forwarded", "oxetcd", "raft_node::Node", EarlyExpiry, Common,
+    ExpiryForwarded = "expiry-forwarded", "oxetcd", "raft_node::Node", EarlyExpiry, Rare,
         "a deposed leader forwards a lease expiry to the new leader";
     RenewalUnconfirmed = "renewal-unconfirmed", "oxetcd", "member_core::renewals", EarlyExpiry, Rare,
         "a deposed leader renews leases";
@@ -124,7 +124,7 @@ mutants! {
         "a deposed leader reports a lease as missing because it has not seen the grant";
     PromoteKeepsTime = "promote-keeps-time", "oxetcd", "lease::Lessor::promote", EarlyExpiry, Common,
         "a new leader does not reset leases to their full TTL";
-    PromotedAgain = "promoted-again", "oxetcd", "lease::Lessor::promote", EarlyExpiry, Common,
+    PromotedAgain = "promoted-again", "oxetcd", "lease::Lessor::promote", EarlyExpiry, Rare,
         "a second promotion in the same term revives leases whose revocation is pending";
     ExpiryForgotten = "expiry-forgotten", "oxetcd", "lease::Lessor", EventualExpiry, Rare,
         "the revocation of an expired lease is proposed once and never retried";
@@ -218,7 +218,7 @@ mutants! {
         "the quota counts LMDB's pages, which take more space than etcd's file";
     CompactionsStarveWaiters = "compactions-starve-waiters", "oxetcd", "member_core::store", CompactionWaiters, Common,
         "a compaction is reported as finished only when no later one is queued";
-    RecordAheadOfEtcd = "record-ahead-of-etcd", "oxetcd", "member_core::snapshots", Rollback, Common,
+    RecordAheadOfEtcd = "record-ahead-of-etcd", "oxetcd", "member_core::snapshots", Rollback, Rare,
         "a reversible member records a Raft snapshot that etcd's database does not contain";
     FormerPeersForgotten = "former-peers-forgotten", "oxetcd", "repair::rules::fence", Twins, Common,
         "a recovered member forgets its former peers, so two recovered clusters never meet";
@@ -246,13 +246,13 @@ mutants! {
         "a proposal is sent again although its first copy went to a leader that may pass it on";
     LostNotResent = "lost-not-resent", "oxetcd", "raft_node::in_flight", Availability, Common,
         "a proposal that is known to be lost fails instead of being sent again";
-    DeadLeaderAwaited = "dead-leader-awaited", "oxetcd", "raft_node::Node::member_gone", Failover, Common,
+    DeadLeaderAwaited = "dead-leader-awaited", "oxetcd", "raft_node::Node::member_gone", Failover, Rare,
         "followers wait for the election timeout although the leader is known to be gone";
     RandomSuccession = "random-succession", "oxetcd", "raft_node::Node::count_silence", Failover, Rare,
         "a silent leader is replaced only after a random timeout";
     OneLinkDeposes = "one-link-deposes", "oxetcd", "raft_node::Node::take_turn", StableLeader, Common,
         "a member that has lost its link to the leader campaigns without a pre-vote";
-    OwnDiskAwaited = "own-disk-awaited", "oxetcd", "raft_node::Node::poll_ready", Failover, Common,
+    OwnDiskAwaited = "own-disk-awaited", "oxetcd", "raft_node::Node::poll_ready", Failover, Rare,
         "a member applies a committed entry only after its own disk has synced it";
     BackendAheadOfWal = "backend-ahead-of-wal", "oxetcd", "raft_node::Node::durable", Restart, Rare,
         "the backend is committed with entries that the member's WAL has not synced";
