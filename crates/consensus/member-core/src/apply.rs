@@ -126,7 +126,7 @@ impl Applier {
             hooks.run_effect(effect);
         }
 
-        // The index comes first, so that a client can read what it is told about.
+        // The index comes first, so that a client can read what its response reports.
         hooks.set_applied(self.at.0);
         if !changes.is_empty() {
             hooks.notify_watchers(changes);

@@ -73,7 +73,7 @@ pub trait Backend: Send + Sync {
     /// directory. Later calls may fail. It does nothing while a read transaction is open.
     fn close(&self) {}
 
-    /// Checks what the engine stores beside the rows against all of them.
+    /// Checks the engine's own records against all rows.
     fn check_invariants(&self) -> Checked {
         Ok(())
     }

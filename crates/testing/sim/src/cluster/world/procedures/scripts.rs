@@ -123,7 +123,7 @@ impl Fleet {
         self.bring_old_members_back()
     }
 
-    /// Starts the original's quorum beside the restored member, which may have grown by then.
+    /// Starts the original's quorum while the restored member runs, which may have grown by then.
     fn bring_old_members_back(&mut self) -> Result<(), Failure> {
         let has_grown = self.rng.random_bool(0.7);
         if has_grown {
