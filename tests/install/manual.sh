@@ -1,5 +1,5 @@
 # shellcheck shell=bash source-path=../..
-# Runs the commands of the README, docs/start and the security guide exactly as they are written.
+# Runs the commands of the README, docs/start, docs/tasks and the security guide as they are written.
 # Every block marked `sh` must be run here, unless the line before it is `<!-- not run: REASON -->`.
 # shellcheck source=/dev/null
 . tests/install/lib.sh
@@ -12,13 +12,14 @@ for directory in /etc /opt /root /usr/local/bin /var/lib; do
 done
 rm -rf /opt/oxetcd /opt/etcd-old /var/lib/etcd
 
-# Each block becomes the file blocks/PAGE/LINE-HEADING.
-for page in "$SOURCE"/{README.md,docs/start/*.md,docs/operate/security.md}; do
+# Each block becomes the file blocks/PAGE/LINE-HEADING, and its output one in outputs/PAGE.
+for page in "$SOURCE"/{README.md,docs/{start,tasks}/*.md,docs/operate/security.md}; do
   # tests/kubernetes/kubeadm runs these pages on real nodes.
   [[ $page != */@(migrate-kubeadm|helm|migrate-bitnami).md ]] || continue
   directory=$WORK/blocks/$(basename "$page" .md)
-  mkdir -p "$directory"
-  awk -v directory="$directory" -f "$SOURCE/tests/install/blocks.awk" "$page"
+  outputs=${directory/blocks/outputs}
+  mkdir -p "$directory" "$outputs"
+  awk -v directory="$directory" -v outputs="$outputs" -f "$SOURCE/tests/install/blocks.awk" "$page"
 done
 
 # blocks PAGE [PATTERN]: prints the page's blocks whose heading matches, and notes them as run.
@@ -127,6 +128,8 @@ download
 . "$(blocks install)" >output
 prints '^hello$' cat output
 prints '^etcdutl version' ~/.cargo/bin/etcdutl version
+
+. "$SOURCE/tests/install/tasks.sh"
 
 new_directory three-members
 refuses '^$' "$(block three-members 'declare -A PID')"
