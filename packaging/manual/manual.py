@@ -21,6 +21,9 @@ from urllib.parse import urlsplit
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parent.parent
 CONTENTS = "docs/README.md"
+COMMANDS = "docs/reference/commands.md"
+V2_TITLE = "etcdctl for the v2 API"
+V2_CHAPTER = "etcdctl-v2.md"
 IMAGES = (".png", ".svg")
 
 # Code is matched too, so that nothing in it is taken for a link.
@@ -109,6 +112,22 @@ def directory_page(directory: str, files: list[str]) -> str:
     return "\n".join(lines) + "\n"
 
 
+def sections() -> dict[str, str]:
+    """Returns the text of each section of docs/README.md by its title."""
+    return {text.splitlines()[0]: text for text in read(CONTENTS).split("\n## ")[1:]}
+
+
+def split_off_v2_help(chapters: dict[str, str]) -> None:
+    """Gives the last section of the commands a page, as the search can only omit whole pages."""
+    heading = f"\n## {V2_TITLE}\n"
+    current, found, v2 = chapters[COMMANDS].partition(heading)
+    if not found or "\n## " in v2:
+        sys.exit(f'{COMMANDS} must end with the section "{V2_TITLE}"')
+    target = posixpath.relpath(V2_CHAPTER, posixpath.dirname(COMMANDS))
+    chapters[COMMANDS] = f"{current}{heading}\nSee [the help for `ETCDCTL_API=2`]({target}).\n"
+    chapters[V2_CHAPTER] = f"# {V2_TITLE}\n" + v2.replace("\n### ", "\n## ")
+
+
 def summary(chapters: dict[str, str]) -> str:
     """Returns mdBook's table of contents. What docs/README.md does not name comes last."""
     unlisted = dict(chapters)
@@ -120,16 +139,18 @@ def summary(chapters: dict[str, str]) -> str:
         return f"[{title[1]}]({name})"
 
     lines = [entry("index.md"), entry(chapter(CONTENTS))]
-    for section in read(CONTENTS).split("\n## ")[1:]:
-        lines.append(f"\n# {section.splitlines()[0]}\n")
-        for name in map(chapter, links(CONTENTS, section)):
-            if name in unlisted:
-                lines.append(f"- {entry(name)}")
+    for title, section in sections().items():
+        lines.append(f"\n# {title}\n")
+        for item in re.split(r"\n(?= *- )", section):
+            indent = "  " if item.startswith(" ") else ""
+            for name in map(chapter, links(CONTENTS, item)):
+                if name in unlisted:
+                    lines.append(f"{indent}- {entry(name)}")
     missing = below("docs", list(unlisted))
     if missing:
         sys.exit(f"add these pages to a section of {CONTENTS}: {', '.join(missing)}")
-    lines.append("\n# Other files\n")
-    lines += [f"- {entry(name)}" for name in sorted(unlisted)]
+    lines.append("\n---\n\n- [Other files]()")
+    lines += [f"  - {entry(name)}" for name in sorted(unlisted)]
     return "\n".join(lines) + "\n"
 
 
@@ -139,10 +160,10 @@ def write(path: Path, content: bytes) -> None:
 
 
 def write_sources(source: Path, url: str) -> list[str]:
-    """Writes what mdBook reads, and returns the chapters that only show a file."""
+    """Writes what mdBook reads, and returns the chapters that the search leaves out."""
     files = manual_files()
     chapters: dict[str, str] = {}
-    shown = []
+    unsearched = [V2_CHAPTER, *map(chapter, links(CONTENTS, sections()["Internals"]))]
     for file in files:
         if file.endswith(IMAGES):
             write(source / file, (ROOT / file).read_bytes())
@@ -157,11 +178,13 @@ def write_sources(source: Path, url: str) -> list[str]:
                 text = INSTALLED_PAGE.sub(lambda page: f"{url}/{page[1]}.html", text)
             write(source / file, text.encode())
             chapters[chapter(file)] = source_page(file, text)
-            shown.append(chapter(file))
+            unsearched.append(chapter(file))
+
+    split_off_v2_help(chapters)
     for name, text in chapters.items():
         write(source / name, text.encode())
     write(source / "SUMMARY.md", summary(chapters).encode())
-    return shown
+    return unsearched
 
 
 def build_site(out: Path) -> None:
@@ -173,9 +196,9 @@ def build_site(out: Path) -> None:
     url = os.environ.get("OXETCD_MANUAL_URL", "").rstrip("/")
     with tempfile.TemporaryDirectory() as scratch:
         book = Path(scratch)
-        shown = write_sources(book / "src", url)
+        omitted = write_sources(book / "src", url)
         shutil.copytree(HERE / "theme", book / "theme")
-        unsearched = "".join(f'"{name}" = {{ enable = false }}\n' for name in shown)
+        unsearched = "".join(f'"{name}" = {{ enable = false }}\n' for name in omitted)
         write(book / "book.toml", (HERE / "book.toml").read_bytes() + unsearched.encode())
         # The page for a wrong address finds its style sheets through this path.
         settings = {"MDBOOK_OUTPUT__HTML__SITE_URL": f"{urlsplit(url).path}/", "MDBOOK_LOG": "warn"}

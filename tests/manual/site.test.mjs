@@ -1,6 +1,6 @@
 // Reads and searches the manual's site in a browser.
 
-/* global fetch */
+/* global document, fetch, KeyboardEvent */
 
 import assert from "node:assert/strict";
 import { readdirSync, writeFileSync } from "node:fs";
@@ -8,6 +8,7 @@ import { join } from "node:path";
 import { after, test } from "node:test";
 
 import { launch, open, sees } from "../console/browser.js";
+import { SEARCHES } from "./searches.mjs";
 import { crawl, ROOT, serve } from "./site.mjs";
 
 const site = await serve();
@@ -53,48 +54,53 @@ test("the check reports each kind of fault", async (t) => {
 
 test("a wrong address leads back to the manual", async (t) => {
   const page = await open(t, browser, `${site.url}docs/operate/gone.html`);
-  await page.getByRole("link", { name: "In an emergency" }).click();
-  await sees(page, "main h1", "In an emergency");
+  await page.getByRole("link", { name: "Troubleshooting" }).click();
+  await sees(page, "main h1", "Troubleshooting");
 });
 
-/** What operators type, and a page that must be among the first five results. */
-const SEARCHES = {
-  "no leader": "docs/operate/emergency.html",
-  "quorum lost": "docs/operate/emergency.html",
-  "context deadline exceeded": "docs/operate/emergency.html",
-  "certificate signed by unknown authority": "docs/operate/emergency.html",
-  "cluster ID mismatch": "docs/operate/emergency.html",
-  "restore snapshot": "docs/operate/emergency.html",
-  "quorum loss": "docs/operate/recovery.html",
-  "restore namespace": "docs/operate/restore-keys.html",
-  "certificate expiry": "docs/operate/security.html",
-  "defrag": "docs/operate/disks.html",
-  "NOSPACE": "docs/operate/monitoring.html",
-  "database space exceeded": "docs/operate/emergency.html",
-  "--auto-membership": "docs/reference/membership.html",
-  "--quota-backend-bytes": "docs/reference/flags.html",
-  "--listen-metrics-urls": "docs/operate/monitoring.html",
-  "oxetcd_backup_": "docs/reference/metrics.html",
-  "etcd_server_has_leader": "docs/reference/metrics.html",
-  "EtcdNoLeader": "docs/operate/monitoring.html",
-  "etcdutl recover": "docs/reference/commands.html",
-};
+/**
+ * Runs in the browser. It returns the pages of the first three results, which appear as soon as a
+ * key is released.
+ * @param {HTMLInputElement} box
+ * @param {string[]} queries
+ */
+function search(box, queries) {
+  return queries.map((query) => {
+    box.value = query;
+    box.dispatchEvent(new KeyboardEvent("keyup"));
+    const header = document.querySelector("#mdbook-searchresults-header")?.textContent;
+    if (!header?.includes(`'${query}'`)) throw new Error(`the search ignored ${query}`);
 
-test("the search finds what operators type", async (t) => {
+    const links = [...document.querySelectorAll("#mdbook-searchresults a")].slice(0, 3);
+    const pages = links.map((a) => a.getAttribute("href")?.replace(/\.\.\/|\.html.*/g, ""));
+    return { query, pages };
+  });
+}
+
+test("the search finds what people type", async (t) => {
   const page = await open(t, browser, `${site.url}docs/start/install.html`);
-  const results = page.locator("#mdbook-searchresults a");
+  const box = page.getByRole("searchbox");
   await page.getByRole("button", { name: "Toggle Searchbar" }).click();
-  for (const [query, expected] of Object.entries(SEARCHES)) {
-    await t.test(query, async () => {
-      // The search starts when a key is released.
-      await page.getByRole("searchbox").fill(query);
-      await page.keyboard.press("End");
-      await sees(page, "#mdbook-searchresults-header", `'${query}'`);
-      const urls = await results.evaluateAll((links) => links.map((a) => a.getAttribute("href")));
-      const first = urls.slice(0, 5);
-      assert.ok(first.some((url) => url?.startsWith(`../../${expected}?`)), first.join("\n"));
+  await box.fill("member");
+  await page.keyboard.press("End");
+  await sees(page, "#mdbook-searchresults-header", "'member'");
+
+  for (const [expected, queries] of Object.entries(SEARCHES)) {
+    await t.test(`${expected} is among the first three results`, async () => {
+      const found = await box.evaluate(search, queries);
+      assert.deepEqual(found.filter(({ pages }) => !pages.includes(expected)), []);
     });
   }
-  await results.first().click();
+
+  await t.test("the internals and the help for the v2 API are left out", async () => {
+    /** @type {string[]} */
+    const indexed = await page.evaluate("window.search.doc_urls");
+    const omitted = /internals\/|ARCHITECTURE|CONTRIBUTING|development-builds\.|#etcdctl_api2-/;
+    assert.deepEqual(indexed.filter((url) => omitted.test(url)), []);
+    assert.ok(indexed.includes("docs/reference/commands.html#etcdctl-member-add"));
+    assert.match(await (await fetch(`${site.url}etcdctl-v2.html`)).text(), /#etcdctl_api2-/);
+  });
+
+  await page.locator("#mdbook-searchresults a").first().click();
   await page.locator("main mark").first().waitFor();
 });
