@@ -1,4 +1,4 @@
-//! Checks that the tests which COMPAT.md names exist, and that every RPC has a row there.
+//! Checks that the tests in the table of features exist, and that every RPC is listed.
 
 use std::fs;
 
@@ -6,14 +6,14 @@ use anyhow::{Context, Result};
 
 use crate::shell::root;
 
-/// Checks the references of the form `path::test_name` in COMPAT.md and the proxy's page, and the
-/// RPCs of the proto files.
+/// Checks the references of the form `path::test_name` and the RPCs of the proto files, in
+/// COMPAT.md and the table of features.
 pub(crate) fn check(findings: &mut Vec<String>) -> Result<()> {
     let read =
         |page: &str| fs::read_to_string(root().join(page)).with_context(|| format!("read {page}"));
-    let text = read("COMPAT.md")?;
-    for page in ["COMPAT.md", "docs/reference/proxy.md"] {
-        for (file, test) in references(&read(page)?) {
+    for page in ["COMPAT.md", "docs/internals/features.md"] {
+        let text = read(page)?;
+        for (file, test) in references(&text) {
             let Ok(source) = fs::read_to_string(root().join(&file)) else {
                 findings.push(format!("{page} names {file}, which does not exist"));
                 continue;
@@ -22,10 +22,11 @@ pub(crate) fn check(findings: &mut Vec<String>) -> Result<()> {
                 findings.push(format!("{page} names {file}::{test}, which does not exist"));
             }
         }
-    }
-    for method in methods()? {
-        if !text.contains(&format!("`{method}`")) {
-            findings.push(format!("COMPAT.md has no row for the method {method}"));
+
+        for method in methods()? {
+            if !text.contains(&format!("`{method}`")) {
+                findings.push(format!("{page} does not list the method {method}"));
+            }
         }
     }
     Ok(())

@@ -27,7 +27,7 @@ const USAGE: &str = "\
 cargo xtask TASK
   ci                format, lint, tidy, generated code: what a machine checks besides tests
   tidy              check dependencies between folders, module comments, paths in documents and
-                    comments, the rows of COMPAT.md, tests that skip silently, statements that
+                    comments, the list of features, tests that skip silently, statements that
                     bind several values, and the width of comments
   ignored [--strict] [-p PACKAGE].. [FILTER..]
                     run the tests that need more than Rust (root, FUSE, etcd, S3 and so on), and list
