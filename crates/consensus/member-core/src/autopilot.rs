@@ -1,5 +1,5 @@
 //! Decides the next membership change that the autopilot makes on the leader
-//! (docs/operate/autopilot.md).
+//! (docs/operate/automation.md).
 //!
 //! - Nothing changes unless a quorum of the voters has been in sync for [`STABLE_MS`] and is
 //!   responding.

@@ -1,5 +1,5 @@
 //! The rules by which a cluster recovers from quorum loss, its other members rejoin it, and a
-//! corrupt member is replaced (`docs/operate/recovery.md`, `docs/operate/self-healing.md`).
+//! corrupt member is replaced (`docs/operate/recovery.md`, `docs/operate/automation.md`).
 //!
 //! Disks, time and random numbers are arguments, so `etcdutl`, the server and the simulator run the
 //! same code. It has four layers, each of which uses only those before it:

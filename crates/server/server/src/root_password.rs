@@ -181,6 +181,9 @@ async fn send(proposer: &Proposer, request: InternalRaftRequest) -> Result<()> {
 
 /// Returns the only line of a file that is not blank. Blanks around it are dropped, as they are at
 /// the password prompt of `etcdctl`. The error never quotes the file.
+///
+/// The file is in UTF-8 or UTF-16. A byte order mark is ignored, and any other invisible character
+/// is an error.
 fn parse(contents: &[u8]) -> Result<String, String> {
     let wrong_length = || format!("the password must have 1 to {} bytes", password::BYTES_MAX);
     if contents.len() > FILE_BYTES_MAX {

@@ -52,6 +52,9 @@ fn claims_all(other: &MemberReport, own: &MemberReport) -> bool {
 
 /// Returns whether clients may take the clusters of `own` and of `other` for one. Otherwise the
 /// list is outdated, and another cluster has reused the address of a former member.
+///
+/// They overlap if either has a member at the other's address, if `other` lists `own`, or if the
+/// list of `other` is the beginning of that of `own`.
 pub(crate) fn overlap(own: &MemberReport, other: &MemberReport) -> bool {
     // A member keeps its shorter list while the installation grows.
     let has_grown = !other.list.is_empty() && own.list.starts_with(&other.list);

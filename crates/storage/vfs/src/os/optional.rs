@@ -24,17 +24,23 @@ use libc::c_long;
 pub enum OptionalCall {
     /// Reaps the children of the probe, so it is tried first.
     Wait4,
+    /// Frees the old backend when a member restarts itself. It needs Linux 5.11.
     CloseRange,
+    /// Checks the permissions for a repair. It needs Linux 5.8.
     Faccessat2,
+    /// Prefetches reads from the disk, which could otherwise delay other clients.
     Fadvise,
+    /// Without it, a member that runs as root leaves its files to root.
     Fchown,
     /// Reads and sets the user, the groups and the capabilities with which files are opened.
     FileIdentity,
+    /// Finds the reads that would wait for the disk.
     Mincore,
     /// Reads and sets the nice value.
     Priority,
-    /// Reads and sets the time slice.
+    /// Reads and sets the time slice, so that short requests overtake background work.
     SchedAttr,
+    /// Paces backend commits and large files, which could otherwise delay the WAL.
     SyncFileRange,
 }
 

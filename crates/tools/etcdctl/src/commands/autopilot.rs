@@ -1,5 +1,5 @@
 //! `autopilot`: shows and changes the settings by which the leader changes members
-//! (docs/operate/autopilot.md).
+//! (docs/operate/automation.md).
 
 use std::time::Duration;
 
