@@ -1,9 +1,9 @@
 //! Loads the state from the backend, at startup and after a snapshot from the leader is installed.
 
-use std::sync::Arc;
+use std::{ops::ControlFlow, sync::Arc};
 
 use api::ids::{LeaseId, RaftIndex};
-use backend::{Backend, ReadTx, schema};
+use backend::{Backend, Bucket, ReadTx, schema};
 use bytes::Bytes;
 use membership::Membership;
 
@@ -25,6 +25,12 @@ impl Loaded {
         config: &Config,
         attachments: Vec<(LeaseId, Bytes)>,
     ) -> Result<Loaded, OpenError> {
+        // These rows are read by name, so one with a corrupt name would count as absent, which can
+        // turn authentication off. A scan verifies their checksums.
+        for bucket in [Bucket::Meta, Bucket::Auth, Bucket::Cluster] {
+            view.scan(bucket, b"", &mut |_, _| ControlFlow::Continue(()))?;
+        }
+
         let membership = Membership::load(view, config.cluster_id, config.max_learners)?;
         if let Some(version) = membership.cluster_version().filter(|v| cluster::is_older_than(*v)) {
             return Err(OpenError::OlderThanCluster(version));

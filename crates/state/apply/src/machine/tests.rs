@@ -457,6 +457,22 @@ fn a_release_older_than_its_cluster_does_not_open() {
     assert!(text.starts_with("invalid downgrade; server version is lower than"), "{text}");
 }
 
+#[test]
+fn a_setting_with_a_corrupt_name_does_not_count_as_absent() {
+    for (bucket, name) in [
+        (Bucket::Auth, "authEnablee"),
+        (Bucket::Meta, "consistent_indey"),
+        (Bucket::Cluster, "clusterVersioo"),
+    ] {
+        let backend = backend::mem::MemBackend::new();
+        backend.commit(&[Op::Put { bucket, key: name.into(), value: "1".into() }]).unwrap();
+        assert!(backend.corrupt_row(bucket, name.as_bytes()));
+
+        let opened = StateMachine::open(Arc::new(backend), config());
+        assert!(matches!(opened, Err(OpenError::Storage(backend::Error::CorruptRow(_)))), "{name}");
+    }
+}
+
 #[track_caller]
 fn panics(action: impl FnOnce() + std::panic::UnwindSafe, message: &str) {
     let panic = std::panic::catch_unwind(action).unwrap_err();
