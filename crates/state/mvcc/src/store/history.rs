@@ -9,7 +9,7 @@ use api::{
     range::KeyRange,
 };
 use backend::{
-    Bucket, Error,
+    Bucket, Error, ReadTx,
     schema::key::{self, RevisionKey},
 };
 use bytes::Bytes;
@@ -194,18 +194,20 @@ impl Store {
 
         // The ring has evicted the transaction, possibly between two of its runs.
         let mut is_valid = true;
+        let mut first = None;
         let tx = self.backend.read()?;
         tx.scan(Bucket::Key, &RevisionKey::new(from, false), &mut |stored, value| {
-            match event(stored, value) {
-                Some((revision, event)) if revision.main == from.main => return add(event),
-                Some(_) => {}
-                None => is_valid = false,
-            }
-            ControlFlow::Break(())
+            let Some((revision, event)) = event(stored, value) else {
+                is_valid = false;
+                return ControlFlow::Break(());
+            };
+            first = first.or(Some(revision));
+            if revision.main == from.main { add(event) } else { ControlFlow::Break(()) }
         })?;
         if !is_valid {
             return Err(Error::Corrupt { bucket: Bucket::Key.name(), what: INVALID_ROW }.into());
         }
+        check_start(&*tx, from, first)?;
 
         self.find_replaced(&mut events);
         Ok(events)
@@ -268,14 +270,16 @@ impl Store {
     /// Reads transactions from the backend. Returns the main revision at which to continue.
     fn replay(&self, from: i64, batch: &mut Batch<'_>) -> Result<i64, ReadError> {
         let tx = self.backend.read()?;
-        let start = RevisionKey::new(Revision { main: from, sub: 0 }, false);
+        let start = Revision { main: from, sub: 0 };
+        let mut first = None;
         let mut group: Option<Group> = None;
         let mut failure = None;
-        tx.scan(Bucket::Key, &start, &mut |stored, value| {
+        tx.scan(Bucket::Key, &RevisionKey::new(start, false), &mut |stored, value| {
             let Some((revision, deleted)) = key::decode(stored) else {
                 failure = Some(INVALID_ROW);
                 return ControlFlow::Break(());
             };
+            first = first.or(Some(revision));
             if let Some(group) = group.take_if(|(main, ..)| *main != revision.main) {
                 batch.push(self.transaction(group));
                 if batch.is_full() {
@@ -302,6 +306,8 @@ impl Store {
         if let Some(what) = failure {
             return Err(Error::Corrupt { bucket: Bucket::Key.name(), what }.into());
         }
+        check_start(&*tx, start, first)?;
+
         if let Some(group) = group {
             batch.push(self.transaction(group));
         }
@@ -330,6 +336,24 @@ impl Store {
             event.prev = index.get(&event.key).and_then(|entry| entry.replaced_by(event.revision));
         }
     }
+}
+
+/// Fails if a scan of the `key` bucket has skipped rows between `from` and its `first` one. A key
+/// that corruption has lowered leads a search past itself, so no checksum reveals that.
+fn check_start(tx: &dyn ReadTx, from: Revision, first: Option<Revision>) -> Result<(), Error> {
+    if first == Some(from) {
+        return Ok(());
+    }
+
+    let mut expected = None;
+    tx.scan(Bucket::Revision, &RevisionKey::new(from, false), &mut |stored, _| {
+        expected = key::decode(stored).map(|(revision, _)| revision);
+        ControlFlow::Break(())
+    })?;
+    if expected.is_some_and(|expected| first.is_none_or(|first| expected < first)) {
+        return Err(Error::Corrupt { bucket: Bucket::Key.name(), what: "a revision is missing" });
+    }
+    Ok(())
 }
 
 /// Decodes a row of the `key` bucket into an event without its previous revision.

@@ -443,3 +443,26 @@ fn a_large_deletion_generates_the_rows_and_events_of_keys_of_any_length() {
         }
     }
 }
+
+#[test]
+fn history_does_not_begin_after_a_row_that_a_search_has_missed() {
+    for main in 2..=4 {
+        let backend = MemBackend::new();
+        let writer = open(&backend).store;
+        let mut ops = Vec::new();
+        for name in ["a", "b", "c"] {
+            put(&writer, &mut ops, name, "1");
+        }
+        backend.commit(&ops).unwrap();
+        let store = open(&backend).store;
+        assert_eq!(store.events(1, 10, 1000).unwrap().len(), 3);
+
+        // This is what a scan sees if the key of the row has fallen below its start.
+        let missed = Revision { main, sub: 0 };
+        let key = key::RevisionKey::new(missed, false).to_bytes();
+        backend.commit(&[Op::Delete { bucket: Bucket::Key, key }]).unwrap();
+        for error in [store.events(main, 10, 1000).err(), store.events_of(missed, 1000).err()] {
+            assert!(matches!(error, Some(ReadError::Storage(it)) if it.is_corruption()), "{main}");
+        }
+    }
+}
