@@ -29,6 +29,9 @@ use crate::{
 
 const NO_LEASE: LeaseId = LeaseId(0);
 
+/// See [`crate::StateMachine::stop_with`].
+pub(crate) type Stop = fn(&ReadError) -> !;
+
 /// Reads a range that was proposed through Raft.
 pub(crate) fn range(shared: &Shared, request: &RangeRequest) -> Result<Response, ApplyError> {
     let result = shared.store.range(&RangeQuery::from(request))?;
@@ -39,6 +42,7 @@ pub(crate) fn put(
     shared: &Shared,
     request: &PutRequest,
     mut reads: Reads,
+    stop: Stop,
     out: &mut Effects,
 ) -> Result<Response, ApplyError> {
     check_lease(&shared.lessor, request)?;
@@ -46,7 +50,7 @@ pub(crate) fn put(
     if needs_previous(request) && txn.key_meta(&request.key).is_none() {
         return Err(Error::KeyNotFound.into());
     }
-    let response = put_in(&mut txn, &shared.lessor, request, &mut reads);
+    let response = put_in(&mut txn, &shared.lessor, request, &mut reads, stop);
     out.changes = txn.end();
     Ok(reads.respond(&shared.store, Response::Put(response?)))
 }
@@ -101,6 +105,7 @@ pub(crate) fn put_in(
     lessor: &Mutex<::lease::Lessor>,
     request: &PutRequest,
     reads: &mut Reads,
+    stop: Stop,
 ) -> Result<PutResponse, ReadError> {
     let previous = request.prev_kv.then(|| RangeQuery::new(KeyRange::Single(request.key.clone())));
     let previous = reads.next(txn, previous);
@@ -110,7 +115,7 @@ pub(crate) fn put_in(
         "apply: a put that keeps what was before is checked before the first write"
     );
     let value = match &before {
-        Some(meta) if request.ignore_value => value_at(txn, meta.modified),
+        Some(meta) if request.ignore_value => value_at(txn, meta.modified, stop),
         _ => request.value.clone(),
     };
     let lease = match &before {
@@ -170,13 +175,10 @@ fn stored(txn: &WriteTxn<'_>, revision: Revision) -> Result<RawKeyValue, ReadErr
 }
 
 /// Reads the value at a revision from the key index, for a decision on which all members must
-/// agree.
-///
-/// # Panics
-/// If the value cannot be read, because this member would otherwise diverge from the others.
-fn value_at(txn: &WriteTxn<'_>, revision: Revision) -> Bytes {
+/// agree. If it cannot be read, this member stops rather than diverge from the others.
+fn value_at(txn: &WriteTxn<'_>, revision: Revision, stop: Stop) -> Bytes {
     let kv = stored(txn, revision).and_then(|raw| decode(&raw));
-    kv.unwrap_or_else(|error| panic!("apply: a write depends on what is lost: {error}")).value
+    kv.unwrap_or_else(|error| stop(&error)).value
 }
 
 /// Decodes a key-value from the store. One of backend format 1 has passed no checksum.

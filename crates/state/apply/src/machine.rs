@@ -13,7 +13,7 @@ use api::{
     raftpb::Entry,
 };
 use backend::{Backend, schema};
-use mvcc::Meter;
+use mvcc::{Meter, ReadError};
 
 use crate::{
     Alarms, Applied, ApplyError, Effect, Payload, Permit, Response, Shared, alarm, auth, cluster,
@@ -97,6 +97,7 @@ pub struct StateMachine {
     auth_revision_saved: bool,
     /// The allowance of each entry for the reads in its response.
     reads: Meter,
+    stop: kv::Stop,
 }
 
 impl StateMachine {
@@ -125,6 +126,7 @@ impl StateMachine {
             applied: consistent.0,
             auth_revision_saved: false,
             reads: Meter::up_to(usize::MAX),
+            stop: |error| panic!("apply: a write depends on what is lost: {error}"),
         };
         Ok((machine, consistent))
     }
@@ -133,6 +135,12 @@ impl StateMachine {
     /// entry that needs more returns [`Response::Unfinished`]. This never changes what is written.
     pub fn defer_reads_above(&mut self, keys: usize, bytes: usize) {
         self.reads = Meter::trial(keys, bytes);
+    }
+
+    /// Calls `stop` instead of panicking if a write depends on a value that cannot be read. The
+    /// entry may be half applied by then, and the member would diverge if it continued.
+    pub fn stop_with(&mut self, stop: fn(&ReadError) -> !) {
+        self.stop = stop;
     }
 
     /// Returns the handles through which other threads read the state.
@@ -260,11 +268,11 @@ impl StateMachine {
             // A range changes nothing, so it is read only if a client waits for it.
             if context.has_waiter { kv::range(shared, range) } else { Ok(Response::Empty) }
         } else if let Some(put) = &request.put {
-            kv::put(shared, put, reads(), out)
+            kv::put(shared, put, reads(), self.stop, out)
         } else if let Some(delete) = &request.delete_range {
             kv::delete_range(shared, delete, reads(), out)
         } else if let Some(txn) = &request.txn {
-            txn::write(shared, txn, context.has_waiter, reads(), out)
+            txn::write(shared, txn, context.has_waiter, reads(), self.stop, out)
         } else if let Some(compaction) = &request.compaction {
             kv::compact(shared, compaction, out)
         } else if let Some(grant) = &request.lease_grant {

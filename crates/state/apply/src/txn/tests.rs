@@ -1,5 +1,7 @@
 //! Tests transactions by comparing their responses as text.
 
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+
 use api::{
     etcdserverpb::{
         Compare, PutRequest,
@@ -360,5 +362,31 @@ fn a_write_takes_effect_even_if_its_response_needs_a_corrupt_row() {
         assert_eq!(corrupt.run(write), api::error::Error::Corrupt.message());
         assert_eq!(corrupt.shared.store.revision(), 7);
         assert_eq!(history(&corrupt), history(&intact));
+    }
+}
+
+#[test]
+fn a_write_that_depends_on_a_corrupt_row_stops_the_member_and_publishes_nothing() {
+    struct Stopped;
+
+    let keep = || put_with("a", "", |put| put.ignore_value = true);
+    let compared = compare("a", "", CompareTarget::Value, CompareResult::Equal, None);
+    let writes = [
+        keep(),
+        then(vec![put("n", "1"), keep()]),
+        txn(vec![compared], vec![put("n", "1")], vec![put("n", "2")]),
+    ];
+    let before = member();
+    before.flush();
+
+    for write in writes {
+        let mut corrupt = before.crash();
+        let row = RevisionKey::new(Revision { main: 2, sub: 0 }, false);
+        assert!(corrupt.backend.corrupt_row(Bucket::Key, &row));
+        corrupt.machine.stop_with(|_| resume_unwind(Box::new(Stopped)));
+
+        let ended = catch_unwind(AssertUnwindSafe(|| corrupt.run(write)));
+        assert!(ended.unwrap_err().is::<Stopped>());
+        assert_eq!(corrupt.shared.store.revision(), 6);
     }
 }

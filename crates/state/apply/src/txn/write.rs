@@ -27,13 +27,14 @@ pub(crate) fn write(
     request: &TxnRequest,
     has_waiter: bool,
     mut reads: Reads,
+    stop: kv::Stop,
     out: &mut Effects,
 ) -> Result<Response, ApplyError> {
     let with_leases = has_waiter && old_release::returns_leases(shared);
 
     let mut txn = shared.store.write(&mut out.ops);
     let unchecked = is_on(Mutant::TxnCheckedWhereAwaited) && !has_waiter;
-    let before = Unchanged(&txn, unchecked);
+    let before = Unchanged { txn: &txn, stop, unchecked };
     let plan = Plan::choose(request, &before)?;
     plan.check(&before, &|put| kv::check_lease(&shared.lessor, put))?;
 
@@ -44,6 +45,7 @@ pub(crate) fn write(
         has_waiter,
         with_leases,
         reads: &mut reads,
+        stop,
         read_error: None,
     };
     let mut response = run.execute(&plan);
@@ -57,8 +59,13 @@ pub(crate) fn write(
     }
 }
 
-/// A write transaction before its first write. The flag is for a mutant that skips revision checks.
-struct Unchanged<'t, 's>(&'t WriteTxn<'s>, bool);
+/// A write transaction before its first write.
+struct Unchanged<'t, 's> {
+    txn: &'t WriteTxn<'s>,
+    stop: kv::Stop,
+    /// Whether a mutant skips the checks of revisions.
+    unchecked: bool,
+}
 
 impl Before for Unchanged<'_, '_> {
     fn all_keys(
@@ -70,12 +77,10 @@ impl Before for Unchanged<'_, '_> {
         if target == Some(CompareTarget::Value) {
             let query = RangeQuery::new(range.clone());
             // This member would diverge from the others if it continued without the value.
-            let all = compare::all_in_pages(query, |page| self.0.range(page), test);
-            return Ok(all.unwrap_or_else(|error| {
-                panic!("apply: a write depends on what is lost: {error}")
-            }));
+            let all = compare::all_in_pages(query, |page| self.txn.range(page), test);
+            return Ok(all.unwrap_or_else(|error| (self.stop)(&error)));
         }
-        Ok(self.0.all_current(range, |meta| {
+        Ok(self.txn.all_current(range, |meta| {
             test(&KeyValue {
                 create_revision: meta.create_revision,
                 mod_revision: meta.modified.main,
@@ -87,11 +92,11 @@ impl Before for Unchanged<'_, '_> {
     }
 
     fn check_revision(&self, revision: i64) -> Result<(), ReadError> {
-        if self.1 { Ok(()) } else { self.0.check_revision(revision) }
+        if self.unchecked { Ok(()) } else { self.txn.check_revision(revision) }
     }
 
     fn has_key(&self, key: &[u8]) -> bool {
-        self.0.key_meta(key).is_some()
+        self.txn.key_meta(key).is_some()
     }
 }
 
@@ -103,6 +108,7 @@ struct Run<'r, 's> {
     /// Whether keys-only ranges return leases.
     with_leases: bool,
     reads: &'r mut Reads,
+    stop: kv::Stop,
     /// An error from reading part of the response. All writes are still made.
     read_error: Option<ReadError>,
 }
@@ -126,7 +132,7 @@ impl Run<'_, '_> {
         let response = op.request.as_ref().map(|request| match request {
             Request::RequestRange(range) => OpResponse::ResponseRange(self.range(range)),
             Request::RequestPut(put) => {
-                let result = kv::put_in(self.txn, self.lessor, put, self.reads);
+                let result = kv::put_in(self.txn, self.lessor, put, self.reads, self.stop);
                 OpResponse::ResponsePut(self.read(result))
             }
             Request::RequestDeleteRange(delete) => {
