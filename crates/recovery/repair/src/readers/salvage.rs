@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api::kv::KeyValue;
 use backend::{
-    Backend, Bucket, CorruptRow, Op,
+    Backend, Bucket, CorruptRow, Op, ReadTx,
     image::key_value,
-    schema::{key, meta, revision},
+    schema::{auth, key, meta, revision},
     scrub::{self, Row},
 };
 use bytes::Bytes;
@@ -103,7 +103,7 @@ impl Salvage {
         let other = match row.bucket {
             Bucket::Key => Bucket::Revision,
             Bucket::Revision => Bucket::Key,
-            _ if is_dispensable(row) => {
+            _ if is_dispensable(&*backend.read()?, row) => {
                 self.add(row, "dropped", [delete]);
                 return Ok(None);
             }
@@ -159,10 +159,13 @@ impl Salvage {
 }
 
 /// Returns whether a cluster works without a row that is not part of the key space.
-fn is_dispensable(row: &CorruptRow) -> bool {
+fn is_dispensable(tx: &dyn ReadTx, row: &CorruptRow) -> bool {
     match row.bucket {
         // A cluster with authentication enabled cannot be administered without the root user and
-        // role.
+        // role. If that user is not found, this row may be it, with a corrupt name.
+        Bucket::AuthUsers if matches!(tx.get(row.bucket, b"root"), Ok(None)) => {
+            matches!(auth::read_enabled(tx), Ok(false))
+        }
         Bucket::AuthUsers | Bucket::AuthRoles => row.key != b"root",
         Bucket::Lease | Bucket::Alarm | Bucket::Members | Bucket::Checkpoint => true,
         _ => false,

@@ -138,3 +138,16 @@ fn rows_that_the_cluster_depends_on_are_never_dropped() {
         }
     }
 }
+
+#[test]
+fn the_root_user_is_not_dropped_under_a_corrupt_name() {
+    let bucket = Bucket::AuthUsers;
+    let user = |name: &'static str| Op::Put { bucket, key: name.into(), value: "value".into() };
+    let (backend, _) = written();
+    backend.commit(&[backend::schema::auth::put_enabled(true), user("roov")]).unwrap();
+    assert!(backend.corrupt_row(bucket, b"roov"));
+    assert!(matches!(survey(&backend), Err(Error::Essential(_))));
+
+    backend.commit(&[user("root")]).unwrap();
+    assert_eq!(survey(&backend).unwrap().ops, [Op::Delete { bucket, key: "roov".into() }]);
+}
