@@ -117,8 +117,9 @@ fn time_left_of(
     request: LeaseTimeToLiveRequest,
 ) -> Result<LeaseTimeToLiveResponse, LeaseFailure> {
     let id = LeaseId(request.id);
-    let now = handle.status.clock.now_ms();
     let lessor = handle.shared().lessor.lock();
+    // With a time from before the latest renewal, the lease could seem to exceed its TTL.
+    let now = handle.status.clock.now_ms();
     let found = lessor.time_to_live(id, now).ok_or(LeaseFailure::NotFound)?;
     let ttl = found.remaining_ttl.ok_or(LeaseFailure::NotPrimary)?;
     let keys = if request.keys { lessor.keys(id).unwrap_or_default() } else { Vec::new() };
