@@ -2,7 +2,10 @@
 //!
 //! No response shows which side has the data that matters: an old copy of a data directory serves,
 //! and so does a restored member beside those that it has left behind. The remedies therefore say
-//! how to decide, and keep both sides' data until then.
+//! how to decide, and keep both sides' data until then. Of two histories, they never stop one that
+//! has a quorum of several voters.
+
+use std::cmp::Reverse;
 
 use api::etcdserverpb::Member;
 
@@ -22,15 +25,24 @@ pub(super) fn finding(visits: &Visits) -> Option<Finding> {
             .flat_map(earlier)
             .map(|(a, b): (&Visit, &Visit)| if b.serves && !a.serves { (b, a) } else { (a, b) })
     };
+
     // Clusters that were restored with the same flags have the same IDs.
-    let (problem, remedy) = match pairs().find(|(a, b)| a.cluster != b.cluster || a.id == b.id) {
-        Some((a, b)) => clusters(visits, a, b),
-        None => {
-            let (a, b) = pairs().find(|(a, b)| has_forked(a, b) || has_forked(b, a))?;
+    let separate = pairs().find(|(a, b)| a.cluster != b.cluster || a.id == b.id);
+    // A side is judged by a member that has its quorum, if there is one.
+    let quorums = |a: &Visit, b: &Visit| u8::from(has_quorum(a)) + u8::from(has_quorum(b));
+    let forks = pairs().filter(|(a, b)| is_fork(a, b));
+    let fork = forks.min_by_key(|(a, b)| Reverse(quorums(a, b)));
+
+    let (problem, remedy) = match (fork, separate) {
+        (Some((a, b)), _) if quorums(a, b) > 0 => (histories(visits, a, b), keep_quorum(a, b)),
+        (_, Some((a, b))) => clusters(visits, a, b),
+        (Some((a, b)), None) => {
             // An old copy knows fewer members than the cluster that has grown since.
             let is_second_older = b.serves && members(b).len() < members(a).len();
-            if is_second_older { histories(visits, b, a) } else { histories(visits, a, b) }
+            let (a, b) = if is_second_older { (b, a) } else { (a, b) };
+            (histories(visits, a, b), judge_sole_voter(visits, a, b))
         }
+        (None, None) => return None,
     };
     Some(Critical.of("two-clusters", problem, &remedy))
 }
@@ -41,6 +53,17 @@ fn members(visit: &Visit) -> &[Member] {
 
 fn lists(visit: &Visit, id: u64) -> bool {
     members(visit).iter().any(|member| member.id == id)
+}
+
+/// Returns whether a member serves in a cluster of several voters.
+fn has_quorum(visit: &Visit) -> bool {
+    visit.serves && members(visit).iter().filter(|member| !member.is_learner).count() > 1
+}
+
+fn is_fork(a: &Visit, b: &Visit) -> bool {
+    // A copy that was started with `--force-new-cluster` keeps the ID of its original.
+    let is_copy = a.id == b.id && a.serves && b.serves && has_quorum(a) != has_quorum(b);
+    a.cluster == b.cluster && (is_copy || has_forked(a, b) || has_forked(b, a))
 }
 
 /// Returns whether `one` does not list `other`, and `other` may be more than a member that was
@@ -64,7 +87,7 @@ fn has_forked(one: &Visit, other: &Visit) -> bool {
 }
 
 /// Describes two histories of one cluster. `serving` serves, and `other` may.
-fn histories(visits: &Visits, serving: &Visit, other: &Visit) -> (String, String) {
+fn histories(visits: &Visits, serving: &Visit, other: &Visit) -> String {
     let describe = |visit: &Visit| {
         format!(
             "{} at {} {} revision {} and the members {}",
@@ -75,16 +98,45 @@ fn histories(visits: &Visits, serving: &Visit, other: &Visit) -> (String, String
             list(members(visit).iter().map(|member| visits.name(member.id))),
         )
     };
-    let problem = format!(
+    format!(
         "cluster {:x} has two histories: {}, but {}",
         serving.cluster,
         describe(serving),
         describe(other)
-    );
+    )
+}
+
+/// Returns the remedy if at least one history [`has_quorum`]. It names endpoints, because a copy
+/// has the name of its original.
+fn keep_quorum(a: &Visit, b: &Visit) -> String {
+    let (kept, other) = if has_quorum(a) { (a, b) } else { (b, a) };
+    let steps = if has_quorum(other) {
+        "Both have a quorum of several voters, so leave both running, give each client the \
+         endpoints of only one, and block the peer ports between the two"
+            .to_owned()
+    } else {
+        format!(
+            "{} has a quorum of several voters, so leave its cluster running, and remove {} from \
+             its clients' endpoints. Unless you need the server at {1}, stop it and list its writes \
+             with {}",
+            kept.endpoint,
+            other.endpoint,
+            lost_writes(other)
+        )
+    };
+    format!("either may hold the only copy of some writes, so keep every data directory. {steps}")
+}
+
+fn lost_writes(visit: &Visit) -> String {
+    visit.etcdutl("lost-writes", "").unwrap_or("etcdutl lost-writes".into())
+}
+
+/// Returns the remedy if `serving` is a sole voter, and `other` is one too or does not serve.
+fn judge_sole_voter(visits: &Visits, serving: &Visit, other: &Visit) -> String {
     let a = visits.name(serving.id);
     let b = visits.name(other.id);
-    let lost_writes = serving.etcdutl("lost-writes", "").unwrap_or("etcdutl lost-writes".into());
-    let remedy = format!(
+    let lost_writes = lost_writes(serving);
+    format!(
         "either may hold the only copy of some writes, so keep every data directory, stop all \
          writes, and run {}. If somebody has removed {b}, restored {a} or started it with \
          --force-new-cluster, then {b} is left over: stop it and the other members that only it \
@@ -92,8 +144,7 @@ fn histories(visits: &Visits, serving: &Visit, other: &Visit) -> (String, String
          its endpoint until the others have a quorum. Then start it, and it refuses that data and \
          logs how to rejoin. Before it does rejoin, stop it and list its writes with {lost_writes}",
         visits.save(serving, &format!("{:x}.db", serving.id))
-    );
-    (problem, remedy)
+    )
 }
 
 /// Describes two clusters. If only one of them serves, it is the first.

@@ -28,9 +28,40 @@ fn an_old_copy_beside_a_real_member_is_named_and_no_data_is_given_up() {
                 real.inspection.members.retain(|member| !is_replaced || member.id != 1);
             });
             assert!(text.contains("m1 (1) at m1:2379 accepts writes"), "{text}");
-            assert!(text.contains("Otherwise m1 (1) runs on an old copy"), "{text}");
+            let advice = match has_quorum {
+                true => "the server at m1:2379, stop it",
+                false => "Otherwise m1 (1) runs on an old copy",
+            };
+            assert!(text.contains(advice), "{text}");
             assert!(text.contains("`etcdutl lost-writes --data-dir='/my data'`"), "{text}");
             assert!(!text.contains("rebuild") && !text.contains("member add"), "{text}");
+        }
+    }
+}
+
+#[test]
+fn a_quorum_of_several_voters_is_never_stopped_for_its_copy() {
+    let stop_copy = "the server at copy:2379, stop it";
+    // The copy is of m3, which may be among the endpoints. It may have grown since.
+    for (originals, copy_voters, advice) in [
+        (1..=2, 3..=3, stop_copy),
+        (1..=3, 3..=3, stop_copy),
+        (3..=3, 3..=3, stop_copy),
+        (1..=3, 3..=6, "leave both running"),
+    ] {
+        for position in 0..=1 {
+            let text = check("two-clusters", 20, |all| {
+                let mut copy = healthy().responded.remove(2);
+                copy.endpoint = "copy:2379".to_owned();
+                copy.status.leader = 3;
+                copy.inspection.members = copy_voters.clone().map(started).collect();
+
+                all.retain(|visit| originals.contains(&visit.id));
+                all.insert(position, copy);
+                all.iter_mut().for_each(|visit| visit.status.raft_applied_index = 20);
+            });
+            assert!(text.contains(advice) && text.contains("keep every data directory"), "{text}");
+            assert!(!text.replace(stop_copy, "").contains("stop "), "{text}");
         }
     }
 }
