@@ -137,8 +137,10 @@ allowances! {
         "If the leader changes while the survivor is down, the survivor catches up before the \
          recovery, because it may have entries that the model lacks.";
     DiscardedWrites, Recovery:
-        "After a recovery, a member that asks for it is rebuilt with `--discard-writes`. The \
-         model decides whether an acknowledged write is lost.";
+        "After a recovery, a member may need `--discard-writes` if the test has stopped the \
+         survivor early, if it has run a second recovery on that member, or if there was an \
+         election while it crashed the members under load. The model decides whether an \
+         acknowledged write is lost.";
     ValueNotInWal, Repair:
         "With a short Raft log, a WAL may lack the value that is to be corrupted, because it came \
          in a snapshot.";

@@ -28,7 +28,12 @@ impl Run<'_> {
     /// acknowledged write, so the load continues and its history must stay linearizable.
     pub(super) async fn recover(&mut self) -> Result<()> {
         let (slots, ids) = self.prepare_recovery().await?;
+        let elections = self.elections();
+        // From here until the next election, every Raft log is a prefix of the leader's.
+        self.settle().await?;
         slots.iter().try_for_each(|&slot| self.crash(slot))?;
+        let ahead = if self.elections() == elections { Vec::new() } else { slots.clone() };
+
         let flags: Vec<_> = slots.iter().map(|&slot| self.cluster.data_dir_flag(slot)).collect();
         let output = self
             .tool("etcdutl recover --yes --force --bump-revision=0", &flags)
@@ -42,7 +47,7 @@ impl Run<'_> {
         let survivor = survivor.with_context(|| format!("{name} is not a member"))?;
         self.crash(survivor)?;
         self.cluster.member(survivor).start()?;
-        self.rejoin_all(survivor, &slots, &ids).await
+        self.rejoin_all(survivor, &slots, &ids, &ahead).await
     }
 
     /// Recovers from a follower that went down before the others.
@@ -94,7 +99,7 @@ impl Run<'_> {
         }
         self.nemesis.log(&format!("recovered revision {} of {last}", start - bump));
         self.adopt(survivor, before, start - bump, start).await?;
-        self.rejoin_all(survivor, &slots, &ids).await?;
+        self.rejoin_all(survivor, &slots, &ids, &slots).await?;
         self.open_epoch(start);
         Ok(())
     }
@@ -103,6 +108,7 @@ impl Run<'_> {
     pub(super) async fn recover_twice(&mut self) -> Result<()> {
         let (slots, ids) = self.prepare_recovery().await?;
         let (_, last) = self.close_epoch().await?;
+        self.await_last_expiry(&slots).await?;
         slots.iter().for_each(|&slot| self.cluster.member(slot).begin(Cause::DoubleRecovery));
 
         // Two running members of three are a quorum.
@@ -138,9 +144,37 @@ impl Run<'_> {
         self.tally.held(Claim::OneCluster);
         self.may_conflict |= count > 1;
         self.adopt(survivor, last, last, last).await?;
-        self.rejoin_all(survivor, &slots, &ids).await?;
+        // The search for the sole writer has sent writes to both.
+        self.rejoin_all(survivor, &slots, &ids, &pair).await?;
         self.open_epoch(last);
         Ok(())
+    }
+
+    /// Waits until no member has a lease. Without a load, nothing writes after that.
+    async fn await_last_expiry(&self, slots: &[usize]) -> Result<()> {
+        for &slot in slots {
+            let look = async || {
+                let mut connection = self.cluster.connection(slot);
+                // The read waits until the member has applied all grants.
+                connection.get("probe", false).await?;
+                let response = connection.lease.lease_leases(pb::LeaseLeasesRequest {}).await?;
+                let leases = response.into_inner().leases;
+                ensure!(leases.is_empty(), "slot {slot} still has {leases:?}");
+                Ok(())
+            };
+            until(look, PATIENCE).await?;
+        }
+
+        // This leaves time to sync the last revocation.
+        tokio::time::sleep(PAUSE).await;
+        Ok(())
+    }
+
+    /// Returns the number of won elections in the server logs of the members.
+    fn elections(&mut self) -> usize {
+        let logs =
+            self.cluster.configured().into_iter().map(|slot| self.cluster.member(slot).log());
+        logs.map(|log| log.matches("became leader at term").count()).sum()
     }
 
     /// Waits until one of two members accepts writes, and the other has exited or joined its
@@ -220,7 +254,14 @@ impl Run<'_> {
     }
 
     /// Brings the other members back one at a time, as the manual and their error messages say.
-    async fn rejoin_all(&mut self, survivor: usize, slots: &[usize], ids: &[u64]) -> Result<()> {
+    /// Only those in `ahead` may have writes that the survivor lacks.
+    async fn rejoin_all(
+        &mut self,
+        survivor: usize,
+        slots: &[usize],
+        ids: &[u64],
+        ahead: &[usize],
+    ) -> Result<()> {
         self.cluster.wait_member(survivor, Instant::now() + PATIENCE).await?;
         let self_heal = self.scenario.config.self_heal;
         // One that is already running may be rejoining, which the others would have to wait for.
@@ -241,6 +282,10 @@ impl Run<'_> {
                 continue;
             };
             let words = match log.contains("--discard-writes") {
+                true if !ahead.contains(&slot) => {
+                    let error = anyhow!("slot {slot} reports writes that it cannot have:\n{log}");
+                    return Err(error.context(Claim::Recovery));
+                }
                 true => {
                     self.excuse(Allowance::DiscardedWrites);
                     "etcdutl rebuild --replace --discard-writes"
