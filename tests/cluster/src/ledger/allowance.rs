@@ -148,8 +148,9 @@ allowances! {
         "Before etcd loses power, its directories are synced, because it relies on the journal of \
          the file system.";
     NewerEtcd, EtcdCanStart:
-        "While not all members are reversible, a member's report may name another release of \
-         etcd, which is then the one that is started.";
+        "While not all members are reversible, a member's report may name the release of etcd that \
+         oxetcd implements, which is then started. The test must have recovered from a member that \
+         was not reversible, repaired the only one that was, or restored the cluster.";
 }
 
 #[cfg(test)]

@@ -346,6 +346,8 @@ impl Run<'_> {
             return Err(anyhow!("revisions after {start} were used before").context(Claim::Restore));
         }
         self.is_reversible = self.has_markers();
+        // The restored state may be from a time at which nothing held the cluster version.
+        self.may_be_newer = true;
         self.model.rewind(revision, start);
         self.open_epoch(start);
         Ok(())

@@ -50,13 +50,17 @@ impl Run<'_> {
         Ok(state.reversibility.filter(|it| it.obstacle.is_empty()).map(|it| it.release))
     }
 
-    /// Returns the etcd that a member's claim is about. If not all members are reversible, a
-    /// recovery from one of the others raises the cluster version above that of the `reference`.
+    /// Returns the etcd that a member's claim is about. That is the `reference`, unless the test
+    /// has let the cluster version rise.
     async fn claimed_etcd(&self, slot: usize, reference: Binary) -> Result<Binary> {
+        if self.is_reversible || !self.may_be_newer {
+            return Ok(reference);
+        }
+
         let (major, minor) = reference.release();
         let release = until(async || self.claimed_release(slot).await, PATIENCE).await?;
         let is_other = |release: &String| *release != format!("{major}.{minor}");
-        let Some(release) = release.filter(|it| is_other(it) && !self.is_reversible) else {
+        let Some(release) = release.filter(|it| is_other(it) && it == api::version::API) else {
             return Ok(reference);
         };
 

@@ -28,6 +28,7 @@ impl Run<'_> {
     /// acknowledged write, so the load continues and its history must stay linearizable.
     pub(super) async fn recover(&mut self) -> Result<()> {
         let (slots, ids) = self.prepare_recovery().await?;
+        let holders = self.version_holders();
         let elections = self.elections();
         // From here until the next election, every Raft log is a prefix of the leader's.
         self.settle().await?;
@@ -47,12 +48,14 @@ impl Run<'_> {
         let survivor = survivor.with_context(|| format!("{name} is not a member"))?;
         self.crash(survivor)?;
         self.cluster.member(survivor).start()?;
+        self.may_be_newer |= !holders.contains(&survivor);
         self.rejoin_all(survivor, &slots, &ids, &ahead).await
     }
 
     /// Recovers from a follower that went down before the others.
     pub(super) async fn recover_behind(&mut self) -> Result<()> {
         let (slots, ids) = self.prepare_recovery().await?;
+        let holders = self.version_holders();
         let leader = self.cluster.wait_leader(PATIENCE).await?;
         let survivor =
             slots.iter().copied().find(|&slot| slot != leader).expect("there are followers");
@@ -92,6 +95,7 @@ impl Run<'_> {
         };
         // The backup keeps the writes that the survivor lacks.
         self.may_conflict = true;
+        self.may_be_newer |= !holders.contains(&survivor);
 
         if !is_running {
             self.crash(survivor)?;
@@ -107,6 +111,7 @@ impl Run<'_> {
     /// Runs the recovery on two survivors with equal Raft logs at once, as a playbook would.
     pub(super) async fn recover_twice(&mut self) -> Result<()> {
         let (slots, ids) = self.prepare_recovery().await?;
+        let holders = self.version_holders();
         let (_, last) = self.close_epoch().await?;
         self.await_last_expiry(&slots).await?;
         slots.iter().for_each(|&slot| self.cluster.member(slot).begin(Cause::DoubleRecovery));
@@ -143,6 +148,7 @@ impl Run<'_> {
         let survivor = survivor.context(transcript).context(Claim::OneCluster)?;
         self.tally.held(Claim::OneCluster);
         self.may_conflict |= count > 1;
+        self.may_be_newer |= !holders.contains(&survivor);
         self.adopt(survivor, last, last, last).await?;
         // The search for the sole writer has sent writes to both.
         self.rejoin_all(survivor, &slots, &ids, &pair).await?;

@@ -25,6 +25,8 @@ impl Run<'_> {
         let slot = self.pick(&ours);
         let old = until(async || self.cluster.id_of(slot).await, PATIENCE).await?;
         if self.stop_and_corrupt(slot, in_wal).await? {
+            // A repair can take the member out of the cluster for a while.
+            self.may_be_newer |= self.version_holders() == [slot];
             self.repair(slot, old, in_wal).await.context(Claim::Repair)?;
             self.tally.held(Claim::Repair);
         }

@@ -63,6 +63,9 @@ pub(super) struct Run<'a> {
     pub(super) has_resolved_fork: bool,
     /// Whether etcd must be able to start on the data directory of every member.
     pub(super) is_reversible: bool,
+    /// Whether the test has let the cluster version rise to that of oxetcd, by a recovery, a repair
+    /// or a restore. It has no meaning while `is_reversible` is set.
+    pub(super) may_be_newer: bool,
 }
 
 impl<'a> Run<'a> {
@@ -90,6 +93,7 @@ impl<'a> Run<'a> {
             may_conflict: scenario.config.origin == Origin::Mixed,
             has_resolved_fork: false,
             is_reversible: matches!(scenario.config.origin, Origin::Etcd | Origin::Reversible),
+            may_be_newer: false,
         };
         run.nemesis.spares_etcd = true;
         run.nemesis.log(&format!("the time is {}", run.wall_time(0)));

@@ -286,6 +286,15 @@ impl Run<'_> {
         self.cluster.configured().into_iter().all(|slot| self.snap_file(slot, MARKER).exists())
     }
 
+    /// Returns the members that keep the cluster version from rising, because they run etcd or are
+    /// marked as reversible.
+    pub(super) fn version_holders(&mut self) -> Vec<usize> {
+        let on_etcd = self.members_of(Kind::Etcd);
+        let mut slots = self.cluster.configured();
+        slots.retain(|&slot| on_etcd.contains(&slot) || self.snap_file(slot, MARKER).exists());
+        slots
+    }
+
     /// Swaps members, requires that all of them then take a write and have the same hash, and
     /// counts that.
     async fn swap(&mut self, slots: &[usize], moment: Option<&str>) -> Result<()> {
