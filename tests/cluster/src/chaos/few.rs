@@ -52,7 +52,7 @@ impl Nemesis<'_> {
     }
 
     /// Waits until all members serve, and heals the active faults if they do not do so soon.
-    async fn settle(&mut self, cluster: &mut Cluster) -> Result<()> {
+    pub(super) async fn settle(&mut self, cluster: &mut Cluster) -> Result<()> {
         let mut last = cluster.wait_ready(Duration::from_secs(3)).await;
         for _ in 0..10 {
             if last.is_ok() {

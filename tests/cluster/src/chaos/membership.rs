@@ -41,9 +41,26 @@ impl Nemesis<'_> {
             cluster.member(slot).kill();
         }
         self.leave(cluster, slot).await?;
+        self.spread_removal(cluster).await?;
         self.retry_change(cluster, Change::Add(slot)).await?;
         cluster.member(slot).start()?;
         self.log(&format!("wiped member {slot} is back"));
+        Ok(())
+    }
+
+    /// Waits until all members have applied a removal. As in etcd, a new member with the same peer
+    /// URL would take the removed ID from the member list of one that has not.
+    async fn spread_removal(&mut self, cluster: &mut Cluster) -> Result<()> {
+        // Two members must both take part in the addition.
+        if cluster.configured().len() <= 2 {
+            return Ok(());
+        }
+
+        let had_fault = self.has_network_fault();
+        self.settle(cluster).await?;
+        if had_fault && !self.has_network_fault() {
+            cluster.ledger.excuse(Allowance::HealedForChange);
+        }
         Ok(())
     }
 

@@ -97,7 +97,9 @@ allowances! {
     EtcdError, Requests:
         "A member that runs etcd may respond with any error.";
     HealedForChange, Requests:
-        "A network fault ends early if a membership change has failed four times.";
+        "A network fault ends early if a membership change has failed four times, or if it keeps \
+         one of three or more members from serving before the peer URL of a removed member is \
+         added again.";
     ClusterNotReady, Commands:
         "`rebuild` and `finalize-migration` are repeated for five minutes while a peer is \
          unavailable or behind, or refuses the change as unsafe.";
