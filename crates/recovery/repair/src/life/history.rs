@@ -50,7 +50,7 @@ async fn wait_while_duplicate(
 ) -> Result<(), Stop> {
     let advertised = &host.flags().urls;
     let stored = members.member(own.member).map(Peer::from);
-    let Some(stored) = stored.filter(|it| !it.is_at(advertised)) else { return Ok(()) };
+    let Some(stored) = stored.filter(|it| !it.shares_address(advertised)) else { return Ok(()) };
     if members.members().count() == 1 {
         return Ok(());
     }
