@@ -143,7 +143,9 @@ impl Aftermath {
             return Err(format!("cluster {cluster:x} accepts no writes"));
         }
 
-        let leader = self.hosts.iter().position(|host| host.server.leads());
+        // A leader that has exited after its own removal keeps its last state.
+        let leads = |host: &Host| host.down_until != u64::MAX && host.server.leads();
+        let leader = self.hosts.iter().position(leads);
         let allowances = self.explain_absences(leader.ok_or("there is no leader")?)?;
         allowances.into_iter().for_each(tally::excuse);
         Ok(())
