@@ -67,6 +67,9 @@ allowances! {
     NoSpaceForRollback: Rollback =
         "A member may give up etcd's database in a second in which the simulator reports its disk \
          as full.";
+    CorruptRowSize: Quota =
+        "A backend with a flipped bit may count too much once the corrupt row is deleted, because \
+         its uncompressed length is unknown.";
     SparseFile: Quota =
         "The quota may count more than etcd's file would take, up to the documented share of a \
          backend file whose pages are mostly empty.";

@@ -159,7 +159,7 @@ impl Live {
     /// Checks that LMDB's running count equals the size of the rows, and that the quota counts no
     /// more than etcd's file would take. The documented exception is a file whose pages are mostly
     /// empty.
-    pub(super) fn check_size(&self) -> Result<(), Failure> {
+    pub(super) fn check_size(&self, had_corrupt_row: bool) -> Result<(), Failure> {
         let backend = &*self.workers.env.backend;
         let size = backend.size()?;
         let view = view(backend);
@@ -180,6 +180,10 @@ impl Live {
         let in_use = size.in_use.min(self.workers.env.disk.store.file_bytes());
         if size.logical == rows && counted <= in_use.div_ceil(Size::EXPANSION_MAX) {
             excuse(Allowance::SparseFile);
+            return Ok(());
+        }
+        if had_corrupt_row && size.logical > rows {
+            excuse(Allowance::CorruptRowSize);
             return Ok(());
         }
         fail(

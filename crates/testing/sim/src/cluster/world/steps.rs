@@ -272,7 +272,8 @@ impl World {
             Err(failure) => return self.excuse_damage(member, failure),
         };
         if self.swarm.tuning.lmdb {
-            live.check_size().map_err(|failure| failure.at(format!("member {member}")))?;
+            live.check_size(slot.damage == Some(Damage::Backend))
+                .map_err(|failure| failure.at(format!("member {member}")))?;
         }
 
         let index = live.applied().0;
