@@ -28,6 +28,8 @@ start_engine() {
     mount -t overlay overlay "$directory" \
       -o "lowerdir=$directory,upperdir=$layers/upper,workdir=$layers/work"
   done
+  # In a container this file is a mount, which the overlay hides.
+  echo '127.0.0.1 localhost' >/etc/hosts
   # It can change only the kernel parameters of its own network.
   mount --bind /proc/sys/net /proc/sys/net
   mount --rbind /proc/sys /proc/sys

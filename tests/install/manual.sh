@@ -10,6 +10,7 @@ for directory in /etc /opt /root /usr/local/bin /var/lib; do
   mkdir -p "overlay$directory"/{upper,work}
   mount -t overlay overlay -o "lowerdir=$directory,upperdir=overlay$directory/upper,workdir=overlay$directory/work" "$directory"
 done
+echo '127.0.0.1 localhost' >/etc/hosts # In a container it is a mount, which the overlay hides.
 rm -rf /opt/oxetcd /opt/etcd-old /var/lib/etcd
 
 # Each block becomes the file blocks/PAGE/LINE-HEADING, and its output one in outputs/PAGE.
