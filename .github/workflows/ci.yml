@@ -25,10 +25,12 @@ jobs:
         part: [tests, simulations]
     # The checks need Debian, root, FUSE, loop devices, namespaces, and IPv6 on loopback. They use the
     # host's cgroups, because the container's own has processes and so cannot delegate controllers.
+    # Members keep their data in volumes, because overlayfs ignores sync_file_range. The simulator's
+    # backends are in /dev/shm.
     container:
       image: rust:1.95.0-bookworm@sha256:6258907abe69656e41cd992e0b705cdcfabcbbe3db374f92ed2d47121282d4a1
-      options: --privileged --init --cgroupns=host --sysctl net.ipv6.conf.all.disable_ipv6=0
-      volumes: ["/lib/modules:/lib/modules:ro"]
+      options: --privileged --init --cgroupns=host --shm-size=4g --sysctl net.ipv6.conf.all.disable_ipv6=0
+      volumes: ["/lib/modules:/lib/modules:ro", /tmp, /var/tmp]
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
@@ -68,8 +70,8 @@ jobs:
     # The executables contain paths of the checkout, which are the same in the same container.
     container:
       image: rust:1.95.0-bookworm@sha256:6258907abe69656e41cd992e0b705cdcfabcbbe3db374f92ed2d47121282d4a1
-      options: --privileged --init --cgroupns=host --sysctl net.ipv6.conf.all.disable_ipv6=0
-      volumes: ["/lib/modules:/lib/modules:ro"]
+      options: --privileged --init --cgroupns=host --shm-size=4g --sysctl net.ipv6.conf.all.disable_ipv6=0
+      volumes: ["/lib/modules:/lib/modules:ro", /tmp, /var/tmp]
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:

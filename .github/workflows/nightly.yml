@@ -23,8 +23,8 @@ jobs:
     # This is the container of ci.yml.
     container:
       image: rust:1.95.0-bookworm@sha256:6258907abe69656e41cd992e0b705cdcfabcbbe3db374f92ed2d47121282d4a1
-      options: --privileged --init --cgroupns=host --sysctl net.ipv6.conf.all.disable_ipv6=0
-      volumes: ["/lib/modules:/lib/modules:ro"]
+      options: --privileged --init --cgroupns=host --shm-size=4g --sysctl net.ipv6.conf.all.disable_ipv6=0
+      volumes: ["/lib/modules:/lib/modules:ro", /tmp, /var/tmp]
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
