@@ -69,6 +69,10 @@ impl Dataset {
         self.noise.len() - VALUES
     }
 
+    pub fn puts_per_txn(&self) -> usize {
+        (1_000_000 / self.value_bytes()).clamp(1, 128)
+    }
+
     fn value(&self, number: usize) -> Bytes {
         self.noise.slice(number % VALUES..number % VALUES + self.value_bytes())
     }
@@ -95,8 +99,7 @@ impl Dataset {
         let put = |&number: &usize| {
             put_op(pb::PutRequest { lease, ..put_request(&key(number), self.value(number)) })
         };
-        let at_once = (1_000_000 / self.value_bytes()).clamp(1, 128);
-        for numbers in Vec::from_iter(numbers).chunks(at_once) {
+        for numbers in Vec::from_iter(numbers).chunks(self.puts_per_txn()) {
             connection.kv.clone().txn(success(numbers.iter().map(put).collect())).await?;
         }
         Ok(())

@@ -8,7 +8,7 @@ use cluster::{
     cluster::{Cluster, Options, READY_LIMIT},
     connection::Connection,
     dataset::{Dataset, key, next_response, watch},
-    requests::{put_request, range_request},
+    requests::{delete_request, put_request, range_request},
 };
 
 const MEMORY: u64 = 128 << 20;
@@ -116,17 +116,26 @@ fn reads_take_what_they_return_and_scans_keep_the_working_set() -> Result<()> {
             at_most(2 * SOME, pid, name, updates).await?;
         }
 
+        // The first row of each transaction is in memory, and most of the others are not.
+        for first in (0..KEYS).step_by(data.puts_per_txn()) {
+            client.kv.clone().range(range_request(&key(first), "")).await?;
+        }
+
+        // The watcher cannot skip any of the history, and its only event is this deletion.
+        client.kv.clone().delete_range(delete_request(&key(0), "")).await?;
         let revision = client.put("last", "").await?;
         let catch_up = async {
             let create = pb::WatchCreateRequest {
-                key: "last".into(),
                 start_revision: 1,
-                ..Default::default()
+                filters: vec![pb::watch_create_request::FilterType::Noput as i32],
+                ..Dataset::watcher(false)
             };
             next_response(&mut watch(client, create, 1).await?).await.map(drop)
         };
         let pass = KEYS * 5 / 4;
-        at_most(pass, pid, "a watcher", catch_up).await?;
+        let bytes = at_most(pass, pid, "a watcher", catch_up).await?;
+        ensure!(bytes > KEYS * VALUE_BYTES / 4, "the watcher has skipped the history");
+
         at_most(pass, pid, "a hash", async { Ok(client.hash_kv(0).await.map(drop)?) }).await?;
         let compaction = pb::CompactionRequest { revision, physical: true };
         at_most(pass, pid, "a compaction", async {

@@ -25,6 +25,9 @@ use crate::{
 const VALUES_MAX: usize = 250;
 /// The previous values that the hub reads after a load, even if they have been evicted again.
 const UNCHECKED_MAX: usize = 4;
+/// The most rows of one revision that are looked for in memory. This is etcd's default limit on the
+/// operations of a transaction.
+const PROBED_ROWS_MAX: usize = 128;
 
 /// Something that must be read from the disk.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -111,8 +114,12 @@ impl WatchHub {
             return true;
         }
 
-        let next = (from.max(1)..=history.revision()).take(self.reach(lane));
-        let mut next = next.map(|main| Revision { main, sub: 0 });
+        // The kernel may keep the first row of a transaction and evict the others. The fewer
+        // revisions fill a read, the more rows of each are therefore probed.
+        let reach = self.reach(lane);
+        let rows = (self.budget.max_revisions / reach).clamp(1, PROBED_ROWS_MAX) as i64;
+        let next = (from.max(1)..=history.revision()).take(reach);
+        let mut next = next.flat_map(|main| (0..rows).map(move |sub| Revision { main, sub }));
         let waits = history.first_uncached(&mut next).is_some();
 
         let load = &mut self.loads.lanes[lane as usize];
