@@ -23,4 +23,6 @@ mount -t cgroup2 -o nsdelegate,memory_recursiveprot cgroup2 sys/fs/cgroup
 mount -t tmpfs tmpfs run
 mount --move /dev dev
 ln -s /proc/self/fd dev/fd
+mkdir -p dev/shm
+mount -t tmpfs tmpfs dev/shm
 exec switch_root . /usr/bin/bash /tests/kernel/guest.sh

@@ -3,7 +3,8 @@
 #
 #   run.sh [--tests EXECUTABLE] [--tools DIRECTORY] amd64|arm64 OXETCD [PATTERN..]
 #
-# It runs the cases whose names match one of the regular expressions, or all of these:
+# It runs the cases whose names match one of the regular expressions. Without any, it runs those
+# that are quick enough for an emulated processor, and lists the others. The cases are:
 #
 #   cluster/{kill,snapshot,backup,takeover}  Three members, which must keep every acknowledged write.
 #   cluster/{pages,profile}  A member refuses huge pages, and its CPU profile names functions.
@@ -27,6 +28,11 @@ SOURCE=$(realpath "$HERE/../..")
 . "$SOURCE/tests/kubernetes/kubeadm/images.sh"
 : "${GUEST_CPUS:=$(nproc)}" "${CASE_SECONDS:=1800}"
 BOOT_SECONDS=600
+DEFAULT_PATTERNS=(
+  ^cluster/ ^node/kubelet
+  ^memory/max/{large_store::,same_limit::more_connections}
+  /memory::{a_member_starts,a_running_member,a_takeover,requests_that_wait,three_members}
+)
 
 refuse() { echo "$0: $*" >&2 && exit 2; }
 
@@ -49,7 +55,11 @@ select_cases() {
   for pattern; do
     grep -qE -- "$pattern" "$WORK/all" || refuse "no case matches \"$pattern\": expected one of"$'\n'"$(<"$WORK/all")"
   done
-  printf '%s\n' "${@:-.}" | grep -Ef - "$WORK/all"
+  if [ $# = 0 ]; then
+    set -- "${DEFAULT_PATTERNS[@]}"
+    printf '%s\n' "$@" | { grep -vEf - "$WORK/all" || true; } | sed 's/^/# left out: /' >&2
+  fi
+  printf '%s\n' "$@" | grep -Ef - "$WORK/all"
 }
 
 create_disk() {
