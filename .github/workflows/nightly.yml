@@ -62,4 +62,5 @@ jobs:
             target/kernel-logs
             target/kubeadm-logs
             target/torture
+            target/upgrade
           if-no-files-found: ignore
