@@ -41,7 +41,7 @@ start_engine() {
   ln -s "$ENGINE/bin/docker-compose" "$DOCKER_CONFIG/cli-plugins"
   ln -s "$ENGINE"/usr/bin/docker "$ENGINE"/usr/sbin/{dockerd,docker-proxy} "$WORK/bin"
   echo '{}' >daemon.json
-  LD_LIBRARY_PATH=$(echo "$ENGINE"/usr/lib/*-linux-gnu) dockerd --config-file daemon.json \
+  LD_LIBRARY_PATH=$(echo "$ENGINE"/lib/*-linux-gnu) dockerd --config-file daemon.json \
     --data-root "$WORK/docker" --cgroup-parent "${WORK##*/}" &>"$LOG/dockerd.log" &
   eventually docker info
   say "Docker $(docker version --format '{{.Server.Version}}') is running"
