@@ -120,13 +120,20 @@ fn last_members(own: &MemberReport, log: Option<&Summary>) -> Membership {
     members
 }
 
-/// Returns whether the member is a sole voter that never knew the survivor of its cluster. It may
+/// Returns whether the member is a sole voter whose cluster has continued without this data. It may
 /// have committed other entries than the survivor under the same indexes and terms.
 pub fn is_old_copy(own: &MemberReport, log: Option<&Summary>, winner: &[Recovery]) -> bool {
     let members = last_members(own, log);
     let is_stranger = |id| !own.removed.contains(&id) && !outdated::knows(&members, id);
+
+    // A sole voter has added every member, and stored every committed entry.
+    let has_continued = |recovery: &Recovery| {
+        recovery.survivor == own.member
+            || is_stranger(recovery.survivor)
+            || own.last.is_some_and(|last| last.index < recovery.committed)
+    };
     outdated::is_sole_voter(&members, own.member)
-        && winner.iter().any(|it| it.from == own.cluster && is_stranger(it.survivor))
+        && winner.iter().any(|it| it.from == own.cluster && has_continued(it))
 }
 
 /// Compares a fenced member with the cluster that the recoveries `winner` led to. `log` is `None`

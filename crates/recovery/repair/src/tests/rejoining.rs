@@ -136,21 +136,24 @@ fn writes_after_or_diverging_from_the_recovery_point_are_counted() {
 
 #[test]
 fn an_old_copy_of_a_sole_voter_may_hold_writes_below_the_recovery_point() {
-    let point = Position { term: Term(2), index: RaftIndex(40) };
-    let winner = [Recovery {
-        from: ClusterId(9),
-        survivor: MemberId(2),
-        point,
-        committed: RaftIndex(40),
-        ..Recovery::default()
-    }];
-    let is_lossless = |members: &[u64], removed: &[u64]| {
+    let is_lossless = |members: &[u64], removed: &[u64], survivor, committed| {
+        let winner = [Recovery {
+            from: ClusterId(9),
+            survivor: MemberId(survivor),
+            point: Position { term: Term(2), index: RaftIndex(committed) },
+            committed: RaftIndex(committed),
+            ..Recovery::default()
+        }];
         let members = members.iter().copied().map(peer).collect();
         let own = MemberReport { members, removed: ids(removed), ..at(1, 2, 2) };
         assess(&own, Some(&log(0, &[(1, true), (2, true)])), &winner).is_none()
     };
-    assert!(!is_lossless(&[1], &[]));
-    assert!(is_lossless(&[1], &[2]) && is_lossless(&[1, 2], &[]) && is_lossless(&[1, 3], &[]));
+
+    assert!(!is_lossless(&[1], &[], 2, 2), "it never knew the survivor");
+    assert!(!is_lossless(&[1], &[], 1, 2), "it is a copy of the survivor");
+    assert!(!is_lossless(&[1], &[2], 2, 40), "it lacks committed entries");
+    assert!(is_lossless(&[1], &[2], 2, 2));
+    assert!(is_lossless(&[1, 2], &[], 2, 40) && is_lossless(&[1, 3], &[], 2, 40));
 }
 
 /// Recovers a cluster from member 1, which becomes member 100.
