@@ -126,6 +126,9 @@ allowances! {
     WitnessStopped: Recovery =
         "The operator stops a member that has no quorum 12 s after the faults, if a survivor \
          waits for it with the cause of `LeftoverWaits`.";
+    SurvivorRestarted: Recovery =
+        "12 s after the faults, the operator restarts a survivor that waits for a restart, once, \
+         if no running cluster gives it the cause of `LeftoverWaits` any more.";
     FencedByLeftover: Recovery =
         "A host may stay fenced by a cluster that no longer runs, if the orders put that cluster \
          before the remaining one.";

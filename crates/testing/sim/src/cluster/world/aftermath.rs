@@ -178,6 +178,9 @@ impl Aftermath {
             } else {
                 self.hosts.iter_mut().for_each(|host| host.side = 0);
             }
+            if round == PATIENCE_ROUNDS {
+                self.restart_survivors();
+            }
             if round >= PATIENCE_ROUNDS {
                 self.stop_witnesses();
                 self.stop_leftovers();
@@ -266,6 +269,18 @@ impl Aftermath {
                 // A survivor that has seen that cluster serve waits until it is restarted.
                 self.hosts[waiting].server.stop(None);
                 tally::excuse(Allowance::WitnessStopped);
+            }
+        }
+    }
+
+    /// Restarts the survivors that ask for it, if the cluster that they wait for no longer runs.
+    fn restart_survivors(&mut self) {
+        for at in 0..self.hosts.len() {
+            let advice = self.server(at).process.advice.as_ref();
+            let asks = advice.is_some_and(|it| it.reason.ends_with("until it is restarted"));
+            if asks && !(0..self.hosts.len()).any(|other| self.is_witness(other, at)) {
+                self.hosts[at].server.stop(None);
+                tally::excuse(Allowance::SurvivorRestarted);
             }
         }
     }
