@@ -72,7 +72,10 @@ impl Shipper {
             let presumed = &mut active.confirmations.presumed;
             *presumed = confirm::presumed(&self.cx.listing, active.timeline).min(*presumed);
         }
-        if gaps(self) > before {
+
+        let has_point = self.has_point_in(&self.cx.listing.catalog);
+        let is_partial = before.is_some();
+        if gaps(self) > before || is_partial && !has_point {
             // The missing entries may have been merged into an object before the listed part.
             self.cx.schedule.audit_at_ms = self.cx.now_ms;
             self.cx.list_now();
@@ -88,8 +91,7 @@ impl Shipper {
         self.comparisons.begin(Review { began_ms, is_complete: after.is_empty() });
 
         // A review can be inconclusive or interrupted, so a loss does not wait for it.
-        if !self.has_point_in(&self.cx.listing.catalog) || self.written_full_backup() < full_backup
-        {
+        if !has_point || self.written_full_backup() < full_backup {
             self.determine_point(false);
         }
     }

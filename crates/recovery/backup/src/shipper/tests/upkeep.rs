@@ -43,6 +43,18 @@ fn listings_stay_short_while_deletions_are_denied() {
 }
 
 #[test]
+fn a_partial_listing_whose_segments_were_all_merged_keeps_the_restore_point() {
+    let mut bench = Bench::new(eager());
+    bench.load(MINUTE_MS);
+    let before = bench.shipper.status();
+    let now_ms = bench.shipper.cx.now_ms;
+
+    bench.shipper.listed(&before.timeline.unwrap().log_prefix(), Vec::new(), now_ms);
+    assert_eq!(bench.shipper.status().index, before.index);
+    assert_eq!(bench.shipper.cx.schedule.audit_at_ms, now_ms);
+}
+
+#[test]
 fn parts_stay_while_their_merge_is_corrupt() {
     let mut bench = Bench::new(eager());
     bench.lies = |work| matches!(work, Work::Copy { .. });
