@@ -65,13 +65,15 @@ enum Shared<'a> {
         /// lost.
         inherited: Option<u64>,
     },
-    /// No record relates the two, or the member [is an old copy](is_old_copy).
+    /// No record relates the two, neither the WAL nor the backend can be read, or the member [is an
+    /// old copy](is_old_copy).
     Unknown,
 }
 
 impl<'a> Shared<'a> {
     fn of(own: &MemberReport, log: Option<&Summary>, winner: &'a [Recovery]) -> Shared<'a> {
-        if is_old_copy(own, log, winner) {
+        let is_unreadable = log.is_none() && own.fault.is_some() && own.applied == RaftIndex(0);
+        if is_unreadable || is_old_copy(own, log, winner) {
             return Shared::Unknown;
         }
         if let Some(recovery) = winner.iter().find(|recovery| recovery.from == own.cluster) {
@@ -127,10 +129,13 @@ pub fn is_old_copy(own: &MemberReport, log: Option<&Summary>, winner: &[Recovery
     let is_stranger = |id| !own.removed.contains(&id) && !outdated::knows(&members, id);
 
     // A sole voter has added every member, and stored every committed entry.
+    let last = own.last.map_or(own.applied, |it| it.index);
     let has_continued = |recovery: &Recovery| {
+        let mut writes = log.iter().flat_map(|log| &log.writes);
         recovery.survivor == own.member
             || is_stranger(recovery.survivor)
-            || own.last.is_some_and(|last| last.index < recovery.committed)
+            || last < recovery.committed
+            || writes.any(|it| it.index <= recovery.committed && it.term > recovery.point.term)
     };
     outdated::is_sole_voter(&members, own.member)
         && winner.iter().any(|it| it.from == own.cluster && has_continued(it))

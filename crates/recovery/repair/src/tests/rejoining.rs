@@ -156,6 +156,26 @@ fn an_old_copy_of_a_sole_voter_may_hold_writes_below_the_recovery_point() {
     assert!(is_lossless(&[1, 2], &[], 2, 40) && is_lossless(&[1, 3], &[], 2, 40));
 }
 
+#[test]
+fn a_member_whose_entries_cannot_be_compared_may_hold_writes() {
+    let winner = [Recovery {
+        from: ClusterId(9),
+        survivor: MemberId(2),
+        point: Position { term: Term(1), index: RaftIndex(2) },
+        committed: RaftIndex(2),
+        ..Recovery::default()
+    }];
+
+    let alone = MemberReport { members: vec![peer(1)], removed: ids(&[2]), ..at(1, 2, 2) };
+    assert!(assess(&alone, Some(&log(0, &[(1, true), (2, true)])), &winner).is_partial);
+    let without_wal = MemberReport { last: None, applied: RaftIndex(1), ..alone };
+    assert!(assess(&without_wal, None, &winner).is_partial);
+
+    let fault = Some(crate::reports::Fault::Files("unreadable".to_owned()));
+    let unreadable = MemberReport { fault, last: None, ..at(1, 0, 0) };
+    assert!(assess(&unreadable, None, &winner).is_partial);
+}
+
 /// Recovers a cluster from member 1, which becomes member 100.
 fn recover(mut members: Membership) -> (Vec<Recovery>, Membership) {
     let expected = rejoin::reserve(&members, &peer(1), &[]);
