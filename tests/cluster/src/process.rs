@@ -121,6 +121,26 @@ impl Process {
         kill_process(Pid::from_child(&self.child), signal).context("send a signal")
     }
 
+    /// Sends SIGSTOP, and returns once it has taken effect. One thread receives the signal, and the
+    /// others continue to serve until that thread is scheduled and stops them.
+    pub fn suspend(&mut self) -> Result<()> {
+        self.signal(Signal::STOP)?;
+
+        let deadline = Instant::now() + PATIENCE;
+        while self.status()?.is_none() && !self.has_stopped_thread()? {
+            ensure!(Instant::now() < deadline, "process {} does not stop", self.pid());
+            thread::sleep(Duration::from_millis(1));
+        }
+        Ok(())
+    }
+
+    /// `waitid` would also wait for the threads that a stalled disk blocks.
+    fn has_stopped_thread(&self) -> Result<bool> {
+        let threads = fs::read_dir(format!("/proc/{}/task", self.pid()))?.flatten();
+        let mut statuses = threads.flat_map(|it| fs::read_to_string(it.path().join("status")));
+        Ok(statuses.any(|status| status.contains("State:\tT")))
+    }
+
     /// Kills the process if it still runs, and reaps it.
     pub fn kill(&mut self) {
         let _may_have_exited = self.child.kill();

@@ -388,7 +388,7 @@ impl Member {
     }
 
     pub fn pause(&mut self) -> Result<()> {
-        self.process.as_mut().context("the member is not running")?.signal(Signal::STOP)?;
+        self.process.as_mut().context("the member is not running")?.suspend()?;
         self.paused = true;
         Ok(())
     }
