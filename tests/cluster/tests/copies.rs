@@ -72,8 +72,11 @@ fn serves_beside_a_growing_copy(members: usize) -> Result<()> {
         cluster.member(added).join_as(&list, "existing");
         cluster.member(added).start()?;
         has(cluster, added, "staging").await?;
+
+        // Open streams outlive an update, so the new member must start with the update applied.
         ctl(cluster, copy, &update(&original_url), "updated").await?;
-        cluster.member(added).kill();
+        has(cluster, added, "staging").await?;
+        cluster.member(added).terminate().await?;
         cluster.member(added).start()?;
 
         counts_forks(&metrics, 1).await?;
