@@ -5,7 +5,7 @@ use cluster::{
     binary::Binary,
     cluster::{Cluster, Options, READY_LIMIT, patiently},
     http::ask,
-    process::{all_output, command, run_async},
+    process::{PATIENT_ETCDCTL, all_output, command, run_async},
     recovery::etcdutl,
 };
 
@@ -19,6 +19,11 @@ async fn ctl(cluster: &Cluster, slot: usize, words: &str, expected: &str) -> Res
     patiently(async || {
         let mut ctl = command(&Binary::under_test()?.path);
         ctl.arg("ctl").args(words.split(' ')).args(cluster.client_flags(&[slot]));
+        if words.starts_with("member add") {
+            // An addition that times out may take effect, and then every repetition fails.
+            ctl.envs(PATIENT_ETCDCTL);
+        }
+
         let printed = all_output(&run_async(ctl, b"").await?);
         ensure!(printed.contains(expected), "{printed}");
         Ok(())
