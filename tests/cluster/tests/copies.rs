@@ -123,6 +123,8 @@ fn a_copy_waits_while_its_original_is_down_until_the_cluster_has_its_address_or_
         let update = format!("member update {id:x} --peer-urls={}", cluster.member(3).peer_url());
         ctl(cluster, 0, &update, "updated").await?;
         has(cluster, 3, "kept").await?;
+        // Until this follower applies the update, its calls release a member at the old address.
+        has(cluster, 1, "kept").await?;
 
         cluster.member(3).terminate().await?;
         let data = cluster.member(3).data_dir();
