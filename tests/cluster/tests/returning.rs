@@ -114,6 +114,9 @@ fn a_plain_member_on_such_a_copy_waits_only_while_the_others_have_a_quorum() -> 
             cluster.start(slot).await?;
             cluster.promote(slot, READY_LIMIT).await?;
         }
+        // The others need the first member's vote until one of them knows of the last promotion.
+        cluster.get_patiently(1, "key").await?;
+
         put_back(cluster, 0, &copy)?;
         for listed in [3, 1] {
             cluster.put_patiently(1, "key", &format!("listed {listed}")).await?;
