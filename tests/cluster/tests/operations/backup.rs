@@ -178,7 +178,7 @@ fn a_volume_at_another_address_leaves_the_backup_alone_until_it_is_accepted() ->
     let url = format!("file://{}", bucket.path().display());
     Cluster::with(options(1)?.spare(1).flag(&format!("--backup-url={url}")), async |cluster| {
         let ctl = Ctl::at(cluster, 0)?;
-        ctl.prints("put key original", 0, &[]).await?;
+        cluster.put_patiently(0, "key", "original").await?;
         ctl.prints("backup now", 0, &[]).await?;
 
         let elsewhere = format!("--initial-advertise-peer-urls={}", cluster.member(1).peer_url());
