@@ -63,6 +63,8 @@ async fn at_most(
 #[ignore = "needs root and memory cgroups"]
 fn reads_take_what_they_return_and_scans_keep_the_working_set() -> Result<()> {
     let options = Options { memory_limit: Some(MEMORY), ..Options::under_test(1)? };
+    // No write is repeated, so the request timeout, which grows with this, must outlast any stall.
+    let options = options.flag("--election-timeout=20000");
     // The scrub would add its own reads to those of every step.
     let prepare =
         |cluster: &mut Cluster| cluster.member(0).oxetcd_flags.push("--scrub-interval=0".into());
