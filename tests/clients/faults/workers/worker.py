@@ -28,7 +28,7 @@ def report(kind: str, name: str, detail: object = "") -> None:
 class Connection:
     """A client that is replaced when it fails."""
 
-    def __init__(self, user: str, endpoints: str, deadline: str) -> None:
+    def __init__(self, user: str, endpoints: str, deadline: str = "0") -> None:
         self.user = user
         self.endpoints = itertools.cycle(endpoints.split(","))
         self.timeout = int(deadline) / 1000 or None
@@ -101,14 +101,15 @@ def spawn(target: Callable[[str], None], argument: str) -> None:
 
 
 def main() -> None:
-    settings: dict[str, tuple[str, str, str]] = {}
+    settings: dict[str, tuple[str, str]] = {}
     writers: dict[str, Connection] = {}
     # A lease or watch has a connection of its own, because a watch on a closed client hangs.
+    # It has no deadline, which is for writes alone, while the library applies a timeout to every call.
     for line in sys.stdin:
         match line.split():
             case ["connect", name, endpoints, deadline, ttl]:
-                settings[name] = (name, endpoints, deadline)
-                writers[name] = Connection(*settings[name])
+                settings[name] = (name, endpoints)
+                writers[name] = Connection(name, endpoints, deadline)
                 spawn(Connection(*settings[name]).keep_alive, ttl)
             case ["put", name, key]:
                 spawn(writers[name].put, key)
