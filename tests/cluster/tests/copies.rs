@@ -49,7 +49,7 @@ async fn counts_forks(metrics: &str, count: usize) -> Result<()> {
 /// Makes a copy of the first member a cluster of two. The copy ends with the original's peer URL,
 /// so that the new member keeps calling the original, and not only while it replays the Raft log.
 fn serves_beside_a_growing_copy(members: usize) -> Result<()> {
-    Cluster::with(Options::under_test(members)?.spare(2), async |cluster| {
+    Cluster::with(Options::under_test(members)?.steady().spare(2), async |cluster| {
         let copy = members;
         let added = members + 1;
         cluster.put_patiently(0, "key", "production").await?;
