@@ -14,6 +14,8 @@ from results import BadResults
 ROOT = Path(__file__).resolve().parents[2]
 OUTPUTS = ROOT / "target/bench"
 DATA = ROOT / "docs/reference/performance/results.md"
+# The end of an output whose run has passed. .ci/nightly writes it too.
+PASSED = "\nExit code: 0\n"
 
 BOTH = '--oxetcd "$OXETCD" --etcd "$ETCD"'
 # The sections that no nightly part measures.
@@ -46,13 +48,20 @@ def measure(commands: list[str], oxetcd: str, etcd: str, output: Path) -> None:
 
     if "\n|--" not in text:
         text = f"```text\n{text}\n```"
-    output.write_text(f"{stamp}\n\n```sh\n{script}\n```\n\n{text}\n", encoding="utf-8")
+    output.write_text(f"{stamp}\n\n```sh\n{script}\n```\n\n{text}\n{PASSED}", encoding="utf-8")
+
+
+def read_section(output: Path) -> str:
+    text = output.read_text(encoding="utf-8")
+    if not text.endswith(PASSED):
+        raise BadResults(f"{output} is from a run that failed or did not finish")
+    return results.from_output(text.removesuffix(PASSED))
 
 
 def publish(outputs: list[Path], data: Path) -> None:
     """Replaces the sections after which the outputs are named. It writes nothing unless all fit together."""
     sections = results.decode(data.read_text(encoding="utf-8")) if data.exists() else {}
-    sections |= {output.stem: results.from_output(output.read_text(encoding="utf-8")) for output in outputs}
+    sections |= {output.stem: read_section(output) for output in outputs}
     if sorted(sections) != SECTIONS:
         raise BadResults(f"expected the sections {SECTIONS}, but found {sorted(sections)}")
     files = draw_all(sections) | {data.name: results.encode(sections)}

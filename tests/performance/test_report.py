@@ -9,7 +9,7 @@ from xml.etree import ElementTree
 import results
 from bars import Bar, Chart, draw
 from charts import by_server, number
-from report import SECTIONS, measure, publish
+from report import PASSED, SECTIONS, measure, publish
 from results import BadResults
 
 STAMP = "- oxetcd: 0.1.0, commit abc, SHA-256 11\n- etcd: 3.7.3, SHA-256 22\n- Machine: 2 cores\n"
@@ -82,10 +82,15 @@ class Files(unittest.TestCase):
             (STAMP + STAMP.replace("11", "33"), 'differ in "oxetcd"'),
             ("", "keys has no line"),
         ]:
-            self.output.write_text(output)
+            self.output.write_text(output + PASSED)
             self.assertRaisesRegex(BadResults, message, publish, [self.output], data)
             self.assertEqual(data.read_text(), before)
 
+    def test_a_run_that_failed_or_did_not_finish_is_refused(self) -> None:
+        for ending in ("", "\nExit code: 1\n"):
+            self.output.write_text(STAMP + ending)
+            self.assertRaisesRegex(BadResults, "failed or did not finish", publish, [self.output], self.directory / "new.md")
+
     def test_all_sections_are_required(self) -> None:
-        self.output.write_text(STAMP)
+        self.output.write_text(STAMP + PASSED)
         self.assertRaisesRegex(BadResults, "expected the sections", publish, [self.output], self.directory / "new.md")
