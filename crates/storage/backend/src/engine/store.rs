@@ -9,6 +9,7 @@ mod invariants;
 mod logical;
 pub(super) mod long;
 mod map;
+mod names;
 pub(super) mod pieces;
 mod replace;
 mod rows;

@@ -1,5 +1,7 @@
 //! Bucket `meta`: the consistent index, the compaction revisions and the storage version.
 
+use std::ops::ControlFlow;
+
 use api::{
     ids::{RaftIndex, Revision, Term},
     release,
@@ -35,7 +37,12 @@ pub fn read_consistent(tx: &dyn ReadTx) -> Result<Option<(RaftIndex, Term)>, Err
         let value = tx.get(Bucket::Meta, key.as_bytes())?;
         value.map(|value| decode_u64(Bucket::Meta, &value)).transpose()
     };
-    let Some(index) = number(CONSISTENT_INDEX)? else { return Ok(None) };
+    let Some(index) = number(CONSISTENT_INDEX)? else {
+        // Callers replace a new backend, so the row must not merely have a corrupt name. A scan
+        // verifies the checksums.
+        tx.scan(Bucket::Meta, b"", &mut |_, _| ControlFlow::Continue(()))?;
+        return Ok(None);
+    };
     Ok(Some((RaftIndex(index), Term(number(TERM)?.unwrap_or(0)))))
 }
 

@@ -12,6 +12,13 @@ fn backend(ops: impl IntoIterator<Item = Op>) -> MemBackend {
 }
 
 #[test]
+fn a_backend_whose_index_has_a_corrupt_name_is_not_taken_for_a_new_one() {
+    let corrupt = backend([put(Bucket::Meta, "consistent_indey", vec![0; 8])]);
+    assert!(corrupt.corrupt_row(Bucket::Meta, b"consistent_indey"));
+    assert!(read_consistent(&*corrupt.read().unwrap()).unwrap_err().is_corruption());
+}
+
+#[test]
 fn a_new_backend_reads_as_empty() {
     let empty = backend([]);
     let tx = &*empty.read().unwrap();

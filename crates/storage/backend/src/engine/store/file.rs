@@ -16,7 +16,9 @@ use heed::{Database, Env, EnvOpenOptions, MdbError, RwTxn, WithoutTls, types::By
 use invariant::Checked;
 use parking_lot::Mutex;
 
-use super::{DataFile, LmdbRead, SUFFIXES, cache::Cache, format, long, pieces, replace, space};
+use super::{
+    DataFile, LmdbRead, SUFFIXES, cache::Cache, format, long, names, pieces, replace, space,
+};
 use crate::{
     Access, Backend, Bucket, CorruptRow, Error, Op, ReadTx, Size,
     engine::{
@@ -30,8 +32,6 @@ use crate::{
 };
 
 pub const DATA_NAME: &str = "data.mdb";
-/// The name of the database with the engine's own records.
-const STATE: &str = "engine";
 
 /// The delay between attempts to open a read transaction while all reader slots are taken.
 const FULL_PAUSE: Duration = Duration::from_millis(1);
@@ -148,8 +148,10 @@ impl DataFile {
     ) -> Result<DataFile, Error> {
         let env = open_env(path, lock, options, used)?;
         let mut txn = env.write_txn().map_err(engine)?;
-        let state = env.create_database(&mut txn, Some(STATE)).map_err(engine)?;
         let main = env.create_database(&mut txn, None).map_err(engine)?;
+        names::check_databases(main, &txn)?;
+
+        let state = env.create_database(&mut txn, Some(names::STATE)).map_err(engine)?;
         let mut generations = [Vec::new(), Vec::new()];
         for bucket in Bucket::ALL {
             for (buckets, suffix) in generations.iter_mut().zip(SUFFIXES) {

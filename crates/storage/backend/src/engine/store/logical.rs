@@ -31,7 +31,7 @@ use crate::{
 };
 
 /// The key of each generation's record in the engine's own database.
-const KEYS: [&[u8]; 2] = [b"saved", b"saved'"];
+pub(super) const KEYS: [&[u8]; 2] = [b"saved", b"saved'"];
 /// A recount unmaps the pages that it has read after this many bytes.
 const FORGET_BYTES: u64 = 64 << 20;
 

@@ -4,7 +4,7 @@
 //! the other. A single transaction would keep every dirty page in memory, and with large values
 //! even exceed LMDB's own limit. After a crash, the next start empties a partly filled generation.
 
-use heed::RwTxn;
+use heed::{RoTxn, RwTxn, WithoutTls};
 
 use crate::{
     Error, Op,
@@ -47,13 +47,23 @@ impl DataFile {
         let is_left = {
             let map = self.map()?;
             let txn = self.read_txn(&map)?;
-            let mut left = false;
-            for bucket in self.databases(spare) {
-                left |= !bucket.is_empty(&txn).map_err(engine)?;
-            }
-            left
+            self.check_active(&txn)?;
+            self.has_rows(&txn, spare)?
         };
         if is_left { self.clear(spare) } else { Ok(()) }
+    }
+
+    pub(super) fn has_rows(
+        &self,
+        txn: &RoTxn<'_, WithoutTls>,
+        generation: usize,
+    ) -> Result<bool, Error> {
+        for bucket in self.databases(generation) {
+            if !bucket.is_empty(txn).map_err(engine)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Returns the inactive generation.
