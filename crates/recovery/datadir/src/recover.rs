@@ -155,3 +155,43 @@ impl Staged {
         self.swap(label)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use backend::{Bucket, Op};
+    use repair::readers::salvage::{Error, survey};
+
+    use super::*;
+
+    #[test]
+    fn a_corrupt_row_is_offered_for_dropping_only_if_a_deletion_finds_it() {
+        // The name becomes `bob-usar`, which is in order, or `job-user`, which is not.
+        for (at, bit, is_dropped) in [(6, 4, true), (0, 8, false)] {
+            let dir = tempfile::tempdir().unwrap();
+            let open = || LmdbBackend::open(dir.path(), LmdbOptions::default()).unwrap();
+            let user = |name: &'static str| Op::Put {
+                bucket: Bucket::AuthUsers,
+                key: name.into(),
+                value: "value".into(),
+            };
+            open().commit(&["alice", "bob-user", "carol", "dave", "root"].map(user)).unwrap();
+
+            let path = dir.path().join(DATA_NAME);
+            let mut file = fs::read(&path).unwrap();
+            let name = file.windows(8).position(|bytes| bytes == b"bob-user").unwrap();
+            file[name + at] ^= bit;
+            fs::write(&path, file).unwrap();
+
+            let backend = open();
+            match survey(&backend) {
+                Ok(salvage) if is_dropped => {
+                    backend.commit(&salvage.ops).unwrap();
+                    assert_eq!(salvage.rows.len(), 1);
+                    assert!(survey(&backend).unwrap().rows.is_empty());
+                }
+                Err(Error::Essential(_)) if !is_dropped => {}
+                other => panic!("{other:?}"),
+            }
+        }
+    }
+}

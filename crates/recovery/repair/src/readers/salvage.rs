@@ -98,6 +98,14 @@ impl Salvage {
         row: &CorruptRow,
         corrupt: &BTreeSet<CorruptRow>,
     ) -> Result<Option<Vec<u8>>, Error> {
+        // If corruption has moved the row's key out of order, a deletion would miss the row as this
+        // search does, or hit an intact one.
+        match backend.read()?.get(row.bucket, &row.key) {
+            Ok(_) => return Err(Error::Essential(row.clone())),
+            Err(error) if error.is_corruption() => {}
+            Err(error) => return Err(error.into()),
+        }
+
         let stored = Bytes::from(row.key.clone());
         let delete = Op::Delete { bucket: row.bucket, key: stored.clone() };
         let other = match row.bucket {
