@@ -262,6 +262,26 @@ fn a_fenced_member_lists_its_newer_writes_and_keeps_them_until_they_are_discarde
 }
 
 #[test]
+fn writes_that_a_rolled_back_wal_lacks_block_a_replacement_and_are_listed() {
+    let [mut survivor, mut old] = pair(&[]);
+    for member in [&mut survivor, &mut old] {
+        save(member);
+        member.restart();
+    }
+    eventually(&old, "etcdctl put late value", "OK");
+    old.terminate();
+    fs::remove_dir_all(old.path("wal")).unwrap();
+    old.copy(&["saved/wal", "."]);
+
+    reset(&mut survivor);
+    check(&survivor, RECOVER, true, "Recovered");
+    survivor.restart();
+
+    let refusal = check(&old, REPLACE, false, "holds at least");
+    check(&old, remedy(&refusal, "lost-writes"), true, "put \"late\" = \"value\"");
+}
+
+#[test]
 fn an_old_member_can_overrule_a_recovery_and_an_export_warns_of_old_members() {
     let [mut first, mut second] = pair(&[]);
     first.kill();

@@ -107,11 +107,10 @@ pub(crate) fn list(
     let loss = loss::assess(&own, log.as_ref(), &fence.recoveries);
 
     let mut writes = Vec::new();
-    if let Some(after) =
-        shared_revision(&own, &fence).filter(|_| loss.is_partial && is_readable(&own))
-    {
-        history(dir, after, &mut writes)?;
-    }
+    let gap = match shared_revision(&own, &fence) {
+        Some(after) if loss.is_partial => add_history(dir, &own, after, &mut writes)?,
+        _ => None,
+    };
     let lost = log.map_or(Vec::new(), |log| loss::lost_writes(&own, &log, &fence.recoveries));
     if let Some(first) = lost.first() {
         let is_lost = |entry: &Entry| lost.binary_search(&RaftIndex(entry.index)).is_ok();
@@ -123,10 +122,11 @@ pub(crate) fn list(
     }
     let mut text = format!("Member {} {loss}.\n", own.member);
     if loss.is_partial {
-        text += "The list may be incomplete, because the WAL does not reach back to the recovery \
+        text += "The list may be incomplete, because the WAL lacks entries after the recovery \
                  point, or that point is unknown. Lines that begin with \"revision\" come from the \
                  backend's history, and may repeat WAL entries.\n";
     }
+    text.extend(gap);
     text.extend(writes.iter().map(Write::line));
     Ok(text)
 }
@@ -147,10 +147,9 @@ fn ask_for_fence(dir: &DataDir, own: &MemberReport, peers: &PeerQuery) -> Option
 fn list_all(dir: &DataDir, own: &MemberReport, as_json: bool) -> Result<String> {
     let log = Log::read(&OsFs, dir.wal());
     let mut writes = Vec::new();
-    let needs_backend = !log.as_ref().is_ok_and(|log| log.first == RaftIndex(0));
-    if needs_backend && is_readable(own) {
-        history(dir, 0, &mut writes)?;
-    }
+    let has_all = |log: &Log| log.first == RaftIndex(0) && log.last.index >= own.applied;
+    let needs_backend = !log.as_ref().is_ok_and(has_all);
+    let gap = if needs_backend { add_history(dir, own, 0, &mut writes)? } else { None };
     if let Ok(log) = &log {
         logged(log, log.first, own, is_write, &mut writes)?;
     }
@@ -168,9 +167,7 @@ fn list_all(dir: &DataDir, own: &MemberReport, as_json: bool) -> Result<String> 
     if let Err(error) = &log {
         text += &format!("The list is incomplete, because the WAL cannot be read: {error}\n");
     }
-    if let Some(fault) = own.fault.as_ref().filter(|_| needs_backend && !is_readable(own)) {
-        text += &format!("The list lacks the backend's history, because {fault}.\n");
-    }
+    text.extend(gap);
 
     for of_term in writes.chunk_by(|one, next| one.term == next.term) {
         if of_term[0].term > 0 {
@@ -181,8 +178,24 @@ fn list_all(dir: &DataDir, own: &MemberReport, as_json: bool) -> Result<String> 
     Ok(text)
 }
 
-fn is_readable(own: &MemberReport) -> bool {
-    matches!(own.fault, None | Some(Fault::Alarm | Fault::NoBackend))
+/// Adds as much of the backend's [`history`] as can be read. Returns a line about the rest, if any.
+fn add_history(
+    dir: &DataDir,
+    own: &MemberReport,
+    after: i64,
+    writes: &mut Vec<Write>,
+) -> Result<Option<String>> {
+    // A fault may be the WAL's. A backend with an applied index has passed the check of its pages.
+    let is_unread = own.applied == RaftIndex(0);
+    match &own.fault {
+        None | Some(Fault::Alarm | Fault::NoBackend) => history(dir, after, writes).map(|()| None),
+        Some(fault) if is_unread => {
+            Ok(Some(format!("The list lacks the backend's history, because {fault}.\n")))
+        }
+        Some(_) => Ok(history(dir, after, writes).err().map(|error| {
+            format!("The list lacks some or all of the backend's history: {error:#}\n")
+        })),
+    }
 }
 
 fn json_report(loss: Loss, writes: &[Write]) -> String {

@@ -5,19 +5,24 @@ use std::path::Path;
 use api::{
     etcdserverpb::InternalRaftRequest,
     method::V2Method,
-    raftpb::{Entry, EntryType},
+    raftpb::{ConfState, Entry, EntryType},
 };
 use apply::{Payload, V2Request};
 use prost::Message;
 use vfs::Fs;
 
-use crate::{readers::log::Log, reports::Position};
+use crate::{
+    readers::log::{Log, newest_snapshot},
+    reports::Position,
+};
 
 /// The parts of a member's Raft log that show which writes it has. It holds no keys or values.
 #[derive(Debug, Default)]
 pub struct Summary {
     /// The newest snapshot.
     pub(crate) first: Position,
+    /// The members at that snapshot. The WALs of etcd 3.4 do not record them.
+    pub(crate) first_members: ConfState,
     pub(crate) has_entries: bool,
     pub(crate) writes: Vec<Position>,
     /// The entries that add or remove members, or publish their client URLs.
@@ -27,7 +32,12 @@ pub struct Summary {
 impl Summary {
     pub fn read(fs: &dyn Fs, dir: &Path) -> Result<Summary, wal::Error> {
         let log = Log::read(fs, dir)?;
-        Summary::of(log.position(log.first).unwrap_or_default(), log.entries(log.first))
+        let first = log.position(log.first).unwrap_or_default();
+        let first_members = newest_snapshot(fs, dir)?.and_then(|it| it.conf_state);
+        Ok(Summary {
+            first_members: first_members.unwrap_or_default(),
+            ..Summary::of(first, log.entries(log.first))?
+        })
     }
 
     pub(crate) fn of(

@@ -183,7 +183,7 @@ pub(crate) fn membership(stored: &Membership, applied: RaftIndex, log: &Log) -> 
     members
 }
 
-fn removes(entry: &Entry, id: MemberId) -> bool {
+pub(crate) fn removes(entry: &Entry, id: MemberId) -> bool {
     entry.r#type() == EntryType::EntryConfChange
         && ConfChange::decode(entry.data.clone()).is_ok_and(|change| {
             change.r#type() == ConfChangeType::ConfChangeRemoveNode && change.node_id == id.0

@@ -2,11 +2,14 @@
 
 use std::fmt;
 
-use api::ids::{MemberId, RaftIndex};
+use api::{
+    ids::{MemberId, RaftIndex},
+    raftpb::ConfState,
+};
 use membership::{Member, Membership};
 
 use crate::{
-    readers::summary::Summary,
+    readers::{summary::Summary, tail::removes},
     reports::{MemberReport, Position, Recovery},
     rules::{fence::fork, outdated},
 };
@@ -19,7 +22,7 @@ pub struct Loss {
     /// The number of further writes that the member does not know to be committed. A member learns
     /// of a commit after the client does, so these may have been acknowledged too.
     pub unconfirmed: u64,
-    /// Whether there may be more, because the WAL does not reach back to the recovery point or that
+    /// Whether there may be more, because the WAL lacks entries after the recovery point or that
     /// point is unknown.
     pub is_partial: bool,
 }
@@ -109,23 +112,54 @@ impl<'a> Shared<'a> {
 /// that lost their data and were started with their original flags form such a history under the
 /// old cluster ID.
 fn never_saw_start(own: &MemberReport, log: Option<&Summary>, survivor: MemberId) -> bool {
+    let members = last_members(own.members.iter().map(Member::from), own, log);
     log.is_some()
         && !own.client_urls.contains_key(&survivor)
-        && last_members(own, log).member(survivor).is_some_and(|it| it.client_urls.is_empty())
+        && members.member(survivor).is_some_and(|it| it.client_urls.is_empty())
 }
 
-/// Returns the membership at the end of the member's Raft log.
-fn last_members(own: &MemberReport, log: Option<&Summary>) -> Membership {
-    let known = own.members.iter().map(Member::from);
+/// Returns the membership at the end of the member's Raft log, starting from the `known` members.
+fn last_members(
+    known: impl IntoIterator<Item = Member>,
+    own: &MemberReport,
+    log: Option<&Summary>,
+) -> Membership {
     let mut members = Membership::from_members(own.cluster, usize::MAX, known);
     log.iter().flat_map(|log| &log.about_members).for_each(|it| members.replay(it, |_| true));
     members
 }
 
-/// Returns whether the member is a sole voter whose cluster has continued without this data. It may
-/// have committed other entries than the survivor under the same indexes and terms.
+/// Returns the members in the backend or, if that is unreadable, their IDs in the WAL's snapshot.
+fn known_members(own: &MemberReport, log: Option<&Summary>) -> Vec<Member> {
+    let Some(log) = log.filter(|_| own.members.is_empty()) else {
+        return own.members.iter().map(Member::from).collect();
+    };
+    let ConfState { voters, learners, .. } = &log.first_members;
+    let member = |id: &u64| Member {
+        id: MemberId(*id),
+        is_learner: learners.contains(id),
+        ..Member::default()
+    };
+    voters.iter().chain(learners).map(member).collect()
+}
+
+/// Returns the Raft log unless it ends before the backend's last entry, as after a rollback of the
+/// WAL alone. The report then has no last entry.
+fn whole<'a>(own: &MemberReport, log: Option<&'a Summary>) -> Option<&'a Summary> {
+    log.filter(|_| own.last.is_some())
+}
+
+/// Returns the index up to which only the backend shows what the member has.
+fn last_unread(own: &MemberReport, log: Option<&Summary>) -> RaftIndex {
+    whole(own, log).map_or(own.applied, |log| log.first.index)
+}
+
+/// Returns whether the member's cluster has continued without this data, while the member could
+/// commit by itself. It may have other entries than the survivor under the same indexes and terms.
 pub fn is_old_copy(own: &MemberReport, log: Option<&Summary>, winner: &[Recovery]) -> bool {
-    let members = last_members(own, log);
+    let log = whole(own, log);
+    let members = last_members(known_members(own, log), own, log);
+    let is_sole_voter = outdated::is_sole_voter(&members, own.member);
     let is_stranger = |id| !own.removed.contains(&id) && !outdated::knows(&members, id);
 
     // A sole voter has added every member, and stored every committed entry.
@@ -137,8 +171,27 @@ pub fn is_old_copy(own: &MemberReport, log: Option<&Summary>, winner: &[Recovery
             || last < recovery.committed
             || writes.any(|it| it.index <= recovery.committed && it.term > recovery.point.term)
     };
-    outdated::is_sole_voter(&members, own.member)
-        && winner.iter().any(|it| it.from == own.cluster && has_continued(it))
+
+    let mut recoveries = winner.iter().filter(|it| it.from == own.cluster);
+    recoveries.any(|it| is_sole_voter && has_continued(it) || was_forced(own, log, it))
+}
+
+/// Returns whether the recovery seems to have kept writes that the member made in a later term
+/// than its removal of the survivor. A removed member receives none of those, so it has its own
+/// entries there, as after `--force-new-cluster` on the other side of a partition.
+fn was_forced(own: &MemberReport, log: Option<&Summary>, recovery: &Recovery) -> bool {
+    let mut changes = log.iter().flat_map(|log| &log.about_members);
+    if let Some(removal) = changes.find(|entry| removes(entry, recovery.survivor)) {
+        let term = Position::of(removal).term;
+        let mut writes = log.iter().flat_map(|log| &log.writes);
+        return writes.any(|write| write.term > term && recovery.keeps(*write));
+    }
+
+    // The backend does not show which writes have followed the removal.
+    let unread = last_unread(own, log);
+    own.removed.contains(&recovery.survivor)
+        && unread > RaftIndex(0)
+        && unread <= recovery.point.index
 }
 
 /// Compares a fenced member with the cluster that the recoveries `winner` led to. `log` is `None`
@@ -156,11 +209,10 @@ pub fn assess(own: &MemberReport, log: Option<&Summary>, winner: &[Recovery]) ->
     let writes = committed as u64;
     let unconfirmed = (lost.len() - committed) as u64;
 
-    // Whatever precedes the entries that were read exists only in the backend.
-    let unread = log.map_or(own.applied, |log| log.first.index);
+    let unread = last_unread(own, log);
     match shared {
         Shared::Kept(recovery) => {
-            let is_complete = match log {
+            let is_complete = match whole(own, log) {
                 Some(log) => recovery.keeps(log.first),
                 None => unread <= recovery.point.index && own.revision <= recovery.revision,
             };

@@ -3,7 +3,7 @@
 use api::{
     etcdserverpb::{InternalRaftRequest, PutRequest},
     ids::{ClusterId, MemberId, RaftIndex, Term},
-    raftpb::Entry,
+    raftpb::{ConfChange, ConfChangeType, ConfState, Entry, EntryType},
 };
 use membership::{Change, Member, Membership};
 use prost::Message;
@@ -174,6 +174,80 @@ fn a_member_whose_entries_cannot_be_compared_may_hold_writes() {
     let fault = Some(crate::reports::Fault::Files("unreadable".to_owned()));
     let unreadable = MemberReport { fault, last: None, ..at(1, 0, 0) };
     assert!(assess(&unreadable, None, &winner).is_partial);
+}
+
+/// Returns a recovery of cluster 9 from member 2, which has committed this index in term 2.
+fn recovery_at(committed: u64) -> [Recovery; 1] {
+    [Recovery {
+        from: ClusterId(9),
+        survivor: MemberId(2),
+        point: Position { term: Term(2), index: RaftIndex(committed) },
+        committed: RaftIndex(committed),
+        revision: committed as i64,
+        ..Recovery::default()
+    }]
+}
+
+#[test]
+fn writes_that_only_the_backend_has_are_counted_if_the_wal_ends_too_early() {
+    let lost = |applied: u64, winner: &[Recovery]| {
+        let own = MemberReport {
+            last: None,
+            applied: RaftIndex(applied),
+            revision: applied as i64,
+            ..at(1, 0, 0)
+        };
+        assess(&own, Some(&log(0, &[(1, true)])), winner)
+    };
+
+    assert_eq!(lost(12, &recovery_at(10)), Loss { writes: 2, unconfirmed: 0, is_partial: true });
+    assert!(lost(10, &recovery_at(10)).is_none());
+    let unrelated = recovery_at(10).map(|it| Recovery { had_published: true, ..it });
+    assert!(lost(10, &unrelated).is_partial);
+}
+
+#[test]
+fn a_forced_member_may_hold_writes_below_the_recovery_point() {
+    let r#type = ConfChangeType::ConfChangeRemoveNode as i32;
+    let removal = Entry {
+        index: 1,
+        term: 1,
+        r#type: EntryType::EntryConfChange as i32,
+        data: ConfChange { r#type, node_id: 2, ..ConfChange::default() }.encode_to_vec().into(),
+    };
+    let after_removal = |term| Summary {
+        about_members: vec![removal.clone()],
+        ..log(0, &[(1, false), (term, true), (term, true)])
+    };
+
+    // It may have grown since.
+    for voters in [&[1][..], &[1, 4, 5]] {
+        let members = voters.iter().copied().map(peer).collect();
+        let own = MemberReport { members, removed: ids(&[2, 3]), ..at(1, 2, 3) };
+        let lost = |log, committed| assess(&own, Some(&log), &recovery_at(committed));
+
+        assert!(lost(after_removal(2), 3).is_partial);
+        assert!(lost(log(3, &[]), 3).is_partial, "its snapshot covers the removal");
+        assert!(lost(after_removal(1), 3).is_none(), "the writes came with an ordinary removal");
+        assert_eq!(lost(after_removal(2), 1), Loss { writes: 2, ..Loss::default() });
+
+        let rolled_back = MemberReport { last: None, applied: RaftIndex(3), ..own.clone() };
+        assert!(assess(&rolled_back, Some(&log(0, &[])), &recovery_at(3)).is_partial);
+    }
+}
+
+#[test]
+fn an_old_copy_with_an_unreadable_backend_is_recognized_by_its_wal() {
+    let fault = Some(crate::reports::Fault::Files("unreadable".to_owned()));
+    let own = MemberReport { fault, members: Vec::new(), ..at(1, 2, 6) };
+    let is_lossless = |voters: &[u64]| {
+        let first_members = ConfState { voters: voters.to_vec(), ..ConfState::default() };
+        let log = Summary { first_members, ..log(5, &[(2, true)]) };
+        assess(&own, Some(&log), &recovery_at(40)).is_none()
+    };
+
+    assert!(!is_lossless(&[1]));
+    assert!(is_lossless(&[1, 2, 3]));
 }
 
 /// Recovers a cluster from member 1, which becomes member 100.
