@@ -116,9 +116,9 @@ fn keep_quorum(a: &Visit, b: &Visit) -> String {
             .to_owned()
     } else {
         format!(
-            "{} has a quorum of several voters, so leave its cluster running, and remove {} from \
-             its clients' endpoints. Unless you need the server at {1}, stop it and list its writes \
-             with {}",
+            "{} has a quorum of several voters, so leave its cluster running. That does not \
+             make it the original, so give each client the endpoints of only the one that it is \
+             meant to use. If no client needs the server at {}, stop it and list its writes with {}",
             kept.endpoint,
             other.endpoint,
             lost_writes(other)
