@@ -68,8 +68,8 @@ allowances! {
         "A member may give up etcd's database in a second in which the simulator reports its disk \
          as full.";
     CorruptRowSize: Quota =
-        "A backend with a flipped bit may count too much once the corrupt row is deleted, because \
-         its uncompressed length is unknown.";
+        "A backend with a flipped bit may count up to the length of that value too much once its \
+         row is deleted, because its uncompressed length is unknown.";
     SparseFile: Quota =
         "The quota may count more than etcd's file would take, up to the documented share of a \
          backend file whose pages are mostly empty.";
@@ -128,7 +128,7 @@ allowances! {
          waits for it with the cause of `LeftoverWaits`.";
     SurvivorRestarted: Recovery =
         "12 s after the faults, the operator restarts a survivor that waits for a restart, once, \
-         if no running cluster gives it the cause of `LeftoverWaits` any more.";
+         if the simulator has seen the cause of `LeftoverWaits` for it, and no longer does.";
     FencedByLeftover: Recovery =
         "A host may stay fenced by a cluster that no longer runs, if the orders put that cluster \
          before the remaining one.";

@@ -181,27 +181,29 @@ impl Disk {
         true
     }
 
-    /// Flips one bit of a value in LMDB's file. Returns `false` if there is no such value.
-    pub(super) fn corrupt_backend(&self, seed: u64) -> bool {
+    /// Flips one bit of a value in LMDB's file, if it has any, and returns that value's length.
+    pub(super) fn corrupt_backend(&self, seed: u64) -> Option<u64> {
         let mut rng = StdRng::seed_from_u64(seed);
-        let Store::Engine(dir, _) = &self.store else { return false };
-        let Ok(backend) = self.store.open() else { return false };
-        let mut rows: Vec<(Vec<u8>, Vec<u8>)> = Vec::new();
+        let Store::Engine(dir, _) = &self.store else { return None };
+        let backend = self.store.open().ok()?;
+        let mut rows: Vec<(Vec<u8>, Vec<u8>, u64)> = Vec::new();
         {
             let view = backend.read().expect("a store that was written can be read");
             let scanned = view.scan(Bucket::Key, b"", &mut |key, value| {
                 // Only the start of a compressed or split value is stored contiguously.
-                rows.push((key.to_vec(), value[..value.len().min(START_BYTES)].to_vec()));
+                let start = &value[..value.len().min(START_BYTES)];
+                rows.push((key.to_vec(), start.to_vec(), value.len() as u64));
                 ControlFlow::Continue(())
             });
             scanned.expect("a store that was written can be read");
         }
         drop(backend);
-        rows.retain(|(_, value)| !value.is_empty());
+        rows.retain(|(_, start, _)| !start.is_empty());
         if rows.is_empty() {
-            return false;
+            return None;
         }
-        let (key, value) = &rows[rng.random_range(0..rows.len())];
+
+        let (key, value, length) = &rows[rng.random_range(0..rows.len())];
         let path = dir.path().join(FILE);
         let mut file = std::fs::read(&path).expect("the engine has a file");
         let at = rng.random_range(0..value.len());
@@ -211,7 +213,7 @@ impl Disk {
             file[place + at] ^= 1 << bit;
         }
         std::fs::write(&path, file).expect("the engine's file can be written");
-        !places.is_empty()
+        (!places.is_empty()).then_some(*length)
     }
 }
 

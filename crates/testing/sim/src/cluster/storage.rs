@@ -159,9 +159,9 @@ impl Live {
     /// Checks that LMDB's running count equals the size of the rows, and that the quota counts no
     /// more than etcd's file would take. The documented exception is a file whose pages are mostly
     /// empty.
-    pub(super) fn check_size(&self, had_corrupt_row: bool) -> Result<(), Failure> {
+    pub(super) fn check_size(&self, corrupt_value_bytes: u64) -> Result<(), Failure> {
         let backend = &*self.workers.env.backend;
-        let size = backend.size()?;
+        let mut size = backend.size()?;
         let view = view(backend);
         let mut rows = 0;
         for bucket in Bucket::ALL.into_iter().filter(|it| it.is_of_etcd() || *it == Bucket::V2) {
@@ -171,19 +171,21 @@ impl Live {
             })?;
         }
         let file = Image::plan_with_v2(&*view)?.bytes();
-        let counted = size.counted();
 
+        // The scan has succeeded, so any corrupt row has been deleted.
         ran(Check::Quota);
+        if (rows + 1..=rows + corrupt_value_bytes).contains(&size.logical) {
+            excuse(Allowance::CorruptRowSize);
+            size.logical = rows;
+        }
+
+        let counted = size.counted();
         if size.logical == rows && counted <= file {
             return Ok(());
         }
         let in_use = size.in_use.min(self.workers.env.disk.store.file_bytes());
         if size.logical == rows && counted <= in_use.div_ceil(Size::EXPANSION_MAX) {
             excuse(Allowance::SparseFile);
-            return Ok(());
-        }
-        if had_corrupt_row && size.logical > rows {
-            excuse(Allowance::CorruptRowSize);
             return Ok(());
         }
         fail(

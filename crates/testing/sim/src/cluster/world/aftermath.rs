@@ -81,6 +81,8 @@ struct Aftermath {
     contacts: BTreeMap<(usize, usize), Contact>,
     /// The order that has led to each recovered cluster.
     orders: BTreeMap<u64, Order>,
+    /// The hosts, with their recovered clusters, that have had a witness while they were starting.
+    witnessed: BTreeSet<(usize, u64)>,
     /// The chance that an action fails while there are faults.
     failure_chance: f64,
     has_certificates: bool,
@@ -148,6 +150,7 @@ impl World {
             failure_chance: if rng.random() { 0.02 } else { 0.0 },
             has_certificates: rng.random(),
             orders: BTreeMap::new(),
+            witnessed: BTreeSet::new(),
             rng,
             round: 0,
             hosts,
@@ -187,6 +190,7 @@ impl Aftermath {
             }
             for host in 0..self.hosts.len() {
                 if self.hosts[host].down_until <= round {
+                    self.note_witness(host);
                     self.act(host)?;
                 }
             }
@@ -273,12 +277,23 @@ impl Aftermath {
         }
     }
 
+    fn has_witness(&self, at: usize) -> bool {
+        (0..self.hosts.len()).any(|other| self.is_witness(other, at))
+    }
+
+    fn note_witness(&mut self, at: usize) {
+        if self.server(at).live().is_none() && self.has_witness(at) {
+            self.witnessed.insert((at, self.server(at).ids().0));
+        }
+    }
+
     /// Restarts the survivors that ask for it, if the cluster that they wait for no longer runs.
     fn restart_survivors(&mut self) {
         for at in 0..self.hosts.len() {
             let advice = self.server(at).process.advice.as_ref();
             let asks = advice.is_some_and(|it| it.reason.ends_with("until it is restarted"));
-            if asks && !(0..self.hosts.len()).any(|other| self.is_witness(other, at)) {
+            let had_witness = self.witnessed.contains(&(at, self.server(at).ids().0));
+            if asks && had_witness && !self.has_witness(at) {
                 self.hosts[at].server.stop(None);
                 tally::excuse(Allowance::SurvivorRestarted);
             }
