@@ -138,10 +138,11 @@ impl Catalog {
     /// Returns the restore points on either side of a target that no span contains.
     fn nearest(&self, timelines: &[Timeline], target: Target) -> Nearest {
         let spans = self.spans_of(timelines);
-        let has_begun = |span: &&Span| target.is_at_or_after(&span.first());
+        // An older span may be dated after the target, if a clock was ahead.
+        let last_begun = spans.iter().rposition(|span| target.is_at_or_after(&span.first()));
         Nearest {
-            before: spans.iter().rfind(has_begun).map(|span| span.plan.end_point()),
-            after: spans.iter().find(|span| !has_begun(span)).map(Span::first),
+            before: last_begun.map(|at| spans[at].plan.end_point()),
+            after: spans.get(last_begun.map_or(0, |at| at + 1)).map(Span::first),
         }
     }
 }

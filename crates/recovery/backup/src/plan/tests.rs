@@ -121,6 +121,14 @@ fn a_revision_is_replayed_to_even_if_a_later_full_backup_has_it() {
 }
 
 #[test]
+fn an_older_state_with_a_wrong_date_is_not_offered_as_the_later_point() {
+    let mut catalog = catalog(&[(2, &[10, 50], &[(11, 20), (51, 60)])]);
+    let misdated = FullBackup { time_ms: 1_000 * NOW_MS, ..full_backup(5) };
+    catalog.timelines.entry(timeline_at(1)).or_default().full_backups.insert(misdated, 10);
+    assert_eq!(show(catalog.plan(Target::Time(30_000), None)), "Gap Some(20) Some(50)");
+}
+
+#[test]
 fn a_target_that_the_backup_lacks_is_refused_with_the_nearest_points() {
     let of = [(1, &[10, 50][..], &[(11, 20), (31, 49), (51, 60), (71, 80)][..])];
     let gaps = catalog(&of);
