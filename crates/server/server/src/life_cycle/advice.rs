@@ -104,7 +104,8 @@ fn choose_cluster(rival: Option<&str>) -> String {
     let apart = match rival {
         None => String::new(),
         Some(rival) if Caller::named(rival).is_some() => {
-            ", or remove this member's address from that cluster and restart this member".to_owned()
+            ", or restart this member once that cluster is gone or no longer has its address"
+                .to_owned()
         }
         Some(rival) => format!(", or restart this member without {rival} in --initial-cluster"),
     };

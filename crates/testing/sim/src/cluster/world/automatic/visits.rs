@@ -6,6 +6,7 @@ use ::repair::{
     rules::{
         advice::{Advice, Remedy},
         plan::{self, PlanOptions},
+        survey::Caller,
     },
 };
 use api::ids::ClusterId;
@@ -112,6 +113,9 @@ impl Installation {
             Remedy::AsLeaderSays if says("`etcdutl resize`") => self.begin_resize(pod, self.size),
             Remedy::StartOrResize(_) => self.begin_resize(pod, self.size),
             Remedy::ListCallers => self.restart_as_advised(pod),
+            Remedy::ChooseCluster(Some(rival)) if self.is_gone_caller(rival) => {
+                self.restart_as_advised(pod);
+            }
             Remedy::FindWal if self.pods[pod].server.process.lacks_files() => {
                 self.restart_as_advised(pod);
             }
@@ -183,6 +187,11 @@ impl Installation {
         let is_known = |it: &MemberReport| known.iter().any(|peer| peer.id == it.member);
         let mut found = ours().map(Pod::report).filter(is_known);
         found.any(|it| it.activity == Activity::Fenced && it.last > newest)
+    }
+
+    /// Returns whether a rival that is known only as a caller has been scaled away.
+    fn is_gone_caller(&self, rival: &str) -> bool {
+        Caller::named(rival).is_some_and(|peer| ordinal(&peer.urls) >= self.size)
     }
 
     fn restart_as_advised(&mut self, pod: usize) {
