@@ -198,8 +198,8 @@ allowances! {
     CorruptWalUnread: WalRetained =
         "A read for the backup may fail at a member with a flipped bit in its WAL.";
     VanishedTimeline: BackupLiveness =
-        "The report of a vanished backup may remain if the key marker of an own timeline was \
-         lost, because only an operator clears it.";
+        "The report of a vanished backup may remain if the key marker of an own timeline was lost, \
+         or that of a twin which has recorded the loss, because only an operator clears it.";
     UnprovableTimeline: BackupLiveness =
         "A conflict with an own timeline may remain if the leader's WAL no longer has its last \
          entry.";

@@ -89,9 +89,16 @@ impl Backup {
         )
     }
 
-    fn has_lost_key_marker(&self) -> bool {
-        let mut lost = self.bucket.damaged().filter_map(Marker::parse);
-        lost.any(|it| matches!(it.fact, Fact::Key(_)) && !self.is_rival(&it.timeline))
+    /// Whether the storage has lost the key marker of an own timeline, or that of a twin which has
+    /// recorded the loss under the ID that it shares with this cluster.
+    fn has_lost_key_marker(&self, catalog: &Catalog) -> bool {
+        let is_report =
+            |it: &Marker| matches!(it.fact, Fact::Vanished(_)) && self.is_rival(&it.timeline);
+        let has_twin_noticed = catalog.markers.iter().any(is_report);
+
+        let lost = self.bucket.damaged().filter_map(Marker::parse);
+        let mut keys = lost.filter(|it| matches!(it.fact, Fact::Key(_)));
+        keys.any(|it| has_twin_noticed || !self.is_rival(&it.timeline))
     }
 
     /// Checks the objects that a member of the simulated cluster is about to delete.
@@ -135,7 +142,7 @@ impl World {
         let leader = self.leader()?;
         let mut allowances = Vec::new();
         let mut aspects: BTreeSet<Aspect> = status.problems.iter().map(|it| it.aspect).collect();
-        if backup.has_lost_key_marker() && aspects.remove(&Aspect::Vanished) {
+        if backup.has_lost_key_marker(catalog) && aspects.remove(&Aspect::Vanished) {
             allowances.push(Allowance::VanishedTimeline);
         }
 
