@@ -127,6 +127,9 @@ fn download(suite: &str, work: &Path, bin: &Path) -> Result<()> {
         option("Dir::Cache", &work.join("cache")),
         "APT::Sandbox::User=root".to_owned(),
         "APT::Get::List-Cleanup=0".to_owned(),
+        // The index of Debian testing expires after a week, so a snapshot or a lagging mirror would
+        // fail. Its signature is still verified, and the pin refuses an older etcd.
+        "Acquire::Check-Valid-Until=false".to_owned(),
     ];
     let apt = |verb: &[&str]| {
         let mut apt = command("apt-get");
