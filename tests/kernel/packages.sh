@@ -29,7 +29,8 @@ unpack_packages() {
   private_apt "$state/own" download "$kernel" busybox-static bash-static libc6
 
   awk -v RS= '!/security/' $APT_SOURCES | sed "s/^Suites:.*/Suites: $ETCD_SUITE/" >"$state/etcd/debian.sources"
-  private_apt "$state/etcd" update
+  # This index expires after a week, which a snapshot or a lagging mirror exceeds. Its signature is still verified.
+  private_apt "$state/etcd" -o Acquire::Check-Valid-Until=false update
   private_apt "$state/etcd" download etcd-server
 
   for package in "$state"/*/*.deb; do dpkg-deb --fsys-tarfile "$package" | tar -x --keep-directory-symlink -C "$tree"; done
