@@ -14,8 +14,8 @@
 //!
 //! **Why this rate.** Revisions must also stay below [`ROUNDED`]. A rule that needs no trace must
 //! advance as fast as the cluster that it allows for, so the rate trades writes against years.
-//! This one exceeds the 64,000 puts per second that `docs/reference/performance.md` measures over a
-//! few seconds without compaction. It adds 3.2 * 10^12 a year, and lasts until 2057.
+//! This one exceeds the 64,000 puts per second that the workload `tls-put-100k` reached on two
+//! cores, for a few seconds without compaction. It adds 3.2 * 10^12 a year, and lasts until 2057.
 //!
 //! **Builds before commit 3df32724** had a faster clock, and all their starts are above
 //! [`ROUNDED`]. Where such a revision is seen or recorded, that clock applies, and with it the same
