@@ -17,6 +17,8 @@ echo '127.0.0.1 localhost host' >host/etc/hosts
 rm -rf host/{etc,lib}/systemd/system/*.wants host/lib/systemd/system-generators host/etc/apt/sources.list*
 mount -t sysfs -o ro sysfs host/sys
 
+# On a host with cgroup v1, a container has no mount of version 2.
+[ -n "$(findmnt -t cgroup2)" ] || mount -t cgroup2 cgroup2 /sys/fs/cgroup
 # systemd sees only a control group of its own, below the one that this script is in.
 GROUP=$(findmnt -fno TARGET -t cgroup2)$(sed -n 's/^0:://p' /proc/self/cgroup)
 GROUP=$(mktemp -d "$GROUP/oxetcd-check.XXXXXX")
