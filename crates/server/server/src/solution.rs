@@ -18,6 +18,13 @@ const BY_TEXT: [(&str, &str); 2] = [
     ("couldn't find local name", "set --name to this member's name in --initial-cluster"),
 ];
 
+/// The system's errors that say nothing about the data, and their solutions.
+const BY_ERRNO: [(i32, &str); 3] = [
+    (libc::EACCES, "let the member's user read and write its files, as with `chown -R`"),
+    (libc::EROFS, "mount the volume for writing, and look for disk errors in the kernel's log"),
+    (libc::EMFILE, "raise the limit on open files (`ulimit -n`, LimitNOFILE=)"),
+];
+
 pub(crate) fn of(error: &anyhow::Error) -> Option<&'static str> {
     if let Some(cause) = error.downcast_ref() {
         return of_listener(cause, error.chain().count() > 1);
@@ -30,8 +37,17 @@ pub(crate) fn of(error: &anyhow::Error) -> Option<&'static str> {
         );
     }
 
-    let error = format!("{error:#}");
-    BY_TEXT.iter().find(|(text, _)| error.contains(text)).map(|(_, solution)| *solution)
+    let message = format!("{error:#}");
+    let by_text = BY_TEXT.iter().find(|(text, _)| message.contains(text));
+    by_text.map(|(_, solution)| *solution).or_else(|| of_system(error))
+}
+
+/// Returns the solution if the system has refused to open a file, which may well be intact.
+pub(crate) fn of_system(error: &anyhow::Error) -> Option<&'static str> {
+    // The engine passes the system's errors on as text.
+    let cause = error.root_cause().to_string();
+    let is_cause = |errno| cause.ends_with(&std::io::Error::from_raw_os_error(errno).to_string());
+    BY_ERRNO.iter().find(|(errno, _)| is_cause(*errno)).map(|(_, solution)| *solution)
 }
 
 fn of_listener(error: &tls::Error, has_context: bool) -> Option<&'static str> {

@@ -153,6 +153,32 @@ fn the_printed_commands_overcome_wrong_owners_and_modes() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs root"]
+fn a_file_of_another_owner_is_not_mistaken_for_corruption() -> Result<()> {
+    let (options, _directory) = secured(1)?;
+    Cluster::with(Options { user: Some(65534), ..options }, async |cluster| {
+        spread(cluster, "key", VALUE).await?;
+        let member = cluster.member(0);
+        member.terminate().await?;
+        let wal = member.wal_dir().context("no WAL directory")?;
+        let segment = wal.join("0000000000000000-0000000000000000.wal");
+        let backend = member.data_dir().join("member/snap/oxetcd/data.mdb");
+
+        for path in [wal, segment, backend] {
+            chown(&path, Some(0), Some(0))?;
+            member.start()?;
+            member.wait_exit(READY_LIMIT).await?;
+            let printed = member.log_tail(1);
+            ensure!(printed.contains("chown -R") && !printed.contains("etcdutl"), "{printed}");
+            chown(&path, Some(65534), Some(65534))?;
+        }
+
+        cluster.start_members(&[0]).await?;
+        has(cluster, 0, "key", VALUE).await
+    })
+}
+
+#[test]
 #[ignore = "needs etcd"]
 fn peers_that_run_etcd_3_5_are_refused_before_anything_changes() -> Result<()> {
     let ours = Binary::under_test()?;

@@ -34,7 +34,7 @@ use vfs::os::OsFs;
 use wal::Wal;
 
 pub(crate) use self::initial::AlreadyBootstrapped;
-use crate::settings::Settings;
+use crate::{settings::Settings, solution};
 
 pub(crate) use takeover::Takeover;
 
@@ -107,6 +107,10 @@ fn with_last_resort(settings: &Settings, error: anyhow::Error) -> anyhow::Error 
     if system.is_some_and(|it| it.kind() == std::io::ErrorKind::FileTooLarge) {
         return anyhow!("{error:#}; raise the limit on file sizes (`ulimit -f`, LimitFSIZE=)");
     }
+    if solution::of_system(&error).is_some() {
+        return error;
+    }
+
     let is_of_wal = error.chain().any(|cause| {
         cause.is::<LostWal>() || !matches!(cause.downcast_ref(), None | Some(wal::Error::Locked(_)))
     });
