@@ -40,6 +40,8 @@ export const SEARCHES = {
     "no space left on device",
     "too many open files",
     "tocommit is out of range",
+    "Permission denied (os error 13)",
+    "cannot process message to mismatch member",
   ],
   "docs/start/how-it-works": ["glossary", "quorum", "revision", "fencing", "split brain"],
   "docs/tasks/keys": ["list all keys", "watch", "transaction", "lease", "lock"],
