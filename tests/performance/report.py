@@ -5,6 +5,7 @@ import argparse
 import os
 import subprocess
 import sys
+from collections.abc import Sequence
 from pathlib import Path
 
 import results
@@ -16,6 +17,7 @@ OUTPUTS = ROOT / "target/bench"
 DATA = ROOT / "docs/reference/performance/results.md"
 # The end of an output whose run has passed. .ci/nightly writes it too.
 PASSED = "\nExit code: 0\n"
+FAILED = "\nExit code: 1\n"
 
 BOTH = '--oxetcd "$OXETCD" --etcd "$ETCD"'
 # The sections that no nightly part measures.
@@ -28,7 +30,7 @@ COMMANDS = {
     "keys": [f'"$OXETCD" bench scale {BOTH} --duration=0 --keys=1000000,10000000 --etcd-max-keys=1000000'],
     "nodes": ['"$OXETCD" bench capacity --oxetcd "$OXETCD" --nodes=256000 --server-arg=--quota-backend-bytes=17179869184'],
     # etcd does not compress values, so three copies of the larger store would crowd the memory and the disk.
-    "nodes-etcd": ['"$OXETCD" bench capacity --etcd "$ETCD" --nodes=64000'],
+    "nodes-etcd": [f'"$OXETCD" bench capacity {BOTH} --nodes=64000'],
 }
 SECTIONS = sorted({*COMMANDS, *CHARTS})
 
@@ -51,17 +53,19 @@ def measure(commands: list[str], oxetcd: str, etcd: str, output: Path) -> None:
     output.write_text(f"{stamp}\n\n```sh\n{script}\n```\n\n{text}\n{PASSED}", encoding="utf-8")
 
 
-def read_section(output: Path) -> str:
+def read_section(output: Path, may_fail: bool) -> str:
     text = output.read_text(encoding="utf-8")
+    if may_fail and text.endswith(FAILED):
+        return "**This run failed.**\n\n" + results.from_output(text)
     if not text.endswith(PASSED):
         raise BadResults(f"{output} is from a run that failed or did not finish")
     return results.from_output(text.removesuffix(PASSED))
 
 
-def publish(outputs: list[Path], data: Path) -> None:
+def publish(outputs: list[Path], data: Path, failed: Sequence[str] = ()) -> None:
     """Replaces the sections after which the outputs are named. It writes nothing unless all fit together."""
     sections = results.decode(data.read_text(encoding="utf-8")) if data.exists() else {}
-    sections |= {output.stem: read_section(output) for output in outputs}
+    sections |= {output.stem: read_section(output, output.stem in failed) for output in outputs}
     if sorted(sections) != SECTIONS:
         raise BadResults(f"expected the sections {SECTIONS}, but found {sorted(sections)}")
     files = draw_all(sections) | {data.name: results.encode(sections)}
@@ -83,6 +87,7 @@ def main() -> None:
     measuring.add_argument("--only", nargs="+", choices=COMMANDS, default=list(COMMANDS))
     importing = verbs.add_parser("import", help="put outputs into the data file, and draw the charts from it")
     importing.add_argument("outputs", nargs="*", type=Path, metavar="SECTION.md")
+    importing.add_argument("--failed", choices=SECTIONS, action="append", default=[], help="accept and mark its failed run")
     arguments = parser.parse_args()
 
     if arguments.verb == "stamp":
@@ -91,7 +96,7 @@ def main() -> None:
         for name in arguments.only:
             measure(COMMANDS[name], arguments.oxetcd, arguments.etcd, OUTPUTS / f"{name}.md")
     else:
-        publish(arguments.outputs, DATA)
+        publish(arguments.outputs, DATA, arguments.failed)
 
 
 if __name__ == "__main__":

@@ -8,8 +8,8 @@ from xml.etree import ElementTree
 
 import results
 from bars import Bar, Chart, draw
-from charts import by_server, number
-from report import PASSED, SECTIONS, measure, publish
+from charts import by_server, draw_all, number
+from report import DATA, FAILED, PASSED, ROOT, SECTIONS, measure, publish, read_section
 from results import BadResults
 
 STAMP = "- oxetcd: 0.1.0, commit abc, SHA-256 11\n- etcd: 3.7.3, SHA-256 22\n- Machine: 2 cores\n"
@@ -47,6 +47,27 @@ class Bars(unittest.TestCase):
             svg = ElementTree.fromstring(draw(Chart("", "", groups, has_one_scale), ""))
             _card, *lengths = (float(shape.attrib["width"]) for shape in svg.findall("{*}rect"))
             self.assertEqual([round(length / max(lengths), 2) for length in lengths], shares)
+
+
+class Published(unittest.TestCase):
+    def test_the_charts_are_drawn_from_the_data_file(self) -> None:
+        sections = results.decode(DATA.read_text(encoding="utf-8"))
+        charts = {chart.name: chart.read_text(encoding="utf-8") for chart in DATA.parent.glob("*.svg")}
+        self.assertEqual(sorted(sections), SECTIONS)
+        self.assertEqual(charts, draw_all(sections))
+
+    def test_the_page_and_the_readme_name_the_measured_commit(self) -> None:
+        stamp = results.common_stamp(results.decode(DATA.read_text(encoding="utf-8")))
+        commit = stamp["oxetcd"].split(", ")[1].removeprefix("commit ")
+        for page in ("README.md", "docs/reference/performance.md"):
+            self.assertIn(commit, (ROOT / page).read_text(encoding="utf-8"), page)
+
+    def test_a_failed_run_needs_consent_and_is_marked(self) -> None:
+        with tempfile.TemporaryDirectory() as directory:
+            output = Path(directory, "growth.md")
+            output.write_text(STAMP + FAILED)
+            self.assertRaises(BadResults, read_section, output, may_fail=False)
+            self.assertIn("This run failed", read_section(output, may_fail=True))
 
 
 class Files(unittest.TestCase):

@@ -1,10 +1,9 @@
 //! Project tasks: `cargo xtask ci | tidy | ignored | codegen | interop | upgrade | sim | torture |
-//! mutants | bench | dist | peers`.
+//! mutants | dist | peers`.
 
 #![forbid(unsafe_code)]
 
 mod bans;
-mod bench;
 mod ci;
 mod compat;
 mod dist;
@@ -48,10 +47,6 @@ cargo xtask TASK
   mutants [--seeds N] [--threads N] [--mutant NAME,..|common] [--table FILE]
                     find the first seed that catches each mutant; without --mutant, write the table to
                     FILE or docs/internals/mutants.md
-  bench [SECTION..] [OPTION..]
-                    compare a release build (or $OXETCD_BIN) with a real etcd ($REAL_ETCD, or 3.5) and
-                    write all or some sections of docs/reference/performance.md; options go to the
-                    sections' commands, or without a section to `oxetcd bench compare`
   dist [OPTION..]   the files of a release: images, archives, deb, rpm, chart, checksums; options:
                     --arch amd64|arm64, --binary PATH, --out DIR, --repository HOST/PATH,
                     --revision N, --trial (packaging/README.md)
@@ -76,7 +71,6 @@ fn main() -> ExitCode {
         "sim" => sim::run(&args[1..]),
         "torture" => torture::run(&args[1..]),
         "mutants" => sim::mutants(&args[1..]),
-        "bench" => bench::run(&args[1..]),
         "dist" => dist::all(&args[1..]),
         "image" => dist::images(&args[1..]),
         "dist-check" => dist::check::run(&args[1..]),

@@ -55,17 +55,17 @@ pub(crate) fn artifacts(build: &mut Command) -> Result<Vec<Value>> {
     Ok(messages.lines().filter_map(|line| serde_json::from_str(line).ok()).collect())
 }
 
-/// Builds oxetcd with the profile `release` or `published`, and returns the path of the binary.
-pub(crate) fn build_oxetcd(profile: &str) -> Result<PathBuf> {
-    run(command("cargo").args(["build", "--profile", profile, "-p", "oxetcd"]))?;
-    Ok(root().join("target").join(profile).join("oxetcd"))
+/// Builds oxetcd with the profile `release`, and returns the path of the binary.
+pub(crate) fn build_oxetcd() -> Result<PathBuf> {
+    run(command("cargo").args(["build", "--release", "-p", "oxetcd"]))?;
+    Ok(root().join("target/release/oxetcd"))
 }
 
 /// Returns the binary that `OXETCD_BIN` names, or else a release build.
 pub(crate) fn oxetcd_under_test() -> Result<PathBuf> {
     match std::env::var_os("OXETCD_BIN") {
         Some(binary) => Ok(binary.into()),
-        None => build_oxetcd("release"),
+        None => build_oxetcd(),
     }
 }
 

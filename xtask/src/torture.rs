@@ -8,7 +8,7 @@ use crate::shell::{build_oxetcd, run as sh, test_program};
 pub(crate) fn run(options: &[String]) -> Result<()> {
     let mut torture = test_program("torture")?;
     if !options.iter().any(|option| option.starts_with("--binary") || option == "--help") {
-        torture.arg("--binary").arg(build_oxetcd("release")?);
+        torture.arg("--binary").arg(build_oxetcd()?);
     }
     sh(torture.args(options))
 }

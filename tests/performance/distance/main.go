@@ -3,7 +3,7 @@
 //	distance [-oxetcd PATH] [-etcd PATH] [-variants a,b] [-requests a,b] [-duration 10s]
 //
 // It exits with 1 if oxetcd fails a request, or is slower than etcd by more than a margin for noise.
-// It needs root, ip and /dev/net/tun. `docs/reference/performance.md` describes the method.
+// It needs root, ip and /dev/net/tun. `docs/internals/benchmarks.md` describes the method.
 package main
 
 import (

@@ -3,7 +3,7 @@
 //	failures [-oxetcd PATH] [-etcd PATH] [-events a,b] [-variants a,b] [-rounds N] [-logs DIR]
 //
 // It exits with 1 if oxetcd fails a request or recovers more slowly than etcd, or if a round cannot be measured.
-// It needs root, ip, nft and Linux 5.19. `docs/reference/performance.md` describes the method.
+// It needs root, ip, nft and Linux 5.19. `docs/internals/benchmarks.md` describes the method.
 package main
 
 import (

@@ -3,7 +3,7 @@
 //	large -oxetcd PATH [-etcd PATH] [-only SERVER] [-size GB] [-steps a,b] [-full] [-dir DIR] [-keep] [-targets=false]
 //
 // It exits with 1 if oxetcd fails a step or misses a target.
-// It needs root, cgroups, losetup, mkfs.ext4 and fstrim. `docs/reference/performance.md` describes the method.
+// It needs root, cgroups, losetup, mkfs.ext4 and fstrim. `docs/internals/benchmarks.md` describes the method.
 package main
 
 import (
