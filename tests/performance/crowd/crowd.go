@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"os"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -61,18 +60,12 @@ func measure(s launcher.Server, v variant, dir string) result {
 	c := &crowd{ctx: ctx}
 
 	empty := usageOf(members)
-	var connecting sync.WaitGroup
 	const atOnce = 16
-	for first := range atOnce {
-		connecting.Go(func() {
-			for number := first; number < v.clients; number += atOnce {
-				own := config
-				own.Endpoints = []string{members[number%len(members)].ClientURL()}
-				c.join(own, number)
-			}
-		})
-	}
-	connecting.Wait()
+	step.Parallel(atOnce, v.clients, func(number int) {
+		own := config
+		own.Endpoints = []string{members[number%len(members)].ClientURL()}
+		c.join(own, number)
+	})
 	connected := usageOf(members)
 	for range events {
 		c.deliver(members[0].Client, v.clients)

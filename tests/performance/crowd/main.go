@@ -2,8 +2,8 @@
 //
 //	crowd [-oxetcd PATH] [-etcd PATH] [-variants a,b]
 //
-// It exits with 1 if a client of oxetcd loses its lease or a watch, or needs more memory than its
-// variant allows. It needs root and ip.
+// It exits with 1 if a client of oxetcd gets an error, loses its lease or a watch, or needs more
+// memory than its variant allows. A failure of etcd is only reported. It needs root and ip.
 // Each client has its own connection, a lease of 15 s and five watches, one of which gets two events a second.
 package main
 
@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"oxetcd/tests/launcher"
+	"oxetcd/tests/launcher/step"
 )
 
 type variant struct {
@@ -55,12 +56,23 @@ func main() {
 	for _, v := range *chosen {
 		cells := make([][]string, len(columns))
 		for _, s := range servers {
-			r := measure(s, v, filepath.Join(work, v.name+"-"+s.Name))
+			var r result
+			err := step.Try(func() { r = measure(s, v, filepath.Join(work, v.name+"-"+s.Name)) })
 			for at, column := range columns {
-				cells[at] = append(cells[at], column.value(r))
+				value := "failed"
+				if err == nil {
+					value = column.value(r)
+				}
+				cells[at] = append(cells[at], value)
 			}
-			if s.Name == "oxetcd" && (r.losses > 0 || r.bytesPerClient > v.bytesMax) {
+
+			switch isJudged := s.Name == "oxetcd"; {
+			case isJudged && err != nil:
+				problems = append(problems, fmt.Sprintf("%s: oxetcd failed: %v", v.name, err))
+			case isJudged && (r.losses > 0 || r.bytesPerClient > v.bytesMax):
 				problems = append(problems, fmt.Sprintf("%s: %+v", v.name, r))
+			case err != nil:
+				log.Printf("%s: %s failed: %v", v.name, s.Name, err)
 			}
 		}
 		fmt.Printf("| %d | %s |", v.clients, map[string]string{"http": "No", "https": "Yes"}[v.scheme])
