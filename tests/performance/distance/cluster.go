@@ -23,6 +23,7 @@ type cluster struct {
 	cancel  context.CancelFunc
 	dir     string
 	members []*launcher.Member
+	ids     []uint64
 	// Requests are measured on the leader and on the follower. The other member takes the writes next to reads.
 	leader, follower, other *launcher.Member
 }
@@ -33,18 +34,26 @@ func startCluster(s launcher.Server, v variant, dir string) *cluster {
 	for _, m := range c.members {
 		c.start(m)
 	}
-	var ids []uint64
 	for _, m := range c.members {
-		ids = append(ids, m.AwaitService(clientv3.Config{}))
+		c.ids = append(c.ids, m.AwaitService(clientv3.Config{}))
 	}
 	// The members open their last connections and agree on a version meanwhile.
 	time.Sleep(3 * time.Second)
-	first := c.members[0]
-	leader := slices.Index(ids, step.Must(first.Client.Status(c.ctx, first.ClientURL())).Leader)
-	c.leader = c.members[leader]
-	c.follower = c.members[(leader+1)%v.size]
-	c.other = c.members[(leader+2)%v.size]
 	return c
+}
+
+// findRoles must precede each measurement, because the previous one may have caused an election.
+func (c *cluster) findRoles() {
+	first := c.members[0]
+	var leader int
+	step.Await("a leader", func(ctx context.Context) bool {
+		leader = slices.Index(c.ids, step.Must(first.Client.Status(ctx, first.ClientURL())).Leader)
+		return leader >= 0
+	})
+
+	c.leader = c.members[leader]
+	c.follower = c.members[(leader+1)%c.size]
+	c.other = c.members[(leader+2)%c.size]
 }
 
 func peerURL(address string, m *launcher.Member) string {

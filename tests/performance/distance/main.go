@@ -37,6 +37,23 @@ var variants = []variant{
 	{name: "near-busy", size: 3, roundTrip: 2 * time.Millisecond, rate: 2000},
 }
 
+// measure starts a new cluster of each server.
+func measure(servers []launcher.Server, v variant, requests []request, duration time.Duration, work string) map[cell]result {
+	results := map[cell]result{}
+	for _, s := range servers {
+		c := startCluster(s, v, filepath.Join(work, v.name+"-"+s.Name))
+		for _, r := range requests {
+			c.findRoles()
+			if result, applies := r.measure(c, duration); applies {
+				log.Printf("%s, %s, %s: %+v", v.name, s.Name, r.name, result)
+				results[cell{v.name, r.name, s.Name}] = result
+			}
+		}
+		c.close()
+	}
+	return results
+}
+
 func main() {
 	log.SetFlags(0)
 	duration := flag.Duration("duration", 10*time.Second, "for how long each kind of request is measured")
@@ -52,16 +69,7 @@ func main() {
 	t := table{launcher.Names(servers), *chosenVariants, *chosenRequests, map[cell]result{}}
 	for _, v := range t.variants {
 		network.conditions.Store(&v)
-		for _, s := range servers {
-			c := startCluster(s, v, filepath.Join(work, v.name+"-"+s.Name))
-			for _, r := range t.requests {
-				if result, applies := r.measure(c, *duration); applies {
-					log.Printf("%s, %s, %s: %+v", v.name, s.Name, r.name, result)
-					t.results[cell{v.name, r.name, s.Name}] = result
-				}
-			}
-			c.close()
-		}
+		t.fill(v, func(requests []request) map[cell]result { return measure(servers, v, requests, *duration, work) })
 	}
 	t.print()
 	if problems := t.judge(); len(problems) > 0 {

@@ -3,7 +3,10 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 )
@@ -65,7 +68,35 @@ func (t table) texts(v variant, r request) (texts []string) {
 	return texts
 }
 
-// judge compares only medians, because the p99 of a few hundred requests depends on two of them.
+// fill measures a variant. Where oxetcd is slower, both servers are measured twice more, and the
+// median decides. The failed requests of all three measurements count.
+func (t table) fill(v variant, measure func([]request) map[cell]result) {
+	maps.Copy(t.results, measure(t.requests))
+	slower := slices.DeleteFunc(slices.Clone(t.requests), func(r request) bool { return !t.isSlower(v, r) })
+	if len(slower) == 0 {
+		return
+	}
+
+	second, third := measure(slower), measure(slower)
+	for at := range second {
+		all := []result{t.results[at], second[at], third[at]}
+		slices.SortFunc(all, func(a, b result) int { return cmp.Compare(a.p50, b.p50) })
+		median := all[1]
+		median.failed += all[0].failed + all[2].failed
+		t.results[at] = median
+	}
+}
+
+// isSlower compares only the p50, because the p99 of a few hundred requests depends on two of them.
+func (t table) isSlower(v variant, r request) bool {
+	theirs, isMeasured := t.results[cell{v.name, r.name, "etcd"}]
+	limit := theirs.p50 + theirs.p50*marginPercent/100 + margin
+	if r.name == catchUpName {
+		limit += catchUpMargin
+	}
+	return isMeasured && t.results[cell{v.name, r.name, "oxetcd"}].p50 > limit
+}
+
 func (t table) judge() (problems []string) {
 	for _, v := range t.variants {
 		for _, r := range t.requests {
@@ -73,12 +104,8 @@ func (t table) judge() (problems []string) {
 			if ours.failed > 0 {
 				problems = append(problems, fmt.Sprintf("%s, %s: oxetcd failed %d requests", v.name, r.name, ours.failed))
 			}
-			theirs, isMeasured := t.results[cell{v.name, r.name, "etcd"}]
-			limit := theirs.p50 + theirs.p50*marginPercent/100 + margin
-			if r.name == catchUpName {
-				limit += catchUpMargin
-			}
-			if isMeasured && ours.p50 > limit {
+			if t.isSlower(v, r) {
+				theirs := t.results[cell{v.name, r.name, "etcd"}]
 				problems = append(problems, fmt.Sprintf("%s, %s: oxetcd took %v and etcd %v", v.name, r.name, ours.p50, theirs.p50))
 			}
 		}

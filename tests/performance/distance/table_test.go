@@ -18,3 +18,29 @@ func TestOnlyFailuresAndMediansBeyondTheMarginAreProblems(t *testing.T) {
 		}
 	}
 }
+
+func TestASlowerRequestIsMeasuredAgainAndTheMedianDecides(t *testing.T) {
+	fast, slow := result{p50: time.Second}, result{p50: 2 * time.Second}
+	failing := result{p50: slow.p50, failed: 1}
+	v, r := variants[0], requests[0]
+	for _, c := range []struct {
+		ours     []result
+		problems int
+	}{
+		{[]result{fast}, 0},
+		{[]result{slow, fast, fast}, 0},
+		{[]result{slow, fast, slow}, 1},
+		{[]result{slow, slow, fast}, 1},
+		{[]result{failing, fast, fast}, 1},
+	} {
+		measured := table{nil, []variant{v}, []request{r}, map[cell]result{}}
+		calls := 0
+		measured.fill(v, func([]request) map[cell]result {
+			calls++
+			return map[cell]result{{v.name, r.name, "oxetcd"}: c.ours[calls-1], {v.name, r.name, "etcd"}: fast}
+		})
+		if problems := measured.judge(); calls != len(c.ours) || len(problems) != c.problems {
+			t.Errorf("%v: got %q after %d measurements", c.ours, problems, calls)
+		}
+	}
+}
