@@ -27,16 +27,18 @@ func (m *member) mebibytes() float64 { return float64(m.PrivateBytes()) / (1 << 
 
 // repeated measures the mean CPU time of the work.
 func repeated(work func(*member)) func(*member) []reading {
-	return func(m *member) []reading {
-		m.settle()
+	return func(m *member) []reading { return []reading{milliseconds(cpuTime, m.meanCPU(work))} }
+}
 
-		before := m.CPU()
-		var count time.Duration
-		for began := time.Now(); count == 0 || m.CPU()-before < enoughCPU && time.Since(began) < enoughWall; count++ {
-			work(m)
-		}
-		return []reading{milliseconds(cpuTime, (m.CPU()-before)/count)}
+func (m *member) meanCPU(work func(*member)) time.Duration {
+	m.settle()
+
+	before := m.CPU()
+	var count time.Duration
+	for began := time.Now(); count == 0 || m.CPU()-before < enoughCPU && time.Since(began) < enoughWall; count++ {
+		work(m)
 	}
+	return (m.CPU() - before) / count
 }
 
 // atRest measures the memory that holds what the member was filled with.

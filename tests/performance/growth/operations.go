@@ -28,7 +28,7 @@ func storeOperations(ranges growth) []operation {
 		{"prev_kv catch-up", constant, repeated(catchUpWithPreviousValues)},
 		{"key watchers resume", linear, repeated(func(m *member) { resumeWatchers(m, watchedKey) })},
 		{"prefix watchers resume", linear, repeated(func(m *member) { resumeWatchers(m, watchedPrefix, clientv3.WithPrefix()) })},
-		{"hash", linear, repeated(hash)},
+		{"hash", linear, hash},
 		{"compaction after top", linear, compactCopy},
 		{"put", constant, repeated(func(m *member) { m.put(m.store.hotKey()) })},
 		{"put and prefix delete", constant, repeated(deletePrefix)},
@@ -101,9 +101,12 @@ func resumeWatchers(m *member, key func(int) string, options ...clientv3.OpOptio
 	})
 }
 
-func hash(m *member) {
-	response := step.Must(m.Client.HashKV(m.ctx, m.ClientURL(), m.store.end))
-	expect("the revision of the hash", response.HashRevision, m.store.end)
+func hash(m *member) []reading {
+	mean := m.meanCPU(func(m *member) {
+		response := step.Must(m.Client.HashKV(m.ctx, m.ClientURL(), m.store.end))
+		expect("the revision of the hash", response.HashRevision, m.store.end)
+	})
+	return []reading{milliseconds(hashTime, mean)}
 }
 
 // compactCopy compacts on a new member with a copy of the data, so that the history remains.
