@@ -100,7 +100,8 @@ const (
 
 // etcdRunsMax limits the runs of one sequence on etcd. Where two histories meet, the ending can depend on a
 // race, so a shortfall counts only if etcd never has it. oxetcd never gets a second run.
-const etcdRunsMax = 4
+// A race that both servers lose in a quarter of their runs then fails less than 1% of its sequences.
+const etcdRunsMax = 13
 
 type result struct {
 	sequence sequence
