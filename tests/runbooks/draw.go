@@ -188,7 +188,7 @@ func (p *plan) restoreAlone() {
 func (p *plan) forceNewCluster() {
 	host := p.anyOf(p.members)
 	p.chooseLeader()
-	// Both servers take up to 100 ms to record that a write is committed, and the flag discards it until
+	// Both servers can take 100 ms to record that a write is committed, and the flag discards it until
 	// then. Without this pause, chance would decide which of them keeps the last write.
 	p.add("wait")
 	p.replace(host, func() {
