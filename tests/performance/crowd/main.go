@@ -3,7 +3,8 @@
 //	crowd [-oxetcd PATH] [-etcd PATH] [-variants a,b]
 //
 // It exits with 1 if a client of oxetcd gets an error, loses its lease or a watch, or needs more
-// memory than its variant allows. A failure of etcd is only reported. It needs root and ip.
+// memory than its variant allows. A failure of etcd is only reported, unless it fails in every row.
+// It needs root and ip.
 // Each client has its own connection, a lease of 15 s and five watches, one of which gets two events a second.
 package main
 
@@ -53,6 +54,7 @@ func main() {
 	}
 	fmt.Printf("\n|--:|---|%s\n", strings.Repeat("--:|", len(columns)))
 	var problems []string
+	etcdFailures := 0
 	for _, v := range *chosen {
 		cells := make([][]string, len(columns))
 		for _, s := range servers {
@@ -72,6 +74,7 @@ func main() {
 			case isJudged && (r.losses > 0 || r.bytesPerClient > v.bytesMax):
 				problems = append(problems, fmt.Sprintf("%s: %+v", v.name, r))
 			case err != nil:
+				etcdFailures++
 				log.Printf("%s: %s failed: %v", v.name, s.Name, err)
 			}
 		}
@@ -80,6 +83,10 @@ func main() {
 			fmt.Printf(" %s |", strings.Join(values, " / "))
 		}
 		fmt.Println()
+	}
+
+	if etcdFailures == len(*chosen) {
+		problems = append(problems, "etcd failed in every row, so nothing was compared")
 	}
 	if len(problems) > 0 {
 		log.Fatalf("\n%s\nFAIL: %d problems", strings.Join(problems, "\n"), len(problems))
