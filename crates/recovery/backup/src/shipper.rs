@@ -74,7 +74,7 @@ pub struct Shipper {
     cx: Context,
     /// Knows which timelines are this cluster's.
     identity: Identity,
-    /// Compares listed segments with the Raft log.
+    /// Compares listed segments and full backups with the Raft log.
     comparisons: Comparisons,
     /// Remembers the times, revisions and hashes of the entries that are still to be uploaded.
     notes: Notes,

@@ -94,7 +94,6 @@ fn backup(config: &Config, wal_dir: &Path) -> Option<member_runtime::backup::Opt
         peer_urls: config.initial_advertise_peer_urls().texts(),
         max_learners: usize::try_from(config.max_learners()).unwrap_or(0),
         store_checkpoints: config.feature_gates().enabled("LeaseCheckpointPersist"),
-        waits_until_ready: config.auto_membership(),
     })
 }
 

@@ -358,6 +358,6 @@ impl ActiveTimeline {
     }
 }
 
-pub(super) fn joint_of(segment: &names::Segment) -> Joint {
+fn joint_of(segment: &names::Segment) -> Joint {
     Joint { index: segment.last, term: segment.term, crc: Some(segment.crc) }
 }

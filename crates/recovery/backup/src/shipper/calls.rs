@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{
+    compare::End,
     event::{Request, Work},
     status::Aspect,
 };
@@ -18,10 +19,10 @@ pub(super) enum Call {
         began_ms: u64,
         after: String,
     },
-    /// Reads the entry that a segment ends with from the WAL.
+    /// Reads the entry that a segment or a full backup ends with from the WAL.
     Compare {
         timeline: Timeline,
-        end: Segment,
+        end: End,
     },
     /// Reads the first entry of a new timeline from the WAL.
     Begin {

@@ -1,13 +1,16 @@
-//! Compares the last entry of a listed segment with the member's Raft log.
+//! Compares the last entry of a listed segment or full backup with the member's Raft log.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api::{ids::RaftIndex, raftpb::Entry};
+use api::{
+    ids::{RaftIndex, Term},
+    raftpb::Entry,
+};
 use mutants::{Mutant, is_on};
 
-use super::{active::joint_of, calls::Call, context::Context, event::Work, identity::Identity};
+use super::{calls::Call, context::Context, event::Work, identity::Identity};
 use crate::{
-    names::{Segment, Timeline},
+    names::{FullBackup, Segment, Timeline},
     segment::Joint,
 };
 
@@ -18,8 +21,8 @@ const STALE_MS: u64 = 300;
 pub(super) struct Comparisons {
     /// The listing that is being compared, one entry at a time.
     pub(super) review: Option<Review>,
-    /// The segments of that listing whose last entries have matched.
-    matched: BTreeSet<(Timeline, Segment)>,
+    /// The entries of that listing that have matched.
+    matched: BTreeSet<(Timeline, End)>,
     /// For timelines that are ahead of the Raft log: their last entry, and since when (in
     /// `led_ms`).
     pub(super) doubts: BTreeMap<Timeline, (RaftIndex, u64)>,
@@ -31,7 +34,28 @@ pub(super) struct Review {
     pub(super) is_complete: bool,
 }
 
-/// How the last entry of a segment compares with the Raft log.
+/// The last entry of a segment or a full backup, as far as its name describes it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct End {
+    pub(super) last: RaftIndex,
+    term: Term,
+    crc: Option<u32>,
+    revision: i64,
+}
+
+impl From<Segment> for End {
+    fn from(Segment { last, term, crc, revision, .. }: Segment) -> End {
+        End { last, term, crc: Some(crc), revision }
+    }
+}
+
+impl From<FullBackup> for End {
+    fn from(FullBackup { index, term, revision, .. }: FullBackup) -> End {
+        End { last: index, term, crc: None, revision }
+    }
+}
+
+/// How an [`End`] compares with the Raft log.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Verdict {
     Same,
@@ -55,7 +79,7 @@ impl Comparisons {
         cx: &mut Context,
         identity: &mut Identity,
         timeline: Timeline,
-        end: Segment,
+        end: End,
         has_joined: bool,
     ) -> Verdict {
         let state = cx.member.state;
@@ -108,15 +132,16 @@ impl Comparisons {
         Verdict::Foreign
     }
 
-    /// Compares the end of a segment with the Raft log's entry at that index.
+    /// Compares an end with the Raft log's entry at that index.
     pub(super) fn compared(
         &mut self,
         identity: &mut Identity,
         timeline: Timeline,
-        end: Segment,
+        end: End,
         entry: &Entry,
     ) {
-        if !Joint::of(entry).fits(&joint_of(&end)) && !is_on(Mutant::HistoryJoinedUnproven) {
+        let joint = Joint { index: end.last, term: end.term, crc: end.crc };
+        if !Joint::of(entry).fits(&joint) && !is_on(Mutant::HistoryJoinedUnproven) {
             identity.foreign.insert(timeline);
         } else {
             self.matched.insert((timeline, end));

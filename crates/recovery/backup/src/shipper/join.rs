@@ -13,7 +13,7 @@ use super::{
     Aspect, Shipper, Work,
     active::ActiveTimeline,
     calls::Call,
-    compare::{Review, Verdict},
+    compare::{End, Review, Verdict},
 };
 use crate::{
     lineage::{Fact, Kind, Marker, Origin},
@@ -85,7 +85,7 @@ impl Shipper {
 
         let mut is_clean = true;
         for end in unknown {
-            match self.compare(timeline, end) {
+            match self.compare(timeline, end.into()) {
                 Verdict::Reading => return None,
                 Verdict::Later => is_clean = false,
                 Verdict::Same | Verdict::Purged => self.active.as_mut()?.learn(&end),
@@ -112,7 +112,7 @@ impl Shipper {
             // If entries are missing that the WAL still has, they come first.
             let contents = self.cx.listing.contents(tip);
             let end = contents.and_then(|it| self.cx.open_end(tip, it).or_else(|| it.ends().pop()));
-            let verdict = end.map_or(Verdict::Purged, |end| self.compare(tip, end));
+            let verdict = self.compare_timeline(tip, end);
 
             let is_older = written.is_some_and(|written| tip < written);
             match (verdict, end) {
@@ -150,8 +150,8 @@ impl Shipper {
 
         for tip in older {
             let contents = self.cx.listing.contents(tip);
-            let Some(end) = contents.and_then(|it| it.ends().pop()) else { continue };
-            match self.compare(tip, end) {
+            let end = contents.and_then(|it| it.ends().pop());
+            match self.compare_timeline(tip, end) {
                 Verdict::Reading => return None,
                 Verdict::Same => self.link(tip),
                 Verdict::Later | Verdict::Purged | Verdict::Foreign => {}
@@ -160,7 +160,27 @@ impl Shipper {
         Some(())
     }
 
-    fn compare(&mut self, timeline: Timeline, end: Segment) -> Verdict {
+    /// Compares the segment after which a timeline would be continued. A leader that has failed may
+    /// have left later segments or a later full backup, and the Raft log must not contradict those.
+    fn compare_timeline(&mut self, timeline: Timeline, end: Option<Segment>) -> Verdict {
+        let verdict = end.map_or(Verdict::Purged, |end| self.compare(timeline, end.into()));
+        if !matches!(verdict, Verdict::Same | Verdict::Purged) {
+            return verdict;
+        }
+
+        let segment = self.cx.listing.contents(timeline).and_then(|it| it.ends().pop());
+        let full_backup = self.cx.listing.newest_full_backup(timeline);
+        let newest = [segment.map(End::from), full_backup.map(End::from)].into_iter().flatten();
+        for later in newest.filter(|it| end.is_none_or(|end| end.last < it.last)) {
+            match self.compare(timeline, later) {
+                Verdict::Same | Verdict::Purged => {}
+                other => return other,
+            }
+        }
+        verdict
+    }
+
+    fn compare(&mut self, timeline: Timeline, end: End) -> Verdict {
         let has_joined = self.hold > RaftIndex(0);
         self.comparisons.compare(&mut self.cx, &mut self.identity, timeline, end, has_joined)
     }

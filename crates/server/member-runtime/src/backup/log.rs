@@ -9,6 +9,7 @@ use ::backup::shipper::{LogState, Response};
 use api::ids::RaftIndex;
 use wal::{Followed, Follower};
 
+use super::readiness::Readiness;
 use crate::{common::clock::unix_ms, handle::Handle};
 
 /// The interval at which the size of the WAL is measured.
@@ -21,12 +22,20 @@ pub(super) struct LogOnDisk {
     follower: Option<Follower>,
     bytes: u64,
     measured: Option<Instant>,
+    readiness: Readiness,
 }
 
 impl LogOnDisk {
     pub(super) fn new(handle: &Handle, dir: PathBuf) -> LogOnDisk {
         handle.progress().start_recording_appends();
-        LogOnDisk { handle: handle.clone(), dir, follower: None, bytes: 0, measured: None }
+        LogOnDisk {
+            handle: handle.clone(),
+            dir,
+            follower: None,
+            bytes: 0,
+            measured: None,
+            readiness: Readiness::default(),
+        }
     }
 
     pub(super) fn state(&mut self) -> LogState {
@@ -45,14 +54,16 @@ impl LogOnDisk {
         let revision = self.handle.shared().store.revision();
         let committed = progress.committed();
         let is_primary = self.handle.shared().lessor.lock().primary_term() == Some(term);
+        let readable = committed.min(progress.durable.get().0);
+        let is_ready = self.readiness.is_reached(progress, applied.min(readable));
 
         LogState {
             time_ms,
             term,
-            leads: is_primary && leader == self.handle.member(),
+            leads: is_ready && is_primary && leader == self.handle.member(),
             last: progress.log_end(),
             committed,
-            readable: committed.min(progress.durable.get().0),
+            readable,
             first: RaftIndex(0),
             applied,
             revision,

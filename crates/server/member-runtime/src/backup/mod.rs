@@ -15,6 +15,7 @@ mod idle;
 mod keys;
 mod log;
 mod objects;
+mod readiness;
 mod timeline_file;
 mod verify;
 pub mod view;
@@ -83,9 +84,6 @@ pub struct Options {
     pub max_learners: usize,
     /// Whether lease checkpoints are stored at any cluster version, which a restore also needs.
     pub store_checkpoints: bool,
-    /// Whether the member uploads nothing until it is ready. A cluster that is still forming may be
-    /// abandoned, and its backup would keep the next one from being founded.
-    pub waits_until_ready: bool,
 }
 
 impl Options {
@@ -130,7 +128,6 @@ pub(crate) fn start(handle: &Handle, options: Options) -> Result<Backup> {
         key_file,
         timeline_file,
         log: LogOnDisk::new(handle, options.wal_dir.clone()),
-        waits_until_ready: options.waits_until_ready,
         peer_urls: options.peer_urls.clone(),
         objects,
         messages: messages.clone(),
@@ -188,7 +185,6 @@ struct Shipping {
     shipper: Shipper,
     log: LogOnDisk,
     peer_urls: Vec<String>,
-    waits_until_ready: bool,
     objects: Objects,
     /// Delivers the results of storage requests to this thread.
     messages: mpsc::Sender<Message>,
@@ -216,7 +212,7 @@ impl Shipping {
             let event = match (!is_tick).then(|| inbox.recv_timeout(pause)) {
                 None => {
                     self.shipper.fit_memory(self.handle.limits().memory_bytes());
-                    let state = self.log_state();
+                    let state = self.log.state();
                     idle.tick(&self.handle, &state, &self.messages);
                     Event::Log(state)
                 }
@@ -228,7 +224,7 @@ impl Shipping {
                 }
                 Some(Ok(Message::Stop)) => {
                     end = Some(Instant::now() + DRAIN_LIMIT);
-                    let state = self.log_state();
+                    let state = self.log.state();
                     self.handle_event(Event::Log(state));
                     Event::Stop
                 }
@@ -276,12 +272,6 @@ impl Shipping {
             &self.peer_urls,
             &self.handle.shared().membership(),
         )
-    }
-
-    fn log_state(&mut self) -> LogState {
-        let mut state = self.log.state();
-        state.leads &= !self.waits_until_ready || self.handle.progress().is_ready();
-        state
     }
 
     /// Whether this member has been elected, but does not lead yet according to `state`.

@@ -68,6 +68,52 @@ fn an_empty_restart_is_reported_and_keeps_the_old_data_until_it_is_accepted() {
     assert_eq!(objects_of(&empty, timeline(&old)), 0);
 }
 
+/// Starts leaders that remember the timeline of `old`. They have all of its entries, lack the last
+/// five, or have another in place of the last one.
+fn check_rollbacks(old: &Bench) {
+    for (lost, added, problems) in [(0, 1, &[][..]), (5, 1, &["conflict"]), (1, 9, &["conflict"])] {
+        let mut next = old.another(Settings::default());
+        next.shipper = next.shipper.with_past(Some(timeline(old)), Vec::new());
+        next.log.truncate(old.log.len() - lost);
+        next.commit(added);
+        next.run(MINUTE_MS);
+
+        assert_eq!(next.problems(), problems, "{lost} lost");
+        assert_eq!(next.end().0, next.log.len() as u64);
+        if lost > 0 {
+            next.bucket.retain(|name, _| name.starts_with(&timeline(old).prefix()));
+            assert!(next.bucket == old.bucket, "the old timeline has changed");
+        }
+    }
+}
+
+#[test]
+fn a_rollback_is_found_by_a_full_backup_beyond_the_segments() {
+    let mut old = running();
+    old.stalls = |work| matches!(work, Work::Put { .. });
+    old.commit(5);
+    old.send(Event::TakeFullBackup { accept: false });
+    old.run(1000);
+    assert_eq!(old.end().0, old.log.len() as u64);
+    check_rollbacks(&old);
+
+    old.bucket.retain(|name, _| !name.contains("/log/"));
+    check_rollbacks(&old);
+}
+
+#[test]
+fn a_rollback_is_found_by_a_segment_beyond_a_gap() {
+    let mut old = running();
+    old.stalls = |work| matches!(work, Work::Put { .. });
+    old.commit(4);
+    old.run(1000);
+    old.stalls = |_| false;
+    old.commit(1);
+    old.run(1000);
+    assert_eq!(old.catalog().timelines[&timeline(&old)].ends().len(), 2);
+    check_rollbacks(&old);
+}
+
 #[test]
 fn twins_report_each_other_and_keep_to_their_own_timelines() {
     // Behind, ahead, in a later term, and with a WAL that starts after the other's end.
