@@ -5,7 +5,6 @@ import argparse
 import os
 import subprocess
 import sys
-from collections.abc import Sequence
 from pathlib import Path
 
 import results
@@ -17,7 +16,6 @@ OUTPUTS = ROOT / "target/bench"
 DATA = ROOT / "docs/reference/performance/results.md"
 # The end of an output whose run has passed. .ci/nightly writes it too.
 PASSED = "\nExit code: 0\n"
-FAILED = "\nExit code: 1\n"
 
 BOTH = '--oxetcd "$OXETCD" --etcd "$ETCD"'
 # The sections that no nightly part measures.
@@ -53,19 +51,17 @@ def measure(commands: list[str], oxetcd: str, etcd: str, output: Path) -> None:
     output.write_text(f"{stamp}\n\n```sh\n{script}\n```\n\n{text}\n{PASSED}", encoding="utf-8")
 
 
-def read_section(output: Path, may_fail: bool) -> str:
+def read_section(output: Path) -> str:
     text = output.read_text(encoding="utf-8")
-    if may_fail and text.endswith(FAILED):
-        return "**This run failed.**\n\n" + results.from_output(text)
     if not text.endswith(PASSED):
         raise BadResults(f"{output} is from a run that failed or did not finish")
     return results.from_output(text.removesuffix(PASSED))
 
 
-def publish(outputs: list[Path], data: Path, failed: Sequence[str] = ()) -> None:
+def publish(outputs: list[Path], data: Path) -> None:
     """Replaces the sections after which the outputs are named. It writes nothing unless all fit together."""
     sections = results.decode(data.read_text(encoding="utf-8")) if data.exists() else {}
-    sections |= {output.stem: read_section(output, output.stem in failed) for output in outputs}
+    sections |= {output.stem: read_section(output) for output in outputs}
     if sorted(sections) != SECTIONS:
         raise BadResults(f"expected the sections {SECTIONS}, but found {sorted(sections)}")
     files = draw_all(sections) | {data.name: results.encode(sections)}
@@ -87,7 +83,6 @@ def main() -> None:
     measuring.add_argument("--only", nargs="+", choices=COMMANDS, default=list(COMMANDS))
     importing = verbs.add_parser("import", help="put outputs into the data file, and draw the charts from it")
     importing.add_argument("outputs", nargs="*", type=Path, metavar="SECTION.md")
-    importing.add_argument("--failed", choices=SECTIONS, action="append", default=[], help="accept and mark its failed run")
     arguments = parser.parse_args()
 
     if arguments.verb == "stamp":
@@ -96,7 +91,7 @@ def main() -> None:
         for name in arguments.only:
             measure(COMMANDS[name], arguments.oxetcd, arguments.etcd, OUTPUTS / f"{name}.md")
     else:
-        publish(arguments.outputs, DATA, arguments.failed)
+        publish(arguments.outputs, DATA)
 
 
 if __name__ == "__main__":

@@ -9,7 +9,7 @@ from xml.etree import ElementTree
 import results
 from bars import Bar, Chart, draw
 from charts import by_server, draw_all, number
-from report import DATA, FAILED, PASSED, ROOT, SECTIONS, measure, publish, read_section
+from report import DATA, PASSED, ROOT, SECTIONS, measure, publish
 from results import BadResults
 
 STAMP = "- oxetcd: 0.1.0, commit abc, SHA-256 11\n- etcd: 3.7.3, SHA-256 22\n- Machine: 2 cores\n"
@@ -61,13 +61,6 @@ class Published(unittest.TestCase):
         commit = stamp["oxetcd"].split(", ")[1].removeprefix("commit ")
         for page in ("README.md", "docs/reference/performance.md"):
             self.assertIn(commit, (ROOT / page).read_text(encoding="utf-8"), page)
-
-    def test_a_failed_run_needs_consent_and_is_marked(self) -> None:
-        with tempfile.TemporaryDirectory() as directory:
-            output = Path(directory, "growth.md")
-            output.write_text(STAMP + FAILED)
-            self.assertRaises(BadResults, read_section, output, may_fail=False)
-            self.assertIn("This run failed", read_section(output, may_fail=True))
 
 
 class Files(unittest.TestCase):
