@@ -61,7 +61,8 @@ pub struct LogState {
     pub time_ms: u64,
     pub term: Term,
     /// Whether this member leads and has applied an entry of its term, so that it knows every
-    /// committed entry. Its lessor is the primary from then on.
+    /// committed entry. Its lessor is the primary from then on. The server also waits until the
+    /// entry with the member's attributes is readable.
     pub leads: bool,
     /// The last entry of the Raft log, committed or not.
     pub last: RaftIndex,
