@@ -3,6 +3,7 @@
 package launcher
 
 import (
+	"cmp"
 	"fmt"
 	"net"
 	"slices"
@@ -18,13 +19,18 @@ type Member struct {
 	Program              []string
 	Name, Data, Scheme   string
 	ClientPort, PeerPort int
+	// CustomPeerURL, if set, replaces the URL that Scheme and PeerPort make.
+	CustomPeerURL string
 	// Client is nil until Connect succeeds, and after Disconnect.
 	Client *clientv3.Client
 }
 
 func (m *Member) Address() string   { return fmt.Sprint("127.0.0.1:", m.ClientPort) }
 func (m *Member) ClientURL() string { return m.Scheme + "://" + m.Address() }
-func (m *Member) PeerURL() string   { return fmt.Sprint(m.Scheme, "://127.0.0.1:", m.PeerPort) }
+
+func (m *Member) PeerURL() string {
+	return cmp.Or(m.CustomPeerURL, fmt.Sprint(m.Scheme, "://127.0.0.1:", m.PeerPort))
+}
 
 // Entry returns the member's part of --initial-cluster.
 func (m *Member) Entry() string { return m.Name + "=" + m.PeerURL() }
@@ -37,14 +43,19 @@ func (m *Member) Identity() []string {
 
 // Start does not wait until the member listens. The flags override those of Identity.
 func (m *Member) Start(flags ...string) error {
+	return m.StartBare(slices.Concat(m.Identity(), []string{"--listen-peer-urls=" + m.PeerURL()}, flags)...)
+}
+
+// StartBare is like Start, but adds only the client URLs to the flags.
+func (m *Member) StartBare(flags ...string) error {
 	// A test's requests must never reach another server.
 	listener, err := net.Listen("tcp", m.Address())
 	if err != nil {
 		return err
 	}
 	listener.Close()
-	return m.Spawn(slices.Concat(m.Program, m.Identity(), []string{"--listen-peer-urls=" + m.PeerURL(),
-		"--listen-client-urls=" + m.ClientURL(), "--advertise-client-urls=" + m.ClientURL()}, flags)...)
+	return m.Spawn(slices.Concat(m.Program,
+		[]string{"--listen-client-urls=" + m.ClientURL(), "--advertise-client-urls=" + m.ClientURL()}, flags)...)
 }
 
 // Connect creates the client. It fails unless the member listens, because gRPC would pause for a second after a refusal.

@@ -20,7 +20,7 @@ import (
 
 // Certify writes a CA and one certificate for everyone, as ca.crt, member.crt and member.key. It
 // returns the members' flags and the clients' settings.
-func Certify(dir, commonName string) (flags []string, config *tls.Config) {
+func Certify(dir, commonName string, dnsNames ...string) (flags []string, config *tls.Config) {
 	write := func(name, kind string, der []byte) string {
 		path := filepath.Join(dir, name)
 		step.Check(os.WriteFile(path, pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}), 0o600))
@@ -33,7 +33,7 @@ func Certify(dir, commonName string) (flags []string, config *tls.Config) {
 	}
 	leaf := &x509.Certificate{
 		Subject: pkix.Name{CommonName: commonName}, NotBefore: from, NotAfter: until,
-		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
+		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, DNSNames: dnsNames,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	}
 	caKey := step.Must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))

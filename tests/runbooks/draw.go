@@ -13,6 +13,9 @@ import (
 // If the founder of this cluster is restored alone with the default token, it gets its former IDs.
 const grown = "found a; write a; join b via=a; join c via=a; write abc; save a; "
 
+// A single member restarts twice, and has time to upload its writes in between.
+const restarted = "found a; write a; wait; stop a; start a; write a; wait; stop a; start a; write a"
+
 func fixed() (sequences []sequence) {
 	for _, f := range []struct{ name, text string }{
 		{"growing-copy", "found abc; write abc; wait; guard abc; copy a to=s; force s; update a to=s via=s; " +
@@ -23,6 +26,17 @@ func fixed() (sequences []sequence) {
 		{"restore-beside-leftover", grown + "lead a; write abc; kill ab; restore a; start a listed=abc; wait"},
 		{"return-after-restore", grown + "kill abc; restore a; start a; write a keys=50; start bc; wait; wait"},
 		{"visit-after-restore", grown + "kill abc; restore a; start a; write a keys=50; start bc; wait; wait; kill bc"},
+		{"name-awaits-pod", "deploy pods initial=dropped; found abc; lead a; write abc; stop c; " +
+			"start c resolves=ready; write abc"},
+		{"name-awaits-pod-with-ip", "deploy pods initial=ip backup; found abc; lead a; write abc; stop c; " +
+			"start c resolves=ready; write abc"},
+		{"late-name-with-tls", "deploy pods initial=dropped tls; found abc; write abc; stop abc; start abc; " +
+			"lead a; write abc; stop c; start c resolves=late; write abc"},
+		{"moved-member-updates-itself", "found abc; lead a; write abc; stop c; copy c to=d; start d listed=abd; " +
+			"update c to=d via=d; write abd"},
+		{"backup-without-initial-flags", "deploy pods initial=dropped backup; " + restarted},
+		{"backup-at-new-ips", "deploy pods initial=ip backup; " + restarted},
+		{"force-after-crash", "found abc; lead a; write abc keys=20; kill abc; force b"},
 	} {
 		sequences = append(sequences, step.Must(parse(f.name, f.text)))
 	}
@@ -32,7 +46,10 @@ func fixed() (sequences []sequence) {
 // A plan is a sequence that is being drawn. It assumes that every runbook has the intended result.
 type plan struct {
 	*rand.Rand
-	actions []string
+	// The deployer's choices have their own source, so they do not change the runbooks of a seed.
+	deployer *rand.Rand
+	hasPods  bool
+	actions  []string
 	// The hosts of the cluster, oldest first.
 	members string
 	// The token of the latest restore as an option, or nothing for the default.
@@ -50,20 +67,25 @@ var runbooks = []func(*plan){
 }
 
 func draw(seed uint64) sequence {
-	p := &plan{Rand: rand.New(rand.NewPCG(seed, 0))}
+	p := &plan{Rand: rand.New(rand.NewPCG(seed, 0)), deployer: rand.New(rand.NewPCG(seed, 1))}
+	p.deploy()
 	size := oneOf(p, 1, 3, 3, 3, 3, 3, 3, 5)
 	p.members = production[:oneOf(p, 1, size)]
 	p.add("found %s", p.members)
 	p.write()
 	p.growTo(size)
+	p.maybeRollOut()
 
 	for left := oneOf(p, 1, 2, 2, 3); left > 0 && !p.isOver; left-- {
 		oneOf(p, runbooks...)(p)
+		p.maybeRollOut()
 	}
 	return step.Must(parse(fmt.Sprint("seed-", seed), strings.Join(p.actions, ";")))
 }
 
-func oneOf[T any](p *plan, choices ...T) T { return choices[p.IntN(len(choices))] }
+func oneOf[T any](source interface{ IntN(int) int }, choices ...T) T {
+	return choices[source.IntN(len(choices))]
+}
 
 func (p *plan) maybe() bool { return p.IntN(2) == 0 }
 
@@ -73,6 +95,28 @@ func (p *plan) spare(count int) string { return without(production, p.members)[:
 
 func (p *plan) add(format string, args ...any) {
 	p.actions = append(p.actions, fmt.Sprintf(format, args...))
+}
+
+func (p *plan) deploy() {
+	kind := oneOf(p.deployer, "machines", "machines", "machines initial=dropped",
+		"pods", "pods initial=dropped", "pods initial=dropped", "pods initial=ip")
+	p.hasPods = strings.HasPrefix(kind, "pods")
+	p.add("deploy %s%s%s", kind, oneOf(p.deployer, "", " tls"), oneOf(p.deployer, "", " backup"))
+}
+
+// maybeRollOut restarts the members in turn, each when the previous one serves.
+func (p *plan) maybeRollOut() {
+	if p.isOver || p.deployer.IntN(2) == 0 {
+		return
+	}
+
+	resolves := ""
+	if p.hasPods {
+		resolves = oneOf(p.deployer, " resolves=late", " resolves=ready")
+	}
+	for _, host := range each(p.members) {
+		p.add("%s %s; start %s%s; write %s", oneOf(p.deployer, "stop", "kill"), host, host, resolves, p.members)
+	}
 }
 
 // write varies the length of the Raft log, which decides what happens when two histories meet.
@@ -188,9 +232,6 @@ func (p *plan) restoreAlone() {
 func (p *plan) forceNewCluster() {
 	host := p.anyOf(p.members)
 	p.chooseLeader()
-	// Both servers can take 100 ms to record that a write is committed, and the flag discards it until
-	// then. Without this pause, chance would decide which of them keeps the last write.
-	p.add("wait")
 	p.replace(host, func() {
 		p.add("force %s", host)
 		if p.maybe() {
@@ -296,7 +337,8 @@ func (p *plan) changeAddress() {
 		p.members = without(p.members, host) + target
 		p.add("stop %[1]s; copy %[1]s to=%[2]s; start %[2]s listed=%[3]s", host, target, p.members)
 		if !updatesFirst {
-			p.add("update %s to=%s via=%s", host, target, p.members[:1])
+			// Talos sends the update through the member that has moved.
+			p.add("update %s to=%s via=%s", host, target, oneOf(p.deployer, p.members[:1], target))
 		}
 		p.write()
 	}

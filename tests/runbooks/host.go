@@ -5,7 +5,9 @@ package main
 import (
 	"context"
 	"fmt"
+	"net/netip"
 	"os"
+	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -44,6 +46,8 @@ type volume struct {
 type host struct {
 	volume
 	kept volume
+	// The address at which the member listens for peers.
+	address netip.Addr
 	// The number of times that the member has exited by itself.
 	exits atomic.Int64
 	// endSupervision is nil unless the member is meant to run.
@@ -52,10 +56,10 @@ type host struct {
 	// mutex guards the member's process and the flags.
 	mutex  sync.Mutex
 	member launcher.Member
-	flags  []string
+	flags  commandLine
 }
 
-func (h *host) setFlags(flags []string) {
+func (h *host) setFlags(flags commandLine) {
 	h.mutex.Lock()
 	defer h.mutex.Unlock()
 	h.flags = flags
@@ -63,10 +67,10 @@ func (h *host) setFlags(flags []string) {
 
 func (h *host) isSupervised() bool { return h.endSupervision != nil }
 
-func (h *host) start(flags []string) {
+func (h *host) start(flags commandLine) {
 	step.Require(!h.isSupervised(), "%s is already running", h.member.Name)
 	h.setFlags(flags)
-	step.Check(h.member.Start(flags...))
+	step.Check(h.spawn())
 
 	end := make(chan struct{})
 	h.endSupervision = func() { end <- struct{}{} }
@@ -82,13 +86,21 @@ func (h *host) start(flags []string) {
 	}()
 }
 
+// spawn looks for data at every start, as the script in a container does.
+func (h *host) spawn() error {
+	if _, err := os.Stat(filepath.Join(h.member.Data, "member", "wal")); err == nil {
+		return h.member.StartBare(h.flags.later...)
+	}
+	return h.member.StartBare(h.flags.first...)
+}
+
 func (h *host) revive() {
 	h.mutex.Lock()
 	defer h.mutex.Unlock()
 	if !h.member.Running() {
 		h.exits.Add(1)
 		// A start that fails is counted and repeated like an exit.
-		_ = h.member.Start(h.flags...)
+		_ = h.spawn()
 	}
 }
 

@@ -1,8 +1,9 @@
 // Command runbooks follows sequences of etcd's runbooks on oxetcd and on etcd, and compares their endings.
 //
-//	runbooks -oxetcd PATH -etcd PATH -etcdutl PATH [-seed 0] [-seeds 60] [-replay SEQUENCE] [-parallel 4] [-logs DIR]
+//	runbooks -oxetcd PATH -etcd PATH -etcdutl PATH [-seed 0] [-seeds 60] [-fixed NAMES]
+//		[-replay SEQUENCE] [-repetitions 12] [-parallel 4] [-logs DIR]
 //
-// It prints a Markdown table, and exits with 1 if oxetcd does worse or too few sequences were comparable.
+// It prints Markdown tables, and exits with 1 if oxetcd does worse or too few sequences were comparable.
 // It needs root and ip. `docs/internals/testing.md` describes the method, and verbs.go lists the actions.
 package main
 
@@ -24,6 +25,8 @@ func main() {
 	etcdutl := flag.String("etcdutl", "", "the `binary` of etcd's restore tool")
 	first := flag.Uint64("seed", 0, "the first seed")
 	seeds := flag.Uint64("seeds", 60, "the number of sequences to draw, in addition to the fixed ones")
+	chosen := launcher.Choice("fixed", fixed(), func(q sequence) string { return q.name })
+	repetitions := flag.Int("repetitions", 12, "how often both servers repeat a sequence on which oxetcd did worse")
 	parallel := flag.Int("parallel", 4, "the number of sequences that run at a time")
 	logs := flag.String("logs", "", "a `directory` for the logs of the sequences that are printed")
 	var sequences []sequence
@@ -43,20 +46,23 @@ func main() {
 	work := launcher.Isolate()
 
 	if sequences == nil {
-		sequences = fixed()
+		sequences = *chosen
 		for n := range *seeds {
 			sequences = append(sequences, draw(*first+n))
 		}
 	}
-	c := comparison{oxetcd: product{servers[0].Binary, servers[0].Binary}, etcd: product{servers[1].Binary, *etcdutl},
-		work: work, logs: cmp.Or(*logs, work)}
+	c := comparison{
+		oxetcd: product{etcd: servers[0].Binary, etcdutl: servers[0].Binary, hasBackup: true},
+		etcd:   product{etcd: servers[1].Binary, etcdutl: *etcdutl},
+		zone:   serveNames(work), work: work, logs: cmp.Or(*logs, work), repetitions: *repetitions,
+	}
 	results := make([]result, len(sequences))
 	step.Parallel(*parallel, len(sequences), func(n int) {
 		results[n] = c.compare(sequences[n])
 		log.Print(results[n])
 	})
 
-	fmt.Println(table(results))
+	fmt.Printf("%s\n\n%s\n", table(results), restoreTable(results))
 	if problems := judge(results); len(problems) > 0 {
 		log.Fatalf("\n%s\nFAIL: %d problems", strings.Join(problems, "\n"), len(problems))
 	}
@@ -65,25 +71,30 @@ func main() {
 
 type comparison struct {
 	oxetcd, etcd product
+	zone         *zone
 	work, logs   string
+	repetitions  int
 }
 
 func (c comparison) compare(q sequence) result {
-	r := result{sequence: q}
 	logs := filepath.Join(c.logs, q.name)
-	onOxetcd := func() { r.ours = run(q, c.oxetcd, c.work, filepath.Join(logs, "oxetcd")) }
-	onEtcd := func() {
-		r.theirs = append(r.theirs, run(q, c.etcd, c.work, filepath.Join(logs, fmt.Sprint("etcd-", len(r.theirs)+1))))
-	}
-
-	both := []func(){onOxetcd, onEtcd}
-	step.Parallel(len(both), len(both), func(n int) { both[n]() })
-	for r.verdict() == worse && len(r.theirs) < etcdRunsMax {
-		onEtcd()
+	r := result{sequence: q, pair: c.runBoth(q, logs, 1)}
+	for r.needsRepetition(c.repetitions) {
+		r.repetitions = append(r.repetitions, c.runBoth(q, logs, len(r.repetitions)+2))
 	}
 
 	if r.verdict() == equal {
 		step.Check(os.RemoveAll(logs))
 	}
 	return r
+}
+
+// runBoth runs the servers at the same time, so that the machine's load affects them alike.
+func (c comparison) runBoth(q sequence, logs string, number int) (p pair) {
+	both := []func(){
+		func() { p.ours = run(q, c.oxetcd, c.zone, c.work, filepath.Join(logs, fmt.Sprint("oxetcd-", number))) },
+		func() { p.theirs = run(q, c.etcd, c.zone, c.work, filepath.Join(logs, fmt.Sprint("etcd-", number))) },
+	}
+	step.Parallel(len(both), len(both), func(n int) { both[n]() })
+	return p
 }

@@ -96,7 +96,7 @@ func (s *site) join(a action) {
 
 	id := via.idAt(h)
 	h.volume = volume{manifest: manifest{listed: s.cluster(via), joins: true}, origin: via.origin}
-	h.start(s.flags(h.manifest))
+	s.launch(h, h.manifest, "")
 	if a.has("learner") {
 		via.insist(func(ctx context.Context, c *clientv3.Client) error {
 			_, err := c.MemberPromote(ctx, id)

@@ -39,6 +39,8 @@ type outcome struct {
 	running string
 	// Those of them that are a restored or old cluster of one, beside others with its cluster ID.
 	sole string
+
+	restoration restoration
 }
 
 func (o outcome) String() string {

@@ -4,6 +4,7 @@ package main
 
 import (
 	"reflect"
+	"regexp"
 	"testing"
 )
 
@@ -29,8 +30,22 @@ func TestAHundredSeedsUseEveryVerb(t *testing.T) {
 	}
 }
 
+func TestAHundredSeedsStartMembersInEveryWay(t *testing.T) {
+	drawn := ""
+	for seed := range uint64(100) {
+		drawn += draw(seed).String() + "\n"
+	}
+	for _, pattern := range []string{"machines;", "machines initial=dropped", "dropped.*resolves=ready",
+		"ip.*resolves=ready", "dropped tls.*resolves=late", "dropped.* backup", "to=d via=d"} {
+		if !regexp.MustCompile(pattern).MatchString(drawn) {
+			t.Errorf("no sequence matches %q", pattern)
+		}
+	}
+}
+
 func TestMalformedSequencesAreRefused(t *testing.T) {
-	for _, text := range []string{"", "found a;", "fund a", "found", "found ../a", "join b", "force ab", "write a keys=0", "wait a"} {
+	for _, text := range []string{"", "found a;", "fund a", "found", "found ../a", "join b", "force ab", "write a keys=0", "wait a",
+		"deploy abc", "start a resolves=never"} {
 		if _, err := parse("", text); err == nil {
 			t.Errorf("%q was accepted", text)
 		}

@@ -3,8 +3,10 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"log"
+	"net/netip"
 	"os"
 	"path/filepath"
 
@@ -13,30 +15,39 @@ import (
 )
 
 // A product is a server and its restore tool.
-type product struct{ etcd, etcdutl string }
+type product struct {
+	etcd, etcdutl string
+	hasBackup     bool
+}
 
 // A site has the hosts of one run. No other site uses its ports.
 type site struct {
+	product   product
+	zone      *zone
 	dir, logs string
 	hosts     map[string]*host
 	journal   *log.Logger
 	// The exits of each host before the latest `guard`.
 	guarded map[string]int64
+	deployment
 	outcome
 }
 
-func run(q sequence, p product, work, logs string) outcome {
+func run(q sequence, p product, z *zone, work, logs string) outcome {
 	step.Check(os.RemoveAll(logs))
 	step.Check(os.MkdirAll(logs, 0o755))
 	journal := step.Must(os.Create(filepath.Join(logs, "operator.log")))
 	defer journal.Close()
 
-	s := &site{dir: step.Must(os.MkdirTemp(work, "")), logs: logs, hosts: map[string]*host{},
+	s := &site{product: p, zone: z, dir: step.Must(os.MkdirTemp(work, "")), logs: logs, hosts: map[string]*host{},
 		journal: log.New(journal, "", log.Lmicroseconds|log.LUTC)}
 	defer s.close()
 	// Under these names, oxetcd takes etcd's command lines.
 	step.Check(os.Symlink(step.Must(filepath.Abs(p.etcd)), s.path("etcd")))
 	step.Check(os.Symlink(step.Must(filepath.Abs(p.etcdutl)), s.path("etcdutl")))
+	if p.hasBackup {
+		step.Check(os.Symlink("etcd", s.path("etcdctl")))
+	}
 
 	for _, a := range q.actions {
 		s.journal.Print(a.text)
@@ -48,14 +59,21 @@ func run(q sequence, p product, work, logs string) outcome {
 	}
 
 	s.recordEnding()
+	if s.backupURL != "" && s.isSound() {
+		s.restoration = s.restoreBackup(q.ambiguity())
+	}
 	s.journal.Print(s.outcome)
 	return s.outcome
 }
 
-func (s *site) close() {
+func (s *site) killAll() {
 	for _, h := range s.hosts {
 		h.halt((*launcher.Process).Kill)
 	}
+}
+
+func (s *site) close() {
+	s.killAll()
 	step.Check(os.RemoveAll(s.dir))
 }
 
@@ -67,6 +85,11 @@ func (s *site) host(name string) *host {
 		h := &host{member: launcher.Member{Program: []string{s.path("etcd")}, Name: name, Data: s.path(name),
 			Scheme: "http", ClientPort: launcher.NewPort(), PeerPort: launcher.NewPort()}}
 		h.member.Log = filepath.Join(s.logs, name+".log")
+		h.member.CustomPeerURL = s.peerURL(h, s.peerHost(h))
+		h.address = netip.MustParseAddr("127.0.0.1")
+		if s.hasPods {
+			s.zone.publish(s.peerHost(h), s.zone.newAddress(), 0)
+		}
 		h.listed = name
 		s.hosts[name] = h
 	}
@@ -80,21 +103,12 @@ func (s *site) all(names string) (hosts []*host) {
 	return hosts
 }
 
-func (s *site) flags(m manifest) []string {
-	var members []*launcher.Member
-	for _, h := range s.all(m.listed) {
-		members = append(members, &h.member)
-	}
+// tool runs a command that must succeed, and returns its output.
+func (s *site) tool(name string, arguments ...string) string {
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
 
-	flags := []string{launcher.InitialCluster(members)}
-	if m.token != "" {
-		flags = append(flags, "--initial-cluster-token="+m.token)
-	}
-	if m.joins {
-		flags = append(flags, "--initial-cluster-state=existing")
-	}
-	if m.isForced {
-		flags = append(flags, "--force-new-cluster")
-	}
-	return flags
+	output, err := launcher.Command(ctx, append([]string{s.path(name)}, arguments...)...).CombinedOutput()
+	step.Require(err == nil, "%v: %s", err, output)
+	return string(output)
 }

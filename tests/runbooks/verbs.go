@@ -25,8 +25,9 @@ var verbs = map[string]struct {
 	usage string
 	do    func(*site, action)
 }{
+	"deploy":   {"(machines|pods) [initial=(dropped|ip)] [tls] [backup]", (*site).deploy},
 	"found":    {"HOSTS", (*site).found},
-	"start":    {"HOSTS [listed=HOSTS]", (*site).start},
+	"start":    {"HOSTS [listed=HOSTS] [resolves=(late|ready)]", (*site).start},
 	"force":    {"HOST", (*site).force},
 	"stop":     {"HOSTS", halt((*launcher.Process).Stop)},
 	"kill":     {"HOSTS", halt((*launcher.Process).Kill)},
@@ -53,23 +54,23 @@ func (s *site) found(a action) {
 	s.start(a)
 }
 
-// start does not wait for the members. `listed` replaces their --initial-cluster.
+// start waits for a member only if its name does. `listed` replaces the --initial-cluster.
 func (s *site) start(a action) {
 	for _, h := range s.all(a.hosts) {
 		h.listed = cmp.Or(a.options["listed"], h.listed)
-		h.start(s.flags(h.manifest))
+		s.launch(h, h.manifest, a.options["resolves"])
 	}
 }
 
 // force starts a member with --force-new-cluster, and removes that flag from the manifest once it serves.
 func (s *site) force(a action) {
 	h := s.host(a.hosts)
-	forced := h.manifest
-	forced.isForced = true
-	h.start(s.flags(forced))
+	m := h.manifest
+	m.isForced = true
+	s.launch(h, m, "")
 
 	h.awaitService()
-	h.setFlags(s.flags(h.manifest))
+	h.setFlags(s.commandLine(h, h.manifest))
 }
 
 func halt(how func(*launcher.Process)) func(*site, action) {
@@ -119,22 +120,18 @@ func (s *site) save(a action) {
 
 // restore replaces the data of stopped hosts. They are the whole new cluster, unless `listed` names it.
 func (s *site) restore(a action) {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
-	defer cancel()
-
 	for _, h := range s.all(a.hosts) {
 		h.erase()
 		h.manifest = manifest{listed: cmp.Or(a.options["listed"], a.hosts), token: a.options["token"]}
 		h.origin = h.manifest
 		h.isSole = len(h.listed) == 1
 
-		command := slices.Concat([]string{s.path("etcdutl"), "snapshot", "restore", s.path("snapshot.db")},
-			h.member.Identity(), s.flags(h.manifest))
+		command := slices.Concat([]string{"snapshot", "restore", s.path("snapshot.db")},
+			h.member.Identity(), s.clusterFlags(h.manifest))
 		if a.has("bump") {
 			command = append(command, "--bump-revision=1000000", "--mark-compacted")
 		}
-		output, err := launcher.Command(ctx, command...).CombinedOutput()
-		step.Require(err == nil, "%v: %s", err, output)
+		s.tool("etcdutl", command...)
 	}
 }
 

@@ -91,55 +91,72 @@ func (o outcome) soleGaveWay() bool {
 type verdict string
 
 const (
-	equal       verdict = "as good as etcd"
-	better      verdict = "better than etcd"
-	worse       verdict = "WORSE than etcd"
-	bothUnsound verdict = "not comparable: neither completes it with one history"
-	etcdVaries  verdict = "not comparable: etcd failed alike in a repetition"
+	equal        verdict = "as good as etcd"
+	better       verdict = "better than etcd"
+	worse        verdict = "WORSE than etcd"
+	bothUnsound  verdict = "not comparable: neither completes it with one history"
+	sharedRace   verdict = "not comparable: both lose a race at similar rates"
+	wrongRestore verdict = "WRONG restore of the backup"
 )
 
-// etcdRunsMax limits the runs of one sequence on etcd. Where two histories meet, the ending can depend on a
-// race, so a shortfall counts only if etcd never has it. oxetcd never gets a second run.
-// A race that both servers lose in a quarter of their runs then fails less than 1% of its sequences.
-const etcdRunsMax = 13
+// A pair has a run on oxetcd and one on etcd.
+type pair struct{ ours, theirs outcome }
+
+// difference returns the name of the listed difference that applies, if one does.
+func (p pair) difference() string {
+	for _, d := range differences {
+		if p.ours.against(p.theirs) != harmedOriginal && d.applies(p.ours, p.theirs) {
+			return d.name
+		}
+	}
+	return ""
+}
+
+// shortfall returns how oxetcd did worse, apart from the listed differences.
+func (p pair) shortfall() shortfall {
+	if p.difference() != "" {
+		return none
+	}
+	return p.ours.against(p.theirs)
+}
 
 type result struct {
 	sequence sequence
-	ours     outcome
-	// The first is the reference, and the others are its repetitions.
-	theirs []outcome
+	// The first runs. That of etcd is the reference for all others.
+	pair
+	repetitions []pair
 }
 
-func (r result) reference() outcome { return r.theirs[0] }
+func (r result) pairs() []pair { return append([]pair{r.pair}, r.repetitions...) }
 
-func (r result) verdict() verdict {
-	theirs := r.reference()
-	found := r.ours.against(theirs)
-	for _, d := range differences {
-		if found != harmedOriginal && d.applies(r.ours, theirs) {
-			return verdict(d.name)
+func (r result) restoreFault() error {
+	for _, p := range r.pairs() {
+		if fault := p.ours.restoration.fault; fault != nil {
+			return fault
 		}
 	}
+	return nil
+}
 
+func (r result) verdict() verdict {
 	switch {
-	case found != none && slices.ContainsFunc(r.theirs[1:], r.fallsShortAlike):
-		return etcdVaries
-	case found != none:
+	case r.restoreFault() != nil:
+		return wrongRestore
+	case r.difference() != "":
+		return verdict(r.difference())
+	case r.shortfall() != none && r.isSharedRace():
+		return sharedRace
+	case r.shortfall() != none:
 		return worse
-	case r.ours.isSound() && theirs.against(r.ours) != none:
+	case r.ours.isSound() && r.theirs.against(r.ours) != none:
 		return better
-	case !theirs.isSound():
+	case !r.theirs.isSound():
 		return bothUnsound
 	}
 	return equal
 }
 
-// fallsShortAlike returns whether a repetition on etcd has oxetcd's shortfall, and is no better otherwise.
-func (r result) fallsShortAlike(repetition outcome) bool {
-	return repetition.against(r.reference()) == r.ours.against(r.reference()) && r.ours.against(repetition) == none
-}
-
-func (r result) isComparable() bool { return r.reference().isSound() && r.verdict() != etcdVaries }
+func (r result) isComparable() bool { return r.theirs.isSound() && r.verdict() != sharedRace }
 
 func (r result) String() string {
 	text := fmt.Sprintf("%s: %s", r.sequence.name, r.verdict())
@@ -147,9 +164,15 @@ func (r result) String() string {
 		return text
 	}
 
-	text += fmt.Sprintf("\n  -replay '%s'\n  oxetcd: %s", r.sequence, r.ours)
-	for _, theirs := range r.theirs {
-		text += fmt.Sprint("\n  etcd:   ", theirs)
+	text += fmt.Sprintf("\n  -replay '%s'", r.sequence)
+	for _, p := range r.pairs() {
+		text += fmt.Sprintf("\n  oxetcd: %s\n  etcd:   %s", p.ours, p.theirs)
+	}
+	if ours, theirs := r.repeatedShortfalls(); r.repetitions != nil {
+		text += fmt.Sprintf("\n  of %d repetitions, oxetcd lost %d and etcd %d", len(r.repetitions), len(ours), len(theirs))
+	}
+	if fault := r.restoreFault(); fault != nil {
+		text += fmt.Sprint("\n  backup: ", fault)
 	}
 	return text
 }
@@ -161,8 +184,11 @@ func judge(results []result) (problems []string) {
 		if r.isComparable() {
 			compared++
 		}
-		if r.verdict() == worse {
-			problems = append(problems, fmt.Sprintf("%s: %s", r.sequence.name, r.ours.against(r.reference())))
+		switch r.verdict() {
+		case wrongRestore:
+			problems = append(problems, fmt.Sprintf("%s: %v", r.sequence.name, r.restoreFault()))
+		case worse:
+			problems = append(problems, fmt.Sprintf("%s: %s", r.sequence.name, r.shortfall()))
 		}
 	}
 
@@ -178,7 +204,7 @@ func table(results []result) string {
 	for _, r := range results {
 		counts[r.verdict()]++
 	}
-	verdicts := []verdict{equal, better, worse, bothUnsound, etcdVaries}
+	verdicts := []verdict{equal, better, worse, wrongRestore, bothUnsound, sharedRace}
 	for _, d := range differences {
 		verdicts = append(verdicts, verdict(d.name))
 	}
@@ -186,6 +212,27 @@ func table(results []result) string {
 	rows := []string{"| Verdict or listed difference | Sequences |", "|---|--:|"}
 	for _, v := range verdicts {
 		rows = append(rows, fmt.Sprintf("| %s | %d |", v, counts[v]))
+	}
+	return strings.Join(rows, "\n")
+}
+
+// restoreTable counts the right restores of first runs, by the ambiguity that allowed them to ask.
+func restoreTable(results []result) string {
+	counts := map[ambiguity]int{}
+	for _, r := range results {
+		switch found := r.ours.restoration; {
+		case !found.wasTried || found.fault != nil:
+		case found.hasAsked:
+			counts[r.sequence.ambiguity()]++
+		default:
+			counts[unambiguous]++
+		}
+	}
+
+	rows := []string{"| Restore of the backup | Sequences |", "|---|--:|",
+		fmt.Sprintf("| had the latest state at once | %d |", counts[unambiguous])}
+	for _, a := range ambiguities {
+		rows = append(rows, fmt.Sprintf("| asked for a timeline after %s | %d |", a, counts[a]))
 	}
 	return strings.Join(rows, "\n")
 }

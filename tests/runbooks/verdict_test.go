@@ -31,10 +31,11 @@ func ending(text string) outcome {
 	return o
 }
 
-func resultOf(ours string, theirs ...string) result {
-	r := result{ours: ending(ours)}
-	for _, text := range theirs {
-		r.theirs = append(r.theirs, ending(text))
+// resultOf lets oxetcd end alike in every run.
+func resultOf(ours, theirs string, repetitions ...string) result {
+	r := result{pair: pair{ending(ours), ending(theirs)}}
+	for _, text := range repetitions {
+		r.repetitions = append(r.repetitions, pair{r.ours, ending(text)})
 	}
 	return r
 }
@@ -90,7 +91,7 @@ func TestEtcdSetsTheStandardAndDifferencesAreNarrow(t *testing.T) {
 }
 
 func TestOnlyTheSameShortfallOfEtcdExcusesOurs(t *testing.T) {
-	for repetition, expected := range map[string]verdict{"a:1": etcdVaries, "ab:1": worse, "a:1 bc:1": worse, "stuck": worse} {
+	for repetition, expected := range map[string]verdict{"a:1": sharedRace, "ab:1": worse, "a:1 bc:1": worse, "stuck": worse} {
 		if found := resultOf("b:1", "abc:1", repetition).verdict(); found != expected {
 			t.Errorf("after %q, the verdict is %q, expected %q", repetition, found, expected)
 		}
