@@ -16,6 +16,7 @@ mod exploring;
 mod full_disk;
 mod gateway;
 mod hash;
+mod kernel_figures;
 mod kubernetes;
 mod lease;
 mod log_unread;

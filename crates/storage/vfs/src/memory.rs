@@ -1,8 +1,12 @@
 //! Finds out how much memory this process may use, for itself and for the page cache.
+//!
+//! Sandboxes imitate the kernel's files, and not always well. A figure that cannot be true is
+//! treated as missing.
 
 use std::{
     collections::BTreeMap,
     fs, io,
+    ops::Range,
     path::{Path, PathBuf},
 };
 
@@ -10,6 +14,8 @@ use parking_lot::Mutex;
 
 /// The memory that is assumed if the system reports none.
 const UNKNOWN_BYTES: u64 = 4 << 30;
+/// The sizes that a machine's memory or a limit can have. With less, this process would not run.
+const POSSIBLE_BYTES: Range<u64> = 8 << 20..1 << 50;
 
 /// Returns the size of the page cache that this process can count on now.
 pub fn cache_bytes() -> u64 {
@@ -24,10 +30,16 @@ pub fn memory_bytes() -> usize {
 }
 
 /// Returns the memory that the process uses, and how much more it can get under its `limit` and
-/// from the machine.
+/// from the machine. If its use is unknown, the whole limit counts as free.
 pub fn used_and_free(limit: u64, read: Read<'_>) -> (u64, u64) {
-    let used = field(read, "/proc/self/status", "RssAnon:").unwrap_or(0) << 10;
-    let machine = field(read, "/proc/meminfo", "MemAvailable:").map_or(u64::MAX, |kib| kib << 10);
+    // The process can be above a limit that has just been lowered, but not above the machine.
+    let is_possible =
+        |&used: &u64| used > 0 && (used <= limit || Some(used) <= machine_bytes(read));
+    let Some(used) = bytes(read, "/proc/self/status", "RssAnon:").filter(is_possible) else {
+        // gVisor has no such figure, and subtracts the backend's whole map from `MemAvailable`.
+        return (0, limit);
+    };
+    let machine = bytes(read, "/proc/meminfo", "MemAvailable:").unwrap_or(u64::MAX);
     (used, limit.saturating_sub(used).min(machine))
 }
 
@@ -56,14 +68,20 @@ pub fn field(read: Read<'_>, file: &str, name: &str) -> Option<u64> {
     text.lines().find_map(|line| line.strip_prefix(name))?.split_whitespace().next()?.parse().ok()
 }
 
+/// Reads a field that is given in KiB.
+fn bytes(read: Read<'_>, file: &str, name: &str) -> Option<u64> {
+    field(read, file, name)?.checked_mul(1024)
+}
+
 /// Prefers `/proc/meminfo`, which LXC adapts to a container, but systemd's `ProcSubset=pid` hides.
 fn machine_bytes(read: Read<'_>) -> Option<u64> {
-    let listed = field(read, "/proc/meminfo", "MemTotal:").map(|kib| kib.saturating_mul(1024));
-    listed.or_else(|| {
+    let listed = bytes(read, "/proc/meminfo", "MemTotal:");
+    listed.filter(|bytes| POSSIBLE_BYTES.contains(bytes)).or_else(|| {
         // SAFETY: A `sysinfo` may be all zeros, and the call writes only to it.
         unsafe {
             let mut info: libc::sysinfo = std::mem::zeroed();
-            (libc::sysinfo(&raw mut info) == 0).then(|| info.totalram * u64::from(info.mem_unit))
+            (libc::sysinfo(&raw mut info) == 0)
+                .then(|| info.totalram.saturating_mul(info.mem_unit.into()))
         }
     })
 }
@@ -87,15 +105,20 @@ fn smallest_limit(read: Read<'_>) -> Option<u64> {
             limits.extend(texts.map(|text| text?.trim().parse().ok()));
         }
     }
-    limits.into_iter().flatten().min()
+    limits.into_iter().flatten().filter(|bytes| POSSIBLE_BYTES.contains(bytes)).min()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    const MACHINE: u64 = 8_192_000_000;
+    /// Figures that are missing or absurd. The first of the large ones is 2^64 bytes, in KiB.
+    const UNUSABLE: [&str; 6] =
+        ["", "-1", "many", "18014398509481984", "9000000000000000", "18446744073709551615"];
+
     fn limit(files: &[(&str, &str)]) -> Option<u64> {
-        let machine = [("/proc/meminfo", "MemTotal:       8000 kB\nMemFree: 1 kB\n")];
+        let machine = [("/proc/meminfo", "MemTotal:       8000000 kB\nMemFree: 1 kB\n")];
         let find = |path: &Path| files.iter().chain(&machine).find(|(name, _)| path == *name);
         smallest_limit(&|path| find(path).map(|(_, text)| (*text).to_owned()))
     }
@@ -103,23 +126,26 @@ mod tests {
     #[test]
     fn the_smallest_limit_counts_wherever_it_is_set() {
         let unlimited = ("/proc/self/limits", "Max data size   unlimited  unlimited  bytes\n");
-        assert_eq!(limit(&[unlimited]), Some(8_192_000));
-        assert_eq!(limit(&[("/proc/self/limits", "Max data size  900  1000  bytes\n")]), Some(450));
+        assert_eq!(limit(&[unlimited]), Some(MACHINE));
+        assert_eq!(
+            limit(&[("/proc/self/limits", "Max data size  900000000  1000000000  bytes\n")]),
+            Some(450_000_000)
+        );
         let version_2 = [
             ("/proc/self/cgroup", "0::/pods/a\n"),
             ("/sys/fs/cgroup/pods/a/memory.max", "max\n"),
-            ("/sys/fs/cgroup/pods/memory.max", "700\n"),
+            ("/sys/fs/cgroup/pods/memory.max", "700000000\n"),
         ];
-        assert_eq!(limit(&version_2), Some(700));
-        let high = [("/sys/fs/cgroup/pods/a/memory.high", "650\n")];
-        assert_eq!(limit(&[&version_2[..], &high].concat()), Some(650));
+        assert_eq!(limit(&version_2), Some(700_000_000));
+        let high = [("/sys/fs/cgroup/pods/a/memory.high", "650000000\n")];
+        assert_eq!(limit(&[&version_2[..], &high].concat()), Some(650_000_000));
         let version_1 = [
             ("/proc/self/cgroup", "3:cpu:/x\n4:memory:/docker/hidden\n"),
-            ("/sys/fs/cgroup/memory/memory.limit_in_bytes", "600\n"),
+            ("/sys/fs/cgroup/memory/memory.limit_in_bytes", "600000000\n"),
         ];
-        assert_eq!(limit(&version_1), Some(600));
+        assert_eq!(limit(&version_1), Some(600_000_000));
         let shared_mount = ("/proc/self/cgroup", "4:cpu,memory:/a\n");
-        assert_eq!(limit(&[shared_mount, version_1[1]]), Some(600));
+        assert_eq!(limit(&[shared_mount, version_1[1]]), Some(600_000_000));
     }
 
     #[test]
@@ -130,8 +156,51 @@ mod tests {
     #[test]
     fn a_container_finds_its_limit_at_the_root_of_its_cgroup_namespace() {
         let groups = ("/proc/self/cgroup", "0::/\n");
-        assert_eq!(limit(&[groups, ("/sys/fs/cgroup/memory.max", "700\n")]), Some(700));
-        assert_eq!(limit(&[groups, ("/sys/fs/cgroup/memory.max", "max\n")]), Some(8_192_000));
+        assert_eq!(
+            limit(&[groups, ("/sys/fs/cgroup/memory.max", "700000000\n")]),
+            Some(700_000_000)
+        );
+        assert_eq!(limit(&[groups, ("/sys/fs/cgroup/memory.max", "max\n")]), Some(MACHINE));
+    }
+
+    #[test]
+    fn a_limit_that_is_missing_zero_or_absurd_hides_no_other() {
+        let groups = ("/proc/self/cgroup", "0::/a\n4:memory:/a\n");
+        let parent = ("/sys/fs/cgroup/memory.max", "70000000");
+        for figure in UNUSABLE.into_iter().chain(["0", "4096"]) {
+            for (file, name) in [
+                ("/proc/self/limits", "Max data size"),
+                ("/sys/fs/cgroup/a/memory.max", ""),
+                ("/sys/fs/cgroup/a/memory.high", ""),
+                ("/sys/fs/cgroup/memory/a/memory.limit_in_bytes", ""),
+            ] {
+                let wrong = (file, &*format!("{name} {figure}\n"));
+                assert_eq!(limit(&[groups, wrong]), Some(MACHINE), "{wrong:?}");
+                assert_eq!(limit(&[groups, wrong, parent]), Some(70_000_000), "{wrong:?}");
+            }
+
+            let wrong = ("/proc/meminfo", &*format!("MemTotal: {figure} kB\n"));
+            assert_eq!(limit(&[wrong]), machine_bytes(&|_| None), "{wrong:?}");
+        }
+    }
+
+    #[test]
+    fn the_limit_counts_as_free_unless_the_use_is_known() {
+        const LIMIT: u64 = 100_000 << 10;
+        let measure = |used: &str, available: &str| {
+            let text = format!("MemTotal: 8000000\nMemAvailable: {available}\nRssAnon: {used}\n");
+            used_and_free(LIMIT, &|_| Some(text.clone()))
+        };
+        assert_eq!(used_and_free(LIMIT, &|_| None), (0, LIMIT));
+        assert_eq!(measure("0", "0"), (0, LIMIT));
+        for figure in UNUSABLE {
+            assert_eq!(measure(figure, "0"), (0, LIMIT), "{figure}");
+            assert_eq!(measure("1", figure), (1024, LIMIT - 1024), "{figure}");
+        }
+
+        // A machine can run out of memory, and a process can exceed `memory.high`.
+        assert_eq!(measure("1", "0"), (1024, 0));
+        assert_eq!(measure("200000", "5"), (2 * LIMIT, 0));
     }
 
     #[test]

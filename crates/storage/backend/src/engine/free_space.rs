@@ -3,23 +3,30 @@
 use std::{collections::BTreeMap, fs, os::unix::fs::MetadataExt, path::Path};
 
 use parking_lot::Mutex;
+use rustix::fs::StatVfs;
 
 /// The most blocks that ext4 keeps for its own metadata. It reports them as free, but not even root
 /// can use them.
 const EXT4_OWN_BLOCKS_MAX: u64 = 4096;
+/// A file system that reports a smaller size has made up its figures.
+const SIZE_BYTES_MIN: u64 = 64 << 10;
 
 /// Returns the bytes that the calling thread can still write to the file system of `path`. Returns
 /// `None` if that is unknown, which must never be treated as a full disk.
 pub fn free_disk_space(path: &Path) -> Option<u64> {
-    let stat = rustix::fs::statvfs(path).ok()?;
-    // ramfs, a tmpfs without a limit, and some FUSE file systems report no blocks at all.
-    if stat.f_blocks == 0 {
+    free_bytes(&rustix::fs::statvfs(path).ok()?, || may_use_reserve(path) == Some(true))
+}
+
+/// Interprets the figures of a file system. A signal handler calls this, so it must not allocate.
+pub(super) fn free_bytes(stat: &StatVfs, may_use_reserve: impl Fn() -> bool) -> Option<u64> {
+    // ramfs, a tmpfs without a limit, and some FUSE file systems report no size.
+    if stat.f_blocks.checked_mul(stat.f_frsize)? < SIZE_BYTES_MIN {
         return None;
     }
     let with_reserve = stat.f_bfree.saturating_sub(EXT4_OWN_BLOCKS_MAX);
-    let uses_reserve = with_reserve > stat.f_bavail && may_use_reserve(path) == Some(true);
+    let uses_reserve = with_reserve > stat.f_bavail && may_use_reserve();
     let blocks = if uses_reserve { with_reserve } else { stat.f_bavail };
-    Some(blocks.saturating_mul(stat.f_frsize))
+    blocks.checked_mul(stat.f_frsize)
 }
 
 /// Returns whether the calling thread writes as the user for whom the file system reserves blocks.
@@ -64,6 +71,22 @@ mod tests {
     #[test]
     fn a_file_system_without_block_counts_has_unknown_free_space() {
         assert_eq!(free_disk_space(Path::new("/proc")), None);
+    }
+
+    #[test]
+    fn only_a_file_system_with_a_possible_size_can_be_full() {
+        let free = |f_frsize, f_blocks, f_bavail| {
+            let other = rustix::fs::statvfs("/").unwrap();
+            let stat = StatVfs { f_frsize, f_blocks, f_bavail, f_bfree: f_bavail, ..other };
+            free_bytes(&stat, || true)
+        };
+        assert_eq!(free(4096, 1000, 2), Some(8192));
+        assert_eq!(free(4096, 1000, 0), Some(0));
+        for wrong in [0, 1, u64::MAX] {
+            assert_eq!(free(wrong, 1000, 2), None, "blocks of {wrong} bytes");
+            assert_eq!(free(4096, wrong, 0), None, "{wrong} blocks");
+        }
+        assert_eq!(free(4096, 1000, u64::MAX), None);
     }
 
     #[test]

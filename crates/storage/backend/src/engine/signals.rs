@@ -16,7 +16,7 @@ use std::{
     },
 };
 
-use super::{readers::IS_ON_DISK, store::space::DISK_FULL_BYTES};
+use super::{free_space::free_bytes, readers::IS_ON_DISK, store::space::DISK_FULL_BYTES};
 
 /// The message to print. It is built in advance, because the handler must not allocate.
 static TEXT: OnceLock<String> = OnceLock::new();
@@ -77,9 +77,7 @@ fn handle(signal: libc::c_int) -> libc::sigaction {
 fn is_table_on_full_disk() -> bool {
     let dir = DATA_DIR.get().filter(|_| IS_ON_DISK.load(Ordering::Relaxed));
     let stat = dir.and_then(|dir| rustix::fs::statvfs(dir.as_c_str()).ok());
-    stat.is_some_and(|it| {
-        it.f_blocks > 0 && it.f_bavail.saturating_mul(it.f_frsize) < DISK_FULL_BYTES
-    })
+    stat.and_then(|it| free_bytes(&it, || false)).is_some_and(|free| free < DISK_FULL_BYTES)
 }
 
 type Handler = extern "C" fn(libc::c_int, *mut libc::siginfo_t, *mut libc::c_void);

@@ -10,10 +10,23 @@ use super::{Account, BUFFER_BYTES};
 use crate::{
     calls::{Clients, Connection, Limit},
     common::Failure,
+    limits::Limits,
 };
 
 /// The length of a shortage after which stalled connections are closed.
 const STALLED_MS: u64 = 4000;
+/// The budget that remains however little memory the machine reports as available.
+const ESTIMATED_BYTES_MIN: usize = 128 << 20;
+
+/// Returns the budget of a member that needs `own` for itself, and could grow to `available`.
+///
+/// The memory limit is enforced, so it always applies. `available` is the kernel's estimate, which
+/// omits swap and the cache of ZFS. It yields to the flag, and leaves room for the largest request.
+pub(super) fn size_budget(limits: &Limits, own: usize, available: usize) -> usize {
+    let least = ESTIMATED_BYTES_MIN.max(4 * limits.request_bytes_max);
+    let wanted = limits.client_memory_ceiling.unwrap_or_else(|| budget(available, own).max(least));
+    wanted.min(budget(limits.memory_bytes(), own))
+}
 
 impl Clients {
     /// Sizes the budget by what the process uses. Returns the reserved memory and the new limit.
@@ -24,9 +37,7 @@ impl Clients {
         let memory = this.limits.memory_bytes();
         let (used, free) = vfs::memory::used_and_free(memory as u64, &vfs::memory::read);
         let own = own_memory(this.own.load(Relaxed), used as usize, reserved).max(own_min);
-        // The process can be above a limit that has just been lowered.
-        let available = memory.min((used + free) as usize);
-        let limit = budget(available, own).min(this.limits.client_memory_bytes());
+        let limit = size_budget(&this.limits, own, (used + free) as usize);
         this.own.store(own, Relaxed);
         this.limit.store(limit, Relaxed);
         let most = limit.saturating_sub(this.lasting.load(Relaxed)) / 4 * 3;

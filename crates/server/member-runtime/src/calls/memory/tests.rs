@@ -53,6 +53,24 @@ async fn a_waiter_continues_when_the_limit_rises_or_when_the_excess_has_drained(
 }
 
 #[test]
+fn the_estimate_of_available_memory_has_a_floor_and_yields_to_the_flag() {
+    let mut limits = Limits::new(&config::Config::default());
+    let budgets = |limits: &Limits, memory: usize| {
+        limits.set_memory_bytes(memory * MIB);
+        [0, 1000 * MIB, usize::MAX].map(|free| sweep::size_budget(limits, 50 * MIB, free) / MIB)
+    };
+    assert_eq!(budgets(&limits, 4000), [128, 700, 2950]);
+    assert_eq!(budgets(&limits, 100), [25; 3]);
+
+    limits.request_bytes_max = 100 * MIB;
+    assert_eq!(budgets(&limits, 4000), [400, 700, 2950]);
+
+    limits.client_memory_ceiling = Some(2000 * MIB);
+    assert_eq!(budgets(&limits, 4000), [2000; 3]);
+    assert_eq!(budgets(&limits, 100), [25; 3]);
+}
+
+#[test]
 fn the_flag_stays_a_ceiling_when_the_limit_changes() {
     let [connection] = connections();
     assert!(resize(&connection, 16 * MIB) <= 12 * MIB);

@@ -41,7 +41,7 @@ impl Memory {
 pub(crate) fn status_bytes(status: &str, name: &str) -> Option<u64> {
     let line = status.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))?;
     let kilobytes: u64 = line.trim().strip_suffix(" kB")?.trim().parse().ok()?;
-    Some(kilobytes * 1024)
+    kilobytes.checked_mul(1024)
 }
 
 #[cfg(target_env = "gnu")]
@@ -66,6 +66,8 @@ mod tests {
         assert_eq!(status_bytes(status, "RssFile"), Some(1200 * 1024));
         assert_eq!(status_bytes(status, "Threads"), None);
         assert_eq!(status_bytes(status, "Rss"), None);
+        assert_eq!(status_bytes("VmStk: 0 kB", "VmStk"), Some(0));
+        assert_eq!(status_bytes("VmStk: 18446744073709551615 kB", "VmStk"), None);
     }
 
     #[test]
