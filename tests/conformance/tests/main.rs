@@ -20,6 +20,7 @@ mod kernel_figures;
 mod kubernetes;
 mod lease;
 mod log_unread;
+mod long_waits;
 mod metrics;
 mod newcomer;
 mod old_data;

@@ -17,9 +17,22 @@ pub struct Caller {
     /// The name in the client's certificate. It is ignored for gateway calls, which are made on
     /// behalf of others. An empty name is an authenticated user without permissions.
     pub(super) common_name: Option<Arc<str>>,
+    /// The user that a long call has proved to be, after which its credentials no longer matter.
+    pub(super) user: Option<Arc<str>>,
 }
 
 impl Caller {
+    /// Returns a caller that has the current permissions of `user`, whatever becomes of its token.
+    /// Nothing verifies this, so the name must never come from a request.
+    pub fn acting_as(&self, user: &str) -> Caller {
+        Caller { user: Some(user.into()), ..self.clone() }
+    }
+
+    /// Returns whether this is a result of [`Self::acting_as`].
+    pub fn is_established(&self) -> bool {
+        self.user.is_some()
+    }
+
     /// Splits a request into its credentials and its message.
     pub fn split<T>(request: Request<T>) -> (Caller, T) {
         let (metadata, extensions, message) = request.into_parts();
@@ -36,7 +49,7 @@ impl Caller {
         });
         let through_gateway = metadata.contains_key("grpcgateway-accept");
         let named = extensions.get::<CommonName>().filter(|_| !through_gateway);
-        Caller { token, common_name: named.map(|CommonName(name)| name.clone()) }
+        Caller { token, common_name: named.map(|CommonName(name)| name.clone()), user: None }
     }
 }
 

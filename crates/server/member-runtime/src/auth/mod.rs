@@ -96,6 +96,15 @@ impl Authenticator {
             return Ok(None);
         }
 
+        if let Some(user) = &caller.user {
+            // This still counts as a use of a simple token, which the client needs after the call.
+            if let Some(token) = &caller.token {
+                self.status.shared.tokens().user_of(token, self.status.clock.now_ms());
+            }
+            let revision = self.status.shared.auth().revision();
+            return Ok(Some(Identity { user: user.to_string(), revision }));
+        }
+
         if let Some(token) = &caller.token {
             let who = match &self.provider {
                 // Boxing keeps the futures of calls without a token small.

@@ -37,7 +37,7 @@ pub(crate) async fn campaign(
     let lease = session.lease(lease).await?;
     let prefix = prefix_of(&name);
     let key = session_key(&prefix, lease);
-    let won = Contender::new(session, prefix, &key, lease, Some(value)).win().await?;
+    let won = Contender::new(session, prefix, &key, lease, Some(value)).await?.win().await?;
     let (place, _) = won.ok_or_else(not_leader)?;
     let leader = Some(LeaderKey { name, key, rev: place.created, lease });
     Ok(CampaignResponse { header: place.header, leader })
@@ -75,11 +75,12 @@ pub(crate) async fn observe(
 ) -> Result<Messages<LeaderResponse>> {
     let session = Session::new(member, caller);
     let (leaders, stream) = mpsc::channel(OBSERVED_MAX);
-    let observer = Observer { session, prefix: prefix_of(&request.name), leaders };
+    let prefix = prefix_of(&request.name);
+    let mut observer = Observer { session, prefix, leaders: leaders.clone() };
     executor::spawn(async move {
         tokio::select! {
-            () = observer.leaders.closed() => {}
-            Err(failure) = observer.run() => drop(observer.leaders.send(Err(failure)).await),
+            () = leaders.closed() => {}
+            Err(failure) = observer.run() => drop(leaders.send(Err(failure)).await),
         }
     });
     Ok(Box::pin(ReceiverStream::new(stream)))
@@ -132,9 +133,12 @@ struct Observer {
 }
 
 impl Observer {
-    async fn run(&self) -> Result<()> {
+    async fn run(&mut self) -> Result<()> {
+        let lasting = self.session.lasting().await?;
+        let mut response = self.session.range(first_created(&self.prefix)).await?;
+        self.session = lasting;
+
         loop {
-            let response = self.session.range(first_created(&self.prefix)).await?;
             let revision = response.header.map_or(0, |header| header.revision);
             let (revision, kv) = match response.kvs.into_iter().next() {
                 Some(kv) => (revision, kv),
@@ -143,6 +147,7 @@ impl Observer {
             let key = kv.decode().expect("stored key-values are valid").key;
             self.send(revision, kv).await?;
             self.follow(key, revision + 1).await?;
+            response = self.session.range(first_created(&self.prefix)).await?;
         }
     }
 

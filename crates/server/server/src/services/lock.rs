@@ -21,7 +21,7 @@ pub(crate) async fn lock(
     let lease = session.lease(request.lease).await?;
     let prefix = prefix_of(&request.name);
     let key = session_key(&prefix, lease);
-    let won = Contender::new(session, prefix, &key, lease, None).win().await?;
+    let won = Contender::new(session, prefix, &key, lease, None).await?.win().await?;
     let (_, header) = won.ok_or_else(|| failure(Code::Unknown, "mutex: session is expired"))?;
     Ok(LockResponse { header, key })
 }

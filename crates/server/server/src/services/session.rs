@@ -21,6 +21,7 @@ use api::{
     mvccpb::{Event, event::EventType},
     range::{KeyRange, prefix_end},
 };
+use apply::Permit;
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, FutureExt as _, Shared};
 use member_runtime::{auth::Caller, common::Failure, handle::Handle, reads::Pages, threads::Item};
@@ -46,6 +47,31 @@ impl Session {
         Session { member: member.clone(), caller: caller.clone() }
     }
 
+    /// Returns a session of the same user that outlasts the token. It may be used only after a
+    /// request of `self` has succeeded, because only that shows that a JWT was not outdated.
+    pub(super) async fn lasting(&self) -> Result<Session> {
+        Ok(match self.member.auth.identify(&self.caller).await.map_err(as_unknown)? {
+            Some(who) => Session::new(&self.member, &self.caller.acting_as(&who.user)),
+            None => self.clone(),
+        })
+    }
+
+    /// Makes a request. A lasting session repeats it if a change to users or roles overtook it, in
+    /// which case it had no effect.
+    async fn request<T, F: Future<Output = Result<T>>>(&self, send: impl Fn() -> F) -> Result<T> {
+        loop {
+            match send().await {
+                Err(error) if error.is(Error::AuthOldRevision) && self.caller.is_established() => {}
+                result => return result,
+            }
+        }
+    }
+
+    async fn check(&self, rule: impl Fn(&Permit<'_>) -> Result<(), auth::Error>) -> Result<()> {
+        let permitted = self.request(|| self.member.auth.permitted(&self.caller, &rule)).await;
+        permitted.map(drop).map_err(as_unknown)
+    }
+
     /// Returns the client's lease, or grants one that is not kept alive.
     pub(super) async fn lease(&self, given: i64) -> Result<i64> {
         if given != 0 {
@@ -56,11 +82,13 @@ impl Session {
     }
 
     pub(super) async fn txn(&self, txn: TxnRequest) -> Result<TxnResponse> {
-        kv::txn(&self.member, &self.caller, txn).await.map_err(as_unknown)?.whole().await
+        let reply = self.request(|| kv::txn(&self.member, &self.caller, txn.clone())).await;
+        reply.map_err(as_unknown)?.whole().await
     }
 
     pub(super) async fn range(&self, range: RangeRequest) -> Result<RangeResponse> {
-        kv::range(&self.member, &self.caller, range).await.map_err(as_unknown)?.whole().await
+        let reply = self.request(|| kv::range(&self.member, &self.caller, range.clone())).await;
+        reply.map_err(as_unknown)?.whole().await
     }
 
     pub(super) async fn delete(&self, key: Bytes) -> Result<Option<ResponseHeader>> {
@@ -68,6 +96,31 @@ impl Session {
         let deleted =
             kv::delete_range(&self.member, &self.caller, delete).await.map_err(as_unknown)?;
         Ok(deleted.whole().await?.header)
+    }
+
+    /// Deletes a key that a call has written, unless it has changed since. If the user may no
+    /// longer do that, the member does it as root, as it would when the lease expires.
+    async fn withdraw(&self, key: &Bytes, place: Place) -> Result<()> {
+        let mut txn = release(key, place.created);
+        txn.compare.push(Compare {
+            target: CompareTarget::Mod as i32,
+            target_union: Some(TargetUnion::ModRevision(place.written)),
+            ..created_at(key, place.created)
+        });
+
+        // A call that began while authentication was disabled has no user, or an unchecked token.
+        let refusals = [
+            Error::PermissionDenied,
+            Error::UserEmpty,
+            Error::InvalidAuthToken,
+            Error::AuthOldRevision,
+        ];
+        match kv::txn(&self.member, &self.caller, txn.clone()).await.map(drop) {
+            Err(error) if refusals.iter().any(|refusal| error.is(*refusal)) => {}
+            result => return result,
+        }
+        let root = Caller::default().acting_as(auth::ROOT_USER);
+        Session::new(&self.member, &root).txn(txn).await.map(drop)
     }
 
     /// Waits until all keys under `prefix` that were created at or before `until` are deleted.
@@ -95,10 +148,7 @@ impl Session {
 
     /// Watches a range from the revision `from`.
     pub(super) async fn watch(&self, range: KeyRange, from: i64) -> Result<Events> {
-        let auth = &self.member.auth;
-        let permitted =
-            auth.permitted(&self.caller, |permit| permit.auth.check_read(permit.who, &range));
-        permitted.await.map_err(as_unknown)?;
+        self.check(|permit| permit.auth.check_read(permit.who, &range)).await?;
         let spec = WatcherSpec {
             range,
             start: Start::At(from),
@@ -218,6 +268,7 @@ pub(super) struct Place {
 /// that finds the key already the oldest never does, and a winner that is not the last writer
 /// writes it again.
 pub(super) struct Contender {
+    /// The [lasting](Session::lasting) session, for everything that follows `entry`.
     session: Session,
     prefix: Bytes,
     key: Bytes,
@@ -228,13 +279,15 @@ pub(super) struct Contender {
 
 impl Contender {
     /// Without a `value`, a new key is empty and an existing one keeps its value.
-    pub(super) fn new(
-        session: Session,
+    pub(super) async fn new(
+        writer: Session,
         prefix: Bytes,
         key: &Bytes,
         lease: i64,
         value: Option<Bytes>,
-    ) -> Contender {
+    ) -> Result<Contender> {
+        let session = writer.lasting().await?;
+
         let put = |value| put_op(key, value, lease);
         let reads = [range_op(get(key)), range_op(first_created(&prefix))];
         let and_read = |write| [write].into_iter().chain(reads.clone()).collect();
@@ -244,7 +297,6 @@ impl Contender {
             failure: and_read(value.map_or_else(|| touch_op(key), put)),
         };
 
-        let writer = session.clone();
         let entry = async move {
             let TxnResponse { header, responses, .. } = writer.txn(txn).await?;
             let [own, oldest] = [1, 2].map(|at| match &responses[at].response {
@@ -258,13 +310,13 @@ impl Contender {
             Ok(Place { header, created, written, is_oldest: oldest.create_revision == created })
         };
 
-        Contender {
+        Ok(Contender {
             session,
             prefix,
             key: key.clone(),
             entry: entry.boxed().shared(),
             has_won: false,
-        }
+        })
     }
 
     /// Writes the key and waits until all older ones are deleted. Also returns the header of the
@@ -276,6 +328,9 @@ impl Contender {
         if !place.is_oldest {
             self.session.wait_deletes(&self.prefix, place.created - 1).await?;
             let own = self.session.range(get(&self.key)).await?;
+            // A user who could not release the name must not get it.
+            self.session.check(|permit| permit.auth.check_write_key(permit.who, &self.key)).await?;
+
             header = own.header;
             if first(&own).is_none_or(|own| own.mod_revision != place.written) {
                 let compare = vec![created_at(&self.key, place.created)];
@@ -304,18 +359,12 @@ impl Drop for Contender {
         let key = self.key.clone();
         let entry = self.entry.clone();
         runtime.spawn(async move {
-            let Ok(Place { created, written, is_oldest, .. }) = entry.await else { return };
-            if is_oldest && created != written {
+            let Ok(place) = entry.await else { return };
+            if place.is_oldest && place.created != place.written {
                 return;
             }
 
-            let mut withdrawal = release(&key, created);
-            withdrawal.compare.push(Compare {
-                target: CompareTarget::Mod as i32,
-                target_union: Some(TargetUnion::ModRevision(written)),
-                ..created_at(&key, created)
-            });
-            if let Err(error) = session.txn(withdrawal).await {
+            if let Err(error) = session.withdraw(&key, place).await {
                 tracing::debug!(
                     error = error.message(),
                     "failed to delete the key of an abandoned lock or campaign; \
