@@ -194,6 +194,7 @@ impl WatchHub {
             quiet: true,
             skip: Skip::Possible,
             short_skips: 0,
+            backlog_bytes: 0,
             values_loaded: None,
             located: None,
         };
@@ -301,6 +302,7 @@ impl WatchHub {
         watcher.state = State::Synced;
         watcher.skip = Skip::Possible;
         watcher.short_skips = 0;
+        watcher.backlog_bytes = 0;
     }
 
     fn make_waiting(&mut self, slot: Slot, cursor: i64) {
@@ -371,10 +373,18 @@ impl WatchHub {
     fn offer_events(&mut self, slot: Slot, delivery: Delivery, sink: &mut dyn Sink) -> bool {
         let count = delivery.count();
         debug_assert!(count > 0, "a delivery has an event");
+        let backlog_bytes = (self.watcher(slot).state != State::Synced).then(|| match delivery {
+            Delivery::Large { .. } => self.budget.max_bytes,
+            _ => delivery.size(),
+        });
+
         let taken = self.offer(self.watcher(slot).key.stream, delivery, sink);
         if taken {
             self.watcher_mut(slot).quiet = false;
             self.delivered_events += count as u64;
+            if let Some(bytes) = backlog_bytes {
+                self.record_backlog(slot, bytes);
+            }
         } else {
             // What was loaded may be evicted before the client reads on.
             self.watcher_mut(slot).values_loaded = None;

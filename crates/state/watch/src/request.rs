@@ -21,7 +21,7 @@ use crate::{
 /// etcd's cancel reason for an empty range.
 const EMPTY_RANGE: &str = "mvcc: watcher range is empty";
 /// etcd's cancel reason for an ID that is in use.
-const DUPLICATE_ID: &str = "mvcc: duplicate watch ID provided on the WatchStream";
+pub const DUPLICATE_ID: &str = "mvcc: duplicate watch ID provided on the WatchStream";
 
 /// A step for the service. Each must be complete before the next starts.
 #[derive(Clone, Debug, PartialEq)]

@@ -112,10 +112,11 @@ impl Scheduler {
     }
 
     /// Returns the oldest cursor, from `first` on, of the ready watchers that pass `test`.
-    pub(crate) fn oldest(&self, first: i64, test: impl Fn(Place) -> bool) -> Option<i64> {
+    pub(crate) fn oldest(&self, first: i64, test: impl Fn(Place, Slot) -> bool) -> Option<i64> {
         let start = Place { cursor: first, ticket: 0 };
         let queues = self.ready.values();
-        let found = queues.filter_map(|queue| queue.range(start..).find(|(at, _)| test(**at)));
+        let found =
+            queues.filter_map(|queue| queue.range(start..).find(|(at, slot)| test(**at, **slot)));
         found.map(|(place, _)| place.cursor).min()
     }
 
@@ -203,8 +204,8 @@ mod tests {
     fn watchers_are_found_by_their_cursors() {
         let scheduler = scheduler();
         assert_eq!(rest(scheduler.visit(3..=8), &scheduler), [3, 5, 4]);
-        assert_eq!(scheduler.oldest(3, |_| true), Some(3));
-        assert_eq!(scheduler.oldest(0, |place| place.ticket <= 3), Some(4));
+        assert_eq!(scheduler.oldest(3, |_, _| true), Some(3));
+        assert_eq!(scheduler.oldest(0, |place, _| place.ticket <= 3), Some(4));
         assert_eq!([1, 8, 9].map(|last| scheduler.newest(last)), [None, Some(5), Some(9)]);
     }
 

@@ -100,6 +100,8 @@ pub(crate) struct Watcher {
     pub(crate) skip: Skip,
     /// The number of its last skips in a row that have saved little reading.
     pub(crate) short_skips: u8,
+    /// The bytes that it has received since it began to wait.
+    pub(crate) backlog_bytes: usize,
     /// The revision for which previous values were last loaded from the disk.
     pub(crate) values_loaded: Option<i64>,
     /// Where its events are in a large revision. It may have passed that since.

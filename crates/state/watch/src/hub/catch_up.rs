@@ -58,8 +58,8 @@ impl WatchHub {
         history: &dyn History,
         sink: &mut dyn Sink,
     ) -> Result<bool, HistoryError> {
-        for _ in 0..LANES {
-            let lane = self.lanes.rotate();
+        for attempt in 0..LANES {
+            let lane = if attempt == 0 { Lane::Small } else { self.lanes.rotate() };
             let loaded = self.loads.take_finished(lane);
 
             for from in loaded.into_iter().chain(self.starts(lane, history).into_iter().flatten()) {
@@ -90,7 +90,9 @@ impl WatchHub {
         {
             let watcher = self.watcher(slot);
             let stream = watcher.key.stream;
-            if watcher.is_compacted(history) {
+            if !self.is_served_by(slot, lane) {
+                continue;
+            } else if watcher.is_compacted(history) {
                 self.drop_compacted(slot, history, sink);
             } else if watcher.matches_ahead().is_some_and(|it| it.main == watcher.cursor) {
                 self.serve_located(slot, history, sink);
@@ -144,7 +146,7 @@ impl WatchHub {
 
         let changes = listed(&changes);
         let last = changes.last().map_or(current, |change| change.revision);
-        self.serve_batch(changes, from, last, history, sink);
+        self.serve_batch(lane, changes, from, last, history, sink);
         Ok(())
     }
 
@@ -176,6 +178,7 @@ impl WatchHub {
     /// Offers the changes of the revisions `first..=last` to one budget of their watchers.
     fn serve_batch(
         &mut self,
+        lane: Lane,
         changes: &[Changes],
         first: i64,
         last: i64,
@@ -192,7 +195,7 @@ impl WatchHub {
         {
             let watcher = self.watcher(slot);
             debug_assert!((first..=last).contains(&watcher.cursor), "a batch covers its watchers");
-            if watcher.cursor < watcher.compacted {
+            if watcher.cursor < watcher.compacted || !self.is_served_by(slot, lane) {
                 continue;
             }
 

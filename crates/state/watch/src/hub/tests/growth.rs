@@ -152,6 +152,72 @@ fn steady_arrivals_starve_no_watcher() {
     }
 }
 
+/// Starts watchers of all heartbeats at `bulk`, and later one of a single event at each revision of
+/// `small`, all on one stream. Returns the heartbeats that arrive before the last of those events.
+fn heartbeats_before(bulk: &[i64], small: &[i64], capacity: usize, steps: usize) -> usize {
+    let mut world = World::with_budget(1, capacity, Budget { max_bytes: 200, ..BUDGET });
+    world.store.indexed_max = Some(1);
+    for revision in 2..OLD as i64 {
+        let key = revision.to_string();
+        world.put(if small.contains(&revision) { &key } else { "heartbeat" }, "");
+    }
+    let read = |world: &mut World| {
+        (0..steps).for_each(|_| step(world));
+        world.take(0)
+    };
+
+    for start in bulk {
+        world.watch(0, -start, spec("heartbeat", "", Start::At(*start)));
+    }
+    (0..20).for_each(|_| drop(read(&mut world)));
+    for revision in small {
+        world.watch(0, *revision, spec(&revision.to_string(), "", Start::At(2)));
+    }
+
+    let mut missing = small.len();
+    let mut heartbeats = 0;
+    for delivery in (0..OLD).flat_map(|_| read(&mut world)) {
+        match delivery.watch_id() > 0 {
+            true => missing -= 1,
+            false => heartbeats += delivery.count(),
+        }
+        if missing == 0 {
+            return heartbeats;
+        }
+    }
+    panic!("{missing} watchers starve");
+}
+
+#[test]
+fn small_watchers_do_not_wait_for_the_backlogs_on_their_stream() {
+    let spread = Vec::from_iter((2..OLD as i64).step_by(OLD / 10));
+    for bulk in [&[2][..], &[2, 3], &[2, OLD as i64 / 2]] {
+        for small in [&[2][..], &[OLD as i64 / 3], &spread] {
+            for (capacity, steps) in [(1, 2), (2, 3), (3, 4), (100, 1)] {
+                let waited = heartbeats_before(bulk, small, capacity, steps);
+                let allowed = 2 * BUDGET.max_revisions * small.len();
+                assert!(waited <= allowed, "{waited} for {bulk:?}, {small:?} and {capacity}");
+            }
+        }
+    }
+}
+
+#[test]
+fn small_watchers_that_overtake_a_backlog_share_one_pass() {
+    let [alone, together] = [0, WATCHERS].map(|watchers| {
+        let mut world = aged(OLD, 1, OLD, Budget { max_bytes: 200, ..BUDGET });
+        world.watch(0, 0, spec("heartbeat", "", Start::At(2)));
+        (0..20).for_each(|_| step(&mut world));
+
+        for id in 1..=watchers {
+            world.watch(0, id as i64, spec("idle", "", Start::At((id * OLD / WATCHERS) as i64)));
+        }
+        world.sync();
+        world.store.events_visited.get()
+    });
+    assert!(together <= alone + OLD * 5 / 4, "read {alone} and {together} events");
+}
+
 #[test]
 fn a_wide_range_with_a_busy_key_is_not_searched_after_every_read() {
     let mut world = aged(YOUNG, 1, YOUNG, BUDGET);
