@@ -4,6 +4,9 @@
 //!
 //! Each endpoint has a task that connects, drives the connection, and reconnects with exponential
 //! backoff. The tasks stop when the balancer is dropped.
+//!
+//! On request, the balancer adds a connection when all others have as many calls as the server
+//! allows. It keeps that for as long as the endpoint.
 
 use std::{
     sync::{Arc, Weak},
@@ -16,6 +19,7 @@ use tokio::{sync::Notify, task::AbortHandle, time::Instant};
 use crate::{
     connect::{Connected, Connection, Connector, cause},
     endpoint::Endpoint,
+    http2::Reservation,
     retry::jitter,
 };
 
@@ -29,6 +33,8 @@ const SHORT_LIFE: Duration = Duration::from_secs(1);
 /// How long a call waits for the endpoints that are connecting, before it goes to a member that is
 /// not ready.
 const PATIENCE: Duration = Duration::from_secs(1);
+/// How often a call looks for a free stream, in case no further connection can be opened.
+const FULL_RECHECK: Duration = Duration::from_millis(100);
 
 /// Picks connections for calls.
 pub(crate) struct Balancer {
@@ -48,11 +54,15 @@ struct State {
     next: usize,
     /// IDs are never reused, so the task of a removed endpoint cannot change a newer entry.
     next_id: u64,
+    /// Whether a call gets another connection instead of waiting for a stream.
+    grows: bool,
 }
 
 struct Member {
     id: u64,
     endpoint: Endpoint,
+    /// Whether this connection was added because the others to its endpoint were full.
+    is_extra: bool,
     link: Link,
     task: Option<AbortHandle>,
 }
@@ -68,7 +78,7 @@ enum Link {
 impl Balancer {
     /// Starts connecting to every endpoint.
     pub(crate) fn new(endpoints: Vec<Endpoint>, connector: Connector) -> Balancer {
-        let state = State { members: Vec::new(), next: 0, next_id: 0 };
+        let state = State { members: Vec::new(), next: 0, next_id: 0, grows: false };
         let shared = Arc::new(Shared { state: Mutex::new(state), changed: Notify::new() });
         let balancer = Balancer { shared, connector };
         balancer.set_endpoints(endpoints);
@@ -76,17 +86,25 @@ impl Balancer {
     }
 
     pub(crate) fn endpoints(&self) -> Vec<Endpoint> {
-        self.shared.state.lock().members.iter().map(|member| member.endpoint.clone()).collect()
+        let state = self.shared.state.lock();
+        state.members.iter().filter(|it| !it.is_extra).map(|it| it.endpoint.clone()).collect()
+    }
+
+    pub(crate) fn allow_growth(&self) {
+        self.shared.state.lock().grows = true;
     }
 
     /// Replaces the endpoints. Connections to those that remain are kept.
     pub(crate) fn set_endpoints(&self, endpoints: Vec<Endpoint>) {
         let mut state = self.shared.state.lock();
         let mut old = std::mem::take(&mut state.members);
+        state
+            .members
+            .extend(old.extract_if(.., |it| it.is_extra && endpoints.contains(&it.endpoint)));
         for endpoint in endpoints {
             match old.iter().position(|member| member.endpoint == endpoint) {
                 Some(at) => state.members.push(old.swap_remove(at)),
-                None => self.add(&mut state, endpoint),
+                None => self.add(&mut state, endpoint, false),
             }
         }
         drop(state);
@@ -97,32 +115,54 @@ impl Balancer {
     pub(crate) fn reconnect(&self) {
         let mut state = self.shared.state.lock();
         for old in std::mem::take(&mut state.members) {
-            self.add(&mut state, old.endpoint.clone());
+            self.add(&mut state, old.endpoint.clone(), old.is_extra);
         }
     }
 
-    fn add(&self, state: &mut State, endpoint: Endpoint) {
+    fn add(&self, state: &mut State, endpoint: Endpoint, is_extra: bool) {
         let id = state.next_id;
         state.next_id += 1;
         let shared = Arc::downgrade(&self.shared);
         let task = tokio::spawn(maintain(shared, id, endpoint.clone(), self.connector.clone()));
         let task = Some(task.abort_handle());
-        state.members.push(Member { id, endpoint, link: Link::Connecting, task });
+        state.members.push(Member { id, endpoint, is_extra, link: Link::Connecting, task });
+    }
+
+    /// Adds a connection to each endpoint that has only full ones.
+    fn grow(&self, state: &mut State) {
+        for at in 0..state.members.len() {
+            let Member { endpoint, is_extra: false, .. } = &state.members[at] else { continue };
+            let endpoint = endpoint.clone();
+            if state.members.iter().all(|it| it.endpoint != endpoint || state.is_full(it)) {
+                self.add(state, endpoint, true);
+            }
+        }
     }
 
     /// Returns the connection for the next call, waiting until there is one.
-    pub(crate) async fn pick(&self) -> Connection {
+    pub(crate) async fn pick(&self) -> (Connection, Reservation) {
         let patient_until = Instant::now() + PATIENCE;
         loop {
             let is_patient = Instant::now() < patient_until;
             let changed = self.shared.changed.notified();
             tokio::pin!(changed);
             changed.as_mut().enable();
-            if let Some(connection) = self.shared.state.lock().pick(is_patient) {
-                return connection;
-            }
+
+            let is_full = {
+                let mut state = self.shared.state.lock();
+                // This comes first, because a stream can end at any moment.
+                let is_full = state.members.iter().any(|member| state.is_full(member));
+                if let Some(connection) = state.pick(is_patient) {
+                    let reservation = connection.streams.reserve();
+                    return (connection, reservation);
+                }
+                self.grow(&mut state);
+                is_full
+            };
+
             tokio::select! {
                 () = changed => {}
+                () = tokio::time::sleep(FULL_RECHECK), if is_full => {}
                 () = tokio::time::sleep_until(patient_until), if is_patient => {}
             }
         }
@@ -152,22 +192,39 @@ impl Drop for Member {
 }
 
 impl State {
+    /// Whether a connection is passed over because it has no free stream.
+    fn is_full(&self, member: &Member) -> bool {
+        let (Link::Starting(connection) | Link::Ready(connection)) = &member.link else {
+            return false;
+        };
+        self.grows && connection.streams.are_exhausted()
+    }
+
     fn pick(&mut self, is_patient: bool) -> Option<Connection> {
         let count = self.members.len();
+        let mut has_ready = false;
         for step in 0..count {
             let at = (self.next + step) % count;
             if let Link::Ready(connection) = &self.members[at].link
                 && !connection.sender.is_closed()
             {
+                has_ready = true;
+                if self.is_full(&self.members[at]) {
+                    continue;
+                }
                 self.next = (at + 1) % count;
                 return Some(connection.clone());
             }
         }
-        if is_patient && self.members.iter().any(|member| matches!(member.link, Link::Connecting)) {
+
+        let is_connecting = self.members.iter().any(|it| matches!(it.link, Link::Connecting));
+        if has_ready || is_patient && is_connecting {
             return None;
         }
         self.members.iter().find_map(|member| match &member.link {
-            Link::Starting(connection) if !connection.sender.is_closed() => {
+            Link::Starting(connection)
+                if !connection.sender.is_closed() && !self.is_full(member) =>
+            {
                 Some(connection.clone())
             }
             _ => None,

@@ -57,7 +57,7 @@ async fn send(
     mut request: http::Request<Body>,
 ) -> Result<http::Response<Body>, Status> {
     loop {
-        let mut connection = balancer.pick().await;
+        let (mut connection, reservation) = balancer.pick().await;
         let path = request.uri().path_and_query().cloned();
         *request.uri_mut() = http::Uri::builder()
             .scheme(connection.scheme)
@@ -66,7 +66,14 @@ async fn send(
             .build()
             .map_err(|error| Status::internal(error.to_string()))?;
         match connection.sender.try_send_request(request).await {
-            Ok(response) => return Ok(response.map(|body| Body::new(body.map_err(status)))),
+            Ok(response) => {
+                let convert = move |error| {
+                    // The body owns this closure, so the stream counts until the body is dropped.
+                    let _held = &reservation;
+                    status(error)
+                };
+                return Ok(response.map(|body| Body::new(body.map_err(convert))));
+            }
             Err(mut failure) => match failure.take_message() {
                 // The connection was closing, and the request was not sent.
                 Some(unsent) => {

@@ -184,6 +184,12 @@ impl Client {
         self.shared.channel.clone().call(request).await
     }
 
+    /// Lets this client and its clones open another connection to an endpoint when the others have
+    /// reached the server's `--max-concurrent-streams`. Otherwise, a call waits for another to end.
+    pub fn allow_more_connections(&self) {
+        self.shared.balancer.allow_growth();
+    }
+
     /// Returns the endpoints that calls are balanced over.
     pub fn endpoints(&self) -> Vec<Endpoint> {
         self.shared.balancer.endpoints()

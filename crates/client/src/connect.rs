@@ -3,6 +3,7 @@
 use std::{
     fmt, io,
     pin::Pin,
+    sync::Arc,
     task::{Context, Poll},
     time::Duration,
 };
@@ -16,7 +17,7 @@ use crate::{
     config::{Config, MIN_KEEPALIVE_TIME, connector},
     endpoint::{Address, Endpoint, Security},
     error::Error,
-    http2::{Driver, Keepalive, Sender, handshake},
+    http2::{Driver, Keepalive, Sender, Streams, counted_handshake},
 };
 
 /// The timeout of a connection attempt, as in gRPC libraries.
@@ -26,6 +27,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
 #[derive(Clone)]
 pub(crate) struct Connection {
     pub(crate) sender: Sender,
+    pub(crate) streams: Arc<Streams>,
     pub(crate) scheme: http::uri::Scheme,
     pub(crate) authority: http::uri::Authority,
 }
@@ -119,7 +121,7 @@ impl Connector {
         let (has_first_byte, first_byte) = oneshot::channel();
         let (has_more, serves) = oneshot::channel();
         let stream = Preface { stream, signals: vec![has_more, has_first_byte] };
-        let (sender, mut driver) = handshake(stream, self.keepalive)
+        let (sender, mut driver, streams) = counted_handshake(stream, self.keepalive)
             .await
             .map_err(|error| format!("transport: {}", cause(&error)))?;
 
@@ -141,7 +143,8 @@ impl Connector {
             true => http::uri::Scheme::HTTPS,
             false => http::uri::Scheme::HTTP,
         };
-        Ok(Connected { connection: Connection { sender, scheme, authority }, driver, serves })
+        let connection = Connection { sender, streams, scheme, authority };
+        Ok(Connected { connection, driver, serves })
     }
 
     pub(crate) fn uses_tls(&self, endpoint: &Endpoint) -> bool {

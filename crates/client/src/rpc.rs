@@ -1,4 +1,4 @@
-//! The unary calls of the API, one per row: method, request, response, retry policy and path.
+//! The calls of the API. Each unary one is a row: method, request, response, retry policy and path.
 //!
 //! A call that changes stored state is sent at most once. This is stricter than etcd's Go client,
 //! which also repeats lease grants, revocations and alarm changes: a repeated grant creates a
@@ -29,6 +29,17 @@ macro_rules! calls {
             )*
         }
     };
+}
+
+impl Client {
+    /// Opens one stream of renewals, which ends with its connection. A server may not confirm it
+    /// before the first request. [`Client::keep_alive`] also schedules renewals and reconnects.
+    pub async fn lease_keep_alive(
+        &self,
+        requests: impl futures_core::Stream<Item = LeaseKeepAliveRequest> + Send + 'static,
+    ) -> Result<tonic::Streaming<LeaseKeepAliveResponse>, Error> {
+        self.streaming("/etcdserverpb.Lease/LeaseKeepAlive", requests).await
+    }
 }
 
 calls! {
