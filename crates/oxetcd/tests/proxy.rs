@@ -1,12 +1,14 @@
 //! Tests `etcd gateway` and `etcd grpc-proxy` in front of a member.
 
+mod streams;
+
 use std::time::{Duration, Instant};
 
 use api::etcdserverpb::{
     AuthEnableRequest, AuthRoleAddRequest, AuthUserAddRequest, AuthUserChangePasswordRequest,
-    AuthUserGrantRoleRequest, DeleteRangeRequest, LeaseGrantRequest, LeaseKeepAliveResponse,
-    LeaseRevokeRequest, LeaseTimeToLiveRequest, MemberListRequest, PutRequest, RangeRequest,
-    WatchCreateRequest,
+    AuthUserDeleteRequest, AuthUserGrantRoleRequest, DeleteRangeRequest, LeaseGrantRequest,
+    LeaseKeepAliveResponse, LeaseRevokeRequest, LeaseTimeToLiveRequest, MemberListRequest,
+    PutRequest, RangeRequest, WatchCreateRequest,
 };
 use client::{
     client::Client,
@@ -32,7 +34,11 @@ async fn client_of(process: &Process) -> Client {
 
 /// Returns a client that logs in as the root user that [`enable_auth`] creates.
 async fn root_of(process: &Process) -> Client {
-    let name = "root".to_owned();
+    user_of(process, "root").await
+}
+
+async fn user_of(process: &Process, name: &str) -> Client {
+    let name = name.to_owned();
     let password = "pw".to_owned();
     let config = Config {
         credentials: Some(Credentials::Password { name, password }),
@@ -466,6 +472,27 @@ async fn a_lease_is_still_renewed_after_its_token_has_ended() {
     };
     root_of(&member).await.user_change_password(same).await.unwrap();
     assert!(keep_alive.next().await.is_some_and(|response| response.ttl > 0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_deleted_user_gets_no_cached_reads() {
+    let member = Process::member(&["--bcrypt-cost=4"]);
+    enable_auth(&client_of(&member).await).await;
+    let proxy = proxy_of(&member.address(), &[]);
+    let root = root_of(&proxy).await;
+    let user = AuthUserAddRequest { name: "u".into(), password: "pw".into(), ..Default::default() };
+    root.user_add(user).await.unwrap();
+    let grant = AuthUserGrantRoleRequest { user: "u".into(), role: "root".into() };
+    root.user_grant_role(grant).await.unwrap();
+
+    // No write invalidates a read at a fixed revision.
+    let request = RangeRequest { revision: 1, ..read("a", true) };
+    let user = user_of(&proxy, "u").await;
+    user.range(request.clone()).await.unwrap();
+
+    root.user_delete(AuthUserDeleteRequest { name: "u".into() }).await.unwrap();
+    let refused = user.range(request).await.unwrap_err();
+    assert!(refused.is(api::error::Error::AuthFailed), "{refused}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

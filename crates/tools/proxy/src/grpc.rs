@@ -2,7 +2,8 @@
 //!
 //! Serializable reads are served from a cache ([`cache`]). Watchers of the same range share one
 //! upstream watch ([`broadcast`]). Other calls of KV, Watch and Lease are decoded and passed on
-//! ([`upstream`]). Lease renewals and the other services are forwarded unchanged ([`forward`]).
+//! ([`upstream`]). A stream of renewals outlives its member ([`renewals`]). The other services are
+//! forwarded unchanged ([`forward`]).
 
 mod broadcast;
 mod cache;
@@ -21,6 +22,7 @@ mod progress;
 mod proxy;
 mod receiver;
 mod register;
+mod renewals;
 mod security;
 mod upstream;
 mod watch;
@@ -61,6 +63,8 @@ async fn run(flags: &Flags, options: &Options) -> Result<Infallible, Failure> {
         None => None,
     };
     let client = connect(flags, options).await?;
+    // The watches, renewals and lock calls of all clients together can exceed one connection.
+    client.allow_more_connections();
     if let Some(interval) = options.auto_sync {
         tokio::spawn(register::synchronise(client.clone(), interval));
     }

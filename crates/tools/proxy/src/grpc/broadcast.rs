@@ -95,6 +95,11 @@ impl Broadcasts {
         registry.insert(watched, Broadcast::new(number, state, receiver, task));
     }
 
+    /// Returns whether a watcher is still served. It is not once the cluster has canceled it.
+    pub(crate) fn serves(&self, watched: &WatchedRange, stream: u64, id: i64) -> bool {
+        self.registry.lock().locate(watched, stream, id).is_some()
+    }
+
     /// Removes a watcher. Returns the header of its last response, once no more can follow.
     pub(crate) async fn remove(
         &self,

@@ -94,6 +94,12 @@ impl Cache {
         self.0.lock().invalidate(&KeyRange::new(key.clone(), end.clone()));
     }
 
+    /// Removes all entries, and keeps the reads in flight from adding theirs.
+    pub(crate) fn clear(&self) {
+        let mut inner = self.0.lock();
+        *inner = Inner { clock: inner.clock, compacted: inner.compacted, ..Inner::default() };
+    }
+
     /// Notes a compaction, so that reads of earlier revisions fail.
     pub(crate) fn compact(&self, revision: i64) {
         let mut inner = self.0.lock();

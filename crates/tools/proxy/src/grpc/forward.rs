@@ -1,5 +1,4 @@
-//! Forwards lease renewals, and the calls of every service but KV, Watch and Lease, without
-//! decoding them.
+//! Forwards the calls of every service but KV, Watch and Lease without decoding them.
 
 use bytes::{Buf, Bytes, BytesMut};
 use client::client::Client;
@@ -30,8 +29,8 @@ pub(crate) struct Limits {
     pub(crate) receive_max: usize,
 }
 
-/// Passes a call on to a member. Messages flow in both directions as they arrive.
-pub(crate) async fn send(client: &Client, call: Request<Body>) -> Result<Response<Body>, Status> {
+/// Passes a call on to a member.
+async fn send(client: &Client, call: Request<Body>) -> Result<Response<Body>, Status> {
     let (parts, body) = call.into_parts();
     let mut request = Request::new(body);
     *request.version_mut() = Version::HTTP_2;

@@ -124,7 +124,7 @@ impl Kv for KvProxy {
 }
 
 /// Runs a function when it is dropped.
-struct OnDrop<F: Fn()>(F);
+pub(crate) struct OnDrop<F: Fn()>(pub(crate) F);
 
 impl<F: Fn()> Drop for OnDrop<F> {
     fn drop(&mut self) {

@@ -1,4 +1,4 @@
-//! The proxy's Lease service, apart from renewals.
+//! The proxy's Lease service.
 
 use std::sync::Arc;
 
@@ -7,21 +7,25 @@ use api::etcdserverpb::{
     LeaseLeasesRequest, LeaseLeasesResponse, LeaseRevokeRequest, LeaseRevokeResponse,
     LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, lease_server::Lease,
 };
+use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{
     caller::Caller,
-    upstream::{Reply, Upstream, status},
+    leader::Leader,
+    renewals,
+    upstream::{Reply, Upstream, known, status},
 };
 
 #[derive(Clone)]
 pub(crate) struct LeaseProxy {
     pub(crate) upstream: Arc<Upstream>,
+    pub(crate) leader: Leader,
 }
 
 #[tonic::async_trait]
 impl Lease for LeaseProxy {
-    type LeaseKeepAliveStream = Streaming<LeaseKeepAliveResponse>;
+    type LeaseKeepAliveStream = ReceiverStream<Result<LeaseKeepAliveResponse, Status>>;
 
     async fn lease_grant(&self, request: Request<LeaseGrantRequest>) -> Reply<LeaseGrantResponse> {
         let client = Caller::of(request.metadata()).client(&self.upstream.client);
@@ -36,12 +40,15 @@ impl Lease for LeaseProxy {
         client.lease_revoke(request.into_inner()).await.map(Response::new).map_err(status)
     }
 
-    /// `Proxy::dispatch` never calls this.
     async fn lease_keep_alive(
         &self,
-        _: Request<Streaming<LeaseKeepAliveRequest>>,
+        request: Request<Streaming<LeaseKeepAliveRequest>>,
     ) -> Reply<Self::LeaseKeepAliveStream> {
-        Err(Status::internal("renewals are forwarded without being decoded"))
+        let caller = Caller::of(request.metadata());
+        if caller.requires_leader && !self.leader.is_known().await {
+            return Err(status(known(api::error::Error::NoLeader)));
+        }
+        Ok(Response::new(renewals::relay(&self.upstream.client, &caller, request.into_inner())))
     }
 
     async fn lease_time_to_live(

@@ -23,7 +23,7 @@ use super::{
     cache::Cache,
     forward::{self, Limits},
     http_paths as paths,
-    kv::KvProxy,
+    kv::{KvProxy, OnDrop},
     leader::Leader,
     lease::LeaseProxy,
     metrics::Metrics,
@@ -31,7 +31,7 @@ use super::{
     outcome::{EXPIRED, Outcome, translate},
     register::ProxyList,
     security::{ServerTls, to_metrics},
-    upstream::{Upstream, known, status},
+    upstream::Upstream,
     watch::WatchProxy,
 };
 use crate::report::Failure;
@@ -46,7 +46,6 @@ pub(crate) enum Surface {
 
 /// The state that all connections share.
 pub(crate) struct Proxy {
-    leader: Leader,
     kv: KvServer<KvProxy>,
     watch: WatchServer<WatchProxy>,
     lease: LeaseServer<LeaseProxy>,
@@ -84,7 +83,7 @@ impl Proxy {
             // A member splits responses at `--max-request-bytes` plus the same overhead.
             fragment_bytes: options.max_send_bytes.saturating_add(512 << 10),
         };
-        let lease = LeaseProxy { upstream: upstream.clone() };
+        let lease = LeaseProxy { upstream: upstream.clone(), leader };
         let own = (!options.advertise.is_empty()).then(|| {
             let endpoints = vec![Endpoint::parse(&options.advertise)];
             client::config::Config {
@@ -121,7 +120,6 @@ impl Proxy {
             pprof: options.pprof,
             log_calls: options.log_calls,
             upstream,
-            leader,
             cache,
             broadcasts,
             metrics,
@@ -225,24 +223,11 @@ impl Proxy {
         })
     }
 
-    /// Forwards a stream of renewals. One that requires a leader does not wait for a member.
-    async fn renew(&self, request: Request<Body>) -> Result<Response<Body>, Status> {
-        let requires_leader = request.headers().get("hasleader").is_some_and(|it| it == "true");
-        if requires_leader && !self.leader.is_known().await {
-            return Err(status(known(api::error::Error::NoLeader)));
-        }
-        forward::send(&self.upstream.client, request).await
-    }
-
     async fn dispatch(&self, path: &str, stream: bool, request: Request<Body>) -> Response<Body> {
         let (service, _) = split_path(path);
         let Ok(response) = match service {
             "etcdserverpb.KV" => self.kv.clone().call(request).await,
             "etcdserverpb.Watch" => self.watch.clone().call(request).await,
-            // Only the client can replace an expired token, so it must see the member's errors.
-            "etcdserverpb.Lease" if path == Method::LeaseKeepAlive.path() => {
-                Ok(self.renew(request).await.unwrap_or_else(Status::into_http))
-            }
             "etcdserverpb.Lease" => self.lease.clone().call(request).await,
             "etcdserverpb.Cluster"
                 if path == Method::MemberList.path() && self.proxy_list.is_some() =>
@@ -255,6 +240,8 @@ impl Proxy {
             | "etcdserverpb.Auth"
             | "v3electionpb.Election"
             | "v3lockpb.Lock" => {
+                // This also runs if the call is canceled, because it may have been applied.
+                let _after = may_revoke_access(path).then(|| OnDrop(|| self.cache.clear()));
                 let client = &self.upstream.client;
                 let forwarded = forward::forward(client, self.limits, stream, request).await;
                 Ok(forwarded.unwrap_or_else(Status::into_http))
@@ -301,6 +288,22 @@ impl Application for ProxyConnection {
     fn stopping(&self) -> impl Future<Output = ()> + Send + 'static {
         std::future::pending()
     }
+}
+
+/// Returns whether a call can take away a client's access to what is cached for it. A grant can
+/// replace a wider permission.
+fn may_revoke_access(path: &str) -> bool {
+    use Method::*;
+    let methods = [
+        AuthEnable,
+        UserDelete,
+        UserChangePassword,
+        UserRevokeRole,
+        RoleDelete,
+        RoleGrantPermission,
+        RoleRevokePermission,
+    ];
+    methods.iter().any(|method| method.path() == path)
 }
 
 /// Returns the status of a call at its deadline. Go's client repeats a call that fails with

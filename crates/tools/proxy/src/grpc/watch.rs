@@ -156,12 +156,26 @@ impl Served {
         if !end.is_empty() && end <= key && end.as_ref() != b"\0" {
             return self.refuse(String::new()).await;
         }
-        let id = self.next_id;
-        self.next_id += 1;
+        let Some(id) = self.assign_id(request.watch_id) else {
+            return self.refuse(::watch::request::DUPLICATE_ID.to_owned()).await;
+        };
+
         let watched = WatchedRange { key, end, identity: self.caller.identity() };
         self.watchers.insert(id, watched.clone());
         let receiver = Receiver::new(self.outlet.clone(), id, &request);
         self.proxy.broadcasts.add(&watched, &self.caller, receiver);
+    }
+
+    /// Returns the requested ID unless it is in use, or the next unused one for 0.
+    fn assign_id(&mut self, requested: i64) -> Option<i64> {
+        if requested == 0 {
+            let id = (self.next_id..).find(|id| !self.watchers.contains_key(id))?;
+            self.next_id = id + 1;
+            return Some(id);
+        }
+
+        let is_served = |it| self.proxy.broadcasts.serves(it, self.outlet.stream, requested);
+        (!self.watchers.get(&requested).is_some_and(is_served)).then_some(requested)
     }
 
     /// Checks that the caller may read the range. The cluster checks only the first watcher of a

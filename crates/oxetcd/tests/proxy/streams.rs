@@ -1,0 +1,156 @@
+//! Tests the gRPC proxy with clients that never reopen a stream.
+
+use api::{
+    etcdserverpb::{
+        AuthenticateRequest, LeaseGrantRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
+        WatchCancelRequest, WatchCreateRequest, WatchRequest, WatchResponse,
+        watch_request::RequestUnion,
+    },
+    method::Method,
+};
+use bytes::{Buf as _, Bytes, BytesMut};
+use cluster::{process::PATIENCE, requests::put_request};
+use prost::Message;
+use tokio::{net::TcpStream, time::timeout};
+
+use super::{client_of, enable_auth, proxy_of, root_of, watch_key};
+use crate::process::Process;
+
+/// A bidirectional call on its own connection.
+struct Call {
+    requests: h2::SendStream<Bytes>,
+    responses: h2::RecvStream,
+    buffer: BytesMut,
+}
+
+impl Call {
+    async fn open(proxy: &Process, method: Method, token: Option<&str>) -> Call {
+        let socket = TcpStream::connect(proxy.address()).await.unwrap();
+        socket.set_nodelay(true).unwrap();
+        let (mut client, connection) = h2::client::handshake(socket).await.unwrap();
+        tokio::spawn(connection);
+
+        let mut head = http::Request::post(format!("http://{}{}", proxy.address(), method.path()));
+        if let Some(token) = token {
+            head = head.header("token", token);
+        }
+        let head = head.header("content-type", "application/grpc").body(()).unwrap();
+        let (response, requests) = client.send_request(head, false).unwrap();
+        let response = timeout(PATIENCE, response).await.expect("the stream opens").unwrap();
+        Call { requests, responses: response.into_body(), buffer: BytesMut::new() }
+    }
+
+    fn send(&mut self, message: impl Message) {
+        let length = (message.encoded_len() as u32).to_be_bytes();
+        let framed = [&[0][..], &length, &message.encode_to_vec()].concat();
+        self.requests.send_data(framed.into(), false).unwrap();
+    }
+
+    async fn read(&mut self, count: usize) -> Option<Bytes> {
+        while self.buffer.len() < count {
+            let data = timeout(PATIENCE, self.responses.data()).await.expect("a response arrives");
+            self.buffer.extend_from_slice(&data?.unwrap());
+        }
+        Some(self.buffer.split_to(count).freeze())
+    }
+
+    async fn next<R: Message + Default>(&mut self) -> Option<R> {
+        let length = self.read(5).await?.slice(1..).get_u32();
+        Some(R::decode(self.read(length as usize).await?).unwrap())
+    }
+
+    /// Returns the lease that the next response has renewed, or `None` at the end of the stream.
+    async fn renewed(&mut self) -> Option<i64> {
+        let response: LeaseKeepAliveResponse = self.next().await?;
+        assert!(response.ttl > 0, "{response:?}");
+        Some(response.id)
+    }
+
+    async fn ask(&mut self, request: RequestUnion) -> WatchResponse {
+        self.send(WatchRequest { request_union: Some(request) });
+        self.next().await.unwrap()
+    }
+
+    async fn status(mut self) -> http::HeaderValue {
+        assert_eq!(self.read(1).await, None);
+        self.responses.trailers().await.unwrap().unwrap()["grpc-status"].clone()
+    }
+}
+
+fn create(watch_id: i64) -> RequestUnion {
+    RequestUnion::CreateRequest(WatchCreateRequest { watch_id, ..watch_key("a", 0) })
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stream_of_renewals_stays_open_while_its_member_restarts() {
+    let mut member = Process::member(&[]);
+    let proxy = proxy_of(&member.address(), &[]);
+    let mut call = Call::open(&proxy, Method::LeaseKeepAlive, None).await;
+    for id in [1, 2] {
+        client_of(&member).await.lease_grant(LeaseGrantRequest { ttl: 600, id }).await.unwrap();
+        call.send(LeaseKeepAliveRequest { id });
+        assert_eq!(call.renewed().await, Some(id));
+    }
+
+    member.terminate();
+    call.send(LeaseKeepAliveRequest { id: 2 });
+    member.restart();
+    assert_eq!(call.renewed().await, Some(2));
+
+    // A client that has closed its side still gets one response for each renewal.
+    member.kill();
+    [1, 1, 2].into_iter().for_each(|id| call.send(LeaseKeepAliveRequest { id }));
+    call.requests.send_data(Bytes::new(), true).unwrap();
+    member.restart();
+    for id in [1, 1, 2] {
+        assert_eq!(call.renewed().await, Some(id));
+    }
+    assert_eq!(call.status().await, "0");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn clients_are_served_beyond_the_members_limit_on_streams() {
+    for (limit, clients) in [(100, 120), (2, 5)] {
+        let member =
+            Process::member(&["--bcrypt-cost=4", &format!("--max-concurrent-streams={limit}")]);
+        enable_auth(&client_of(&member).await).await;
+        let proxy = proxy_of(&member.address(), &[]);
+        let root = root_of(&proxy).await;
+        root.lease_grant(LeaseGrantRequest { ttl: 600, id: 1 }).await.unwrap();
+
+        // Clients with different tokens can share no stream.
+        let mut calls = Vec::new();
+        for _ in 0..clients {
+            let login = AuthenticateRequest { name: "root".into(), password: "pw".into() };
+            let token = root.with_timeout(PATIENCE).authenticate(login).await.unwrap().token;
+            let renewals = Call::open(&proxy, Method::LeaseKeepAlive, Some(&token)).await;
+            let mut watch = Call::open(&proxy, Method::Watch, Some(&token)).await;
+            assert!(!watch.ask(create(0)).await.canceled);
+            calls.push((renewals, watch));
+        }
+
+        root.with_timeout(PATIENCE).put(put_request("a", "1")).await.unwrap();
+        for (renewals, watch) in &mut calls {
+            renewals.send(LeaseKeepAliveRequest { id: 1 });
+            assert_eq!(renewals.renewed().await, Some(1));
+            assert_eq!(watch.next::<WatchResponse>().await.unwrap().events.len(), 1);
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_watcher_keeps_the_id_that_its_client_chose() {
+    let member = Process::member(&[]);
+    let proxy = proxy_of(&member.address(), &[]);
+    let mut call = Call::open(&proxy, Method::Watch, None).await;
+    for (requested, assigned) in [(7, 7), (1, 1), (0, 0), (0, 2)] {
+        assert_eq!(call.ask(create(requested)).await.watch_id, assigned);
+    }
+
+    let refused = call.ask(create(7)).await;
+    assert_eq!(refused.cancel_reason, "mvcc: duplicate watch ID provided on the WatchStream");
+
+    let canceled = call.ask(RequestUnion::CancelRequest(WatchCancelRequest { watch_id: 7 })).await;
+    assert_eq!((canceled.watch_id, canceled.canceled), (7, true));
+    assert_eq!(call.ask(create(7)).await.watch_id, 7);
+}
