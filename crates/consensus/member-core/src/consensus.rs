@@ -37,7 +37,7 @@ use crate::{
 };
 
 /// A new commit index is synced after this time, unless later entries have taken it to the disk.
-/// `--force-new-cluster` and offline tools discard the entries that are not known to be committed.
+/// Offline tools and etcd's `--force-new-cluster` leave out the entries after the stored one.
 pub const COMMIT_SYNC_MS: u64 = 100;
 
 /// A unit of work for a [`JobRunner`]. Jobs must be executed in the order in which they are issued.

@@ -83,8 +83,8 @@ fn backup(config: &Backup, report: &mut dyn FnMut(&str)) -> Result<(), Failure> 
     let log = Wal::read_keeping(&OsFs, &source_wal, &at, Keep::NONE).map_err(|error| {
         Failure::error(datadir::DataDir::new(&config.data_dir, None).without_wal(error))
     })?;
-    // The commit index is written lazily, and the copy's first start would discard the acknowledged
-    // writes after it.
+    // The commit index is written lazily, and etcd's first start on the copy would discard the
+    // acknowledged writes after it.
     let state = HardState { commit: log.outline.last().0.0, ..log.hard_state };
     let entries = log.outline.entries(&OsFs, &source_wal, RaftIndex(at.index)).map(|entry| {
         let mut entry = entry?;

@@ -1,6 +1,8 @@
-//! `--force-new-cluster`: the member continues alone with the data it has. Entries that are not
-//! known to be committed are discarded, and all other members are removed by entries that are
-//! committed immediately.
+//! `--force-new-cluster`: the member continues alone with the data it has, and all other members
+//! are removed by entries that are committed immediately.
+//!
+//! It keeps its entire Raft log. The commit index is written lazily, so the entries after it may
+//! have been acknowledged.
 
 use api::{
     ids::{MemberId, RaftIndex},
@@ -23,7 +25,7 @@ pub struct Removed(MemberId);
 
 /// What a member must save to its WAL to continue alone.
 pub struct Forced {
-    /// The last entry that it keeps.
+    /// The last entry that stays in place.
     pub kept: RaftIndex,
     /// The entries that follow it.
     pub added: Vec<Entry>,
@@ -38,27 +40,44 @@ pub fn plan(
     hard_state: HardState,
     entries: &[Entry],
 ) -> Result<Forced, Removed> {
-    let mut commit = hard_state.commit;
+    let commit = RaftIndex(hard_state.commit);
     let mut members = members.clone();
+    let mut added = Vec::new();
     for entry in entries.iter().filter(|entry| entry.index > applied.0) {
-        if !tail::is_committed(RaftIndex(entry.index), RaftIndex(commit), &members, own) {
-            break;
+        // A removal that may never have been committed must not stop the only survivor.
+        let is_committed = tail::is_committed(RaftIndex(entry.index), commit, &members, own);
+        if !is_committed && removes(entry, own) {
+            added.push(Entry { term: entry.term, index: entry.index, ..Entry::default() });
+            continue;
         }
+
         members.replay(entry, |_| false);
-        commit = commit.max(entry.index);
+        if !added.is_empty() {
+            added.push(entry.clone());
+        }
     }
 
-    let added: Vec<Entry> = (commit + 1..)
-        .zip(changes(own, &members)?)
-        .map(|(index, change)| Entry {
-            term: hard_state.term,
-            index,
-            r#type: EntryType::EntryConfChange as i32,
-            data: change.encode_to_vec().into(),
+    // A crash can come between the first entries of a term and its hard state.
+    let term = entries.last().map_or(0, |last| last.term).max(hard_state.term);
+    let vote = if term == hard_state.term { hard_state.vote } else { 0 };
+    let last = entries.last().map_or(0, |last| last.index).max(commit.0);
+    let kept = last - added.len() as u64;
+
+    added.extend((last + 1..).zip(changes(own, &members)?).map(|(index, change)| Entry {
+        term,
+        index,
+        r#type: EntryType::EntryConfChange as i32,
+        data: change.encode_to_vec().into(),
+    }));
+    let hard_state = HardState { term, vote, commit: kept + added.len() as u64 };
+    Ok(Forced { kept: RaftIndex(kept), added, hard_state })
+}
+
+fn removes(entry: &Entry, id: MemberId) -> bool {
+    entry.r#type == EntryType::EntryConfChange as i32
+        && ConfChange::decode(&entry.data[..]).is_ok_and(|change| {
+            change.r#type == ConfChangeType::ConfChangeRemoveNode as i32 && change.node_id == id.0
         })
-        .collect();
-    let hard_state = HardState { commit: commit + added.len() as u64, ..hard_state };
-    Ok(Forced { kept: RaftIndex(commit), added, hard_state })
 }
 
 /// Returns the changes that first make `own` a voter, then remove the others in ascending order.
@@ -131,6 +150,49 @@ mod tests {
             assert!(members.is_only(OWN));
             assert_eq!(members.member(OWN).unwrap().peer_urls, [url]);
         }
+    }
+
+    fn write(index: u64) -> Entry {
+        Entry { term: 3, index, data: "write".into(), ..Entry::default() }
+    }
+
+    fn change(index: u64, change: &ConfChange) -> Entry {
+        let data = change.encode_to_vec().into();
+        Entry { r#type: EntryType::EntryConfChange as i32, data, ..write(index) }
+    }
+
+    fn removal(node_id: u64) -> ConfChange {
+        let kind = ConfChangeType::ConfChangeRemoveNode;
+        ConfChange { r#type: kind as i32, node_id, ..ConfChange::default() }
+    }
+
+    #[test]
+    fn the_writes_around_any_uncommitted_change_are_kept() {
+        let before = cluster(&[(5, false, "a"), (8, false, "b"), (9, false, "c")]);
+        let new = Member { id: MemberId(2), peer_urls: vec![PEER_URL.into()], ..Member::default() };
+        for pending in [removal(OWN.0), removal(9), before.addition(&new)] {
+            let mut log = vec![write(11), change(12, &pending), write(13)];
+            let logged = HardState { term: 2, vote: 9, commit: 10 };
+            let forced = plan(OWN, &before, RaftIndex(10), logged, &log).unwrap();
+            log.retain(|entry| entry.index <= forced.kept.0);
+            log.extend(forced.added);
+
+            assert!(log.contains(&write(11)) && log.contains(&write(13)));
+            assert!(log.iter().map(|entry| entry.index).eq(11..=forced.hard_state.commit));
+            assert!(log.iter().all(|entry| entry.term == 3));
+            assert_eq!((forced.hard_state.term, forced.hard_state.vote), (3, 0));
+            let mut members = before.clone();
+            log.iter().for_each(|entry| members.replay(entry, |_| false));
+            assert!(members.is_only(OWN), "{pending:?}");
+        }
+    }
+
+    #[test]
+    fn a_committed_removal_in_the_wal_counts() {
+        let members = cluster(&[(5, false, "a"), (9, false, "b")]);
+        let logged = HardState { term: 3, vote: 0, commit: 11 };
+        let forced = plan(OWN, &members, RaftIndex(10), logged, &[change(11, &removal(OWN.0))]);
+        assert!(matches!(forced, Err(Removed(OWN))));
     }
 
     #[test]

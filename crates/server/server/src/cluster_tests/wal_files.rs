@@ -31,7 +31,7 @@ fn put_entry(term: u64, index: u64, key: &str) -> Entry {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_forced_member_keeps_exactly_the_committed_and_the_applied_entries() {
+async fn a_forced_member_keeps_every_write_in_its_wal() {
     // A crash can leave the commit index of the WAL behind the backend, or ahead of it.
     for is_commit_behind in [true, false] {
         let mut rig = Rig::new(2).launch().await;
@@ -41,7 +41,7 @@ async fn a_forced_member_keeps_exactly_the_committed_and_the_applied_entries() {
         let (mut wal, log) = open_wal(&rig);
         let term = log.hard_state.term;
         let last = log.entries.last().unwrap().index;
-        let tail = [put_entry(term, last + 1, "next"), put_entry(term, last + 2, "uncommitted")];
+        let tail = [put_entry(term, last + 1, "next"), put_entry(term, last + 2, "last")];
         let commit = if is_commit_behind { 2 } else { last + 1 };
         wal.save(Some(&HardState { commit, ..log.hard_state }), &tail).unwrap();
         wal.close().unwrap();
@@ -51,8 +51,7 @@ async fn a_forced_member_keeps_exactly_the_committed_and_the_applied_entries() {
             rig.start_ready(1).await;
             rig.put(1, key, "1").await;
             let has = |key| rig.value(1, key).is_some();
-            assert!(has("applied") && has("first") && has(key) && !has("uncommitted"));
-            assert_eq!(has("next"), !is_commit_behind);
+            assert_eq!(["applied", "next", "last", "first", key].map(has), [true; 5]);
             rig.stop(1).await;
         }
     }

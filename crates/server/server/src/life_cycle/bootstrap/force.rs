@@ -33,16 +33,16 @@ pub(super) fn make_alone(
     wal: &mut Wal,
 ) -> Result<()> {
     let forced = repair::rules::force::plan(own, members, applied, *hard_state, entries)?;
-    let commit = forced.kept.0;
+    let commit = hard_state.commit;
     let uncommitted = entries.iter().filter(|entry| entry.index > commit).count();
     if uncommitted > 0 {
-        tracing::warn!(
+        tracing::info!(
             "commit-index-from-wal" = commit,
-            "number-of-discarded-entries" = uncommitted,
-            "discarding uncommitted WAL entries"
+            "number-of-kept-entries" = uncommitted,
+            "keeping the WAL entries after the commit index, which may have been acknowledged"
         );
     }
-    entries.retain(|entry| entry.index <= commit);
+    entries.retain(|entry| entry.index <= forced.kept.0);
 
     *hard_state = forced.hard_state;
     wal.save(Some(hard_state), &forced.added).context("failed to save hard state and entries")?;
