@@ -142,6 +142,15 @@ impl Config {
         urls.iter().map(|url| format!("{name}={url}")).collect::<Vec<_>>().join(",")
     }
 
+    /// Returns `--initial-advertise-peer-urls`, unless it has its default. Deployers omit that flag
+    /// once a member has data, so the default says nothing about where its peers reach it.
+    pub fn given_peer_urls(&self) -> Option<Vec<String>> {
+        let urls = self.initial_advertise_peer_urls.texts();
+        let detected = self.detected_peer_urls.clone();
+        let default = detected.unwrap_or_else(|| Config::default().initial_advertise_peer_urls);
+        (urls != default.texts()).then_some(urls)
+    }
+
     /// Replaces `localhost` in default advertised URLs by this machine's address if the listener
     /// binds all addresses, and updates a default `--initial-cluster` to the member's name. Returns
     /// whether the address was used.
@@ -152,6 +161,7 @@ impl Config {
             let default = Config::default().initial_advertise_peer_urls;
             let listen = &self.listen_peer_urls;
             used |= adopt_host(&mut self.initial_advertise_peer_urls, &default, listen, host);
+            self.detected_peer_urls = used.then(|| self.initial_advertise_peer_urls.clone());
         }
         if self.name != DEFAULT_NAME && self.initial_cluster == default_cluster {
             self.initial_cluster = self.initial_cluster_from_name(&self.name);
@@ -325,6 +335,20 @@ mod tests {
         let error = "error parsing CompactionRetention: time: invalid duration \"x\" \
                      (expected a number of hours, or a duration such as 30m)";
         assert_eq!(read("periodic", "x"), Err(error.to_string()));
+    }
+
+    #[test]
+    fn default_peer_urls_are_not_given_even_with_the_detected_host() {
+        let mut config = Config::default();
+        config.listen_peer_urls.set("https://0.0.0.0:2380", "").expect("valid");
+        let mut given = config.clone();
+        assert_eq!(config.given_peer_urls(), None);
+        assert!(config.adopt_default_host(Some("10.0.0.9")));
+        assert_eq!(config.given_peer_urls(), None);
+
+        given.initial_advertise_peer_urls.set("http://10.0.0.9:2380", "").expect("valid");
+        given.adopt_default_host(Some("10.0.0.9"));
+        assert_eq!(given.given_peer_urls(), Some(vec!["http://10.0.0.9:2380".to_owned()]));
     }
 
     #[test]

@@ -32,6 +32,8 @@ flags! {
         log: LogConfig,
         audit: AuditConfig,
         tracing: TracingConfig,
+        // The default of `--initial-advertise-peer-urls`, if it has this machine's address.
+        detected_peer_urls: Option<UrlList>,
     }
 
     Member {
@@ -578,8 +580,8 @@ flags! {
     Unsafe {
         "force-new-cluster" => force_new_cluster: bool = false, Bool, AS_IN_ETCD,
         "Remove all other members and start as a single-member cluster with the existing data, \
-         which must include a WAL. Entries that this member does not know to be committed are \
-         discarded. Prefer etcdutl recover.";
+         which must include a WAL. All writes in that WAL are kept, and those that only other \
+         members have are lost. Prefer etcdutl recover.";
         "unsafe-no-fsync" => unsafe_no_fsync: bool = false, Bool, AS_IN_ETCD,
         "Do not sync writes to disk. A power failure or an operating system crash can lose \
          acknowledged writes and corrupt the data directory.";

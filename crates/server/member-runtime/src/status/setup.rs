@@ -29,11 +29,6 @@ pub struct Setup {
 
 impl Setup {
     pub(crate) fn new(config: &Config) -> Setup {
-        let mut peer_urls = config.initial_advertise_peer_urls().texts();
-        if peer_urls == Config::default().initial_advertise_peer_urls().texts() {
-            peer_urls.clear();
-        }
-
         let listed = config.initial_members().into_iter().flat_map(|members| members.0);
         let listed = listed.map(|(name, urls)| {
             let peer_urls = urls.iter().map(ToString::to_string).collect();
@@ -59,7 +54,7 @@ impl Setup {
             shared: config.shared_settings(),
             audit_log_risk,
             instance: rand::random(),
-            peer_urls,
+            peer_urls: config.given_peer_urls().unwrap_or_default(),
             listed: listed.collect(),
             data_dir: absolute(config.data_dir()),
             wal_dir: absolute(config.wal_dir()),
