@@ -108,8 +108,7 @@ fn a_single_member_serves_beside_its_growing_copy_and_reports_it() -> Result<()>
 }
 
 #[test]
-fn a_copy_waits_while_its_original_is_down_until_the_cluster_has_its_address_or_needs_it()
--> Result<()> {
+fn a_moved_member_serves_before_its_peers_have_its_address_and_updates_it() -> Result<()> {
     Cluster::with(Options::under_test(3)?.steady().spare(1), async |cluster| {
         cluster.make_leader(0, READY_LIMIT).await?;
         let id = cluster.id_of(2).await?;
@@ -118,20 +117,32 @@ fn a_copy_waits_while_its_original_is_down_until_the_cluster_has_its_address_or_
 
         let data = cluster.member(2).data_dir();
         put_back(cluster, 3, &data)?;
-        waits(&start(cluster, 3, 3)?, "this member is a copy or has moved").await?;
+        start(cluster, 3, 3)?;
+        has(cluster, 3, "kept").await?;
 
         let update = format!("member update {id:x} --peer-urls={}", cluster.member(3).peer_url());
-        ctl(cluster, 0, &update, "updated").await?;
-        has(cluster, 3, "kept").await?;
-        // Until this follower applies the update, its calls release a member at the old address.
-        has(cluster, 1, "kept").await?;
+        ctl(cluster, 3, &update, "updated").await?;
+        ensure!(!cluster.member(3).log().contains("is a copy"));
+        Ok(())
+    })
+}
 
-        cluster.member(3).terminate().await?;
-        let data = cluster.member(3).data_dir();
-        put_back(cluster, 2, &data)?;
-        waits(&start(cluster, 2, 3)?, "this member is a copy or has moved").await?;
-        cluster.member(1).kill();
-        has(cluster, 2, "kept").await
+#[test]
+fn a_copy_waits_only_while_its_original_responds() -> Result<()> {
+    Cluster::with(Options::under_test(3)?.steady().spare(1), async |cluster| {
+        cluster.put_patiently(0, "key", "kept").await?;
+        has(cluster, 2, "kept").await?;
+        let data = copy_data(cluster, 2).await?;
+        start(cluster, 2, 3)?;
+        has(cluster, 2, "kept").await?;
+
+        put_back(cluster, 3, &data)?;
+        waits(&start(cluster, 3, 3)?, "another process runs as member").await?;
+
+        // A leader that kept running would know that the original had acknowledged more.
+        (0..3).for_each(|slot| cluster.member(slot).kill());
+        (0..2).try_for_each(|slot| cluster.member(slot).start())?;
+        has(cluster, 3, "kept").await
     })
 }
 

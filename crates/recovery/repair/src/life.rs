@@ -21,6 +21,7 @@ mod common;
 mod enter;
 mod fencing;
 mod flags;
+mod forks;
 mod gate;
 mod history;
 mod host;

@@ -39,3 +39,9 @@ pub fn race<T>(
         ended => ended,
     })
 }
+
+pub(super) fn sorted(mut urls: Vec<String>) -> Vec<String> {
+    urls.sort_unstable();
+    urls.dedup();
+    urls
+}

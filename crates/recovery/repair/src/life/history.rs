@@ -1,24 +1,22 @@
-//! Holds back a member whose data is a copy, and reports the forks that call a member. The rules
-//! are in [`outdated`].
+//! Collects evidence that a member's data is a copy, and acts on the verdict of
+//! [`outdated::decide`].
 
 use api::ids::{ClusterId, MemberId};
 use membership::Membership;
 use mutants::{Mutant, is_on};
 
 use super::{
-    Flags, Host, INTERVAL_MS, Outdated, Query, Reply, Running, Starting, Stop, View, reports,
+    Flags, Host, INTERVAL_MS, Outdated, Query, Reply, Running, Starting, Stop, View,
+    common::sorted, reports,
 };
 use crate::{
     reports::{Activity, MemberReport, Peer, Service},
     rules::{
         advice::{Advice, Remedy},
         fence::former_urls,
-        outdated::{self, Evidence, Own},
+        outdated::{self, Evidence, Kind, Own, Situation, Verdict},
     },
 };
-
-/// How long a sole voter still waits after the last evidence. The others may merely be restarting.
-const GRACE_MS: u64 = 5_000;
 
 /// Waits for as long as starting Raft would harm a cluster that runs. A member that has nobody to
 /// ask loses no time.
@@ -29,154 +27,120 @@ pub async fn check_before_raft(
     own: MemberReport,
     members: &Membership,
 ) -> Result<(), Stop> {
-    if host.flags().is_forced {
-        return Ok(());
-    }
-
-    let own = MemberReport { removed: members.removed().collect(), ..own };
-    wait_while_duplicate(host, &own, members).await?;
-    if outdated::is_sole_voter(members, own.member) {
-        wait_while_outdated(host, &own, members).await?;
-    }
-    Ok(())
-}
-
-/// Holds a member whose cluster expects it at another address. If it is a copy, its peers would
-/// take its votes and acknowledgements for the original's.
-async fn wait_while_duplicate(
-    host: &impl Starting,
-    own: &MemberReport,
-    members: &Membership,
-) -> Result<(), Stop> {
-    let advertised = &host.flags().urls;
-    let stored = members.member(own.member).map(Peer::from);
-    let Some(stored) = stored.filter(|it| !it.shares_address(advertised)) else { return Ok(()) };
-    if members.members().count() == 1 {
-        return Ok(());
-    }
-
-    // The stored address often leads to this very process, under another name.
-    let client_urls = [(own.member, host.flags().client_urls.clone())].into();
-    let shown = MemberReport { client_urls, ..host.brief_report().await };
-    host.show(&shown, Activity::Stopped).await;
-    let found = reports(host, &stored.urls, Query::Plain).await;
-    if found.iter().any(|it| !it.is_running() && it.client_urls == shown.client_urls) {
-        return Ok(());
-    }
-
-    // The original may be slow or restarting, so its peers are asked too.
-    let urls = sorted(members.members().flat_map(|it| it.peer_urls.clone()).collect());
-    let others = reports(host, &urls, Query::Quorum).await;
-    if !found.iter().chain(&others).any(|it| outdated::is_elsewhere(own, advertised, it)) {
-        return Ok(());
-    }
-
-    let reason = format!(
-        "this member is a copy or has moved: its cluster has member {} at {}, which is not this \
-         process",
-        own.member,
-        stored.urls.join(",")
-    );
-    let advice = Advice::new(reason, Remedy::SeparateCopy(own.member));
-    host.listen().await;
-    begin_waiting(host).await;
-
-    // At the address of another member, the calls are meant for that one.
-    let is_misplaced = members.members().any(|it| Peer::from(it).is_at(advertised));
-    let mut is_copy = found.iter().chain(&others).any(|it| outdated::is_original(it, own));
-    loop {
-        let others = reports(host, &urls, Query::Quorum).await;
-        is_copy |= others.iter().any(|it| outdated::is_original(it, own));
-        let is_called = !is_misplaced && !caller_urls(host, own.cluster).await.is_empty();
-        let is_needed = !is_copy && outdated::lacks_quorum(own.cluster, &others);
-        if is_needed || outdated::is_released(own, advertised, is_called, &others) {
-            return Ok(());
-        }
-        pause(host, &advice).await?;
-    }
-}
-
-/// Holds a sole voter while its cluster runs without it.
-async fn wait_while_outdated(
-    host: &impl Starting,
-    own: &MemberReport,
-    members: &Membership,
-) -> Result<(), Stop> {
     let flags = host.flags();
-    if acquaintances(flags, own).is_empty() && !flags.has_restarted {
+    let inquiry = Inquiry::new(flags, own, members);
+    if flags.is_forced || inquiry.original_urls.is_empty() && !inquiry.asks_witnesses {
         return Ok(());
     }
 
     host.show(&host.brief_report().await, Activity::Stopped).await;
-    if flags.has_restarted {
+    if flags.has_restarted && inquiry.asks_witnesses {
         // The previous process may have stopped because of a caller.
         host.listen().await;
     }
-    let Some(mut evidence) = find_evidence(host, own, members).await else { return Ok(()) };
+    let Some(mut evidence) = inquiry.objection(host).await else { return Ok(()) };
 
     begin_waiting(host).await;
     let mut found_ms = host.now_ms().await;
+    let mut age_ms = 0;
     loop {
-        mark_if_proven(flags, &evidence)?;
-        pause(host, &explain(&evidence)).await?;
-
-        // A short partition must not release an abandoned recovery on the cluster that serves.
-        if is_final(&evidence) {
-            continue;
+        let verdict = outdated::decide(&evidence, starting(flags, age_ms));
+        let advice = explain(&evidence, verdict, inquiry.own.member);
+        match verdict {
+            Verdict::Serve => return Ok(()),
+            Verdict::Mark => return Err(mark(evidence)),
+            Verdict::WaitForRestart => pause(host, &advice).await?,
+            Verdict::Wait => {
+                pause(host, &advice).await?;
+                let found = inquiry.objection(host).await;
+                let now_ms = host.now_ms().await;
+                if let Some(found) = found {
+                    evidence = found;
+                    found_ms = now_ms;
+                }
+                age_ms = now_ms.saturating_sub(found_ms);
+            }
         }
-        if let Some(found) = find_evidence(host, own, members).await {
-            evidence = found;
-            found_ms = host.now_ms().await;
-        } else if host.now_ms().await >= found_ms + GRACE_MS {
-            return Ok(());
+    }
+}
+
+/// Whom a starting member asks. Its flags and addresses decide only that, and are no evidence.
+struct Inquiry<'a> {
+    own: MemberReport,
+    members: &'a Membership,
+    /// Its peer URLs in the membership, if it has peers and advertises another address.
+    original_urls: Vec<String>,
+    /// Whether it is a sole voter that may know of other members.
+    asks_witnesses: bool,
+}
+
+impl<'a> Inquiry<'a> {
+    fn new(flags: &Flags, own: MemberReport, members: &'a Membership) -> Inquiry<'a> {
+        let own = MemberReport { removed: members.removed().collect(), ..own };
+        let has_peers = members.members().count() > 1;
+        let stored = members.member(own.member).map(Peer::from);
+        let elsewhere = stored.filter(|it| has_peers && !it.shares_address(&flags.urls));
+        let original_urls = elsewhere.map(|it| it.urls).unwrap_or_default();
+
+        let knows_others = flags.has_restarted || !acquaintances(flags, &own).is_empty();
+        let asks_witnesses = knows_others && outdated::is_sole_voter(members, own.member);
+        Inquiry { own, members, original_urls, asks_witnesses }
+    }
+
+    /// Returns evidence that keeps the member from starting now.
+    async fn objection(&self, host: &impl Host) -> Option<Evidence> {
+        let mut found = None;
+        if !self.original_urls.is_empty() {
+            let others = reports(host, &self.original_urls, Query::Plain).await;
+            found = outdated::of_duplicate(&self.own, &self.original_urls, &others);
         }
+        if found.is_none() && self.asks_witnesses {
+            found = self.ask_witnesses(host).await;
+        }
+        found.filter(|it| outdated::decide(it, starting(host.flags(), 0)) != Verdict::Serve)
+    }
+
+    /// Asks the listed members, the former ones and the callers about a sole voter.
+    async fn ask_witnesses(&self, host: &impl Host) -> Option<Evidence> {
+        let Inquiry { own, members, .. } = self;
+        let flags = host.flags();
+        let callers = caller_urls(host, own.cluster).await;
+        let urls = sorted([acquaintances(flags, own), callers].concat());
+        let copy = describe(flags, own.cluster, own.member, members);
+
+        // A quorum query can take three election timeouts, so it needs a reason.
+        let mut others = reports(host, &urls, Query::Plain).await;
+        let is_suspect = outdated::of_old_copy(&copy, &others).is_some()
+            || others.iter().any(|other| outdated::has_done_without(other, own));
+        if !is_suspect {
+            return None;
+        }
+        others.extend(reports(host, &urls, Query::Quorum).await);
+
+        // A learner would run on without it, and nothing could fence that learner.
+        let is_alone = members.members().count() == 1;
+        let leftover = outdated::of_leftover(own, &others).filter(|_| is_alone);
+        leftover.or(outdated::of_old_copy(&copy, &others))
     }
 }
 
-/// Asks the listed members, the former ones and the callers why a sole voter must not start.
-async fn find_evidence(
-    host: &impl Host,
-    own: &MemberReport,
-    members: &Membership,
-) -> Option<Evidence> {
-    let flags = host.flags();
-    let urls = sorted([acquaintances(flags, own), caller_urls(host, own.cluster).await].concat());
-    let copy = describe(flags, own.cluster, own.member, members);
+fn starting(flags: &Flags, age_ms: u64) -> Situation {
+    Situation { is_automatic: flags.auto, is_serving: false, age_ms }
+}
 
-    // A quorum query can take three election timeouts, so it needs a reason.
-    let mut others = reports(host, &urls, Query::Plain).await;
-    let is_suspect = outdated::of_old_copy(&copy, &others).is_some()
-        || others.iter().any(|other| outdated::has_done_without(other, own));
-    if !is_suspect {
-        return None;
+fn mark(evidence: Evidence) -> Stop {
+    Stop::Outdated(Outdated { evidence: evidence.text, is_sole_voter: true })
+}
+
+fn explain(evidence: &Evidence, verdict: Verdict, own: MemberId) -> Advice {
+    let Evidence { kind, witness, text, has_quorum } = evidence;
+    if *kind == Kind::Duplicate {
+        let reason = format!("{text}, so this member waits until that process has stopped");
+        return Advice::new(reason, Remedy::SeparateCopy(own));
     }
-    others.extend(reports(host, &urls, Query::Quorum).await);
 
-    // A learner would run on without it, and nothing could fence that learner.
-    let is_alone = members.members().count() == 1;
-    let leftover = outdated::of_leftover(own, &others).filter(|_| is_alone);
-    let counts = |it: &Evidence| it.has_quorum || flags.auto || is_on(Mutant::MinorityHolds);
-    leftover.or(outdated::of_old_copy(&copy, &others).filter(counts))
-}
-
-/// Stores the verdict of a quorum, but only with `--auto-membership`. Its clusters have random IDs,
-/// whereas otherwise a restore can give new data the ID of the cluster that it is to replace.
-fn mark_if_proven(flags: &Flags, evidence: &Evidence) -> Result<(), Stop> {
-    if (flags.auto || is_on(Mutant::VerdictStored)) && evidence.has_quorum {
-        let evidence = evidence.text.clone();
-        return Err(Stop::Outdated(Outdated { evidence, is_sole_voter: true }));
-    }
-    Ok(())
-}
-
-fn is_final(evidence: &Evidence) -> bool {
-    evidence.would_fence && evidence.has_quorum
-}
-
-fn explain(evidence: &Evidence) -> Advice {
-    let Evidence { witness, text, has_quorum, .. } = evidence;
     let quorum = if *has_quorum { "a quorum" } else { "no quorum" };
-    let end = if is_final(evidence) { "it is restarted" } else { "that is over" };
+    let end = if verdict == Verdict::WaitForRestart { "it is restarted" } else { "that is over" };
     let reason = format!("{text}, and {witness} has {quorum}, so this member waits until {end}");
     Advice::new(reason, Remedy::JudgeWitness(witness.clone()))
 }
@@ -222,7 +186,7 @@ pub(super) async fn check(host: &impl Running) -> Result<(), Stop> {
     let replies = host.ask(&urls, Query::Plain).await;
     host.note_replies(&urls, &replies).await;
     let mut others: Vec<_> = replies.into_iter().filter_map(Reply::into_report).collect();
-    if flags.is_forced || judge(flags, &host.view().await, &others).is_none() {
+    if flags.is_forced || evidence_in(flags, &host.view().await, &others).is_none() {
         return Ok(());
     }
 
@@ -232,51 +196,18 @@ pub(super) async fn check(host: &impl Running) -> Result<(), Stop> {
         return Ok(());
     }
     let view = host.view().await;
-    let Some(evidence) = judge(flags, &view, &others) else { return Ok(()) };
+    let Some(evidence) = evidence_in(flags, &view, &others) else { return Ok(()) };
 
-    mark_if_proven(flags, &evidence)?;
-    let must_wait = evidence.has_quorum || flags.auto && view.service != Service::Serving;
-    if must_wait { Err(Stop::Reconsider(evidence.text)) } else { Ok(()) }
+    let is_serving = view.service == Service::Serving;
+    match outdated::decide(&evidence, Situation { is_serving, ..starting(flags, 0) }) {
+        Verdict::Serve => Ok(()),
+        Verdict::Wait | Verdict::WaitForRestart => Err(Stop::Reconsider(evidence.text)),
+        Verdict::Mark => Err(mark(evidence)),
+    }
 }
 
-fn judge(flags: &Flags, view: &View, others: &[MemberReport]) -> Option<Evidence> {
+fn evidence_in(flags: &Flags, view: &View, others: &[MemberReport]) -> Option<Evidence> {
     outdated::of_old_copy(&describe(flags, view.cluster, view.member, &view.members), others)
-}
-
-/// Reports the callers that run another history under this cluster's ID, for as long as they do.
-/// `known` has the URLs of the last report, because a member of a fork may call only once.
-pub(super) async fn report_forks(host: &impl Running, known: &mut Vec<String>) {
-    let callers = host.callers().await;
-    if callers.is_empty() && known.is_empty() {
-        return;
-    }
-
-    let cluster = host.view().await.cluster;
-    let callers = callers.into_iter().filter(|it| it.cluster == cluster).flat_map(|it| it.urls);
-    let urls = sorted(callers.chain(known.iter().cloned()).collect());
-    let replies = host.ask(&urls, Query::Plain).await;
-    let mut found = forks(&host.view().await, &urls, &replies);
-
-    // A new member of this cluster was added before it started, so a confirmed read reveals it.
-    if found.iter().any(|url| !known.contains(url)) {
-        if !host.confirm_read().await {
-            return;
-        }
-        found = forks(&host.view().await, &urls, &replies);
-    }
-
-    if found != *known {
-        host.show_forks(&found).await;
-        *known = found;
-    }
-}
-
-fn forks(view: &View, urls: &[String], replies: &[Reply]) -> Vec<String> {
-    let is_fork = |reply: &Reply| match reply {
-        Reply::Report(other) => outdated::is_fork(view.cluster, &view.members, other),
-        Reply::Unsupported | Reply::Silent => false,
-    };
-    urls.iter().zip(replies).filter(|(_, it)| is_fork(it)).map(|(url, _)| url.clone()).collect()
 }
 
 fn describe<'a>(
@@ -299,10 +230,4 @@ fn acquaintances(flags: &Flags, own: &MemberReport) -> Vec<String> {
 async fn caller_urls(host: &impl Host, cluster: ClusterId) -> Vec<String> {
     let callers = host.callers().await.into_iter();
     callers.filter(|it| it.cluster == cluster).flat_map(|it| it.urls).collect()
-}
-
-fn sorted(mut urls: Vec<String>) -> Vec<String> {
-    urls.sort_unstable();
-    urls.dedup();
-    urls
 }

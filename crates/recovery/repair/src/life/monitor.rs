@@ -8,8 +8,8 @@ use api::ids::MemberId;
 use membership::InitialCluster;
 
 use super::{
-    INTERVAL_MS, LeaderResponse, PAUSE_MS, Query, Reply, Running, Stop, View, fencing, history,
-    race,
+    INTERVAL_MS, LeaderResponse, PAUSE_MS, Query, Reply, Running, Stop, View, fencing, forks,
+    history, race,
 };
 use crate::{
     reports::Peer,
@@ -57,13 +57,13 @@ async fn watch_peers(host: &impl Running) -> Stop {
 }
 
 async fn watch_history(host: &impl Running) -> Stop {
-    let mut forks = Vec::new();
+    let mut known_forks = Vec::new();
     loop {
         race(host.tick(), host.new_caller()).await;
         if let Err(stop) = history::check(host).await {
             return stop;
         }
-        history::report_forks(host, &mut forks).await;
+        forks::report(host, &mut known_forks).await;
     }
 }
 

@@ -47,7 +47,7 @@ pub enum Remedy {
     DropOutdated { is_sole_voter: bool },
     /// Stop the cluster of this witness if it is left over, and otherwise empty the data dir.
     JudgeWitness(String),
-    /// Make the copy of this member a cluster of its own, or have it take the original's place.
+    /// Stop the copy of this member, or make it a cluster of its own.
     SeparateCopy(MemberId),
     /// Empty the data dir, or give it back to this member.
     ReturnData(String),

@@ -20,16 +20,68 @@ use crate::{
 /// The marker of an outdated member, relative to its data dir.
 pub const MARKER: &str = "member/oxetcd.outdated";
 
-/// What another member has shown about a sole voter.
+/// How long evidence counts. Its witness may merely be restarting, or have missed one request.
+const GRACE_MS: u64 = 5_000;
+
+/// What a running member has responded about this one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Evidence {
+    pub kind: Kind,
     /// The name of that member.
     pub witness: String,
     pub text: String,
     /// Without a quorum, the witness may itself be left over from an earlier cluster.
     pub has_quorum: bool,
-    /// Whether the sole voter would fence the witness's cluster if it started.
-    pub would_fence: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    /// The witness runs under this member's IDs. Its peers would mix up their acknowledgements.
+    Duplicate,
+    /// This member is a sole voter, and its cluster runs with voters that it does not know.
+    OldCopy,
+    /// This member is a sole voter, and would fence the witness's cluster if it started.
+    Leftover,
+}
+
+/// What a verdict depends on, besides the evidence.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Situation {
+    /// `--auto-membership`.
+    pub(crate) is_automatic: bool,
+    /// Whether the member lets clients in.
+    pub(crate) is_serving: bool,
+    /// The time since the evidence was last confirmed.
+    pub(crate) age_ms: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    Serve,
+    /// The member stays out of Raft, and asks again.
+    Wait,
+    /// It stays out of Raft until an operator restarts it.
+    WaitForRestart,
+    /// It stores the [`MARKER`].
+    Mark,
+}
+
+/// Decides what a member does about evidence against it. Without any, it serves.
+pub(crate) fn decide(evidence: &Evidence, situation: Situation) -> Verdict {
+    let Situation { is_automatic, is_serving, age_ms } = situation;
+    // Clusters with `--auto-membership` have random IDs. Otherwise, a restore can give new data the
+    // ID of the cluster that it is to replace.
+    let stores = is_automatic || is_on(Mutant::VerdictStored);
+    let heeds_minority = !is_serving && (is_automatic || is_on(Mutant::MinorityHolds));
+
+    match (evidence.kind, evidence.has_quorum) {
+        (Kind::OldCopy | Kind::Leftover, true) if stores => Verdict::Mark,
+        // A short partition must not release an abandoned recovery on the cluster that serves.
+        (Kind::Leftover, true) => Verdict::WaitForRestart,
+        (Kind::OldCopy, false) if !heeds_minority => Verdict::Serve,
+        _ if age_ms >= GRACE_MS => Verdict::Serve,
+        _ => Verdict::Wait,
+    }
 }
 
 /// What a member knows about itself when it compares histories.
@@ -86,7 +138,7 @@ fn testimony(own: &Own, other: &MemberReport) -> Option<Evidence> {
              lacks"
         )
     };
-    Some(Evidence { witness, text, has_quorum: other.has_quorum(), would_fence: false })
+    Some(Evidence { kind: Kind::OldCopy, witness, text, has_quorum: other.has_quorum() })
 }
 
 /// Returns whether the cluster of `other` has a member at the addresses of `own`. A copy that runs
@@ -108,37 +160,20 @@ pub(crate) fn is_fork(cluster: ClusterId, members: &Membership, other: &MemberRe
     runs(other, cluster) && !knows(members, other.member)
 }
 
-/// Returns whether `other` takes part in Raft under the IDs of `own`, which does not yet.
-pub(crate) fn is_original(other: &MemberReport, own: &MemberReport) -> bool {
-    runs(other, own.cluster) && other.member == own.member
-}
-
-/// Returns whether `other` shows that the member `own` belongs at another address than `urls`. A
-/// peer counts only with a quorum, because otherwise it may need this member for `member update`.
-pub(crate) fn is_elsewhere(own: &MemberReport, urls: &[String], other: &MemberReport) -> bool {
-    let has_other_address = other.members.iter().any(|it| it.id == own.member && !it.is_at(urls));
-    let objects = other.cluster == own.cluster && other.has_quorum() && has_other_address;
-    (objects || is_original(other, own)) && !is_on(Mutant::DuplicateStarts)
-}
-
-/// Returns whether members of a cluster have responded to a quorum query, and none has a quorum.
-pub(crate) fn lacks_quorum(cluster: ClusterId, others: &[MemberReport]) -> bool {
-    let running = || others.iter().filter(|it| runs(it, cluster));
-    running().next().is_some() && !running().any(MemberReport::has_quorum)
-}
-
-/// Returns whether such a member may start after all. Peers call only the address that they have
-/// for a member, and they reject one that was removed.
-pub(crate) fn is_released(
+/// Returns evidence that a process at `urls` takes part in Raft under the IDs of `own`, which does
+/// not yet. Those URLs may also lead to `own` itself.
+pub(crate) fn of_duplicate(
     own: &MemberReport,
     urls: &[String],
-    is_called: bool,
     others: &[MemberReport],
-) -> bool {
-    let is_removed = others.iter().any(|it| it.removed.contains(&own.member));
-    let mut members = others.iter().filter(|it| runs(it, own.cluster)).flat_map(|it| &it.members);
-    let is_updated = members.any(|it| it.id == own.member && it.is_at(urls));
-    (is_called || is_updated || is_removed) && !others.iter().any(|other| is_original(other, own))
+) -> Option<Evidence> {
+    let is_original = |it: &&MemberReport| runs(it, own.cluster) && it.member == own.member;
+    let original = others.iter().find(is_original).filter(|_| !is_on(Mutant::DuplicateStarts))?;
+
+    let witness = own.member.to_string();
+    let urls = urls.join(",");
+    let text = format!("this member is a copy: another process runs as member {witness} at {urls}");
+    Some(Evidence { kind: Kind::Duplicate, witness, text, has_quorum: original.has_quorum() })
 }
 
 /// Returns whether a cluster of several voters has done without the recovery of the sole voter
@@ -163,7 +198,7 @@ pub(crate) fn of_leftover(own: &MemberReport, others: &[MemberReport]) -> Option
          that cluster",
         other.cluster
     );
-    Some(Evidence { witness, text, has_quorum: other.has_quorum(), would_fence: true })
+    Some(Evidence { kind: Kind::Leftover, witness, text, has_quorum: other.has_quorum() })
 }
 
 pub fn is_sole_voter(members: &Membership, own: MemberId) -> bool {

@@ -8,7 +8,7 @@ use crate::{
     reports::{Hold, Service, Stage},
     rules::{
         founding::review,
-        outdated::{self, Evidence, Own, Sender},
+        outdated::{self, Evidence, Kind, Own, Sender, Situation, Verdict},
         rivals::held_by,
         survey::{Caller, Review, Seen},
     },
@@ -220,4 +220,39 @@ fn only_a_witness_with_a_quorum_proves_that_a_member_is_outdated() {
     let both = [leftover, confirmed];
     assert_eq!(judge(&both[..1]), Some((peer(2).name, false)));
     assert_eq!(judge(&both), Some((peer(3).name, true)));
+}
+
+#[test]
+fn only_a_running_process_with_the_same_ids_shows_a_duplicate() {
+    let original = serving(1, 7, &[1, 2, 3], &[]);
+    let own = MemberReport { activity: Activity::Stopped, ..original.clone() };
+    let shows = |other| outdated::of_duplicate(&own, &peer(1).urls, &[other]).is_some();
+
+    assert!(shows(original));
+    assert!(!shows(own.clone()), "its address leads to itself");
+    assert!(!shows(MemberReport { activity: Activity::Waiting, ..own.clone() }));
+    assert!(!shows(MemberReport { activity: Activity::InQuorum, ..serving(2, 7, &[1, 2], &[]) }));
+    assert!(!shows(serving(1, 8, &[1], &[])), "another cluster has its address");
+}
+
+#[test]
+fn a_verdict_follows_the_kind_and_the_age_of_the_evidence() {
+    use Verdict::{Mark, Serve, Wait, WaitForRestart};
+
+    let start = Situation { is_automatic: false, is_serving: false, age_ms: 4_999 };
+    let expired = Situation { age_ms: 5_000, ..start };
+    let automatic = Situation { is_automatic: true, ..start };
+    let serves = Situation { is_serving: true, ..automatic };
+    for (kind, has_quorum, expected) in [
+        (Kind::Duplicate, false, [Wait, Serve, Wait, Wait]),
+        (Kind::Duplicate, true, [Wait, Serve, Wait, Wait]),
+        (Kind::OldCopy, false, [Serve, Serve, Wait, Serve]),
+        (Kind::OldCopy, true, [Wait, Serve, Mark, Mark]),
+        (Kind::Leftover, false, [Wait, Serve, Wait, Wait]),
+        (Kind::Leftover, true, [WaitForRestart, WaitForRestart, Mark, Mark]),
+    ] {
+        let evidence = Evidence { kind, has_quorum, witness: String::new(), text: String::new() };
+        let found = [start, expired, automatic, serves].map(|it| outdated::decide(&evidence, it));
+        assert_eq!(found, expected, "{evidence:?}");
+    }
 }

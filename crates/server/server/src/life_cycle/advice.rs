@@ -157,17 +157,20 @@ fn judge_witness(local: &Local, witness: &str) -> String {
     )
 }
 
-/// Both commands name their endpoints. A cluster that is given the address of a forced copy hears
-/// from it that all other members were removed.
+/// The command names its endpoints. A cluster that is given the address of a forced copy hears from
+/// it that all other members were removed.
 fn separate_copy(local: &Local, id: MemberId) -> String {
-    let update = format!("member update {id} --peer-urls={}", shell_word(&local.urls.join(",")));
+    let urls = match local.has_given_urls {
+        true => shell_word(&local.urls.join(",")),
+        false => "PEER_URL_OF_THE_COPY".to_owned(),
+    };
     let own = shell_word(&local.client_urls.join(","));
     format!(
-        "If it belongs at that address, start it there. If it has moved here with its latest data, \
-         and the original has stopped for good, run `etcdctl --endpoints=ANOTHER_MEMBER {update}`; \
-         if the others have no quorum for that, restart this member first. If it is a copy, start \
-         it once with --force-new-cluster, and run `etcdctl --endpoints={own} {update}`. Never \
-         give the original cluster the address of such a copy, because its members would stop"
+        "Stop this copy, or it would then take the original's place with older data. To make it a \
+         cluster of its own, start it once with --force-new-cluster, and run `etcdctl \
+         --endpoints={own} member update {id} --peer-urls={urls}`. Never give the original cluster \
+         the address of such a copy, because its members would stop. To move a member, stop it \
+         before you copy its data"
     )
 }
 

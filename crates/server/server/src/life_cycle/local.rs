@@ -18,6 +18,8 @@ use crate::{peer_trust::Trust, settings::Settings};
 #[derive(Clone)]
 pub(crate) struct Local {
     flags: Arc<Flags>,
+    /// Whether its advertised peer URLs come from the operator, and not from a default.
+    pub(super) has_given_urls: bool,
     pub(super) dir: DataDir,
     /// The value of `--restore-from` that the cluster was restored from, even if it is now unset.
     pub(super) restored_from: String,
@@ -68,6 +70,7 @@ impl Local {
         let wanted = if flags.auto { Wanted::load(&dir, &flags.list) } else { Wanted::None };
         Local {
             flags: Arc::new(flags),
+            has_given_urls: settings.config.given_peer_urls().is_some(),
             restored_from: seed::recorded(&dir),
             dir,
             wanted: Arc::new(tokio::sync::Mutex::new(wanted)),

@@ -22,6 +22,7 @@ impl Fleet {
             7 => self.force_in_place(),
             8 => self.reuse_address(),
             11 => self.miss_an_addition(),
+            12 if self.mode != Mode::Automatic && self.rng.random() => self.move_unannounced(),
             9 | 10 if self.mode != Mode::Default => self.heal_corrupt_rows(),
             _ => self.recover_beside_old_members(),
         }
@@ -191,6 +192,19 @@ impl Fleet {
 
         self.restart(3);
         self.await_writes(Check::ProcedureEnds, &[3])
+    }
+
+    /// Starts a member at an address that its peers do not have, as when its name resolves late.
+    fn move_unannounced(&mut self) -> Result<(), Failure> {
+        self.found(&PRODUCTION)?;
+        self.stop(2);
+        self.wait_up_to(NOTICE_ROUNDS)?;
+
+        self.note("volumes are moved", 2);
+        let volume = self.hosts[2].server.volume.take();
+        self.install(3, volume, History::Original);
+        self.start(3, &[3]);
+        self.await_writes(Check::ProcedureEnds, &[0, 1, 3])
     }
 
     /// Starts an unrelated cluster at the address of a lost member.
