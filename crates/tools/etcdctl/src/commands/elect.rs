@@ -77,6 +77,7 @@ async fn campaign(session: &Session, client: &Client, name: &str, value: &str) -
     let mut election = Election::new(&lease, name);
     let elected = tokio::select! {
         elected = election.campaign(value) => elected,
+        () = super::lock::lost(&lease) => Err(Error::Recipe("election: not leader")),
         () = interrupt.wait() => Err(Error::Canceled),
     };
     if let Err(error) = elected {

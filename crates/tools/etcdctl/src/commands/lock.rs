@@ -1,5 +1,8 @@
 //! `lock`: holds a lock until the process is interrupted, or while a command runs.
 
+use std::time::Duration;
+
+use api::etcdserverpb::LeaseTimeToLiveRequest;
 use client::{client::Client, error::Error, kv, mutex::Mutex, session::Session as LeaseSession};
 use go_flags::{
     Command, Group, Invocation,
@@ -61,6 +64,7 @@ async fn hold(
     let mut mutex = Mutex::new(&lease, name);
     let locked = tokio::select! {
         locked = mutex.lock() => locked,
+        () = lost(&lease) => Err(Error::Recipe("mutex: session is expired")),
         () = interrupt.wait() => Err(Error::Canceled),
     };
     if let Err(error) = locked {
@@ -98,5 +102,18 @@ async fn hold(
     tokio::select! {
         () = interrupt.wait() => Ok(mutex.unlock().await?),
         () = lease.done() => Err(Failure::error("session expired")),
+    }
+}
+
+/// Waits until the cluster says that the session's lease is gone. Failed renewals do not prove
+/// that, because a new leader extends every lease.
+pub(super) async fn lost(lease: &LeaseSession) {
+    lease.done().await;
+    loop {
+        let request = LeaseTimeToLiveRequest { id: lease.lease(), keys: false };
+        match lease.client().lease_time_to_live(request).await {
+            Ok(response) if response.granted_ttl == 0 => return,
+            _ => tokio::time::sleep(Duration::from_secs(1)).await,
+        }
     }
 }
