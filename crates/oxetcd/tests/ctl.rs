@@ -8,7 +8,7 @@ use std::{
 
 use cluster::process::{self, PATIENT_ETCDCTL};
 
-use crate::process::{Process, oxetcd, poll};
+use crate::process::{Process, oxetcd, poll, testdata};
 
 /// A single member, and etcdctl configured to connect to it.
 struct Cluster(Process);
@@ -233,7 +233,6 @@ fn input_that_has_no_effect_is_not_dropped_in_silence() {
         assert!(seen.code != Some(0) && seen.stderr.contains(message), "{command}: {seen:?}");
     }
 
-    assert!(cluster.run("put a two words").stderr.contains("put the value in quotes"));
     let added = cluster.run_with("user add u --interactive=false", "\n");
     assert!(added.stderr.contains("the password is empty"), "{added:?}");
 }
@@ -322,8 +321,6 @@ fn commands_are_understood_as_runbooks_write_them() {
     let message = "Error: put command needs 1 argument and input from stdin or 2 arguments";
     let seen = cluster.run_with("txn", "\nput k\n\n\n");
     assert_eq!((seen.stderr.trim_end(), seen.code), (message, Some(128)));
-    let seen = cluster.run("member list write out=table");
-    assert!(seen.stderr.contains("did you mean --write-out=table?"), "{}", seen.stderr);
     // The Kubernetes documentation puts the flag before the command.
     assert_eq!(cluster.run("snapshot save {TMP}/s.db").code, Some(0));
     let directory = cluster.0.dir.path();
@@ -398,11 +395,7 @@ fn the_environment_sets_flags() {
     let (stdout, stderr, _) = run("get a", "ETCDCTL_NOPE", "3");
     assert_eq!(stdout, "a\n1\n");
     assert!(stderr.contains("\"environment-variable\":\"ETCDCTL_NOPE\""), "{stderr}");
-    // An invalid value causes a warning. Quotes around a valid value do not.
-    let (stdout, stderr, _) = run("get a", "ETCDCTL_COMMAND_TIMEOUT", "10");
-    assert_eq!(stdout, "a\n1\n");
-    assert!(stderr.contains("missing unit in duration"), "{stderr}");
-    assert_eq!(run("get a", "ETCDCTL_COMMAND_TIMEOUT", "\"10s\"\r").1, "");
+    assert_eq!(run("get a", "ETCDCTL_HEX", "\"true\"\r").0, "\\x61\n\\x31\n");
     let (_, stderr, code) = run("get a", "ETCDCTL_ENDPOINTS", "x:1");
     assert!(stderr.starts_with("{\"level\":\"fatal\"") && code == Some(1), "{stderr}");
     let defaults = [("ETCDCTL_ENDPOINTS", "127.0.0.1:1"), ("OXETCD_FLAGS_OVERRIDE_ENV", "1")];
@@ -413,4 +406,41 @@ fn the_environment_sets_flags() {
     assert_eq!((stderr.as_str(), code), (conflict, Some(128)));
     let (_, stderr, _) = run("get a", "ETCDCTL_PASWORD", "hunter2");
     assert!(stderr.contains("ETCDCTL_PASWORD") && !stderr.contains("hunter2"), "{stderr}");
+}
+
+#[test]
+fn variables_lose_spaces_and_quotes_only_where_those_cannot_be_meant() {
+    let cluster = Cluster(Process::member(&["--bcrypt-cost=4"]));
+    let password = "'secret'\r";
+    cluster.check(&format!("user add root:{password}"), "User root created\n");
+    cluster.check("auth enable", "Authentication Enabled\n");
+    for name in ["plain", "'quoted'"] {
+        std::fs::copy(testdata("ca-ec.crt"), cluster.0.path(name)).unwrap();
+    }
+
+    for file in ["plain\r", "\"plain\" ", "'quoted'"] {
+        let mut command = cluster.0.tool("ctl get a --user=root");
+        command.env("ETCDCTL_ENDPOINTS", format!("'http://{}'\r", cluster.0.address()));
+        command.env("ETCDCTL_CACERT", file).env("ETCDCTL_PASSWORD", password);
+        command.env("ETCDCTL_WRITE_OUT", "json\r");
+        assert!(process::stdout_of(&mut command).unwrap().starts_with("{\"header\""));
+    }
+}
+
+#[test]
+fn a_waiter_for_a_lock_fails_once_its_lease_is_gone() {
+    let cluster = Cluster::start();
+    cluster.check("put l/holder v", "OK\n");
+    let line = format!("ctl lock l --ttl=6 --endpoints={}", cluster.0.address());
+    let mut waiter = Process::begin(line.split(' ').map(str::to_owned).collect(), "");
+
+    let status = poll(|| {
+        let keys = cluster.run("get l/0 l/g --keys-only").stdout;
+        if let Some(lease) = keys.trim().strip_prefix("l/") {
+            cluster.run(&format!("lease revoke {lease}"));
+        }
+        waiter.child.status().unwrap().ok_or_else(|| "the command still waits".to_owned())
+    });
+    assert_eq!(status.code(), Some(1));
+    assert!(waiter.log().ends_with("Error: mutex: session is expired\n"), "{}", waiter.log());
 }

@@ -1,7 +1,8 @@
 //! Tests that each common mistake gets one line with its cause and what to change, and that no
-//! command waits in silence.
+//! command waits in silence forever.
 
 mod scene;
+mod scripts;
 
 use crate::process::{Process, await_text, poll};
 use End::{Exits, Fails, Runs};
@@ -96,9 +97,9 @@ const VARIANTS: &[Mistake] = &[
     ("ctl @closed lease timetolive 1", Fails(2, "context deadline"), "refused", "start"),
     ("ctl @closed lease keep-alive 1", Fails(2, "failed to renew"), "refused", "start"),
     ("ctl @closed snapshot save s.db", Exits(5), "refused", "start"),
-    ("ctl @closed watch k", Runs, "refused", "start"),
-    ("ctl @closed lock k", Runs, "refused", "start"),
-    ("ctl @closed elect k v", Runs, "refused", "start"),
+    ("ETCDCTL_DIAL_TIMEOUT=10ms ctl @closed watch k", Runs, "refused", "start"),
+    ("ETCDCTL_DIAL_TIMEOUT=10ms ctl @closed lock k", Runs, "refused", "start"),
+    ("ETCDCTL_DIAL_TIMEOUT=10ms ctl @closed elect k v", Runs, "refused", "start"),
     ("utl resize @grown", Fails(1, "cannot admit new"), "--auto-membership", "member add"),
 ];
 
@@ -137,7 +138,8 @@ fn check(scene: &Scene, &(line, end, cause, remedy): &Mistake) -> Result<(), Str
 fn a_command_without_a_timeout_explains_its_wait_and_outlasts_it() {
     let mut member = Process::member(&[]);
     member.kill();
-    let line = format!("ctl user list --dial-timeout=10ms --endpoints={}", member.address());
+    let timeouts = "--dial-timeout=10ms --command-timeout=0";
+    let line = format!("ctl user list {timeouts} --endpoints={}", member.address());
     let mut tool = Process::start(line.split(' ').map(str::to_owned).collect(), "Hint: ");
 
     member.restart();

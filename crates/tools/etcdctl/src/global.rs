@@ -295,7 +295,8 @@ pub(crate) fn password(
 }
 
 /// Sets flags from the environment. It is an error to set both a flag and its variable, except
-/// with [`FLAGS_OVERRIDE`]. An unknown variable or an invalid value only logs a warning.
+/// with [`FLAGS_OVERRIDE`]. An unknown variable only logs a warning, as does an invalid value on a
+/// terminal.
 pub(crate) fn apply_environment(flags: &mut Flags, watch: bool) -> Result<(), Failure> {
     let mut used = Vec::new();
     let mut shadowed = Vec::new();
@@ -311,11 +312,14 @@ pub(crate) fn apply_environment(flags: &mut Flags, watch: bool) -> Result<(), Fa
             let value = value.to_string_lossy();
             go_flags::secret::check(&variable, &value).map_err(Failure::bad_args)?;
             // Environment files often leave quotes or a carriage return around a value.
-            let taken = flags.set(flag, &value).or_else(|why| match config::meant::bare(&value) {
+            let value = cleaned(flag.name, &value);
+            let taken = flags.set(flag, value).or_else(|why| match config::meant::bare(value) {
                 bare if bare == value => Err(why),
                 bare => flags.set(flag, bare),
             });
-            if let Err(why) = taken {
+            if let Err(why) = taken
+                && hint::is_on_terminal()
+            {
                 let fields = [("environment-variable", &*variable), ("error", &why)];
                 log::line("warn", "ignoring environment variable with an invalid value", &fields);
             }
@@ -346,6 +350,17 @@ pub(crate) fn apply_environment(flags: &mut Flags, watch: bool) -> Result<(), Fa
         }
     }
     Ok(())
+}
+
+/// Strips spaces and quotes from the variable of a flag that accepts any text, but cannot work with
+/// them. Credentials are left alone, because they may contain both.
+fn cleaned<'a>(flag: &str, value: &'a str) -> &'a str {
+    let cleaned = match flag {
+        "cacert" | "cert" | "key" => config::meant::path(value),
+        "endpoints" | "write-out" => config::meant::bare(value),
+        _ => value,
+    };
+    if cleaned.is_empty() { value } else { cleaned }
 }
 
 /// Returns the flag that an unknown variable was probably meant for. Many shell profiles still set

@@ -3,9 +3,15 @@
 //! A hint is one line of standard error. It comes before etcd's own message, because scripts read
 //! the last line.
 
-use std::fmt::Display;
+use std::{fmt::Display, io::IsTerminal};
 
 use api::error::Error as Etcd;
+
+/// Whether a command that may still succeed can print text that etcd's etcdctl does not. Scripts
+/// capture `2>&1`, and trust all of it if the exit code is 0.
+pub(crate) fn is_on_terminal() -> bool {
+    std::io::stderr().is_terminal()
+}
 
 pub(crate) fn print(sentence: impl Display) {
     logging::to_stderr(&format!("Hint: {sentence}.\n"));

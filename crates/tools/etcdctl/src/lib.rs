@@ -60,8 +60,10 @@ pub fn main(args: Vec<OsString>, etcdutl: Main, v2_backup: Backup) -> ExitCode {
 fn run(words: &[Vec<u8>]) -> Result<ExitCode, Failure> {
     match go_flags::read(&ROOT, words) {
         Ok(Asked::Run(run, invocation)) => {
-            if let Some(hint) = go_flags::flag_without_dashes(&invocation) {
-                eprintln!("Warning: {hint}");
+            if let Some(warning) = go_flags::flag_without_dashes(&invocation)
+                && hint::is_on_terminal()
+            {
+                eprintln!("Warning: {warning}");
             }
             run(&invocation)?;
         }

@@ -64,7 +64,8 @@ impl Session {
         let format = Format::named(flags.text("write-out"))?;
         let runtime = runtime.enable_all().build();
         let runtime = runtime.map_err(Failure::error)?;
-        Ok(Session { flags, spec, format, runtime, watchdog: Watchdog::default() })
+        let watchdog = Watchdog::new(flags.duration("command-timeout"));
+        Ok(Session { flags, spec, format, runtime, watchdog })
     }
 
     pub(crate) fn client(&self) -> Result<Client, Failure> {

@@ -93,7 +93,9 @@ fn keep_alive(invocation: &Invocation) -> Outcome {
         let response = session.run(client.keep_alive_once(id)).map_err(connection_failure)?;
         return session.print(&Output::KeepAlive(&response));
     }
-    session.run(async {
+
+    // Failover scripts stop their service when this command exits, so no probe may delay that.
+    session.runtime.block_on(session.watchdog.alongside(async {
         let mut renewals = client.keep_alive(id);
         while let Some(response) = renewals.next().await {
             session.print(&Output::KeepAlive(&response))?;
@@ -101,11 +103,11 @@ fn keep_alive(invocation: &Invocation) -> Outcome {
 
         let Some(error) = renewals.failure() else { return Ok(()) };
         if error.is_unanswered() {
-            session.watchdog.explain(client.config()).await;
+            session.watchdog.print_withheld(client.config());
         }
         let text = format!("failed to renew lease {id:016x}, which may still exist ({error})");
         Err(Failure::new(Code::BadConnection, text))
-    })?;
+    }))?;
     if session.format == Format::Simple {
         print_line(format_args!("lease {id:016x} expired or revoked."))?;
     }

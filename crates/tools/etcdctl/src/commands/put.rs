@@ -36,7 +36,7 @@ pub(crate) static COMMAND: Command = Command::new(
 fn run(invocation: &Invocation) -> Outcome {
     let request = request(&invocation.flags, &invocation.args, standard_input)?;
     let session = Session::open(invocation)?;
-    if invocation.args.len() > 2 {
+    if invocation.args.len() > 2 && crate::hint::is_on_terminal() {
         crate::hint::print("only the first word after the key is stored; put the value in quotes");
     }
     let response = session.run(session.timed_client()?.put(request))?;
