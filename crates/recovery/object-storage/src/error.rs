@@ -255,6 +255,11 @@ fn of_library(error: &object_store::Error) -> (Kind, String) {
         std::io::ErrorKind::PermissionDenied => {
             (Kind::Denied, format!("{text}; check that this user has access to the directory"))
         }
+        std::io::ErrorKind::ReadOnlyFilesystem => {
+            let advice = "add the directory to ReadWritePaths= if the systemd unit has \
+                          ProtectSystem=, or mount the volume for writing";
+            (Kind::Other, format!("{text}; {advice}"))
+        }
         std::io::ErrorKind::StorageFull | std::io::ErrorKind::QuotaExceeded => {
             (Kind::Full, format!("{text}; free some disk space"))
         }

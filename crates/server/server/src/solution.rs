@@ -21,7 +21,11 @@ const BY_TEXT: [(&str, &str); 2] = [
 /// The system's errors that say nothing about the data, and their solutions.
 const BY_ERRNO: [(i32, &str); 3] = [
     (libc::EACCES, "let the member's user read and write its files, as with `chown -R`"),
-    (libc::EROFS, "mount the volume for writing, and look for disk errors in the kernel's log"),
+    (
+        libc::EROFS,
+        "add the directory to ReadWritePaths= if the systemd unit has ProtectSystem=; otherwise \
+         mount the volume for writing, and look for disk errors in the kernel's log",
+    ),
     (libc::EMFILE, "raise the limit on open files (`ulimit -n`, LimitNOFILE=)"),
 ];
 

@@ -58,6 +58,8 @@ impl Mounts<'_> {
             &format!("under {}, which /etc/fstab lists but which is not mounted", missing.display())
         } else if source.contains("/kubernetes.io~empty-dir/") {
             "on an emptyDir volume, which is deleted with the pod"
+        } else if source.contains("/systemd-private-") {
+            "in a directory that systemd deletes at every stop, because the unit has PrivateTmp="
         } else if point == Path::new("/") && (self.is_init || LAYERED.contains(&kind)) {
             "on the container's own file system, which is deleted with the container"
         } else if ["tmpfs", "ramfs"].contains(&kind) {
@@ -82,6 +84,7 @@ mod tests {
 3 1 8:1 /var/lib/kubelet/pods/7/volumes/kubernetes.io~empty-dir/tmp /tmp rw - ext4 /dev/sda1 rw
 4 1 0:5 / /run rw - tmpfs tmpfs rw
 5 4 0:6 / /run/my\040share rw shared:1 - nfs4 nas:/etcd rw
+6 1 8:1 /var/tmp/systemd-private-7-etcd.service-x/tmp /var/tmp rw - ext4 /dev/sda1 rw
 ";
     const FSTAB: &str = r"
 /dev/sda1 / ext4 defaults 0 1
@@ -97,6 +100,7 @@ nas:/etcd /mnt/nas/ nfs
             ("overlay", false, "/srv/backup", "/data", Some("container's own")),
             ("ext4", true, "/srv/backup", "/data", Some("container's own")),
             ("overlay", true, "/tmp/backup", "/data", Some("emptyDir")),
+            ("ext4", false, "/var/tmp/backup", "/data", Some("PrivateTmp=")),
             ("ext4", false, "/run/backup", "/data", Some("only in memory")),
             ("ext4", false, "/mnt/nas/backup", "/data", Some("not mounted")),
             ("ext4", false, "/srv/backup", "/data", None),
