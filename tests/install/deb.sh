@@ -42,3 +42,12 @@ for options in "" --purge; do
   prints '^ok$' curl -fsS http://127.0.0.1:2381/readyz
   prints '^enabled$' host systemctl is-enabled etcd
 done
+
+say "Debian's etcd replaces the package, with its own unit and the same settings"
+# Debian 12's etcd is too old for a swap, so it gets a new data directory.
+echo ETCD_DATA_DIR=/var/lib/etcd/returned >>host/etc/default/etcd
+apt install $(host find /opt -name 'etcd-*.deb')
+eventually host etcdctl endpoint health
+run test -d host/var/lib/etcd/returned/member
+prints '^etcd - highly-available' host systemctl show -P Description etcd
+prints '^enabled$' host systemctl is-enabled etcd

@@ -40,6 +40,7 @@ fn systemd_is_notified_of_readiness_liveness_and_stopping() {
         .current_dir(dir.path())
         .env("NOTIFY_SOCKET", &path)
         .env("WATCHDOG_USEC", "200000")
+        .env("OXETCD_WATCHDOG_SEC", "60")
         .env_remove("WATCHDOG_PID")
         .stdout(Stdio::null())
         .stderr(Stdio::null());
@@ -60,4 +61,26 @@ fn systemd_is_notified_of_readiness_liveness_and_stopping() {
     child.signal(Signal::TERM).unwrap();
     assert_eq!(next_message(&socket, &mut pings).trim(), "STOPPING=1");
     assert!(stopped_gracefully(child.wait_blocking().unwrap()));
+}
+
+#[test]
+fn a_member_turns_the_watchdog_on_once_it_is_ready() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("notify");
+    let socket = UnixDatagram::bind(&path).unwrap();
+    socket.set_read_timeout(Some(PATIENCE)).unwrap();
+
+    let [port] = free_ports();
+    let urls =
+        ["listen", "advertise"].map(|it| format!("--{it}-client-urls=http://127.0.0.1:{port}"));
+    let mut command = oxetcd();
+    command.args(lone_member(&[])).args(urls).current_dir(&dir);
+    command.env("NOTIFY_SOCKET", &path).env("OXETCD_WATCHDOG_SEC", "1").env_remove("WATCHDOG_USEC");
+    let _member = Process::start(command, &dir.path().join("log")).unwrap();
+
+    assert_eq!(next_message(&socket, &mut 0), "READY=1");
+    let mut buffer = [0; 64];
+    assert_eq!(next_message(&socket, &mut 0), "WATCHDOG_USEC=1000000");
+    let len = socket.recv(&mut buffer).unwrap();
+    assert_eq!(&buffer[..len], b"WATCHDOG=1");
 }

@@ -1,15 +1,30 @@
 //! Notifies systemd (`Type=notify`) that the member is ready, that it is stopping and, if the unit
-//! has `WatchdogSec=`, that it is alive.
+//! has `WatchdogSec=` or sets [`OWN_WATCHDOG`], that it is alive.
 //!
 //! A running member is alive if its Raft thread responds. Before that thread exists, the process is
 //! assumed to be alive: after a restart in place the watchdog is already armed, and a repair can
 //! take minutes. Nothing is sent if `NOTIFY_SOCKET` is not set. The variable is left in place, as
 //! in etcd.
 
-use std::sync::mpsc;
+use std::{env, sync::mpsc, time::Duration};
 
 use member_runtime::handle::Handle;
 use tokio::time::{interval, timeout};
+
+/// The variable with the timeout, in seconds, of a watchdog that the member turns on itself. Unlike
+/// `WatchdogSec=`, it does no harm if the unit runs etcd, which never feeds a watchdog.
+const OWN_WATCHDOG: &str = "OXETCD_WATCHDOG_SEC";
+
+fn watchdog_limit() -> Option<Duration> {
+    config::watchdog_limit().or_else(own_watchdog_limit)
+}
+
+/// Returns the timeout in [`OWN_WATCHDOG`], unless the unit has `WatchdogSec=`.
+fn own_watchdog_limit() -> Option<Duration> {
+    let seconds: u32 = env::var(OWN_WATCHDOG).ok()?.parse().ok()?;
+    let applies = seconds > 0 && env::var_os("WATCHDOG_USEC").is_none();
+    applies.then(|| Duration::from_secs(seconds.into()))
+}
 
 /// Feeds the watchdog until it is dropped.
 pub(crate) struct Starting {
@@ -19,7 +34,7 @@ pub(crate) struct Starting {
 /// Feeds the watchdog while the member starts. It has its own thread, because a start blocks on the
 /// disk.
 pub(crate) fn starting() -> Option<Starting> {
-    let limit = config::watchdog_limit()?;
+    let limit = watchdog_limit()?;
     let (stop, stopped) = mpsc::channel();
     let feed = move || {
         feed_watchdog();
@@ -35,7 +50,7 @@ pub(crate) fn starting() -> Option<Starting> {
 
 /// Resets the watchdog's timer, if there is one.
 pub(crate) fn feed_watchdog() {
-    if config::watchdog_limit().is_some() {
+    if watchdog_limit().is_some() {
         notify("WATCHDOG=1");
     }
 }
@@ -46,6 +61,9 @@ pub(crate) async fn run(handle: Handle) {
     let announce = async {
         handle.progress().wait_ready().await;
         notify("READY=1");
+        if let Some(limit) = own_watchdog_limit() {
+            notify(&format!("WATCHDOG_USEC={}", limit.as_micros()));
+        }
         is_ready = true;
         std::future::pending().await
     };
@@ -61,7 +79,7 @@ pub(crate) async fn run(handle: Handle) {
 
 /// Feeds the watchdog twice as often as it requires. Never returns.
 async fn watchdog(handle: &Handle) {
-    let Some(limit) = config::watchdog_limit() else { return std::future::pending().await };
+    let Some(limit) = watchdog_limit() else { return std::future::pending().await };
     let mut ticks = interval(limit / 2);
     loop {
         ticks.tick().await;
